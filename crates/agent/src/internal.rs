@@ -165,10 +165,6 @@ pub mod model {
         pub mod endpoint {
             pub use crate::model::service::endpoint::*;
         }
-
-        pub mod instance {
-            pub use crate::model::service::instance::*;
-        }
     }
 
     pub mod tags {
@@ -177,12 +173,16 @@ pub mod model {
 }
 
 pub mod ops {
-    pub mod catalog_watch {
-        pub use crate::ops::catalog_watch::decode;
+    pub mod catalog_file {
+        pub use crate::ops::catalog_file::decode;
     }
 
     pub mod catch_up {
         pub use crate::ops::catch_up::decode;
+    }
+
+    pub mod departures {
+        pub use crate::ops::status::departures::rewrite;
     }
 
     pub mod history_file {
@@ -207,6 +207,10 @@ pub mod render {
 
     pub mod duties {
         pub use crate::render::duties::json;
+    }
+
+    pub mod instances {
+        pub use crate::render::instances::{Reasons, json};
     }
 
     pub mod members {

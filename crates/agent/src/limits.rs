@@ -4,11 +4,13 @@ mod consul;
 mod dns;
 mod http;
 mod instances;
+mod outages;
 
 pub(crate) use self::consul::*;
 pub(crate) use self::dns::*;
 pub use self::http::*;
 pub(crate) use self::instances::*;
+pub(crate) use self::outages::*;
 
 use villein_core::time::Duration;
 
@@ -314,7 +316,7 @@ pub(crate) const CHECK_RESPONSE: usize = 1 << 20;
 /// Shortest pause between two queries for the listening sockets that no check needs. They only feed a warning.
 pub(crate) const LISTENERS_PAUSE: Duration = Duration::from_secs(5);
 
-/// Pause after which generated files that were not writable are tested again.
+/// Pause after which generated files and state files that were not writable are tried again.
 pub(crate) const WRITABLE_RETRY: Duration = Duration::from_secs(10);
 
 /// Shortest pause between two runs of a check, and its shortest time limit. Each run is a process.

@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::internal::model::service::ServiceName;
 
 use clap::{Arg, Command};
 use villein_agent::config::decode::nearest;
@@ -318,7 +319,7 @@ fn parse(command: &str, words: &[OsString]) -> Result<(AnyInvocation, RawConfig,
     ) = &mut invocation
     {
         for name in rewritten.values("service").map(Into::into) {
-            if !services.contains(&name) {
+            if !services.iter().any(|known| ServiceName(known).is(&name)) {
                 services.push(name);
             }
         }

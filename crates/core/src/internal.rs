@@ -5,6 +5,7 @@ use crate::config::Config;
 use crate::member::{Member, MemberEventKind, Versions};
 pub use crate::snapshot::owner::Owner;
 pub use crate::snapshot::whole::Snapshot;
+use crate::text::Text;
 use crate::time::{Instant, earlier};
 
 /// The earliest of some deadlines, for code that runs after every input. `flatten().min()` takes several times the instructions.
@@ -28,10 +29,16 @@ pub fn holds_member_events(node: &Node) -> bool {
     node.serf.holds_member_events()
 }
 
-/// Has a new node also collect its member events as they happen, before they are coalesced. The caller must take them.
+/// Has a new node also collect its member events as they happen, before they are coalesced, and the members that
+/// change. The caller must take both.
 pub fn collect_unmerged_events(node: &mut Node) {
     let own = node.name().to_vec();
     node.serf.collect_unmerged(&own);
+}
+
+/// The name of a member that has changed since it was last taken, also without an event, and what it was before.
+pub fn take_changed_member(node: &mut Node) -> Option<(Text, Option<Member>)> {
+    node.serf.take_changed_member()
 }
 
 /// Whether [`take_unmerged_events`] has any.
@@ -64,6 +71,11 @@ pub fn has_catalog(versions: Versions) -> bool {
 /// A value that changes whenever [`Peer::all`](catalog::Peer::all) may.
 pub fn membership(node: &Node) -> (u64, usize, u64) {
     (node.changes(), node.awaited(), node.incarnations())
+}
+
+/// Whether the member with this name has failed or left.
+pub fn is_gone(node: &Node, name: &[u8]) -> bool {
+    node.serf.gone_for(name, Instant::ORIGIN).is_some()
 }
 
 /// The replicated lists of service instances.

@@ -373,6 +373,19 @@ pub(crate) const CATALOG_DIGEST: Duration = Duration::from_secs(10);
 /// Shortest time from a change to the digest that follows it; the longest is twice that. The delta has arrived by then.
 pub(crate) const CATALOG_FOLLOW_UP: Duration = Duration::from_millis(500);
 
+/// Digests that follow a change if the neighbour does not answer. After a longer outage, one of the two has failed.
+pub(crate) const CATALOG_FOLLOW_UPS: u32 = 60;
+
+/// Lists from one comparison that are forwarded as deltas. More mean a healed partition, which comparisons repair more cheaply.
+pub(crate) const CATALOG_REFORWARDED: usize = 8;
+
+/// Time for which the list of a returned member is withheld if only others can reach that member. An agent publishes within
+/// half of it.
+pub(crate) const CATALOG_CONFIRM: Duration = Duration::from_secs(10);
+
+/// Longest time between two inquiries to a returned member. All members ask it.
+pub(crate) const CATALOG_CONFIRM_PAUSE: Duration = Duration::from_secs(1);
+
 /// Shortest time between two comparisons, which cost a connection each.
 pub(crate) const CATALOG_COMPARE_PAUSE: Duration = Duration::from_millis(200);
 

@@ -140,6 +140,38 @@ records! {
         /// ID of a registered instance.
         pub id: Text = "ID",
     }
+
+    /// Body of `await-drain`.
+    pub struct AwaitDrain {
+        /// Name of the service; empty for the host.
+        pub service: Text = "Service",
+        /// True to wait until the host is in service, false to wait until it is drained.
+        pub work: bool = "Work",
+        /// Whether to wait for the end of its duties as well.
+        pub duties: bool = "Duties",
+        /// Timeout in nanoseconds.
+        pub timeout: u64 = "Timeout",
+        /// Whether the reply is to name the members that were not asked. Release 0.4 ignores it.
+        pub unasked: bool = "Unasked",
+    }
+}
+
+/// The entries of the reply to `await-drain` that name a member which was not asked.
+pub mod unasked {
+    /// Their `Weight`.
+    pub const WEIGHT: &str = "unasked";
+    /// `What` of a failed member.
+    pub const FAILED: &str = "failed";
+    /// `What` of a member that has left or is leaving.
+    pub const LEFT: &str = "left";
+    /// `What` of a live member whose agent cannot confirm a drain.
+    pub const UNSUPPORTED: &str = "unsupported";
+}
+
+impl From<Heed> for AwaitDrain {
+    fn from(Heed { service, work, duties, timeout }: Heed) -> AwaitDrain {
+        AwaitDrain { service, work, duties, timeout, unasked: true }
+    }
 }
 
 /// Sends any request whose reply has no body, and waits for as long as that takes.
@@ -177,11 +209,13 @@ pub fn has_extensions(stats: &Stats) -> bool {
 }
 
 /// Does what [`Client::heed`] does, with an agent of release 0.4 or later. Findings with the weight `note` name readers that
-/// the drain has not waited for any longer.
+/// the drain has not waited for any longer. See [`unasked`] for the others that are no failure.
 pub fn await_drain(client: &mut Client, request: Heed) -> Result<Vec<Finding>, RpcError> {
     let more = Duration::from_nanos(request.timeout);
-    client
-        .call(&AnyRequest::AwaitDrain(request), client.reply_timeout.map(|limit| limit.saturating_add(more)))
+    client.call(
+        &AnyRequest::AwaitDrain(request.into()),
+        client.reply_timeout.map(|limit| limit.saturating_add(more)),
+    )
 }
 
 /// Names of the members that have left, but may only be rebooting or restarting. Agents of 0.3.0 name none; older ones

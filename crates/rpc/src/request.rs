@@ -192,7 +192,7 @@ requests! {
         /// `deregister`: remove such an instance.
         Deregister(crate::internal::Deregister) = "deregister" => Header,
         /// `await-drain`: like `heed`, but the reply also has notes, which are no failure.
-        AwaitDrain(Heed) = "await-drain" => Body,
+        AwaitDrain(crate::internal::AwaitDrain) = "await-drain" => Body,
         /// `watch`: subscribe to all that a program follows, at once and without gaps.
         Watch = "watch" => Header,
         /// `resolve`: the instances of services, wherever they travel, with the state that decides about traffic.

@@ -11,7 +11,7 @@ use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
 
 /// Number of a host in the world and in the network.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct HostId(pub(crate) u32);
 
 impl HostId {

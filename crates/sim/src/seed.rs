@@ -7,7 +7,7 @@ use std::fmt;
 use villein_core::rng::Rng;
 
 /// Seed of a run.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Seed(String);
 
 impl Seed {

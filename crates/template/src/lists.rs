@@ -6,27 +6,36 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Makes a dictionary of these lists, which has the list `other` for every other name. The operator `in` finds
-/// another name only if `other` has items.
+/// another name only if `other` has items. Looking up a name ignores ASCII case, unless there is an exact match.
 pub fn lists(known: BTreeMap<String, Vec<Value>>, other: Vec<Value>) -> Value {
+    let spellings = known.keys().map(|name| (name.to_ascii_lowercase(), name.clone())).collect();
     let known = known.into_iter().map(|(name, list)| (name, Value::from(list))).collect();
-    Value::from_object(Lists { known, other: other.into() })
+    Value::from_object(Lists { known, spellings, other: other.into() })
 }
 
 /// Whether a dictionary of [`lists`] has this name; `None` if it is another value. The engine would find every name.
 pub(crate) fn has(lists: &Value, name: &Value) -> Option<bool> {
     let lists = lists.downcast_object_ref::<Lists>()?;
-    Some(name.as_str().is_some_and(|name| lists.known.contains_key(name) || lists.other.is_true()))
+    Some(name.as_str().is_some_and(|name| lists.find(name).is_some() || lists.other.is_true()))
 }
 
 #[derive(Debug)]
 struct Lists {
     known: BTreeMap<String, Value>,
+    /// The keys of `known`, by their lower case.
+    spellings: BTreeMap<String, String>,
     other: Value,
+}
+
+impl Lists {
+    fn find(&self, name: &str) -> Option<&Value> {
+        self.known.get(name).or_else(|| self.known.get(self.spellings.get(&name.to_ascii_lowercase())?))
+    }
 }
 
 impl Object for Lists {
     fn get_value(self: &Arc<Self>, name: &Value) -> Option<Value> {
-        Some(self.known.get(name.as_str()?).unwrap_or(&self.other).clone())
+        Some(self.find(name.as_str()?).unwrap_or(&self.other).clone())
     }
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {

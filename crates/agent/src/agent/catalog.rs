@@ -10,7 +10,7 @@ use crate::model::peer::PeerMessage;
 use std::collections::BTreeMap;
 use villein_core::command::Command;
 use villein_core::internal::catalog::{Action, Input, Peer, RequestId};
-use villein_core::internal::{earliest, membership};
+use villein_core::internal::{earliest, is_gone, membership};
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::time::Instant;
@@ -32,7 +32,7 @@ pub(super) struct Link {
 impl Agent {
     /// Whether no instance is missing because this agent has just started.
     pub(super) fn knows_instances(&self) -> bool {
-        !self.capabilities.catalog || self.catalog.is_complete() && self.ops.catalog_watch.is_read()
+        !self.capabilities.catalog || self.catalog.is_complete() && self.ops.catalog_file.is_read()
     }
 
     /// Gives the catalog an input, after the members if they have changed.
@@ -45,10 +45,9 @@ impl Agent {
         if std::mem::replace(&mut self.link.members, members) != members {
             (self.link.next_glance, self.link.knows_all) = (now + CATALOG_GLANCE, false);
             self.catalog.handle(now, Input::Members(Peer::all(&self.node)), &mut actions);
-            self.ops.catalog_watch.on_members(self.catalog.lists());
         }
         self.catalog.handle(now, input, &mut actions);
-        self.ops.catalog_watch.on_changed(self.catalog.take_changed());
+        self.follow_lists(out);
         with_cx!(self, out, |cx| for action in actions {
             match action {
                 Action::Send { to, bytes } => {
@@ -70,12 +69,17 @@ impl Agent {
         if !self.capabilities.catalog || !self.has_started {
             return None;
         }
-        // An agent that has just joined must not wait for its first comparison.
-        let pause = if self.catalog.is_syncing() { self.clock.now } else { self.link.next_glance };
-        let glance = (self.link.members != Some(membership(&self.node))).then_some(pause);
-        let watch = self.ops.catalog_watch.deadline(self.knows_instances());
+        let glance = (self.link.members != Some(membership(&self.node))).then(|| self.glance_time());
         let all_known = self.must_announce_complete().then_some(self.clock.now);
-        earliest([glance, all_known, watch, self.catalog.deadline()])
+        earliest([glance, all_known, self.catalog.deadline()])
+    }
+
+    /// When the catalog must hear that the members have changed. An agent that has just joined must not wait for its first
+    /// comparison, and nobody may see a returned member with its old list.
+    fn glance_time(&self) -> Instant {
+        let is_urgent = self.catalog.is_syncing()
+            || self.catalog.failed_owners().any(|owner| !is_gone(&self.node, owner));
+        if is_urgent { self.clock.now } else { self.link.next_glance }
     }
 
     fn must_announce_complete(&self) -> bool {
@@ -90,10 +94,6 @@ impl Agent {
         if self.must_announce_complete() {
             self.drive_catalog(Input::MembersComplete, out);
             self.link.knows_all = true;
-        }
-        if self.knows_instances() {
-            let changes = with_cx!(self, out, |cx| self.ops.catalog_watch.on_tick(&mut self.ops.history, cx));
-            self.report_services(&changes, true, out);
         }
     }
 

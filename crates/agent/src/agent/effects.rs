@@ -4,6 +4,7 @@
 
 use super::Agent;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
+use crate::cx::state_file::StateFiles;
 use crate::features::{cluster, dns, duties, exec, handlers, health, instances};
 use crate::io::Outbox;
 use crate::model::shutdown::Ending;
@@ -31,10 +32,15 @@ impl Agent {
                 Effect::ChangeInstance(client, change) => {
                     self.send(instances::Input::Request(client, change), out);
                 }
+                Effect::Removed(removal) => self.send(health::Input::Removed(&removal), out),
                 Effect::Discovered(rules) => self.send(health::Input::Discovered(&rules), out),
                 Effect::PublishInstances(list) => {
                     let unix_seconds = u64::try_from(self.clock.unix_seconds).unwrap_or(0);
                     self.drive_catalog(catalog::Input::Publish { list, unix_seconds }, out);
+                }
+                Effect::WithdrawInstances => {
+                    let unix_seconds = u64::try_from(self.clock.unix_seconds).unwrap_or(0);
+                    self.drive_catalog(catalog::Input::Withdraw { unix_seconds }, out);
                 }
                 Effect::PersistNext => self.send(cluster::Input::PersistNext, out),
                 Effect::Join { purpose, texts, replay } => {
@@ -80,9 +86,11 @@ impl Agent {
             Transition::Signaled => self.send(duties::Input::ExtendLeases, out),
             Transition::Depart(departure) => {
                 if departure.ending == Ending::Restart {
+                    self.is_restarting = true;
                     self.send(dns::Input::Restart, out);
                 } else {
                     self.send(health::Input::StopsForGood, out);
+                    self.send(instances::Input::StopsForGood, out);
                 }
                 if departure.ending == Ending::Shutdown {
                     self.send(instances::Input::HostShutsDown, out);
@@ -106,12 +114,14 @@ impl Agent {
         self.deliver_events(out);
         self.log.finish(self.clock, out);
         self.send(handlers::Input::Close, out);
+        self.send(instances::Input::Close, out);
         with_cx!(self, out, |cx| {
             self.rpc.pump_monitors(cx);
             self.rpc.close_all(cx);
             self.ops.handle(ops::Input::Exit, &mut self.features, cx);
             self.http.close_all(cx);
             self.consul.close_all(cx);
+            StateFiles::on_exit(cx);
         });
         self.telemetry.take_values(&mut self.node, self.clock);
         self.telemetry.flush(out);

@@ -43,7 +43,10 @@ impl Agent {
                 self.send(health::Input::BootKnown, out);
             }
             Input::Remarks(lines) => with_cx!(self, out, |cx| self.ops.doctor.settings.take(lines, cx)),
-            Input::Boottime { ahead } => self.send(duties::Input::Boottime(ahead), out),
+            Input::Boottime { ahead } => {
+                self.settings.uptime_ahead = Some(ahead);
+                self.send(duties::Input::Boottime(ahead), out);
+            }
             Input::EventsRead(file) => self.send(handlers::Input::EventsFile(file), out),
             Input::KeepFailed { why } => self.send(handlers::Input::EventsFileFailed(why), out),
             Input::Refused { by } => self.drive_node(node_io::Input::Refused { by }, out),
@@ -90,6 +93,8 @@ impl Agent {
         self.drive_node(node_io::Input::Tick, out);
         self.send_to_ops(ops::Input::Restore, out);
         if self.capabilities.catalog {
+            // Files are read in order, so the drains are known before their instances.
+            self.send(health::Input::ProcessStarted, out);
             self.send(instances::Input::ProcessStarted, out);
         } else {
             self.effects.push_back(Effect::Discovered(Vec::new()));

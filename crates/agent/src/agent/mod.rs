@@ -20,6 +20,7 @@ use crate::cx::faults::Faults;
 use crate::cx::ids::Ids;
 use crate::cx::log::Log;
 use crate::cx::member_cache::MemberCache;
+use crate::cx::state_file::StateFiles;
 use crate::cx::telemetry::Telemetry;
 use crate::cx::throttle::Throttle;
 use crate::features::cluster::{self, LifecycleState};
@@ -27,7 +28,7 @@ use crate::features::{self, Features, Seeds};
 use crate::io::inner::Input;
 use crate::io::{Clock, Outbox};
 use crate::model::records;
-use crate::model::service::changes::Changes;
+use crate::model::service::Services;
 use crate::ops::{self, Ops};
 use std::collections::{BTreeMap, VecDeque};
 use villein_core::Node;
@@ -53,9 +54,11 @@ pub struct Agent {
     clock: Clock,
     node: Node,
     catalog: Catalog,
+    services: Services,
     member_cache: MemberCache,
     counters: Counters,
     faults: Faults,
+    state_files: StateFiles,
     ids: Ids,
     log: Log,
     telemetry: Telemetry,
@@ -77,7 +80,6 @@ pub struct Agent {
     undelivered_events: VecDeque<Event>,
     fan_outs: FanOuts,
     shared: Shared,
-    service_changes: Changes,
     link: catalog::Link,
     reloader: Reloader,
     overflow: Throttle,
@@ -85,6 +87,8 @@ pub struct Agent {
     /// Set only in a replay.
     observer: Option<Observer>,
     has_started: bool,
+    /// Whether this agent is exiting, and another one will follow.
+    is_restarting: bool,
     pub(crate) capabilities: Capabilities,
     /// Whether the last input was [`Input::Tick`].
     is_tick: bool,
@@ -99,11 +103,14 @@ macro_rules! with_cx {
             settings: &$agent.settings,
             node: &$agent.node,
             stale: $agent.features.cluster.report().stale,
+            incomplete: $agent.features.cluster.report().incomplete,
+            services: &$agent.services,
             lists: $agent.catalog.lists(),
             knows_instances: $agent.knows_instances(),
             member_cache: &mut $agent.member_cache,
             counters: &mut $agent.counters,
             faults: &mut $agent.faults,
+            state_files: &mut $agent.state_files,
             ids: &mut $agent.ids,
             log: &mut $agent.log,
             telemetry: &mut $agent.telemetry,
@@ -141,6 +148,7 @@ mod reload;
 mod requests;
 mod routing;
 mod sd_notify;
+mod services;
 mod ticks;
 
 impl Agent {
@@ -177,9 +185,11 @@ impl Agent {
             clock: Clock { now, unix_seconds: 0, offset_seconds: 0 },
             node,
             catalog: Catalog::new(settings.node.name.clone(), catalog_seed),
+            services: Services::default(),
             member_cache: MemberCache::default(),
             counters: Counters::default(),
             faults: Faults::default(),
+            state_files: StateFiles::default(),
             ids: Ids::default(),
             log: Log::new(&settings),
             telemetry: Telemetry::new(&settings),
@@ -195,13 +205,13 @@ impl Agent {
             undelivered_events: VecDeque::new(),
             fan_outs: FanOuts::default(),
             shared: Shared::default(),
-            service_changes: Changes::default(),
             link: catalog::Link::default(),
             reloader,
             overflow: Throttle::default(),
             notifier,
             observer: None,
             has_started: false,
+            is_restarting: false,
             capabilities,
             is_tick: false,
             settings,

@@ -1,13 +1,11 @@
 //! The node inside the agent: its actions become those of the agent, and its events go to the parts that want them.
 
 use super::Agent;
-use crate::api::http::records;
 use crate::features::{cluster, duties, handlers};
 use crate::io::{Conn, ConnOp, Outbox, Socket};
-use crate::model::service::instance::Instance;
+use crate::ops::service_events::Audience;
 use crate::text::escape;
 use std::collections::BTreeMap;
-use std::slice;
 use villein_core::internal::{has_unmerged_events, take_unmerged_events};
 use villein_core::io::{self as node_io, StreamId, StreamOp};
 use villein_core::member::{Event, Status};
@@ -21,6 +19,7 @@ impl Agent {
         let mut node_out = std::mem::take(&mut self.node_out);
         self.node.set_date(u64::try_from(self.clock.unix_seconds).unwrap_or(0));
         self.node.handle(self.clock.now, input, &mut node_out);
+        self.follow_members(out);
         for action in node_out.actions() {
             match action {
                 node_io::Action::Send { to, bytes } => {
@@ -103,6 +102,7 @@ impl Agent {
             | Event::QueryDone { .. } => None,
         };
         with_cx!(self, out, |cx| self.ops.history.on_event(event, cx));
+        with_cx!(self, out, |cx| self.ops.departures.on_event(event, cx));
         if let Event::Members { kind, members } = event {
             self.send(duties::Input::Members(*kind, members), out);
         }
@@ -129,9 +129,9 @@ impl Agent {
         }
     }
 
-    /// Reports the services in the tags of members that have changed, without waiting for Serf's coalescing.
+    /// Reports the members that have changed to watches, without waiting for Serf's coalescing.
     pub(super) fn report_members(&mut self, out: &mut Outbox) {
-        if self.ops.catch_up.defers_reports() || !has_unmerged_events(&self.node) {
+        if !has_unmerged_events(&self.node) {
             return;
         }
         // Listeners need only the last state of each member.
@@ -139,48 +139,23 @@ impl Agent {
             .into_iter()
             .map(|(kind, member)| (member.name.clone(), (kind, member)))
             .collect();
-        let mut changes = Vec::new();
         for (kind, mut member) in last.into_values() {
             // An old intent can make a member join as leaving, and no event says that it has been refuted.
             if member.status == Status::Leaving {
                 member.status = Status::Alive;
             }
             with_cx!(self, out, |cx| self.rpc.watch_member(kind, &member, cx));
-            let found = self.service_changes.on_members(kind, slice::from_ref(&member));
-            self.ops.catch_up.on_changed(kind, member, !found.is_empty());
-            changes.extend(found);
+            self.ops.catch_up.on_changed(member);
         }
-        self.report_tagged(changes, true, out);
     }
 
-    /// Reports changes of the services in tags, except those that the catalog speaks for.
-    fn report_tagged(&mut self, mut changes: Vec<Instance>, is_for_handlers: bool, out: &mut Outbox) {
-        changes.retain(|change| !self.ops.catalog_watch.covers(change));
-        self.report_services(&changes, is_for_handlers, out);
-    }
-
-    pub(super) fn report_services(&mut self, changes: &[Instance], is_for_handlers: bool, out: &mut Outbox) {
-        if changes.is_empty() {
-            return;
-        }
-        self.ops.departures.on_changes(changes, self.clock.now);
-        with_cx!(self, out, |cx| self.rpc.watch_services(changes, cx));
-        if is_for_handlers {
-            self.send(handlers::Input::Services(changes), out);
-        }
-        with_cx!(self, out, |cx| self.http.publish(|cx| Some(records::services(changes, cx.clock)), cx));
-    }
-
-    /// Reports what listeners have missed while no agent was running.
+    /// Reports the member events that listeners have missed while no agent was running.
     pub(super) fn report_missed(&mut self, out: &mut Outbox) {
-        for missed in with_cx!(self, out, |cx| self.ops.catch_up.on_tick(&mut self.service_changes, cx)) {
-            for event in &missed.members {
-                if missed.is_for_handlers {
-                    self.send(handlers::Input::Event(event), out);
-                }
-                with_cx!(self, out, |cx| self.http.on_event(event, view!(self), cx));
+        for (event, audience) in self.ops.catch_up.missed(&self.node) {
+            if audience == Audience::All {
+                self.send(handlers::Input::Event(&event), out);
             }
-            self.report_tagged(missed.services, missed.is_for_handlers, out);
+            with_cx!(self, out, |cx| self.http.on_event(&event, view!(self), cx));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Notes of the node: they become log lines, counters, and the journal of failures.
 
 use super::Agent;
-use crate::cx::faults::{Fault, StateFile};
+use crate::cx::faults::{FailedFile, Fault};
 use crate::features::duties;
 use crate::io::Outbox;
 use crate::limits::STANDSTILL;
@@ -27,7 +27,7 @@ impl Agent {
         with_cx!(self, out, |cx| self.ops.doctor.on_note(note, cx));
         match note {
             Note::SnapshotFailed { why } => {
-                self.faults.record(Fault::WriteFailed(StateFile::Snapshot, why.clone()), self.clock.now);
+                self.faults.record(Fault::WriteFailed(FailedFile::Snapshot, why.clone()), self.clock.now);
             }
             Note::Overslept { late } if *late >= STANDSTILL => {
                 self.faults.record(Fault::Stalled(*late), self.clock.now);

@@ -10,7 +10,7 @@ use crate::io::{Conn, Outbox};
 use crate::model::drain::Drain;
 use crate::model::service::terms::Terms;
 use crate::ops::doctor::Examination;
-use villein_rpc::internal::AnyRequest as Body;
+use villein_rpc::internal::{AnyRequest as Body, AwaitDrain};
 use villein_rpc::response::refusal;
 
 impl Agent {
@@ -39,7 +39,14 @@ impl Agent {
                 self.send(instances::Input::Request(id, InstanceChange::Deregister(body.id)), out);
             }
             Body::Retire => self.send(health::Input::HostShutsDown(id), out),
-            Body::Heed(body) => self.ops.drain.begin(id, &body, false, self.clock.now),
+            Body::Heed(body) => {
+                self.ops.drain.begin(
+                    id,
+                    &AwaitDrain { unasked: false, ..body.into() },
+                    false,
+                    self.clock.now,
+                );
+            }
             Body::AwaitDrain(body) => self.ops.drain.begin(id, &body, true, self.clock.now),
             Body::Exec(body) => self.send(exec::Input::Request(id, body), out),
             Body::Lock(body) => self.send(duties::Input::Lock(id, body), out),

@@ -50,14 +50,27 @@ impl Agent {
             FileOwner::Files => self.send(files::Input::File(id, result), out),
             FileOwner::Voter => self.send(duties::Input::VoterFile(id, &result), out),
             FileOwner::Guards => self.send(duties::Input::GuardFile(id, &result), out),
+            FileOwner::Drains => self.send(health::Input::File(id, &result), out),
             FileOwner::Instances => self.send(instances::Input::File(id, result), out),
             FileOwner::Catalog => {
-                for (owner, version, list) in self.ops.catalog_watch.on_file(id, &result) {
+                let lists = with_cx!(self, out, |cx| self.ops.catalog_file.on_file(
+                    id,
+                    &result,
+                    &mut self.ops.service_events,
+                    cx
+                ));
+                for (owner, version, list) in lists {
                     self.drive_catalog(catalog::Input::Restore(owner, version, list), out);
                 }
             }
-            FileOwner::Readers => self.ops.discovery.on_file(id, &result, self.clock.now),
-            FileOwner::CatchUp => self.ops.catch_up.on_file(id, &result),
+            FileOwner::Readers => with_cx!(self, out, |cx| self.ops.discovery.on_file(id, &result, cx)),
+            FileOwner::CatchUp => with_cx!(self, out, |cx| self.ops.catch_up.on_file(
+                id,
+                &result,
+                &mut self.ops.service_events,
+                cx
+            )),
+            FileOwner::Departures => with_cx!(self, out, |cx| self.ops.departures.on_file(id, &result, cx)),
             FileOwner::History => with_cx!(self, out, |cx| {
                 self.ops.history_file.on_file(id, &result, &mut self.ops.history, &mut self.ops.journal, cx);
             }),
@@ -162,7 +175,7 @@ fn callee(first_message: &[u8]) -> CallOwner {
         Some(PeerMessage::AwaitDrain { .. }) => CallOwner::Drain,
         Some(PeerMessage::Catalog(_)) => CallOwner::Catalog,
         Some(PeerMessage::Recall { .. }) => CallOwner::Why,
-        Some(PeerMessage::Report { .. }) => CallOwner::Status,
+        Some(PeerMessage::Report { .. } | PeerMessage::ListOutages) => CallOwner::Status,
         // It hangs up on everything but a command.
         _ => CallOwner::Exec,
     }

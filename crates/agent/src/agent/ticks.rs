@@ -3,13 +3,14 @@
 //! Features do not know each other, so the agent watches their reports and turns a change into an input.
 
 use super::Agent;
+use crate::cx::state_file::StateFiles;
 use crate::features::cluster::LifecycleState;
 use crate::features::{Feature, cluster, dns, duties, files, handlers, health};
 use crate::io::Outbox;
 use crate::model::contact::{Contact, StaleReason};
 use crate::ops;
 use villein_core::internal::{earliest, has_unmerged_events};
-use villein_core::time::{Duration, Instant};
+use villein_core::time::Instant;
 
 /// State that crosses between features, as it was last passed on.
 #[derive(Clone, Copy, Debug, Default)]
@@ -17,7 +18,7 @@ pub(super) struct Shared {
     member_changes: u64,
     catalog_changes: u64,
     is_partitioned: bool,
-    stale_for_files: Option<StaleReason>,
+    stale_services: Option<StaleReason>,
     knows_members: bool,
     knows_instances: bool,
     is_awaited: bool,
@@ -34,12 +35,12 @@ impl Agent {
                 || self.has_started && self.shared.knows_instances != self.knows_instances())
             .then_some(self.clock.now),
             (self.has_started && has_unmerged_events(&self.node)).then_some(self.clock.now),
-            self.drain_expiry(),
             self.ops.deadline(),
             self.fan_outs.deadline(),
             self.http.deadline(),
-            self.consul.deadline(&self.ops.discovery, [self.node.changes(), self.catalog.lists().changes()]),
+            self.consul.deadline(&self.ops.discovery),
             self.rpc.deadline(),
+            self.state_files.deadline(),
         ])
     }
 
@@ -47,7 +48,7 @@ impl Agent {
     pub(super) fn tick_parts(&mut self, out: &mut Outbox) {
         let now = self.clock.now;
         self.send_to_ops(ops::Input::BeforeTicks, out);
-        if self.drain_expiry().is_some_and(|due| due <= now) {
+        if self.features.health.report().has_clock_stepped(self.clock) {
             self.features.wake(Feature::Health);
         }
         if self.features.cluster.report().silence_limit.is_some_and(|due| due <= now) {
@@ -55,6 +56,7 @@ impl Agent {
         }
         self.tick_catalog(out);
         self.propagate(out);
+        self.report_services(out);
         for &feature in Feature::ALL {
             if self.features.needs_tick(feature, now) {
                 with_cx!(self, out, |cx| self.features.tick(feature, cx));
@@ -68,13 +70,8 @@ impl Agent {
             self.ops.handle(ops::Input::Tick, &mut self.features, cx);
             self.http.on_tick(cx);
             self.rpc.on_tick(cx);
+            StateFiles::on_tick(cx);
         });
-    }
-
-    /// Time at which the next drain expires. It is a time of day, and that clock may jump, so it is converted anew each time.
-    fn drain_expiry(&self) -> Option<Instant> {
-        let seconds = self.features.health.report().next_drain_expiry()? - self.clock.unix_seconds;
-        Some(self.clock.now + Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
     }
 
     /// Passes on what has changed in [`Shared`].
@@ -86,16 +83,16 @@ impl Agent {
             knows_members: cluster.is_complete,
             knows_instances: self.knows_instances(),
             is_partitioned: cluster.partitioned_since.is_some(),
-            stale_for_files: cluster.stale_for_files,
+            stale_services: with_cx!(self, out, |cx| cx.stale_services()),
             is_awaited: self.ops.drain.awaits_service(),
             is_in_service: self.features.health.report().is_in_service(),
         };
         let before = std::mem::replace(&mut self.shared, now);
         if (now.catalog_changes, now.knows_instances) != (before.catalog_changes, before.knows_instances) {
-            self.send(files::Input::KnowsInstances(now.knows_instances), out);
+            self.features.wake(Feature::Files);
             self.features.wake(Feature::Instances);
         }
-        if (now.knows_members, now.knows_instances) != (before.knows_members, before.knows_instances) {
+        if (now.knows_members, now.stale_services) != (before.knows_members, before.stale_services) {
             self.send(dns::Input::Knowledge { is_complete: now.knows_members }, out);
         }
         if now.member_changes != before.member_changes {
@@ -107,8 +104,11 @@ impl Agent {
             let contact = if now.is_partitioned { Contact::Partitioned } else { Contact::Reconnected };
             self.send(handlers::Input::Contact(contact), out);
         }
-        if now.stale_for_files != before.stale_for_files {
-            self.send(files::Input::Stale(now.stale_for_files), out);
+        if now.stale_services != before.stale_services {
+            self.send(files::Input::Stale(now.stale_services), out);
+        }
+        if now.stale_services.is_none() {
+            self.ops.service_events.on_ready(&self.services);
         }
         if now.is_awaited != before.is_awaited {
             self.send(health::Input::Awaited(now.is_awaited), out);

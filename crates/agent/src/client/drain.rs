@@ -3,8 +3,9 @@
 //! Invariant: the outcome is [`Outcome::Refused`] only if nothing has changed.
 
 use crate::model::drain::INSTANCE_MARK;
-use crate::model::service::instance::{self, Instance, state};
+use crate::model::service::Instance;
 use villein_rpc::Text;
+use villein_rpc::internal::unasked;
 use villein_rpc::request::{Drain, DrainService, Heed, MemberFilter, Request};
 use villein_rpc::response::{Finding, Member, refusal};
 
@@ -32,10 +33,10 @@ impl Target {
     }
 
     /// Whether it takes this instance of the agent's host out of service.
-    pub fn covers(&self, one: &Instance) -> bool {
+    pub fn covers(&self, one: &Instance<'_>) -> bool {
         match self {
-            Target::Service(name) => *name == *one.service,
-            Target::Instance(id) => *id == *instance::id(one),
+            Target::Service(name) => one.service().is(name),
+            Target::Instance(id) => *id == *one.id(),
             Target::Host | Target::Shutdown => true,
         }
     }
@@ -87,6 +88,10 @@ pub enum Outcome {
     Confirmed {
         /// Failed members. One that is only partitioned may still send traffic.
         passed_over: Vec<Text>,
+        /// Members that have left or are leaving. Their load balancers may still run.
+        left: Vec<Text>,
+        /// Live members whose agents cannot confirm a drain.
+        unsupported: Vec<Text>,
         /// Members with clients of the Consul API that have not fetched the change in time.
         late: Vec<Finding>,
     },
@@ -104,12 +109,14 @@ pub struct DrainClient {
     order: Order,
     stage: Stage,
     late: Vec<Finding>,
+    unasked: Vec<Finding>,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Stage {
     Changing,
     Awaiting,
+    /// Before release 0.5, the barrier does not name the failed members, so an empty list proves nothing.
     Listing,
 }
 
@@ -124,7 +131,10 @@ impl DrainClient {
             }
             Target::Shutdown => Request::Retire,
         };
-        (DrainClient { order, stage: Stage::Changing, late: Vec::new() }, Step::Change(change))
+        (
+            DrainClient { order, stage: Stage::Changing, late: Vec::new(), unasked: Vec::new() },
+            Step::Change(change),
+        )
     }
 
     /// Takes the answer to the last step, and returns the next one.
@@ -134,11 +144,18 @@ impl DrainClient {
                 self.stage = Stage::Awaiting;
                 return Step::Await(self.barrier());
             }
-            (_, Answer::Blockers(blockers)) if blockers.iter().all(|one| one.weight == "note") => {
-                (self.stage, self.late) = (Stage::Listing, blockers);
-                return Step::List(MemberFilter { status: "failed".into(), ..MemberFilter::default() });
+            (_, Answer::Blockers(entries)) => {
+                (self.unasked, self.late) =
+                    entries.into_iter().partition(|one| one.weight == unasked::WEIGHT);
+                if self.late.iter().any(|one| one.weight != "note") {
+                    Outcome::Unconfirmed(std::mem::take(&mut self.late))
+                } else if self.unasked.is_empty() {
+                    self.stage = Stage::Listing;
+                    return Step::List(MemberFilter { status: "failed".into(), ..MemberFilter::default() });
+                } else {
+                    self.confirmed(Vec::new())
+                }
             }
-            (_, Answer::Blockers(blockers)) => Outcome::Unconfirmed(blockers),
             (_, Answer::Members(failed)) => {
                 self.confirmed(failed.into_iter().map(|member| member.name).collect())
             }
@@ -154,8 +171,16 @@ impl DrainClient {
         Step::End(outcome)
     }
 
-    fn confirmed(&mut self, passed_over: Vec<Text>) -> Outcome {
-        Outcome::Confirmed { passed_over, late: std::mem::take(&mut self.late) }
+    fn confirmed(&mut self, mut passed_over: Vec<Text>) -> Outcome {
+        let (mut left, mut unsupported) = (Vec::new(), Vec::new());
+        for Finding { node, what, .. } in self.unasked.drain(..) {
+            match &*what.to_string() {
+                unasked::LEFT => left.push(node),
+                unasked::UNSUPPORTED => unsupported.push(node),
+                _ => passed_over.push(node),
+            }
+        }
+        Outcome::Confirmed { passed_over, left, unsupported, late: std::mem::take(&mut self.late) }
     }
 
     fn barrier(&self) -> Heed {
@@ -168,13 +193,14 @@ impl DrainClient {
 }
 
 /// The services whose healthy instances are all on this host, and among the targets. `all` is sorted by service.
-pub fn last_healthy(all: &[Instance], host: &Text, targets: &[Target]) -> Vec<String> {
-    let healthy: Vec<&Instance> = all.iter().filter(|one| one.state == state::WELL).collect();
-    let is_meant = |one: &&Instance| one.host == *host && targets.iter().any(|target| target.covers(one));
-    let services = healthy.chunk_by(|one, other| one.service == other.service);
+pub fn last_healthy(all: &[Instance<'_>], host: &Text, targets: &[Target]) -> Vec<String> {
+    let healthy: Vec<_> = all.iter().filter(|one| one.health.gets_traffic()).collect();
+    let is_meant =
+        |one: &&Instance<'_>| one.host().name == *host && targets.iter().any(|target| target.covers(one));
+    let services = healthy.chunk_by(|one, other| one.service() == other.service());
     services
         .filter(|instances| instances.iter().all(is_meant))
-        .map(|instances| instances[0].service.clone())
+        .map(|instances| instances[0].service().to_string())
         .collect()
 }
 
@@ -189,19 +215,46 @@ mod tests {
         if let Step::End(outcome) = steps.pop()? { Some(outcome) } else { None }
     }
 
+    fn confirmed(names: [&[&str]; 3]) -> Outcome {
+        let [passed_over, left, unsupported] =
+            names.map(|names| names.iter().map(|&name| name.into()).collect());
+        Outcome::Confirmed { passed_over, left, unsupported, late: Vec::new() }
+    }
+
+    #[test]
+    fn unasked_members_in_the_reply_are_named_and_are_no_blockers() {
+        let entry = |(node, what): (&str, &str)| Finding {
+            weight: "unasked".into(),
+            node: node.into(),
+            what: what.into(),
+            ..Finding::default()
+        };
+        let mut entries = [("a", "failed"), ("b", "left"), ("c", "unsupported")].map(entry).to_vec();
+        assert_eq!(
+            outcome([Answer::Done, Answer::Blockers(entries.clone())]),
+            Some(confirmed([&["a"], &["b"], &["c"]]))
+        );
+        entries.push(Finding::default());
+        assert_eq!(
+            outcome([Answer::Done, Answer::Blockers(entries)]),
+            Some(Outcome::Unconfirmed(vec![Finding::default()]))
+        );
+    }
+
     #[test]
     fn only_a_refused_change_is_a_refusal() {
         let refused = |why: &str| Answer::Refused(why.into());
         assert_eq!(outcome([refused("no")]), Some(Outcome::Refused("no".into())));
         assert!(matches!(outcome([Answer::Done, refused("no")]), Some(Outcome::Unconfirmed(_))));
         assert_eq!(outcome([Answer::Done, refused(refusal::UNSUPPORTED_COMMAND)]), Some(Outcome::Unasked));
-        let confirmed = Outcome::Confirmed { passed_over: Vec::new(), late: Vec::new() };
+        let confirmed = confirmed([&[], &[], &[]]);
         assert_eq!(outcome([Answer::Done, Answer::Blockers(Vec::new()), refused("no")]), Some(confirmed));
     }
 
     #[test]
     fn only_the_last_healthy_instance_is_worth_a_warning() {
-        use crate::model::service::{SERVICES, Service, State, write};
+        use crate::model::service::{SERVICES, Service, Services, State, write};
+        use villein_core::internal::catalog::Lists;
         let member = |name: &str, services: &[(&str, State)]| {
             let service = |&(name, state): &(&str, State)| Service {
                 name: name.to_owned(),
@@ -223,16 +276,17 @@ mod tests {
             member("a", &[("api", State::Well), ("db", State::Well), ("web", State::Well)]),
             member("b", &[("api", State::Ill), ("web", State::Well)]),
         ];
-        assert_eq!(last_healthy(&instance::of(&members), &"a".into(), &[Target::Host]), ["api", "db"]);
-        let some = ["db", "web"].map(|name| Target::Service(name.into()));
-        assert_eq!(last_healthy(&instance::of(&members), &"a".into(), &some), ["db"]);
-        assert_eq!(last_healthy(&instance::of(&members), &"b".into(), &[Target::Host]), [""; 0]);
+        let services = Services::of_records(&members, &Lists::default());
+        assert_eq!(last_healthy(&services.of(&[]), &"a".into(), &[Target::Host]), ["api", "db"]);
+        let some = ["DB", "web"].map(|name| Target::Service(name.into()));
+        assert_eq!(last_healthy(&services.of(&[]), &"a".into(), &some), ["db"]);
+        assert_eq!(last_healthy(&services.of(&[]), &"b".into(), &[Target::Host]), [""; 0]);
     }
 
     #[test]
     fn a_confirmation_names_the_failed_members() {
         let failed = Answer::Members(vec![Member { name: "lb2".into(), ..Member::default() }]);
-        let confirmed = Outcome::Confirmed { passed_over: vec!["lb2".into()], late: Vec::new() };
+        let confirmed = confirmed([&["lb2"], &[], &[]]);
         assert_eq!(outcome([Answer::Done, Answer::Blockers(Vec::new()), failed]), Some(confirmed));
     }
 }

@@ -1,7 +1,7 @@
 //! The reply to `instances`: how the agent writes its catalog into it, and how a client reads it.
 
 use crate::model::service::endpoint::{self, Endpoint};
-use crate::model::service::{SERVICES, Service, State, write};
+use crate::model::service::{Instance, SERVICES, Service, ServiceName, Services, State, write};
 use villein_core::internal::catalog::{List, Lists};
 use villein_core::text::Text;
 use villein_rpc::internal::Listed;
@@ -17,7 +17,8 @@ const STATES: [(State, &str); 4] = [
 /// The instances of these services, or of all if none is named.
 pub(crate) fn listed(lists: &Lists, services: &[Text]) -> Vec<Listed> {
     let of_host = |(node, list): (&Text, &List)| {
-        let is_wanted = |name: &[u8]| services.is_empty() || services.iter().any(|wanted| **wanted == *name);
+        let is_wanted =
+            |name: &[u8]| services.is_empty() || services.iter().any(|wanted| ServiceName(wanted).is(name));
         let wanted = list.instances().iter().filter(|one| is_wanted(one.definition.service()));
         let record = |Endpoint { id, address, service }| Listed {
             node: node.clone(),
@@ -53,10 +54,11 @@ pub fn lists(listed: &[Listed]) -> Lists {
 }
 
 /// Gives each member a tag with one entry for each of its services, for commands that count hosts and not instances.
-pub fn by_host(mut members: Vec<Member>, lists: &Lists) -> Vec<Member> {
-    for member in members.iter_mut().filter(|member| lists.get(&member.name).is_some()) {
-        let services = endpoint::best(endpoint::of(member, lists, |_| true));
-        member.tags.insert(SERVICES.into(), write(&services).into());
+pub fn by_host(mut members: Vec<Member>, services: &Services) -> Vec<Member> {
+    for member in &mut members {
+        let Some(provider) = services.provider(&member.name) else { continue };
+        let best = endpoint::best(provider.announced().map(Instance::endpoint).collect());
+        member.tags.insert(SERVICES.into(), write(&best).into());
     }
     members
 }

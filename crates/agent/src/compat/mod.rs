@@ -2,3 +2,4 @@
 
 mod driving;
 pub(crate) mod paths;
+mod services;

@@ -118,12 +118,19 @@ pub mod services {
     pub use crate::model::service::{SERVICES, Service, State, host_of, is_name, of, read, write};
 
     pub mod listing {
-        pub use crate::model::service::instance::{Instance, json, of};
+        pub use crate::compat::services::{json, of};
+        pub use crate::render::instances::Row as Instance;
 
         pub mod state {
-            pub use crate::model::service::instance::state::{
-                DRAINED, FAILED, GONE, ILL, OUT, STARTING, WELL,
-            };
+            use crate::model::service::Health;
+
+            pub const WELL: &str = Health::Healthy.value();
+            pub const ILL: &str = Health::Unhealthy.value();
+            pub const STARTING: &str = Health::Starting.value();
+            pub const DRAINED: &str = Health::Drained.value();
+            pub const OUT: &str = Health::Out.value();
+            pub const FAILED: &str = Health::Failed.value();
+            pub const GONE: &str = Health::Gone.value();
         }
     }
 }

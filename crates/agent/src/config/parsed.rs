@@ -80,6 +80,8 @@ pub(crate) struct Settings {
     pub(crate) snapshot_path: Option<PathBuf>,
     /// Whether the state directory was copied from another host, so that what the last agent has left is not meant for this one.
     pub(crate) is_state_copied: bool,
+    /// Time by which the uptime of the host is ahead of the agent's clock, once the driver has reported it.
+    pub(crate) uptime_ahead: Option<Duration>,
     pub(crate) tags_file: Option<PathBuf>,
     pub(crate) keyring_file: Option<PathBuf>,
 
@@ -170,6 +172,7 @@ impl Settings {
             lease_time,
             snapshot_path: file.snapshot_path.clone(),
             is_state_copied: false,
+            uptime_ahead: None,
             tags_file: file.tags_file.clone(),
             keyring_file: file.keyring_file.clone(),
             journal: facts.journal,

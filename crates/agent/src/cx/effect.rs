@@ -8,6 +8,7 @@ use super::ids::CallOwner;
 use super::request::{InstanceChange, Request, RequestId, RequestKind, Response};
 use crate::config::entry::service::ServiceRule;
 use crate::io::Conn;
+use crate::model::drain::Removal;
 use crate::model::shutdown::Departure;
 use crate::model::tags::TagChange;
 use villein_core::command::{Command, Reply};
@@ -39,8 +40,12 @@ pub(crate) enum Effect {
     ChangeInstance(RequestId, InstanceChange),
     /// These are the registrations and containers of this host now.
     Discovered(Vec<ServiceRule>),
+    /// Instances that are gone were removed on purpose.
+    Removed(Removal),
     /// These are this host's instances in the catalog now.
     PublishInstances(List),
+    /// The instances that other hosts know of this one have ended with the previous boot.
+    WithdrawInstances,
     /// Write the next queued change of the tags or the keyring.
     PersistNext,
     /// Resolve and contact these addresses.

@@ -6,13 +6,15 @@ use crate::limits::{FAULT_MEMORY, SNAPSHOT_FAULT_MEMORY};
 use std::collections::BTreeMap;
 use villein_core::time::{Duration, Instant};
 
-/// A file in which the agent stores its own state.
+/// A file that has its own code for writing. [`super::state_file`] tracks the failures of the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum StateFile {
+pub(crate) enum FailedFile {
     Events,
     Keyring,
     Snapshot,
     Tags,
+    FencingTokens,
+    LongestLease,
 }
 
 /// One fault.
@@ -23,7 +25,7 @@ pub(crate) enum Fault {
     /// Datagrams arrived faster than the agent handled them.
     Overflow,
     /// A write has failed with this error.
-    WriteFailed(StateFile, String),
+    WriteFailed(FailedFile, String),
 }
 
 /// The last fault of each kind, with its time.
@@ -34,7 +36,7 @@ pub(crate) struct Faults(BTreeMap<Key, (Instant, Fault)>);
 enum Key {
     Stalled,
     Overflow,
-    Write(StateFile),
+    Write(FailedFile),
 }
 
 impl Faults {
@@ -48,14 +50,14 @@ impl Faults {
     }
 
     /// Forgets a failed write, because a later one has succeeded.
-    pub(crate) fn on_written(&mut self, file: StateFile) {
+    pub(crate) fn on_written(&mut self, file: FailedFile) {
         self.0.remove(&Key::Write(file));
     }
 
     /// The faults that still count, each with its age.
     pub(crate) fn recent(&self, now: Instant) -> impl Iterator<Item = (Duration, &Fault)> {
         let memory = |fault: &Fault| match fault {
-            Fault::WriteFailed(StateFile::Snapshot, _) => SNAPSHOT_FAULT_MEMORY,
+            Fault::WriteFailed(FailedFile::Snapshot, _) => SNAPSHOT_FAULT_MEMORY,
             _ => FAULT_MEMORY,
         };
         let all = self.0.values().map(move |(at, fault)| (now.since(*at), fault));

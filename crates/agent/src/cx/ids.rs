@@ -30,6 +30,8 @@ pub(crate) enum FileOwner {
     Instances,
     Catalog,
     Readers,
+    Drains,
+    Departures,
 }
 
 /// Part that talks in calls.
@@ -103,6 +105,8 @@ impl FileOwner {
             FileOwner::Instances,
             FileOwner::Catalog,
             FileOwner::Readers,
+            FileOwner::Drains,
+            FileOwner::Departures,
         ];
         all.get((id.0 >> 56) as usize).copied()
     }

@@ -13,6 +13,7 @@ pub(crate) mod ids;
 pub(crate) mod log;
 pub(crate) mod member_cache;
 pub(crate) mod request;
+pub(crate) mod state_file;
 pub(crate) mod telemetry;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -23,6 +24,7 @@ use self::effect::{Effect, ReplyTo};
 use self::ids::Ids;
 use self::log::Log;
 use self::member_cache::MemberCache;
+use self::state_file::StateFiles;
 use self::telemetry::Telemetry;
 use crate::config::{LogFormat, Settings};
 use crate::cx::faults::Faults;
@@ -32,6 +34,7 @@ use crate::io::{Clock, Outbox};
 use crate::limits::ORDINARY_INTERVAL;
 use crate::model::contact::StaleReason;
 use crate::model::peer::PeerMessage;
+use crate::model::service::Services;
 use villein_core::internal::catalog::Lists;
 use villein_core::io::StreamId;
 
@@ -41,6 +44,7 @@ use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::command::Command;
 use villein_core::note::Level;
+use villein_core::time::{Duration, Instant};
 
 /// Context of a part while it handles something.
 pub(crate) struct Cx<'a> {
@@ -49,7 +53,11 @@ pub(crate) struct Cx<'a> {
     pub(crate) node: &'a Node,
     /// Why the member list may be wrong.
     pub(crate) stale: Option<StaleReason>,
-    /// The instances that the tags of the members do not carry.
+    /// Why members or their tags may be missing. One that is only awaited is not: it keeps its place from the snapshot.
+    pub(crate) incomplete: Option<StaleReason>,
+    /// The instances of all hosts.
+    pub(crate) services: &'a Services,
+    /// The catalog's part of them, for its versions and sizes.
     pub(crate) lists: &'a Lists,
     /// Whether none of them is missing because this agent has just started.
     pub(crate) knows_instances: bool,
@@ -57,6 +65,7 @@ pub(crate) struct Cx<'a> {
     pub(crate) member_cache: &'a mut MemberCache,
     pub(crate) counters: &'a mut Counters,
     pub(crate) faults: &'a mut Faults,
+    pub(crate) state_files: &'a mut StateFiles,
     pub(crate) ids: &'a mut Ids,
     pub(crate) log: &'a mut Log,
     pub(crate) telemetry: &'a mut Telemetry,
@@ -70,9 +79,9 @@ impl Cx<'_> {
         self.node.changes() + self.lists.changes()
     }
 
-    /// Why the instances of services may be wrong.
+    /// Why the instances of services may be wrong. Files, DNS, HTTP and the Consul API all wait for this one condition.
     pub(crate) fn stale_services(&self) -> Option<StaleReason> {
-        self.stale.or((!self.knows_instances).then_some(StaleReason::AwaitingInstances))
+        self.incomplete.or((!self.knows_instances).then_some(StaleReason::AwaitingInstances))
     }
 
     /// Appends a line to the log. The caller escapes the parts of `text` that come from outside.
@@ -105,6 +114,17 @@ impl Cx<'_> {
             let text = format!("Invalid token from {from} ({total} so far)");
             self.log(Level::Warn, "agent.ipc", &text);
         }
+    }
+
+    /// Measured time since the host has booted, including any sleep.
+    pub(crate) fn uptime(&self) -> Duration {
+        self.clock.now.since(Instant::ORIGIN).saturating_add(self.settings.uptime_ahead.unwrap_or_default())
+    }
+
+    /// ID of the boot from which [`uptime`](Cx::uptime) counts; `None` if its values mean nothing to the next agent.
+    pub(crate) fn uptime_origin(&self) -> Option<&str> {
+        Some(&*self.settings.process_env.boot)
+            .filter(|boot| !boot.is_empty() && self.settings.uptime_ahead.is_some())
     }
 
     /// Prints a state or an error: `==> text` (agent.md 1.1), with control characters escaped.

@@ -8,12 +8,14 @@ use super::ids::Ids;
 use super::log::Log;
 use super::member_cache::MemberCache;
 use super::request::{RequestId, Response};
+use super::state_file::StateFiles;
 use super::telemetry::Telemetry;
 use crate::config::decoder::decode;
 use crate::config::entry::{check, entries, service};
 use crate::config::setup::Setup;
 use crate::config::{Config, Machine, Settings};
 use crate::io::{Action, ChildId, Clock, Conn, Outbox, Spawn};
+use crate::model::service::Services;
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
 use villein_core::Node;
@@ -31,9 +33,11 @@ pub(crate) struct TestCx {
     pub(crate) clock: Clock,
     pub(crate) settings: Settings,
     pub(crate) counters: Counters,
+    pub(crate) state_files: StateFiles,
     pub(crate) effects: VecDeque<Effect>,
     pub(crate) out: Outbox,
     pub(crate) lists: Lists,
+    services: Services,
     node: Node,
     member_cache: MemberCache,
     faults: Faults,
@@ -64,8 +68,10 @@ impl TestCx {
             out,
             node: Node::new(settings.node.clone(), [1; 32], Restored::default(), Instant::ORIGIN),
             lists: Lists::default(),
+            services: Services::default(),
             member_cache: MemberCache::default(),
             faults: Faults::default(),
+            state_files: StateFiles::default(),
             ids: Ids::default(),
             log,
             telemetry: Telemetry::new(&settings),
@@ -79,11 +85,14 @@ impl TestCx {
             settings: &self.settings,
             node: &self.node,
             stale: None,
+            incomplete: None,
+            services: &self.services,
             lists: &self.lists,
             knows_instances: true,
             member_cache: &mut self.member_cache,
             counters: &mut self.counters,
             faults: &mut self.faults,
+            state_files: &mut self.state_files,
             ids: &mut self.ids,
             log: &mut self.log,
             telemetry: &mut self.telemetry,

@@ -52,3 +52,28 @@ pub(crate) const CATALOG_WRITE_DELAY: Duration = Duration::from_secs(1);
 
 /// Time in which the changes of one host's instances share an entry of the history.
 pub(crate) const HISTORY_MERGE: Duration = Duration::from_secs(5);
+
+/// Time for which the drain of an absent instance waits for its return. It covers a working day of maintenance.
+pub(crate) const ABSENT_DRAIN: Duration = Duration::from_hours(24);
+
+/// Drains of absent instances: as many as a host can lose at once.
+pub(crate) const ABSENT_DRAINS: usize = 256;
+
+/// Seconds by which the announced end of a drain may be off. Two clocks that are read in whole seconds differ by less.
+pub(crate) const CLOCK_STEP: u64 = 2;
+
+/// The end of the year 9999, in seconds since 1970. No release reads a later end of a drain.
+pub(crate) const LAST_DATE: i64 = 253_402_300_799;
+
+/// Time that a restart of the agent adds to a TTL, for the renewals that were refused or not stored.
+pub(crate) const TTL_RESTART_GRACE: Duration = Duration::from_secs(10);
+
+/// Shortest time between two writes that only renewals cause. The grace above must exceed it.
+pub(crate) const TTL_STORE_PAUSE: Duration = Duration::from_secs(5);
+
+/// Longest time between two ticks while a TTL runs, and the delay of a tick that counts as a stall of the agent.
+pub(crate) const TTL_TICK: Duration = Duration::from_secs(1);
+pub(crate) const TTL_STALL: Duration = Duration::from_millis(250);
+
+/// Time that a stall adds beyond its measured length, because it may have begun right after the previous tick.
+pub(crate) const TTL_STALL_GRACE: Duration = TTL_TICK;

@@ -12,10 +12,19 @@ pub(crate) const DRAINED: &str = "drained";
 pub const INSTANCE_MARK: char = '@';
 
 /// A drain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Drain {
     /// Its end, in seconds since 1970-01-01 00:00 UTC; `None` if an operator ends it.
     pub(crate) until: Option<i64>,
+}
+
+/// A deliberate removal of instances, which ends their drains.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Removal {
+    /// The registration with this ID.
+    Registration(String),
+    /// The container whose ID has this [`fingerprint`].
+    Container(u64),
 }
 
 impl fmt::Display for Drain {
@@ -28,10 +37,6 @@ impl fmt::Display for Drain {
 }
 
 impl Drain {
-    pub(crate) fn has_expired(self, unix_seconds: i64) -> bool {
-        self.until.is_some_and(|until| until <= unix_seconds)
-    }
-
     /// Reads the first reason of a tag. `None` if it is no drain.
     pub(crate) fn read(text: &str) -> Option<Drain> {
         let first = text.split("; ").next()?;
@@ -46,6 +51,12 @@ impl Drain {
         let until = days_to(year, month, day) * DAY + hour * 3600 + minute * 60 + second;
         (is_date && is_time).then_some(Drain { until: Some(until) })
     }
+}
+
+/// A short form of the ID of a boot or a container (FNV-1a). It is stored with drains, so it must never change.
+pub(crate) fn fingerprint(id: &str) -> u64 {
+    id.bytes()
+        .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
 fn numbers(text: &str, separator: char) -> Option<[i64; 3]> {

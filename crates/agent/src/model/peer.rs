@@ -3,6 +3,7 @@
 //! The encoding is postcard, which is positional: new variants go last, and a new field needs a new message.
 
 use crate::io::{ChildStatus, raw};
+use crate::model::outages::Outages;
 use crate::model::problem::Problem;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -95,6 +96,10 @@ pub(crate) enum PeerMessage<'a> {
     Reported(Box<HostReport>),
     /// A request of the catalog, or its response. Only for members that have one.
     Catalog(#[serde(serialize_with = "raw")] &'a [u8]),
+    /// Asks for the failed hosts and vanished services. Only for members whose report has a digest of them as its trailer.
+    ListOutages,
+    /// The answer to that.
+    Outages(Outages),
 }
 
 /// A duty in the configuration of a host, or a lock that is stuck there.
@@ -291,7 +296,7 @@ impl PeerMessage<'_> {
 }
 
 /// The report of an agent about its host. A new field needs a new message.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HostReport {
     pub(crate) version: String,
     /// Its time of day, in seconds since 1970.

@@ -1,8 +1,8 @@
 //! Converts members, events and coordinates of the node to RPC records.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use villein_core::coordinate::Coordinate;
-use villein_core::member::{Event, Member};
+use villein_core::member::{Event, Member, Status, Versions, WireAddr};
 use villein_rpc::{Record, response as rpc};
 
 /// Highest protocol version of Serf's membership layer (gossip.md 3.6).
@@ -11,15 +11,11 @@ const PROTOCOL_MAX: u8 = 5;
 /// Makes a member record (rpc.md 6.4). Every IPv4 address has 4 bytes here, even if the member announces it with 16.
 /// Clients understand both forms.
 pub(crate) fn of_member(member: &Member) -> rpc::Member {
-    let addr = match member.addr.ip() {
-        IpAddr::V4(v4) => v4.octets().to_vec(),
-        IpAddr::V6(v6) => v6.octets().to_vec(),
-    };
     let [protocol_min, protocol_max, protocol_cur, delegate_min, delegate_max, delegate_cur] =
         member.versions.0;
     rpc::Member {
         name: member.name.clone(),
-        addr,
+        addr: octets(member.addr.ip()),
         port: member.port,
         tags: member.tags.clone(),
         status: member.status.name().into(),
@@ -30,6 +26,48 @@ pub(crate) fn of_member(member: &Member) -> rpc::Member {
         delegate_min,
         delegate_max,
         delegate_cur,
+    }
+}
+
+/// An address as a member record has it.
+pub(crate) fn octets(ip: IpAddr) -> Vec<u8> {
+    match ip {
+        IpAddr::V4(v4) => v4.octets().to_vec(),
+        IpAddr::V6(v6) => v6.octets().to_vec(),
+    }
+}
+
+/// The status in a member record.
+pub(crate) fn status(record: &rpc::Member) -> Status {
+    let all = [Status::Alive, Status::Leaving, Status::Left, Status::Failed];
+    all.into_iter().find(|status| record.status == status.name()).unwrap_or(Status::None)
+}
+
+/// The inverse of [`of_member`], for clients.
+pub(crate) fn to_member(record: &rpc::Member) -> Member {
+    let rpc::Member {
+        protocol_min,
+        protocol_max,
+        protocol_cur,
+        delegate_min,
+        delegate_max,
+        delegate_cur,
+        ..
+    } = *record;
+    Member {
+        name: record.name.clone(),
+        addr: WireAddr::from_ip(record.ip().unwrap_or(Ipv4Addr::UNSPECIFIED.into())),
+        port: record.port,
+        tags: record.tags.clone(),
+        status: status(record),
+        versions: Versions([
+            protocol_min,
+            protocol_max,
+            protocol_cur,
+            delegate_min,
+            delegate_max,
+            delegate_cur,
+        ]),
     }
 }
 

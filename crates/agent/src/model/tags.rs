@@ -4,7 +4,6 @@
 //! if they do not fit.
 
 use super::drain::is_drain;
-use crate::model::service::endpoint::INSTANCE_TAG;
 use crate::model::service::{self, SERVICES, Service};
 use std::collections::BTreeMap;
 use villein_core::limits::META;
@@ -14,6 +13,9 @@ use villein_core::wire::serf::encode_meta;
 
 /// Value of [`UNAVAILABLE_TAG`] when there is no room for more.
 pub(crate) const SHORT: &str = "yes";
+
+/// Tag that says which instance a record for a template stands for. It is never gossiped, and never shown.
+pub(crate) const INSTANCE_TAG: &str = "villein_instance";
 
 /// Whether only the agent sets the tag with this name.
 pub fn is_reserved(name: &[u8]) -> bool {

@@ -7,13 +7,12 @@
 use super::status::history::{ChangeKind, History};
 use super::why::journal::{Journal, SavedRecord};
 use crate::cx::Cx;
-use crate::cx::ids::FileOwner;
-use crate::io::{Contents, FileContents, FileId, FileOp};
+use crate::cx::state_file::{Outcome, StateFile};
+use crate::io::{FileContents, FileId};
 use crate::limits::HISTORY_WRITE_PAUSE;
 use crate::model::moment::Moment;
 use crate::ops::Input;
 use serde::{Deserialize, Serialize};
-use std::path::PathBuf;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -23,9 +22,8 @@ const MAGIC: &[u8] = b"villein history 1\n";
 
 #[derive(Debug, Default)]
 pub(crate) struct HistoryFile {
-    path: Option<PathBuf>,
-    /// The operation that reads the file of the previous run. Nothing is written before it ends.
-    reading: Option<FileId>,
+    /// Whether the file of the previous run has been read. Nothing is written before that.
+    is_read: bool,
     /// [`History::revision`] at the last write.
     saved_revision: u64,
     /// Earliest time of the next write.
@@ -44,52 +42,44 @@ impl HistoryFile {
     #[inline]
     pub(crate) fn handle(&mut self, input: Input, history: &History, journal: &Journal, cx: &mut Cx<'_>) {
         match input {
-            Input::Start => self.start(cx),
+            Input::Start => {
+                StateFile::History.open(cx.settings.answers_http, cx);
+            }
             Input::Tick if self.next_write <= cx.clock.now => self.flush(history, journal, cx),
             Input::Exit => self.flush(history, journal, cx),
             _ => {}
         }
     }
 
-    /// Begins to read the file. One that was copied from another host is removed instead.
-    fn start(&mut self, cx: &mut Cx<'_>) {
-        self.path = cx.settings.state_file("history").filter(|_| cx.settings.answers_http);
-        let Some(path) = self.path.clone() else { return };
-        let id = cx.ids.new_file(FileOwner::History);
-        cx.out.file(id, path, if cx.settings.is_state_copied { FileOp::Remove } else { FileOp::Read });
-        self.reading = Some(id);
-    }
-
-    /// A missing or damaged file counts as empty. A failed write is not repeated before the next change.
+    /// A missing or damaged file counts as empty.
     pub(crate) fn on_file(
         &mut self,
         id: FileId,
         result: &Result<Option<FileContents>, &str>,
         history: &mut History,
         journal: &mut Journal,
-        cx: &Cx<'_>,
+        cx: &mut Cx<'_>,
     ) {
-        if self.reading.take_if(|reading| *reading == id).is_some()
-            && let Ok(Some(FileContents(file))) = result
-            && let Some(saved) = Saved::decode(file)
-        {
+        let Some(Outcome::Read(file)) = StateFile::History.on_file(id, result, cx) else { return };
+        self.is_read = true;
+        if let Some(saved) = file.and_then(Saved::decode) {
             let is_alive = |name: &Text| cx.node.member(name).is_some_and(|one| one.status == Status::Alive);
             saved.restore(history, journal, is_alive, (cx.clock.now, cx.clock.unix_seconds));
         }
     }
 
     pub(crate) fn deadline(&self, history: &History) -> Option<Instant> {
-        let is_outdated =
-            self.path.is_some() && self.reading.is_none() && self.saved_revision != history.revision();
+        let is_outdated = self.is_read && self.saved_revision != history.revision();
         is_outdated.then_some(self.next_write)
     }
 
     /// Writes the file now, if it lacks a change.
     fn flush(&mut self, history: &History, journal: &Journal, cx: &mut Cx<'_>) {
-        let Some(path) = self.deadline(history).and_then(|_| self.path.clone()) else { return };
+        if self.deadline(history).is_none() {
+            return;
+        }
         let file = Saved::new(history, journal, (cx.clock.now, cx.clock.unix_seconds)).encode();
-        let id = cx.ids.new_file(FileOwner::History);
-        cx.out.file(id, path, FileOp::Keep(Contents(&file)));
+        StateFile::History.write(file, cx);
         (self.saved_revision, self.next_write) = (history.revision(), cx.clock.now + HISTORY_WRITE_PAUSE);
     }
 }

@@ -4,29 +4,33 @@
 //! one list ([`Ops`]), and each part that has timers or a file has `handle(input, cx)` and `deadline()`. The agent routes
 //! requests and answers to their owners itself.
 
-pub(crate) mod catalog_watch;
+pub(crate) mod catalog_file;
 pub(crate) mod catch_up;
 pub(crate) mod discovery;
 pub(crate) mod doctor;
 pub(crate) mod drain;
 pub(crate) mod history_file;
+pub(crate) mod service_events;
 pub(crate) mod status;
 pub(crate) mod why;
 
-use self::catalog_watch::CatalogWatch;
+use self::catalog_file::CatalogFile;
 use self::catch_up::CatchUp;
 use self::discovery::Discovery;
 use self::doctor::Doctor;
 use self::drain::{DrainBarrier, Parts};
 use self::history_file::HistoryFile;
+use self::service_events::ServiceEvents;
+use self::status::departures::Departures;
 use self::status::history::History;
-use self::status::services::Departures;
 use self::status::{LocalState, StatusCollector};
 use self::why::Why;
 use self::why::journal::Journal;
 use crate::config::Settings;
 use crate::cx::Cx;
 use crate::features::Features;
+use crate::io::Clock;
+use crate::model::service::changes::Change;
 use villein_core::internal::earliest;
 use villein_core::time::Instant;
 
@@ -51,19 +55,20 @@ pub(crate) enum Input {
 #[derive(Debug)]
 pub(crate) struct Ops {
     pub(crate) catch_up: CatchUp,
-    pub(crate) catalog_watch: CatalogWatch,
+    pub(crate) catalog_file: CatalogFile,
     pub(crate) doctor: Doctor,
     pub(crate) history_file: HistoryFile,
     pub(crate) discovery: Discovery,
     pub(crate) local: LocalState,
     pub(crate) drain: DrainBarrier,
+    pub(crate) departures: Departures,
 
     // These only answer requests, or record what they are given.
     pub(crate) status: StatusCollector,
     pub(crate) why: Why,
+    pub(crate) service_events: ServiceEvents,
     pub(crate) history: History,
     pub(crate) journal: Journal,
-    pub(crate) departures: Departures,
 }
 
 /// Seeds for the operations that need randomness.
@@ -105,7 +110,7 @@ impl Ops {
     pub(crate) fn new(settings: &Settings, seeds: &Seeds) -> Ops {
         Ops {
             catch_up: CatchUp::default(),
-            catalog_watch: CatalogWatch::default(),
+            catalog_file: CatalogFile::default(),
             doctor: Doctor::new(seeds.doctor),
             history_file: HistoryFile::default(),
             discovery: Discovery::new(seeds.index),
@@ -113,6 +118,7 @@ impl Ops {
             drain: DrainBarrier::default(),
             status: StatusCollector::default(),
             why: Why::new(seeds.why),
+            service_events: ServiceEvents::default(),
             history: History::default(),
             journal: Journal::new(settings.node.name.clone()),
             departures: Departures::default(),
@@ -122,22 +128,42 @@ impl Ops {
     /// Gives all operations an input, each with the other parts that it works on.
     #[inline]
     pub(crate) fn handle(&mut self, input: Input, features: &mut Features, cx: &mut Cx<'_>) {
-        self.catch_up.handle(input, cx);
-        self.catalog_watch.handle(input, cx);
+        self.catch_up.handle(input, &mut self.service_events, cx);
+        self.catalog_file.handle(input, &mut self.service_events, cx);
         self.doctor.handle(input, view_of!(self, features), cx);
         self.history_file.handle(input, &self.history, &self.journal, cx);
         self.discovery.handle(input, cx);
         self.local.handle(input, cx);
+        self.departures.handle(input, cx);
         self.drain.handle(input, &mut Parts { features, discovery: &mut self.discovery }, cx);
+    }
+
+    /// Gives a change of the view of services to the operations that follow it.
+    pub(crate) fn on_change(&mut self, change: &Change<'_>, clock: Clock) {
+        self.service_events.on_change(change);
+        self.discovery.index.on_change(change, clock.unix_seconds);
+        // What an agent loads at its start has not changed then.
+        if self.service_events.is_ready() {
+            self.history.on_change(change, clock.now);
+        }
+    }
+
+    /// Whether `service-change` events are due. They wait for the files that say what listeners know.
+    #[inline]
+    pub(crate) fn has_service_events(&self) -> bool {
+        self.service_events.has_backlog() && self.catch_up.is_read() && self.catalog_file.is_read()
     }
 
     /// When the first operation needs a tick at the latest.
     #[inline]
     pub(crate) fn deadline(&self) -> Option<Instant> {
         earliest([
+            self.has_service_events().then_some(Instant::ORIGIN),
+            self.catalog_file.deadline(),
             self.doctor.deadline(),
             self.history_file.deadline(&self.history),
             self.local.deadline(),
+            self.departures.deadline(),
             self.drain.deadline(),
         ])
     }

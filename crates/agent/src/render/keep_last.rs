@@ -5,12 +5,14 @@
 //!
 //! Invariant: an instance that is drained, or whose host has left or shuts down, is never kept.
 
+use super::record;
 use super::selector::{Choice, Chosen};
 use crate::model::host::Host;
-use crate::model::service::{State, endpoint};
+use crate::model::records::status;
+use crate::model::service::{Instance, ServiceName, Services, State};
 use crate::model::tags::UNAVAILABLE_TAG;
 use std::collections::{BTreeMap, BTreeSet};
-use villein_core::internal::catalog::Lists;
+use villein_core::member::Status;
 use villein_rpc::response::Member;
 
 /// The instances to keep, by service. They look as if they were in service.
@@ -18,28 +20,31 @@ pub(crate) fn instances(
     choice: &Choice,
     chosen: &Chosen,
     members: &[Member],
-    lists: &Lists,
-) -> BTreeMap<String, Vec<Host>> {
+    services: &Services,
+) -> BTreeMap<ServiceName, Vec<Host>> {
     let in_service = chosen.services.iter().filter(|(_, host)| host.takes_work());
-    let mut served: BTreeSet<&[u8]> = in_service.map(|(name, _)| name.as_bytes()).collect();
+    let mut served: BTreeSet<_> = in_service.map(|(name, _)| ServiceName(name.as_bytes())).collect();
     if chosen.members.iter().any(Host::takes_work) {
-        served.extend(choice.service().map(|name| &**name));
+        served.extend(choice.service().map(|name| ServiceName(&**name)));
     }
-    let is_alive = |member: &Member| member.status == "alive";
+    let is_alive = |member: &Member| status(member) == Status::Alive;
     let taken: BTreeSet<_> = members.iter().filter(|member| is_alive(member)).map(Member::ip).collect();
-    let mut kept = BTreeMap::<String, Vec<Host>>::new();
+    let mut kept = BTreeMap::<ServiceName, Vec<Host>>::new();
     for member in members {
-        let has_failed = member.status == "failed" && !taken.contains(&member.ip());
+        let has_failed = status(member) == Status::Failed && !taken.contains(&member.ip());
         if !(is_alive(member) || has_failed) || !is_out_only_for_checks(member) {
             continue;
         }
-        for mut one in endpoint::of(member, lists, |name| !served.contains(name)) {
+        let unserved = services
+            .on(&member.name)
+            .filter(|one| !served.contains(&ServiceName(one.service().0.as_bytes())));
+        for mut one in unserved.map(Instance::endpoint) {
             if matches!(one.service.state, State::Well | State::Ill) {
                 one.service.state = State::Well;
-                let mut member = one.on(member);
+                let mut member = record::of(&one, member);
                 member.tags.remove(UNAVAILABLE_TAG.as_bytes());
                 if choice.matches_when_alive(&member) {
-                    kept.entry(one.service.name).or_default().push(Host { member, rtt_ms: None });
+                    ServiceName(one.service.name).entry(&mut kept).push(Host { member, rtt_ms: None });
                 }
             }
         }
@@ -62,9 +67,9 @@ fn is_out_only_for_checks(member: &Member) -> bool {
 }
 
 /// Adds kept instances to the lists of their services. Templates do not see the other entries there.
-pub(crate) fn add(choice: &Choice, chosen: &mut Chosen, kept: &BTreeMap<String, Vec<Host>>) {
-    for (name, hosts) in kept {
-        if choice.service().is_some_and(|own| **own == *name.as_bytes()) {
+pub(crate) fn add(choice: &Choice, chosen: &mut Chosen, kept: &BTreeMap<ServiceName, Vec<Host>>) {
+    for (ServiceName(name), hosts) in kept {
+        if choice.is_for(name) {
             chosen.members.clone_from(hosts);
         }
         chosen.services.extend(hosts.iter().map(|host| (name.clone(), host.clone())));
@@ -78,6 +83,7 @@ mod tests {
     use crate::render::Form;
     use crate::render::template::Template;
     use crate::render::tests::host;
+    use villein_core::internal::catalog::Lists;
     use villein_rpc::request::MemberFilter;
 
     /// Each member is its status, the sign of its service `web`, and why it is out of service. All have a healthy `api`.
@@ -94,7 +100,7 @@ mod tests {
         let choice = Choice::new(&filter, service.map(Into::into).as_ref()).expect("it is valid");
         let form = Form::Template(Template { name: "t".to_owned(), text: text.to_owned() });
         let mut chosen = choice.of(&form, &members, |_| None);
-        let kept = instances(&choice, &chosen, &members, &Lists::default());
+        let kept = instances(&choice, &chosen, &members, &Services::of_records(&members, &Lists::default()));
         add(&choice, &mut chosen, &kept);
         let contents = form.render_chosen(&chosen, &Host::default(), None).expect("it works");
         String::from_utf8(contents.bytes).expect("it is text")

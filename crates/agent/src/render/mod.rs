@@ -6,9 +6,11 @@
 mod ansible;
 pub(crate) mod duties;
 pub(crate) mod hosts;
+pub(crate) mod instances;
 pub(crate) mod keep_last;
 pub(crate) mod members;
 pub(crate) mod prometheus;
+pub(crate) mod record;
 pub(crate) mod selector;
 pub(crate) mod template;
 

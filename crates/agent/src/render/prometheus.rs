@@ -1,8 +1,8 @@
 //! Targets for Prometheus, as its `file_sd_configs` and `http_sd_configs` read them: one group for each member.
 
+use super::record::identity;
 use super::{Contents, OWN_PORT, json};
 use crate::model::host::Host;
-use crate::model::service::endpoint::identity;
 use crate::model::tags::is_reserved;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;

@@ -1,13 +1,13 @@
 //! Which members a file is made of: those that its expressions match, or the hosts of one service.
 
-use super::Form;
+use super::{Form, record};
 use crate::model::filter::Filter;
 use crate::model::host::Host;
-use crate::model::service;
-use crate::model::service::endpoint::{self, INSTANCE_TAG};
+use crate::model::records::status;
+use crate::model::service::{self, Health, Instance, ServiceName, Services};
 use crate::model::tags::UNAVAILABLE_TAG;
 use std::collections::BTreeSet;
-use villein_core::internal::catalog::Lists;
+use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::Member;
@@ -49,6 +49,11 @@ impl Choice {
         self.service.as_ref()
     }
 
+    /// Whether it chooses the hosts of this service.
+    pub(crate) fn is_for(&self, service: impl AsRef<[u8]>) -> bool {
+        self.service.as_ref().is_some_and(|own| ServiceName(own).is(service))
+    }
+
     /// The member as it is chosen; `None` if it is not.
     pub fn member(&self, member: &Member) -> Option<Member> {
         match &self.service {
@@ -60,81 +65,89 @@ impl Choice {
     /// Whether the expressions match this member, or would if it had not failed.
     pub(super) fn matches_when_alive(&self, member: &Member) -> bool {
         self.filter.matches_record(member)
-            || member.status == "failed"
+            || status(member) == Status::Failed
                 && self.filter.matches_record(&Member { status: "alive".into(), ..member.clone() })
     }
 
     /// The instances of its service on a member that the expressions match; the member itself if it names no service.
-    pub fn instances(&self, member: &Member, lists: &Lists) -> Vec<Member> {
-        let Some(name) = &self.service else { return self.member(member).into_iter().collect() };
-        let all = endpoint::of(member, lists, |service| *service == **name);
-        all.iter().map(|one| one.on(member)).filter(|record| self.filter.matches_record(record)).collect()
+    pub(crate) fn records(&self, member: &Member, services: &Services) -> Vec<Member> {
+        if self.service.is_none() {
+            return self.member(member).into_iter().collect();
+        }
+        let own = announced(member, services).filter(|one| self.is_for(one.service().0));
+        own.map(|one| record::of(&one.endpoint(), member))
+            .filter(|record| self.filter.matches_record(record))
+            .collect()
     }
 
     /// The member once, at its own address, if the expressions match any of its instances.
-    fn host(&self, member: &Member, lists: &Lists) -> Option<Member> {
-        let is_out = |record: &Member| record.tags.contains_key(UNAVAILABLE_TAG.as_bytes());
-        let mut best = self.instances(member, lists).into_iter().min_by_key(is_out)?;
-        best.tags.remove(INSTANCE_TAG.as_bytes());
+    fn host(&self, member: &Member, services: &Services) -> Option<Member> {
+        let mut best =
+            self.records(member, services).into_iter().min_by_key(|record| !is_in_service(record))?;
+        best.tags.retain(|name, _| !record::is_identity(name));
         Some(Member { addr: member.addr.clone(), ..best })
     }
+}
 
-    /// Chooses for a file of this form, by the tags of the members alone. `rtt_ms` tells the distance to a member.
-    pub fn of<'a>(
-        &self,
-        form: &Form,
-        members: impl IntoIterator<Item = &'a Member>,
-        rtt_ms: impl FnMut(&Text) -> Option<f64>,
-    ) -> Chosen {
-        let mut chosen = self.among(form, members, &Lists::default(), rtt_ms);
-        for host in chosen.members.iter_mut().chain(chosen.services.iter_mut().map(|(_, host)| host)) {
-            host.member.tags.remove(INSTANCE_TAG.as_bytes());
-        }
-        chosen
-    }
+/// Whether a member has an instance that the choice matches, and that is in service.
+pub fn serves(choice: &Choice, member: &Member, services: &Services) -> bool {
+    choice.records(member, services).iter().any(is_in_service)
+}
 
-    /// Chooses for a file of this form. Templates and targets list instances, and the other forms hosts.
-    pub fn among<'a>(
-        &self,
-        form: &Form,
-        members: impl IntoIterator<Item = &'a Member>,
-        lists: &Lists,
-        mut rtt_ms: impl FnMut(&Text) -> Option<f64>,
-    ) -> Chosen {
-        let mentions = |word| matches!(form, Form::Template(template) if template.text.contains(word));
-        let (wants_services, wants_all) = (mentions("services"), mentions("all_services"));
-        // A template can show a distance without naming it, as with `to_json`.
-        let wants_rtt = matches!(form, Form::Template(_));
-        let (mut chosen, mut taken) = (Chosen::default(), BTreeSet::new());
-        for member in members {
-            if matches!(form, Form::Prometheus { .. }) && *member.status == *b"alive" {
-                taken.insert(member.ip());
-            }
-            let mut known = None;
-            let mut host = |member: Member| Host {
-                rtt_ms: *known.get_or_insert_with(|| wants_rtt.then(|| rtt_ms(&member.name)).flatten()),
-                member,
-            };
-            if matches!(form, Form::Template(_) | Form::Prometheus { .. }) {
-                chosen.members.extend(self.instances(member, lists).into_iter().map(&mut host));
-            } else {
-                chosen.members.extend(self.host(member, lists).map(&mut host));
-            }
-            for one in if wants_services { endpoint::of(member, lists, |_| true) } else { Vec::new() } {
-                let (mut member, service) = (one.on(member), one.service);
-                if self.filter.matches_record(&member) {
-                    chosen.services.push((service.name, host(member)));
-                } else if wants_all && self.matches_when_alive(&member) {
-                    // A failed host contributes only the name of its service.
-                    member.tags.insert(UNAVAILABLE_TAG.into(), "failed".into());
-                    chosen.services.push((service.name, host(member)));
-                }
+/// The operator's expression decides which statuses count.
+fn is_in_service(record: &Member) -> bool {
+    Health::of_host(Status::Alive, &record.tags).gets_traffic()
+}
+
+/// Includes the instances of a host that has left, because it keeps its name in a hosts file while it reboots.
+fn announced<'a>(member: &Member, services: &'a Services) -> impl Iterator<Item = Instance<'a>> {
+    services.provider(&member.name).into_iter().flat_map(|provider| provider.announced())
+}
+
+/// Chooses for a file of this form. Templates and targets list instances, and the other forms hosts. `rtt_ms` gives the
+/// distance to a member.
+pub fn choose(
+    choice: &Choice,
+    form: &Form,
+    members: &[Member],
+    services: &Services,
+    mut rtt_ms: impl FnMut(&Text) -> Option<f64>,
+) -> Chosen {
+    let mentions = |word| matches!(form, Form::Template(template) if template.text.contains(word));
+    let (wants_services, wants_all) = (mentions("services"), mentions("all_services"));
+    // A template can show a distance without naming it, as with `to_json`.
+    let wants_rtt = matches!(form, Form::Template(_));
+    let (mut chosen, mut taken) = (Chosen::default(), BTreeSet::new());
+    for member in members {
+        if matches!(form, Form::Prometheus { .. }) && status(member) == Status::Alive {
+            taken.insert(member.ip());
+        }
+        let mut known = None;
+        let mut host = |member: Member| Host {
+            rtt_ms: *known.get_or_insert_with(|| wants_rtt.then(|| rtt_ms(&member.name)).flatten()),
+            member,
+        };
+        if matches!(form, Form::Template(_) | Form::Prometheus { .. }) {
+            chosen.members.extend(choice.records(member, services).into_iter().map(&mut host));
+        } else {
+            chosen.members.extend(choice.host(member, services).map(&mut host));
+        }
+        for one in announced(member, services).take_while(|_| wants_services).map(Instance::endpoint) {
+            let (mut member, service) = (record::of(&one, member), one.service);
+            if choice.filter.matches_record(&member) {
+                chosen.services.push((service.name, host(member)));
+            } else if wants_all && choice.matches_when_alive(&member) {
+                // A failed host contributes only the name of its service.
+                member.tags.insert(UNAVAILABLE_TAG.into(), "failed".into());
+                chosen.services.push((service.name, host(member)));
             }
         }
-        // A live member's metrics would be attributed to a failed one with the same address, even if it is not chosen.
-        chosen.members.retain(|host| *host.member.status != *b"failed" || !taken.contains(&host.member.ip()));
-        chosen
     }
+    // A live member's metrics would be attributed to a failed one with the same address, even if it is not chosen.
+    chosen
+        .members
+        .retain(|host| status(&host.member) != Status::Failed || !taken.contains(&host.member.ip()));
+    chosen
 }
 
 #[cfg(test)]

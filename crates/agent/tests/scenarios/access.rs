@@ -151,7 +151,7 @@ fn rpc_permissions_match_the_table() {
 #[test]
 fn awaiting_a_drain_needs_write_permission() {
     let mut request = Vec::new();
-    AnyRequest::AwaitDrain(request::Heed::default()).encode(7, &mut request);
+    AnyRequest::AwaitDrain(request::Heed::default().into()).encode(7, &mut request);
     for (changes, token, client, expected) in [
         (Changes::Anybody, "", (HOST, Caller::User(ALICE)), true),
         (Changes::Group, "", (HOST, Caller::User(RUNNER)), true),

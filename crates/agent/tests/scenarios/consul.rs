@@ -505,7 +505,7 @@ fn drain(cluster: &mut Cluster, service: &str, wait: fn(Heed) -> AnyRequest, tim
 }
 
 fn begin_drain(cluster: &mut Cluster, service: &str) -> Instant {
-    drain(cluster, service, AnyRequest::AwaitDrain, SECOND * 60)
+    drain(cluster, service, |heed| AnyRequest::AwaitDrain(heed.into()), SECOND * 60)
 }
 
 /// The blockers and notes of the drain, if it has ended.
@@ -680,7 +680,7 @@ fn a_drain_succeeds_despite_a_stuck_client_and_names_it() {
     {
         let cluster = &mut site();
         Client::connect(cluster, at, NEAR, "Host: localhost\r\nUser-Agent: stuck/1.0").get(cluster, WEB);
-        let began = drain(cluster, "web", AnyRequest::AwaitDrain, SECOND * timeout);
+        let began = drain(cluster, "web", |heed| AnyRequest::AwaitDrain(heed.into()), SECOND * timeout);
         let notes = wait_until(cluster, outcome);
         let took = cluster.now.since(began);
         assert!(expected.contains(&took.as_secs()), "{took:?}");

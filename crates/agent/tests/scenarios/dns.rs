@@ -54,7 +54,7 @@ fn read(answer: &[u8]) -> (RCODE, Vec<String>) {
 }
 
 /// Asks an agent for the addresses of a name below the domain.
-fn ask(cluster: &mut Cluster, at: usize, name: &str) -> (RCODE, Vec<String>) {
+pub(crate) fn ask(cluster: &mut Cluster, at: usize, name: &str) -> (RCODE, Vec<String>) {
     let from = SocketAddr::from(([127, 0, 0, 1], 5353));
     let bytes = question(&format!("{name}.cluster.internal"));
     cluster.give(at, Input::Datagram { socket: Socket::Dns, from, bytes: &bytes });

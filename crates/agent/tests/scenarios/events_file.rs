@@ -1,11 +1,13 @@
 //! Events and scripts that one agent leaves to the next, without a process.
 
+use crate::lab::cluster::{Cluster, config_of};
 use crate::lab::{Lab, config, handlers};
 use std::collections::BTreeMap;
 use villein_agent::internal::features::handlers::events_file;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{ChildStatus, Kill, Process};
 use villein_agent::limits::{EVENTS_FILE_DEAD, EVENTS_FILE_RETRY, HANDLER_INTERRUPTIONS};
+use villein_core::internal::Snapshot;
 use villein_core::rng::Rng;
 use villein_core::time::Duration;
 use villein_rpc::Request;
@@ -75,6 +77,26 @@ fn queued_events_resume_after_a_restart() {
     assert_eq!(next.spawned[0].1.stdin, b"p\n"[..].into());
     assert!(next.printed.contains("for 'user a', which outlived its agent, has exited"), "{}", next.printed);
     assert_eq!(next.events.len(), events_file::HEADER, "nothing is left");
+}
+
+#[test]
+fn queued_event_that_the_snapshot_lacks_runs_once() {
+    let mut killed = start(&["user=x"], b"");
+    fire(&mut killed, "a", b"p");
+    let mut cluster = Cluster::new([config_of("peer", 2)]);
+    let mut config = config();
+    config.handlers = handlers(&["user=x"]);
+    let next = cluster.start(config, Snapshot::default());
+    cluster.give(next, Input::EventsRead(&killed.events));
+    cluster.join(next, 0);
+    cluster.client(0, 1);
+    // The first has the Lamport time of the queued event, and the second is a new one.
+    for runs in [1, 2] {
+        let event = UserEvent { name: "a".into(), payload: Some(b"p".to_vec()), coalesce: false };
+        cluster.request(0, 1, 1, &Request::Event(event));
+        cluster.pass(Duration::from_secs(2));
+        assert_eq!(cluster.hosts[next].ran.len(), runs);
+    }
 }
 
 #[test]

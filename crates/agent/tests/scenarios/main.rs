@@ -21,5 +21,6 @@ mod replay;
 mod rpc_sessions;
 mod rpc_transcripts;
 mod send_failures;
+mod service_view;
 mod services;
 mod status;

@@ -323,8 +323,9 @@ fn service_change_handlers_get_each_change() {
     );
     assert_eq!(
         heard(&|all| all.request(1, CLIENT, 1, &Request::Leave)),
-        "s1 127.0.0.2 db 5432 gone\ns1 127.0.0.2 web 80 gone\n"
+        "s1 127.0.0.2 db 5432 out\ns1 127.0.0.2 web 80 out\n"
     );
+    assert_eq!(heard(&|_| {}), "s1 127.0.0.2 db 5432 gone\ns1 127.0.0.2 web 80 gone\n");
     assert!(contains(get(&mut cluster, "/v1/events").as_bytes(), b"\"type\":\"service-change\""));
 }
 

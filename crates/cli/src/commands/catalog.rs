@@ -1,7 +1,7 @@
 //! Fetches the members together with the instances that their tags do not carry.
 
 use villein_agent::internal::client::instances;
-use villein_core::internal::catalog::Lists;
+use villein_agent::internal::model::service::Services;
 use villein_rpc::internal::{AnyRequest, Instances, InstancesOf, call};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{Listing, Member, Stats};
@@ -11,8 +11,8 @@ use villein_rpc::{Client, RpcError, Text};
 pub(super) struct Catalog {
     /// Sorted by name.
     pub(super) members: Vec<Member>,
-    pub(super) lists: Lists,
-    /// Live members that do not see the instances in `lists`.
+    pub(super) services: Services,
+    /// Live members that do not see the instances of the catalog.
     pub(super) unaware: Vec<Text>,
     pub(super) incomplete: Text,
     pub(super) stats: Stats,
@@ -31,7 +31,8 @@ impl Catalog {
             Instances { members, incomplete, ..Instances::default() }
         };
         members.sort_by(|one, other| one.name.cmp(&other.name));
-        Ok(Catalog { members, lists: instances::lists(&instances), unaware, incomplete, stats })
+        let services = Services::of_records(&members, &instances::lists(&instances));
+        Ok(Catalog { members, services, unaware, incomplete, stats })
     }
 
     /// A value of `villein info`.
@@ -41,6 +42,6 @@ impl Catalog {
 
     /// The members, each with one instance of each of its services in its tag.
     pub(super) fn by_host(self) -> Vec<Member> {
-        instances::by_host(self.members, &self.lists)
+        instances::by_host(self.members, &self.services)
     }
 }

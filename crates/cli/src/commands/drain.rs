@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use villein_agent::internal::client::drain::{self, Answer, DrainClient, Order, Step, Target};
 use villein_agent::internal::model::problem::listed;
-use villein_agent::internal::model::service::instance::{self, Instance};
+use villein_agent::internal::model::service::Instance;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
 use villein_rpc::response::Finding;
@@ -54,9 +54,13 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     }
     let is_whole_host = targets == [Target::Host];
     let mut client = connect(&args.rpc)?;
-    // A shutdown must not wait for anything else.
+    // A shutdown must not wait for the catalog.
     let agent = if args.shutdown { None } else { look_ahead(&mut client, args, &targets)? };
-    let agent = agent.unwrap_or_else(|| Agent { host: "this host".to_owned(), has_notes: false });
+    let agent = agent.unwrap_or_else(|| Agent {
+        host: "this host".to_owned(),
+        has_notes: args.shutdown
+            && client.stats().is_ok_and(|stats| villein_rpc::internal::has_extensions(&stats)),
+    });
     let mut unconfirmed = Vec::new();
     for target in targets {
         let order = Order { target, off: args.off, seconds, timeout_ns: timeout };
@@ -76,8 +80,8 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Resu
         // If this fails, so does the drain itself, with a better message.
         let Ok(catalog) = Catalog::fetch(client, &[]) else { return Ok(None) };
         let Some(host) = catalog.stat("agent", "name") else { return Ok(None) };
-        let all = instance::among(&catalog.members, &catalog.lists, |_| true);
-        let is_there = |target: &Target| all.iter().any(|one| one.host == *host && target.covers(one));
+        let all = catalog.services.of(&[]);
+        let is_there = |target: &Target| all.iter().any(|one| one.host().name == *host && target.covers(one));
         let unknown = targets.iter().find_map(|target| described(target).filter(|_| !is_there(target)));
         let has_docker = catalog.stat("catalog", "docker").is_some_and(|state| *state == "connected");
         if unknown.is_some() && has_docker && began.elapsed() < DISCOVERY {
@@ -109,19 +113,33 @@ fn described(target: &Target) -> Option<String> {
 
 /// Names the older agents, if a target has an instance that is not in the host's tag.
 fn warn_of_unaware(catalog: &Catalog, host: &Text, targets: &[Target]) {
-    let own = catalog.members.iter().filter(|member| member.name == *host);
-    let (all, tagged) = (instance::among(own.clone(), &catalog.lists, |_| true), instance::of(own));
-    let is_hidden = |one: &&Instance| {
-        !tagged.iter().any(|other| (&other.service, other.addr) == (&one.service, one.addr))
-    };
-    let hidden = all.iter().filter(is_hidden).filter(|one| targets.iter().any(|target| target.covers(one)));
-    let hidden: Vec<Text> = hidden.map(|one| instance::id(one).into()).collect();
+    let Some(own) = catalog.services.provider(host) else { return };
+    let tagged = own.without_list();
+    let is_hidden = |one: &Instance<'_>| !tagged.instances().any(|other| other.is_at(*one));
+    let hidden =
+        own.instances().filter(is_hidden).filter(|one| targets.iter().any(|target| target.covers(one)));
+    let hidden: Vec<Text> = hidden.map(|one| one.id().into()).collect();
     if !hidden.is_empty() && !catalog.unaware.is_empty() {
         let (hosts, hidden) = (listed(&catalog.unaware), listed(&hidden));
         warn(&format!(
             "Note: {} cannot see {hidden}. That needs Villein 0.4.",
             escape::line(hosts.as_bytes())
         ));
+    }
+}
+
+/// Names every member that the barrier has not asked.
+fn warn_of_unasked(failed: &[Text], left: &[Text], unsupported: &[Text]) {
+    for (members, heading) in [
+        (failed, "Warning: not confirmed by failed members"),
+        (left, "Note: not confirmed by members that have left"),
+        (unsupported, "Note: not confirmed by members that run Serf or a Villein before 0.3"),
+    ] {
+        let mut names: Vec<_> = members.iter().map(|name| escape::line(name)).collect();
+        names.sort();
+        if !names.is_empty() {
+            warn(&format!("{heading}: {}. A load balancer there may still send traffic.", names.join(", ")));
+        }
     }
 }
 
@@ -159,12 +177,9 @@ fn drain_one(
     };
     let line = |Finding { node, what, .. }| format!("\n  {}: {}", escape::line(&node), escape::line(&what));
     match perform(client, order, *has_notes, context)? {
-        drain::Outcome::Confirmed { passed_over, late } => {
-            if !passed_over.is_empty() && !is_off {
-                warn(&format!(
-                    "Warning: not confirmed by failed members: {}. A load balancer there may still send traffic.",
-                    listed(&passed_over)
-                ));
+        drain::Outcome::Confirmed { passed_over, left, unsupported, late } => {
+            if !is_off {
+                warn_of_unasked(&passed_over, &left, &unsupported);
             }
             if late.is_empty() {
                 writeln!(out, "{done}. It is {state} on all live members.")?;

@@ -10,7 +10,7 @@ use villein_agent::internal::config::entry::file::{self, ANY, MODE, Plan};
 use villein_agent::internal::cx::child::timeout::failure;
 use villein_agent::internal::features::files::round::{Answer, Change, Round, Step};
 use villein_agent::internal::model::host::Host;
-use villein_agent::internal::render::selector::Choice;
+use villein_agent::internal::render::selector::{Choice, choose};
 use villein_agent::internal::render::template::Template;
 use villein_agent::internal::render::{Form, OWN_PORT};
 use villein_agent::io::ChildStatus;
@@ -48,7 +48,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     let choice = choice(args.services.first())?;
     let catalog = Catalog::fetch(&mut client, &[]).map_err(failed("Error retrieving members"))?;
     let name = catalog.stat("agent", "name").cloned().unwrap_or_default();
-    let Catalog { mut members, lists, incomplete: doubt, .. } = catalog;
+    let Catalog { mut members, services, incomplete: doubt, .. } = catalog;
     if !doubt.is_empty() && doubt != incomplete::FIRST {
         let why =
             b"The member list is incomplete: this agent has not joined yet, is partitioned, or is leaving.";
@@ -62,10 +62,10 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     // Each distance is a request of its own.
     let wants_rtt = matches!(&form, Form::Template(template) if template.text.contains("rtt_ms"));
     let mut rtt_ms = |other: &Text| wants_rtt.then(|| distance_of(&mut client, &name, other)).flatten();
-    let mut chosen = choice.among(&form, &members, &lists, &mut rtt_ms);
-    chosen
-        .members
-        .extend(more.iter().flat_map(|choice| choice.among(&form, &members, &lists, &mut rtt_ms).members));
+    let mut chosen = choose(&choice, &form, &members, &services, &mut rtt_ms);
+    chosen.members.extend(
+        more.iter().flat_map(|choice| choose(choice, &form, &members, &services, &mut rtt_ms).members),
+    );
     let me = Host { member: me, rtt_ms: rtt_ms(&name) };
     let make = |now: Option<&[u8]>| {
         let contents = form.render_chosen(&chosen, &me, now)?;

@@ -6,10 +6,8 @@ use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
-use villein_agent::internal::render::selector::Choice;
+use villein_agent::internal::render::selector::{Choice, serves};
 use villein_rpc::request::MemberFilter;
-use villein_rpc::response::Member;
 use villein_rpc::{Client, RpcError};
 
 use super::catalog::Catalog;
@@ -76,11 +74,8 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
 }
 
 /// Number of healthy hosts of the service that has the fewest.
-fn fewest_healthy(choices: &[Choice], Catalog { members, lists, .. }: &Catalog) -> usize {
-    let is_healthy = |instance: &Member| !instance.tags.contains_key(UNAVAILABLE_TAG.as_bytes());
-    let healthy = |choice: &Choice| {
-        members.iter().filter(|member| choice.instances(member, lists).iter().any(is_healthy)).count()
-    };
+fn fewest_healthy(choices: &[Choice], Catalog { members, services, .. }: &Catalog) -> usize {
+    let healthy = |choice: &Choice| members.iter().filter(|member| serves(choice, member, services)).count();
     choices.iter().map(healthy).min().unwrap_or(0)
 }
 

@@ -1,7 +1,7 @@
 //! One host's instances, and the changes between two states of them.
 //!
-//! The catalog gives no meaning to names, tags or states. Invariant: a [`List`] is sorted by ID, has no ID twice, and is
-//! within the limits of a host.
+//! The catalog gives no meaning to names or tags, and knows only two of the states. Invariant: a [`List`] is sorted by ID, has
+//! no ID twice, and is within the limits of a host.
 
 use crate::limits::{HOST_INSTANCE_BYTES, HOST_INSTANCES};
 use crate::member::Tags;
@@ -13,6 +13,10 @@ use std::net::IpAddr;
 use std::ops::{Add, Sub};
 use std::sync::Arc;
 use xxhash_rust::xxh64::xxh64;
+
+/// The states of an instance that is in service, and of one without a check result (native.md 13).
+const HEALTHY: u8 = b'+';
+const UNKNOWN: u8 = b'?';
 
 /// An instance of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,6 +156,13 @@ impl List {
 
     pub(super) fn hash(&self) -> Hash {
         self.hash
+    }
+
+    /// This list with the health of its healthy instances unknown; `None` if it has none.
+    pub(super) fn out_of_service(&self) -> Option<List> {
+        let mut instances = self.instances.to_vec();
+        instances.iter_mut().filter(|one| one.state == HEALTHY).for_each(|one| one.state = UNKNOWN);
+        List::new(instances).filter(|list| list.hash != self.hash)
     }
 
     fn get(&self, id: &Text) -> Option<&Instance> {

@@ -1,11 +1,13 @@
 //! The lists of all hosts, with their stamps.
 //!
+//! Readers see a list that is [withheld](super::returns) with no instance in service. Replication uses it as it was published.
+//!
 //! Invariant: the total stays below twice [`Lists::LIMIT`]. Owners keep to the limit itself, so the reserve is for hosts that
 //! add instances at the same time, and for clusters that merge.
 
 use super::list::{Hash, List, Pool, Size};
 use super::message::Stamp;
-use super::peers::{Peers, Role};
+use super::peers::Peers;
 use crate::limits::{CLUSTER_INSTANCE_BYTES, CLUSTER_INSTANCES};
 use crate::text::Text;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +18,7 @@ use xxhash_rust::xxh64::xxh64;
 #[derive(Debug, Default)]
 pub struct Lists {
     entries: BTreeMap<Text, Entry>,
+    withheld: BTreeSet<Text>,
     pool: Pool,
     total: Size,
     changes: u64,
@@ -23,12 +26,20 @@ pub struct Lists {
     pub(super) changed: BTreeSet<Text>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Entry {
     stamp: Stamp,
     /// `None` if there was no room. The stamp stays, so that the list is not fetched again and again.
     list: Option<Arc<List>>,
+    /// What readers see instead, while the list is withheld and has healthy instances.
+    substitute: Option<Arc<List>>,
     is_compared: bool,
+}
+
+impl Entry {
+    fn shown(&self) -> Option<&Arc<List>> {
+        self.substitute.as_ref().or(self.list.as_ref())
+    }
 }
 
 impl Lists {
@@ -37,17 +48,20 @@ impl Lists {
 
     /// The list of a host.
     pub fn get(&self, owner: &[u8]) -> Option<&Arc<List>> {
-        self.entries.get(owner)?.list.as_ref()
+        self.entries.get(owner)?.shown()
     }
 
-    /// The version of a host's list; 0 if it has none.
+    /// The version of a host's list; 0 if it has none. A substitute has the lowest version, so that a stored copy of it
+    /// never outranks the real list.
     pub fn version(&self, owner: &[u8]) -> u64 {
-        self.stamp(owner).version
+        self.entries
+            .get(owner)
+            .map_or(0, |entry| if entry.substitute.is_some() { 1 } else { entry.stamp.version })
     }
 
     /// The lists that have instances, sorted by owner.
     pub fn iter(&self) -> impl Iterator<Item = (&Text, &Arc<List>)> {
-        let all = self.entries.iter().filter_map(|(owner, entry)| Some((owner, entry.list.as_ref()?)));
+        let all = self.entries.iter().filter_map(|(owner, entry)| Some((owner, entry.shown()?)));
         all.filter(|(_, list)| !list.instances().is_empty())
     }
 
@@ -66,6 +80,29 @@ impl Lists {
         self.changes
     }
 
+    /// The list of a host as that host has published it.
+    pub(super) fn published(&self, owner: &[u8]) -> Option<&Arc<List>> {
+        self.entries.get(owner)?.list.as_ref()
+    }
+
+    pub(super) fn is_withheld(&self, owner: &Text) -> bool {
+        self.withheld.contains(owner)
+    }
+
+    /// Withholds the lists of exactly these owners, including lists that arrive later.
+    pub(super) fn withhold(&mut self, owners: BTreeSet<Text>) {
+        let changed = &self.withheld ^ &owners;
+        self.withheld = owners;
+        for owner in &changed {
+            self.set(owner, self.entries.get(owner).cloned());
+        }
+    }
+
+    pub(super) fn release(&mut self, owner: &Text) {
+        self.withheld.remove(owner);
+        self.set(owner, self.entries.get(owner).cloned());
+    }
+
     pub(super) fn stamp(&self, owner: &[u8]) -> Stamp {
         self.entries.get(owner).map(|entry| entry.stamp).unwrap_or_default()
     }
@@ -82,7 +119,7 @@ impl Lists {
         let stamp = Stamp { version, hash: list.hash() };
         let others = self.total - self.get(owner).map(|old| old.size()).unwrap_or_default();
         let has_room = place == Place::Own || (others + list.size()).fits(Lists::LIMIT + Lists::LIMIT);
-        let list = match self.get(owner) {
+        let list = match self.published(owner) {
             Some(old) if old.hash() == stamp.hash => Some(old.clone()),
             _ if has_room => {
                 self.pool.share(&mut list);
@@ -90,17 +127,21 @@ impl Lists {
             }
             _ => None,
         };
-        self.set(owner, Some(Entry { stamp, list, is_compared: place != Place::Silent }));
+        self.set(owner, Some(Entry { stamp, list, substitute: None, is_compared: place != Place::Silent }));
     }
 
-    fn set(&mut self, owner: &Text, entry: Option<Entry>) {
-        let new = entry.as_ref().and_then(|entry| entry.list.clone());
+    fn set(&mut self, owner: &Text, mut entry: Option<Entry>) {
+        if let Some(entry) = &mut entry {
+            let withheld = entry.list.as_ref().filter(|_| self.is_withheld(owner));
+            entry.substitute = withheld.and_then(|list| list.out_of_service()).map(Arc::new);
+        }
+        let new = entry.as_ref().and_then(|entry| entry.shown().cloned());
         let old = match entry {
             Some(entry) => self.entries.insert(owner.clone(), entry),
             None => self.entries.remove(owner),
         };
-        let [old, new] =
-            [old.and_then(|old| old.list), new].map(|list| list.filter(|list| list.size().instances > 0));
+        let [old, new] = [old.and_then(|old| old.shown().cloned()), new]
+            .map(|list| list.filter(|list| list.size().instances > 0));
         let size = |list: &Option<Arc<List>>| list.as_ref().map(|list| list.size()).unwrap_or_default();
         self.total = self.total - size(&old) + size(&new);
         if old.map(|list| list.hash()) != new.map(|list| list.hash()) {
@@ -114,7 +155,7 @@ impl Lists {
         let mut gone = Vec::new();
         for (owner, entry) in self.entries.iter_mut().filter(|(owner, _)| *owner != own) {
             match peers.get(owner) {
-                Some(peer) => entry.is_compared = peer.role != Role::Silent,
+                Some(peer) => entry.is_compared = peer.role.is_compared(),
                 None => gone.push(owner.clone()),
             }
         }

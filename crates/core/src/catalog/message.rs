@@ -1,6 +1,7 @@
 //! What catalogs send each other (catalog.md 3), in postcard. A new message goes at the end of its enum.
 
 use super::list::{Change, Hash, List};
+use crate::limits::CATALOG_PACKET;
 use crate::text::Text;
 use crate::wire::native;
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,8 @@ pub(super) struct Datagram {
 pub(super) enum Message {
     Delta(Delta),
     Digest(Digest),
+    /// Asks the receiver for a delta about its own list, of which the sender has this stamp.
+    Inquiry(Stamp),
 }
 
 /// A new state of a list. A receiver that cannot make it from its own copy fetches it from the sender.
@@ -33,6 +36,20 @@ pub(super) struct Delta {
     /// Whether the changes apply to an empty list, and not to the previous state.
     pub(super) is_whole: bool,
     pub(super) changes: Vec<Change>,
+}
+
+impl Delta {
+    /// A delta that only announces a stamp.
+    pub(super) fn bare(owner: Text, stamp: Stamp) -> Delta {
+        Delta { owner, stamp, is_whole: false, changes: Vec::new() }
+    }
+
+    /// The delta from `base` to `list`, which is bare if the changes do not fit in a datagram.
+    pub(super) fn between(owner: Text, stamp: Stamp, base: Option<&List>, list: &List) -> Delta {
+        let changes = base.unwrap_or(&List::default()).diff(list);
+        let delta = Delta { owner, stamp, is_whole: base.is_none(), changes };
+        if encode(&delta).len() > CATALOG_PACKET { Delta::bare(delta.owner, stamp) } else { delta }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,15 +2,17 @@
 //!
 //! [`Catalog`] is a state machine beside the node, as [`Leases`](crate::lease::Leases) is. Only its owner changes a list, and
 //! the higher version replaces the whole list, so there are no conflicts and no tombstones. A change is forwarded as a delta,
-//! and [`repair`] finds what was lost. `docs/protocol/catalog.md` has the protocol.
+//! [`follow_up`] notices if it was lost, and [`repair`] fetches it. `docs/protocol/catalog.md` has the protocol.
 //!
 //! Invariant: a catalog holds lists only of its own host and of members that it knows.
 
+mod follow_up;
 mod list;
 mod lists;
 mod message;
 mod peers;
 mod repair;
+mod returns;
 
 #[cfg(test)]
 mod tests;
@@ -19,11 +21,14 @@ pub use self::list::{Definition, Instance, List, Size};
 pub use self::lists::Lists;
 pub use self::peers::{Peer, Role};
 
+use self::follow_up::FollowUp;
 use self::lists::Place;
 use self::message::{Datagram, Delta, Message, Stamp, encode};
 use self::peers::Peers;
 use self::repair::Repair;
-use crate::limits::{CATALOG_EARLY, CATALOG_PACKET, CATALOG_PAUSE};
+use self::returns::Returns;
+use crate::internal::earliest;
+use crate::limits::{CATALOG_EARLY, CATALOG_PAUSE};
 use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::Instant;
@@ -43,8 +48,12 @@ pub struct Catalog {
     peers: Peers,
     lists: Lists,
     repair: Repair,
+    follow_up: Option<FollowUp>,
+    returns: Returns,
     /// Whether this run has published its list. Until then, others keep that of the previous run.
     is_published: bool,
+    /// Whether that list is only the empty one of [`Input::Withdraw`].
+    is_provisional: bool,
     /// The highest stamp that others have of this host's list.
     heard: Stamp,
     /// This host's list as it was last sent.
@@ -71,6 +80,11 @@ pub enum Input<'a> {
         list: List,
         /// The time of day. A run begins its versions there, so that it is above earlier runs before it has heard of them.
         /// Nothing depends on it being right.
+        unix_seconds: u64,
+    },
+    /// The instances of the previous run have ended, and those of this run are not known yet. Others get an empty list.
+    Withdraw {
+        /// As in [`Input::Publish`].
         unix_seconds: u64,
     },
     /// An earlier run has stored this list of a host, with its version.
@@ -116,7 +130,10 @@ impl Catalog {
             peers: Peers::default(),
             lists: Lists::default(),
             repair: Repair::default(),
+            follow_up: None,
+            returns: Returns::default(),
             is_published: false,
+            is_provisional: false,
             heard: Stamp::default(),
             sent: None,
             is_unsent: false,
@@ -133,10 +150,25 @@ impl Catalog {
             Input::Members(peers) => self.on_members(peers, out),
             Input::MembersComplete if self.peers.count() == 0 => self.repair.finish_sync(),
             Input::MembersComplete => {}
-            Input::Publish { list, unix_seconds } => self.publish(list, unix_seconds),
+            Input::Publish { list, unix_seconds } => {
+                self.is_provisional = false;
+                self.publish(list, unix_seconds);
+            }
+            Input::Withdraw { .. } if self.is_published => {}
+            Input::Withdraw { unix_seconds } => {
+                self.is_provisional = true;
+                self.publish(List::default(), unix_seconds);
+            }
             Input::Restore(owner, version, list) => drop(self.store(&owner, version, list)),
             Input::Datagram(source, bytes) => match postcard::from_bytes(bytes) {
-                Ok(Datagram { from, message: Message::Delta(delta) }) => self.on_delta(from, delta, out),
+                Ok(Datagram { from, message: Message::Delta(delta) }) => {
+                    let (is_first_hand, stamp) = (from == delta.owner, delta.stamp);
+                    self.on_delta(&from, delta, out);
+                    if is_first_hand {
+                        self.on_first_hand(&from, (stamp.version > 0).then_some(stamp.hash));
+                    }
+                }
+                Ok(Datagram { message: Message::Inquiry(stamp), .. }) => self.on_inquiry(source, stamp, out),
                 Ok(Datagram { from, message: Message::Digest(digest) }) => {
                     self.on_digest((source, from), digest, out);
                 }
@@ -148,11 +180,19 @@ impl Catalog {
             self.send_own(out);
         }
         self.on_repair_tick(out);
+        self.on_follow_up_tick(out);
+        self.on_returns_tick(out);
     }
 
     /// Time at which [`Input::Tick`] is wanted next.
     pub fn deadline(&self) -> Option<Instant> {
-        self.repair.deadline().into_iter().chain(self.is_unsent.then_some(self.next_send)).min()
+        let follow_up = self.follow_up.as_ref().map(|open| open.due);
+        earliest([
+            self.repair.deadline(),
+            follow_up,
+            self.returns.due,
+            self.is_unsent.then_some(self.next_send),
+        ])
     }
 
     /// All lists, including that of this host.
@@ -163,7 +203,7 @@ impl Catalog {
     /// Whether this run has published its own list, and has caught up with another catalog or given up on that. Until
     /// then, [`lists`](Catalog::lists) may lack instances.
     pub fn is_complete(&self) -> bool {
-        self.is_published && self.repair.is_synced
+        self.is_published && !self.is_provisional && self.repair.is_synced
     }
 
     /// Whether it still waits for another catalog.
@@ -177,8 +217,12 @@ impl Catalog {
     }
 
     fn on_members(&mut self, peers: Vec<Peer>, out: &mut Vec<Action>) {
+        self.follow_returns(&peers);
         let before = std::mem::replace(&mut self.peers, Peers::new(peers, &self.own));
         self.lists.follow(&self.peers, &self.own);
+        if self.peers.neighbour() != before.neighbour() && self.lists.owners() > 0 {
+            self.follow_up();
+        }
         let arrived = self.peers.others().filter(|peer| !before.is_live(&peer.name));
         let arrived: Vec<SocketAddr> = arrived.map(|peer| peer.addr).collect();
         if !arrived.is_empty() {
@@ -189,7 +233,7 @@ impl Catalog {
             }
         }
         for (from, delta) in std::mem::take(&mut self.early) {
-            self.on_delta(from, delta, out);
+            self.on_delta(&from, delta, out);
         }
     }
 
@@ -212,25 +256,20 @@ impl Catalog {
         let Some(list) = self.lists.get(&self.own).cloned() else { return };
         let base = self.sent.replace(list.clone());
         let (owner, stamp) = (self.own.clone(), self.lists.stamp(&self.own));
-        let mut delta =
-            Delta { owner, stamp, is_whole: base.is_none(), changes: base.unwrap_or_default().diff(&list) };
-        if encode(&delta).len() > CATALOG_PACKET {
-            (delta.is_whole, delta.changes) = (false, Vec::new());
-        }
-        self.forward(delta, &self.own, out);
+        self.forward(Delta::between(owner, stamp, base.as_deref(), &list), &self.own, out);
         self.follow_up();
     }
 
-    fn on_delta(&mut self, from: Text, delta: Delta, out: &mut Vec<Action>) {
+    fn on_delta(&mut self, from: &Text, delta: Delta, out: &mut Vec<Action>) {
         if delta.owner != self.own && self.peers.get(&delta.owner).is_none() {
-            self.early.push_back((from, delta));
+            self.early.push_back((from.clone(), delta));
             self.early.drain(..self.early.len().saturating_sub(CATALOG_EARLY));
             return;
         }
         if !self.is_news(&delta.owner, delta.stamp) {
             return;
         }
-        let (known, empty) = (self.lists.get(&delta.owner), List::default());
+        let (known, empty) = (self.lists.published(&delta.owner), List::default());
         let list = match known {
             Some(known) if known.hash() == delta.stamp.hash => Some((**known).clone()),
             Some(known) if !delta.is_whole => known.apply(&delta.changes),
@@ -239,20 +278,31 @@ impl Catalog {
         match list.filter(|list| list.hash() == delta.stamp.hash) {
             Some(list) => {
                 self.store(&delta.owner, delta.stamp.version, list);
-                self.forward(delta, &from, out);
+                self.forward(delta, from, out);
             }
-            None => self.want(delta.owner, delta.stamp, from, out),
+            None => self.want(delta.owner, delta.stamp, from.clone(), out),
         }
     }
 
     /// Whether this is a later state of another member's list. A later one of this host's list is from an earlier run, and is
     /// superseded at once.
     fn is_news(&mut self, owner: &Text, stamp: Stamp) -> bool {
-        if stamp <= self.lists.stamp(owner) || !(1..=VERSION_MAX).contains(&stamp.version) {
+        if *owner == self.own {
+            self.supersede(stamp);
             return false;
         }
-        if *owner != self.own {
-            return self.peers.get(owner).is_some();
+        self.is_later(owner, stamp) && self.peers.get(owner).is_some()
+    }
+
+    fn is_later(&self, owner: &Text, stamp: Stamp) -> bool {
+        stamp > self.lists.stamp(owner) && (1..=VERSION_MAX).contains(&stamp.version)
+    }
+
+    /// Makes this host's list outrank a stamp that another member has of it.
+    fn supersede(&mut self, stamp: Stamp) {
+        let owner = &self.own;
+        if !self.is_later(owner, stamp) {
+            return;
         }
         self.heard = self.heard.max(stamp);
         if self.is_published {
@@ -260,7 +310,6 @@ impl Catalog {
             self.lists.put(owner, stamp.version + 1, list, Place::Own);
             (self.sent, self.is_unsent) = (None, true);
         }
-        false
     }
 
     /// Stores a list if it is news. Returns whether it was.
@@ -268,9 +317,10 @@ impl Catalog {
         if !self.is_news(owner, Stamp { version, hash: list.hash() }) {
             return false;
         }
-        let is_silent = self.peers.get(owner).is_some_and(|peer| peer.role == Role::Silent);
+        let is_silent = self.peers.get(owner).is_some_and(|peer| !peer.role.is_compared());
         self.lists.put(owner, version, list, if is_silent { Place::Silent } else { Place::Compared });
         self.follow_up();
+        self.inquire_now(owner);
         true
     }
 

@@ -27,14 +27,22 @@ pub enum Role {
     Live,
     /// Its agent restarts. Its list is compared, but it is asked nothing.
     Restarting,
-    /// It has failed, or is known only from a snapshot. Members differ in which of those they know, so its list is kept,
-    /// but not compared.
+    /// It is known only from a snapshot. Members differ in which of those they know, so its list is kept, but not compared.
     Silent,
+    /// It has failed. Its list is kept and not compared either, and needs a confirmation if it returns.
+    Failed,
+    /// It has left, or its host is down. Its list is dropped, and the next one needs a confirmation.
+    Left,
+}
+
+impl Role {
+    pub(super) fn is_compared(self) -> bool {
+        matches!(self, Role::Live | Role::Restarting)
+    }
 }
 
 impl Peer {
-    /// The members of a node that may own a list, sorted by name. Those that have left, and agents of Serf and of releases
-    /// before 0.4, have none.
+    /// The members of a node that may own a list, sorted by name. Agents of Serf and of releases before 0.4, have none.
     pub fn all(node: &Node) -> Vec<Peer> {
         if !node.local_member().versions.replicate_catalog() {
             return Vec::new();
@@ -42,8 +50,9 @@ impl Peer {
         let peer = |(name, addr, status, has_catalog): (&[u8], SocketAddr, Status, bool)| {
             let is_restarting = || node.absence(name) == Some(Absence::Restarting);
             let role = match status {
-                Status::None | Status::Left => return None,
-                Status::Failed => Role::Silent,
+                Status::None => return None,
+                Status::Left => Role::Left,
+                Status::Failed => Role::Failed,
                 _ if has_catalog && is_restarting() => Role::Restarting,
                 _ if has_catalog => Role::Live,
                 // The snapshot has no versions.
@@ -70,7 +79,8 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    pub(super) fn new(all: Vec<Peer>, own: &Text) -> Peers {
+    pub(super) fn new(mut all: Vec<Peer>, own: &Text) -> Peers {
+        all.retain(|peer| peer.role != Role::Left);
         let ring: Vec<usize> = (0..all.len()).filter(|at| all[*at].role == Role::Live).collect();
         Peers { own: ring.iter().position(|at| all[*at].name == *own), all, ring }
     }
@@ -90,6 +100,12 @@ impl Peers {
 
     pub(super) fn count(&self) -> usize {
         self.ring.len() - usize::from(self.own.is_some())
+    }
+
+    /// The next live member by name, or the first one.
+    pub(super) fn neighbour(&self) -> Option<&Peer> {
+        let next = self.own.map_or(0, |own| own + 1);
+        (self.count() > 0).then(|| &self.all[self.ring[next % self.ring.len()]])
     }
 
     /// Up to so many different others.

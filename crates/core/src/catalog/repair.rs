@@ -5,10 +5,10 @@
 
 use super::lists::group;
 use super::message::{Delta, Digest, Message, Request, Response, Stamp, WantsReply, encode};
-use super::{Action, Catalog, RequestId};
+use super::{Action, Catalog, List, RequestId};
 use crate::limits::{
-    CATALOG_COMPARE_PAUSE, CATALOG_DIGEST, CATALOG_FETCHES, CATALOG_FOLLOW_UP, CATALOG_PAGE, CATALOG_SYNC,
-    HOST_INSTANCE_BYTES, NODES,
+    CATALOG_COMPARE_PAUSE, CATALOG_DIGEST, CATALOG_FETCHES, CATALOG_FOLLOW_UP, CATALOG_PAGE,
+    CATALOG_REFORWARDED, CATALOG_SYNC, HOST_INSTANCE_BYTES, NODES,
 };
 use crate::text::Text;
 use crate::time::Instant;
@@ -27,7 +27,7 @@ const WITNESSES: usize = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct Repair {
-    next_digest: Option<Instant>,
+    pub(super) next_digest: Option<Instant>,
     next_compare: Instant,
     last_id: u64,
     open: BTreeMap<RequestId, Open>,
@@ -52,6 +52,8 @@ enum Purpose {
     CatchUp(Vec<Text>, bool),
     /// Lists that deltas have announced.
     Fetch(Vec<Text>),
+    /// The peer's own list, which is withheld.
+    Confirm,
 }
 
 impl Repair {
@@ -60,7 +62,7 @@ impl Repair {
     }
 
     fn is_comparing(&self) -> bool {
-        self.open.values().any(|open| !matches!(open.purpose, Purpose::Fetch(_)))
+        self.open.values().any(|open| matches!(open.purpose, Purpose::Compare | Purpose::CatchUp(..)))
     }
 
     pub(super) fn finish_sync(&mut self) {
@@ -86,9 +88,9 @@ impl Catalog {
             Request::Fetch(owners) => {
                 let (mut lists, mut covered, mut bytes) = (Vec::new(), 0, 0);
                 for owner in owners.into_iter().take(PAGE_OWNERS) {
-                    if let Some(list) = self.lists.get(&owner) {
+                    if let Some(list) = self.lists.published(&owner) {
                         bytes += list.size().bytes;
-                        lists.push((owner.clone(), self.lists.version(&owner), (**list).clone()));
+                        lists.push((owner.clone(), self.lists.stamp(&owner).version, (**list).clone()));
                     }
                     covered += 1;
                     if bytes >= CATALOG_PAGE {
@@ -125,8 +127,8 @@ impl Catalog {
         }
     }
 
-    /// Has a digest follow a change soon, because another member may have missed it.
-    pub(super) fn follow_up(&mut self) {
+    /// Brings the next digest to a random member forward.
+    fn digest_soon(&mut self) {
         if self.repair.next_digest.is_none_or(|at| at > self.now + CATALOG_FOLLOW_UP * 2) {
             self.repair.next_digest =
                 Some(self.now + CATALOG_FOLLOW_UP + self.rng.duration_below(CATALOG_FOLLOW_UP));
@@ -146,11 +148,11 @@ impl Catalog {
             self.send_digest(to, WantsReply::IfDifferent, out);
         }
         if has_lists && (is_all_new || self.repair.next_digest.is_none()) {
-            self.follow_up();
+            self.digest_soon();
         }
     }
 
-    fn send_digest(&self, to: SocketAddr, reply: WantsReply, out: &mut Vec<Action>) {
+    pub(super) fn send_digest(&self, to: SocketAddr, reply: WantsReply, out: &mut Vec<Action>) {
         let digest = Digest { sum: self.lists.sum(), is_synced: self.repair.is_synced, reply };
         out.push(Action::Send { to, bytes: self.datagram(Message::Digest(digest)) });
     }
@@ -168,6 +170,7 @@ impl Catalog {
         if !self.peers.is_live(&peer) {
             return;
         }
+        self.note_digest(&peer, is_same);
         if is_same {
             self.on_agreed(peer, digest.is_synced);
         } else if !self.repair.is_comparing() && self.repair.next_compare <= self.now {
@@ -195,7 +198,7 @@ impl Catalog {
         self.fetch_wanted(out);
     }
 
-    fn fetch_wanted(&mut self, out: &mut Vec<Action>) {
+    pub(super) fn fetch_wanted(&mut self, out: &mut Vec<Action>) {
         self.repair.wanted.retain(|owner, (stamp, _)| *stamp > self.lists.stamp(owner));
         while self.repair.open.len() < CATALOG_FETCHES {
             let is_open = |owner: &Text| {
@@ -203,7 +206,7 @@ impl Catalog {
                 purposes.any(|purpose| matches!(purpose, Purpose::Fetch(owners) if owners.contains(owner)))
             };
             let mut due = self.repair.wanted.iter().filter(|(owner, _)| !is_open(owner)).peekable();
-            let Some(peer) = due.peek().map(|(_, (_, peer))| peer.clone()) else { return };
+            let Some(peer) = due.peek().map(|(_, (_, peer))| peer.clone()) else { break };
             let owners: Vec<Text> = due
                 .filter(|(_, (_, other))| *other == peer)
                 .map(|(owner, _)| owner.clone())
@@ -212,6 +215,20 @@ impl Catalog {
             self.repair.wanted.retain(|owner, _| !owners.contains(owner));
             let request = Request::Fetch(owners.clone());
             self.request(Open { peer, purpose: Purpose::Fetch(owners) }, &request, out);
+        }
+        // These members may be unreachable, so they must not take all the room.
+        while self.repair.open.len() < CATALOG_FETCHES / 2
+            && let Some(peer) = self.returns.to_fetch.pop_first()
+        {
+            if !self
+                .repair
+                .open
+                .values()
+                .any(|open| open.peer == peer && matches!(open.purpose, Purpose::Confirm))
+            {
+                let request = Request::Fetch(vec![peer.clone()]);
+                self.request(Open { peer, purpose: Purpose::Confirm }, &request, out);
+            }
         }
     }
 
@@ -231,28 +248,51 @@ impl Catalog {
                 self.catch_up(peer, owners, is_synced, out);
             }
             (Purpose::CatchUp(mut owners, is_synced), Some(Response::Lists { lists, covered })) => {
-                for (owner, version, list) in lists {
-                    self.store(&owner, version, list);
+                let forwards = self.repair.is_synced && owners.len() <= CATALOG_REFORWARDED;
+                // Others have probably missed the same deltas.
+                if self.store_fetched(&peer, lists, forwards, out) && self.repair.is_synced {
+                    self.follow_up_at(self.now);
+                    self.digest_soon();
                 }
                 owners.drain(..(covered as usize).clamp(1, owners.len()));
                 self.catch_up(peer, owners, is_synced, out);
             }
-            (Purpose::Fetch(_), Some(Response::Lists { lists, .. })) => {
-                for (owner, version, list) in lists {
-                    if self.store(&owner, version, list) {
-                        let stamp = self.lists.stamp(&owner);
-                        self.forward(
-                            Delta { owner, stamp, is_whole: false, changes: Vec::new() },
-                            &peer,
-                            out,
-                        );
-                    }
-                }
+            (Purpose::Confirm, Some(Response::Lists { lists, .. })) if lists.is_empty() => {
+                self.on_first_hand(&peer, None);
+            }
+            (Purpose::Fetch(_) | Purpose::Confirm, Some(Response::Lists { lists, .. })) => {
+                self.store_fetched(&peer, lists, true, out);
             }
             // The next digest goes to another member.
-            _ => self.follow_up(),
+            _ => self.digest_soon(),
         }
         self.fetch_wanted(out);
+    }
+
+    /// Stores the lists of a response, and optionally forwards those that are news. Returns whether any is.
+    fn store_fetched(
+        &mut self,
+        peer: &Text,
+        lists: Vec<(Text, u64, List)>,
+        forwards: bool,
+        out: &mut Vec<Action>,
+    ) -> bool {
+        let mut has_news = false;
+        for (owner, version, list) in lists {
+            let stamp = Stamp { version, hash: list.hash() };
+            let base = self.lists.published(&owner).map(|base| &**base);
+            let delta = forwards.then(|| Delta::between(owner.clone(), stamp, base, &list));
+            if self.store(&owner, version, list) {
+                has_news = true;
+                if let Some(delta) = delta {
+                    self.forward(delta, peer, out);
+                }
+            }
+            if owner == *peer {
+                self.on_first_hand(peer, Some(stamp.hash));
+            }
+        }
+        has_news
     }
 
     /// Fetches the next page of the lists that a comparison has found.

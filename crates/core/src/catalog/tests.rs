@@ -1,8 +1,10 @@
 //! Catalogs on a network in memory.
 
+mod outages;
+
 use super::message::{Digest, Request, Response, WantsReply};
 use super::*;
-use crate::limits::{CATALOG_SYNC, HOST_INSTANCES};
+use crate::limits::{CATALOG_PACKET, CATALOG_SYNC, HOST_INSTANCES};
 use crate::member::Tags;
 use crate::rng::Rng;
 use crate::time::Duration;
@@ -13,6 +15,10 @@ struct Cluster {
     now: Instant,
     rng: Rng,
     loss_percent: usize,
+    /// Hosts that neither send nor receive anything.
+    unplugged: Vec<usize>,
+    /// Whether inquiries are ignored, as by release 0.4.
+    drops_inquiries: bool,
     datagram_bytes: usize,
     requests: usize,
 }
@@ -45,8 +51,16 @@ impl Cluster {
     fn new(hosts: usize) -> Cluster {
         let catalogs = (0..hosts).map(|host| Catalog::new(name(host), [host as u8; 32])).collect();
         let rng = Rng::new([9; 32]);
-        let mut cluster =
-            Cluster { catalogs, now: Instant::ORIGIN, rng, loss_percent: 0, datagram_bytes: 0, requests: 0 };
+        let mut cluster = Cluster {
+            catalogs,
+            now: Instant::ORIGIN,
+            rng,
+            loss_percent: 0,
+            unplugged: Vec::new(),
+            drops_inquiries: false,
+            datagram_bytes: 0,
+            requests: 0,
+        };
         for host in 0..hosts {
             cluster.give(host, Input::Members(cluster.peers()));
             cluster.publish(host, List::default());
@@ -77,19 +91,25 @@ impl Cluster {
         self.catalogs[host].handle(self.now, input, &mut out);
         let mut queue: VecDeque<(usize, Action)> = out.drain(..).map(|action| (host, action)).collect();
         while let Some((from, action)) = queue.pop_front() {
-            let is_lost = self.rng.below(100) < self.loss_percent;
+            let is_lost = self.rng.below(100) < self.loss_percent || self.unplugged.contains(&from);
             let receiver = match action {
                 Action::Send { to, bytes } => {
                     assert!(bytes.len() <= CATALOG_PACKET + 16);
                     self.datagram_bytes += bytes.len();
                     let to = usize::from(to.port());
-                    if !is_lost {
+                    let is_ignored = self.drops_inquiries
+                        && matches!(
+                            postcard::from_bytes(&bytes),
+                            Ok(Datagram { message: Message::Inquiry(_), .. })
+                        );
+                    if !is_lost && !is_ignored && !self.unplugged.contains(&to) {
                         self.catalogs[to].handle(self.now, Input::Datagram(addr(from), &bytes), &mut out);
                     }
                     to
                 }
                 Action::Request { id, to, bytes } => {
                     self.requests += 1;
+                    let is_lost = is_lost || self.unplugged.iter().any(|host| name(*host) == to);
                     let peer = self.catalogs.iter().find(|catalog| catalog.own == to).filter(|_| !is_lost);
                     let response = peer.and_then(|peer| peer.answer(&bytes));
                     self.catalogs[from].handle(self.now, Input::Response(id, response.as_deref()), &mut out);
@@ -259,6 +279,7 @@ fn message_encoding_is_stable() {
     let put = b"\x00\x05web-1\x09\x03web\x01\x01x\x01y\x01\x00\x0a\x00\x00\x09\x50+";
     assert_eq!(delta, [&b"\x01f\x00\x01o\xac\x02hashhash\x00\x03"[..], put, b"\x01\x01a\x02\x01b!"].concat());
     assert_eq!(digest, b"\x01f\x01sumsumsu\x01\x02");
+    assert_eq!(encode(&Message::Inquiry(stamp)), b"\x02\xac\x02hashhash");
     assert_eq!(encode(&Request::Compare(vec![*b"abcd"])), b"\x00\x01abcd");
     assert_eq!(encode(&Request::Fetch(vec!["o".into()])), b"\x01\x01\x01o");
     let stamps = Response::Stamps { stamps: vec![("o".into(), stamp)], is_synced: true };

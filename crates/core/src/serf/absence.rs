@@ -5,6 +5,9 @@
 //! sees. Of all words about one member the latest counts, by Lamport time; at equal times an absence counts more than a
 //! plain leave. States carry these words to nodes that missed them. An absence ends with a later join or a later leave
 //! message. Each node decides for itself when a member is overdue. The invariant: a member that is expected has a deadline.
+//!
+//! A restart that is known only from the snapshot may have ended in any way since. It is not passed on, and yields to a
+//! report that the member is alive, has failed or has left.
 
 use super::entry::{Memory, Phase};
 use super::intents::{By, IntentTime};
@@ -42,6 +45,8 @@ pub(super) struct Absences {
 pub(super) struct Announcement {
     ltime: u64,
     cause: Cause,
+    /// Whether this is a restart that only the snapshot vouches for.
+    pub(super) is_restored: bool,
     /// Time by which the member is to be back.
     pub(super) until: Instant,
     /// Time of the next step: a [knock](super::restart_probe), or the end of the wait.
@@ -61,14 +66,21 @@ impl Absences {
         self.words.remove(name);
     }
 
+    /// The announcements that other nodes are told.
+    fn shared(&self) -> impl Iterator<Item = (&Text, &Announcement)> {
+        self.words.iter().filter(|(_, word)| !word.is_restored)
+    }
+
     fn put(&mut self, name: &[u8], (ltime, cause): (u64, Cause), until: Instant) {
         self.plan(name, None);
-        self.words
-            .insert(name.into(), Announcement { ltime, cause, until, due: None, silent: 0, answered: 0 });
+        self.words.insert(
+            name.into(),
+            Announcement { ltime, cause, is_restored: false, until, due: None, silent: 0, answered: 0 },
+        );
     }
 
     /// Sets the time of a member's next step, which is never after its time is over.
-    fn plan(&mut self, name: &[u8], at: Option<Instant>) {
+    pub(super) fn plan(&mut self, name: &[u8], at: Option<Instant>) {
         let Some(word) = self.words.get_mut(name) else { return };
         let at = at.map(|at| at.min(word.until));
         if let Some(before) = std::mem::replace(&mut word.due, at) {
@@ -120,14 +132,20 @@ impl Serf {
             if *absent.node != *self.home.name {
                 self.changing(absent.node, cx, |serf, cx| {
                     serf.adopt_restarting(absent, restarting, cx);
+                    // The state itself may not list the member as left: see `Entry::is_listed_as_left`.
+                    let has_left = absent.cause == Cause::Leave
+                        && serf.awaits(absent.node)
+                        && serf.is_latest_leave(absent);
                     // Without its absence the member would have failed, until the intents of this state are merged.
-                    if absent.cause == Cause::Leave && serf.members.phase(absent.node).is_open() {
+                    if has_left || absent.cause == Cause::Leave && serf.members.phase(absent.node).is_open() {
                         let said = IntentTime { ltime: absent.ltime, by: By::Message };
                         drop(serf.members.leave_intent(absent.node, said, None, cx.now));
                     }
                     serf.on_announcement(absent, Phase::Away, cx);
                     // The nodes of the same state did not have the member. From now on its word decides.
-                    if serf.awaits(absent.node) && serf.members.phase(absent.node).is_open() {
+                    if has_left {
+                        serf.members.vanish_as_left(absent.node, cx.now);
+                    } else if serf.awaits(absent.node) && serf.members.phase(absent.node).is_open() {
                         serf.members.vanish(absent.node, cx.now);
                     }
                 });
@@ -156,10 +174,28 @@ impl Serf {
     /// Whether this announcement is later than everything that is known about its member.
     pub(super) fn is_latest(&self, absent: &Absent<'_>) -> bool {
         let rank = |ltime, cause| (ltime, cause != Cause::Leave);
-        let is_older =
-            |known: &Announcement| rank(known.ltime, known.cause) < rank(absent.ltime, absent.cause);
+        let is_older = |known: &Announcement| {
+            (rank(known.ltime, known.cause), !known.is_restored) < (rank(absent.ltime, absent.cause), true)
+        };
         self.members.entry(absent.node).is_none_or(|(_, entry)| !entry.has_joined_after(absent.ltime))
             && self.absences.words.get(absent.node).is_none_or(is_older)
+    }
+
+    /// Whether nothing later than this leave is known about its member. Gossip may have brought the same leave already.
+    fn is_latest_leave(&self, leave: &Absent<'_>) -> bool {
+        let is_same = |known: &Announcement| (known.ltime, known.cause) == (leave.ltime, Cause::Leave);
+        self.members.entry(leave.node).is_some_and(|(_, entry)| !entry.has_joined_after(leave.ltime))
+            && self
+                .absences
+                .words
+                .get(leave.node)
+                .is_none_or(|known| known.ltime < leave.ltime || is_same(known))
+    }
+
+    /// Whether the member is absent only according to a restart in the snapshot.
+    pub(super) fn has_restored_restart(&self, name: &[u8]) -> bool {
+        self.absences.words.get(name).is_some_and(|word| word.is_restored)
+            && self.members.phase(name).is_open()
     }
 
     /// Takes a word if it is the latest one. `shutdown` is the phase in which a shutdown begins.
@@ -227,19 +263,19 @@ impl Serf {
     }
 
     /// Ends the absence of a member that is here and has said so since. A program that knows no absences cannot be the
-    /// one that announced it.
+    /// one that announced it. A member is not told of a restored restart, so it would never say that this is over.
     pub(super) fn notice_return(&mut self, name: &[u8], now: Instant) {
-        let Some(word) = self.absences.words.get(name) else { return };
+        let Some(word) = self.absences.words.get_mut(name) else { return };
         let Some((identity, entry)) = self.members.entry(name) else { return };
         let is_here = entry.plain.is_here() && entry.memory == Memory::Found;
-        let is_another = entry.has_joined_after(word.ltime) || !identity.versions().know_absences();
+        let is_another =
+            word.is_restored || entry.has_joined_after(word.ltime) || !identity.versions().know_absences();
         if !(entry.phase.is_open() && is_here && is_another) {
             return;
         }
         if entry.phase == Phase::Restarting {
-            let word = (word.ltime, word.cause);
             self.members.set_phase(name, Phase::Returning, now);
-            self.absences.put(name, word, now + self.settings.probe_interval.saturating_mul(RETURN));
+            word.until = now + self.settings.probe_interval.saturating_mul(RETURN);
             self.plan_step(name, Instant::NEVER);
         } else {
             self.members.set_phase(name, Phase::Back, now);
@@ -267,7 +303,7 @@ impl Serf {
     /// reader still knows.
     pub(super) fn absentees(&self, extent: &Extent, now: Instant) -> Absentees<'_> {
         let told =
-            self.absences.words.iter().filter(|(name, _)| extent.holds(name)).filter_map(|(name, word)| {
+            self.absences.shared().filter(|(name, _)| extent.holds(name)).filter_map(|(name, word)| {
                 let phase = self.members.phase(name);
                 let has_left = word.cause == Cause::Leave && self.members.plain(name) == Status::Left;
                 let left = if phase.is_expected() { word.until.since(now).as_millis().max(1) } else { 0 };
@@ -282,14 +318,17 @@ impl Serf {
         Absentees(told.collect())
     }
 
-    /// Names of the members that are restarting, sorted.
+    /// Names of the members that are known to be restarting, sorted.
     pub(super) fn restarting(&self) -> impl Iterator<Item = &Text> {
-        self.absences.words.keys().filter(|name| self.members.phase(name) == Phase::Restarting)
+        self.absences
+            .shared()
+            .map(|(name, _)| name)
+            .filter(|name| self.members.phase(name) == Phase::Restarting)
     }
 
     /// Fingerprints of the open absences, by name. With them a comparison finds a word that one side has missed.
     pub(super) fn absence_fingerprints(&self) -> impl Iterator<Item = (&[u8], u64)> {
-        let open = self.absences.words.iter().filter(|(name, _)| self.members.phase(name).is_open());
+        let open = self.absences.shared().filter(|(name, _)| self.members.phase(name).is_open());
         open.map(|(name, word)| (name.as_bytes(), xxh64(name, !word.ltime)))
     }
 

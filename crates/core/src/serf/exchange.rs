@@ -84,7 +84,7 @@ impl Serf {
         }
         if is_of_before {
             if self.is_foreign_to_companions(&state, cx.now) {
-                self.notify_companions(state.event_ltime, cx);
+                self.notify_companions(&state, cx);
             }
             self.begin_at(state.event_ltime, cx.now);
         }

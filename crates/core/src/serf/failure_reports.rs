@@ -80,7 +80,16 @@ impl Serf {
     /// Stops waiting for the members that a running node knows as failed.
     pub(super) fn merge_failures(&mut self, failed: &[&[u8]], cx: &mut Cx<'_>) {
         for name in failed {
-            if self.awaits(name) {
+            if self.has_restored_restart(name) {
+                self.changing(name, cx, |serf, cx| {
+                    serf.members.vanish(name, cx.now);
+                    // The leave that belongs to the restart must not hide the failure.
+                    let phase =
+                        if serf.members.plain(name) == Status::Left { Phase::Overdue } else { Phase::None };
+                    serf.members.set_phase(name, phase, cx.now);
+                    serf.absences.plan(name, None);
+                });
+            } else if self.awaits(name) {
                 self.on_gone(name, cx);
             }
         }

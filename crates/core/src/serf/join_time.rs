@@ -132,10 +132,18 @@ impl Serf {
         self.snapshot.on_events_skipped(ltime, now);
     }
 
-    /// Tells the nodes that were with this one before it found a cluster whose event clock shows `ltime`. That cluster
-    /// may know them from before a restart.
-    pub(super) fn notify_companions(&self, ltime: u64, cx: &mut Cx<'_>) {
-        let just_met = self.join_time.recently_met.iter().filter(|(met, _)| *met == cx.now);
+    /// Tells the nodes that were with this one before it found the cluster of this state. That cluster may know them from
+    /// before a restart.
+    pub(super) fn notify_companions(&self, state: &SerfState<'_>, cx: &mut Cx<'_>) {
+        let JoinTime { recently_met, unshared, .. } = &self.join_time;
+        let named: BTreeSet<&[u8]> = state.status_ltimes.iter().map(|(name, _)| *name).collect();
+        // Gossip may bring a member of that cluster ahead of its state. It must not skip the events of its own cluster.
+        let early = recently_met
+            .iter()
+            .rev()
+            .take(*unshared)
+            .filter(|(met, node)| cx.now.since(*met) <= FIRST_DAYS && named.contains(node.name()));
+        let just_met = recently_met.iter().filter(|(met, _)| *met == cx.now).chain(early);
         let just_met: BTreeSet<&[u8]> = just_met.map(|(_, node)| node.name()).collect();
         let is_companion = |node: &Identity, status| {
             let name = node.name();
@@ -147,7 +155,7 @@ impl Serf {
         let companions = self.members.entries().filter(|(node, entry)| is_companion(node, entry.status));
         let companions: Vec<SocketAddr> =
             companions.take(limits::COMPANIONS).map(|(node, _)| node.socket_addr()).collect();
-        let past = Message::Serf(SerfMessage::Offer(Offer::past(ltime)));
+        let past = Message::Serf(SerfMessage::Offer(Offer::past(state.event_ltime)));
         for to in companions {
             send_to_native(to, &past, cx);
         }

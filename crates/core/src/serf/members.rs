@@ -60,6 +60,8 @@ pub(crate) struct Members {
     sum: u64,
     /// Number of changes of the table that an operator can see.
     changes: u64,
+    /// The members that have changed, each as it was before; `None` unless the application follows them.
+    changed: Option<BTreeMap<Text, Option<MemberSnapshot>>>,
     /// Number of members that are not [found](Memory::Found).
     awaited: usize,
     intents: Intents,
@@ -76,6 +78,7 @@ impl Members {
             table: BTreeMap::new(),
             sum: 0,
             changes: 0,
+            changed: None,
             awaited: 0,
             intents: Intents::default(),
             failed: Gone::default(),
@@ -112,6 +115,24 @@ impl Members {
     /// added or forgotten.
     pub(super) fn changes(&self) -> u64 {
         self.changes
+    }
+
+    /// Begins to collect the members that change. Those that are there count as new.
+    pub(super) fn collect_changed(&mut self) {
+        self.changed = Some(self.table.keys().map(|identity| (identity.name().into(), None)).collect());
+    }
+
+    pub(super) fn take_changed(&mut self) -> Option<(Text, Option<MemberSnapshot>)> {
+        self.changed.as_mut()?.pop_first()
+    }
+
+    /// Counts a change of the member that had this identity and this status, or that is new.
+    fn count_change(&mut self, identity: &Identity, before: Option<Status>) {
+        self.changes += 1;
+        if let Some(changed) = &mut self.changed {
+            let before = before.map(|status| MemberSnapshot { identity: identity.clone(), status });
+            changed.entry(identity.name().into()).or_insert(before);
+        }
     }
 
     /// The member with this name, and its status.
@@ -175,7 +196,7 @@ impl Members {
         }
         let memory = if plain.is_here() { Memory::Old } else { Memory::Found };
         self.awaited += usize::from(plain.is_here());
-        self.changes += 1;
+        self.count_change(&identity, None);
         let mut entry = Entry::new(plain, memory, Kind::Join, IntentTime::default());
         entry.phase = phase;
         entry.show();
@@ -220,12 +241,12 @@ impl Members {
         if (before.status, before.phase) == (after.status, after.phase) {
             return;
         }
-        self.changes += 1;
         let listed = self.list(&before).and_then(|list| list.remove(name));
         // A failure is as old as the moment at which it was found. A forced leave does not prolong the memory.
         let has_failed = after.status == Status::Failed && before.status != Status::Failed;
         let since = listed.filter(|_| !has_failed).map_or(now.into(), |(_, since)| since);
         let identity = self.get(name).expect("the member has just been changed").0.clone();
+        self.count_change(&identity, Some(before.status));
         if let Some(list) = self.list(&after) {
             list.insert(identity, since);
         }
@@ -371,7 +392,7 @@ impl Members {
             intent.map_or((Kind::Join, IntentTime::default()), |intent| (intent.kind, intent.time));
         let plain = if kind == Kind::Leave { Status::Leaving } else { Status::Alive };
         let entry = Entry::new(plain, Memory::Found, kind, intent_time);
-        self.changes += 1;
+        self.count_change(&identity, None);
         self.sum ^= entry.fingerprint(identity.name(), false);
         self.table.insert(identity, entry);
         true
@@ -392,10 +413,15 @@ impl Members {
         });
     }
 
+    /// Handles a member that another node has seen leave, whichever intent about it came last.
+    pub(super) fn vanish_as_left(&mut self, name: &[u8], now: Instant) {
+        self.update(name, now, |entry| (entry.plain, entry.memory) = (Status::Left, Memory::Found));
+    }
+
     /// Replaces the identity of a node that has changed; its status stays the same.
     pub(super) fn change(&mut self, identity: Identity) {
-        if let Some(entry) = self.table.remove(&identity) {
-            self.changes += 1;
+        if let Some((before, entry)) = self.table.remove_entry(&identity) {
+            self.count_change(&before, Some(entry.status));
             self.table.insert(identity, entry);
         }
     }
@@ -403,7 +429,7 @@ impl Members {
     /// Forgets a member.
     pub(super) fn erase(&mut self, name: &[u8]) -> Option<MemberSnapshot> {
         let (identity, entry) = self.table.remove_entry(name)?;
-        self.changes += 1;
+        self.count_change(&identity, Some(entry.status));
         self.awaited -= usize::from(entry.memory != Memory::Found);
         self.sum ^= entry.fingerprint(name, false);
         self.list(&entry).and_then(|list| list.remove(name));

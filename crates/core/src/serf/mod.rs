@@ -58,6 +58,7 @@ use crate::metric::Metric;
 use crate::note::Note;
 use crate::snapshot::{Restored, Snapshot};
 use crate::swim::{Notice, Purpose, Swim, USER_KIND};
+use crate::text::Text;
 use crate::time::{Duration, Instant, earlier};
 use crate::timers::Timers;
 use crate::wire::message::{Message, SerfMessage, View};
@@ -417,6 +418,11 @@ impl Serf {
 
     pub(crate) fn collect_unmerged(&mut self, own: &[u8]) {
         self.delivery.collect_unmerged(self.members.seen(own));
+        self.members.collect_changed();
+    }
+
+    pub(crate) fn take_changed_member(&mut self) -> Option<(Text, Option<Member>)> {
+        self.members.take_changed().map(|(name, before)| (name, before.map(|before| before.member())))
     }
 
     pub(crate) fn has_unmerged(&self) -> bool {

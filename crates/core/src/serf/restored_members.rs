@@ -66,6 +66,9 @@ impl Serf {
                 let is_shutdown = details.is_shutdown || status == Status::Left;
                 let cause = if is_shutdown { Cause::Shutdown } else { Cause::Restart };
                 self.expect(&name, (details.announced, cause), within, cx);
+                if let Some(announcement) = self.absences.get_mut(&name) {
+                    announcement.is_restored = phase == Phase::Restarting;
+                }
             }
         }
         cx.broadcasts.serf_members = self.members.len();

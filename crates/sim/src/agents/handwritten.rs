@@ -1,9 +1,11 @@
 //! The small cluster in which tests run operations of their own choice.
 
-use super::plan::{FIRST_STEP, Kind, Operation, Plan, Role, Scope, Service, Step};
+use super::plan::{FIRST_STEP, Operation, Plan, Role, Scope, Service, Step};
 use crate::network::HostId;
 use crate::seed::Seed;
 use villein_core::time::Duration;
+
+pub use super::plan::{RENEWING, REPORTING};
 
 pub const PROXY: u32 = 0;
 /// A web server with a check of its host, one with a tags file, and one with listeners.
@@ -23,9 +25,9 @@ pub const fn secs(seconds: u64) -> Duration {
 
 /// A load balancer and four web servers, with operations at so many milliseconds.
 pub fn plan(steps: &[(u64, u32, Operation)]) -> Plan {
-    let web = Role { services: vec![Service::Web], ..Role::default() };
+    let web = Role { services: vec![Service::Web], has_apis: true, ..Role::default() };
     let roles = vec![
-        Role { is_proxy: true, ..Role::default() },
+        Role { is_proxy: true, has_apis: true, ..Role::default() },
         Role { has_check: true, ..web.clone() },
         Role { has_tags_file: true, ..web.clone() },
         Role { has_listeners: true, ..web.clone() },
@@ -37,7 +39,7 @@ pub fn plan(steps: &[(u64, u32, Operation)]) -> Plan {
         host: HostId(host),
         operation,
     };
-    let has_instances = steps.iter().any(|(.., operation)| Kind::OF_INSTANCES.contains(&operation.kind()));
+    let has_instances = steps.iter().any(|(.., operation)| operation.kind().needs_instances());
     let steps = steps.iter().zip(1..).map(step).collect();
     Plan {
         seed: Seed::new("by hand"),
@@ -48,5 +50,6 @@ pub fn plan(steps: &[(u64, u32, Operation)]) -> Plan {
         deploy_drains: false,
         steps,
         planted: None,
+        only_rule: None,
     }
 }

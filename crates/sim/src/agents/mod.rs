@@ -10,6 +10,7 @@ pub(crate) mod planted;
 pub(crate) mod rollout;
 pub(crate) mod rules;
 pub(crate) mod run;
+mod saved;
 mod site;
 mod truth;
 pub(crate) mod world;
@@ -22,9 +23,10 @@ use crate::report::numbers::count;
 use crate::seed::Seed;
 use crate::{progress, say};
 use clap::ValueEnum;
+use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
+use std::{fs, thread};
 
 /// Purpose, in one line.
 pub const ABOUT: &str = "check whole agents under overlapping drains, restarts, reloads and disk failures";
@@ -48,6 +50,18 @@ pub struct Options {
     /// Run only the operations with these numbers, as printed in a failure report
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
     only: Option<Vec<usize>>,
+    /// Check only this rule
+    #[arg(long, value_name = "RULE", value_enum)]
+    rule: Option<Rule>,
+    /// Instead of random worlds, run the plan in this file
+    #[arg(long, value_name = "FILE")]
+    plan: Option<PathBuf>,
+    /// Instead of running the world of --seed, print its plan as --plan reads it
+    #[arg(long)]
+    print_plan: bool,
+    /// Report all failing worlds, without shrinking them
+    #[arg(long)]
+    no_shrink: bool,
     /// Plant each known bug in turn, and fail unless the random worlds find it
     #[arg(long)]
     planted: bool,
@@ -57,6 +71,17 @@ pub struct Options {
     /// Number of web servers in the rolling deployment
     #[arg(long, value_name = "N", default_value_t = 100)]
     servers: usize,
+}
+
+impl Options {
+    /// The plan without the operations and rules that are not wanted.
+    fn narrow(&self, mut plan: Plan) -> Plan {
+        plan.steps.retain(|step| {
+            !self.omit.contains(&step.operation.kind())
+                && self.only.as_ref().is_none_or(|only| only.contains(&step.number))
+        });
+        Plan { only_rule: self.rule, ..plan }
+    }
 }
 
 #[derive(Default)]
@@ -73,6 +98,17 @@ pub fn run(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> bool
         let result = rollout::run(seed, hosts, options.servers, is_traced);
         say::line(result.as_ref().unwrap_or_else(|what| what));
         result.is_ok()
+    } else if let Some(path) = &options.plan {
+        let plan = fs::read_to_string(path).and_then(|text| Ok(Plan::decode(&text)?));
+        let failure = match plan {
+            Ok(plan) => run::run(&options.narrow(plan), is_traced).violation.map(|broken| broken.to_string()),
+            Err(error) => Some(format!("cannot read {}: {error}", path.display())),
+        };
+        say::line(failure.as_deref().unwrap_or("every rule held"));
+        failure.is_none()
+    } else if options.print_plan {
+        say::line(options.narrow(Plan::draw(seed.clone())).encode().trim_end());
+        true
     } else if options.planted {
         Fault::ALL.map(|(fault, rule)| find(seed, fault, rule)).iter().all(|is_found| *is_found)
     } else {
@@ -85,6 +121,7 @@ fn find(seed: &Seed, fault: Fault, rule: Rule) -> bool {
     let breaks = |number: &u64| {
         let plan = Plan {
             planted: Some(fault),
+            only_rule: Some(rule),
             ..Plan::draw_from(Seed::new(format!("{seed}/{number}")), fault.operations())
         };
         run::run(&plan, false).violation.is_some_and(|violation| violation.rule == rule)
@@ -108,16 +145,18 @@ fn campaign(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> boo
                 return;
             }
             // A single world uses the seed itself, so that the printed command reproduces it.
-            let mut plan =
-                Plan::draw(if worlds == 1 { seed.clone() } else { Seed::new(format!("{seed}/{number}")) });
-            plan.steps.retain(|step| {
-                !options.omit.contains(&step.operation.kind())
-                    && options.only.as_ref().is_none_or(|only| only.contains(&step.number))
-            });
+            let seed = if worlds == 1 { seed.clone() } else { Seed::new(format!("{seed}/{number}")) };
+            let plan = options.narrow(Plan::draw(seed));
             let outcome = run::run(&plan, is_traced);
             let failures = tally.lock().expect("no worker panics").add(&outcome);
-            if let Some(violation) = outcome.violation.filter(|_| failures <= FAILURES_SHOWN) {
-                let text = describe(&shrink(plan, violation.rule));
+            if let Some(violation) =
+                outcome.violation.filter(|_| options.no_shrink || failures <= FAILURES_SHOWN)
+            {
+                let text = if options.no_shrink {
+                    format!("{}: {violation}", plan.seed)
+                } else {
+                    describe(&shrink(plan, violation.rule))
+                };
                 bar.suspend(|| say::line(text));
             }
             bar.inc(1);
@@ -188,7 +227,11 @@ fn describe(plan: &Plan) -> String {
     // Number 0 is never used, so it selects no operation.
     let numbers: Vec<String> = plan.steps.iter().map(|step| step.number.to_string()).collect();
     let only = if numbers.is_empty() { "0".to_owned() } else { numbers.join(",") };
-    lines.push(format!("    cargo xtask sim agents --seeds 1 --seed '{}' --only {only} --trace", plan.seed));
+    let rule = plan.only_rule.map(|rule| format!(" --rule {rule:?}")).unwrap_or_default();
+    lines.push(format!(
+        "    cargo xtask sim agents --seeds 1 --seed '{}' --only {only}{rule} --trace",
+        plan.seed
+    ));
     lines.join("\n")
 }
 

@@ -3,9 +3,11 @@
 //! Each world uses about half of the kinds of operations, mostly on the same few hosts and less than a second apart.
 
 use super::planted::Fault;
+use super::rules::Rule;
 use crate::network::HostId;
 use crate::seed::Seed;
 use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
@@ -16,13 +18,22 @@ pub(super) const FIRST_STEP: Instant = Instant::from_nanos(8_000_000_000);
 /// The first hosts vote, offer the duty, and are the addresses that all join.
 pub(super) const VOTERS: u32 = 3;
 
-/// The service of all containers and registrations.
+/// The service of containers, and of most registrations.
 pub(super) const APP: &str = "app";
+
+/// A registered service that no generated file names.
+pub(super) const BATCH: &str = "batch";
 
 /// Containers, and registrations, that a host may have.
 pub(super) const SLOTS: u8 = 3;
 
-#[derive(Clone, Debug)]
+/// Further slots of registrations: an application that repeats a registration with a TTL, one that reports to a TTL check,
+/// and the instance of [`BATCH`].
+pub const RENEWING: u8 = SLOTS;
+pub const REPORTING: u8 = SLOTS + 1;
+pub(super) const BATCH_SLOT: u8 = SLOTS + 2;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Plan {
     pub seed: Seed,
     pub roles: Vec<Role>,
@@ -33,12 +44,18 @@ pub struct Plan {
     pub has_instances: bool,
     /// Whether the script of `exec` drains and restarts the web service. Otherwise it only takes time.
     pub deploy_drains: bool,
+    #[serde(skip)]
     pub steps: Vec<Step>,
+    #[serde(skip)]
     pub planted: Option<Fault>,
+    /// The only rule that is checked, so that no other one can hide it; `None` for all.
+    #[serde(skip)]
+    pub only_rule: Option<Rule>,
 }
 
 /// What a host is configured for.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Role {
     pub is_proxy: bool,
     pub services: Vec<Service>,
@@ -46,34 +63,40 @@ pub struct Role {
     pub has_tags_file: bool,
     /// Whether it has handlers, a client of `/v1/events`, and DNS.
     pub has_listeners: bool,
+    /// Whether it serves DNS, HTTP and the Consul API.
+    pub has_apis: bool,
     /// Such a host is only a member: it is never drained.
     pub speaks_serf: bool,
     pub readers: Vec<ReaderRole>,
 }
 
+/// Without the alias, serde would borrow the name from its input.
+pub(super) type ServiceName = &'static str;
+
 /// A client of the Consul API on a load balancer.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct ReaderRole {
     /// `web` or [`APP`].
-    pub service: &'static str,
+    #[serde(deserialize_with = "super::saved::service_name")]
+    pub service: ServiceName,
     /// Time between the requests of a poller; `None` for a watcher.
     pub interval: Option<Duration>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Service {
     Web,
     Db,
 }
 
 /// A host as a whole, or one of its services.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Scope {
     Host,
     Service(Service),
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Step {
     /// Position in the plan before it was shrunk, from 1.
     pub number: usize,
@@ -86,7 +109,7 @@ pub struct Step {
 macro_rules! operations {
     ($($(#[doc = $doc:literal])+ $name:ident$(($($field:ty),+))?,)+) => {
         /// Something that happens to a host. A duration says for how long.
-        #[derive(Clone, Copy, Debug)]
+        #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
         pub enum Operation {
             $($(#[doc = $doc])+ $name$(($($field),+))?,)+
         }
@@ -173,10 +196,34 @@ operations! {
     Deregister(u8),
     /// `villein drain -instance` for a container, or the end of that
     DrainInstance(u8, bool),
+    /// `villein drain -instance` for a registration, or the end of that
+    DrainRegistration(u8, bool),
+    /// `villein drain -service=app`, or the end of that
+    DrainApp(bool),
+    /// An application starts, now and with each boot, and keeps renewing its registration or its TTL check
+    RunApplication(u8),
+    /// That application dies
+    KillApplication(u8),
+    /// `villein register` for a service that no generated file names
+    RegisterBatch,
+    /// The network drops all packets of all hosts
+    Blackout(Duration),
+    /// A power failure, after which Docker accepts requests, but does not answer for the second duration
+    SlowBoot(Duration, Duration),
+    /// The time of day is set to so many seconds after the true time
+    StepClock(i64),
+    /// SIGHUP, after which the host writes the names of its services in another case
+    Respell,
+    /// The state files beside the snapshot cannot be written
+    Unwritable(Duration),
+    /// From now on, `villein drain` pauses for so long between two requests
+    SlowCommands(Duration),
+    /// A restart, during which release 0.3.0 rewrites the snapshot
+    Rollback(Duration),
 }
 
 impl Kind {
-    pub(super) const OF_INSTANCES: [Kind; 7] = [
+    const OF_INSTANCES: [Kind; 7] = [
         Kind::RunContainer,
         Kind::StopContainer,
         Kind::CrashContainer,
@@ -185,6 +232,25 @@ impl Kind {
         Kind::Deregister,
         Kind::DrainInstance,
     ];
+
+    /// The kinds of [`Plan::draw_extras`] for worlds with instances.
+    const OF_APPLICATIONS: [Kind; 7] = [
+        Kind::DrainRegistration,
+        Kind::DrainApp,
+        Kind::RunApplication,
+        Kind::KillApplication,
+        Kind::RegisterBatch,
+        Kind::SlowBoot,
+        Kind::Rollback,
+    ];
+
+    /// Its kinds for all worlds.
+    const OF_ENVIRONMENT: [Kind; 5] =
+        [Kind::Blackout, Kind::StepClock, Kind::Respell, Kind::Unwritable, Kind::SlowCommands];
+
+    pub(super) fn needs_instances(self) -> bool {
+        Kind::OF_INSTANCES.contains(&self) || Kind::OF_APPLICATIONS.contains(&self)
+    }
 
     /// Name under which the operations of this kind are counted.
     pub(super) fn counter(self) -> String {
@@ -235,7 +301,9 @@ impl Plan {
         let mut kinds: Vec<Kind> = Kind::value_variants()
             .iter()
             .copied()
-            .filter(|kind| !Kind::OF_INSTANCES.contains(kind) && rng.below(2) == 0)
+            .filter(|kind| {
+                !kind.needs_instances() && !Kind::OF_ENVIRONMENT.contains(kind) && rng.below(2) == 0
+            })
             .collect();
         // Most promises are about drains.
         kinds.extend([Kind::Drain, Kind::Drain, Kind::Undrain]);
@@ -270,10 +338,42 @@ impl Plan {
             deploy_drains: false,
             steps,
             planted: None,
+            only_rule: None,
         };
         plan.draw_instances(proxies);
         plan.draw_readers(proxies);
+        plan.draw_extras(proxies);
         plan
+    }
+
+    /// Adds applications, and faults of the environment. Each comes shortly before another operation, on its host.
+    fn draw_extras(&mut self, proxies: usize) {
+        let rng = &mut self.seed.rng("extras");
+        for (at, role) in self.roles.iter_mut().enumerate() {
+            role.has_apis = at <= proxies || role.has_listeners && !role.speaks_serf;
+        }
+        let possible =
+            Kind::OF_APPLICATIONS.into_iter().filter(|_| self.has_instances).chain(Kind::OF_ENVIRONMENT);
+        let kinds: Vec<Kind> = possible.filter(|_| rng.below(2) == 0).collect();
+        let others = self.steps.clone();
+        let mut add =
+            |at, host, operation| self.steps.push(Step { number: self.steps.len() + 1, at, host, operation });
+        for kind in kinds.repeat(2) {
+            let near = others[rng.below(others.len())];
+            let at = near.at.since(FIRST_STEP).saturating_sub(rng.duration_below(Duration::from_secs(1)));
+            let operation = Operation::draw(kind, self.roles.len(), rng);
+            if let Operation::KillApplication(slot) | Operation::DrainRegistration(slot, _) = operation {
+                let start =
+                    if slot < SLOTS { Operation::Register(slot, 0) } else { Operation::RunApplication(slot) };
+                add(FIRST_STEP, near.host, start);
+            }
+            add(FIRST_STEP + at, near.host, operation);
+        }
+        self.steps.sort_by_key(|step| step.at);
+        // The tightest bounds apply only after the cluster has had time to notice each operation.
+        if rng.below(4) == 0 {
+            self.steps.iter_mut().for_each(|step| step.at = FIRST_STEP + step.at.since(FIRST_STEP) * 3);
+        }
     }
 
     /// Gives the load balancers of a third of the worlds a watcher and a poller. They have their own randomness.
@@ -329,6 +429,7 @@ impl Role {
             has_check: rng.below(2) == 0,
             has_tags_file: rng.below(3) == 0,
             has_listeners: rng.below(2) == 0,
+            has_apis: false,
             speaks_serf: false,
             readers: Vec::new(),
         }
@@ -376,6 +477,20 @@ impl Operation {
             Kind::Register => Operation::Register(slot(rng), [0, 0, 5][rng.below(3)]),
             Kind::Deregister => Operation::Deregister(slot(rng)),
             Kind::DrainInstance => Operation::DrainInstance(slot(rng), rng.below(3) > 0),
+            Kind::DrainRegistration => {
+                Operation::DrainRegistration([0, RENEWING, REPORTING][rng.below(3)], rng.below(4) > 0)
+            }
+            Kind::DrainApp => Operation::DrainApp(rng.below(3) > 0),
+            Kind::RunApplication => Operation::RunApplication([RENEWING, REPORTING][rng.below(2)]),
+            Kind::KillApplication => Operation::KillApplication([RENEWING, REPORTING][rng.below(2)]),
+            Kind::RegisterBatch => Operation::RegisterBatch,
+            Kind::Blackout => Operation::Blackout(Duration::from_millis(500 + rng.below(1000) as u64)),
+            Kind::SlowBoot => Operation::SlowBoot(time, rng.duration_below(Duration::from_secs(10))),
+            Kind::StepClock => Operation::StepClock([-3600, -40, 0, 40, 3600][rng.below(5)]),
+            Kind::Respell => Operation::Respell,
+            Kind::Unwritable => Operation::Unwritable(time),
+            Kind::SlowCommands => Operation::SlowCommands(rng.duration_below(Duration::from_secs(4))),
+            Kind::Rollback => Operation::Rollback(time / 8),
         }
     }
 }
@@ -383,6 +498,11 @@ impl Operation {
 /// Node name of a host.
 pub(super) fn name(host: HostId) -> String {
     format!("h{}", host.index())
+}
+
+/// The host with this node name.
+pub(super) fn host_named(name: &str) -> HostId {
+    HostId(name[1..].parse().expect("agents name only the hosts of their world"))
 }
 
 /// A point in time as the trace shows it.

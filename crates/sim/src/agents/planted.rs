@@ -41,11 +41,21 @@ pub enum Fault {
     UnseenReaders,
     /// An agent that has restarted gives its first list the index that a watcher has, so the watcher does not get it.
     ReusedIndex,
+    /// DNS never drops a record.
+    CachedDns,
+    /// An agent takes its instances and results from before a boot for current.
+    UnnoticedBoot,
+    /// The Consul API refuses after a restart.
+    LateConsulApi,
+    /// `drain` does not name the members that it has passed over.
+    SilentDrain,
+    /// `status` omits its problems.
+    SilentStatus,
 }
 
 impl Fault {
     /// Each fault with the rule that must notice it.
-    pub(super) const ALL: [(Fault, Rule); 15] = [
+    pub(super) const ALL: [(Fault, Rule); 23] = [
         (Fault::EarlyConfirmation, Rule::DrainedGetsNoTraffic),
         (Fault::DrainNotStored, Rule::OutcomeIsTrue),
         (Fault::SnapshotOverridesCluster, Rule::BalancersFollow),
@@ -61,6 +71,14 @@ impl Fault {
         (Fault::LostDockerEvents, Rule::StoppedIsOut),
         (Fault::UnseenReaders, Rule::DrainsReachReaders),
         (Fault::ReusedIndex, Rule::ReadersConverge),
+        (Fault::CachedDns, Rule::OutInTime),
+        (Fault::CachedDns, Rule::ConsumersAgree),
+        (Fault::UnnoticedBoot, Rule::StaysOut),
+        (Fault::LateConsulApi, Rule::ReadyTogether),
+        (Fault::SilentDrain, Rule::DrainNamesUnasked),
+        (Fault::SilentStatus, Rule::WriteFailuresShow),
+        (Fault::SilentStatus, Rule::StatusIsTrue),
+        (Fault::SilentStatus, Rule::OutagesAreCritical),
     ];
 
     /// The kinds of operations to which the search for this fault is limited, to keep it short; empty for all.
@@ -69,6 +87,9 @@ impl Fault {
             Fault::OnlyEventClock => &[Kind::Event, Kind::Event, Kind::Isolate, Kind::Restart],
             Fault::ForgottenContainers => &[Kind::Kill],
             Fault::ReusedIndex => &[Kind::Kill, Kind::ToggleService],
+            Fault::UnseenReaders => &[Kind::Drain, Kind::Tag],
+            Fault::UnnoticedBoot => &[Kind::PowerLoss, Kind::Tag, Kind::Tag, Kind::Tag],
+            Fault::SilentStatus => &[Kind::Retire, Kind::Tag],
             _ => &[],
         }
     }
@@ -77,7 +98,10 @@ impl Fault {
     pub(super) fn before_start(self, host: &mut SiteHost) {
         let lost: &[&str] = match self {
             Fault::DrainNotStored => &["# drained:"],
-            Fault::ForgottenEvents => &["event-clock:", "# delivered"],
+            Fault::ForgottenEvents => {
+                host.events.clear();
+                &["event-clock:", "# delivered"]
+            }
             Fault::OnlyEventClock => &["# delivered"],
             Fault::ForgottenContainers => return drop(host.files.remove(&format!("{SNAPSHOT}.instances"))),
             Fault::ForgottenListeners => return drop(host.files.remove(&format!("{SNAPSHOT}.members"))),

@@ -41,6 +41,7 @@ pub fn run(seed: &Seed, hosts: usize, servers: usize, is_traced: bool) -> Result
         deploy_drains: true,
         steps: Vec::new(),
         planted: None,
+        only_rule: None,
     };
     let world = &mut SiteWorld::of(&plan, is_traced);
     converge(world)?;

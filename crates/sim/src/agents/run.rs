@@ -1,7 +1,7 @@
 //! The trial of one world: its operations, the recovery from them, and a last drain that must succeed.
 
-use super::plan::{FIRST_STEP, Plan, Scope};
-use super::rules::{Oracle, Rule, Violation, readers, rest};
+use super::plan::{FIRST_STEP, Operation, Plan, Scope, Step};
+use super::rules::{Oracle, Rule, Violation, readers, rest, status};
 use super::site::SiteWorld;
 use super::site::clients::DRAIN_TIMEOUT;
 use super::truth::State;
@@ -22,6 +22,9 @@ const RECOVERY: Duration = Duration::from_secs(330);
 /// Time for the last events to reach handlers and streams, and for `status` to answer.
 const DELIVERY: Duration = Duration::from_secs(90);
 
+/// Time between the restarts of two agents.
+const RESTART: Duration = Duration::from_secs(4);
+
 /// Longest time for which `status` remembers a problem.
 const MEMORY_MINUTES: u64 = 60;
 
@@ -35,7 +38,7 @@ pub struct Outcome {
 }
 
 pub fn run(plan: &Plan, is_traced: bool) -> Outcome {
-    let mut run = Run { world: SiteWorld::of(plan, is_traced), oracle: Oracle::default() };
+    let mut run = Run { world: SiteWorld::of(plan, is_traced), oracle: Oracle::new(plan.only_rule) };
     let result = catch_unwind(AssertUnwindSafe(|| run.live())).unwrap_or_else(|panic| {
         let text =
             panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
@@ -60,6 +63,7 @@ impl Run<'_> {
         // It may wait for a host that stays drained.
         self.world.interrupt_deployment();
         self.require(Rule::Converges, RECOVERY, rest::disagreement)?;
+        self.require(Rule::ConsumersAgree, DELIVERY, rest::refusal)?;
         self.require(Rule::StreamsAddUp, DELIVERY, rest::streams)?;
         if self.world.hosts.iter().any(|host| !host.readers.is_empty()) {
             self.require(Rule::ReadersConverge, DELIVERY, readers::disagreement)?;
@@ -67,11 +71,18 @@ impl Run<'_> {
         self.require(Rule::NoEventLost, DELIVERY, rest::events)?;
         let found = rest::dns(&mut self.world);
         self.conclude(Rule::DnsIsTrue, found)?;
+        let found = rest::consumers(&mut self.world);
+        self.conclude(Rule::ConsumersAgree, found)?;
         self.check_status()?;
+        if status::depends_on_memory(&self.world) {
+            self.restart_all()?;
+            self.check_status()?;
+        }
         // With `at_least`, the drain of a service's last host rightly stays unconfirmed.
         if self.world.env.plan.at_least == 0 {
-            // The end of a drain rightly waits for a container that has crashed during it.
+            // The end of a drain rightly waits for a container or an application that has crashed during it.
             self.world.restart_crashed(HostId(2));
+            self.world.restart_reporting(HostId(2));
             for seconds in [Some(0), None] {
                 self.drain(seconds)?;
             }
@@ -80,27 +91,37 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Restarts one agent after the other, as an upgrade does.
+    fn restart_all(&mut self) -> Result<(), Violation> {
+        for host in rest::present(&self.world).map(|host| host.id).collect::<Vec<_>>() {
+            let operation = Operation::Restart(Duration::ZERO);
+            self.world.operate(Step { number: 0, at: self.world.now, host, operation });
+            self.wait(RESTART, |_| false)?;
+        }
+        self.require(Rule::Converges, RECOVERY, rest::disagreement)
+    }
+
     fn check_status(&mut self) -> Result<(), Violation> {
         self.ask_status()?;
-        self.conclude(Rule::OutagesAreCritical, rest::outages(&self.world))?;
-        if !rest::is_nothing_wrong(&self.world) {
+        self.conclude(Rule::OutagesAreCritical, status::outages(&self.world))?;
+        if !status::is_nothing_wrong(&self.world) {
             return Ok(());
         }
         // Few worlds get here with a problem that is still remembered.
         for _ in 0..MEMORY_MINUTES / 10 {
-            if rest::false_problem(&self.world).is_some() {
+            if status::false_problem(&self.world).is_some() {
                 self.world.run_until(self.world.now + Duration::from_mins(10));
                 self.ask_status()?;
             }
         }
-        self.conclude(Rule::StatusIsClean, rest::false_problem(&self.world))
+        self.conclude(Rule::StatusIsClean, status::false_problem(&self.world))
     }
 
     fn ask_status(&mut self) -> Result<(), Violation> {
         for host in rest::present(&self.world).map(|host| host.id).collect::<Vec<_>>() {
             self.world.ask_status(host);
         }
-        self.require(Rule::StatusIsTrue, DELIVERY, rest::status)
+        self.require(Rule::StatusIsTrue, DELIVERY, status::hosts)
     }
 
     /// Runs the world under the rules until `is_done`, or for so long.
@@ -108,6 +129,8 @@ impl Run<'_> {
         let end = self.world.now + longest;
         while self.world.now < end && !is_done(&self.world) {
             self.world.run_until(self.world.now + LOOK);
+            self.world.update_truth();
+            self.world.ask_agents(false);
             self.oracle.check(&self.world)?;
         }
         Ok(())
@@ -125,8 +148,8 @@ impl Run<'_> {
     }
 
     fn conclude(&mut self, rule: Rule, difference: Option<String>) -> Result<(), Violation> {
-        self.oracle.apply(rule);
-        difference.map_or(Ok(()), |what| Err(self.violation(rule, what)))
+        let verdict = self.oracle.require(rule, difference.is_none(), || difference.unwrap_or_default());
+        verdict.map_err(|(rule, what)| self.violation(rule, what))
     }
 
     fn drain(&mut self, seconds: Option<u64>) -> Result<(), Violation> {

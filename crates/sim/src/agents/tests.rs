@@ -3,7 +3,7 @@
 use super::handwritten::{CHECKED, WEB, plan, secs};
 use super::plan::Operation::{Drain, Isolate, Outage};
 use super::plan::{FIRST_STEP, Scope, Service};
-use super::rules::rest;
+use super::rules::{rest, status};
 use super::site::SiteWorld;
 use crate::network::HostId;
 
@@ -16,7 +16,7 @@ fn dns_and_status_match_ground_truth() {
         assert_eq!(rest::dns(world).is_some(), is_wrong);
         (0..5).for_each(|host| world.ask_status(HostId(host)));
         world.run_until(world.now + secs(3));
-        assert_eq!(rest::status(world).is_some(), is_wrong);
+        assert_eq!(status::hosts(world).is_some(), is_wrong);
     }
 }
 
@@ -31,12 +31,12 @@ fn status_matches_service_health() {
         world.run_until(world.now + secs(1));
     };
     ask_at(world, 0);
-    assert_eq!((rest::outages(world), rest::false_problem(world)), (None, None));
+    assert_eq!((status::outages(world), status::false_problem(world)), (None, None));
     // Each answer is wrong once the truth has changed.
     world.run_until(FIRST_STEP + secs(30));
-    assert!(rest::outages(world).is_some());
+    assert!(status::outages(world).is_some());
     ask_at(world, 30);
-    assert_eq!(rest::outages(world), None);
+    assert_eq!(status::outages(world), None);
     world.run_until(FIRST_STEP + secs(90));
-    assert!(rest::is_nothing_wrong(world) && rest::false_problem(world).is_some());
+    assert!(status::is_nothing_wrong(world) && status::false_problem(world).is_some());
 }

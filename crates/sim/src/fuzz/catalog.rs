@@ -8,7 +8,7 @@ use crate::containers::{self, Labels};
 use std::collections::VecDeque;
 use villein_agent::internal::model::service::State;
 use villein_agent::internal::model::service::endpoint::Endpoint;
-use villein_agent::internal::ops::catalog_watch::decode;
+use villein_agent::internal::ops::catalog_file::decode;
 use villein_core::internal::catalog::{Action, Catalog, Input, List, Lists, Peer, RequestId, Role, Size};
 use villein_core::time::{Duration, Instant};
 use villein_core::wire::native;
@@ -49,8 +49,9 @@ fn list_of(host: usize, first: State) -> List {
 /// The members, of which the others have the roles that these bytes choose, or are live.
 fn peers(roles: &[u8]) -> Vec<Peer> {
     let peer = |(at, name): (usize, &&str)| {
-        let choice = at.checked_sub(1).and_then(|at| roles.get(at)).map_or(0, |byte| byte % 4);
-        let role = *[Role::Live, Role::Restarting, Role::Silent].get(usize::from(choice))?;
+        let choice = at.checked_sub(1).and_then(|at| roles.get(at)).map_or(0, |byte| byte % 6);
+        let role = *[Role::Live, Role::Restarting, Role::Silent, Role::Failed, Role::Left]
+            .get(usize::from(choice))?;
         Some(Peer { name: (*name).into(), addr: twins::addr(at as u8), role })
     };
     NAMES.iter().enumerate().filter_map(peer).collect()

@@ -25,7 +25,7 @@ const EVENT: u8 = 3;
 const HANG_UP: u8 = 4;
 /// The agent ends, and another one finds its files.
 const RESTART: u8 = 5;
-/// The same, but this is in `SNAPSHOT.instances`, or in `SNAPSHOT.catalog`.
+/// The same, but this is in `SNAPSHOT.instances`, or in `SNAPSHOT.catalog`. It is also the text of `SNAPSHOT.drains`.
 const INSTANCES_FILE: u8 = 6;
 const CATALOG_FILE: u8 = 7;
 
@@ -116,6 +116,7 @@ impl Site {
                 let mut stored = self.agent.stored.take().unwrap_or_default();
                 if kind != RESTART {
                     let path = if kind == CATALOG_FILE { "/snapshot.catalog" } else { "/snapshot.instances" };
+                    stored.insert("/snapshot.drains".to_owned(), [b"villein drains 1\n", piece].concat());
                     stored.insert(path.to_owned(), piece.to_vec());
                 }
                 *self = Site::start(stored);

@@ -2,7 +2,9 @@
 
 use villein_core::time::Duration;
 use villein_sim::internal::agents::Operation::{self, *};
-use villein_sim::internal::agents::handwritten::{CHECKED, LISTENER, PROXY, TAGGED, WEB, host, plan, secs};
+use villein_sim::internal::agents::handwritten::{
+    CHECKED, LISTENER, PROXY, RENEWING, REPORTING, TAGGED, WEB, host, plan, secs,
+};
 use villein_sim::internal::agents::{
     Fault, Plan, ReaderRole, Rule, Scope, Service, run_plan, run_rollout, shrink,
 };
@@ -11,8 +13,17 @@ use villein_sim::seed::Seed;
 /// Checks that the operations break the rule with the fault, and none without it.
 #[track_caller]
 fn breaks(rule: Rule, fault: Fault, steps: &[(u64, u32, Operation)]) {
-    let violation = |planted| {
-        run_plan(&Plan { planted, has_duty: fault == Fault::DeafJob, ..plan(steps) }, false).violation
+    let violation = |planted: Option<Fault>| {
+        run_plan(
+            &Plan {
+                planted,
+                only_rule: planted.and(Some(rule)),
+                has_duty: fault == Fault::DeafJob,
+                ..plan(steps)
+            },
+            false,
+        )
+        .violation
     };
     let (with, without) = (violation(Some(fault)), violation(None));
     assert_eq!(
@@ -83,6 +94,45 @@ fn instance_rules_can_fail() {
     breaks(Rule::DrainedGetsNoTraffic, Fault::EarlyConfirmation, &[(0, CHECKED, DrainInstance(0, true))]);
 }
 
+#[test]
+fn consumer_rules_can_fail() {
+    let causes = [
+        vec![(0, CHECKED, Outage(WEB, secs(40)))],
+        vec![(0, CHECKED, PowerLoss(secs(40)))],
+        vec![(0, CHECKED, CrashContainer(0))],
+        vec![(0, CHECKED, Register(0, 0)), (2000, CHECKED, DrainRegistration(0, true))],
+        vec![(0, CHECKED, RunApplication(RENEWING)), (3000, CHECKED, KillApplication(RENEWING))],
+        vec![(0, CHECKED, RunApplication(REPORTING)), (3000, CHECKED, KillApplication(REPORTING))],
+    ];
+    for steps in causes {
+        breaks(Rule::OutInTime, Fault::CachedDns, &steps);
+    }
+    let drain = (0, CHECKED, Drain(WEB, 0));
+    breaks(Rule::OutInTime, Fault::EarlyConfirmation, &[drain]);
+    breaks(Rule::ConsumersAgree, Fault::CachedDns, &[drain]);
+    breaks(
+        Rule::StaysOut,
+        Fault::UnnoticedBoot,
+        &[(0, TAGGED, Register(0, 0)), (2000, TAGGED, PowerLoss(secs(15)))],
+    );
+    breaks(Rule::ReadyTogether, Fault::LateConsulApi, &[(0, PROXY, Restart(secs(1)))]);
+}
+
+#[test]
+fn report_rules_can_fail() {
+    breaks(
+        Rule::DrainNamesUnasked,
+        Fault::SilentDrain,
+        &[(0, PROXY, Kill(secs(20))), (8000, CHECKED, Drain(WEB, 0))],
+    );
+    breaks(
+        Rule::WriteFailuresShow,
+        Fault::SilentStatus,
+        &[(0, CHECKED, Unwritable(secs(20))), (100, CHECKED, Register(0, 0))],
+    );
+    breaks(Rule::StatusIsTrue, Fault::SilentStatus, &[(0, 4, Retire(false))]);
+}
+
 /// The same plan with a client of the Consul API on the load balancer.
 fn with_reader(interval: Option<Duration>, steps: &[(u64, u32, Operation)]) -> Plan {
     let mut plan = plan(steps);
@@ -99,8 +149,9 @@ fn reader_rules_can_fail() {
         (Rule::DrainsReachReaders, Fault::UnseenReaders, drained),
         (Rule::ReadersConverge, Fault::ReusedIndex, removed),
     ] {
-        let [with, without] =
-            [Some(fault), None].map(|planted| run_plan(&Plan { planted, ..plan.clone() }, false).violation);
+        let [with, without] = [Some(fault), None].map(|planted| {
+            run_plan(&Plan { planted, only_rule: planted.and(Some(rule)), ..plan.clone() }, false).violation
+        });
         assert_eq!(
             (with.as_ref().map(|broken| broken.rule), without.is_none()),
             (Some(rule), true),
@@ -153,19 +204,15 @@ fn service_drain_ignores_unrelated_file() {
     assert_eq!(outcome.coverage.get("drain confirmed"), Some(&1));
 }
 
-/// Random worlds that have shown a fault: a stream that began between two changes of a member, a service that was removed just
-/// before its host failed, an agent that never saw the last instance of a service, a snapshot that a power failure set back,
-/// and a member that joined as leaving.
+/// Each plan has once broken a rule.
 #[test]
-fn regression_worlds_pass() {
-    for seed in ["1/191", "1/322", "1/858", "1/1332", "1/1388", "1/73"] {
-        let mut plan = Plan::draw(Seed::new(seed));
-        // These faults depend on the timing of drains, which readers change.
-        plan.roles.iter_mut().for_each(|role| role.readers.clear());
-        if let Some(violation) = run_plan(&plan, false).violation {
-            panic!("{seed}: {violation}");
-        }
-    }
+fn regression_plans_pass() {
+    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/plans")).unwrap();
+    let broken = files.map(|file| file.unwrap().path()).filter_map(|path| {
+        let plan = Plan::decode(&std::fs::read_to_string(&path).unwrap()).unwrap();
+        Some(format!("{}: {}", path.display(), run_plan(&plan, false).violation?))
+    });
+    assert_eq!(broken.collect::<Vec<_>>(), [""; 0]);
 }
 
 #[test]

@@ -4,13 +4,15 @@ use super::json::{Array, Context, Entry, Status, encode};
 use super::tags;
 use crate::cx::Cx;
 use crate::model::service::endpoint::Endpoint;
+use crate::model::service::{Health, Instance, Provider, ServiceName};
 use crate::ops::discovery::index::{Index, Topic};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use villein_core::Node;
+use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::response::Member;
 
 /// All that decides the body of a response, beside the state of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,15 +22,14 @@ pub(super) struct Read {
     pub(super) is_pretty: bool,
 }
 
-/// Names of services are in lower case.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Resource {
     Services,
-    Service(String),
+    Service(ServiceName),
     Nodes,
     Node(Text),
-    ServiceHealth(String),
-    ServiceChecks(String),
+    ServiceHealth(ServiceName),
+    ServiceChecks(ServiceName),
     NodeChecks(Text),
     /// The checks with this status, or all.
     Checks(Option<Status>),
@@ -49,7 +50,7 @@ impl Resource {
     pub(super) fn topic(&self) -> Topic {
         match self {
             Resource::Service(name) | Resource::ServiceHealth(name) | Resource::ServiceChecks(name) => {
-                Topic::Service(name.clone())
+                Topic::service(&name.0)
             }
             Resource::Services | Resource::Node(_) => Topic::Catalog,
             Resource::Nodes => Topic::Nodes,
@@ -68,7 +69,7 @@ impl Read {
     pub(super) fn size(&self) -> usize {
         let name = match &self.resource {
             Resource::Service(name) | Resource::ServiceHealth(name) | Resource::ServiceChecks(name) => {
-                name.len()
+                name.0.len()
             }
             Resource::Node(name) | Resource::NodeChecks(name) => name.len(),
             Resource::Services | Resource::Nodes | Resource::Checks(_) => 0,
@@ -80,12 +81,15 @@ impl Read {
 }
 
 impl Filter {
-    fn hosts<'a>(&self, all: impl Iterator<Item = &'a Member>, node: &Node) -> Vec<&'a Member> {
+    /// Hosts that have left are in no response.
+    fn hosts(&self, all: impl IntoIterator<Item = Arc<Provider>>, node: &Node) -> Vec<Arc<Provider>> {
         let has_meta =
-            |member: &&Member| self.node_meta.iter().all(|(key, value)| member.tags.get(key) == Some(value));
-        let mut hosts: Vec<&Member> = all.filter(has_meta).collect();
+            |member: &Member| self.node_meta.iter().all(|(key, value)| member.tags.get(key) == Some(value));
+        let mut hosts: Vec<_> =
+            all.into_iter().filter(|host| host.health != Health::Gone && has_meta(&host.member)).collect();
         if let Some(origin) = self.near.as_ref().and_then(|name| node.coordinate(name)) {
-            hosts.sort_by_cached_key(|member| {
+            hosts.sort_by_cached_key(|host| {
+                let member = &host.member;
                 let is_origin = self.near.as_ref() == Some(&member.name);
                 (
                     !is_origin,
@@ -109,75 +113,79 @@ pub(super) fn render(read: &Read, current: u64, index: &Index, cx: &Cx<'_>) -> V
     let Read { resource, filter, is_pretty } = read;
     let (context, mut array) =
         (Context { datacenter: &cx.settings.consul_datacenter, index: current }, Array::new(*is_pretty));
-    let everywhere = || filter.hosts(index.nodes(), cx.node);
-    let instances = |name| {
-        let of_host = move |member| {
-            index.endpoints(member, Some(name)).into_iter().map(move |endpoint| (member, endpoint))
-        };
-        filter
-            .hosts(index.hosts_of(name), cx.node)
-            .into_iter()
-            .flat_map(of_host)
-            .filter(|(_, endpoint)| filter.has_tags(endpoint))
+    // Consul's nodes include the hosts without an instance.
+    let host = |member: Member| {
+        cx.services.provider(&member.name).cloned().unwrap_or_else(|| Arc::new(Provider::new(member, None)))
     };
+    let (hosts, service) = match resource {
+        Resource::Service(name) | Resource::ServiceHealth(name) | Resource::ServiceChecks(name) => {
+            let hosts = index.hosts_of(name).filter_map(|host| cx.services.provider(host));
+            (filter.hosts(hosts.cloned(), cx.node), &*name.0)
+        }
+        Resource::Services => (filter.hosts(cx.services.providers().cloned(), cx.node), ""),
+        Resource::Node(name) | Resource::NodeChecks(name) => {
+            (filter.hosts(cx.node.member(name).map(host), cx.node), "")
+        }
+        Resource::Nodes | Resource::Checks(_) => (filter.hosts(cx.node.members().map(host), cx.node), ""),
+    };
+    let instances = hosts.iter().flat_map(|host| host.of(service.as_bytes()));
+    let instances =
+        instances.map(|one| (one, one.endpoint())).filter(|(_, endpoint)| filter.has_tags(endpoint));
     match resource {
-        Resource::Services => return encode(&services(&everywhere(), index), *is_pretty),
-        Resource::Node(name) => {
-            let node = index.node(name).map(|member| {
-                let endpoints = index.endpoints(member, None);
+        Resource::Services => return encode(&services(&hosts), *is_pretty),
+        Resource::Node(_) => {
+            let node = hosts.first().map(|host| {
+                let endpoints: Vec<_> = host.instances().map(Instance::endpoint).collect();
                 let services: BTreeMap<_, _> =
-                    endpoints.iter().map(|one| (tags::id(one), context.service(member, one))).collect();
-                json!({"Node": context.node(member), "Services": services})
+                    endpoints.iter().map(|one| (tags::id(one), context.service(&host.member, one))).collect();
+                json!({"Node": context.node(&host.member), "Services": services})
             });
             return encode(&node, *is_pretty);
         }
-        Resource::Nodes => everywhere().into_iter().for_each(|member| array.push(&context.node(member))),
-        Resource::Service(name) => {
-            instances(name).for_each(|(member, one)| array.push(&context.catalog_entry(member, &one)));
+        Resource::Nodes => hosts.iter().for_each(|host| array.push(&context.node(&host.member))),
+        Resource::Service(_) => {
+            instances.for_each(|(one, endpoint)| array.push(&context.catalog_entry(one.host(), &endpoint)));
         }
-        Resource::ServiceHealth(name) => {
-            for (member, one) in instances(name) {
-                let checks = [context.node_checks(member), context.service_checks(member, &one)].concat();
-                if !filter.only_passing || checks.iter().all(|check| check.status == Status::Passing) {
+        Resource::ServiceHealth(_) => {
+            for (one, endpoint) in instances {
+                // Consul's `passing` also leaves out an instance with a warning.
+                if !filter.only_passing || one.health.gets_traffic() && !tags::has_warning(&endpoint) {
+                    let member = one.host();
+                    let checks =
+                        [context.node_checks(member), context.service_checks(member, &endpoint)].concat();
                     array.push(&Entry {
                         node: context.node(member),
-                        service: context.service(member, &one),
+                        service: context.service(member, &endpoint),
                         checks,
                     });
                 }
             }
         }
-        Resource::ServiceChecks(name) => {
-            for (member, one) in instances(name) {
-                context.service_checks(member, &one).iter().for_each(|check| array.push(check));
+        Resource::ServiceChecks(_) => {
+            for (one, endpoint) in instances {
+                context.service_checks(one.host(), &endpoint).iter().for_each(|check| array.push(check));
             }
         }
-        Resource::NodeChecks(name) => push_checks(index.node(name), None, index, context, &mut array),
-        Resource::Checks(status) => push_checks(everywhere(), *status, index, context, &mut array),
+        Resource::NodeChecks(_) => push_checks(&hosts, None, context, &mut array),
+        Resource::Checks(status) => push_checks(&hosts, *status, context, &mut array),
     }
     array.finish()
 }
 
 /// Each service with the tags of all its instances.
-fn services(hosts: &[&Member], index: &Index) -> BTreeMap<String, BTreeSet<String>> {
+fn services(hosts: &[Arc<Provider>]) -> BTreeMap<&str, BTreeSet<String>> {
     let mut services = BTreeMap::<_, BTreeSet<_>>::new();
-    for Endpoint { service, .. } in hosts.iter().flat_map(|member| index.endpoints(member, None)) {
-        services.entry(service.name).or_default().extend(tags::list(&service.tags));
+    for one in hosts.iter().flat_map(|host| host.instances()) {
+        one.service().entry(&mut services).extend(tags::list(&one.endpoint().service.tags));
     }
-    services
+    services.into_iter().map(|(name, tags)| (name.0, tags)).collect()
 }
 
-fn push_checks<'a>(
-    hosts: impl IntoIterator<Item = &'a Member>,
-    status: Option<Status>,
-    index: &Index,
-    context: Context<'_>,
-    array: &mut Array,
-) {
-    for member in hosts {
-        let endpoints = index.endpoints(member, None);
-        let of_services = endpoints.iter().flat_map(|one| context.service_checks(member, one));
-        let all = context.node_checks(member).into_iter().chain(of_services);
+fn push_checks(hosts: &[Arc<Provider>], status: Option<Status>, context: Context<'_>, array: &mut Array) {
+    for host in hosts {
+        let endpoints: Vec<_> = host.instances().map(Instance::endpoint).collect();
+        let of_services = endpoints.iter().flat_map(|one| context.service_checks(&host.member, one));
+        let all = context.node_checks(&host.member).into_iter().chain(of_services);
         all.filter(|check| status.is_none_or(|status| check.status == status))
             .for_each(|check| array.push(&check));
     }

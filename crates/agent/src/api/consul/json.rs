@@ -1,6 +1,7 @@
 //! Members, instances and their states as the objects of Consul's API.
 
 use super::tags;
+use crate::model::records;
 use crate::model::service::State;
 use crate::model::service::endpoint::Endpoint;
 use crate::model::tags::{UNAVAILABLE_TAG, is_reserved};
@@ -8,8 +9,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
-use villein_rpc::response::Member;
+use std::net::IpAddr;
+use villein_core::member::{self, Member};
 use xxhash_rust::xxh64::xxh64;
 
 /// The version of Consul whose API this follows. Some clients choose their requests by it.
@@ -109,9 +110,9 @@ impl<'a> Context<'a> {
         Node {
             id: node_id(&member.name),
             name: String::from_utf8_lossy(&member.name),
-            address: ip(member),
+            address: member.addr.ip(),
             datacenter: self.datacenter,
-            tagged_addresses: Addresses { lan: ip(member), wan: ip(member) },
+            tagged_addresses: Addresses { lan: member.addr.ip(), wan: member.addr.ip() },
             meta: meta
                 .map(|(name, value)| (String::from_utf8_lossy(name), String::from_utf8_lossy(value)))
                 .collect(),
@@ -125,7 +126,7 @@ impl<'a> Context<'a> {
             id: tags::id(endpoint),
             name: &endpoint.service.name,
             tags: tags::list(&endpoint.service.tags),
-            address: endpoint.address.unwrap_or(ip(member)),
+            address: endpoint.address.unwrap_or(member.addr.ip()),
             meta: tags::meta(&endpoint.service.tags),
             port: endpoint.service.port,
             weights: Weights { passing: 1, warning: 1 },
@@ -165,9 +166,9 @@ impl<'a> Context<'a> {
 
     /// The checks of a host: `serfHealth`, and `_node_maintenance` while it is out of service for any reason.
     pub(super) fn node_checks(self, member: &'a Member) -> Vec<Check<'a>> {
-        let (status, output) = match &*member.status {
-            b"alive" => (Status::Passing, "the host is alive"),
-            b"leaving" => (Status::Critical, "the host is leaving"),
+        let (status, output) = match member.status {
+            member::Status::Alive => (Status::Passing, "the host is alive"),
+            member::Status::Leaving => (Status::Critical, "the host is leaving"),
             _ => (Status::Critical, "the host has failed"),
         };
         let alive = Check { output, ..self.check(member, "serfHealth", "Serf Health Status", status) };
@@ -211,13 +212,11 @@ impl<'a> Context<'a> {
 
     /// An element of `agent/members`. The tags are those from which `consul members` makes its columns.
     pub(super) fn member(self, member: &Member) -> Value {
-        let status = ["none", "alive", "leaving", "left", "failed"]
-            .iter()
-            .position(|status| member.status == **status);
+        let (ip, status, member) = (member.addr.ip(), member.status as u8, records::of_member(member));
         json!({
-            "Name": member.name.to_string(), "Addr": ip(member), "Port": member.port,
+            "Name": member.name.to_string(), "Addr": ip, "Port": member.port,
             "Tags": {"role": "node", "dc": self.datacenter, "build": VERSION, "vsn": "2", "segment": ""},
-            "Status": status.unwrap_or(0),
+            "Status": status,
             "ProtocolMin": member.protocol_min, "ProtocolMax": member.protocol_max, "ProtocolCur": member.protocol_cur,
             "DelegateMin": member.delegate_min, "DelegateMax": member.delegate_max, "DelegateCur": member.delegate_cur,
         })
@@ -228,10 +227,6 @@ impl<'a> Context<'a> {
 pub(super) fn node_id(name: &[u8]) -> String {
     let hex = format!("{:016x}{:016x}", xxh64(name, 0), xxh64(name, 1));
     format!("{}-{}-8{}-8{}-{}", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])
-}
-
-fn ip(member: &Member) -> IpAddr {
-    member.ip().unwrap_or(Ipv4Addr::UNSPECIFIED.into())
 }
 
 /// Encodes a response.

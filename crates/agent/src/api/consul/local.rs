@@ -5,12 +5,11 @@ use super::{refuse, tags};
 use crate::api::http::response::{JSON, Response};
 use crate::cx::Cx;
 use crate::model::contact::StaleReason;
-use crate::model::records;
 use crate::model::service::endpoint::Endpoint;
 use crate::ops::View;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use villein_rpc::response::Member;
+use villein_core::member::Member;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Local {
@@ -31,11 +30,9 @@ pub(super) fn respond(
     view: View<'_>,
     cx: &mut Cx<'_>,
 ) -> Result<Response, Response> {
-    let (context, own) = (
-        Context { datacenter: &cx.settings.consul_datacenter, index: 1 },
-        records::of_member(&cx.node.local_member()),
-    );
-    let is_known = || cx.stale.map_or(Ok(()), |reason| Err(refuse(503, reason.text())));
+    let (context, own) =
+        (Context { datacenter: &cx.settings.consul_datacenter, index: 1 }, cx.node.local_member());
+    let is_known = || cx.stale_services().map_or(Ok(()), |reason| Err(refuse(503, reason.text())));
     let body = match what {
         Local::Agent => agent(&own, context, cx),
         Local::Datacenters => json!([context.datacenter]),
@@ -43,7 +40,7 @@ pub(super) fn respond(
         Local::Peers => is_known().map(|()| json!([cx.settings.advertised()]))?,
         Local::Members => {
             is_known()?;
-            cx.member_cache.records(cx.node).iter().map(|member| context.member(member)).collect()
+            cx.node.members().map(|member| context.member(&member)).collect()
         }
         Local::Services => json!(
             endpoints(view)?

@@ -116,7 +116,7 @@ impl Consul {
         let Discovery { index, readers, .. } = &mut *from.discovery;
         let is_known = cx.stale_services().is_none();
         if is_known {
-            index.refresh(cx);
+            index.activate(cx);
         }
         // Any other index may be from before a restart, or from another agent.
         if !is_known || query.index != Some(index.of(&query.topic)) {
@@ -182,13 +182,11 @@ impl Consul {
     /// Answers the queries whose resource has changed or whose time is over, and closes idle connections.
     pub(crate) fn on_tick(&mut self, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
-        if self.deadline(from.discovery, [cx.node.changes(), cx.lists.changes()]).is_none_or(|due| due > now)
-        {
+        if self.deadline(from.discovery).is_none_or(|due| due > now) {
             return;
         }
         let index = &mut from.discovery.index;
-        index.refresh(cx);
-        let changed = index.take_changed();
+        let changed = index.take_changed(cx);
         let mut due: Vec<u64> = self.by_timeout.range(..=(now, u64::MAX)).map(|(_, conn)| *conn).collect();
         let watchers = |topic: Topic| self.by_topic.range((topic.clone(), 0)..=(topic, u64::MAX));
         let woken: Vec<_> = if changed.has_all {
@@ -217,12 +215,11 @@ impl Consul {
         }
     }
 
-    /// `counters` are those of the changes of the node and of the catalog.
-    pub(crate) fn deadline(&self, discovery: &Discovery, counters: [u64; 2]) -> Option<Instant> {
+    pub(crate) fn deadline(&self, discovery: &Discovery) -> Option<Instant> {
         let watched = self
             .by_timeout
             .first()
-            .map(|(until, _)| discovery.index.deadline(counters).map_or(*until, |due| due.min(*until)));
+            .map(|(until, _)| discovery.index.deadline().map_or(*until, |due| due.min(*until)));
         watched.into_iter().chain(self.sweep).min()
     }
 

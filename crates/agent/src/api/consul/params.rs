@@ -92,7 +92,9 @@ pub(super) fn filter(request: &Request, cx: &Cx<'_>) -> Result<Filter, Response>
     let near = request.parameter("near").filter(|name| !name.is_empty());
     let near = near.map(|name| if *name == "_agent" { cx.node.name().into() } else { name.clone() });
     // A stale list may only lack the member.
-    if let Some(name) = near.as_ref().filter(|name| cx.stale.is_none() && cx.node.member(name).is_none()) {
+    if let Some(name) =
+        near.as_ref().filter(|name| cx.stale_services().is_none() && cx.node.member(name).is_none())
+    {
         return Err(refuse(400, &format!("near={name}: expected the name of a member, or _agent")));
     }
     Ok(Filter {

@@ -13,6 +13,7 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{self, InstanceChange, RequestId};
 use crate::model::drain::INSTANCE_MARK;
+use crate::model::service::ServiceName;
 use crate::ops::View;
 use crate::ops::discovery::index::Topic;
 use crate::ops::discovery::readers::{Client, Subscription};
@@ -60,21 +61,23 @@ enum Route {
 /// The route of a path below `/v1`, and its own parameters. IDs may contain slashes.
 fn route(path: &[&str]) -> Option<(Route, &'static [&'static str])> {
     use Route::{Cluster, Heartbeat};
-    let lower = |name: &str| name.to_ascii_lowercase();
+    let service = |name: &str| ServiceName(name.to_owned());
     let checks = |status| (Cluster(Resource::Checks(status)), &["node-meta", "near"][..]);
     Some(match *path {
         [.., ""] => return None,
         ["catalog", "services"] => (Cluster(Resource::Services), &["node-meta"]),
         ["catalog", "service", name] => {
-            (Cluster(Resource::Service(lower(name))), &["tag", "node-meta", "near"])
+            (Cluster(Resource::Service(service(name))), &["tag", "node-meta", "near"])
         }
         ["catalog", "nodes"] => (Cluster(Resource::Nodes), &["node-meta", "near"]),
         ["catalog", "node", name] => (Cluster(Resource::Node(name.into())), &[]),
         ["catalog", "datacenters"] => (Route::Local(Local::Datacenters), &[]),
         ["health", "service", name] => {
-            (Cluster(Resource::ServiceHealth(lower(name))), &["passing", "tag", "node-meta", "near"])
+            (Cluster(Resource::ServiceHealth(service(name))), &["passing", "tag", "node-meta", "near"])
         }
-        ["health", "checks", name] => (Cluster(Resource::ServiceChecks(lower(name))), &["node-meta", "near"]),
+        ["health", "checks", name] => {
+            (Cluster(Resource::ServiceChecks(service(name))), &["node-meta", "near"])
+        }
         ["health", "node", name] => (Cluster(Resource::NodeChecks(name.into())), &[]),
         ["health", "state", "any"] => checks(None),
         ["health", "state", status] => checks(Some(register::status(status)?)),

@@ -8,8 +8,7 @@
 
 use super::records::line;
 use crate::cx::Cx;
-use crate::cx::ids::FileOwner;
-use crate::io::{Contents, FileId, FileOp};
+use crate::cx::state_file::StateFile;
 use crate::limits::{
     HTTP_JOURNAL_BYTES, HTTP_JOURNAL_PAUSE, HTTP_JOURNAL_RECORDS, HTTP_RECENT_MEMBERS_BYTES,
     HTTP_RECENT_RECORDS,
@@ -17,7 +16,6 @@ use crate::limits::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::VecDeque;
-use std::path::PathBuf;
 
 /// Fields of an event, without its identifier.
 pub(super) type Fields = Map<String, Value>;
@@ -35,10 +33,8 @@ pub(super) struct EventLog {
     before: String,
     entries: VecDeque<Entry>,
     bytes: usize,
-    /// The file for the next agent.
-    path: Option<PathBuf>,
-    /// Operation that reads the file of the last agent. The numbers are preliminary until it ends.
-    reading: Option<FileId>,
+    /// Whether the file of the last agent is being read. The numbers are preliminary until then.
+    is_reading: bool,
 }
 
 #[derive(Debug)]
@@ -79,11 +75,7 @@ impl EventLog {
         let start =
             format!("{} {} {}", cx.clock.unix_seconds, cx.clock.now.as_nanos(), cx.settings.machine.pid);
         let mut journal = EventLog::new(cx.node.name(), start.as_bytes());
-        if let Some(path) = cx.settings.state_file("stream") {
-            let id = cx.ids.new_file(FileOwner::Http);
-            cx.out.file(id, path.clone(), FileOp::Take);
-            (journal.reading, journal.path) = (Some(id), Some(path));
-        }
+        journal.is_reading = StateFile::Stream.open(true, cx);
         journal
     }
 
@@ -92,14 +84,14 @@ impl EventLog {
         EventLog { before: format!("{run_id}-0"), run_id, ..EventLog::default() }
     }
 
-    /// The operation that must end before a client gets events.
-    pub(super) fn reading(&self) -> Option<FileId> {
-        self.reading
+    /// Whether clients must wait for the events of the last agent.
+    pub(super) fn is_reading(&self) -> bool {
+        self.is_reading
     }
 
     /// Puts the events of the last agent before the own ones. A damaged file counts as none.
     pub(super) fn resume(&mut self, file: &[u8], unix_seconds: i64) {
-        self.reading = None;
+        self.is_reading = false;
         let Ok(kept) = serde_json::from_slice::<Kept>(file) else { return };
         let own = std::mem::take(&mut self.entries);
         let pause = unix_seconds.abs_diff(kept.ended_unix_seconds);
@@ -119,9 +111,8 @@ impl EventLog {
 
     /// Writes the file for the next agent.
     pub(super) fn close(&self, cx: &mut Cx<'_>) {
-        if let (Some(path), None) = (&self.path, self.reading) {
-            let id = cx.ids.new_file(FileOwner::Http);
-            cx.out.file(id, path.clone(), FileOp::Keep(Contents(&self.file(cx.clock.unix_seconds))));
+        if !self.is_reading {
+            StateFile::Stream.write(self.file(cx.clock.unix_seconds), cx);
         }
     }
 

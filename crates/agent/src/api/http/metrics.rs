@@ -8,9 +8,10 @@ use crate::cx::Cx;
 use crate::features::duties::{Cause, LeaseState};
 use crate::features::handlers::HandlerCounts;
 use crate::model::problem::kind;
+use crate::model::service::Health;
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::View;
-use crate::ops::status::services::{STATES, Services};
+use crate::ops::status::services::Services;
 use crate::ops::status::{flapping, local};
 use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
@@ -136,7 +137,7 @@ fn of_handlers(page: &mut Page, view: View<'_>) {
 }
 
 /// Writes what is worth an alert. Faults are those of this host alone, so that each raises one.
-fn of_faults(page: &mut Page, services: &Services, view: View<'_>, cx: &Cx<'_>) {
+fn of_faults(page: &mut Page, services: &Services<'_>, view: View<'_>, cx: &Cx<'_>) {
     let mut findings = local::problems(view, cx);
     findings.retain(|problem| !services.explains(problem));
     let labels = kind::COUNTED.map(|kind| {
@@ -202,17 +203,18 @@ fn of_faults(page: &mut Page, services: &Services, view: View<'_>, cx: &Cx<'_>) 
 
 /// Counts the instances of the services that this host offers or routes to, and of those that are down. With all services on
 /// all agents, a large cluster would have millions of series.
-fn of_services(page: &mut Page, services: &Services, cx: &Cx<'_>) {
+fn of_services(page: &mut Page, services: &Services<'_>, cx: &Cx<'_>) {
     let shown = services.0.iter().filter(|(_, service)| {
-        let is_own =
-            !service.wanted_by.is_empty() || service.instances.iter().any(|one| *one.host == *cx.node.name());
+        let is_own = !service.wanted_by.is_empty()
+            || service.instances.iter().any(|one| *one.host().name == *cx.node.name());
         is_own || !service.is_available()
     });
     // Host tags become labels of targets, and `service` and `state` are common tags.
     let values: Vec<(String, f64)> = shown
         .flat_map(|(name, service)| {
-            STATES.map(|(state, word)| {
-                (format!("service_name={name}\",service_state=\"{word}"), service.count(state) as f64)
+            Health::PRESENT.map(|health| {
+                let word = health.word();
+                (format!("service_name={name}\",service_state=\"{word}"), service.count(health) as f64)
             })
         })
         .collect();

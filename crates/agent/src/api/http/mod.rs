@@ -24,6 +24,7 @@ use self::session::{Activity, Incoming, Session};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RegisterError, RequestId, RequestKind, Response as Outcome};
+use crate::cx::state_file::{self, StateFile};
 use crate::io::{Conn, ConnEvent, ConnOp, FileContents, FileId};
 use crate::limits::{HTTP_CONNECTIONS, HTTP_SIGN_OF_LIFE, HTTP_SWEEP};
 use crate::ops::{View, status};
@@ -143,7 +144,7 @@ impl Http {
     /// Sends a new stream the events that it has not seen. The state comes first, unless these are all that followed.
     fn catch_up(&mut self, conn: u64, cx: &mut Cx<'_>) {
         let journal = self.journal.get_or_insert_with(|| EventLog::open(cx));
-        let Some(session) = self.sessions.get_mut(&conn).filter(|_| journal.reading().is_none()) else {
+        let Some(session) = self.sessions.get_mut(&conn).filter(|_| !journal.is_reading()) else {
             return;
         };
         let Activity::Resuming { for_browser, since } = &session.doing else { return };
@@ -187,14 +188,9 @@ impl Http {
         result: &Result<Option<FileContents>, &str>,
         cx: &mut Cx<'_>,
     ) {
-        let Some(journal) = self.journal.as_mut().filter(|journal| journal.reading() == Some(id)) else {
-            return;
-        };
-        let file = match result {
-            Ok(Some(FileContents(file))) if !cx.settings.is_state_copied => &file[..],
-            _ => &[],
-        };
-        journal.resume(file, cx.clock.unix_seconds);
+        let Some(state_file::Outcome::Read(file)) = StateFile::Stream.on_file(id, result, cx) else { return };
+        let Some(journal) = &mut self.journal else { return };
+        journal.resume(file.unwrap_or_default(), cx.clock.unix_seconds);
         for conn in self.sessions.keys().copied().collect::<Vec<_>>() {
             self.catch_up(conn, cx);
         }

@@ -4,8 +4,9 @@
 
 use crate::io::Clock;
 use crate::model::records;
+use crate::model::service::Instance;
 use crate::model::service::changes::EVENT;
-use crate::model::service::instance::Instance;
+use crate::render::instances::{self, Reasons};
 use crate::render::members;
 use crate::text::gojson::text;
 use crate::text::time::time;
@@ -41,11 +42,11 @@ pub(super) fn event(event: &Event, clock: Clock, node: &Node) -> Option<Map<Stri
 }
 
 /// The fields of the event about these changes of services.
-pub(crate) fn services(changes: &[Instance], clock: Clock) -> Map<String, Value> {
+pub(crate) fn services(changes: &[Instance<'_>], clock: Clock) -> Map<String, Value> {
     let fields = [
         ("type", EVENT.into()),
         ("time", time(clock.unix_seconds).into()),
-        ("services", crate::model::service::instance::json(changes)),
+        ("services", changes.iter().map(|one| instances::json(*one, &Reasons::default())).collect()),
     ];
     fields.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }

@@ -12,7 +12,7 @@ use crate::cx::Cx;
 use crate::model::filter::Filter;
 use crate::model::host::Host;
 use crate::ops::View;
-use crate::render::selector::Choice;
+use crate::render::selector::{Choice, choose};
 use crate::render::{Form, OWN_PORT};
 use crate::text::gojson::Object;
 use serde_json::{Map, Value, json};
@@ -268,12 +268,12 @@ fn targets(request: &Request, cx: &mut Cx<'_>) -> Result<Response, String> {
     let port = port.ok_or("the port to scrape is missing or invalid: add port=9100 or service=NAME")?;
     let choice =
         Choice::with(filter(request, "alive|failed")?, service).map_err(|why| format!("service {why}"))?;
-    if let Some(reason) = if service.is_some() { cx.stale_services() } else { cx.stale } {
+    if let Some(reason) = cx.stale_services() {
         // After an error Prometheus keeps its targets. A shorter list would resolve alerts.
         return Ok(refuse(503, reason.text()));
     }
     let form = Form::Prometheus { port };
-    let chosen = choice.among(&form, cx.member_cache.records(cx.node).iter(), cx.lists, |_| None);
+    let chosen = choose(&choice, &form, &cx.member_cache.records(cx.node), cx.services, |_| None);
     Ok(Response::new(JSON, form.render_chosen(&chosen, &Host::default(), None)?.bytes))
 }
 

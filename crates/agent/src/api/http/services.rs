@@ -8,9 +8,9 @@ use super::request::Request;
 use super::response::{JSON, Response, refuse};
 use crate::cx::Cx;
 
-use crate::model::service::instance;
+use crate::model::service::Health;
 use crate::ops::View;
-use crate::ops::status::services::STATES;
+use crate::render::instances::{self, Reasons};
 use crate::text::time::time;
 
 use villein_core::text::Text;
@@ -19,20 +19,22 @@ use villein_rpc::response::StatusFault;
 /// The instances that a client asks for.
 #[derive(Debug)]
 pub(crate) struct Selection {
-    name: Option<String>,
-    state: Option<&'static str>,
+    name: Option<Text>,
+    state: Option<Health>,
     pub(super) wants_reasons: bool,
 }
 
 impl Selection {
     pub(super) fn parse(name: Option<&str>, request: &Request) -> Result<Selection, String> {
         let state = |wanted: &Text| {
-            let known = STATES.iter().find(|(value, alias)| *wanted == **value || *wanted == **alias);
-            let values = || STATES.map(|(_, alias)| alias).join(", ");
-            known.map(|(value, _)| *value).ok_or_else(|| format!("state must be one of {}", values()))
+            let known = Health::PRESENT
+                .into_iter()
+                .find(|health| *wanted == health.value() || *wanted == health.word());
+            let values = || Health::PRESENT.map(Health::word).join(", ");
+            known.ok_or_else(|| format!("state must be one of {}", values()))
         };
         Ok(Selection {
-            name: name.map(str::to_owned),
+            name: name.map(Text::from),
             state: request.parameter("state").map(state).transpose()?,
             wants_reasons: request.flag("reasons", false)?,
         })
@@ -43,16 +45,14 @@ impl Selection {
         if let Some(reason) = cx.stale_services() {
             return refuse(503, reason.text());
         }
-        let is_wanted = |service: &[u8]| self.name.as_ref().is_none_or(|name| name.as_bytes() == service);
-        let mut all = instance::among(cx.member_cache.records(cx.node).iter(), cx.lists, is_wanted);
-        all.retain(|one| self.state.is_none_or(|state| one.state == state));
-        instance::add_reasons(&mut all, problems);
+        let (mut all, reasons) = (cx.services.of(self.name.as_slice()), Reasons::new(problems));
+        all.retain(|one| self.state.is_none_or(|state| one.health == state));
         let (changes, clock) = (view.history.instance_changes(cx.clock.now), cx.clock);
         // One at a time, because a tree of all takes twenty times the memory of their text.
         let mut body = br#"{"services":["#.to_vec();
         for (index, one) in all.into_iter().enumerate() {
-            let mut object = instance::json([&one])[0].take();
-            let age = changes.last(&one.host, &instance::label(&one)).map(|at| at.age(clock.now).as_secs());
+            let mut object = instances::json(one, &reasons);
+            let age = changes.last(&one.host().name, &one.label()).map(|at| at.age(clock.now).as_secs());
             object["changed"] = age.map(|age| time(clock.unix_seconds.saturating_sub_unsigned(age))).into();
             body.extend((index > 0).then_some(b','));
             body.extend(line(&object).trim_ascii_end());

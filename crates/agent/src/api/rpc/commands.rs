@@ -17,8 +17,7 @@ use crate::io::Conn;
 use crate::limits::{QUERY_LINGER, RPC_QUERY_TIMEOUT, RPC_STREAMS, WRONG_TOKENS};
 use crate::model::filter::Filter;
 use crate::model::records;
-use crate::model::service::instance::{self, Instance};
-use crate::model::service::{self, SERVICES};
+use crate::model::service::{self, Instance, SERVICES};
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::status::instances::unaware;
 use crate::text::escape;
@@ -207,22 +206,19 @@ impl Session {
     }
 
     fn resolve(&mut self, seq: u64, services: &[Text], cx: &mut Cx<'_>) -> Outcome {
-        let is_wanted = |name: &[u8]| {
-            services.is_empty() || services.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
-        };
-        let listed = |one: Instance| Listed {
-            id: instance::id(&one).into(),
-            node: one.host,
-            service: one.service.into(),
-            address: one.addr.ip().to_string().into(),
-            port: one.addr.port(),
-            tags: one.tags,
-            state: one.state.into(),
+        let listed = |one: Instance<'_>| Listed {
+            id: one.id().into(),
+            node: one.host().name.clone(),
+            service: one.service().0.into(),
+            address: one.addr().ip().to_string().into(),
+            port: one.addr().port(),
+            tags: one.tags(),
+            state: one.health.value().into(),
         };
         let body = if let Some(reason) = cx.stale_services() {
             Instances { incomplete: reason.text().into(), ..Instances::default() }
         } else {
-            let all = instance::among(cx.member_cache.records(cx.node).iter(), cx.lists, is_wanted);
+            let all = cx.services.of(services);
             Instances { instances: all.into_iter().map(listed).collect(), ..Instances::default() }
         };
         self.accept(seq, Some(&AnyReply::Instances(body)), cx)

@@ -8,7 +8,7 @@ use super::session::{Session, encoded};
 use crate::cx::Cx;
 use crate::limits::RPC_WATCH_BYTES;
 use crate::model::records;
-use crate::model::service::instance::Instance;
+use crate::model::service::Instance;
 use std::collections::BTreeSet;
 use villein_core::member::{Event, Member, MemberEventKind};
 use villein_rpc::Record;
@@ -44,9 +44,9 @@ impl Rpc {
         );
     }
 
-    pub(crate) fn watch_services(&mut self, changes: &[Instance], cx: &mut Cx<'_>) {
+    pub(crate) fn watch_services(&mut self, changes: &[Instance<'_>], cx: &mut Cx<'_>) {
         let record = |_: &mut Session, _: &Cx<'_>| {
-            let names: BTreeSet<&str> = changes.iter().map(|change| &*change.service).collect();
+            let names: BTreeSet<&str> = changes.iter().map(|change| change.service().0).collect();
             let members = names
                 .into_iter()
                 .map(|name| response::Member { name: name.into(), ..response::Member::default() });

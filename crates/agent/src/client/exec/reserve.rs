@@ -2,10 +2,11 @@
 //!
 //! Invariant: the command starts on a host only while at least that many other selected hosts are in service.
 
+use crate::model::records;
+use crate::model::service::Health;
 use std::collections::BTreeSet;
 
 use super::targets::Targets;
-use crate::model::tags::UNAVAILABLE_TAG;
 use crate::text::escape;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
@@ -43,9 +44,7 @@ impl Reserve {
 
     /// Updates the set of hosts that are in service.
     pub(super) fn look(&mut self, members: &[Member]) {
-        let works = |member: &&Member| {
-            member.status == "alive" && !member.tags.contains_key(UNAVAILABLE_TAG.as_bytes())
-        };
+        let works = |member: &&Member| Health::of_host(records::status(member), &member.tags).gets_traffic();
         let names = members.iter().filter(works).map(|member| &member.name);
         self.working =
             names.filter(|name| self.chosen.contains(*name) && !self.lost.contains(*name)).cloned().collect();
@@ -86,6 +85,7 @@ impl Reserve {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::tags::UNAVAILABLE_TAG;
 
     #[test]
     fn host_starts_only_while_enough_others_are_in_service() {

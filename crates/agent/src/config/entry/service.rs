@@ -6,7 +6,7 @@ use crate::config::entry::check::{CheckRule, CheckTarget, Method, Url};
 use crate::config::entry::http_check::HttpCheck;
 use crate::config::raw::RawService;
 use crate::model::service::endpoint::{Endpoint, is_id};
-use crate::model::service::{Service, State, is_name};
+use crate::model::service::{Service, ServiceName, State, is_name};
 use crate::model::tags::is_reserved;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -32,6 +32,8 @@ pub(crate) enum Source {
     /// A registration with a TTL check.
     Heartbeats(ReportedState),
     Container {
+        /// Fingerprint of the container's ID, and the index among its instances. A restart or a new name changes neither.
+        identity: (u64, usize),
         /// Differs for each start of the container.
         run: String,
         state: ReportedState,
@@ -75,7 +77,7 @@ pub(crate) fn for_tag<'a>(rules: impl IntoIterator<Item = &'a ServiceRule>) -> V
         .collect();
     plain.retain(|ServiceRule { endpoint: Endpoint { id, service, .. }, .. }| {
         (*id == service.name || !defaults.contains(&*service.name))
-            && names.insert(service.name.to_ascii_lowercase())
+            && names.insert(ServiceName(service.name.clone()))
     });
     plain
 }

@@ -166,10 +166,9 @@ impl Connectivity {
         is_in_contact && self.reunion.is_none() && (!self.awaits || self.recalls_tags)
     }
 
-    /// Reason why generated files must stay as they are. An awaited member is none: it keeps its place in them, while
-    /// other members come and go.
+    /// Why members or their tags may be missing. An awaited member is not: it keeps its place, while others come and go.
     #[inline]
-    pub(crate) fn stale_reason_for_files(&self) -> Option<StaleReason> {
+    pub(crate) fn incomplete_reason(&self) -> Option<StaleReason> {
         self.stale_reason().filter(|_| self.lacks_tags || !self.misses_no_member())
     }
 

@@ -126,7 +126,7 @@ pub(crate) struct Report<'a> {
     /// Why the member list may be wrong.
     pub(crate) stale: Option<StaleReason>,
     /// Why generated files must not be written from it.
-    pub(crate) stale_for_files: Option<StaleReason>,
+    pub(crate) incomplete: Option<StaleReason>,
     /// Whether no member is missing from it.
     pub(crate) is_complete: bool,
     pub(crate) partitioned_since: Option<Instant>,
@@ -233,7 +233,7 @@ impl Cluster {
             state: self.lifecycle.state(),
             is_ready: self.connectivity.is_ready(),
             stale: self.connectivity.stale_reason(),
-            stale_for_files: self.connectivity.stale_reason_for_files(),
+            incomplete: self.connectivity.incomplete_reason(),
             is_complete: self.connectivity.misses_no_member(),
             partitioned_since: self.connectivity.partitioned_since,
             silence_limit: self.connectivity.silence_limit,

@@ -8,7 +8,7 @@
 use crate::config::kept::keys_text;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
-use crate::cx::faults::{Fault, StateFile};
+use crate::cx::faults::{FailedFile, Fault};
 use crate::io::SaveId;
 use crate::limits::{HEALTH_PUBLISH_RETRY, KEPT_CHANGES};
 use crate::model::tags::TagChange;
@@ -143,7 +143,7 @@ impl Persistence {
         let Some((_, saved)) = self.saving.take_if(|(saving, _)| *saving == id) else { return };
         // The next change starts from the result of this one, once the node has it.
         cx.emit(Effect::PersistNext);
-        let file = if matches!(saved, Saving::Keys { .. }) { StateFile::Keyring } else { StateFile::Tags };
+        let file = if matches!(saved, Saving::Keys { .. }) { FailedFile::Keyring } else { FailedFile::Tags };
         match result {
             Ok(()) => cx.faults.on_written(file),
             Err(why) => cx.faults.record(Fault::WriteFailed(file, why.to_owned()), cx.clock.now),

@@ -68,7 +68,7 @@ impl Dns {
         self.held.is_complete = is_complete;
         // An index from a moment ago may lack the very members that were missing.
         self.made.take_if(|_| !self.is_frozen);
-        if is_complete && cx.knows_instances { self.release(cx) } else { self.retry(cx) }
+        if is_complete && cx.stale_services().is_none() { self.release(cx) } else { self.retry(cx) }
     }
 
     /// Ends the wait if its time is over.

@@ -248,7 +248,7 @@ impl Dns {
             let lasts = if then == cx.changes() { DNS_INDEX_AGE } else { DNS_INDEX_PAUSE };
             self.is_frozen || cx.clock.now < at + lasts
         };
-        if !self.made.is_some_and(is_fresh) || self.index.lacks_instances && cx.knows_instances {
+        if !self.made.is_some_and(is_fresh) || self.index.lacks_instances && cx.stale_services().is_none() {
             self.rebuild(cx);
         }
     }
@@ -256,7 +256,7 @@ impl Dns {
     fn rebuild(&mut self, cx: &Cx<'_>) {
         // The old index goes first, because it may be large.
         self.index = Index::default();
-        self.index = Index::of(cx.node, cx.lists, cx.knows_instances);
+        self.index = Index::of(cx.node, cx.services, cx.stale_services().is_none());
         self.own_ip = Some(cx.node.local_member().addr.ip().to_canonical());
         self.made = Some((cx.changes(), cx.clock.now));
     }

@@ -6,6 +6,7 @@
 
 use crate::config::Settings;
 use crate::cx::Cx;
+use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::ids::FileOwner;
 use crate::io::{Contents, FileContents, FileId, FileOp};
 use crate::text::escape;
@@ -124,6 +125,11 @@ impl Storage {
         cx: &mut Cx<'_>,
     ) -> Option<News> {
         let task = self.under_way.remove(&id)?;
+        let written = match task {
+            Task::Bound(_) => Some(FailedFile::FencingTokens),
+            Task::Longest(_) => Some(FailedFile::LongestLease),
+            Task::ReadBound | Task::ReadLongest | Task::TakeMemory => None,
+        };
         if let Err(why) = result {
             let why = escape::line(why.as_bytes());
             let text = match task {
@@ -138,6 +144,11 @@ impl Storage {
                 }
             };
             cx.log_sparingly("lease file errors", (Level::Err, "agent"), &text);
+            if let Some(file) = written {
+                cx.faults.record(Fault::WriteFailed(file, why.into_owned()), cx.clock.now);
+            }
+        } else if let Some(file) = written {
+            cx.faults.on_written(file);
         }
         let kept = result.as_ref().ok().and_then(Option::as_ref);
         if let Task::TakeMemory = task {

@@ -9,7 +9,8 @@ use crate::cx::Cx;
 use crate::io::Clock;
 use crate::limits::LEFT_OUT_NAMED;
 use crate::model::host::{Distances, Host};
-use crate::render::selector::Chosen;
+use crate::model::service::{ServiceName, Services};
+use crate::render::selector::{Chosen, choose};
 use crate::render::template::Template;
 use crate::render::{Contents, Form, hosts, keep_last, prometheus};
 use crate::text::escape;
@@ -17,7 +18,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use villein_core::gotext;
-use villein_core::internal::catalog::Lists;
 use villein_core::member::{Member, Status};
 use villein_core::note::Level;
 use villein_core::time::Duration;
@@ -109,7 +109,7 @@ impl GeneratedFile {
         };
         let node = cx.node;
         let mut chosen =
-            self.rule.choice.among(&form, cx.member_cache.records(node).iter(), cx.lists, |name| {
+            choose(&self.rule.choice, &form, &cx.member_cache.records(node), cx.services, |name| {
                 Host::distance(name, node)
             });
         if self.rule.omits_departed() {
@@ -152,7 +152,7 @@ impl GeneratedFile {
         let me = Host::of(&node.local_member(), node);
         let mut kept = BTreeMap::new();
         if self.rule.keep_last {
-            kept = keep_last::instances(choice, chosen, &cx.member_cache.records(node)[..], cx.lists);
+            kept = keep_last::instances(choice, chosen, &cx.member_cache.records(node)[..], cx.services);
         }
         kept.values_mut().flatten().for_each(|host| host.rtt_ms = Host::distance(&host.member.name, node));
         let services = chosen.services.iter_mut().map(|(_, host)| host);
@@ -164,15 +164,14 @@ impl GeneratedFile {
         if without.is_some_and(|without| without.is_ok_and(|without| without.bytes == contents.bytes)) {
             kept.clear();
         }
-        let text = self.template.as_ref().map_or("", |template| &template.text);
-        let is_named = |name: &String| {
-            choice.service().is_some_and(|own| **own == *name.as_bytes())
-                || mentions(text.as_bytes(), name.as_bytes())
+        let text = self.template.as_ref().map_or("", |template| &template.text).to_ascii_lowercase();
+        let is_named = |ServiceName(name): &ServiceName| {
+            choice.is_for(name) || mentions(text.as_bytes(), name.to_ascii_lowercase().as_bytes())
         };
         if kept.keys().any(is_named) {
             kept.retain(|name, _| is_named(name));
         }
-        self.report_kept(kept.into_iter().map(|(name, hosts)| (name, hosts.len())).collect(), cx);
+        self.report_kept(kept.into_iter().map(|(name, hosts)| (name.0, hosts.len())).collect(), cx);
         Ok(contents)
     }
 
@@ -290,19 +289,18 @@ impl GeneratedFile {
     }
 
     /// Whether the file routes traffic, and this member may be among its targets, now or still.
-    pub(super) fn routes_to(&self, member: &Member, lists: &Lists) -> bool {
-        let has_services = member.tags.contains_key(crate::model::service::SERVICES.as_bytes())
-            || lists.get(&member.name).is_some();
+    pub(super) fn routes_to(&self, member: &Member, services: &Services) -> bool {
+        let has_services = services.provider(&member.name).is_some();
         let may_ask = self.template.as_ref().is_none_or(|template| template.text.contains("services"));
         matches!(self.rule.source, Source::Template(_))
             && (has_services && may_ask
-                || !self.rule.choice.instances(&crate::model::records::of_member(member), lists).is_empty()
+                || !self.rule.choice.records(&crate::model::records::of_member(member), services).is_empty()
                 || self.loaded.may_have(member))
     }
 
     /// Whether the contents may depend on this service.
     pub(super) fn may_show(&self, service: &[u8]) -> bool {
-        self.rule.choice.service().is_none_or(|own| **own == *service)
+        self.rule.choice.service().is_none_or(|own| ServiceName(own).is(service))
             || self.template.as_ref().is_none_or(|template| template.text.contains("services"))
     }
 

@@ -4,14 +4,12 @@
 //! Invariant: no file is written before the list has been read.
 
 use crate::cx::Cx;
-use crate::cx::ids::FileOwner;
-use crate::io::{Contents, FileId, FileOp};
-use crate::text::escape;
+use crate::cx::state_file::{Outcome, StateFile};
+use crate::io::{FileContents, FileId};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
-use villein_core::note::Level;
 
 /// Head of the list.
 const HEAD: &[u8] = b"# Files that villein has written\n";
@@ -19,10 +17,6 @@ const HEAD: &[u8] = b"# Files that villein has written\n";
 /// Files of this agent.
 #[derive(Debug, Default)]
 pub(super) struct Manifest {
-    /// The list; `None` without a snapshot.
-    path: Option<PathBuf>,
-    /// Operation for which this part waits.
-    awaited: Option<FileId>,
     is_read: bool,
     /// Whether files were added since the list was last handed to the disk.
     is_behind: bool,
@@ -32,22 +26,8 @@ pub(super) struct Manifest {
 impl Manifest {
     /// Begins to read the list, once.
     pub(super) fn begin(&mut self, cx: &mut Cx<'_>) {
-        if self.is_read || self.awaited.is_some() {
-            return;
-        }
-        let snapshot = cx.settings.snapshot_path.as_ref();
-        self.path = snapshot.map(|snapshot| {
-            let mut path = OsString::from(snapshot);
-            path.push(".files");
-            path.into()
-        });
-        match &self.path {
-            Some(path) => {
-                let id = cx.ids.new_file(FileOwner::Files);
-                cx.out.file(id, path.clone(), FileOp::Read);
-                self.awaited = Some(id);
-            }
-            None => self.is_read = true,
+        if !self.is_read && !StateFile::Files.is_busy(cx) {
+            self.is_read = !StateFile::Files.open(true, cx);
         }
     }
 
@@ -57,26 +37,19 @@ impl Manifest {
     }
 
     /// Handles the end of an operation, if it is one of this part.
-    pub(super) fn on_file(&mut self, id: FileId, result: &Result<Option<Vec<u8>>, String>, cx: &mut Cx<'_>) {
-        if self.awaited.take_if(|awaited| *awaited == id).is_none() {
-            return;
+    pub(super) fn on_file(
+        &mut self,
+        id: FileId,
+        result: &Result<Option<FileContents>, &str>,
+        cx: &mut Cx<'_>,
+    ) {
+        if let Some(Outcome::Read(list)) = StateFile::Files.on_file(id, result, cx) {
+            let list = list.unwrap_or_default();
+            let paths = list.strip_prefix(HEAD).unwrap_or(list);
+            let lines = paths.split(|&byte| byte == b'\n').filter(|line| !line.is_empty());
+            self.generated.extend(lines.map(|line| PathBuf::from(OsString::from_vec(line.to_vec()))));
+            self.is_read = true;
         }
-        match result {
-            Ok(Some(list)) if !self.is_read => {
-                let paths = list.strip_prefix(HEAD).unwrap_or(list);
-                let lines = paths.split(|&byte| byte == b'\n').filter(|line| !line.is_empty());
-                self.generated.extend(lines.map(|line| PathBuf::from(OsString::from_vec(line.to_vec()))));
-            }
-            Ok(_) => {}
-            Err(why) => {
-                let text = format!(
-                    "cannot read or write the list of generated files: {}",
-                    escape::line(why.as_bytes())
-                );
-                cx.log(Level::Warn, "agent", &text);
-            }
-        }
-        self.is_read = true;
         self.write(cx);
     }
 
@@ -92,17 +65,15 @@ impl Manifest {
 
     /// Writes the list, one version at a time: many new files share a few writes.
     fn write(&mut self, cx: &mut Cx<'_>) {
-        let Some(list) = self.path.as_ref().filter(|_| self.is_behind && self.awaited.is_none()) else {
+        if !self.is_behind || StateFile::Files.is_busy(cx) {
             return;
-        };
+        }
         self.is_behind = false;
         let mut bytes = HEAD.to_vec();
         for path in &self.generated {
             bytes.extend_from_slice(path.as_os_str().as_bytes());
             bytes.push(b'\n');
         }
-        let id = cx.ids.new_file(FileOwner::Files);
-        cx.out.file(id, list.clone(), FileOp::Keep(Contents(&bytes)));
-        self.awaited = Some(id);
+        StateFile::Files.write(bytes, cx);
     }
 }

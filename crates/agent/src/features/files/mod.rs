@@ -27,13 +27,10 @@ use crate::cx::Cx;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId};
 use crate::limits::FILE_GLANCE;
 use crate::model::contact::StaleReason;
-use crate::model::service::{self, SERVICES, State};
-use crate::model::tags::UNAVAILABLE_TAG;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use villein_core::internal::catalog::List;
 use villein_core::member::Member;
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
@@ -48,8 +45,6 @@ pub(crate) struct Files {
     is_running: bool,
     /// Why no file may be written from the member list.
     stale: Option<StaleReason>,
-    /// Whether the catalog is still being loaded.
-    lacks_instances: bool,
     seen: Seen,
     /// Time of the next look at it, if it has changed.
     glance: Option<Instant>,
@@ -66,8 +61,8 @@ pub(crate) enum Input<'a> {
     Tick,
     /// The member list can no longer be trusted, or can be trusted again.
     Stale(Option<StaleReason>),
-    /// The catalog has changed, and is complete or not.
-    KnowsInstances(bool),
+    /// A host or an instance must no longer get traffic.
+    BadNews,
     /// Another host waits until the files that route to this member are up to date.
     Hurry(&'a Member),
     File(FileId, Result<Option<FileContents>, &'a str>),
@@ -80,12 +75,8 @@ pub(crate) enum Input<'a> {
 struct Seen {
     at: Instant,
     changes: u64,
-    failed: usize,
-    /// Hosts that are out of service.
-    out: BTreeSet<Text>,
-    /// The tag with the services of each host.
-    services: BTreeMap<Text, Text>,
-    lists: BTreeMap<Text, Arc<List>>,
+    /// Whether there was bad news since, which is not worth delaying for other changes.
+    has_bad_news: bool,
 }
 
 /// Members that had failed before the restart, and whose tags the snapshot of an earlier release does not tell.
@@ -105,15 +96,12 @@ impl Files {
 
     pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
         match input {
-            Input::Start => {
-                self.lacks_instances = !cx.knows_instances;
-                self.begin(cx);
-            }
+            Input::Start => self.begin(cx),
             Input::Reload => self.reload(cx),
             Input::Stop => self.is_running = false,
             Input::Tick => self.on_tick(cx),
             Input::Stale(stale) => self.stale = stale,
-            Input::KnowsInstances(knows) => self.lacks_instances = !knows,
+            Input::BadNews => self.seen.has_bad_news = true,
             Input::Hurry(member) => self.hurry(member, cx),
             Input::File(id, result) => self.on_file(id, result, cx),
             Input::Child(id, status, output) => {
@@ -166,7 +154,7 @@ impl Files {
 
     fn may_begin(&self) -> bool {
         // While the member list is stale, a round only says that it is held.
-        self.is_running && self.manifest.is_read() && (self.stale.is_some() || !self.lacks_instances)
+        self.is_running && self.manifest.is_read() && self.stale != Some(StaleReason::AwaitingInstances)
     }
 
     /// Schedules the hosts files when the grace period of a member that has left is over.
@@ -193,23 +181,8 @@ impl Files {
             self.glance = Some(glance);
             return;
         }
-        let failed = cx.node.stats().failed;
-        let out: BTreeSet<Text> =
-            cx.node.tagged(UNAVAILABLE_TAG.as_bytes()).map(|member| member.name).collect();
-        let tag = |mut member: Member| Some((member.name, member.tags.remove(SERVICES.as_bytes())?));
-        let services: BTreeMap<Text, Text> = cx.node.tagged(SERVICES.as_bytes()).filter_map(tag).collect();
-        let has_lost = |(host, before): (&Text, &Text)| {
-            let now = services.get(host).map_or(&[][..], |tag| tag);
-            **before != *now && !healthy_services(before).is_subset(&healthy_services(now))
-        };
-        // A host that failed or was drained serves nobody, so it is not worth waiting for other changes.
-        let is_bad = failed > self.seen.failed
-            || !out.is_subset(&self.seen.out)
-            || self.seen.services.iter().any(has_lost)
-            || self.seen.lists.iter().any(|(host, before)| has_lost_instance(before, cx.lists.get(host)));
-        let lists = cx.lists.iter().map(|(host, list)| (host.clone(), list.clone())).collect();
-        let urgency = if is_bad { Urgency::Bad } else { Urgency::Usual };
-        (self.seen, self.glance) = (Seen { at: now, changes, failed, out, services, lists }, None);
+        let urgency = if self.seen.has_bad_news { Urgency::Bad } else { Urgency::Usual };
+        (self.seen, self.glance) = (Seen { at: now, changes, has_bad_news: false }, None);
         self.expiry = departed::next_expiry(cx);
         self.groups.change(|group| group.change(urgency, now));
     }
@@ -217,7 +190,7 @@ impl Files {
     /// Expedites the files that route to this member, because another host is waiting for them.
     fn hurry(&mut self, member: &Member, cx: &Cx<'_>) {
         let is_behind =
-            |file: &GeneratedFile| file.routes_to(member, cx.lists) && !file.is_right_for(cx.changes());
+            |file: &GeneratedFile| file.routes_to(member, cx.services) && !file.is_right_for(cx.changes());
         self.groups.change(|group| {
             if group.files.iter().any(is_behind) {
                 group.change(Urgency::Awaited, cx.clock.now);
@@ -238,26 +211,10 @@ impl Files {
 
     /// Handles the end of an operation on a file.
     fn on_file(&mut self, id: FileId, result: Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
-        let result = result.map(|held| held.map(|held| held.0)).map_err(str::to_owned);
         self.manifest.on_file(id, &result, cx);
+        let result = result.map(|held| held.map(|held| held.0)).map_err(str::to_owned);
         self.groups.advance(|group| group.on_file(id, &result, &mut self.manifest, cx));
     }
-}
-
-/// The healthy services in this tag.
-fn healthy_services(tag: &[u8]) -> BTreeSet<(String, u16)> {
-    let well = service::read(tag).into_iter().filter(|service| service.state == State::Well);
-    well.map(|service| (service.name, service.port)).collect()
-}
-
-/// Whether an instance that was healthy is no longer healthy at its place.
-fn has_lost_instance(before: &Arc<List>, now: Option<&Arc<List>>) -> bool {
-    let healthy = |list: &List| -> BTreeSet<_> {
-        let healthy = list.instances().iter().filter(|one| one.state == State::Well.sign());
-        healthy.map(|one| (one.address, one.port)).collect()
-    };
-    !now.is_some_and(|now| Arc::ptr_eq(before, now))
-        && !healthy(before).is_subset(&now.map(|now| healthy(now)).unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use super::Files;
 use super::file::GeneratedFile;
 use crate::io::Clock;
 use crate::model::contact::StaleReason;
+use crate::model::service::Services;
 use std::fmt;
-use villein_core::internal::catalog::Lists;
 use villein_core::member::Member;
 use villein_core::time::Instant;
 
@@ -83,14 +83,14 @@ impl<'a> Report<'a> {
         member: &Member,
         service: &[u8],
         changes: u64,
-        lists: &Lists,
+        services: &Services,
     ) -> Option<Blocker<'a>> {
         if !self.0.may_begin() {
             return Some(Blocker::NotRunning);
         }
         let mut files = self.0.groups.files().filter(|file| service.is_empty() || file.may_show(service));
         files
-            .find(|file| file.routes_to(member, lists) && !file.is_right_for(changes))
+            .find(|file| file.routes_to(member, services) && !file.is_right_for(changes))
             .map(GeneratedFile::blocker)
     }
 }

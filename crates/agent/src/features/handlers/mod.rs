@@ -12,7 +12,7 @@ pub(crate) use self::report::{HandlerCounts, Report};
 use crate::cx::Cx;
 use crate::io::{ChildId, ChildStatus, Printed};
 use crate::model::contact::Contact;
-use crate::model::service::instance::Instance;
+use crate::model::service::Instance;
 use villein_core::command::Reply;
 use villein_core::member::Event;
 use villein_core::text::Text;
@@ -28,7 +28,7 @@ pub(crate) enum Input<'a> {
     /// This agent is partitioned from its cluster, or has found it again.
     Contact(Contact),
     /// These service instances have changed.
-    Services(&'a [Instance]),
+    Services(&'a [Instance<'a>]),
     /// The beginning of a script's output, which may be the response to a query.
     Output(ChildId, &'a [u8]),
     Child(ChildId, &'a ChildStatus, &'a Printed<'a>),

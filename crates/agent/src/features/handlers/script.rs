@@ -13,6 +13,7 @@ use std::sync::Arc;
 use villein_core::member::{Event, Member, MemberEventKind, QueryKey, Tags};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use xxhash_rust::xxh64::xxh64;
 
 /// Variables that depend on the kind of event. Those that an event does not set are removed. Otherwise an agent that
 /// was started by a handler would pass on its own.
@@ -127,6 +128,12 @@ impl Job {
     /// Standard input of the script.
     pub(crate) fn stdin(&self) -> &Arc<[u8]> {
         &self.stdin
+    }
+
+    /// Identifies a user event by its name, Lamport time and payload; `None` for other events.
+    pub(crate) fn user_fingerprint(&self) -> Option<u64> {
+        let parts = self.variables.iter().map(|(_, value)| &value[..]).chain([&*self.stdin]);
+        (self.kind == "user").then(|| parts.fold(0, |seed, part| xxh64(part, seed)))
     }
 
     /// Whether the event is a query.

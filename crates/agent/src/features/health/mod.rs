@@ -7,6 +7,7 @@
 //! Invariants: the tags match the state here, unless the node refuses them. A request that is refused has changed nothing.
 
 mod announcement;
+mod backup;
 mod check;
 mod checks;
 mod drains;
@@ -15,24 +16,28 @@ mod probe;
 mod report;
 mod saved;
 mod services;
+mod timer;
 
 pub(crate) use self::check::{CheckOutcome, CheckResult};
 pub(crate) use self::report::{Blocker, Excess, ExpectedCheck, Report};
 pub(crate) use self::saved::NOT_DRAINED;
 
+use self::backup::Backup;
 use self::check::Check;
 use self::checks::Checks;
+use self::drains::Expiry;
 use self::listeners::Listeners;
 use self::saved::{SavedDrain, SavedHealth, SavedService};
 use self::services::Services;
+use self::timer::Now;
 use crate::config::Settings;
 use crate::config::entry::service::ServiceRule;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RequestId, Response};
 use crate::cx::{Cx, child};
-use crate::io::{ChildId, ChildStatus};
+use crate::io::{ChildId, ChildStatus, Clock, FileContents, FileId};
 use crate::limits::{HEALTH_PUBLISH_RETRY, INSTANCE_CHECKS};
-use crate::model::drain::{Drain, INSTANCE_MARK};
+use crate::model::drain::{Drain, INSTANCE_MARK, Removal};
 use crate::model::service::{self, SERVICES, State};
 use crate::model::tags::{self, TagChange, UNAVAILABLE_TAG};
 use crate::text::escape;
@@ -47,9 +52,10 @@ use villein_core::time::Instant;
 /// The health feature.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
-    drain: Option<Drain>,
-    /// Time of day at which the host was drained, in seconds since 1970.
-    drained_at: Option<i64>,
+    drain: Option<SavedDrain>,
+    /// When the next drain expires, and the clocks when that was computed.
+    next_expiry: Option<(Instant, Clock)>,
+    backup: Backup,
     /// Whether the machine shuts down. That ends with the boot, so it is not stored.
     shuts_down: bool,
     /// Whether the agent ends with no next one in sight. Its results would be of any age then, so they are not stored.
@@ -84,6 +90,11 @@ pub(crate) enum Input<'a> {
     Tick,
     /// The context has the ID of this boot, which says whether stored check results still hold.
     BootKnown,
+    /// The process has started, and files can be read.
+    ProcessStarted,
+    File(FileId, &'a Result<Option<FileContents>, &'a str>),
+    /// It follows the [`Input::Discovered`] that no longer has the instances.
+    Removed(&'a Removal),
     /// A client drains the host, or ends its drain.
     DrainHost(RequestId, Option<Drain>),
     /// The same for one service, or for the instance whose ID follows [`INSTANCE_MARK`].
@@ -118,7 +129,8 @@ impl Health {
         };
         let saved = SavedHealth::parse(&stored);
         let health = Health {
-            drain: saved.drain.map(|saved| saved.drain),
+            drain: saved.drain,
+            backup: Backup::new(saved.author),
             checks: Checks::restored(&settings.dynamic.checks, None, now),
             services: Services::restored(&settings.dynamic.services, &saved, None, now),
             stored,
@@ -141,6 +153,17 @@ impl Health {
                 self.update_services(None, cx);
             }
             Input::Discovered(rules) => self.update_services(Some(rules), cx),
+            Input::Removed(removal) => {
+                self.services.drains.on_removed(removal);
+                self.persist(cx);
+            }
+            Input::ProcessStarted => self.backup.open(cx),
+            Input::File(id, result) => {
+                if self.backup.on_file(id, result, &mut self.services.drains, cx) {
+                    self.services.match_drains(cx);
+                    self.publish(cx);
+                }
+            }
             Input::Stop => self.is_running = false,
             Input::Tick => self.on_tick(cx),
             Input::BootKnown => self.restore_results(cx),
@@ -183,7 +206,6 @@ impl Health {
         }
     }
 
-    /// The expiry of a drain is not included, because it is a time of day: see [`Report::next_drain_expiry`].
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let checks = self.checks.0.iter().chain(self.services.checks());
         let has_place = self.free_places() > 0;
@@ -191,7 +213,7 @@ impl Health {
         checks
             .map(|check| check.deadline(self.is_running && (has_place || !check.rule.warms_up)))
             .chain(abandoned)
-            .chain([self.retry])
+            .chain([self.retry, self.next_expiry.map(|(at, _)| at)])
             .flatten()
             .min()
     }
@@ -218,7 +240,6 @@ impl Health {
     /// Restores the last results of the checks, if this host has not been booted since.
     fn restore_results(&mut self, cx: &mut Cx<'_>) {
         let (saved, boot) = (SavedHealth::parse(&self.stored), &cx.settings.process_env.boot);
-        self.drained_at = saved.drain.and_then(|saved| saved.since).filter(|_| self.drain.is_some());
         if !saved.has_results_of(boot) {
             return;
         }
@@ -236,7 +257,8 @@ impl Health {
     }
 
     fn drain_host(&mut self, client: RequestId, drain: Option<Drain>, cx: &mut Cx<'_>) {
-        let before = std::mem::replace(&mut self.drain, drain);
+        let (before, now) = (self.drain, Now::of(cx));
+        self.drain = drain.map(|drain| before.unwrap_or(SavedDrain::new(now)).renewed(drain, now));
         if before.is_some() && drain.is_none() {
             self.on_drain_ended(cx);
         }
@@ -250,7 +272,6 @@ impl Health {
             return cx.respond(client, Response::Done(Err(why)));
         }
         if before.is_none() {
-            self.drained_at = Some(cx.clock.unix_seconds);
             self.services.on_host_drained();
         }
         let text = match (drain, self.unavailable_tag()) {
@@ -274,30 +295,42 @@ impl Health {
         if let Err(why) = self.services.drain(name, drain, cx) {
             return cx.respond(client, Response::Done(Err(why)));
         }
+        self.backup.on_request(name.to_string());
         let state = drain.map_or_else(|| "no longer drained".to_owned(), |drain| drain.to_string());
         cx.log(Level::Info, "agent", &format!("{} is {state}", described(&name.to_string())));
         self.persist(cx);
         self.publish_for(client, cx);
     }
 
-    fn on_tick(&mut self, cx: &mut Cx<'_>) {
-        self.abandoned.retain_mut(|command| command.on_tick(cx).is_none());
-        let has_expired = self.drain.take_if(|drain| drain.has_expired(cx.clock.unix_seconds)).is_some();
-        if has_expired {
+    /// Runs the timers of all drains. Returns whether a drain has ended, or has another time of day.
+    fn expire_drains(&mut self, cx: &mut Cx<'_>) -> bool {
+        let all = |health: &Health| (health.drain, health.services.drains.iter().collect::<Vec<_>>());
+        let before = all(self);
+        let mut left = self.drain.as_mut().and_then(|drain| drain.advance(Now::of(cx)));
+        if left.take_if(|left| left.is_zero()).is_some() {
+            self.drain = None;
             self.on_drain_ended(cx);
             let state =
                 if self.report().is_in_service() { "is back in service" } else { "is no longer drained" };
             cx.log(Level::Info, "agent", &format!("this host {state}: its drain has expired"));
         }
-        let expired = self.services.expire_drains(cx.clock);
-        for name in &expired {
-            cx.log(
-                Level::Info,
-                "agent",
-                &format!("{} is no longer drained: its drain has expired", described(name)),
-            );
+        let (expired, next) = self.services.expire_drains(cx);
+        for (target, expiry) in expired {
+            let why = match expiry {
+                Expiry::TimeOver => "its drain has expired",
+                Expiry::AbsentTooLong => "it has not returned",
+                Expiry::TooManyAbsent => "too many drained instances are absent",
+            };
+            let text = format!("{} is no longer drained: {why}", described(&target));
+            cx.log(Level::Info, "agent", &escape::line(text.as_bytes()));
         }
-        let mut has_changed = has_expired || !expired.is_empty();
+        self.next_expiry = left.into_iter().chain(next).min().map(|left| (cx.clock.now + left, cx.clock));
+        before != all(self)
+    }
+
+    fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        self.abandoned.retain_mut(|command| command.on_tick(cx).is_none());
+        let mut has_changed = self.expire_drains(cx);
         let (may_run, is_awaited) = (self.is_running, self.is_awaited);
         let mut places = self.free_places();
         for check in self.checks.0.iter_mut().chain(self.services.checks_mut()) {
@@ -330,10 +363,11 @@ impl Health {
 
     /// Stores the drains and the last results of the checks for the next agent, if they have changed.
     fn persist(&mut self, cx: &mut Cx<'_>) {
+        let author = self.backup.store(&self.services.drains, cx);
         let boot = &cx.settings.process_env.boot;
-        self.drained_at.take_if(|_| self.drain.is_none());
         let mut saved = SavedHealth {
-            drain: self.drain.map(|drain| SavedDrain { drain, since: self.drained_at }),
+            drain: self.drain,
+            author,
             failing_checks: self.checks.failing().map(str::to_owned).collect(),
             boot: (!self.checks.0.is_empty() && self.checks.have_results()).then(|| boot.clone()),
             services: self.services.saved(boot),
@@ -386,7 +420,7 @@ fn is_published(change: &TagChange, tags: &Tags) -> bool {
 /// The text of a [`SavedHealth`] with the drains that a tags file shows. [`UNAVAILABLE_TAG`] has the same notation.
 fn from_tags(unavailable: Option<Text>, services: &[u8]) -> String {
     let drained = service::read(services).into_iter().filter(|service| service.state == State::Drained);
-    let drain = Some(SavedDrain { drain: Drain { until: None }, since: None });
+    let drain = Some(SavedDrain::default());
     let services = drained.map(|service| SavedService { name: service.name, drain, result: None }).collect();
     let services = SavedHealth { services, ..SavedHealth::default() }.to_string();
     let parts = [unavailable.map(|tag| tag.to_string()), (!services.is_empty()).then_some(services)];

@@ -5,6 +5,8 @@ use super::check::{Check, CheckResult};
 use super::services::has_own_socket;
 use crate::config::entry::check::CheckTarget;
 use crate::config::entry::service::Source;
+use crate::io::Clock;
+use crate::limits::CLOCK_STEP;
 use crate::model::drain::Drain;
 use crate::model::problem::listed;
 use crate::model::service::State;
@@ -70,7 +72,7 @@ impl<'a> Report<'a> {
     pub(crate) fn unavailable(self) -> impl Iterator<Item = Unavailable<'a>> {
         let Health { drain, shuts_down, checks, .. } = self.0;
         let own = drain
-            .map(Unavailable::Drained)
+            .map(|saved| Unavailable::Drained(saved.drain))
             .into_iter()
             .chain(shuts_down.then_some(Unavailable::ShuttingDown));
         own.chain(checks.failing().map(Unavailable::CheckFails))
@@ -83,17 +85,20 @@ impl<'a> Report<'a> {
 
     /// Time of day at which the host was drained, in seconds since 1970.
     pub(crate) fn drained_at(self) -> Option<i64> {
-        self.0.drained_at
+        self.0.drain?.since
     }
 
     /// The drained services, each with the time of day at which its drain began.
-    pub(crate) fn drained_services(self) -> impl Iterator<Item = (&'a str, i64)> {
+    pub(crate) fn drained_services(self) -> impl Iterator<Item = (String, i64)> {
         self.0.services.drains()
     }
 
-    /// Time of day at which the next drain expires. The feature needs a tick then.
-    pub(crate) fn next_drain_expiry(self) -> Option<i64> {
-        self.0.drain.and_then(|drain| drain.until).into_iter().chain(self.0.services.next_expiry()).min()
+    /// Whether the time of day has jumped while a drain has a timer. The feature needs a tick then.
+    pub(crate) fn has_clock_stepped(self, clock: Clock) -> bool {
+        self.0.next_expiry.is_some_and(|(_, then)| {
+            let expected = then.unix_seconds.saturating_add_unsigned(clock.now.since(then.now).as_secs());
+            expected.abs_diff(clock.unix_seconds) > CLOCK_STEP
+        })
     }
 
     /// The last result of each check of the host that has one, by name.

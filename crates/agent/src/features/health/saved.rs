@@ -10,13 +10,24 @@
 //! In place of `web` there may be `web:ID` for the result of an instance, `@ID` for its drain, and `*web` for a drain that
 //! outlasts the instances of its service. Releases before 0.4 have no such service, and ignore these.
 //!
+//! Since release 0.5, `since` may be followed by `timer TIMER`, `absent TIMER`, and `configured` or `container HASH INDEX`. The
+//! last parts reveal the [`Author`].
+//!
 //! All releases read it, so the words and their order are fixed. Unknown parts are ignored.
 
+use super::timer::{Now, Timer};
 use crate::model::drain::Drain;
 use std::fmt;
+use villein_core::time::Duration;
 
 /// A text that is not empty, and says nothing to any release.
 pub(crate) const NOT_DRAINED: &str = "not drained";
+
+/// A part that all releases before 0.5 drop.
+const CURRENT_MARK: &str = "drains complete";
+
+/// A lasting drain of a service that cannot exist. Release 0.4 keeps it without showing it, and earlier ones drop it.
+const LASTING_MARK: [&str; 2] = ["service ~ drained", "service *~ drained"];
 
 /// What the next agent on this host must know.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,14 +38,42 @@ pub(super) struct SavedHealth {
     /// ID of the boot during which all checks of the host had a result.
     pub(super) boot: Option<String>,
     pub(super) services: Vec<SavedService>,
+    pub(super) author: Author,
+}
+
+/// The oldest release that has rewritten the text since drains were backed up. It tells a lost drain from an ended one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Author {
+    /// A release before 0.4, which keeps only the drains of the host and of configured services. Or there is no backup.
+    #[default]
+    Unknown,
+    /// It keeps all drains but those of absent instances.
+    Release0_4,
+    Current,
+}
+
+/// Where a drained instance came from, which decides what counts as its removal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Origin {
+    File,
+    /// The instance of a container with this identity.
+    Container((u64, usize)),
+    /// A registration, or whatever has the ID.
+    #[default]
+    Other,
 }
 
 /// A drain with its start.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct SavedDrain {
     pub(super) drain: Drain,
     /// Seconds since 1970; unknown for a drain that an earlier release or the tags file has stored.
     pub(super) since: Option<i64>,
+    /// Decides when the drain ends, if it has an end.
+    pub(super) timer: Option<Timer>,
+    /// Runs while its instance is absent.
+    pub(super) absence: Option<Timer>,
+    pub(super) origin: Origin,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,17 +94,18 @@ pub(super) struct SavedResult {
 impl SavedHealth {
     pub(super) fn parse(text: &str) -> SavedHealth {
         // Only the first part can be the host's drain.
-        let drain = Drain::read(text).map(|drain| SavedDrain { drain, since: None });
+        let drain = Drain::read(text).map(|drain| SavedDrain { drain, ..SavedDrain::default() });
         let mut saved = SavedHealth { drain, ..SavedHealth::default() };
         for part in text.split("; ") {
             match part.split_once(' ') {
-                Some(("since", seconds)) => set_since(&mut saved.drain, seconds),
+                _ if part == CURRENT_MARK => saved.author = Author::Current,
+                _ if LASTING_MARK.contains(&part) => saved.author = saved.author.max(Author::Release0_4),
                 Some(("check", rest)) => {
                     saved.failing_checks.extend(rest.strip_suffix(" fails").map(str::to_owned));
                 }
                 Some(("boot", id)) => saved.boot = Some(id.to_owned()),
                 Some(("service", rest)) => saved.parse_service(rest),
-                _ => {}
+                _ => add_detail(&mut saved.drain, part),
             }
         }
         saved
@@ -79,11 +119,11 @@ impl SavedHealth {
             .pop_if(|last| last.name == name)
             .unwrap_or_else(|| SavedService { name: name.to_owned(), ..SavedService::default() });
         if let Some(drain) = Drain::read(fact) {
-            service.drain = Some(SavedDrain { drain, since: None });
-        } else if let Some(seconds) = fact.strip_prefix("since ") {
-            set_since(&mut service.drain, seconds);
+            service.drain = Some(SavedDrain { drain, ..SavedDrain::default() });
         } else if let Some(result) = SavedResult::parse(fact) {
             service.result = Some(result);
+        } else {
+            add_detail(&mut service.drain, fact);
         }
         if service.drain.is_some() || service.result.is_some() {
             self.services.push(service);
@@ -99,6 +139,28 @@ impl SavedHealth {
     pub(super) fn has_results_of(&self, boot: &str) -> bool {
         let of_services = self.services.iter().filter_map(|service| Some(&service.result.as_ref()?.boot));
         self.boot.iter().chain(of_services).any(|saved| saved == boot)
+    }
+}
+
+impl SavedDrain {
+    pub(super) fn new(now: Now) -> SavedDrain {
+        SavedDrain { since: Some(now.unix_seconds), ..SavedDrain::default() }
+    }
+
+    /// The same drain after a request, which restarts its timers.
+    pub(super) fn renewed(self, drain: Drain, now: Now) -> SavedDrain {
+        let mut renewed = SavedDrain { drain, timer: None, absence: None, ..self };
+        renewed.advance(now);
+        renewed
+    }
+
+    /// Returns the time that is left, if the drain has an end, and corrects its time of day.
+    pub(super) fn advance(&mut self, now: Now) -> Option<Duration> {
+        let until = self.drain.until.as_mut()?;
+        let timer = self.timer.get_or_insert_with(|| Timer::until(*until, now));
+        let left = timer.advance(now);
+        *until = timer.until;
+        Some(left)
     }
 }
 
@@ -126,18 +188,44 @@ impl fmt::Display for SavedHealth {
             });
             parts.extend(drain_parts(*drain).chain(result).map(|fact| format!("service {name} {fact}")));
         }
+        if self.author >= Author::Release0_4 {
+            parts.extend(LASTING_MARK.map(str::to_owned));
+        }
+        parts.extend((self.author == Author::Current).then(|| CURRENT_MARK.to_owned()));
         f.write_str(&parts.join("; "))
     }
 }
 
 fn drain_parts(saved: Option<SavedDrain>) -> impl Iterator<Item = String> {
-    let since = saved.and_then(|saved| saved.since).map(|seconds| format!("since {seconds}"));
-    saved.map(|saved| saved.drain.to_string()).into_iter().chain(since)
+    let parts = |SavedDrain { drain, since, timer, absence, origin }| {
+        [
+            Some(drain.to_string()),
+            since.map(|seconds| format!("since {seconds}")),
+            timer.map(|timer| format!("timer {timer}")),
+            absence.map(|timer| format!("absent {timer}")),
+            match origin {
+                Origin::File => Some("configured".to_owned()),
+                Origin::Container((container, index)) => Some(format!("container {container} {index}")),
+                Origin::Other => None,
+            },
+        ]
+    };
+    saved.into_iter().flat_map(parts).flatten()
 }
 
-fn set_since(drain: &mut Option<SavedDrain>, seconds: &str) {
-    if let Some(drain) = drain {
-        drain.since = seconds.parse().ok();
+fn add_detail(drain: &mut Option<SavedDrain>, detail: &str) {
+    let Some(drain) = drain else { return };
+    match detail.split_once(' ').unwrap_or((detail, "")) {
+        ("since", seconds) => drain.since = seconds.parse().ok(),
+        ("timer", timer) => drain.timer = Timer::parse(timer),
+        ("absent", timer) => drain.absence = Timer::parse(timer),
+        ("configured", "") => drain.origin = Origin::File,
+        ("container", identity) => {
+            let identity =
+                identity.split_once(' ').and_then(|(hash, index)| hash.parse().ok().zip(index.parse().ok()));
+            drain.origin = identity.map_or(Origin::Other, Origin::Container);
+        }
+        _ => {}
     }
 }
 
@@ -154,12 +242,19 @@ mod tests {
         let saved = SavedHealth::parse(text);
         assert_eq!(
             saved.drain,
-            Some(SavedDrain { drain: Drain { until: Some(1_798_761_600) }, since: Some(17) })
+            Some(SavedDrain {
+                drain: Drain { until: Some(1_798_761_600) },
+                since: Some(17),
+                ..SavedDrain::default()
+            })
         );
         assert_eq!(saved.failing_checks, ["disk space"]);
         assert_eq!(saved.boot.as_deref(), Some("b1"));
         let [db, mail] = &saved.services[..] else { panic!("two services: {saved:?}") };
-        assert_eq!(db.drain, Some(SavedDrain { drain: Drain { until: None }, since: Some(19) }));
+        assert_eq!(
+            db.drain,
+            Some(SavedDrain { drain: Drain { until: None }, since: Some(19), ..SavedDrain::default() })
+        );
         assert_eq!(mail.result, Some(SavedResult { is_failing: true, port: 25, boot: "b0".to_owned() }));
         assert_eq!(saved.to_string(), text);
     }
@@ -172,8 +267,20 @@ mod tests {
     }
 
     fn drain() -> impl Strategy<Value = Option<SavedDrain>> {
-        let drain = (prop::option::of(0..4_000_000_000_i64), any::<Option<i64>>());
-        prop::option::of(drain.prop_map(|(until, since)| SavedDrain { drain: Drain { until }, since }))
+        let timer = || "([0-9]{1,12} ){2,3}[0-9]".prop_map(|text| Timer::parse(&text));
+        let origin = prop_oneof![
+            Just(Origin::File),
+            Just(Origin::Other),
+            any::<(u64, usize)>().prop_map(Origin::Container)
+        ];
+        let drain = (prop::option::of(0..4_000_000_000_i64), any::<Option<i64>>(), timer(), timer(), origin);
+        prop::option::of(drain.prop_map(|(until, since, timer, absence, origin)| SavedDrain {
+            drain: Drain { until },
+            since,
+            timer,
+            absence,
+            origin,
+        }))
     }
 
     fn services() -> impl Strategy<Value = Vec<SavedService>> {
@@ -195,13 +302,14 @@ mod tests {
             failing_checks in prop::collection::vec("[a-z ]{1,8}", 0..3),
             boot in prop::option::of("[a-f0-9-]{0,8}"),
             services in services(),
+            author in prop::sample::select(&[Author::Unknown, Author::Release0_4, Author::Current][..]),
         ) {
-            let saved = SavedHealth { drain, failing_checks, boot, services };
+            let saved = SavedHealth { drain, failing_checks, boot, services, author };
             prop_assert_eq!(SavedHealth::parse(&saved.to_string()), saved);
         }
 
         #[test]
-        fn any_text_is_accepted(text in "((service|check|boot|since|drained|well|at|in|fails|1|é)(; | )?){0,12}") {
+        fn any_text_is_accepted(text in "((service|check|boot|since|timer|absent|drained|well|at|in|fails|1|é)(; | )?){0,12}") {
             let saved = SavedHealth::parse(&text);
             prop_assert!(saved.services.len() + saved.failing_checks.len() <= text.split("; ").count());
         }

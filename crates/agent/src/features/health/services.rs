@@ -3,12 +3,12 @@
 //! An instance is out of service until its check has passed: after a boot, when it is new, and after a drain.
 
 use super::check::Check;
-use super::drains::{Drains, covers};
+use super::drains::{Drains, Expiry, covers};
 use super::saved::{SavedHealth, SavedResult, SavedService};
+use super::timer::Now;
 use crate::config::entry::service::{ReportedState, ServiceRule, Source, for_tag};
 use crate::cx::Cx;
 use crate::cx::child::Command;
-use crate::io::Clock;
 use crate::model::drain::{Drain, INSTANCE_MARK};
 use crate::model::problem::listed;
 use crate::model::service::endpoint::Endpoint;
@@ -17,13 +17,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::gotext::quote;
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 
 /// All instances of this host.
 #[derive(Debug, Default)]
 pub(super) struct Services {
     all: Vec<LocalService>,
-    drains: Drains,
+    pub(super) drains: Drains,
     /// Stored results of checks whose instances may still be discovered; `None` once all sources have been read.
     unclaimed: Option<Vec<SavedService>>,
 }
@@ -53,7 +53,7 @@ impl Services {
             .filter(is_unclaimed)
             .map(|saved| SavedService { drain: None, ..saved.clone() });
         let mut drains = Drains::restored(&saved.services);
-        drains.follow(&rules.iter(), false);
+        drains.follow(&rules.iter(), None);
         Services { all, drains, unclaimed: Some(unclaimed.collect()) }
     }
 
@@ -105,25 +105,25 @@ impl Services {
         for mut removed in before.into_values() {
             removed.check.abandon(abandoned);
         }
-        self.drains.follow(&self.all.iter().map(|local| &local.rule), self.unclaimed.is_none());
+        self.match_drains(cx);
     }
 
-    /// Lets the health and the drain of a container follow `docker rename`.
+    pub(super) fn match_drains(&mut self, cx: &Cx<'_>) {
+        let complete = self.is_complete().then(|| Now::of(cx));
+        self.drains.follow(&self.all.iter().map(|local| &local.rule), complete);
+    }
+
+    /// Lets the health of a container follow `docker rename`.
     fn follow_renames(&mut self, rules: &[ServiceRule]) {
         let running: BTreeMap<_, _> = rules.iter().filter_map(|rule| Some((run_of(rule)?, rule))).collect();
-        let mut renamed = Vec::new();
         for local in &mut self.all {
             let Some(new) = run_of(&local.rule).and_then(|run| running.get(&run)) else { continue };
             if new.endpoint.id != local.rule.endpoint.id {
-                renamed.push((
-                    std::mem::replace(&mut local.rule.endpoint.id, new.endpoint.id.clone()),
-                    &*new.endpoint.id,
-                ));
+                local.rule.endpoint.id.clone_from(&new.endpoint.id);
                 local.rule.check.name.clone_from(&new.check.name);
                 local.check.rule.name.clone_from(&new.check.name);
             }
         }
-        self.drains.rename(&renamed);
     }
 
     pub(super) fn checks(&self) -> impl Iterator<Item = &Check> {
@@ -176,8 +176,10 @@ impl Services {
     }
 
     /// The drained services and instances with the start of their drains, where that is known.
-    pub(super) fn drains(&self) -> impl Iterator<Item = (&str, i64)> {
-        self.drains.iter().filter_map(|(target, saved)| Some((self.name_of(target)?, saved.since?)))
+    pub(super) fn drains(&self) -> impl Iterator<Item = (String, i64)> {
+        self.drains
+            .iter()
+            .filter_map(|(target, saved)| Some((self.name_of(&target)?.to_owned(), saved.since?)))
     }
 
     /// The name of a service, or the label of an instance.
@@ -205,7 +207,11 @@ impl Services {
             return Err(self.unknown(target));
         }
         let is_new = drain.is_some() && !self.drains.has(&name);
-        let has_ended = self.drains.set(&name, drain, cx.clock.unix_seconds);
+        let has_ended = drain.is_none() && self.drains.has(&name);
+        match drain {
+            Some(drain) => self.drains.set(&name, drain, Now::of(cx)),
+            None => self.drains.end(&name),
+        }
         for local in self.all.iter_mut().filter(|local| covers(&name, &local.rule.endpoint)) {
             if has_ended {
                 local.check.reset(cx.clock.now);
@@ -213,7 +219,7 @@ impl Services {
                 local.is_expected = local.health() != State::Ill;
             }
         }
-        self.drains.follow(&self.all.iter().map(|local| &local.rule), self.unclaimed.is_none());
+        self.match_drains(cx);
         Ok(())
     }
 
@@ -234,21 +240,15 @@ impl Services {
         }
     }
 
-    /// Ends the drains that have expired, and returns their targets.
-    pub(super) fn expire_drains(&mut self, clock: Clock) -> Vec<String> {
-        let expired = self.drains.iter().filter(|(_, saved)| saved.drain.has_expired(clock.unix_seconds));
-        let expired: Vec<String> = expired.map(|(target, _)| target.to_owned()).collect();
-        for target in &expired {
-            self.drains.set(target, None, clock.unix_seconds);
+    /// Ends the drains that have expired. Returns their targets, and the time until the next one.
+    pub(super) fn expire_drains(&mut self, cx: &Cx<'_>) -> (Vec<(String, Expiry)>, Option<Duration>) {
+        let (expired, next) = self.drains.expire(Now::of(cx));
+        for (target, _) in &expired {
             for local in self.all.iter_mut().filter(|local| covers(target, &local.rule.endpoint)) {
-                local.check.reset(clock.now);
+                local.check.reset(cx.clock.now);
             }
         }
-        expired
-    }
-
-    pub(super) fn next_expiry(&self) -> Option<i64> {
-        self.drains.iter().filter_map(|(_, saved)| saved.drain.until).min()
+        (expired, next)
     }
 
     /// The instances that the end of a drain still waits for, with their states. An empty target means the host. A service

@@ -92,7 +92,8 @@ fn a_drain_is_published_and_expires() {
     health.handle(Input::DrainHost(CLIENT, Some(Drain { until: Some(60) })), &mut test.cx());
     let Some(Effect::PublishHealth(_, change)) = test.effects.pop_back() else { panic!("the tags change") };
     assert_eq!(change.set[UNAVAILABLE_TAG.as_bytes()], "drained until 1970-01-01 00:01:00 UTC");
-    assert_eq!(health.report().next_drain_expiry(), Some(60));
+    health.handle(Input::Tick, &mut test.cx());
+    assert_eq!(health.deadline(), Some(Instant::ORIGIN + Duration::from_secs(60)));
     test.advance(Duration::from_secs(60));
     health.handle(Input::Tick, &mut test.cx());
     assert!(health.report().is_in_service());
@@ -111,7 +112,8 @@ fn health_and_drain_follow_a_renamed_container() {
     let container = |id: &str, port: u64| {
         let request =
             Register { name: "web".into(), id: id.into(), port, check: "none".into(), ..Register::default() };
-        let source = Source::Container { run: port.to_string(), state: ReportedState::Running };
+        let source =
+            Source::Container { identity: (port, 0), run: port.to_string(), state: ReportedState::Running };
         registration::parse(&request, source, [127, 0, 0, 1].into()).expect("it is valid").0
     };
     let (mut health, mut test) = start(config(), "");

@@ -6,6 +6,7 @@
 use crate::config::entry::service::{ServiceRule, Source};
 use crate::cx::Cx;
 use crate::cx::request::RegisterError;
+use crate::model::service::ServiceName;
 use crate::model::service::endpoint::{cluster_limit, host_limit};
 use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,7 +41,7 @@ struct Taken {
     size: Size,
     /// The subject that has each ID, and each address of a service.
     ids: BTreeMap<String, String>,
-    places: BTreeMap<(String, SocketAddr), String>,
+    places: BTreeMap<(ServiceName, SocketAddr), String>,
 }
 
 fn subject(rule: &ServiceRule) -> String {
@@ -52,10 +53,10 @@ fn subject(rule: &ServiceRule) -> String {
     format!("{kind} {}", rule.endpoint.id)
 }
 
-fn place(rule: &ServiceRule, cx: &Cx<'_>) -> (String, SocketAddr) {
+fn place(rule: &ServiceRule, cx: &Cx<'_>) -> (ServiceName, SocketAddr) {
     let (address, service) =
         (rule.endpoint.address.unwrap_or(cx.settings.node.addr.ip()), &rule.endpoint.service);
-    (service.name.to_ascii_lowercase(), SocketAddr::new(address, service.port))
+    (ServiceName(service.name.clone()), SocketAddr::new(address, service.port))
 }
 
 impl Admission {

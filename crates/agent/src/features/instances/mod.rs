@@ -4,6 +4,7 @@
 //! announces them. Invariant: it says nothing until all sources have been read, so a restart never announces an empty list.
 
 mod admission;
+mod countdown;
 pub(crate) mod docker;
 mod registration;
 mod saved;
@@ -11,24 +12,24 @@ mod saved;
 pub(crate) use self::admission::Rejection;
 
 use self::admission::{Admission, Candidate};
+use self::countdown::Countdown;
 use self::docker::Docker;
 use self::registration::{Lapse, Registration};
 use self::saved::Saved;
 use crate::config::entry::service::Source;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
-use crate::cx::ids::FileOwner;
 use crate::cx::request::{InstanceChange, RegisterError, RequestId, Response};
-use crate::io::{Contents, FileContents, FileId, FileOp};
-use crate::limits::{DOCKER_START, WRITABLE_RETRY};
+use crate::cx::state_file::{Outcome, StateFile, Version};
+use crate::io::{FileContents, FileId};
+use crate::limits::{DOCKER_START, TTL_RESTART_GRACE, TTL_STALL, TTL_STORE_PAUSE, TTL_TICK};
+use crate::model::drain::Removal;
 use crate::model::service::terms::{Heartbeat, Terms};
-use crate::text::escape;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use villein_core::gotext::quote;
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_rpc::internal::Register;
 
 /// The instances feature.
@@ -42,14 +43,25 @@ pub(crate) struct Instances {
     is_dirty: bool,
     /// Requests that have come before the file was read.
     early: Vec<(RequestId, InstanceChange)>,
-    file: File,
+    /// Whether the state file may lack a change.
+    is_unsaved: bool,
+    /// Whether the disk may lack more than renewals. Only then does a client wait for it.
+    is_unconfirmed: bool,
+    /// Whether the state file lacks a renewal, and the earliest time to write it for that alone.
+    is_renewed: bool,
+    next_write: Instant,
+    /// The next tick while a time limit runs, on the agent's clock and as an uptime. A late one reveals a stall.
+    next_tick: Option<(Instant, Duration)>,
+    stops_for_good: bool,
+    /// Clients that wait for a version of the state file.
+    waiting: Vec<(Version, RequestId)>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
     #[default]
     New,
-    Reading(FileId),
+    Reading,
     /// Docker's first answer is awaited until this time. With the containers of the previous run, a failure ends that too.
     Discovering {
         until: Instant,
@@ -58,20 +70,6 @@ enum Phase {
     Running,
     /// The host shuts down, and nothing is to be restored.
     Ended,
-}
-
-/// The state file, and the clients that wait for it.
-#[derive(Debug, Default)]
-struct File {
-    path: Option<PathBuf>,
-    /// What it holds, or is being written.
-    contents: Vec<u8>,
-    writing: Option<(FileId, Vec<RequestId>)>,
-    waiting: Vec<RequestId>,
-    /// Whether the contents may have changed.
-    is_dirty: bool,
-    /// The last error, and the time of the next attempt.
-    failure: Option<(String, Instant)>,
 }
 
 /// Inputs of [`Instances`].
@@ -84,6 +82,10 @@ pub(crate) enum Input<'a> {
     ProcessStarted,
     /// The boot ID would not reveal a soft reboot, or the restart of a container.
     HostShutsDown,
+    /// The agent is about to end, and not for a restart.
+    StopsForGood,
+    /// The process is about to exit.
+    Close,
     Request(RequestId, InstanceChange),
     File(FileId, Result<Option<FileContents>, &'a str>),
     /// Bytes of the response of Docker with this number.
@@ -98,12 +100,11 @@ pub(crate) struct Report<'a> {
     /// Instances that are not announced.
     pub(crate) rejected: &'a [Rejection],
     pub(crate) docker: &'a Docker,
-    /// Why the state file cannot be written.
-    pub(crate) write_failure: Option<&'a str>,
 }
 
 impl Instances {
     pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
+        self.discount_stall(cx);
         match input {
             Input::Start | Input::Stop => {}
             Input::ProcessStarted => self.start(cx),
@@ -113,20 +114,29 @@ impl Instances {
             }
             Input::Reload => {}
             Input::Tick => self.on_tick(cx),
+            Input::StopsForGood => {
+                self.stops_for_good = true;
+                self.write(cx);
+            }
+            Input::Close => {
+                if self.is_renewed {
+                    self.write(cx);
+                }
+            }
             Input::HostShutsDown => {
                 self.phase = Phase::Ended;
-                if let Some(path) = self.file.path.take().filter(|_| !self.file.contents.is_empty()) {
+                if StateFile::Instances.exists(cx) {
                     let rest = Saved { images: self.docker.saved_images(), ..Saved::default() }.encode("");
-                    cx.out.file(cx.ids.new_file(FileOwner::Instances), path, FileOp::Keep(Contents(&rest)));
+                    StateFile::Instances.write(rest, cx);
                 }
             }
             Input::Request(client, change)
-                if matches!(self.phase, Phase::Reading(_) | Phase::Discovering { .. }) =>
+                if matches!(self.phase, Phase::Reading | Phase::Discovering { .. }) =>
             {
                 self.early.push((client, change));
             }
             Input::Request(client, change) => self.on_request(client, change, cx),
-            Input::File(id, result) => self.on_file(id, result, cx),
+            Input::File(id, result) => self.on_file(id, &result, cx),
             Input::DockerData(id, bytes) => self.docker.on_data(id, bytes, cx),
             Input::DockerEnd(id, error) => self.docker.on_end(id, error, cx),
         }
@@ -135,16 +145,14 @@ impl Instances {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let own = match self.phase {
             Phase::Discovering { until, .. } => Some(until),
-            Phase::Running => self.registrations.values().filter_map(Registration::deadline).min(),
-            Phase::New | Phase::Reading(_) | Phase::Ended => return None,
+            Phase::Running => self.next_tick.map(|(at, _)| at),
+            Phase::New | Phase::Reading | Phase::Ended => return None,
         };
-        let retry = self.file.failure.as_ref().filter(|_| self.file.writing.is_none()).map(|(_, at)| *at);
-        [own, retry, self.docker.deadline()].into_iter().flatten().min()
+        [own, self.docker.deadline()].into_iter().flatten().min()
     }
 
     pub(crate) fn report(&self) -> Report<'_> {
-        let write_failure = self.file.failure.as_ref().map(|(why, _)| why.as_str());
-        Report { rejected: &self.admission.rejected, docker: &self.docker, write_failure }
+        Report { rejected: &self.admission.rejected, docker: &self.docker }
     }
 
     fn is_read(&self) -> bool {
@@ -152,25 +160,32 @@ impl Instances {
     }
 
     fn start(&mut self, cx: &mut Cx<'_>) {
-        let run_files = &cx.settings.process_env.run_files;
-        let in_run_dir = || (!run_files.is_empty()).then(|| format!("{run_files}.instances").into());
-        self.file.path = cx.settings.state_file("instances").or_else(in_run_dir);
-        let Some(path) = self.file.path.clone() else { return self.restore(None, cx) };
-        let id = cx.ids.new_file(FileOwner::Instances);
-        cx.out.file(id, path, if cx.settings.is_state_copied { FileOp::Remove } else { FileOp::Read });
-        self.phase = Phase::Reading(id);
+        self.phase = Phase::Reading;
+        if !StateFile::Instances.open(true, cx) {
+            self.restore(None, cx);
+        }
     }
 
-    /// Takes over what the previous agent has stored. Each TTL begins anew.
-    fn restore(&mut self, file: Option<Vec<u8>>, cx: &mut Cx<'_>) {
-        let saved = file.as_deref().and_then(|file| Saved::decode(file, &cx.settings.process_env.boot));
+    /// Takes over what the previous agent has stored.
+    fn restore(&mut self, file: Option<&[u8]>, cx: &mut Cx<'_>) {
+        // Others may not have noticed the boot, and Docker may take seconds to answer.
+        if cx.settings.dynamic.docker.is_some()
+            && file.is_some_and(|file| Saved::is_of_another_boot(file, &cx.settings.process_env.boot))
+        {
+            cx.emit(Effect::WithdrawInstances);
+        }
+        let saved = file.and_then(|file| Saved::decode(file, &cx.settings.process_env.boot));
         self.phase = Phase::Discovering { until: cx.clock.now + DOCKER_START, has_saved: saved.is_some() };
-        self.file.contents = file.unwrap_or_default();
-        let Saved { registrations, containers, images } = saved.unwrap_or_default();
+        let Saved { registrations, containers, images, deadlines, has_left } = saved.unwrap_or_default();
         let parsed = registrations
             .into_iter()
             .filter_map(|(request, terms)| Registration::parse(request, terms, cx).ok());
         self.registrations = parsed.map(|one| (one.rule.endpoint.id.clone(), one)).collect();
+        let grace = if has_left { Duration::ZERO } else { TTL_RESTART_GRACE };
+        for (id, one) in &mut self.registrations {
+            let stored = deadlines.get(id).filter(|_| cx.uptime_origin().is_some());
+            one.restore(stored.copied().unwrap_or_default(), grace);
+        }
         self.docker.configure(cx);
         self.docker.restore(containers, images, cx.clock.now);
         self.advance(cx);
@@ -181,6 +196,32 @@ impl Instances {
             return;
         }
         self.docker.on_tick(cx);
+        if self.phase == Phase::Running {
+            self.expire(cx);
+        }
+        self.advance(cx);
+        let (ends, uptime) = (self.countdowns().map(|countdown| countdown.end), cx.uptime());
+        let pause = ends.min().map(|end| end.saturating_sub(uptime).min(TTL_TICK));
+        self.next_tick = pause
+            .filter(|_| self.phase == Phase::Running)
+            .map(|pause| (cx.clock.now + pause, uptime.saturating_add(pause)));
+    }
+
+    fn countdowns(&mut self) -> impl Iterator<Item = &mut Countdown> {
+        self.registrations.values_mut().flat_map(Registration::countdowns)
+    }
+
+    /// Renewals may be waiting after a stall of the agent, so it does not count against any time limit.
+    fn discount_stall(&mut self, cx: &Cx<'_>) {
+        if let Some((_, due)) =
+            self.next_tick.take_if(|(_, due)| cx.uptime().saturating_sub(*due) > TTL_STALL)
+        {
+            self.countdowns().for_each(|countdown| countdown.on_stall(cx.uptime().saturating_sub(due)));
+            self.is_renewed = true;
+        }
+    }
+
+    fn expire(&mut self, cx: &mut Cx<'_>) {
         self.registrations.retain(|id, one| {
             let lapse = one.on_tick(cx);
             self.is_dirty |= lapse.is_some();
@@ -188,7 +229,6 @@ impl Instances {
             cx.log(Level::Warn, "agent", &format!("instance '{id}' {why}"));
             false
         });
-        self.advance(cx);
     }
 
     /// Passes on what has changed, and stores it.
@@ -201,15 +241,20 @@ impl Instances {
                 return;
             }
             self.phase = Phase::Running;
+            self.countdowns().for_each(|countdown| countdown.resume(cx.uptime()));
+            self.expire(cx);
             self.admission = Admission::first(self.candidates(cx), cx);
             cx.emit(Effect::Discovered(self.admission.admitted.clone()));
-            self.file.is_dirty = true;
+            self.is_unsaved = true;
             for (client, change) in std::mem::take(&mut self.early) {
                 self.on_request(client, change, cx);
             }
         }
         if std::mem::take(&mut self.is_dirty) | self.docker.take_changed() || self.admission.awaits_room() {
             self.adopt(self.admission.next(self.candidates(cx), cx), cx);
+        }
+        for removal in self.docker.removed.drain(..) {
+            cx.emit(Effect::Removed(removal));
         }
         self.store(cx);
     }
@@ -224,7 +269,7 @@ impl Instances {
         if admission.admitted != self.admission.admitted {
             cx.emit(Effect::Discovered(admission.admitted.clone()));
         }
-        (self.admission, self.file.is_dirty) = (admission, true);
+        (self.admission, self.is_unsaved) = (admission, true);
     }
 
     fn on_request(&mut self, client: RequestId, change: InstanceChange, cx: &mut Cx<'_>) {
@@ -238,8 +283,14 @@ impl Instances {
         };
         match result {
             Ok(()) => {
-                self.file.waiting.push(client);
+                self.is_renewed = true;
                 self.store(cx);
+                let version = if self.is_unconfirmed { StateFile::Instances.sync(cx) } else { None };
+                self.is_unconfirmed = version.is_some();
+                match version {
+                    Some(version) => self.waiting.push((version, client)),
+                    None => cx.respond(client, Response::Done(Ok(()))),
+                }
             }
             Err((error, why)) => cx.respond(client, Response::Unregistered(error, why)),
         }
@@ -263,7 +314,7 @@ impl Instances {
             ));
         }
         if let Some(known) = self.registrations.get_mut(&id) {
-            new.inherit(known, cx.clock.now);
+            new.inherit(known, cx.uptime());
             if self.admission.admitted.contains(&new.rule)
                 && (&known.request, &known.terms) == (&new.request, &new.terms)
             {
@@ -271,7 +322,7 @@ impl Instances {
                 return Ok(());
             }
         }
-        if self.file.path.is_none() && self.registrations.is_empty() {
+        if self.registrations.is_empty() && StateFile::Instances.path(cx.settings).is_none() {
             cx.log(
                 Level::Warn,
                 "agent",
@@ -307,7 +358,7 @@ impl Instances {
             )
         };
         let one = self.registrations.values_mut().find(|one| one.has_check(check)).ok_or_else(unknown)?;
-        if one.on_heartbeat(heartbeat, cx.clock.now) {
+        if one.on_heartbeat(heartbeat, cx.uptime()) {
             self.adopt(self.admission.next(self.candidates(cx), cx), cx);
         }
         Ok(())
@@ -316,6 +367,7 @@ impl Instances {
     fn deregister(&mut self, id: &Text, cx: &mut Cx<'_>) -> Result<(), (RegisterError, String)> {
         if self.registrations.remove(&id.to_string()).is_some() {
             self.adopt(self.admission.next(self.candidates(cx), cx), cx);
+            cx.emit(Effect::Removed(Removal::Registration(id.to_string())));
             return Ok(());
         }
         let mut others = cx.settings.dynamic.services.iter().chain(&self.admission.admitted);
@@ -331,58 +383,60 @@ impl Instances {
         })
     }
 
-    /// Writes the file if it is behind, and answers the clients whose change it holds.
+    /// Writes the file if it lacks a change.
     fn store(&mut self, cx: &mut Cx<'_>) {
-        let is_due = self
-            .file
-            .failure
-            .as_ref()
-            .is_some_and(|(_, at)| *at <= cx.clock.now || !self.file.waiting.is_empty());
-        if self.file.writing.is_some() || !is_due && !self.file.is_dirty && self.file.waiting.is_empty() {
-            return;
-        }
-        let clients = std::mem::take(&mut self.file.waiting);
-        if std::mem::take(&mut self.file.is_dirty) || is_due {
-            let registrations =
-                self.registrations.values().map(|one| (one.request.clone(), one.terms.clone())).collect();
-            let saved =
-                Saved { registrations, containers: self.docker.saved(), images: self.docker.saved_images() };
-            let is_needless = saved.registrations.is_empty() && cx.settings.dynamic.docker.is_none();
-            let contents = if is_needless { Vec::new() } else { saved.encode(&cx.settings.process_env.boot) };
-            if let Some(path) = self.file.path.clone().filter(|_| is_due || contents != self.file.contents) {
-                let id = cx.ids.new_file(FileOwner::Instances);
-                cx.out.file(
-                    id,
-                    path,
-                    if is_needless { FileOp::Remove } else { FileOp::Keep(Contents(&contents)) },
-                );
-                (self.file.contents, self.file.writing) = (contents, Some((id, clients)));
-                return;
-            }
-        }
-        for client in clients {
-            cx.respond(client, Response::Done(Ok(())));
+        self.is_unconfirmed |= self.is_unsaved;
+        if self.is_unsaved || self.is_renewed && self.next_write <= cx.clock.now {
+            self.write(cx);
         }
     }
 
-    fn on_file(&mut self, id: FileId, result: Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
-        if self.phase == Phase::Reading(id) {
-            return self.restore(result.ok().flatten().map(|file| file.0), cx);
+    fn write(&mut self, cx: &mut Cx<'_>) {
+        if !self.is_read() {
+            return;
         }
-        let Some((_, clients)) = self.file.writing.take_if(|(awaited, _)| *awaited == id) else { return };
-        let why = result.err().map(|why| escape::line(why.as_bytes()).into_owned());
-        if let Some(why) = why.as_ref().filter(|_| self.file.failure.is_none()) {
-            cx.log(Level::Warn, "agent", &format!("cannot store this host's instances: {why}"));
+        (self.is_unsaved, self.is_renewed, self.next_write) = (false, false, cx.clock.now + TTL_STORE_PAUSE);
+        if self.registrations.is_empty() && cx.settings.dynamic.docker.is_none() {
+            return StateFile::Instances.remove(cx);
         }
-        for client in clients {
-            let unstored =
-                |why| format!("the change is in force, but a restart of the agent would undo it: {why}");
-            let failure =
-                why.as_ref().map(|why| Response::Unregistered(RegisterError::NotStored, unstored(why)));
-            cx.respond(client, failure.unwrap_or(Response::Done(Ok(()))));
+        let registrations = self
+            .registrations
+            .values()
+            .map(|one| (one.request.clone(), one.saved_terms(self.stops_for_good)))
+            .collect();
+        let timed = self.registrations.iter().filter(|_| cx.uptime_origin().is_some());
+        let deadlines: BTreeMap<_, _> =
+            timed.filter_map(|(id, one)| Some((id.clone(), one.deadlines()?))).collect();
+        let saved = Saved {
+            registrations,
+            containers: self.docker.saved(),
+            images: self.docker.saved_images(),
+            has_left: self.stops_for_good && !deadlines.is_empty(),
+            deadlines,
+        };
+        StateFile::Instances.write(saved.encode(&cx.settings.process_env.boot), cx);
+    }
+
+    fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
+        match StateFile::Instances.on_file(id, result, cx) {
+            Some(Outcome::Read(file)) if self.phase == Phase::Reading => self.restore(file, cx),
+            Some(Outcome::Written(written, result)) => {
+                self.is_unconfirmed &= result.is_err() || StateFile::Instances.is_busy(cx);
+                for (_, client) in self.waiting.extract_if(.., |(version, _)| *version <= written) {
+                    let response = match &result {
+                        Ok(()) => Response::Done(Ok(())),
+                        Err(why) => Response::Unregistered(
+                            RegisterError::NotStored,
+                            format!(
+                                "the change is in force, but a restart of the agent would undo it: {why}"
+                            ),
+                        ),
+                    };
+                    cx.respond(client, response);
+                }
+            }
+            _ => {}
         }
-        self.file.failure = why.map(|why| (why, cx.clock.now + WRITABLE_RETRY));
-        self.store(cx);
     }
 }
 

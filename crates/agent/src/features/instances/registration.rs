@@ -1,5 +1,7 @@
 //! One registration and its timers: its own TTL, that of its check, and the time for which it may stay unhealthy.
 
+use super::countdown::Countdown;
+use super::saved::Deadlines;
 use crate::config::entry::registration;
 use crate::config::entry::service::{ReportedState, ServiceRule, Source};
 use crate::cx::Cx;
@@ -7,7 +9,7 @@ use crate::model::service::State;
 use crate::model::service::endpoint::WARNING_TAG;
 use crate::model::service::terms::{Heartbeat, Terms};
 use villein_core::gotext::duration;
-use villein_core::time::Instant;
+use villein_core::time::Duration;
 use villein_rpc::internal::Register;
 
 #[derive(Debug)]
@@ -15,11 +17,11 @@ pub(super) struct Registration {
     pub(super) request: Register,
     pub(super) terms: Terms,
     pub(super) rule: ServiceRule,
-    expires: Option<Instant>,
+    expires: Option<Countdown>,
     /// When its TTL check fails, unless a heartbeat comes first.
-    heartbeat_due: Option<Instant>,
+    heartbeat_due: Option<Countdown>,
     /// When it is removed, unless it recovers first.
-    removal: Option<Instant>,
+    removal: Option<Countdown>,
 }
 
 /// What time has done to a registration.
@@ -36,18 +38,18 @@ impl Registration {
     pub(super) fn parse(request: Register, terms: Terms, cx: &Cx<'_>) -> Result<Registration, String> {
         let (rule, ttl) = registration::parse(&request, Source::Registration, cx.settings.node.addr.ip())
             .map_err(|error| format!("'{}' {}", error.key, error.reason))?;
-        let expires = ttl.map(|ttl| cx.clock.now + ttl);
+        let expires = ttl.map(|ttl| Countdown::new(ttl, cx.uptime()));
         let mut new = Registration { request, terms, rule, expires, heartbeat_due: None, removal: None };
-        new.report(new.terms.ttl_check.as_ref().and_then(|check| check.last.clone()), cx.clock.now);
+        new.report(new.terms.ttl_check.as_ref().and_then(|check| check.last.clone()), cx.uptime());
         Ok(new)
     }
 
     /// Keeps the health of the registration that it replaces, because clients register again at any time.
-    pub(super) fn inherit(&mut self, old: &Registration, now: Instant) {
+    pub(super) fn inherit(&mut self, old: &Registration, uptime: Duration) {
         if let Some(check) =
             old.terms.ttl_check.as_ref().filter(|check| self.has_check(&check.id) && check.last.is_some())
         {
-            self.report(check.last.clone(), now);
+            self.report(check.last.clone(), uptime);
         }
     }
 
@@ -56,7 +58,7 @@ impl Registration {
     }
 
     /// Takes a result of its TTL check. Returns whether the status has changed.
-    pub(super) fn on_heartbeat(&mut self, heartbeat: Heartbeat, now: Instant) -> bool {
+    pub(super) fn on_heartbeat(&mut self, heartbeat: Heartbeat, uptime: Duration) -> bool {
         let last = self.terms.ttl_check.as_ref().and_then(|check| check.last.clone());
         // A reason that differs each time would cost a write each time.
         let heartbeat = match (&last, heartbeat) {
@@ -64,11 +66,11 @@ impl Registration {
             (_, new) => new,
         };
         let has_changed = last.as_ref() != Some(&heartbeat);
-        self.report(Some(heartbeat), now);
+        self.report(Some(heartbeat), uptime);
         has_changed
     }
 
-    fn report(&mut self, heartbeat: Option<Heartbeat>, now: Instant) {
+    fn report(&mut self, heartbeat: Option<Heartbeat>, uptime: Duration) {
         let Some(check) = &mut self.terms.ttl_check else { return };
         let tags = &mut self.rule.endpoint.service.tags;
         tags.remove(WARNING_TAG.as_bytes());
@@ -78,21 +80,48 @@ impl Registration {
             Some(Heartbeat::Passing | Heartbeat::Warning) => ReportedState::Running,
             Some(Heartbeat::Critical(why)) => ReportedState::Unhealthy(why.clone()),
         });
-        self.heartbeat_due = (!matches!(heartbeat, Some(Heartbeat::Critical(_)))).then_some(now + check.ttl);
+        self.heartbeat_due =
+            (!matches!(heartbeat, Some(Heartbeat::Critical(_)))).then_some(Countdown::new(check.ttl, uptime));
         check.last = heartbeat;
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        [self.expires, self.heartbeat_due, self.removal].into_iter().flatten().min()
+    pub(super) fn countdowns(&mut self) -> impl Iterator<Item = &mut Countdown> {
+        [&mut self.expires, &mut self.heartbeat_due, &mut self.removal].into_iter().flatten()
+    }
+
+    /// Continues the TTLs of the previous agent.
+    pub(super) fn restore(&mut self, stored: Deadlines, grace: Duration) {
+        for (countdown, due) in
+            [(&mut self.expires, stored.registration), (&mut self.heartbeat_due, stored.check)]
+        {
+            if let Some(countdown) = countdown {
+                countdown.restore(due, grace);
+            }
+        }
+    }
+
+    /// What the next agent needs for that; `None` if no TTL runs.
+    pub(super) fn deadlines(&self) -> Option<Deadlines> {
+        let [registration, check] = [self.expires, self.heartbeat_due].map(|countdown| Some(countdown?.due));
+        registration.or(check).map(|_| Deadlines { registration, check })
+    }
+
+    /// Its terms for the next agent. After a leave, every check must pass again.
+    pub(super) fn saved_terms(&self, has_left: bool) -> Terms {
+        let mut terms = self.terms.clone();
+        if let Some(check) = &mut terms.ttl_check {
+            check.last.take_if(|last| has_left && !matches!(last, Heartbeat::Critical(_)));
+        }
+        terms
     }
 
     pub(super) fn on_tick(&mut self, cx: &Cx<'_>) -> Option<Lapse> {
-        let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= cx.clock.now);
+        let is_due = |at: Option<Countdown>| at.is_some_and(|at| at.end <= cx.uptime());
         self.removal = self
             .terms
             .remove_after
             .filter(|_| self.is_unhealthy(cx))
-            .map(|time| self.removal.unwrap_or(cx.clock.now + time));
+            .map(|time| self.removal.unwrap_or(Countdown::new(time, cx.uptime())));
         if is_due(self.expires) {
             return Some(Lapse::Over("was not registered again within its TTL"));
         }
@@ -104,7 +133,7 @@ impl Registration {
         let ttl = self.terms.ttl_check.as_ref().filter(|_| is_due(self.heartbeat_due))?.ttl;
         self.report(
             Some(Heartbeat::Critical(format!("no heartbeat within its TTL of {}", duration(ttl)))),
-            cx.clock.now,
+            cx.uptime(),
         );
         Some(Lapse::Silent)
     }

@@ -1,7 +1,7 @@
 //! `SNAPSHOT.instances`: the registrations and containers of this host, for the next agent in the same boot.
 //!
 //! The file is JSON: `{"format": 1, "boot": ID, "registrations": [...], "containers": {...}, "images": {...},
-//! "terms": {...}}`.
+//! "terms": {...}, "deadlines": {...}, "has_left": true}`.
 //! Unknown keys are ignored.
 
 use super::docker::{SavedContainer, SavedImages};
@@ -10,6 +10,7 @@ use crate::model::service::terms::Terms;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use villein_core::time::Duration;
 use villein_rpc::internal::Register;
 
 const FORMAT: u32 = 1;
@@ -21,6 +22,17 @@ pub(super) struct Saved {
     pub(super) containers: BTreeMap<String, SavedContainer>,
     /// These count in later boots too.
     pub(super) images: SavedImages,
+    /// By the ID of their registration. Release 0.4 stores none.
+    pub(super) deadlines: BTreeMap<String, Deadlines>,
+    /// Whether the agent has ended, and not for a restart.
+    pub(super) has_left: bool,
+}
+
+/// The uptimes of the host at which the TTLs of a registration expire.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Deadlines {
+    pub(super) registration: Option<Duration>,
+    pub(super) check: Option<Duration>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -34,6 +46,10 @@ struct File {
     /// By the ID of their registration.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     terms: BTreeMap<String, Terms>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    deadlines: BTreeMap<String, Deadlines>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_left: bool,
 }
 
 impl Saved {
@@ -46,9 +62,16 @@ impl Saved {
             registrations,
             containers: self.containers,
             images: self.images,
+            deadlines: self.deadlines,
+            has_left: self.has_left,
             terms: terms.map(|(request, terms)| (request.id.to_string(), terms)).collect(),
         };
         serde_json::to_vec(&file).expect("keys are strings")
+    }
+
+    /// Whether the file proves that the host has booted since it was written.
+    pub(super) fn is_of_another_boot(bytes: &[u8], boot: &str) -> bool {
+        serde_json::from_slice::<File>(bytes).is_ok_and(|file| file.boot != boot)
     }
 
     /// `None` if the file is damaged. One from another boot has no instances.
@@ -63,6 +86,12 @@ impl Saved {
         };
         let registrations =
             file.registrations.iter().filter_map(|value| from_json(value).ok()).map(with_terms).collect();
-        Some(Saved { registrations, containers: file.containers, images: file.images })
+        Some(Saved {
+            registrations,
+            containers: file.containers,
+            images: file.images,
+            deadlines: file.deadlines,
+            has_left: file.has_left,
+        })
     }
 }

@@ -2,9 +2,11 @@
 
 use super::*;
 use crate::config::Settings;
-use crate::config::entry::service::ServiceRule;
+use crate::config::entry::service::{ReportedState, ServiceRule};
+use crate::cx::state_file::StateFiles;
 use crate::cx::testing::{CLIENT, TestCx};
-use crate::io::Action;
+use crate::io::{Action, FileOp};
+use crate::model::service::terms::TtlCheck;
 use villein_core::internal::catalog::{List, Lists};
 use villein_core::time::Duration;
 
@@ -21,7 +23,12 @@ pub(super) struct Host {
 
 impl Host {
     pub(super) fn start(json: &str, boot: &str, file: Option<Vec<u8>>) -> Host {
+        Host::start_at(None, json, boot, file)
+    }
+
+    fn start_at(uptime: Option<Duration>, json: &str, boot: &str, file: Option<Vec<u8>>) -> Host {
         let mut settings = Settings::of_json(json);
+        settings.uptime_ahead = uptime;
         settings.snapshot_path = Some("snapshot".into());
         settings.node.addr = settings.node.addr.with_ip([10, 0, 0, 1].into());
         boot.clone_into(&mut settings.process_env.boot);
@@ -36,6 +43,7 @@ impl Host {
         let done = self.test.out.actions().count();
         self.feature.handle(input, &mut self.test.cx());
         self.feature.handle(Input::Tick, &mut self.test.cx());
+        StateFiles::on_tick(&mut self.test.cx());
         let mut results = Vec::new();
         for action in self.test.out.actions().skip(done) {
             let Action::File { id, op, .. } = action else { continue };
@@ -66,6 +74,50 @@ impl Host {
         self.give(Input::Tick);
     }
 
+    /// Unlike `pass`, it gives each tick in time.
+    fn run(&mut self, seconds: u64) {
+        (0..seconds).for_each(|_| self.pass(1));
+    }
+
+    /// A host with TTLs of 20 s: on the registration `a`, and on the check of `b`.
+    fn with_ttls() -> Host {
+        let mut host = Host::start_at(Some(Duration::from_secs(100)), "{}", "1", None);
+        let check = TtlCheck { id: "b".to_owned(), ttl: Duration::from_secs(20), last: None };
+        let request = Register { name: "b".into(), id: "b".into(), port: 81, ..Register::default() };
+        let terms = Terms { ttl_check: Some(check), remove_after: None };
+        assert_eq!(host.ask(InstanceChange::Register(request.into(), terms)), Ok(()));
+        host.renew();
+        host
+    }
+
+    fn renew(&mut self) {
+        assert_eq!(self.register("a", 80, |request| request.ttl = "20s".into()), Ok(()));
+        assert_eq!(self.ask(InstanceChange::Heartbeat("b".to_owned(), Heartbeat::Passing)), Ok(()));
+    }
+
+    /// The next agent, which starts after this time.
+    fn next(&mut self, seconds: u64) -> Host {
+        Host::start_at(
+            Some(self.test.cx().uptime() + Duration::from_secs(seconds)),
+            "{}",
+            "1",
+            self.file.clone(),
+        )
+    }
+
+    /// The seconds for which `a` and `b` stay in service without a renewal.
+    fn lifetimes(mut self) -> [u32; 2] {
+        let mut seconds = [0; 2];
+        for _ in 0..60 {
+            for rule in self.discovered.iter().flatten() {
+                seconds[0] += u32::from(rule.source == Source::Registration);
+                seconds[1] += u32::from(rule.source == Source::Heartbeats(ReportedState::Running));
+            }
+            self.run(1);
+        }
+        seconds
+    }
+
     fn ask(&mut self, change: InstanceChange) -> Result<(), RegisterError> {
         self.test.effects.clear();
         self.give(Input::Request(CLIENT, change));
@@ -93,6 +145,19 @@ impl Host {
 }
 
 #[test]
+fn start_that_waits_for_docker_withdraws_instances_only_after_a_boot() {
+    let mut host = Host::start("{}", "1", None);
+    assert_eq!(host.register("a", 80, |_| {}), Ok(()));
+    for (boot, file, withdraws) in [("1", &host.file, false), ("2", &None, false), ("2", &host.file, true)] {
+        let next = Host::start(r#"{"docker": "/run/docker.sock"}"#, boot, file.clone());
+        assert_eq!(
+            next.test.effects.iter().any(|effect| matches!(effect, Effect::WithdrawInstances)),
+            withdraws
+        );
+    }
+}
+
+#[test]
 fn a_registration_survives_a_restart_and_ends_with_the_boot() {
     let mut host = Host::start("{}", "1", None);
     assert_eq!((host.discovered.clone(), host.writes), (Some(Vec::new()), 0));
@@ -104,15 +169,15 @@ fn a_registration_survives_a_restart_and_ends_with_the_boot() {
 }
 
 #[test]
-fn ttl_renews_without_a_write_and_resets_after_a_restart() {
+fn ttl_with_unknown_uptime_renews_without_a_write_and_resets_after_a_restart() {
     let mut host = Host::start("{}", "1", None);
     for _ in 0..3 {
         assert_eq!(host.register("a", 80, |request| request.ttl = "10s".into()), Ok(()));
-        host.pass(9);
+        host.run(9);
     }
     assert_eq!((&*host.ids(), host.writes), ("a", 1));
     let mut next = Host::start("{}", "1", host.file.clone());
-    next.pass(9);
+    next.run(9);
     assert_eq!(
         (&*next.ids(), next.feature.deadline()),
         ("a", Some(next.test.clock.now + Duration::from_secs(1)))
@@ -176,9 +241,76 @@ fn unstored_registration_is_reported_as_active() {
     for _ in 0..2 {
         assert_eq!((host.register("a", 80, |_| {}), &*host.ids()), (Err(RegisterError::NotStored), "a"));
     }
-    assert!(host.feature.report().write_failure.is_some());
+    assert!(host.test.state_files.failures().next().is_some());
     host.is_disk_full = false;
     host.pass(10);
-    assert!(host.feature.report().write_failure.is_none());
+    assert!(host.test.state_files.failures().next().is_none());
     assert_eq!(Host::start("{}", "1", host.file).ids(), "a");
+}
+
+#[test]
+fn ttl_after_a_restart_gets_a_short_grace() {
+    for (downtime, left) in [(1, 20), (15, 15), (29, 1), (30, 0)] {
+        assert_eq!(Host::with_ttls().next(downtime).lifetimes(), [left; 2], "{downtime}");
+    }
+    let effects = Host::with_ttls().next(30).test.effects;
+    assert_eq!(
+        effects.iter().filter(|one| matches!(one, Effect::Discovered(_))).count(),
+        1,
+        "nothing passes briefly"
+    );
+}
+
+#[test]
+fn ttl_after_many_restarts_gets_one_grace() {
+    assert_eq!((0..9).fold(Host::with_ttls(), |mut host, _| host.next(3)).lifetimes(), [3; 2]);
+}
+
+#[test]
+fn ttl_after_a_leave_gets_no_grace() {
+    let mut host = Host::with_ttls();
+    host.give(Input::StopsForGood);
+    assert_eq!(host.next(5).lifetimes(), [15, 0]);
+    let mut next = host.next(5);
+    next.renew();
+    assert_eq!(next.lifetimes(), [20; 2]);
+}
+
+#[test]
+fn ttl_does_not_count_a_stall() {
+    let mut host = Host::with_ttls();
+    host.run(19);
+    host.pass(100);
+    assert_eq!(host.lifetimes(), [1; 2]);
+}
+
+#[test]
+fn ttl_with_constantly_late_ticks_still_expires() {
+    let mut host = Host::with_ttls();
+    (0..21).for_each(|_| host.pass(2));
+    assert_eq!(host.lifetimes(), [0; 2]);
+}
+
+#[test]
+fn ttl_renewals_share_writes_and_are_stored_at_the_exit() {
+    let mut host = Host::with_ttls();
+    host.writes = 0;
+    for _ in 0..53 {
+        host.run(1);
+        host.renew();
+    }
+    assert_eq!((host.writes, host.next(20).lifetimes()), (10, [6; 2]));
+    host.give(Input::Close);
+    assert_eq!(host.next(20).lifetimes(), [10; 2]);
+}
+
+#[test]
+fn ttl_renewals_on_a_full_disk_succeed() {
+    let mut host = Host::with_ttls();
+    host.is_disk_full = true;
+    for _ in 0..5 {
+        host.run(10);
+        host.renew();
+    }
+    assert_eq!(host.lifetimes(), [20; 2]);
 }

@@ -1,73 +1,143 @@
-//! The event `service-change`: the difference between the services of members as last published, and as they are now.
+//! What has changed between two states of a host. Events, the history, generated files and the indexes of the Consul API all
+//! derive from this one comparison.
 //!
-//! Invariant: applying all changes in order yields the services of the members, as of their last change.
+//! Invariant: applying the [events](Change::events) of a change to the old instances yields the new ones.
 
-use super::instance::{self, Instance, state};
-use crate::model::records;
+use super::{Health, Instance, Provider, SERVICES};
 use crate::text::escape;
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use villein_core::member::{Member, MemberEventKind};
 use villein_core::text::Text;
 
 /// Name of the event.
 pub(crate) const EVENT: &str = "service-change";
 
-/// The members that have services, as they were last told.
-#[derive(Debug, Default)]
-pub(crate) struct Changes(BTreeMap<Text, Member>);
+/// The change of one host. A host that has left counts as absent.
+#[derive(Debug)]
+pub(crate) struct Change<'a> {
+    pub(crate) name: &'a Text,
+    pub(crate) before: Option<&'a Provider>,
+    pub(crate) now: Option<&'a Provider>,
+    /// An instance that moves to another address is removed and added.
+    pub(crate) removed: Vec<Instance<'a>>,
+    /// The instances that are new or differ, each after what it was.
+    pub(crate) changed: Vec<(Option<Instance<'a>>, Instance<'a>)>,
+}
 
-impl Changes {
-    /// Returns the services whose state or address this event changes. One that moves is gone from its old place first.
-    pub(crate) fn on_members(&mut self, kind: MemberEventKind, members: &[Member]) -> Vec<Instance> {
-        let instances = |member: Option<&Member>| instance::of(&member.map(records::of_member));
-        let mut changes = Vec::new();
-        for member in members {
-            let is_there = !matches!(kind, MemberEventKind::Leave | MemberEventKind::Reap);
-            let now = (is_there && member.tags.contains_key(super::SERVICES.as_bytes())).then_some(member);
-            let before = match now {
-                Some(now) => self.0.insert(member.name.clone(), now.clone()),
-                None => self.0.remove(&member.name),
-            };
-            changes.extend(between(&instances(before.as_ref()), instances(now), |_| false));
+impl<'a> Change<'a> {
+    pub(crate) fn new(name: &'a Text, before: Option<&'a Provider>, now: Option<&'a Provider>) -> Change<'a> {
+        let [before, now] = [before, now].map(|host| host.filter(|host| host.health != Health::Gone));
+        let (mut old, mut removed, mut changed) =
+            (sorted(before).into_iter().peekable(), Vec::new(), Vec::new());
+        for new in sorted(now) {
+            removed.extend(std::iter::from_fn(|| old.next_if(|old| key(*old) < key(new))));
+            let same = old.next_if(|old| key(*old) == key(new));
+            if same.is_none_or(|same| same.health != new.health || same.entry != new.entry) {
+                changed.push((same, new));
+            }
         }
-        changes
+        removed.extend(old);
+        // The tag has no IDs, so an instance seems to get another one when it moves between tag and list.
+        removed.retain(|old| {
+            let is_from_tag = |one: Instance<'_>| one.provider.is_from_tag(one.entry);
+            !changed.iter().any(|(_, new)| new.is_at(*old) && (is_from_tag(*old) || is_from_tag(*new)))
+        });
+        Change { name, before, now, removed, changed }
+    }
+
+    /// Whether the host itself has changed, which all of its instances show.
+    pub(crate) fn is_of_host(&self) -> bool {
+        let [Some(before), Some(now)] = [self.before, self.now].map(|host| host.map(|host| &host.member))
+        else {
+            return self.before.is_some() || self.now.is_some();
+        };
+        let [old_tags, new_tags] =
+            [before, now].map(|host| host.tags.iter().filter(|(name, _)| **name != SERVICES));
+        (before.addr.ip(), before.status) != (now.addr.ip(), now.status) || old_tags.ne(new_tags)
+    }
+
+    /// Whether the host or an instance must no longer get traffic.
+    pub(crate) fn is_bad_news(&self) -> bool {
+        let serves = |host: Option<&Provider>| host.is_some_and(|host| host.health.gets_traffic());
+        let stopped = self.changed.iter().filter(|(_, new)| !new.health.gets_traffic());
+        let mut lost = stopped.filter_map(|(old, _)| old.as_ref()).chain(&self.removed);
+        serves(self.before) && !serves(self.now) || lost.any(|old| old.health.gets_traffic())
+    }
+
+    /// The events for the removed instances.
+    pub(crate) fn gone(&self) -> impl Iterator<Item = Instance<'a>> {
+        self.removed.iter().map(|old| old.gone())
+    }
+
+    /// What listeners are told: first the instances that are gone, then those with a new health or new tags of their own.
+    pub(crate) fn events(&self) -> impl Iterator<Item = Instance<'a>> {
+        let visible = self.changed.iter().filter(|(old, new)| {
+            old.is_none_or(|old| old.health != new.health || old.definition() != new.definition())
+        });
+        self.gone().chain(visible.map(|(_, new)| *new))
     }
 }
 
-/// The changes that lead from some instances of a host to others. Those that `has_changed` selects count in any case.
-pub(crate) fn between(
-    before: &[Instance],
-    now: Vec<Instance>,
-    has_changed: impl Fn(&Instance) -> bool,
-) -> Vec<Instance> {
-    let mut changes = gone(before, &now);
-    let states: BTreeMap<_, _> = before.iter().map(|old| (key(old), old.state)).collect();
-    changes
-        .extend(now.into_iter().filter(|new| states.get(&key(new)) != Some(&new.state) || has_changed(new)));
-    changes
+fn sorted(host: Option<&Provider>) -> Vec<Instance<'_>> {
+    let mut all: Vec<_> = host.into_iter().flat_map(Provider::instances).collect();
+    all.sort_by_key(|one| key(*one));
+    all
 }
 
-fn key(one: &Instance) -> (SocketAddr, String) {
-    (one.addr, instance::label(one))
-}
-
-/// The instances of one host that it no longer has, as an event shows them.
-pub(crate) fn gone(before: &[Instance], now: &[Instance]) -> Vec<Instance> {
-    let present: BTreeSet<_> = now.iter().map(key).collect();
-    let gone = before.iter().filter(|old| !present.contains(&key(old)));
-    gone.map(|old| Instance { state: state::GONE, why: String::new(), ..old.clone() }).collect()
+/// A listener may keep its list by any of these, as text, so a new spelling makes a new instance.
+fn key(one: Instance<'_>) -> (&Text, &str, SocketAddr) {
+    (&one.entry.id, one.service().0, one.addr())
 }
 
 /// Standard input of a handler: host, address, service, port and state, with tabs between them.
-pub(crate) fn lines(changes: &[Instance]) -> Vec<u8> {
-    let line = |Instance { service, host, addr, state, .. }: &Instance| {
-        format!(
-            "{}\t{}\t{service}\t{}\t{state}\n",
-            escape::line(host).replace('\t', "\\t"),
-            addr.ip(),
-            addr.port()
-        )
+pub(crate) fn lines(events: &[Instance<'_>]) -> Vec<u8> {
+    let line = |one: &Instance<'_>| {
+        let (host, addr) = (escape::line(&one.host().name).replace('\t', "\\t"), one.addr());
+        format!("{host}\t{}\t{}\t{}\t{}\n", addr.ip(), one.service(), addr.port(), one.health.value())
     };
-    changes.iter().map(line).collect::<String>().into_bytes()
+    events.iter().map(line).collect::<String>().into_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::service::provider::tests::{provider, shown};
+    use proptest::prelude::*;
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn service_change_names_only_what_differs() {
+        for (before, now, events, is_bad) in [
+            (("+web:80", "+db:a:1"), ("+web:80", "+db:a:1"), "", false),
+            (("+web:80", "+db:a:1 +db:b:2"), ("+web:80", "!db:b:2"), "db:a gone, db:b unhealthy", true),
+            (("!web:80", ""), ("+web:80", "?db:a:1"), "db:a starting, web healthy", false),
+            (("+web:80", ""), ("+web:81", ""), "web gone, web healthy", true),
+            (("+web:80", ""), ("+web:80:v:2", ""), "web healthy", false),
+            (("+web:80", ""), ("", "+web:web:80"), "", false),
+            (("+web:80", ""), ("+web:80", "+web:a:80"), "web:a healthy", false),
+            (("", "+web:a:80"), ("+web:80", ""), "web healthy", false),
+            (("", "+web:a:80"), ("", "?web:b:80"), "web:a gone, web:b starting", true),
+        ] {
+            let [before, now] = [before, now].map(|(tag, listed)| provider(tag, listed));
+            let change = Change::new(&now.member.name, Some(&before), Some(&now));
+            assert_eq!((&*shown(change.events()), change.is_bad_news()), (events, is_bad));
+            assert!(!change.is_of_host());
+        }
+    }
+
+    fn host() -> impl Strategy<Value = Provider> {
+        ("([+!-](web|Web|db):[1-4];){0,2}", "([+!](web|Web|db):(a|web):[12] )?([+-](web|db):(b|db):[34])?")
+            .prop_map(|(tag, listed)| provider(&tag, &listed))
+    }
+
+    proptest! {
+        #[test]
+        fn service_events_turn_the_old_instances_into_the_new(before in host(), now in host()) {
+            let row = |one: Instance<'_>| ((one.service().to_string(), one.addr()), one.health);
+            let change = Change::new(&now.member.name, Some(&before), Some(&now));
+            let mut known = BTreeMap::new();
+            known.extend(before.instances().chain(change.events()).map(row));
+            known.retain(|_, health| *health != Health::Gone);
+            prop_assert_eq!(known, now.instances().map(row).collect());
+        }
+    }
 }

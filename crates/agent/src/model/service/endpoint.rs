@@ -1,20 +1,11 @@
-//! The instances of one host, from both places in which they travel: its tag, and its list in the catalog.
-//!
-//! The tag carries one instance of each service from the configuration, without an ID or an address. The catalog carries
-//! all others. Invariant: an instance that is in both appears once, as the catalog has it.
+//! An instance as its host announces it, and its entry in the catalog.
 
-use super::{Service, State, is_name};
+use super::{Service, ServiceName, State, is_name};
 use crate::limits::INSTANCE_ID;
 use crate::model::tags::is_reserved;
 use std::net::IpAddr;
-use villein_core::internal::catalog::{self, Definition, List, Lists, Size};
-use villein_core::member::Tags;
+use villein_core::internal::catalog::{self, Definition, Lists, Size};
 use villein_core::text::Text;
-use villein_rpc::response::Member;
-
-/// Tag that says which instance a record stands for, as `SERVICE:ID`. The released records have no field for that. It is
-/// never gossiped, and never shown.
-pub const INSTANCE_TAG: &str = "villein_instance";
 
 /// Tag of a healthy instance whose TTL check has reported a warning.
 pub(crate) const WARNING_TAG: &str = "consul.warning";
@@ -56,47 +47,10 @@ pub fn service_of(label: &str) -> &str {
     label.split_once(':').map_or(label, |(service, _)| service)
 }
 
-/// Service and ID of the instance that has these tags, if they are from [`Endpoint::on`].
-pub fn identity(tags: &Tags) -> Option<(&str, &str)> {
-    str::from_utf8(tags.get(INSTANCE_TAG.as_bytes())?).ok()?.split_once(':')
-}
-
-/// The instances of a member. `wanted` selects them by the name of their service, before their tags are decoded.
-pub fn of(member: &Member, lists: &Lists, wanted: impl Fn(&[u8]) -> bool) -> Vec<Endpoint> {
-    with_list(member, lists.get(&member.name).map(|list| &**list), wanted)
-}
-
-/// The same, given the member's list.
-pub(crate) fn with_list(
-    member: &Member,
-    list: Option<&List>,
-    wanted: impl Fn(&[u8]) -> bool,
-) -> Vec<Endpoint> {
-    merge(&member.tags, list, wanted, Endpoint::read)
-}
-
-/// The instances of a member, for those who need none of their tags.
-pub fn outline(name: &[u8], tags: &Tags, lists: &Lists) -> Vec<Endpoint> {
-    merge(tags, lists.get(name).map(|list| &**list), |_| true, Endpoint::read_outline)
-}
-
-fn merge(
-    tags: &Tags,
-    list: Option<&List>,
-    wanted: impl Fn(&[u8]) -> bool,
-    read: fn(&catalog::Instance) -> Option<Endpoint>,
-) -> Vec<Endpoint> {
-    let listed = list.iter().flat_map(|list| list.instances()).filter(|one| wanted(one.definition.service()));
-    let listed: Vec<Endpoint> = listed.filter_map(read).collect();
-    let is_listed = |service: &Service| {
-        let mut same = listed.iter().filter(|one| one.service.name == service.name);
-        same.any(|one| one.id == service.name || one.address.is_none() && one.service.port == service.port)
-    };
-    let tagged =
-        super::of(tags).into_iter().filter(|service| wanted(service.name.as_bytes()) && !is_listed(service));
-    let mut all: Vec<Endpoint> = tagged.map(Endpoint::from).collect();
-    all.extend(listed);
-    all
+/// The service of an entry of the catalog; `None` if the entry is invalid. Any member can send anything.
+pub(super) fn valid_service(listed: &catalog::Instance) -> Option<&str> {
+    let name = listed.definition.service();
+    str::from_utf8(name).ok().filter(|_| is_id(&listed.id) && is_name(name) && listed.port > 0)
 }
 
 /// Whether this is Traefik's tag for a port. It travels empty if it names the instance's own, so that replicas on random ports
@@ -106,25 +60,14 @@ fn is_port_tag(name: &[u8]) -> bool {
 }
 
 impl Endpoint {
-    /// Reads an entry of the catalog. Any member can send anything, so an invalid one is left out.
+    /// Reads an entry of the catalog; `None` if it is invalid.
     pub fn read(listed: &catalog::Instance) -> Option<Endpoint> {
-        let mut endpoint = Endpoint::read_outline(listed)?;
-        endpoint.service.tags = listed.definition.tags();
-        endpoint.service.tags.retain(|name, _| !is_reserved(name));
-        for (_, value) in
-            endpoint.service.tags.iter_mut().filter(|(name, value)| is_port_tag(name) && value.is_empty())
-        {
+        let (name, mut tags) = (valid_service(listed)?.to_owned(), listed.definition.tags());
+        tags.retain(|name, _| !is_reserved(name));
+        for (_, value) in tags.iter_mut().filter(|(name, value)| is_port_tag(name) && value.is_empty()) {
             *value = listed.port.to_string().into();
         }
-        Some(endpoint)
-    }
-
-    fn read_outline(listed: &catalog::Instance) -> Option<Endpoint> {
-        let name = listed.definition.service();
-        let is_valid = is_id(&listed.id) && is_name(name) && listed.port > 0;
-        let name = str::from_utf8(name).ok().filter(|_| is_valid)?.to_owned();
-        let service =
-            Service { name, port: listed.port, tags: Tags::new(), state: State::of_sign(listed.state) };
+        let service = Service { name, port: listed.port, tags, state: State::of_sign(listed.state) };
         Some(Endpoint { id: listed.id.to_string(), address: listed.address, service })
     }
 
@@ -148,18 +91,6 @@ impl Endpoint {
     pub fn label(&self) -> String {
         label(&self.service.name, &self.id)
     }
-
-    /// The member as this instance: as [`Service::on`] makes it, with the instance's address and its [`identity`].
-    pub fn on(&self, member: &Member) -> Member {
-        let mut record = self.service.on(member);
-        record.tags.insert(INSTANCE_TAG.into(), format!("{}:{}", self.service.name, self.id).into());
-        match self.address {
-            Some(IpAddr::V4(ip)) => record.addr = ip.octets().into(),
-            Some(IpAddr::V6(ip)) => record.addr = ip.octets().into(),
-            None => {}
-        }
-        record
-    }
 }
 
 impl From<Service> for Endpoint {
@@ -172,15 +103,16 @@ impl From<Service> for Endpoint {
 pub fn best(mut endpoints: Vec<Endpoint>) -> Vec<Service> {
     let rank =
         |state| [State::Well, State::Unknown, State::Ill].iter().position(|one| *one == state).unwrap_or(3);
-    endpoints.sort_by_key(|one| (one.service.name.clone(), rank(one.service.state)));
-    endpoints.dedup_by(|one, other| one.service.name == other.service.name);
+    endpoints.sort_by_key(|one| (ServiceName(one.service.name.clone()), rank(one.service.state)));
+    endpoints.dedup_by(|one, other| ServiceName(&one.service.name).is(&other.service.name));
     endpoints.into_iter().map(|one| one.service).collect()
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::model::service::SERVICES;
+    use villein_core::internal::catalog::List;
+    use villein_core::member::Tags;
 
     /// An endpoint from `+web:ID:PORT` or `+web:ID:PORT:ADDRESS`.
     pub(crate) fn endpoint(text: &str) -> Endpoint {
@@ -192,8 +124,9 @@ pub(crate) mod tests {
 
     /// The lists of hosts, each with its endpoints separated by spaces.
     pub(crate) fn lists(hosts: &[(&str, &str)]) -> Lists {
-        let list =
-            |text: &str| List::new(text.split(' ').map(|one| endpoint(one).listed()).collect()).unwrap();
+        let list = |text: &str| {
+            List::new(text.split_whitespace().map(|one| endpoint(one).listed()).collect()).unwrap()
+        };
         hosts.iter().map(|(host, text)| ((*host).into(), list(text))).collect()
     }
 
@@ -213,24 +146,6 @@ pub(crate) mod tests {
             replica.listed().definition
         });
         assert_eq!(one, other);
-    }
-
-    #[test]
-    fn instance_in_tag_and_catalog_counts_once() {
-        for (listed, expected) in [
-            ("!web:a:80", "web:a Ill"),
-            ("!web:web:81", "web Ill"),
-            ("!web:a:81", "web Well, web:a Ill"),
-            ("!web:a:80:10.0.0.9", "web Well, web:a Ill"),
-            ("!db:a:80", "web Well, db:a Ill"),
-            ("+w_b:a:1 +web:a/b:2 +web:c:0 *web:d:3", "web Well, web:d Unknown"),
-        ] {
-            let tags = Tags::from([(SERVICES.into(), "+web:80".into())]);
-            let all = outline(b"h", &tags, &lists(&[("h", listed)]));
-            let all: Vec<String> =
-                all.iter().map(|one| format!("{} {:?}", one.label(), one.service.state)).collect();
-            assert_eq!(all.join(", "), expected);
-        }
     }
 
     #[test]

@@ -1,19 +1,27 @@
-//! The services of all members: how they are announced, and how a member appears as an instance of one.
+//! The services of all members: how they are announced, and the one view of them.
 //!
 //! A host announces the services of its configuration in the tag [`SERVICES`], which Serf and all releases carry. All other
-//! instances travel in the catalog; [`endpoint`] joins the two.
+//! instances travel in the catalog. A [`Provider`] joins the two for one host, and [`Services`] has all hosts.
 
 pub(crate) mod changes;
 pub(crate) mod endpoint;
-pub(crate) mod instance;
+mod health;
+mod instance;
+mod name;
+pub(crate) mod provider;
 mod tag;
 pub(crate) mod terms;
+mod view;
 
+pub use self::health::Health;
+pub use self::instance::Instance;
+pub use self::name::ServiceName;
+pub use self::provider::Provider;
 pub use self::tag::{SERVICES, Service, State, is_name, read, write};
+pub use self::view::Services;
 
-use crate::model::drain::is_drain;
 use crate::model::tags::UNAVAILABLE_TAG;
-use villein_core::member::Tags;
+use villein_core::member::{Status, Tags};
 use villein_rpc::response::Member;
 
 /// The services of a member with these tags.
@@ -23,7 +31,7 @@ pub fn of(tags: &Tags) -> Vec<Service> {
 
 /// The member as the host of its service with this name; `None` if it has none.
 pub fn host_of(member: &Member, name: &[u8]) -> Option<Member> {
-    Some(of(&member.tags).iter().find(|service| service.name.as_bytes() == name)?.on(member))
+    Some(of(&member.tags).iter().find(|service| ServiceName(&service.name).is(name))?.on(member))
 }
 
 impl Service {
@@ -33,19 +41,14 @@ impl Service {
         host.tags.remove(SERVICES.as_bytes());
         host.tags.extend(self.tags.clone());
         host.tags.insert("port".into(), self.port.to_string().into());
-        let is_drained =
-            host.tags.get(UNAVAILABLE_TAG.as_bytes()).is_some_and(|why| is_drain(&why.to_string()));
-        match self.state.reason() {
-            Some(_) if self.state == State::Drained && !is_drained => {
-                drop(host.tags.insert(UNAVAILABLE_TAG.into(), "drained".into()));
-            }
-            Some(why) => drop(
-                host.tags
-                    .entry(UNAVAILABLE_TAG.into())
-                    .or_insert_with(|| format!("service {} {why}", self.name).into()),
-            ),
-            None => {}
-        }
+        // The record keeps the status of its member, so the tag must not depend on it.
+        let of_host = Health::of_host(Status::Alive, &host.tags);
+        let why = match of_host.with(self.state) {
+            health if health == of_host => None,
+            Health::Drained => Some("drained".to_owned()),
+            _ => self.state.reason().map(|why| format!("service {} {why}", self.name)),
+        };
+        host.tags.extend(why.map(|why| (UNAVAILABLE_TAG.into(), why.into())));
         host
     }
 }

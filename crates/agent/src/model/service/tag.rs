@@ -3,6 +3,7 @@
 //! Each service has a state sign, a name, a port, and the names and values of its tags. Bytes that are special here or in a
 //! tag list are percent-encoded (`%3A`). Invariant: the length does not depend on the states.
 
+use super::ServiceName;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -92,7 +93,7 @@ pub fn write(services: &[Service]) -> String {
 pub fn read(tag: &[u8]) -> Vec<Service> {
     let mut names = BTreeSet::new();
     let all = tag.split(|byte| *byte == b';').filter_map(entry);
-    all.filter(|service| names.insert(service.name.to_ascii_lowercase())).collect()
+    all.filter(|service| names.insert(ServiceName(service.name.clone()))).collect()
 }
 
 fn entry(entry: &[u8]) -> Option<Service> {

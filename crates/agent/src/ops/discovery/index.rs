@@ -1,19 +1,16 @@
-//! The members and instances as clients see them, with the index of the last change of each resource.
+//! The index of the last change of each resource that clients can watch.
 //!
 //! Indexes are local to this agent. They count on from the time of day in microseconds, so they grow across restarts.
 //! Invariant: the index of a [`Topic`] changes whenever its content does, and that of a service at no other time.
 
 use crate::cx::Cx;
 use crate::limits::{INDEX_EMPTY_SERVICES, INDEX_PAUSE_PER_MEMBER};
-use crate::model::service::endpoint::{self, Endpoint};
-use crate::model::service::{SERVICES, State};
+use crate::model::service::changes::Change;
+use crate::model::service::{Instance, Provider, ServiceName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use villein_core::internal::catalog::List;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_rpc::response::Member;
 
 /// A resource with an index of its own.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -28,23 +25,25 @@ pub(crate) enum Topic {
     All,
 }
 
+impl Topic {
+    pub(crate) fn service(name: &str) -> Topic {
+        Topic::Service(name.to_ascii_lowercase())
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Index {
-    /// The highest index so far; 0 before the first [`refresh`](Index::refresh).
+    /// The highest index so far; 0 until it is [activated](Index::activate).
     last: u64,
     /// Microseconds that stand in for the fraction of the second, so that two runs within one second differ.
     offset: u64,
     /// The index of every topic that is not in `indexes`.
     floor: u64,
     indexes: BTreeMap<Topic, u64>,
-    /// Sorted by name.
-    members: Arc<[Member]>,
-    lists: BTreeMap<Text, Arc<List>>,
-    /// The hosts of each service, by its name in lower case.
-    hosts: BTreeMap<String, BTreeSet<Text>>,
-    /// The counters of the node and of the catalog at the last refresh.
-    seen: [Option<u64>; 2],
-    next_refresh: Instant,
+    /// The hosts of each service, so that a response does not read the whole cluster.
+    hosts: BTreeMap<Topic, BTreeSet<Text>>,
+    /// The earliest time at which watchers are woken again.
+    next_wake: Instant,
     changed: Changed,
 }
 
@@ -62,11 +61,8 @@ impl Index {
             offset: 1 + u64::from(u32::from_le_bytes([seed[0], seed[1], seed[2], seed[3]])) % 900_000,
             floor: 0,
             indexes: BTreeMap::new(),
-            members: Arc::default(),
-            lists: BTreeMap::new(),
             hosts: BTreeMap::new(),
-            seen: [None; 2],
-            next_refresh: Instant::ORIGIN,
+            next_wake: Instant::ORIGIN,
             changed: Changed::default(),
         }
     }
@@ -79,94 +75,73 @@ impl Index {
         self.last
     }
 
-    /// Time at which watchers need a refresh or a look at its result, given the counters of the node and of the catalog.
-    pub(crate) fn deadline(&self, counters: [u64; 2]) -> Option<Instant> {
-        let has_news = self.changed.has_all || !self.changed.topics.is_empty();
-        has_news.then_some(Instant::ORIGIN).or((self.seen != counters.map(Some)).then_some(self.next_refresh))
+    /// Time at which watchers have to look at a change.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        (self.changed.has_all || !self.changed.topics.is_empty()).then_some(self.next_wake)
     }
 
-    pub(crate) fn take_changed(&mut self) -> Changed {
+    pub(crate) fn take_changed(&mut self, cx: &Cx<'_>) -> Changed {
+        if self.deadline().is_some() {
+            self.next_wake = cx.clock.now + INDEX_PAUSE_PER_MEMBER * cx.node.live_nodes() as u32;
+        }
         std::mem::take(&mut self.changed)
     }
 
-    /// The members that have not left, sorted by name.
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = &Member> {
-        self.members.iter().filter(|member| member.status != "left")
+    /// The names of the members that have an instance of this service.
+    pub(crate) fn hosts_of(&self, service: &ServiceName) -> impl Iterator<Item = &Text> {
+        self.hosts.get(&Topic::service(&service.0)).into_iter().flatten()
     }
 
-    pub(crate) fn node(&self, name: &[u8]) -> Option<&Member> {
-        find(&self.members, name)
+    /// Begins to follow changes. An agent without clients does not pay for that.
+    pub(crate) fn activate(&mut self, cx: &Cx<'_>) {
+        if self.last == 0 {
+            for one in cx.services.all() {
+                self.hosts
+                    .entry(Topic::service(one.service().0))
+                    .or_default()
+                    .insert(one.host().name.clone());
+            }
+            let topics = self.hosts.keys().cloned().chain([Topic::Nodes, Topic::Catalog, Topic::All]);
+            self.advance(topics.collect(), cx.clock.unix_seconds);
+        }
     }
 
-    /// The members that have an instance of this service.
-    pub(crate) fn hosts_of(&self, service: &str) -> impl Iterator<Item = &Member> {
-        self.hosts.get(service).into_iter().flatten().filter_map(|name| self.node(name))
-    }
-
-    /// The instances of a member: those of one service, or all.
-    pub(crate) fn endpoints(&self, member: &Member, service: Option<&str>) -> Vec<Endpoint> {
-        let is_wanted =
-            |name: &[u8]| service.is_none_or(|wanted| name.eq_ignore_ascii_case(wanted.as_bytes()));
-        endpoint::with_list(member, self.lists.get(&member.name).map(|list| &**list), is_wanted)
-    }
-
-    /// Catches up with the node and the catalog.
-    pub(crate) fn refresh(&mut self, cx: &mut Cx<'_>) {
-        let now = [cx.node.changes(), cx.lists.changes()].map(Some);
-        let before = std::mem::replace(&mut self.seen, now);
-        if before == now {
+    pub(crate) fn on_change(&mut self, change: &Change<'_>, unix_seconds: i64) {
+        if self.last == 0 {
             return;
         }
-        let members =
-            if before[0] == now[0] { self.members.clone() } else { cx.member_cache.records(cx.node) };
-        let old_members = std::mem::replace(&mut self.members, members);
-        let mut names = differing(&old_members, &self.members);
-        names.extend(
-            cx.lists.iter().map(|(name, _)| name).filter(|name| !self.lists.contains_key(*name)).cloned(),
-        );
-        let is_replaced =
-            |(name, old): &(&Text, &Arc<List>)| cx.lists.get(name).is_none_or(|new| !Arc::ptr_eq(old, new));
-        names.extend(self.lists.iter().filter(is_replaced).map(|(name, _)| name.clone()));
-
+        let offered: BTreeSet<_> =
+            change.now.into_iter().flat_map(Provider::instances).map(Instance::service).collect();
+        let differing = change.removed.iter().chain(change.changed.iter().map(|(_, new)| new));
+        let mut services: BTreeSet<_> = differing.map(|one| one.service()).collect();
         let mut topics = BTreeSet::new();
-        for name in names {
-            let old = find(&old_members, &name).map(|member| (member, self.endpoints(member, None)));
-            match cx.lists.get(&name) {
-                Some(list) => self.lists.insert(name.clone(), list.clone()),
-                None => self.lists.remove(&name),
-            };
-            self.compare(&name, old, &mut topics);
+        if change.is_of_host() {
+            services.extend(&offered);
+            topics.extend([Topic::Nodes, Topic::Catalog]);
+        } else if !change.removed.is_empty()
+            || change
+                .changed
+                .iter()
+                .any(|(old, new)| old.is_none_or(|old| old.definition() != new.definition()))
+        {
+            topics.insert(Topic::Catalog);
         }
-        self.advance(topics, cx.clock.unix_seconds);
-        self.next_refresh = cx.clock.now + INDEX_PAUSE_PER_MEMBER * self.members.len() as u32;
-    }
-
-    /// Adds the topics in which a host differs from what it was, and updates the hosts of its services.
-    fn compare(&mut self, name: &Text, old: Option<(&Member, Vec<Endpoint>)>, topics: &mut BTreeSet<Topic>) {
-        let (old_member, old) = old.unzip();
-        let new_member = find(&self.members, name);
-        let is_same_node = old_member.map(as_node) == new_member.map(as_node);
-        let [old, new] = [old, new_member.map(|member| self.endpoints(member, None))].map(by_service);
-        if !is_same_node {
-            topics.extend([Topic::Nodes, Topic::Catalog, Topic::All]);
-        }
-        for service in old.keys().chain(new.keys()) {
-            let [before, now] = [&old, &new].map(|all| all.get(service));
-            if !is_same_node || before != now {
-                topics.extend([Topic::Service(service.clone()), Topic::All]);
-            }
-            if before.map(|all| without_health(all)) != now.map(|all| without_health(all)) {
-                topics.insert(Topic::Catalog);
-            }
-            let hosts = self.hosts.entry(service.clone()).or_default();
-            if now.is_some() {
-                hosts.insert(name.clone());
+        for service in services {
+            let topic = Topic::service(service.0);
+            let hosts = self.hosts.entry(topic.clone()).or_default();
+            if offered.contains(&service) {
+                hosts.insert(change.name.clone());
             } else {
-                hosts.remove(name);
+                hosts.remove(change.name);
             }
             if hosts.is_empty() {
-                self.hosts.remove(service);
+                self.hosts.remove(&topic);
             }
+            topics.insert(topic);
+        }
+        if !topics.is_empty() {
+            topics.insert(Topic::All);
+            self.advance(topics, unix_seconds);
         }
     }
 
@@ -177,47 +152,10 @@ impl Index {
         self.indexes.extend(topics.iter().map(|topic| (topic.clone(), self.last)));
         if self.floor == 0 || self.indexes.len() > self.hosts.len() + INDEX_EMPTY_SERVICES {
             self.indexes
-                .retain(|topic, _| !matches!(topic, Topic::Service(name) if !self.hosts.contains_key(name)));
+                .retain(|topic, _| !matches!(topic, Topic::Service(_)) || self.hosts.contains_key(topic));
             (self.floor, self.changed) = (self.last, Changed { has_all: true, topics: BTreeSet::new() });
         } else {
             self.changed.topics.extend(topics);
         }
     }
-}
-
-/// The member with this name, unless it has left.
-fn find<'a>(members: &'a [Member], name: &[u8]) -> Option<&'a Member> {
-    let at = members.binary_search_by(|member| member.name[..].cmp(name)).ok()?;
-    Some(&members[at]).filter(|member| member.status != "left")
-}
-
-/// The names of the members that differ between two sorted lists.
-fn differing(old: &Arc<[Member]>, new: &Arc<[Member]>) -> BTreeSet<Text> {
-    if Arc::ptr_eq(old, new) {
-        return BTreeSet::new();
-    }
-    let changed = new.iter().filter(|member| find(old, &member.name) != Some(member));
-    let gone = old.iter().filter(|member| find(new, &member.name).is_none());
-    changed.chain(gone).map(|member| member.name.clone()).collect()
-}
-
-/// What every instance on a member shows of it.
-fn as_node(member: &Member) -> (&[u8], &Text, Vec<(&Text, &Text)>) {
-    (&member.addr, &member.status, member.tags.iter().filter(|(name, _)| **name != *SERVICES).collect())
-}
-
-fn by_service(endpoints: Option<Vec<Endpoint>>) -> BTreeMap<String, Vec<Endpoint>> {
-    let mut services = BTreeMap::<_, Vec<_>>::new();
-    for endpoint in endpoints.into_iter().flatten() {
-        services.entry(endpoint.service.name.to_ascii_lowercase()).or_default().push(endpoint);
-    }
-    services
-}
-
-fn without_health(endpoints: &[Endpoint]) -> Vec<Endpoint> {
-    let mut all = endpoints.to_vec();
-    for endpoint in &mut all {
-        endpoint.service.state = State::Unknown;
-    }
-    all
 }

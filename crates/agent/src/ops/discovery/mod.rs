@@ -12,7 +12,6 @@ use self::readers::Readers;
 use crate::cx::Cx;
 use crate::io::{FileContents, FileId};
 use crate::ops::Input;
-use villein_core::time::Instant;
 
 #[derive(Debug)]
 pub(crate) struct Discovery {
@@ -35,13 +34,18 @@ impl Discovery {
         }
     }
 
-    pub(crate) fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, now: Instant) {
-        self.file.on_file(id, result, &mut self.readers, now);
+    pub(crate) fn on_file(
+        &mut self,
+        id: FileId,
+        result: &Result<Option<FileContents>, &str>,
+        cx: &mut Cx<'_>,
+    ) {
+        self.file.on_file(id, result, &mut self.readers, cx);
     }
 
     /// Whether the readers of the previous agent are known.
     pub(crate) fn is_restored(&self) -> bool {
-        self.file.reading.is_none()
+        !self.file.is_reading
     }
 
     /// Forgets the readers that have gone, and stores the others for the next agent.

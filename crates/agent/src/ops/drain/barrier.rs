@@ -24,8 +24,9 @@ use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, Status};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_rpc::Reply as Body;
+use villein_rpc::internal::{AwaitDrain, unasked};
 use villein_rpc::response::Finding;
-use villein_rpc::{Reply as Body, request};
 
 #[derive(Debug, Default)]
 pub(crate) struct Barrier {
@@ -42,6 +43,8 @@ struct Client {
     ready_at: Option<Instant>,
     /// Whether it tells notes from blockers.
     wants_notes: bool,
+    /// Whether it wants to know the members that were not asked.
+    wants_unasked: bool,
     /// The service that it means; empty for the host.
     service: Text,
     /// Whether it waits for this host to be in service, or to be out of service.
@@ -91,18 +94,13 @@ enum Step {
 }
 
 impl Barrier {
-    pub(crate) fn begin(
-        &mut self,
-        client: RequestId,
-        wanted: &request::Heed,
-        wants_notes: bool,
-        now: Instant,
-    ) {
+    pub(crate) fn begin(&mut self, client: RequestId, wanted: &AwaitDrain, wants_notes: bool, now: Instant) {
         let timeout = Duration::from_nanos(wanted.timeout);
         let client_of = Client {
             until: now + timeout,
             ready_at: None,
             wants_notes,
+            wants_unasked: wanted.unasked,
             service: wanted.service.clone(),
             wants_in_service: wanted.work,
             wants_duties: wanted.duties,
@@ -218,7 +216,10 @@ impl Barrier {
                 |(node, what): (Text, String)| Finding { node, what: what.into(), ..Finding::default() };
             let note = |late| Finding { weight: "note".into(), ..finding(late) };
             let notes = inquiry.late_readers().filter(|_| wanted.wants_notes).map(note);
-            let left = left.into_iter().map(finding).chain(notes).take(DRAIN_NAMED).collect();
+            let mut left: Vec<_> = left.into_iter().map(finding).chain(notes).take(DRAIN_NAMED).collect();
+            if wanted.wants_unasked {
+                left.extend(inquiry.unasked(cx));
+            }
             cx.respond(client, Response::Body(Body::Findings(left).into()));
         }
     }
@@ -392,6 +393,25 @@ impl Inquiry {
         });
         let all = others.chain([(&self.announcement.node, &self.late)]);
         all.filter(|(_, who)| !who.is_empty()).map(|(name, who)| (name.clone(), who.clone()))
+    }
+
+    /// The members for which a confirmation does not speak. A later request could miss one that has returned meanwhile.
+    fn unasked(&self, cx: &Cx<'_>) -> Vec<Finding> {
+        let entry = |member: Member| {
+            let why = match self.others.get(&member.name).map(|other| other.step) {
+                Some(Step::Unsupported(_)) => unasked::UNSUPPORTED,
+                Some(_) => return None,
+                None if member.status == Status::Failed => unasked::FAILED,
+                None => unasked::LEFT,
+            };
+            Some(Finding {
+                weight: unasked::WEIGHT.into(),
+                node: member.name,
+                what: why.into(),
+                ..Finding::default()
+            })
+        };
+        cx.node.members().filter(|member| member.name != self.announcement.node).filter_map(entry).collect()
     }
 
     fn call(&mut self, cx: &mut Cx<'_>) {

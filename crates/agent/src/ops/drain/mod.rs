@@ -32,7 +32,7 @@ use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_core::wire::native;
-use villein_rpc::request;
+use villein_rpc::internal::AwaitDrain;
 
 /// Both sides of this agent.
 #[derive(Debug, Default)]
@@ -66,13 +66,7 @@ impl Blocker {
 
 impl DrainBarrier {
     /// Makes a client wait until all members have applied the health of this host.
-    pub(crate) fn begin(
-        &mut self,
-        client: RequestId,
-        request: &request::Heed,
-        wants_notes: bool,
-        now: Instant,
-    ) {
+    pub(crate) fn begin(&mut self, client: RequestId, request: &AwaitDrain, wants_notes: bool, now: Instant) {
         self.barrier.begin(client, request, wants_notes, now);
     }
 
@@ -171,7 +165,7 @@ impl Announcement {
         let blocker = features
             .files
             .report()
-            .blocker(&member, &self.service, known, cx.lists)
+            .blocker(&member, &self.service, known, cx.services)
             .filter(|_| !cx.settings.dynamic.files.is_empty())?;
         Some(match blocker {
             files::Blocker::NotRunning => "its agent is starting or stopping".to_owned(),

@@ -42,12 +42,11 @@ impl ReaderWait {
         if matches!(self.stage, Stage::New) && readers.is_empty() {
             self.stage = Stage::Applying(now);
         } else if matches!(self.stage, Stage::New) {
-            index.refresh(cx);
+            index.activate(cx);
             self.stage = Stage::Fetching(index.last());
         }
         if let Stage::Fetching(target) = self.stage {
-            let topic =
-                (!service.is_empty()).then(|| Topic::Service(service.to_string().to_ascii_lowercase()));
+            let topic = (!service.is_empty()).then(|| Topic::service(&service.to_string()));
             let progress = readers.progress(topic.as_ref(), target, index, now);
             if !progress.behind.is_empty() {
                 self.next = Some(self.next.filter(|next| *next > now).unwrap_or(now + READER_POLL));

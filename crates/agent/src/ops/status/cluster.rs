@@ -21,12 +21,20 @@ use villein_core::time::Duration;
 pub(crate) const GONE_FOR_GOOD: &str = "if it is gone for good, remove it with 'villein force-leave'";
 
 /// All problems, and the services. An agent that cannot know its members knows only its own host.
-pub(super) fn assess(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> (Vec<Placed>, Services) {
+pub(super) fn assess<'a>(
+    gathered: Option<&Gathered>,
+    view: View<'_>,
+    cx: &Cx<'a>,
+) -> (Vec<Placed>, Services<'a>) {
     let (mut problems, mut services) = (of_hosts(gathered, view, cx), Services::new(view, cx));
+    if let Some(gathered) = gathered.filter(|_| cx.stale_services().is_none()) {
+        services.add_outages(&gathered.outages, cx);
+    }
     services.take_reported(&mut problems);
     problems.retain(|placed| !services.is_of_drained(placed));
     problems.extend(services.problems().map(|problem| (cx.node.name().into(), problem)));
-    problems.extend(super::instances::of_unaware(cx).map(|problem| (cx.node.name().into(), problem)));
+    let notes = super::instances::of_unaware(cx).into_iter().chain(super::instances::of_spellings(cx));
+    problems.extend(notes.map(|problem| (cx.node.name().into(), problem)));
     (problems, services)
 }
 
@@ -50,6 +58,7 @@ fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Pla
             of_member(&member, view, cx).filter(|finding| !(is_overloaded && finding.kind == kind::FLAPPING));
         found.extend(reported.into_iter().chain(seen).map(|finding| (member.name.clone(), finding)));
     }
+    found.extend(gathered.outages.problems(cx));
     found.extend(of_clocks(gathered, &own));
     let of_duties = duties::problems(&gathered.summary, cx);
     // The line of a duty without a leader or a standby has the reasons of its hosts, and that of a voter says whether it answers.
@@ -86,19 +95,18 @@ pub(super) fn of_member(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<
             || view.journal.evidence(name),
             |absence| format!("it {}", absence::describe(absence).1),
         );
-        let finding = Problem::new(
-            Severity::Critical,
-            kind::FAILED,
-            "failed",
-            format!("check the host; {GONE_FOR_GOOD}"),
-        );
-        return Some(
-            finding
-                .because(&why)
-                .aged(cx.node.gone_for(name).map_or(Age::Unknown, |time| Age::Ago(time.as_secs()))),
-        );
+        return Some(failed(
+            &why,
+            cx.node.gone_for(name).map_or(Age::Unknown, |time| Age::Ago(time.as_secs())),
+        ));
     }
     flapping(member, view, cx)
+}
+
+/// The problem of a failed host.
+pub(super) fn failed(why: &str, age: Age) -> Problem {
+    let remedy = format!("check the host; {GONE_FOR_GOOD}");
+    Problem::new(Severity::Critical, kind::FAILED, "failed", remedy).because(why).aged(age)
 }
 
 /// The problem of a member that is alive, but fails again and again.

@@ -7,10 +7,10 @@
 use crate::cx::Cx;
 use crate::limits::{HISTORY, HISTORY_MERGE, HISTORY_TOGETHER, PROBLEM_NAMES, WHY_DAY};
 use crate::model::moment::Moment;
-use crate::model::service::{self, SERVICES, State};
+use crate::model::service::{State, changes};
 use crate::model::tags::UNAVAILABLE_TAG;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use villein_core::member::{Absence, Event, Member, MemberEventKind};
 use villein_core::text::Text;
 use villein_core::time::Instant;
@@ -24,8 +24,8 @@ pub(crate) struct History {
     pub(super) event: Option<(Instant, Text)>,
     /// Why members are out of service, as last seen.
     out: BTreeMap<Text, Text>,
-    /// The tags with the services of members, as last seen.
-    services: BTreeMap<Text, Text>,
+    /// Members whose next update is recorded already, as a change of services.
+    explained: BTreeSet<Text>,
     /// Time at which this agent met its first other member.
     met: Option<Instant>,
 }
@@ -108,14 +108,23 @@ impl History {
         self.add(name, ChangeKind::Restarted, now);
     }
 
-    /// Records the new states of instances in the catalog, by their labels. Those of one deployment share an entry, so that
-    /// they do not push everything else out.
-    pub(crate) fn on_instances(
-        &mut self,
-        name: &[u8],
-        mut changes: Vec<(String, Option<State>)>,
-        now: Instant,
-    ) {
+    /// Records the new states of instances. Those that come or go with their host have its entry.
+    pub(crate) fn on_change(&mut self, change: &changes::Change<'_>, now: Instant) {
+        let Some((before, after)) = change.before.zip(change.now) else { return };
+        let changed =
+            change.changed.iter().filter(|(old, new)| old.is_none_or(|old| old.state() != new.state()));
+        let mut states: Vec<_> = changed.map(|(_, new)| (new.label(), Some(new.state()))).collect();
+        let has_moved = |id| change.changed.iter().any(|(_, new)| new.id() == id);
+        states
+            .extend(change.removed.iter().filter(|old| !has_moved(old.id())).map(|old| (old.label(), None)));
+        if before.tag() != after.tag() && !change.is_of_host() {
+            self.explained.insert(change.name.clone());
+        }
+        self.on_instances(change.name, states, now);
+    }
+
+    /// The changes of one deployment share an entry, so that they do not push everything else out.
+    fn on_instances(&mut self, name: &[u8], mut changes: Vec<(String, Option<State>)>, now: Instant) {
         if changes.is_empty() {
             return;
         }
@@ -177,7 +186,7 @@ impl History {
             Some(why) => self.out.insert(member.name.clone(), why.clone()),
             None => self.out.remove(&member.name),
         };
-        let (now, services) = (cx.clock.now, self.change_of_services(kind, member));
+        let (now, is_explained) = (cx.clock.now, self.explained.remove(&member.name));
         Some(match kind {
             MemberEventKind::Join if *member.name == *cx.node.name() => return None,
             // The first members that an agent meets were there before it.
@@ -192,29 +201,10 @@ impl History {
             MemberEventKind::Failed => ChangeKind::Failed,
             MemberEventKind::Reap => ChangeKind::Reaped,
             MemberEventKind::Update if before.as_ref() == out => {
-                services.map_or(ChangeKind::Tags, ChangeKind::Services)
+                (!is_explained).then_some(ChangeKind::Tags)?
             }
             MemberEventKind::Update => out.cloned().map_or(ChangeKind::InService, ChangeKind::OutOfService),
         })
-    }
-
-    fn change_of_services(
-        &mut self,
-        kind: MemberEventKind,
-        member: &Member,
-    ) -> Option<Vec<(String, Option<State>)>> {
-        let before = match member.tags.get(SERVICES.as_bytes()).filter(|_| kind != MemberEventKind::Reap) {
-            Some(tag) => self.services.insert(member.name.clone(), tag.clone()),
-            None => self.services.remove(&member.name),
-        };
-        let (before, now) = (service::read(&before.unwrap_or_default()), service::of(&member.tags));
-        let changed = now
-            .iter()
-            .filter(|new| !before.iter().any(|old| (&old.name, old.state) == (&new.name, new.state)));
-        let changed = changed.map(|new| (new.name.clone(), Some(new.state)));
-        let gone = before.iter().filter(|old| !now.iter().any(|new| new.name == old.name));
-        let all: Vec<_> = changed.chain(gone.map(|old| (old.name.clone(), None))).collect();
-        (!all.is_empty()).then_some(all)
     }
 
     /// The changes of the last day, the newest first.

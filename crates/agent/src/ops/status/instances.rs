@@ -4,8 +4,10 @@ use crate::cx::Cx;
 use crate::features::instances::Report;
 use crate::features::instances::docker::Note;
 use crate::model::problem::{Age, Problem, Severity, kind, listed};
+use crate::model::service::ServiceName;
 use crate::model::service::endpoint::cluster_limit;
 use crate::text::escape;
+use std::collections::BTreeMap;
 use villein_core::internal::has_catalog;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
@@ -38,15 +40,6 @@ pub(super) fn problems(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
             ),
         };
         problem.of(format!("container {}", line(name)))
-    }));
-    all.extend(report.write_failure.map(|why| {
-        let problem = Problem::new(
-            Severity::Warning,
-            kind::WRITE,
-            "cannot be written",
-            "check its disk and its permissions",
-        );
-        problem.of("the file of registrations and containers").because(why)
     }));
     let dropped: Vec<Text> = cx.lists.dropped().cloned().collect();
     all.extend((!dropped.is_empty()).then(|| {
@@ -85,4 +78,27 @@ pub(super) fn of_unaware(cx: &Cx<'_>) -> Option<Problem> {
     let problem =
         Problem::new(Severity::Info, kind::SETTINGS, what, "upgrade the hosts that route to these services");
     Some(problem.because("that needs Villein 0.4 or later, without -dialect=serf").of(listed(&hosts)))
+}
+
+/// A note for each service that hosts spell differently. Releases before 0.5, and scripts, may take them for two.
+pub(super) fn of_spellings(cx: &Cx<'_>) -> Vec<Problem> {
+    let mut services = BTreeMap::<_, BTreeMap<&str, &Text>>::new();
+    for one in cx.services.all() {
+        one.service().entry(&mut services).entry(one.service().0).or_insert(&one.host().name);
+    }
+    let note = |(name, spellings): (ServiceName<&str>, BTreeMap<&str, &Text>)| {
+        let all: Vec<Text> = spellings
+            .iter()
+            .map(|(name, host)| format!("'{name}' on {}", escape::line(host)).into())
+            .collect();
+        let remedy = "use one spelling, or rename one if they are different services";
+        let problem = Problem::new(
+            Severity::Info,
+            kind::SETTINGS,
+            "has several spellings, which count as one service",
+            remedy,
+        );
+        problem.of(format!("service {name}")).because(&listed(&all))
+    };
+    services.into_iter().filter(|(_, spellings)| spellings.len() > 1).map(note).collect()
 }

@@ -2,7 +2,8 @@
 
 use super::{checks, connectivity, duties, instances};
 use crate::cx::Cx;
-use crate::cx::faults::{Fault, StateFile};
+use crate::cx::faults::{FailedFile, Fault};
+use crate::cx::state_file::Failure;
 use crate::features::duties::{Blocked, Cause, stateless_voter_warning};
 use crate::features::files::{FileState, HoldReason};
 use crate::limits::{HANDLER_STILL_RUNNING, PROBLEM_NAMES, WRITABLE_RETRY};
@@ -18,6 +19,7 @@ use villein_core::time::{Duration, Instant};
 /// Remedy for hosts without a common key.
 pub(crate) const NO_KEY: &str = "on the host that missed the key rotation: stop the agent, copy the keyring file from another member, and start the agent";
 
+const WRITE_REMEDY: &str = "check free disk space and file permissions";
 const OVERLOAD_REMEDY: &str = "check this host's CPU, memory and disk load";
 const OLD_KEY: &str =
     "the configured encrypt_key is not the cluster's primary key, so a new host could not join with it";
@@ -100,6 +102,7 @@ fn has_old_key(cx: &Cx<'_>) -> bool {
 pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let now = cx.clock.now;
     let mut all: Vec<Problem> = cx.faults.recent(now).map(|(age, fault)| of_fault(fault, age)).collect();
+    all.extend(cx.state_files.failures().map(|failure| of_state_file(failure, now)));
     all.extend(checks::problems(view.features.health.report(), cx.settings.node.addr.ip(), now));
     all.extend(instances::problems(view.features.instances.report(), cx));
     all.extend(refused_reload(view, now));
@@ -127,18 +130,24 @@ fn of_fault(fault: &Fault, age: Duration) -> Problem {
         }
         Fault::WriteFailed(file, why) => {
             let file = match file {
-                StateFile::Events => "the events file",
-                StateFile::Keyring => "the keyring file",
-                StateFile::Snapshot => "the snapshot",
-                StateFile::Tags => "the tags file",
+                FailedFile::Events => "the events file",
+                FailedFile::Keyring => "the keyring file",
+                FailedFile::Snapshot => "the snapshot",
+                FailedFile::Tags => "the tags file",
+                FailedFile::FencingTokens => "the voter's fencing tokens",
+                FailedFile::LongestLease => "the voter's lease duration",
             };
-            let remedy = "check free disk space and file permissions";
-            Problem::new(Severity::Warning, kind::WRITE, "not saved, last attempt", remedy)
+            Problem::new(Severity::Warning, kind::WRITE, "not saved, last attempt", WRITE_REMEDY)
                 .of(file)
                 .because(why)
         }
     };
     problem.aged(Age::Ago(age.as_secs()))
+}
+
+fn of_state_file(Failure { path, why, since }: &Failure, now: Instant) -> Problem {
+    let problem = Problem::new(Severity::Warning, kind::WRITE, "not saved", WRITE_REMEDY);
+    problem.of(path).because(why).aged(lasting(*since, now))
 }
 
 /// The reason is left out, because it may quote a secret and every user may read problems.

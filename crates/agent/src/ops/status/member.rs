@@ -3,7 +3,6 @@
 use super::cluster::{of_member, unresponsive};
 use super::history::History;
 use super::overview::{item, line, out_of_service, status, timed, unsure, with_age};
-use super::services::STATES;
 use super::title;
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
@@ -11,7 +10,7 @@ use crate::limits::HISTORY_SHOWN;
 use crate::model::host::Host;
 use crate::model::peer::HostReport;
 use crate::model::problem::Problem;
-use crate::model::service::instance::{self, Instance};
+use crate::model::service::Instance;
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::View;
 use crate::ops::why::absence;
@@ -84,24 +83,23 @@ pub(super) fn describe(
 
 /// The services of a member, with what it has said of their `checks`. The web UI shows what follows the semicolon.
 fn services(member: &Member, checks: &[StatusItem], cx: &Cx<'_>) -> Vec<StatusItem> {
-    let line = |one: Instance| {
-        let label = instance::label(&one);
+    let line = |one: Instance<'_>| {
+        let label = one.label();
         let check = checks
             .iter()
             .find(|check| check.name == *label)
             .map(|check| format!("; its check {}", check.text));
-        let state = STATES.iter().find(|(state, _)| one.state == *state).map_or(one.state, |(_, word)| word);
-        let place = if one.addr.ip() == member.addr.ip() {
-            format!("port {}", one.addr.port())
+        let state = one.health.word();
+        let place = if one.addr().ip() == member.addr.ip() {
+            format!("port {}", one.addr().port())
         } else {
-            one.addr.to_string()
+            one.addr().to_string()
         };
         item(label, format!("{place}, {state}{}", check.unwrap_or_default()))
     };
-    instance::among([&crate::model::records::of_member(member)], cx.lists, |_| true)
-        .into_iter()
-        .map(line)
-        .collect()
+    let mut all: Vec<_> = cx.services.on(&member.name).collect();
+    all.sort_by_key(|one| one.service());
+    all.into_iter().map(line).collect()
 }
 
 fn about(member: &Member, report: Option<&HostReport>, view: View<'_>, cx: &Cx<'_>) -> Vec<StatusItem> {

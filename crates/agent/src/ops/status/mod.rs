@@ -1,7 +1,8 @@
 //! Cluster health: one list of problems for `status`, `doctor`, `GET /v1/status` and the web UI.
 //!
 //! Each agent knows the problems of its own host ([`local`]). When a client asks, this agent collects the [`report`]s of all
-//! others, and adds what only others can see ([`cluster`]), including [`services`] and [`duties`] as a whole. [`overview`] and [`member`] make the text.
+//! others, and adds what only others can see ([`cluster`]), including [`services`] and [`duties`] as a whole, and the
+//! [`outages`] from before it joined. [`overview`] and [`member`] make the text.
 //!
 //! Invariants: every request is answered once. Other agents are asked at most once in [`STATUS_PAUSE`]; what this agent sees
 //! itself is always current.
@@ -9,6 +10,7 @@
 mod checks;
 mod cluster;
 mod connectivity;
+pub(crate) mod departures;
 pub(crate) mod details;
 mod duties;
 pub(crate) mod history;
@@ -16,6 +18,7 @@ pub(crate) mod instances;
 mod json;
 pub(crate) mod local;
 mod member;
+mod outages;
 mod overview;
 mod report;
 pub(crate) mod services;
@@ -25,8 +28,10 @@ pub use self::details::is_failure;
 pub use self::json::json;
 pub(crate) use self::local::LocalState;
 
+use self::outages::{ReportedOutages, Witnesses};
 use self::report::{Gathered, can_report, is_there};
 use crate::cx::Cx;
+use crate::cx::effect::ReplyTo;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
 use crate::cx::request::{RequestId, Response};
@@ -39,10 +44,12 @@ use crate::ops::doctor::{Doctor, Examination};
 use crate::ops::why::{Question, Why};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use villein_core::command::Command;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_core::wire::native;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
 
@@ -74,11 +81,17 @@ pub(crate) struct StatusCollector {
 /// A fan-out to all agents that is in progress.
 #[derive(Debug)]
 struct Round {
-    /// Time of day at which it began.
-    began: i64,
-    listing: Listing,
+    stage: Stage,
     /// Clients that want the overview, or with an [`Examination`] the problems for `doctor`.
     waiting: Vec<Waiting>,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// All agents were asked for their reports, at this time of day.
+    Reports(i64, Listing),
+    /// Some were then asked for the outages that they know.
+    Outages(Box<Gathered>, Witnesses),
 }
 
 #[derive(Debug)]
@@ -139,7 +152,8 @@ impl StatusCollector {
             );
             cx.fan_out(FanOutOwner::Status, asked);
             self.asked = Some(cx.clock.now);
-            self.round = Some(Round { began: cx.clock.unix_seconds, listing, waiting: Vec::new() });
+            self.round =
+                Some(Round { stage: Stage::Reports(cx.clock.unix_seconds, listing), waiting: Vec::new() });
         }
         self.round.as_mut().map(|round| &mut round.waiting)
     }
@@ -156,8 +170,31 @@ impl StatusCollector {
         if let Some((client, question)) = self.members.remove(&number) {
             return Self::respond_about_member(client, question, answers, view, cx);
         }
-        let Some(Round { began, listing, waiting }) = self.round.take() else { return };
-        (self.gathered, self.cached) = (Some(Gathered::new(began, listing, answers, cx)), None);
+        let Some(Round { stage, waiting }) = self.round.take() else { return };
+        let gathered = match stage {
+            Stage::Reports(began, listing) => {
+                let gathered = Gathered::new(began, listing, answers, cx);
+                let witnesses = Witnesses::among(answers, outages::digest(view, cx));
+                if !witnesses.all.is_empty() {
+                    let members: Vec<_> =
+                        witnesses.all.iter().filter_map(|name| cx.node.member(name)).collect();
+                    cx.fan_out(
+                        FanOutOwner::Status,
+                        members.into_iter().map(|member| (member, PeerMessage::ListOutages)),
+                    );
+                    self.round = Some(Round { stage: Stage::Outages(gathered.into(), witnesses), waiting });
+                    return;
+                }
+                gathered
+            }
+            Stage::Outages(mut gathered, witnesses) => {
+                // Otherwise a witness that falls silent now would hide its outages without a trace.
+                let silent = answers.iter().filter_map(|(name, answer)| Some((name, answer.as_ref().err()?)));
+                gathered.reports.extend(silent.map(|(name, why)| (name.clone(), Err(why.clone()))));
+                Gathered { outages: ReportedOutages::merge(&witnesses, answers, view, cx), ..*gathered }
+            }
+        };
+        (self.gathered, self.cached) = (Some(gathered), None);
         for waiting in waiting {
             match waiting {
                 Waiting::Status(client) => self.respond(client, view, cx),
@@ -221,13 +258,20 @@ impl StatusCollector {
         cx.respond(client, Response::Status(Arc::new(status)));
     }
 
-    /// Sends another agent the report of this host.
+    /// Sends another agent the report of this host, or the outages that it knows.
     pub(crate) fn on_call(call: StreamId, news: &CallNews, view: View<'_>, cx: &mut Cx<'_>) {
         let CallNews::Heard { body, .. } = news else { return };
-        let Some(PeerMessage::Report { has_details }) = PeerMessage::decode(body) else { return };
-        let voter = view.features.duties.report().as_voter(cx);
-        let report = HostReport { voter, ..HostReport::new(has_details, view, cx) };
-        cx.send(call, &PeerMessage::Reported(Box::new(report)));
+        match PeerMessage::decode(body) {
+            Some(PeerMessage::Report { has_details }) => {
+                let voter = view.features.duties.report().as_voter(cx);
+                let report = HostReport { voter, ..HostReport::new(has_details, view, cx) };
+                let mut body = PeerMessage::Reported(Box::new(report)).encode().into_vec();
+                native::append(&outages::digest(view, cx), &mut body);
+                cx.command(ReplyTo::Nobody, Command::Say { call, body: body.into() });
+            }
+            Some(PeerMessage::ListOutages) => cx.send(call, &PeerMessage::Outages(outages::own(view, cx))),
+            _ => {}
+        }
     }
 }
 

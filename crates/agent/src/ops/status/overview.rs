@@ -9,7 +9,7 @@ use crate::limits::{FAILED_APART, FAILED_TOGETHER, HISTORY_SHOWN, HISTORY_TOGETH
 use crate::model::contact::StaleReason;
 use crate::model::drain::{DRAINED, is_drain};
 use crate::model::problem::{Age, Placed, Problem, Severity, counted, folded, kind, listed};
-use crate::model::service::{self, endpoint, instance};
+use crate::model::service::{self, Health, ServiceName, endpoint};
 use crate::model::tags::{UNAVAILABLE_TAG, is_reserved};
 use crate::ops::View;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +34,8 @@ pub(super) fn of_cluster(
         .members()
         .filter(|member| matches!(member.status, State::Alive | State::Failed) || is_away(member))
         .collect();
+    let gathered = gathered.filter(|_| cx.stale.is_none());
+    let total = hosts.len() + gathered.map_or(0, |gathered| gathered.outages.failed(cx).count());
     let alive = hosts.iter().filter(|host| host.status == State::Alive).count();
     let (failed, others): (Vec<Placed>, Vec<Placed>) =
         findings.into_iter().partition(|(_, finding)| finding.kind == kind::FAILED);
@@ -56,14 +58,13 @@ pub(super) fn of_cluster(
         Some(stale) => (verdict::UNSURE, unsure(stale, view, cx)),
         None => (
             if lines.is_empty() { verdict::WELL } else { verdict::FAULTS },
-            format!("{problems} {}", alive_of(alive, hosts.len())),
+            format!("{problems} {}", alive_of(alive, total)),
         ),
     };
     let notes = notes
         .into_iter()
         .map(|(hosts, finding)| line(hosts, &finding))
         .map(|line| item(line.subject, line.text.to_string()));
-    let gathered = gathered.filter(|_| cx.stale.is_none());
     let changes = changes(history, cx);
     let mut last: Vec<StatusItem> = changes.iter().take(LAST).cloned().collect();
     last.extend(
@@ -83,7 +84,7 @@ pub(super) fn of_cluster(
         ("Last", last),
         (title::CHANGES, changes),
     ];
-    Status { alive: alive as u64, hosts: hosts.len() as u64, ..status(verdict, &headline, lines, lists, cx) }
+    Status { alive: alive as u64, hosts: total as u64, ..status(verdict, &headline, lines, lists, cx) }
 }
 
 fn alive_of(alive: usize, hosts: usize) -> String {
@@ -274,18 +275,17 @@ fn drained_services(
         gathered.and_then(of_report).unwrap_or_default()
     };
     // A drained service is one line, however many instances it has, and also while it has none.
-    let all = endpoint::outline(&host.name, &host.tags, cx.lists);
-    let drained = all.iter().filter(|one| one.service.state == service::State::Drained);
-    let mut names: BTreeSet<String> =
-        drained
-            .map(|one| {
-                if reported.contains_key(&one.service.name) { one.service.name.clone() } else { one.label() }
-            })
-            .collect();
+    let all = cx.services.on(&host.name).collect::<Vec<_>>();
+    let drained = all.iter().filter(|one| one.state() == service::State::Drained);
+    let mut names: BTreeSet<String> = drained
+        .map(|one| {
+            reported.keys().find(|name| one.service().is(name)).cloned().unwrap_or_else(|| one.label())
+        })
+        .collect();
     names.extend(
         reported
             .keys()
-            .filter(|name| !all.iter().any(|one| one.service.name == endpoint::service_of(name)))
+            .filter(|name| !all.iter().any(|one| one.service().is(endpoint::service_of(name))))
             .cloned(),
     );
     let line = |name: &String| {
@@ -294,11 +294,8 @@ fn drained_services(
     names.iter().filter(|_| host.status == State::Alive).map(line).collect()
 }
 
-fn service_item((name, service): (&String, &Service)) -> StatusItem {
-    item(
-        name.as_str(),
-        format!("{}/{} healthy", service.count(instance::state::WELL), service.instances.len()),
-    )
+fn service_item((ServiceName(name), service): (&ServiceName, &Service<'_>)) -> StatusItem {
+    item(name.as_str(), format!("{}/{} healthy", service.count(Health::Healthy), service.total()))
 }
 
 /// Adds the age of a drain to the value of a host's tag, which begins with the drain.

@@ -2,6 +2,7 @@
 //!
 //! Invariant: what another agent reports costs a bounded amount of memory here.
 
+use super::outages::ReportedOutages;
 use super::services::Services;
 use super::{details, local, title};
 use crate::cx::Cx;
@@ -86,7 +87,7 @@ pub(super) fn drained_for(view: View<'_>, cx: &Cx<'_>) -> Option<u64> {
 /// The drained services of this host, each with the seconds since then.
 pub(super) fn drained_services(view: View<'_>, cx: &Cx<'_>) -> Vec<(String, u64)> {
     let services = view.features.health.report().drained_services();
-    services.map(|(name, at)| (name.to_owned(), seconds_since(at, cx))).collect()
+    services.map(|(name, at)| (name, seconds_since(at, cx))).collect()
 }
 
 fn seconds_since(unix_seconds: i64, cx: &Cx<'_>) -> u64 {
@@ -112,6 +113,7 @@ pub(crate) struct Gathered {
     pub(super) window: (i64, i64),
     pub(super) reports: BTreeMap<Text, Result<HostReport, NoAnswer>>,
     pub(super) summary: Summary,
+    pub(super) outages: ReportedOutages,
 }
 
 impl Gathered {
@@ -128,6 +130,7 @@ impl Gathered {
                 .map(|(name, answer)| (name.clone(), HostReport::read(answer).map(brief)))
                 .collect(),
             summary: listing.merged(answers, cx),
+            outages: ReportedOutages::default(),
         }
     }
 }

@@ -3,102 +3,80 @@
 //! A service counts while a member offers it, for a while after its last instance has gone, and while a generated file names
 //! it. Only the host of that file knows of it, so that host reports it. Invariant: a service makes at most one problem here.
 
+use super::outages::ReportedOutages;
 use crate::cx::Cx;
-use crate::limits::{SERVICE_MISSED, SERVICES_MISSED};
 use crate::model::problem::{Age, Placed, Problem, Severity, kind, listed};
-use crate::model::records;
-use crate::model::service::SERVICES;
-use crate::model::service::endpoint;
-use crate::model::service::instance::{self, Instance, state};
+use crate::model::service::{Health, Instance, ServiceName, endpoint};
 use crate::ops::View;
 use crate::text::suggest::nearest;
 use std::collections::BTreeMap;
 use villein_core::text::Text;
-use villein_core::time::Instant;
-
-/// The states of [`state`] that a present instance can have, in the words of people and metrics.
-pub(crate) const STATES: [(&str, &str); 6] = [
-    (state::WELL, "healthy"),
-    (state::ILL, "unhealthy"),
-    (state::STARTING, "starting"),
-    (state::DRAINED, "drained"),
-    (state::OUT, "out"),
-    (state::FAILED, "failed"),
-];
-
-/// The time at which an instance of each service has last gone.
-#[derive(Debug, Default)]
-pub(crate) struct Departures(BTreeMap<String, Instant>);
-
-impl Departures {
-    pub(crate) fn on_changes(&mut self, changes: &[Instance], now: Instant) {
-        self.0.retain(|_, time| now.since(*time) < SERVICE_MISSED);
-        for gone in changes.iter().filter(|one| one.state == state::GONE) {
-            if self.0.len() < SERVICES_MISSED || self.0.contains_key(&gone.service) {
-                self.0.insert(gone.service.clone(), now);
-            }
-        }
-    }
-}
+use villein_core::time::Duration;
 
 /// All services that count for this agent, by name.
-pub(crate) struct Services(pub(crate) BTreeMap<String, Service>);
+pub(crate) struct Services<'a>(pub(crate) BTreeMap<ServiceName, Service<'a>>);
 
 #[derive(Default)]
-pub(crate) struct Service {
-    pub(crate) instances: Vec<Summary>,
+pub(crate) struct Service<'a> {
+    pub(crate) instances: Vec<Instance<'a>>,
+    /// Further instances, on failed hosts that only other agents know of.
+    reported_failed: usize,
     /// Seconds since an instance has last gone, if that was recently.
     gone_for: Option<u64>,
     /// Hosts with a generated file that names it.
     pub(crate) wanted_by: Vec<Text>,
 }
 
-/// As much of an instance as a judgement needs. There may be 200,000.
-pub(crate) struct Summary {
-    pub(crate) host: Text,
-    label: String,
-    state: &'static str,
-}
+impl Service<'_> {
+    pub(crate) fn count(&self, health: Health) -> usize {
+        let reported = if health == Health::Failed { self.reported_failed } else { 0 };
+        self.instances.iter().filter(|one| one.health == health).count() + reported
+    }
 
-impl Service {
-    pub(crate) fn count(&self, state: &str) -> usize {
-        self.instances.iter().filter(|one| one.state == state).count()
+    pub(super) fn total(&self) -> usize {
+        self.instances.len() + self.reported_failed
     }
 
     pub(crate) fn is_available(&self) -> bool {
-        self.count(state::WELL) > 0
+        self.count(Health::Healthy) > 0
     }
 }
 
-impl Services {
+impl<'a> Services<'a> {
     /// An agent that cannot know its members judges no service.
-    pub(crate) fn new(view: View<'_>, cx: &Cx<'_>) -> Services {
-        let mut all = BTreeMap::<String, Service>::new();
+    pub(crate) fn new(view: View<'_>, cx: &Cx<'a>) -> Services<'a> {
+        let mut all = BTreeMap::<ServiceName, Service<'a>>::new();
         if cx.stale_services().is_some() {
             return Services(all);
         }
-        let tagged = cx
-            .node
-            .tagged(SERVICES.as_bytes())
-            .filter(|member| cx.lists.get(&member.name).is_none_or(|list| list.instances().is_empty()));
-        let listed = cx.lists.iter().filter_map(|(name, _)| cx.node.member(name));
-        for member in tagged.chain(listed).map(|member| records::of_member(&member)) {
-            for one in endpoint::outline(&member.name, &member.tags, cx.lists) {
-                let Some((state, _)) = instance::effective_state(&member, one.service.state) else {
-                    continue;
-                };
-                let summary = Summary { host: member.name.clone(), label: one.label(), state };
-                all.entry(one.service.name).or_default().instances.push(summary);
-            }
-        }
-        let ages = view.departures.0.iter().map(|(name, time)| (name, cx.clock.now.since(*time)));
-        for (name, age) in ages.filter(|(_, age)| *age < SERVICE_MISSED) {
-            all.entry(name.clone()).or_default().gone_for = Some(age.as_secs());
+        for one in cx.services.all() {
+            ServiceName(one.service().0.to_owned()).entry(&mut all).instances.push(one);
         }
         for name in cx.settings.dynamic.files.iter().filter_map(|rule| rule.choice.service()) {
-            all.entry(name.to_string()).or_default().wanted_by = vec![cx.node.name().into()];
+            all.entry(ServiceName(name.to_string())).or_default().wanted_by = vec![cx.node.name().into()];
         }
-        Services(all)
+        let mut services = Services(all);
+        services.add_departed(view.departures.services(cx.clock.now));
+        services
+    }
+
+    /// Adds the instances on failed hosts, and the departures, that only other agents know of.
+    pub(super) fn add_outages(&mut self, outages: &ReportedOutages, cx: &Cx<'_>) {
+        for name in outages.failed(cx).flat_map(|(host, _)| &host.services) {
+            self.entry(name).reported_failed += 1;
+        }
+        self.add_departed(outages.departed(cx.clock.now));
+    }
+
+    fn add_departed<'n>(&mut self, departed: impl Iterator<Item = (&'n str, Duration)>) {
+        for (name, age) in departed {
+            let gone_for = self.entry(name).gone_for.get_or_insert(u64::MAX);
+            *gone_for = age.as_secs().min(*gone_for);
+        }
+    }
+
+    fn entry(&mut self, name: &str) -> &mut Service<'a> {
+        self.0.entry(ServiceName(name.to_owned())).or_default()
     }
 
     /// The problems that only this host can know: its files name a service that is down. Another agent may never have seen
@@ -106,28 +84,28 @@ impl Services {
     pub(super) fn of_own_files(&self) -> impl Iterator<Item = Problem> {
         let missing =
             self.0.iter().filter(|(_, service)| !service.is_available() && !service.wanted_by.is_empty());
-        missing.map(|(name, service)| self.problem(name, service))
+        missing.map(|(name, service)| self.problem(&name.0, service))
     }
 
     /// Takes such problems of other hosts out of the list, and counts their services.
     pub(super) fn take_reported(&mut self, problems: &mut Vec<Placed>) {
         for (host, problem) in problems.extract_if(.., |(_, problem)| problem.kind == kind::UNAVAILABLE) {
-            self.0.entry(problem.subject).or_default().wanted_by.push(host);
+            self.0.entry(ServiceName(problem.subject)).or_default().wanted_by.push(host);
         }
     }
 
     pub(super) fn problems(&self) -> impl Iterator<Item = Problem> {
         let unavailable = self.0.iter().filter(|(_, service)| !service.is_available());
-        unavailable.map(|(name, service)| self.problem(name, service))
+        unavailable.map(|(name, service)| self.problem(&name.0, service))
     }
 
     /// Whether this is the problem of an instance that is drained. Releases before 0.4 report those.
     pub(super) fn is_of_drained(&self, (host, problem): &Placed) -> bool {
         let mut instances = self.service_of(problem).into_iter().flat_map(|service| &service.instances);
         instances.any(|one| {
-            one.host == *host
-                && one.state == state::DRAINED
-                && problem.subject.ends_with(&format!(" {}", one.label))
+            one.host().name == *host
+                && one.health == Health::Drained
+                && problem.subject.ends_with(&format!(" {}", one.label()))
         })
     }
 
@@ -138,22 +116,22 @@ impl Services {
             || is_held_file && self.0.values().any(|service| !service.is_available())
     }
 
-    fn service_of(&self, problem: &Problem) -> Option<&Service> {
+    fn service_of(&self, problem: &Problem) -> Option<&Service<'a>> {
         let name = problem.subject.strip_prefix("service ").filter(|_| problem.kind == kind::SERVICE)?;
-        self.0.get(endpoint::service_of(name))
+        self.0.get(&ServiceName(endpoint::service_of(name).to_owned()))
     }
 
-    fn problem(&self, name: &str, service: &Service) -> Problem {
+    fn problem(&self, name: &str, service: &Service<'_>) -> Problem {
         let problem = |what: &str, remedy: &str| {
             Problem::new(Severity::Critical, kind::UNAVAILABLE, what, remedy).of(name)
         };
-        if !service.instances.is_empty() {
-            let counts = STATES
+        if service.total() > 0 {
+            let counts = Health::PRESENT
                 .iter()
-                .map(|(state, word)| (service.count(state), word))
+                .map(|health| (service.count(*health), health.word()))
                 .filter(|(count, _)| *count > 0);
             let counts: Vec<String> = counts.map(|(count, word)| format!("{count} {word}")).collect();
-            let remedy = if service.count(state::DRAINED) == service.instances.len() {
+            let remedy = if service.count(Health::Drained) == service.total() {
                 "run 'villein drain -off' on one of its hosts; add -service if only the service was drained"
                     .to_owned()
             } else {
@@ -168,8 +146,12 @@ impl Services {
             return problem("no instance", remedy)
                 .because(&format!("the last one disappeared{}", age.describe()));
         }
-        let offered: Vec<&str> =
-            self.0.iter().filter(|(_, other)| !other.instances.is_empty()).map(|(name, _)| &**name).collect();
+        let offered: Vec<&str> = self
+            .0
+            .iter()
+            .filter(|(_, other)| !other.instances.is_empty())
+            .map(|(name, _)| &*name.0)
+            .collect();
         let meant =
             nearest(name, &offered).map(|other| format!("; did you mean '{other}'?")).unwrap_or_default();
         problem("no instance", "start an instance, or correct \"service\" in that entry of \"files\"")

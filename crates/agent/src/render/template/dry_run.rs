@@ -5,7 +5,7 @@
 use super::{KEYS, Scope, Template, VARIABLES, member, values};
 use crate::limits::TEMPLATE_STEPS;
 use crate::model::host::Host;
-use crate::model::service::endpoint::INSTANCE_TAG;
+use crate::render::record::set_identity;
 use std::sync::Arc;
 use villein_template::value::{Enumerator, Object};
 use villein_template::{Cause, Fault, Value};
@@ -58,7 +58,9 @@ fn made_up(number: u8, is_instance: bool) -> Value {
     host.member.addr = vec![192, 0, 2, number];
     host.member.port = 7946;
     host.member.status = "alive".into();
-    host.member.tags.extend(is_instance.then(|| (INSTANCE_TAG.into(), "web:web".into())));
+    if is_instance {
+        set_identity(&mut host.member.tags, "web", "web");
+    }
     member(&host, &Value::from_object(EveryTag))
 }
 

@@ -10,9 +10,9 @@ pub use self::dry_run::{rehearse, review};
 pub use villein_template::shell_word;
 
 use super::Contents;
+use super::record::{identity, is_identity};
 use crate::model::host::Host;
-use crate::model::service::endpoint::{INSTANCE_TAG, identity};
-use crate::model::service::{self, SERVICES};
+use crate::model::service::{self, SERVICES, ServiceName};
 use crate::text::suggest::nearest;
 use crate::text::{encoding, escape};
 use std::collections::{BTreeMap, BTreeSet};
@@ -116,7 +116,7 @@ fn suggest(expression: &str) -> Option<&'static str> {
 /// A member as templates see it.
 fn seen(host: &Host) -> Value {
     // With this tag a file that lists all tags would change with the state of every service.
-    let tags = host.member.tags.iter().filter(|(name, _)| **name != *SERVICES && **name != *INSTANCE_TAG);
+    let tags = host.member.tags.iter().filter(|(name, _)| **name != *SERVICES && !is_identity(name));
     member(host, &tags.map(|(name, value)| (name.to_string(), value.to_string())).collect())
 }
 
@@ -168,9 +168,13 @@ pub(super) fn render_with(
     me: &Host,
 ) -> Result<Contents, String> {
     let mut compiled = template.compile()?;
-    let offered = services.iter().map(|(name, _)| name.as_str()).collect();
-    let scope = Scope { me: seen(me), offered, ..Scope::default() };
-    let services = services.iter().map(|(name, host)| (Some(name.as_str()), host));
+    let mut lists = BTreeMap::<_, Vec<&Host>>::new();
+    for (name, host) in services {
+        ServiceName(name.as_str()).entry(&mut lists).push(host);
+    }
+    let scope =
+        Scope { me: seen(me), offered: lists.keys().map(|name| name.0).collect(), ..Scope::default() };
+    let services = lists.iter().flat_map(|(name, hosts)| hosts.iter().map(|host| (Some(name.0), *host)));
     let (odd, kept): (Vec<_>, Vec<_>) = (members.iter().map(|host| (None, host)).chain(services))
         .filter(|(_, host)| host.takes_work())
         .partition(|(_, host)| host.has_control_characters() || host.ip().is_none());

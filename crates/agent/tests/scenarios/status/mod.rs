@@ -1,5 +1,6 @@
 //! The text and the verdict of `status`, and the web UI's headline, in each state of a cluster.
 
+mod outages;
 mod states;
 
 use self::states::*;
@@ -15,11 +16,15 @@ use villein_rpc::{Limits, Objects, Request};
 
 /// Sends a request to `web1`, and waits for the body of its answer.
 fn ask<T: FromReply>(cluster: &mut Cluster, request: &Request) -> T {
-    cluster.local_client(0, 2);
-    cluster.request(0, 2, 1, request);
+    ask_at(cluster, 0, request)
+}
+
+fn ask_at<T: FromReply>(cluster: &mut Cluster, at: usize, request: &Request) -> T {
+    cluster.local_client(at, 2);
+    cluster.request(at, 2, 1, request);
     let mut objects = Objects::new(Limits::RESPONSE);
     while objects.buffered() == 0 {
-        objects.push(&cluster.take(0, 2));
+        objects.push(&cluster.take(at, 2));
         cluster.pass(SECOND / 100);
     }
     objects.next_object().expect("it has a header");

@@ -12,7 +12,7 @@ on_every_runtime! {
 }
 
 /// Replaces the agent of a host with one of `program`, on smol: an earlier release may be built without glommio.
-fn downgrade(host: &mut Host, program: &str) {
+pub(super) fn downgrade(host: &mut Host, program: &str) {
     host.runtime = Runtime::Smol;
     let mut command = Command::new(program);
     command.args(["agent", &host.runtime.flag()]);

@@ -1,6 +1,7 @@
 //! Compatibility with earlier releases: their stored files, and their binaries in one cluster with this one.
 
 mod catalog;
+mod drains;
 mod duties;
 mod event_queue;
 mod exec;

@@ -8,4 +8,5 @@ mod full_disk;
 mod leave;
 mod rejoin;
 mod restored_members;
+mod restored_restarts;
 mod writing;

@@ -1,18 +1,17 @@
 //! The rules about containers and registrations.
 
-use super::rest::present;
+use super::rest::expected;
 use super::{Oracle, Rule, SLACK, Verdict};
-use crate::agents::plan::{SLOTS, Scope, name};
-use crate::agents::site::docker::{State as Run, container_name};
+use crate::agents::plan::{APP, BATCH_SLOT, Scope, name};
+use crate::agents::site::docker::State as Run;
 use crate::agents::site::machine::SNAPSHOT;
 use crate::agents::site::{SiteHost, SiteWorld};
-use crate::agents::truth::instances::registered_port;
+use crate::agents::truth::instances::{Target, registered_port, service_at};
 use crate::network::HostId;
 use std::collections::{BTreeMap, BTreeSet};
 use villein_agent::internal::agent::lists;
 use villein_agent::internal::model::service::State;
 use villein_agent::internal::model::service::endpoint::Endpoint;
-use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
 use villein_core::member::Status;
 use villein_core::time::Instant;
 
@@ -20,7 +19,7 @@ use villein_core::time::Instant;
 pub(super) type Announced = BTreeSet<(HostId, u16)>;
 
 /// The states of a host's instances by their ports, as an agent has them.
-fn seen_by(agent: &SiteHost, owner: HostId) -> BTreeMap<u16, State> {
+pub(super) fn seen_by(agent: &SiteHost, owner: HostId) -> BTreeMap<u16, State> {
     let list = lists(&agent.agent).get(name(owner).as_bytes());
     let endpoints = list.iter().flat_map(|list| list.instances()).filter_map(Endpoint::read);
     endpoints.map(|one| (one.service.port, one.service.state)).collect()
@@ -38,7 +37,9 @@ impl Oracle {
                 self.announced.retain(|(owner, _)| *owner != host.id);
             }
             if world.working(host.id).is_some() {
-                self.containers(host, world.now)?;
+                let own = seen_by(host, host.id);
+                self.containers(host, &own, world.now)?;
+                self.own_drains(world, host, &own)?;
             }
         }
         Ok(())
@@ -60,15 +61,24 @@ impl Oracle {
         Ok(())
     }
 
-    fn containers(&mut self, host: &SiteHost, now: Instant) -> Verdict {
-        let own = seen_by(host, host.id);
+    fn own_drains(&mut self, world: &SiteWorld<'_>, host: &SiteHost, own: &BTreeMap<u16, State>) -> Verdict {
+        let truth = &world.env.truth.instances;
+        for (&port, &state) in own.iter().filter(|(port, _)| !host.docker.ended.contains_key(port)) {
+            let mut targets = Target::covering(host, port);
+            let is_right = match state {
+                State::Drained => targets.any(|target| truth.may_be_drained(host, target)),
+                State::Well => targets.all(|target| truth.drain(host, target).is_none()),
+                _ => true,
+            };
+            self.require(Rule::OutcomeIsTrue, is_right, || format!("{}:{port} is {state:?}", name(host.id)))?;
+        }
+        Ok(())
+    }
+
+    fn containers(&mut self, host: &SiteHost, own: &BTreeMap<u16, State>, now: Instant) -> Verdict {
         let has_published = lists(&host.agent).version(name(host.id).as_bytes()) > 0;
         let stored = host.file(&format!("{SNAPSHOT}.instances"));
-        // The agent has had the stream of events since then.
-        let watching = (host.docker.down_until + SLACK * 2)
-            .max(host.run.started + SLACK)
-            .max(host.run.frozen_until)
-            .max(host.slow_until + SLACK * 5);
+        let watching = host.watches_docker_since();
 
         for container in host.docker.containers.values() {
             let (port, state) = (container.port, own.get(&container.port));
@@ -95,32 +105,21 @@ impl Oracle {
     }
 }
 
-/// The confirmed drains of a host and of its containers, each with a load balancer that it binds. Only a container has a port.
+/// The confirmed drains of a host and of its instances, each with a load balancer that it binds. That of the host has no port.
 pub(super) fn drains(world: &SiteWorld<'_>, host: &SiteHost) -> impl Iterator<Item = (Option<u16>, HostId)> {
     let truth = &world.env.truth;
     let of_host = truth.bound_balancers((host.id, Scope::Host), world.now).map(|proxy| (None, *proxy));
-    // The drain of an instance ends with it. It may come back if its agent has missed the signal.
-    let is_running =
-        |port| host.docker.containers.values().any(|one| one.port == port && one.state == Run::Running);
-    let single =
-        truth.instances.drained().filter(move |(owner, port, _)| *owner == host.id && is_running(*port));
-    of_host.chain(single.map(|(_, port, proxy)| (Some(port), proxy)))
-}
-
-pub(super) fn has_drain(host: &SiteHost) -> bool {
-    seen_by(host, host.id).into_values().any(|state| state == State::Drained)
+    let single = world.ports(host).flat_map(move |port| {
+        let drains = Target::covering(host, port).filter_map(|target| truth.instances.drain(host, target));
+        drains.flat_map(move |drain| drain.proxies.iter().map(move |proxy| (Some(port), *proxy)))
+    });
+    of_host.chain(single)
 }
 
 /// The instances that must get traffic at rest: host and port.
 pub(in crate::agents) fn serving(world: &SiteWorld<'_>) -> BTreeSet<(String, u16)> {
-    let is_in_service =
-        |host: &&SiteHost| !host.agent.node().local_member().tags.contains_key(UNAVAILABLE_TAG.as_bytes());
-    let of_host = |host: &SiteHost| {
-        let (healthy, name) =
-            (seen_by(host, host.id).into_iter().filter(|(_, state)| *state == State::Well), name(host.id));
-        healthy.map(move |(port, _)| (name.clone(), port))
-    };
-    present(world).filter(is_in_service).flat_map(of_host).collect()
+    let all = expected(world).into_iter().filter(|(_, port)| service_at(*port) == APP);
+    all.map(|(host, port)| (name(host), port)).collect()
 }
 
 /// Compares what a host announces with its containers and registrations, and its catalog and load balancer with all hosts.
@@ -128,28 +127,35 @@ pub(super) fn disagreement(world: &SiteWorld<'_>, host: &SiteHost) -> Option<Str
     if !world.env.plan.has_instances || host.role.speaks_serf {
         return None;
     }
-    let (truth, mut own) = (&world.env.truth.instances, seen_by(host, host.id));
-    for slot in 0..SLOTS {
-        let (subject, container) = ((host.id, slot), host.docker.containers.get(&container_name(slot)));
-        let is_right =
-            container.is_none_or(|container| match (container.state, own.remove(&container.port)) {
-                (_, Some(State::Drained)) => truth.may_be_drained(subject),
-                (Run::Running, state) => state == Some(State::Well),
-                // One that has crashed before its agent saw it has no port.
-                (_, state) => matches!(state, None | Some(State::Ill)),
-            });
-        let is_registered = own.remove(&registered_port(slot)) == Some(State::Well);
-        if !is_right || truth.is_registered(subject).is_some_and(|wanted| wanted != is_registered) {
+    let mut own = seen_by(host, host.id);
+    for container in host.docker.containers.values() {
+        let is_right = match (container.state, own.remove(&container.port)) {
+            (_, Some(State::Drained)) => true,
+            (Run::Running, state) => state == Some(State::Well),
+            // One that has crashed before its agent saw it has no port.
+            (_, state) => matches!(state, None | Some(State::Ill)),
+        };
+        if !is_right {
             return Some(format!(
-                "{} is wrong about slot {slot}: {:?}, {container:?}",
+                "{} announces {:?} for {container:?}",
                 name(host.id),
                 seen_by(host, host.id)
             ));
         }
     }
+    for slot in 0..=BATCH_SLOT {
+        let state = own.remove(&registered_port(slot));
+        if world.env.truth.instances.is_registered(host, slot).is_some_and(|wanted| wanted != state.is_some())
+        {
+            return Some(format!(
+                "{} announces {state:?} for the registration in slot {slot}",
+                name(host.id)
+            ));
+        }
+    }
     // One that crashes again before it is inspected keeps its earlier port.
     let has_crash = host.docker.containers.values().any(|one| one.state == Run::Crashed);
-    own.retain(|_, state| !(has_crash && *state == State::Ill));
+    own.retain(|_, state| !(has_crash && *state != State::Well));
     let differs = |other: &&SiteHost| {
         let has_failed = || {
             host.agent

@@ -1,9 +1,11 @@
 //! The promises of the manual, as rules about a world. This file has those that hold at every step, and [`rest`] those
 //! that hold when all faults are over. Each has a test that breaks it.
 
+mod consumers;
 pub(super) mod instances;
 pub(super) mod readers;
 pub(super) mod rest;
+pub(super) mod status;
 
 use super::plan::{Scope, Service, name, time};
 use super::site::children::Job;
@@ -25,7 +27,8 @@ const SLACK: Duration = Duration::from_secs(1);
 /// Time in which a load balancer drops a service that its host announces as out. Files wait up to 10 s for changes to settle.
 const FOLLOW: Duration = Duration::from_secs(16);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[value(rename_all = "verbatim")]
 pub enum Rule {
     /// After a successful drain, no live load balancer has the host.
     DrainedGetsNoTraffic,
@@ -37,6 +40,16 @@ pub enum Rule {
     UnhealthyIsOut,
     /// What is announced as out leaves each load balancer that is in contact with its host, also right after a start.
     BalancersFollow,
+    /// What is dead, drained or gone leaves every consumer within a bound.
+    OutInTime,
+    /// It does not return while that lasts.
+    StaysOut,
+    /// Files, DNS, HTTP and the Consul API of a host refuse only while all of them do.
+    ReadyTogether,
+    /// A drain that succeeds names each member that it has not asked.
+    DrainNamesUnasked,
+    /// `status` names a state file that cannot be written.
+    WriteFailuresShow,
     /// A container that has been announced stays so while it runs, through restarts of the agent and outages of Docker.
     InstancesStay,
     /// A container that crashes, or is asked to stop, is out at once.
@@ -57,6 +70,8 @@ pub enum Rule {
     StreamsAddUp,
     /// At rest, so do the lists of clients that watch or poll the Consul API.
     ReadersConverge,
+    /// At rest, all consumers have exactly the instances that must get traffic.
+    ConsumersAgree,
     /// At rest, each event has run on each host.
     NoEventLost,
     /// At rest, DNS names the healthy instances.
@@ -73,7 +88,13 @@ pub enum Rule {
 
 impl Rule {
     /// The rules that apply only at times, which a campaign must therefore meet.
-    pub(super) const COUNTED: [Rule; 20] = [
+    pub(super) const COUNTED: [Rule; 26] = [
+        Rule::OutInTime,
+        Rule::StaysOut,
+        Rule::ReadyTogether,
+        Rule::DrainNamesUnasked,
+        Rule::WriteFailuresShow,
+        Rule::ConsumersAgree,
         Rule::DrainsReachReaders,
         Rule::ReadersConverge,
         Rule::InstancesStay,
@@ -118,6 +139,8 @@ impl fmt::Display for Violation {
 /// Checks the rules that must always hold.
 #[derive(Default)]
 pub(super) struct Oracle {
+    /// The only rule that counts; `None` for all.
+    only: Option<Rule>,
     /// Rules that have had something to decide.
     pub(super) applied: Vec<Rule>,
     /// Subjects that a run of an agent announces as in service, and since when.
@@ -125,11 +148,16 @@ pub(super) struct Oracle {
     /// Instances that a load balancer has although nothing keeps it from dropping them, and since when.
     overdue: BTreeMap<(HostId, HostId, Service), Instant>,
     announced: instances::Announced,
+    consumers: BTreeMap<HostId, consumers::Memory>,
 }
 
 type Verdict = Result<(), (Rule, String)>;
 
 impl Oracle {
+    pub(super) fn new(only: Option<Rule>) -> Oracle {
+        Oracle { only, ..Oracle::default() }
+    }
+
     pub(super) fn check(&mut self, world: &SiteWorld<'_>) -> Result<(), Violation> {
         self.check_all(world).map_err(|(rule, what)| Violation { rule, at: world.now, what })
     }
@@ -159,7 +187,24 @@ impl Oracle {
         }
         self.instances(world)?;
         self.readers(world)?;
+        self.consumers(world)?;
+        self.reports(world)?;
         self.singletons(world)
+    }
+
+    /// The rules about what commands must tell the operator.
+    fn reports(&mut self, world: &SiteWorld<'_>) -> Verdict {
+        for (host, member, is_named) in &world.env.truth.unasked {
+            self.require(Rule::DrainNamesUnasked, *is_named, || {
+                format!("a drain on {} has neither asked nor named {}", name(*host), name(*member))
+            })?;
+        }
+        for (host, path, is_named) in &world.env.truth.unwritable_files {
+            self.require(Rule::WriteFailuresShow, *is_named, || {
+                format!("{path} cannot be written, but status on {} does not say so", name(*host))
+            })?;
+        }
+        Ok(())
     }
 
     /// The rules against too much of something.
@@ -222,15 +267,11 @@ impl Oracle {
         Ok(())
     }
 
-    pub(super) fn apply(&mut self, rule: Rule) {
+    pub(super) fn require(&mut self, rule: Rule, holds: bool, what: impl FnOnce() -> String) -> Verdict {
         if !self.applied.contains(&rule) {
             self.applied.push(rule);
         }
-    }
-
-    fn require(&mut self, rule: Rule, holds: bool, what: impl FnOnce() -> String) -> Verdict {
-        self.apply(rule);
-        if holds { Ok(()) } else { Err((rule, what())) }
+        if holds || self.only.is_some_and(|only| only != rule) { Ok(()) } else { Err((rule, what())) }
     }
 
     fn traffic(&mut self, world: &SiteWorld<'_>, host: HostId, scope: Scope) -> Verdict {
@@ -329,5 +370,8 @@ fn is_host_drained(tags: &Tags) -> bool {
 }
 
 fn state(tags: &Tags, service: Service) -> Option<State> {
-    service::of(tags).into_iter().find(|known| known.name == service.name()).map(|known| known.state)
+    service::of(tags)
+        .into_iter()
+        .find(|known| known.name.eq_ignore_ascii_case(service.name()))
+        .map(|known| known.state)
 }

@@ -1,15 +1,15 @@
 //! The rules that hold at rest. Each function says what still differs from the truth; `None` if nothing does.
 
-use super::{instances, is_drained, is_host_drained, serves, state};
-use crate::agents::plan::{APP, Scope, Service, VOTERS, name};
-use crate::agents::site::docker::State as Run;
+use super::{instances, is_host_drained, serves, state};
+use crate::agents::plan::{APP, BATCH, Service, VOTERS, name};
+use crate::agents::site::consumers::Consumer;
 use crate::agents::site::listeners::Folded;
 use crate::agents::site::{SiteHost, SiteWorld};
+use crate::agents::truth::instances::{Instance, label, service_at};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use villein_agent::internal::model::service::{self, State};
 use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
-use villein_agent::internal::ops::status::title;
 use villein_core::member::{Status, Tags};
 
 /// The hosts that are not gone for good.
@@ -17,12 +17,32 @@ pub(in crate::agents) fn present<'w>(world: &'w SiteWorld<'_>) -> impl Iterator<
     world.hosts.iter().filter(|host| !host.is_retired)
 }
 
-fn tags_of(host: &SiteHost) -> Tags {
+pub(super) fn tags_of(host: &SiteHost) -> Tags {
     host.agent.node().local_member().tags
 }
 
+/// Whether an instance must get traffic. If the outcome of a command has left that open, all must follow its host.
+fn is_expected(world: &SiteWorld<'_>, host: &SiteHost, port: u16) -> bool {
+    world.must_serve(host, port).unwrap_or_else(|| {
+        let tags = tags_of(host);
+        match Service::ALL.into_iter().find(|service| service.port() == port) {
+            Some(service) => serves(&tags, service),
+            None => {
+                !tags.contains_key(UNAVAILABLE_TAG.as_bytes())
+                    && instances::seen_by(host, host.id).get(&port) == Some(&State::Well)
+            }
+        }
+    })
+}
+
+/// The instances of all services that must get traffic.
+pub(super) fn expected(world: &SiteWorld<'_>) -> BTreeSet<Instance> {
+    let all = present(world).flat_map(|host| world.ports(host).map(move |port| (host, port)));
+    all.filter(|(host, port)| is_expected(world, host, *port)).map(|(host, port)| (host.id, port)).collect()
+}
+
 pub(super) fn serving<'w>(world: &'w SiteWorld<'_>, service: Service) -> impl Iterator<Item = &'w SiteHost> {
-    present(world).filter(move |host| serves(&tags_of(host), service))
+    present(world).filter(move |host| is_expected(world, host, service.port()))
 }
 
 /// Compares what hosts announce with their configuration, and all member lists, load balancers and the duty with that.
@@ -76,7 +96,7 @@ fn duty(world: &SiteWorld<'_>) -> Option<String> {
 
 pub(in crate::agents) fn streams(world: &SiteWorld<'_>) -> Option<String> {
     present(world).filter(|host| host.role.has_listeners).find_map(|host| {
-        let wanted = Folded::of(&host.agent);
+        let wanted = Folded::of(&host.agent, host.answers.http.clone().unwrap_or_default());
         let lists = [("handlers", &host.handled), ("/v1/events", &host.watcher.folded)];
         let (who, folded) = lists.into_iter().find(|(_, folded)| !folded.matches(&wanted))?;
         Some(format!("{who} on {} reported {folded:?} in total, expected {wanted:?}", name(host.id)))
@@ -112,84 +132,40 @@ pub(in crate::agents) fn dns(world: &mut SiteWorld<'_>) -> Option<String> {
     })
 }
 
-/// Judges the answers that `status` has last given.
-pub(in crate::agents) fn status(world: &SiteWorld<'_>) -> Option<String> {
-    let has_drain =
-        |host: &&SiteHost| Scope::ALL.iter().any(|scope| is_drained(&tags_of(host), *scope) == Some(true));
-    present(world).find_map(|host| {
-        let is_drained = |other: &&SiteHost| has_drain(other) || instances::has_drain(other);
-        let drained: BTreeSet<String> = present(world).filter(is_drained).map(|host| name(host.id)).collect();
-        let Some(status) = &host.status else {
-            return Some(format!("status on {} did not respond", name(host.id)));
-        };
-        let is_failed = |other: &&SiteHost| {
-            host.agent
-                .node()
-                .member(name(other.id).as_bytes())
-                .is_some_and(|member| member.status == Status::Failed)
-        };
-        let failed: BTreeSet<String> =
-            world.hosts.iter().filter(is_failed).map(|host| name(host.id)).collect();
-        let faults = status.faults.iter().filter(|fault| fault.kind == "failed");
-        let reported_failed: BTreeSet<String> =
-            faults.flat_map(|fault| &fault.hosts).map(ToString::to_string).collect();
-        let items = status
-            .lists
-            .iter()
-            .filter(|list| list.title == title::OUT_OF_SERVICE)
-            .flat_map(|list| &list.items);
-        let items = items.filter(|item| item.text.to_string().contains("drained"));
-        let reported_drained: BTreeSet<String> = items.map(|item| item.name.to_string()).collect();
-        let (reported, wanted) = (
-            (status.alive as usize, reported_failed, &reported_drained),
-            (present(world).count(), failed, &drained),
-        );
-        (reported != wanted).then(|| {
-            format!(
-                "status on {} reports {reported:?} as alive, failed and drained, expected {wanted:?}",
-                name(host.id)
-            )
+/// A host that refuses to answer.
+pub(in crate::agents) fn refusal(world: &SiteWorld<'_>) -> Option<String> {
+    let host = present(world).find(|host| host.role.has_apis && host.answers.http.is_none())?;
+    Some(format!("{} refuses to list the services", name(host.id)))
+}
+
+/// Asks all consumers, and compares each with the instances that must get traffic.
+pub(in crate::agents) fn consumers(world: &mut SiteWorld<'_>) -> Option<String> {
+    world.ask_agents(true);
+    let (all, at_least) = (expected(world), world.env.plan.at_least);
+    let hosts: Vec<_> = present(world).filter(|host| host.role.has_apis).map(|host| host.id).collect();
+    hosts.into_iter().find_map(|id| {
+        let consul = world.ask_consul(id);
+        if consul.as_ref() != Some(&all) {
+            return Some(format!("the Consul API on {} has {consul:?}, expected {all:?}", name(id)));
+        }
+        let host = &world.hosts[id.index()];
+        host.consumers().into_iter().find_map(|(consumer, listed)| {
+            let follows = |instance: &&Instance| match (consumer, service_at(instance.1)) {
+                (Consumer::Files, service) => {
+                    service != BATCH
+                        && all.iter().filter(|(_, port)| service_at(*port) == service).count() >= at_least
+                }
+                (Consumer::Reader(at), service) => service == host.role.readers[at].service,
+                (Consumer::Handlers, _) => !host.handled.doubts(**instance),
+                _ => true,
+            };
+            let wrong: Vec<String> = all
+                .symmetric_difference(&listed.into_iter().collect())
+                .filter(follows)
+                .copied()
+                .map(label)
+                .collect();
+            (!wrong.is_empty()).then(|| format!("{consumer:?} on {} is wrong about {wrong:?}", name(id)))
         })
-    })
-}
-
-/// The services that have no healthy instance. The files of the load balancers name all of them.
-fn unavailable(world: &SiteWorld<'_>) -> BTreeSet<String> {
-    let down = Service::ALL.into_iter().filter(|service| serving(world, *service).next().is_none());
-    let app = (world.env.plan.has_instances && instances::serving(world).is_empty()).then_some(APP);
-    down.map(Service::name).chain(app).map(str::to_owned).collect()
-}
-
-pub(in crate::agents) fn outages(world: &SiteWorld<'_>) -> Option<String> {
-    let wanted = unavailable(world);
-    // An agent in Serf's dialect cannot ask the load balancers what their files need.
-    present(world).filter(|host| !host.role.speaks_serf).find_map(|host| {
-        let status = host.status.as_ref()?;
-        let critical =
-            status.faults.iter().filter(|fault| fault.kind == "unavailable" && fault.weight == "bad");
-        let reported: BTreeSet<String> = critical.map(|fault| fault.subject.to_string()).collect();
-        let is_wrong = reported != wanted || !wanted.is_empty() && status.verdict == "well";
-        is_wrong.then(|| {
-            format!("status on {} reports {reported:?} as unavailable, expected {wanted:?}", name(host.id))
-        })
-    })
-}
-
-/// Whether all hosts, services and the duty are in order. Drains are, while other instances serve.
-pub(in crate::agents) fn is_nothing_wrong(world: &SiteWorld<'_>) -> bool {
-    // A member of Serf is worth a warning where `exec` is allowed.
-    let is_in_order = |host: &SiteHost| {
-        !host.is_retired
-            && !host.role.speaks_serf
-            && host.docker.containers.values().all(|one| one.state == Run::Running)
-    };
-    let has_leader = !world.env.plan.has_duty || world.hosts.iter().any(|host| host.runs_duty());
-    has_leader && unavailable(world).is_empty() && world.hosts.iter().all(is_in_order)
-}
-
-pub(in crate::agents) fn false_problem(world: &SiteWorld<'_>) -> Option<String> {
-    present(world).find_map(|host| {
-        let status = host.status.as_ref().filter(|status| status.verdict != "well")?;
-        Some(format!("status on {} reports: {} {:?}", name(host.id), status.headline, status.faults))
     })
 }

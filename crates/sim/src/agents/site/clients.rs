@@ -3,18 +3,19 @@
 use super::SiteWorld;
 use super::children::ChildKey;
 use super::docker::container_name;
-use crate::agents::plan::{APP, Scope};
-use crate::agents::truth::instances::registered_port;
+use crate::agents::plan::{APP, Scope, host_named};
+use crate::agents::planted::Fault;
+use crate::agents::truth::instances::{self, registered_port, service_at};
 use crate::agents::world::Message;
 use crate::network::HostId;
 use std::net::SocketAddr;
 use villein_agent::internal::client::drain::{Answer, DrainClient, Order, Outcome, Step, Target};
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, Conn, ConnEvent, ConnOp};
-use villein_core::time::Duration;
+use villein_core::time::{Duration, Instant};
 use villein_rpc::internal::{AnyRequest, Deregister, Register};
 use villein_rpc::request::{Handshake, StatusOf, TagChange, UserEvent, VERSION};
-use villein_rpc::response::FromReply;
+use villein_rpc::response::{FromReply, Status};
 use villein_rpc::{Request, Response, Session, Text};
 
 /// `-timeout` of all drains.
@@ -37,6 +38,8 @@ enum Command {
     /// `villein register` or `deregister`.
     Register,
     Status,
+    /// `villein status`, while the state file at this path cannot be written.
+    FileStatus(String),
     Tags,
 }
 
@@ -47,6 +50,10 @@ struct Drain {
     /// The deployment script that waits for the command, and whether that ends the drain.
     script: Option<(ChildKey, bool)>,
     is_of_instance: bool,
+    /// Start of this command, or of an earlier one with which it may share the answers of members.
+    barrier_since: Instant,
+    /// The hosts that have answered its agent from then to the end of the barrier.
+    asked: Option<Vec<HostId>>,
 }
 
 pub(super) fn decode<T: FromReply>(body: &[u8]) -> T {
@@ -81,30 +88,46 @@ impl SiteWorld<'_> {
             decode: |_| Answer::Done,
             script: script.map(|key| (key, seconds.is_none())),
             is_of_instance: false,
+            barrier_since: self.barrier_since(host),
+            asked: None,
         };
         self.env.clients.insert(conn, Client { host, session, command: Command::Drain(drain) });
         self.take_step(conn, step);
     }
 
-    /// Drains a container, or ends its drain.
-    pub(super) fn drain_instance(&mut self, host: HostId, slot: u8, is_on: bool) {
+    /// Drains containers or registrations, or ends their drain.
+    pub(super) fn drain_instances(&mut self, host: HostId, target: instances::Target, is_on: bool) {
         let Some((conn, session)) = self.connect(host) else { return };
-        let (name, timeout_ns) = (container_name(slot), DRAIN_TIMEOUT.as_nanos() as u64);
-        let container = self.hosts[host.index()].docker.containers.get(&name).copied();
-        self.env.truth.instances.on_drain(
-            conn,
-            (host, slot),
-            container.filter(|_| is_on).map(|container| container.port),
-        );
+        let timeout_ns = DRAIN_TIMEOUT.as_nanos() as u64;
+        self.env.truth.instances.on_drain(conn, &self.hosts[host.index()], target, is_on, self.now);
         let (client, step) = DrainClient::start(Order {
-            target: Target::Instance(name.into()),
+            target: match target {
+                instances::Target::Container(slot) => Target::Instance(container_name(slot).into()),
+                instances::Target::Registration(slot) => Target::Instance(format!("r{slot}").into()),
+                instances::Target::App => Target::Service(APP.into()),
+            },
             off: !is_on,
             seconds: 0,
             timeout_ns,
         });
-        let drain = Drain { client, decode: |_| Answer::Done, script: None, is_of_instance: true };
+        let drain = Drain {
+            client,
+            decode: |_| Answer::Done,
+            script: None,
+            is_of_instance: true,
+            barrier_since: self.barrier_since(host),
+            asked: None,
+        };
         self.env.clients.insert(conn, Client { host, session, command: Command::Drain(drain) });
         self.take_step(conn, step);
+    }
+
+    fn barrier_since(&self, host: HostId) -> Instant {
+        let starts = self.env.clients.values().filter_map(|client| match &client.command {
+            Command::Drain(drain) if client.host == host => Some(drain.barrier_since),
+            _ => None,
+        });
+        starts.min().unwrap_or(self.now)
     }
 
     /// Registers an instance with a TTL of so many seconds, or deregisters it.
@@ -119,7 +142,7 @@ impl SiteWorld<'_> {
                     if seconds > 0 { format!("{seconds}s") } else { String::new() },
                 );
                 AnyRequest::Register(Register {
-                    name: APP.into(),
+                    name: self.hosts[host.index()].spell(service_at(registered_port(slot))).into(),
                     id,
                     port,
                     check: "none".into(),
@@ -132,7 +155,7 @@ impl SiteWorld<'_> {
         let mut bytes = Vec::new();
         request.encode(session.ask(&Request::Retire, &mut Vec::new()), &mut bytes);
         self.post(host, Duration::ZERO, Message::Data(Conn::Rpc(conn), bytes));
-        self.env.truth.instances.on_register(conn, (host, slot), ttl == Some(0));
+        self.env.truth.instances.on_register(conn, (host, slot), ttl, self.now);
         self.env.clients.insert(conn, Client { host, session, command: Command::Register });
     }
 
@@ -153,6 +176,14 @@ impl SiteWorld<'_> {
     pub(in crate::agents) fn ask_status(&mut self, host: HostId) {
         self.hosts[host.index()].status = None;
         self.run_command(host, Command::Status, &Request::Status(StatusOf::default()));
+    }
+
+    /// Asks for `status` where a write has been denied for so long that no cached answer lacks it.
+    pub(super) fn ask_about_denied_write(&mut self, id: HostId) {
+        let (now, host) = (self.now, &mut self.hosts[id.index()]);
+        if let Some((path, _)) = host.run.denied.take_if(|(_, at)| now.since(*at) > Duration::from_secs(6)) {
+            self.run_command(id, Command::FileStatus(path), &Request::Status(StatusOf::default()));
+        }
     }
 
     fn run_command(&mut self, host: HostId, command: Command, request: &Request) {
@@ -226,20 +257,39 @@ impl SiteWorld<'_> {
         let Some((_, Response::Answer(error))) = responses.find(|(seq, _)| *seq != HANDSHAKE) else { return };
         let body = session.body().unwrap_or_default();
         match command {
-            Command::Drain(Drain { client, decode, .. }) => {
-                let step =
-                    client.handle(if error.is_empty() { decode(body) } else { Answer::Refused(error) });
+            Command::Drain(Drain { client, decode, barrier_since, asked, .. }) => {
+                let reply = if error.is_empty() { decode(body) } else { Answer::Refused(error) };
+                if !matches!(reply, Answer::Done) {
+                    let answered =
+                        self.hosts[host.index()].answered.iter().filter(|(_, at)| **at >= *barrier_since);
+                    asked.get_or_insert_with(|| answered.map(|(other, _)| *other).collect());
+                }
+                let step = client.handle(reply);
                 return self.take_step(conn, step);
             }
             Command::Event(name) => self.env.truth.events.on_answer(name, error == Text::default()),
-            Command::Status => self.hosts[host.index()].status = Some(decode(body)),
-            Command::Register => self.env.truth.instances.on_registered(conn, error.is_empty()),
-            Command::Tags => {}
+            Command::Status => {
+                let mut status: Status = decode(body);
+                status.faults.retain(|_| self.env.plan.planted != Some(Fault::SilentStatus));
+                self.hosts[host.index()].status = Some(status);
+            }
+            Command::FileStatus(path) if self.now < self.hosts[host.index()].unwritable.1 => {
+                let subject = if path.contains(".leases") { "the voter's" } else { &**path };
+                let is_named = decode::<Status>(body)
+                    .faults
+                    .iter()
+                    .any(|fault| fault.subject.to_string().starts_with(subject));
+                let is_named = is_named && self.env.plan.planted != Some(Fault::SilentStatus);
+                self.env.truth.unwritable_files.push((*host, path.clone(), is_named));
+            }
+            Command::Register => self.env.truth.instances.on_registered(conn, error.is_empty(), self.now),
+            Command::FileStatus(_) | Command::Tags => {}
         }
         self.finish(conn, None);
     }
 
     fn take_step(&mut self, conn: u64, step: Step) {
+        let is_first = matches!(step, Step::Change(_));
         let (request, answer): (Request, fn(&[u8]) -> Answer) = match step {
             Step::Change(request) => (request, |_| Answer::Done),
             Step::Await(barrier) => (Request::Heed(barrier), |body| Answer::Blockers(decode(body))),
@@ -255,9 +305,10 @@ impl SiteWorld<'_> {
         // The session knows only the released requests, and the successor has the same kind of reply.
         if let Request::Heed(barrier) = request {
             bytes.clear();
-            AnyRequest::AwaitDrain(barrier).encode(seq, &mut bytes);
+            AnyRequest::AwaitDrain(barrier.into()).encode(seq, &mut bytes);
         }
-        self.post(client.host, Duration::ZERO, Message::Data(Conn::Rpc(conn), bytes));
+        let pause = if is_first { Duration::ZERO } else { self.hosts[client.host.index()].command_pause };
+        self.post(client.host, pause, Message::Data(Conn::Rpc(conn), bytes));
         self.env.clients.insert(conn, client);
     }
 
@@ -265,7 +316,9 @@ impl SiteWorld<'_> {
     fn finish(&mut self, conn: u64, outcome: Option<&Outcome>) {
         let Some(Client { host, command, .. }) = self.env.clients.remove(&conn) else { return };
         self.hang_up_client(host, conn);
-        let Command::Drain(Drain { script, is_of_instance, .. }) = command else { return };
+        let Command::Drain(Drain { script, is_of_instance, barrier_since, asked, .. }) = command else {
+            return;
+        };
         self.trace(host, format_args!("RESULT of a drain: {outcome:?}"));
         let name = match outcome {
             Some(Outcome::Confirmed { late, .. }) if !late.is_empty() => {
@@ -279,15 +332,16 @@ impl SiteWorld<'_> {
         };
         self.count(format!("drain {name}"));
         let is_confirmed = matches!(outcome, Some(Outcome::Confirmed { .. }));
-        let proxies = self.live_balancers(host);
-        if is_of_instance {
-            return self
-                .env
-                .truth
-                .instances
-                .on_drained(conn, if is_confirmed { proxies } else { Vec::new() });
+        let mut proxies = Vec::new();
+        if let Some(Outcome::Confirmed { passed_over, left, .. }) = outcome {
+            let named = passed_over.iter().chain(left).filter(|_| !self.has(Fault::SilentDrain));
+            let named: Vec<HostId> = named.map(|name| host_named(&name.to_string())).collect();
+            proxies = self.on_confirmed(host, barrier_since, &asked.unwrap_or_default(), &named);
         }
-        self.env.truth.on_outcome(conn, outcome, proxies);
+        if is_of_instance {
+            return self.env.truth.instances.on_drained(conn, outcome, proxies, self.now);
+        }
+        self.env.truth.on_outcome(conn, outcome, proxies, self.now);
         if let Some((key, was_off)) = script {
             self.continue_script(host, key, was_off, is_confirmed);
         }

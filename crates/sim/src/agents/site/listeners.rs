@@ -1,66 +1,76 @@
-//! Programs that follow the cluster through an agent: handlers, a client of `/v1/events`, and a resolver.
+//! Programs that follow the cluster through an agent: handlers, and a client of `/v1/events`.
 //!
-//! The first two keep lists as the manual tells them to, also over restarts of their agent.
+//! Both keep lists as the manual tells them to, also over restarts of their agent.
 
 use super::SiteWorld;
+use crate::agents::plan::host_named;
+use crate::agents::truth::instances::Instance;
 use crate::agents::world::Message;
 use crate::network::HostId;
 use serde_json::Value;
-use simple_dns::rdata::RData;
-use simple_dns::{CLASS, Name, Packet, Question, TYPE};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use villein_agent::Agent;
-use villein_agent::internal::agent::{knows_instances, lists};
 use villein_agent::internal::io::Input;
-use villein_agent::internal::model::service::instance::{self, state};
-use villein_agent::io::{Conn, ConnEvent, ConnOp, Socket};
-use villein_core::internal::catalog::Lists;
+use villein_agent::io::{Conn, ConnEvent, ConnOp};
 use villein_core::time::Duration;
 
-const LOCAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 40_000);
+pub(super) const LOCAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 40_000);
+
+/// The `state` of each instance.
+pub(in crate::agents) type States = BTreeMap<Instance, String>;
+
+pub(super) fn healthy(states: &States) -> Vec<Instance> {
+    states.iter().filter(|(_, state)| *state == "well").map(|(instance, _)| *instance).collect()
+}
+
+/// Reads an instance of the HTTP API.
+pub(super) fn instance_of(object: &Value) -> (Instance, String) {
+    let text = |key: &str| object[key].as_str().expect("an instance has a host and a state");
+    let port = object["port"].as_u64().expect("an instance has a port");
+    ((host_named(text("host")), port as u16), text("state").to_owned())
+}
 
 /// The result of applying a stream of events in order.
 #[derive(Debug, Default)]
 pub(in crate::agents) struct Folded {
     /// Names of the members that are alive.
     members: BTreeSet<String>,
-    /// States of instances, by host, and service with port.
-    services: BTreeMap<(String, String), String>,
+    services: States,
     /// Instances whose `gone` a power failure may have cut from the queue of events, after an earlier event about them.
-    doubtful: BTreeSet<(String, String)>,
+    doubtful: BTreeSet<Instance>,
 }
 
 /// A client of `/v1/events`, which resumes its stream after each start of its agent.
 #[derive(Default)]
 pub(in crate::agents) struct Watcher {
     pub(in crate::agents) folded: Folded,
+    /// The run of the agent to which it has last connected.
+    pub(super) run: u64,
+    /// Whether it has yet to fetch `/v1/services`.
+    pub(super) needs_list: bool,
     last_id: Option<String>,
     /// The beginning of a line.
     partial: Vec<u8>,
 }
 
 impl Folded {
-    /// What a client can read from an agent now. `/v1/services` answers 503 until the catalog has caught up.
-    pub(in crate::agents) fn of(agent: &Agent) -> Folded {
-        let members = agent.members();
-        let alive = members.iter().filter(|member| member.status == "alive");
-        let none = Lists::default();
-        let instances =
-            instance::among(&members, if knows_instances(agent) { lists(agent) } else { &none }, |_| true)
-                .into_iter();
+    /// The members of an agent, with these instances.
+    pub(in crate::agents) fn of(agent: &Agent, services: States) -> Folded {
+        let alive = agent.members().into_iter().filter(|member| member.status == "alive");
         Folded {
             doubtful: BTreeSet::new(),
             members: alive.map(|member| member.name.to_string()).collect(),
-            services: instances
-                .map(|one| {
-                    (
-                        (one.host.to_string(), format!("{}:{}", one.service, one.addr.port())),
-                        one.state.to_owned(),
-                    )
-                })
-                .collect(),
+            services,
         }
+    }
+
+    pub(super) fn healthy(&self) -> Vec<Instance> {
+        healthy(&self.services).into_iter().filter(|instance| !self.doubtful.contains(instance)).collect()
+    }
+
+    pub(in crate::agents) fn doubts(&self, instance: Instance) -> bool {
+        self.doubtful.contains(&instance)
     }
 
     /// The list that handlers begin anew after a power failure, as the manual demands. What is left of their queue still runs.
@@ -70,9 +80,8 @@ impl Folded {
 
     /// Whether this is what an agent knows. A list that was begun after a host had failed lacks its instances.
     pub(in crate::agents) fn matches(&self, known: &Folded) -> bool {
-        let is_told = |(key, state): (&(String, String), &String)| {
-            state == state::FAILED || self.services.contains_key(key)
-        };
+        let is_told =
+            |(key, state): (&Instance, &String)| state == "failed" || self.services.contains_key(key);
         self.members == known.members
             && self.services.iter().all(|(key, state)| {
                 known.services.get(key).map_or(self.doubtful.contains(key), |now| now == state)
@@ -89,8 +98,8 @@ impl Folded {
     pub(super) fn on_service_lines(&mut self, lines: &str) {
         for line in lines.lines() {
             let columns: Vec<&str> = line.split('\t').collect();
-            let [host, _, service, port, state] = columns[..] else { panic!("five columns: {line:?}") };
-            self.on_service(host, &format!("{service}:{port}"), state);
+            let [host, _, _, port, state] = columns[..] else { panic!("five columns: {line:?}") };
+            self.on_service((host_named(host), port.parse().expect("the column has a port")), state);
         }
     }
 
@@ -101,27 +110,31 @@ impl Folded {
         };
     }
 
-    fn on_service(&mut self, host: &str, service: &str, new: &str) {
-        let key = (host.to_owned(), service.to_owned());
+    fn on_service(&mut self, key: Instance, new: &str) {
         match new {
-            state::GONE => self.services.remove(&key),
+            "gone" => self.services.remove(&key),
             _ => self.services.insert(key, new.to_owned()),
         };
     }
 }
 
 impl Watcher {
+    /// `/v1/services` has answered.
+    pub(super) fn on_list(&mut self, states: &States) {
+        if std::mem::take(&mut self.needs_list) {
+            self.folded.services = states.clone();
+        }
+    }
+
     fn on_record(&mut self, record: &Value, agent: &Agent) {
         let text = |value: &Value, key: &str| value[key].as_str().unwrap_or_default().to_owned();
         let list = |key: &str| record[key].as_array().into_iter().flatten();
         self.last_id = Some(text(record, "id"));
         match &*text(record, "type") {
-            // The client also fetches `/v1/services` then.
-            "members" => self.folded = Folded::of(agent),
+            "members" => (self.folded, self.needs_list) = (Folded::of(agent, States::new()), true),
             "service-change" => {
-                for one in list("services") {
-                    let service = format!("{}:{}", text(one, "service"), one["port"]);
-                    self.folded.on_service(&text(one, "host"), &service, &text(one, "state"));
+                for (instance, state) in list("services").map(instance_of) {
+                    self.folded.on_service(instance, &state);
                 }
             }
             event => list("members").for_each(|member| self.folded.on_member(event, &text(member, "name"))),
@@ -137,6 +150,7 @@ impl SiteWorld<'_> {
         let conn = Conn::Http(self.new_number());
         let watcher = &mut self.hosts[id.index()].watcher;
         watcher.partial.clear();
+        watcher.run = run;
         let since = watcher.last_id.as_ref().map(|id| format!("?since={id}")).unwrap_or_default();
         let request = format!("GET /v1/events{since} HTTP/1.0\r\nHost: localhost\r\n\r\n");
         self.deliver(id, Input::Conn { conn, event: ConnEvent::Accepted { from: LOCAL } }.into());
@@ -168,26 +182,5 @@ impl SiteWorld<'_> {
             }
         }
         self.hosts[id.index()].watcher = watcher;
-    }
-
-    /// The addresses that the agent of a host gives for a service.
-    pub(in crate::agents) fn look_up(&mut self, id: HostId, service: &str) -> BTreeSet<IpAddr> {
-        let name = format!("{service}.service.cluster.internal");
-        let mut query = Packet::new_query(1);
-        query.questions.push(Question::new(
-            Name::new_unchecked(&name),
-            TYPE::A.into(),
-            CLASS::IN.into(),
-            false,
-        ));
-        let bytes = query.build_bytes_vec().expect("the name is valid");
-        self.give(id, Input::Datagram { socket: Socket::Dns, from: LOCAL, bytes: &bytes });
-        let bytes = std::mem::take(&mut self.hosts[id.index()].dns_answer);
-        let answers = Packet::parse(&bytes).expect("the agent answers in DNS").answers;
-        let address = |data: &RData<'_>| match data {
-            RData::A(record) => Some(IpAddr::V4(record.address.into())),
-            _ => None,
-        };
-        answers.iter().filter_map(|answer| address(&answer.rdata)).collect()
     }
 }

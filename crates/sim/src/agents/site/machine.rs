@@ -2,12 +2,14 @@
 
 use super::SiteHost;
 use super::children::{Child, ChildKey};
+use super::consumers::Answers;
 use super::docker::Docker;
 use super::guards::Guard;
 use super::listeners::{Folded, Watcher};
 use super::operations::Ending;
 use super::readers::Reader;
 use crate::agents::plan::{APP, Plan, Role, Scope, Service, VOTERS, name};
+use crate::agents::truth::history::History;
 use crate::disk::Disk;
 use crate::host::addr;
 use crate::network::HostId;
@@ -38,6 +40,7 @@ pub(super) const DEPLOY: &str = "deploy";
 pub(super) const DUTY: &str = "job";
 
 pub(in crate::agents) const SNAPSHOT: &str = "/var/lib/villein/snapshot";
+pub(super) const REGISTER_TOKEN: &str = "token-of-applications";
 pub(super) const RUN_FILES: &str = "/run/villein/agent";
 const TAGS_FILE: &str = "/var/lib/villein/tags";
 const TEMPLATE: (&str, &str) =
@@ -80,6 +83,20 @@ pub(in crate::agents) struct Machine {
     /// What its handlers have received.
     pub(in crate::agents) handled: Folded,
     pub(in crate::agents) watcher: Watcher,
+    pub(in crate::agents) answers: Answers,
+    pub(in crate::agents) history: History,
+    /// Process numbers of the applications that run, by their slots.
+    pub(in crate::agents) applications: BTreeMap<u8, u64>,
+    /// Time at which each service was last added or removed.
+    pub(in crate::agents) toggled: BTreeMap<Service, Instant>,
+    /// Whether it writes `WEB` for `web`.
+    pub(in crate::agents) uses_capitals: bool,
+    /// Pause of `drain` between two requests.
+    pub(in crate::agents) command_pause: Duration,
+    /// Whether release 0.3.0 runs before the next agent.
+    pub(super) is_rolled_back: bool,
+    /// The last response to a single HTTP request, with the number of its connection.
+    pub(super) http_response: (u64, Vec<u8>),
     /// The last answers of its agent to a DNS query and to `status`.
     pub(super) dns_answer: Vec<u8>,
     pub(in crate::agents) status: Option<Status>,
@@ -112,7 +129,7 @@ impl Machine {
         let (every, timeout) = (seconds(CHECK_EVERY), seconds(CHECK_TIMEOUTS[self.timeout_version % 2]));
         let service = |service: &Service| {
             json!({
-                "name": service.name(), "port": service.port(),
+                "name": self.spell(service.name()), "port": service.port(),
                 "every": every, "timeout": timeout, "failures": CHECK_FAILURES,
             })
         };
@@ -147,9 +164,10 @@ impl Machine {
         let check = json!({"name": "host", "command": CHECK, "every": every, "timeout": timeout, "failures": CHECK_FAILURES});
         set(role.has_check, "checks", json!([check]));
         set(role.has_tags_file, "tags_file", TAGS_FILE.into());
-        set(role.has_listeners, "http_addr", json!(["127.0.0.1:7380"]));
-        set(!role.readers.is_empty(), "consul_addr", json!(["127.0.0.1:8500"]));
-        set(role.has_listeners, "dns_addr", "127.0.0.1:7353".into());
+        set(role.has_apis, "http_register_token", REGISTER_TOKEN.into());
+        set(role.has_listeners || role.has_apis, "http_addr", json!(["127.0.0.1:7380"]));
+        set(role.has_apis || !role.readers.is_empty(), "consul_addr", json!(["127.0.0.1:8500"]));
+        set(role.has_listeners || role.has_apis, "dns_addr", "127.0.0.1:7353".into());
         let handlers = json!([
             format!("member-join,member-update,member-leave,member-failed,member-reap={ON_MEMBERS}"),
             format!("service-change={ON_SERVICES}"),
@@ -186,6 +204,11 @@ impl Machine {
         new_extended(setup, seed, Snapshot::parse(snapshot, true), now)
     }
 
+    /// The name of a service as this host writes it.
+    pub(super) fn spell(&self, service: &str) -> String {
+        if self.uses_capitals { service.to_uppercase() } else { service.to_owned() }
+    }
+
     /// Begins an outage, or extends the present one.
     pub(super) fn fail(&mut self, scope: Scope, now: Instant, until: Instant) {
         let present = self.outages.get(&scope).filter(|outage| outage.contains(&now));
@@ -220,6 +243,33 @@ impl SiteHost {
             line.split_once(' ').and_then(|(host, port)| Some((host.to_owned(), port.parse().ok()?)))
         };
         self.loaded_instances = self.file(APP_FILE).lines().filter_map(server).collect();
+    }
+
+    /// Release 0.3.0 keeps only the state of the host and of the configured services.
+    pub(super) fn rewrite_snapshot_as_0_3(&mut self) {
+        let is_known = |part: &&str| match part.split(' ').collect::<Vec<_>>()[..] {
+            ["service", name, fact, ..] => {
+                Service::ALL.iter().any(|known| known.name().eq_ignore_ascii_case(name))
+                    && ["drained", "since", "well", "ill"].contains(&fact)
+            }
+            [first, ..] => ["drained", "not", "since", "check", "boot"].contains(&first),
+            [] => false,
+        };
+        let rewrite = |line: &[u8]| match String::from_utf8_lossy(line).strip_prefix("# drained: ") {
+            Some(text) => {
+                let kept: Vec<&str> = text.trim_end().split("; ").filter(is_known).collect();
+                format!("# drained: {}\n", kept.join("; ")).into_bytes()
+            }
+            None => line.to_vec(),
+        };
+        let bytes: Vec<u8> =
+            self.snapshot.bytes().split_inclusive(|byte| *byte == b'\n').flat_map(rewrite).collect();
+        self.snapshot = Disk::with(&bytes);
+    }
+
+    /// End of the last time in which writes have failed.
+    pub(in crate::agents) fn failing_until(&self) -> Instant {
+        self.full_until.max(self.unwritable.1)
     }
 
     pub(super) fn image(&self) -> Image {

@@ -3,8 +3,10 @@
 //! It performs what agents and [operations](super::plan::Operation) do, and records the results in the [`Truth`]. It judges
 //! nothing.
 
+mod applications;
 pub(super) mod children;
 pub(super) mod clients;
+pub(super) mod consumers;
 mod deploy;
 pub(super) mod docker;
 mod guards;
@@ -21,7 +23,7 @@ use super::plan::{FIRST_STEP, Plan, Step, name, time};
 use super::planted::Fault;
 use super::run::Coverage;
 use super::truth::Truth;
-use super::world::{Environment, Host, World};
+use super::world::{Environment, Host, Message, World};
 use crate::host::addr;
 use crate::network::HostId;
 use crate::say;
@@ -68,6 +70,10 @@ pub(super) enum Event {
     ExecTick(u64),
     /// The container in this slot has stopped, if it still has this port.
     ContainerExits(HostId, u8, u16),
+    /// Docker answers the requests that have waited for it.
+    DockerWakes(HostId),
+    /// The application in this slot renews its instance, if it is still the process with this number.
+    Renew(HostId, u8, u64),
 }
 
 impl Environment for Site<'_> {
@@ -85,7 +91,19 @@ impl Environment for Site<'_> {
             Event::GuardSeeks(host, number) => world.connect_guard(host, number),
             Event::ExecTick(conn) => world.on_exec_tick(conn),
             Event::ContainerExits(host, slot, port) => world.remove_container(host, slot, port),
+            Event::DockerWakes(host) => world.wake_docker(host),
+            Event::Renew(host, slot, number) => world.renew(host, slot, number),
         }
+    }
+
+    fn admits(world: &mut World<Self>, host: HostId, message: &Message) -> bool {
+        if let Message::Datagram(from, _) = message
+            && let Some(from) = world.host_at(*from)
+        {
+            let run = world.hosts[from.index()].run.number;
+            world.hosts[host.index()].history.on_packet(from, run, world.now);
+        }
+        true
     }
 
     fn perform(world: &mut World<Self>, host: HostId, action: Action<'_>) {
@@ -93,8 +111,12 @@ impl Environment for Site<'_> {
             Action::ListListeners { id, ports } => world.list_listeners(host, id, ports),
             Action::ProbeAccepts { id, addr, .. } => world.probe_container(host, id, addr),
             Action::UnixRequest { id, request, .. } => world.on_docker_request(host, id, request),
-            // The disks of a site have no permissions, and its Docker never hangs.
-            Action::CheckWritable(_) | Action::UnixClose(_) => {}
+            Action::UnixClose(id) => drop(world.hosts[host.index()].docker.waiting.remove(&id)),
+            // A site has no users, so only a write can show that it is denied.
+            Action::CheckWritable(_) => {}
+            Action::Conn { conn: Conn::Http(conn), op } if conn & consumers::SINGLE_REQUEST != 0 => {
+                world.on_single_response(host, conn, op);
+            }
             Action::Conn { conn: Conn::Rpc(conn), op } => world.on_client(host, conn, op),
             Action::Conn { conn: Conn::Http(conn), op } if conn & CONSUL_CONN != 0 => {
                 world.on_reader(host, conn, op);
@@ -208,10 +230,19 @@ impl<'a> SiteWorld<'a> {
             fault.before_start(host);
         }
         if !std::mem::replace(&mut host.has_power, true) {
-            host.boot = number;
+            host.boot = if plan.planted == Some(Fault::UnnoticedBoot) { id.0.into() } else { number };
             host.boot_up();
             host.docker.boot(self.now);
-            self.env.truth.instances.on_boot(id);
+            self.env.truth.on_timers_lost(host, self.now);
+        }
+        let has_instances = host.files.contains_key(&format!("{}.instances", machine::SNAPSHOT))
+            && host.image().was_written_by(id);
+        host.history.on_start(!has_instances);
+        host.docker.waiting.clear();
+        if std::mem::take(&mut host.is_rolled_back) {
+            host.rewrite_snapshot_as_0_3();
+            host.history.has_rolled_back = true;
+            self.env.truth.on_timers_lost(host, self.now);
         }
         (host.ending, host.reloaded) = (None, self.now);
         let agent: Agent = host.agent(plan, (host.snapshot.bytes(), host.tags_file()), seed, self.now);
@@ -222,9 +253,9 @@ impl<'a> SiteWorld<'a> {
         let run_files = machine::RUN_FILES.into();
         self.give(id, Input::Enable);
         self.give(id, Input::Surroundings(ProcessEnv { boot, run_files, service, is_first: false }));
+        self.give(id, Input::Boottime { ahead: Duration::ZERO });
         self.give(id, Input::Started);
         self.give(id, Input::EventsRead(&events));
-        self.give(id, Input::Boottime { ahead: Duration::ZERO });
         if self.has(Fault::SnapshotOverridesCluster) && self.now > FIRST_STEP {
             self.hosts[id.index()].run.disk_idle = self.now + Duration::from_secs(30);
         }

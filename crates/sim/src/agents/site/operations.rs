@@ -1,12 +1,14 @@
 //! What each operation does to a site. One that is not possible at its time does nothing.
 
 use super::listeners::{Folded, Watcher};
-use super::machine::Image;
+use super::machine::{Image, SNAPSHOT};
 use super::readers::Reader;
 use super::{Event, SiteWorld};
-use crate::agents::plan::{Operation, Scope, Step, VOTERS};
+use crate::agents::plan::{BATCH_SLOT, Operation, Scope, Step, VOTERS};
 use crate::agents::planted::Fault;
-use crate::network::{Change, HostId};
+use crate::agents::truth::history::End;
+use crate::agents::truth::instances::Target;
+use crate::network::{Change, HostId, Transport};
 use villein_agent::internal::client::exec::Pace;
 use villein_agent::internal::io::Input;
 use villein_agent::io::Signal;
@@ -31,10 +33,11 @@ pub(super) struct Ending {
     pub(super) job: &'static str,
     /// Time from the exit to the next start.
     pause: Duration,
+    since: Instant,
 }
 
 impl SiteWorld<'_> {
-    pub(super) fn operate(&mut self, step: Step) {
+    pub(in crate::agents) fn operate(&mut self, step: Step) {
         let Step { host: id, operation, .. } = step;
         self.trace(id, format_args!("OPERATION #{} {operation:.1?}", step.number));
         self.count(operation.kind().counter());
@@ -67,7 +70,10 @@ impl SiteWorld<'_> {
                 let is_own = image.was_written_by(id);
                 self.swap_disk(id, image, pause, is_own);
             }
-            Operation::Freeze(time) => self.freeze(id, time),
+            Operation::Freeze(time) => {
+                host.history.has_frozen = true;
+                self.freeze(id, time);
+            }
             Operation::Isolate(time) => {
                 self.network.change(&Change::Part(vec![id], now + time));
                 self.env.truth.on_partition(Some(id), now..now + time);
@@ -87,13 +93,47 @@ impl SiteWorld<'_> {
             }
             Operation::SlowDisk(time) => host.slow_until = now + time,
             Operation::BadReload(time) => host.bad_reload = (host.reload_version, now + time),
-            Operation::ChangeReload | Operation::ChangeTimeout | Operation::ToggleService(_) => {
+            Operation::ChangeReload
+            | Operation::ChangeTimeout
+            | Operation::ToggleService(_)
+            | Operation::Respell => {
                 self.reconfigure(id, operation);
             }
-            operation => self.operate_on_instances(id, operation),
+            operation => self.operate_on_environment(id, operation),
         }
         if self.has(Fault::StraySignal) {
             self.post(id, Duration::ZERO, Input::Signal(Signal::Interrupt));
+        }
+    }
+
+    fn operate_on_environment(&mut self, id: HostId, operation: Operation) {
+        let (now, host) = (self.now, &mut self.hosts[id.index()]);
+        match operation {
+            Operation::Blackout(time) => {
+                for host in &self.hosts {
+                    for transport in [Transport::Udp, Transport::Tcp] {
+                        self.network.change(&Change::Block(host.id, transport, now + time));
+                    }
+                }
+                self.env.truth.on_blackout(now..now + time);
+            }
+            Operation::SlowBoot(pause, time) => {
+                host.docker.boot_time = time;
+                self.cut_power(id, pause);
+            }
+            Operation::StepClock(seconds) => {
+                (host.clock_ahead, host.history.has_stepped_clock) = (seconds, true);
+            }
+            Operation::Unwritable(time) => {
+                host.unwritable = (format!("{SNAPSHOT}."), host.unwritable.1.max(now + time));
+                host.run.denied = None;
+            }
+            Operation::SlowCommands(pause) => host.command_pause = pause,
+            Operation::Rollback(pause) => {
+                host.is_rolled_back = true;
+                self.terminate(id, RESTART, pause);
+            }
+            operation => self.operate_on_instances(id, operation),
         }
     }
 
@@ -109,7 +149,14 @@ impl SiteWorld<'_> {
             Operation::DockerOutage(time) => self.interrupt_docker(id, time),
             Operation::Register(slot, ttl) => self.register(id, slot, Some(ttl)),
             Operation::Deregister(slot) => self.register(id, slot, None),
-            Operation::DrainInstance(slot, is_on) => self.drain_instance(id, slot, is_on),
+            Operation::DrainInstance(slot, is_on) => self.drain_instances(id, Target::Container(slot), is_on),
+            Operation::DrainRegistration(slot, is_on) => {
+                self.drain_instances(id, Target::Registration(slot), is_on);
+            }
+            Operation::DrainApp(is_on) => self.drain_instances(id, Target::App, is_on),
+            Operation::RegisterBatch => self.register(id, BATCH_SLOT, Some(0)),
+            Operation::RunApplication(slot) => self.run_application(id, slot),
+            Operation::KillApplication(slot) => drop(self.hosts[id.index()].applications.remove(&slot)),
             _ => unreachable!("{operation:?} is not about instances"),
         }
     }
@@ -119,10 +166,14 @@ impl SiteWorld<'_> {
         match operation {
             Operation::ToggleService(_) if host.role.speaks_serf => {}
             Operation::ToggleService(service) => {
+                host.toggled.insert(service, self.now);
                 match host.role.services.iter().position(|known| *known == service) {
                     Some(at) => drop(host.role.services.remove(at)),
                     None => host.role.services.push(service),
                 }
+            }
+            Operation::Respell => {
+                (host.uses_capitals, host.history.has_respelled) = (!host.uses_capitals, true);
             }
             Operation::ChangeReload => host.reload_version += 1,
             _ => host.timeout_version += 1,
@@ -134,17 +185,19 @@ impl SiteWorld<'_> {
     fn terminate(&mut self, id: HostId, job: &'static str, pause: Duration) {
         let host = &mut self.hosts[id.index()];
         if host.exit.is_none() && host.ending.is_none() {
-            host.ending = Some(Ending { job, pause });
+            host.ending = Some(Ending { job, pause, since: self.now });
+            host.history.on_signal(job != RESTART);
             self.post(id, Duration::ZERO, Input::Signal(Signal::Terminate));
         }
     }
 
     pub(super) fn on_exit(&mut self, id: HostId, status: u8) {
         self.trace(id, format_args!("exits with {status}"));
-        self.on_agent_gone(id, false);
+        let is_restart = self.hosts[id.index()].ending.is_some_and(|ending| ending.job == RESTART);
+        self.on_agent_gone(id, if is_restart { End::Restart } else { End::Leave }, false);
         let host = &mut self.hosts[id.index()];
         match host.ending {
-            Some(Ending { job: SHUTDOWN, pause }) => {
+            Some(Ending { job: SHUTDOWN, pause, .. }) => {
                 host.snapshot.lose_power(host.snapshot.unsynced());
                 self.power_off(id, pause);
             }
@@ -160,15 +213,18 @@ impl SiteWorld<'_> {
             let stopped = if self.now < host.run.frozen_until { host.run.frozen_since } else { self.now };
             self.env.truth.events.on_killed(id, stopped);
             self.end_agent(id, KILLED);
-            self.on_agent_gone(id, has_lost_writes);
+            self.on_agent_gone(id, End::Crash, has_lost_writes);
         }
         self.plan(pause, Event::Start(id));
     }
 
     /// Handlers start their lists anew if their agent could not store what they were told.
-    fn on_agent_gone(&mut self, id: HostId, has_lost_writes: bool) {
+    fn on_agent_gone(&mut self, id: HostId, end: End, has_lost_writes: bool) {
         let host = &mut self.hosts[id.index()];
-        if has_lost_writes || host.full_until > Instant::ORIGIN && self.now < host.full_until + REWRITE {
+        let is_behind = host.failing_until() > Instant::ORIGIN && self.now < host.failing_until() + REWRITE;
+        let began = host.ending.map_or(self.now, |ending| ending.since);
+        host.history.on_end(end, began..self.now, is_behind || end == End::Crash);
+        if has_lost_writes || is_behind {
             host.handled = Folded::default();
         }
         self.disconnect(id, |_| true);
@@ -177,7 +233,7 @@ impl SiteWorld<'_> {
     fn cut_power(&mut self, id: HostId, pause: Duration) {
         self.end_agent(id, KILLED);
         let before = std::mem::take(&mut self.hosts[id.index()].handled);
-        self.on_agent_gone(id, true);
+        self.on_agent_gone(id, End::Crash, true);
         let host = &mut self.hosts[id.index()];
         host.snapshot.lose_power(self.rng.below(host.snapshot.unsynced() + 1));
         let kept = self.rng.below(host.events.len() + 1);
@@ -196,7 +252,9 @@ impl SiteWorld<'_> {
         host.loaded.clear();
         host.loaded_instances.clear();
         host.readers.fill_with(Reader::default);
-        host.docker.containers.clear();
+        host.docker.power_off(self.now);
+        host.history.on_power_off(self.now);
+        self.env.truth.instances.on_power_off(id, self.now);
         self.plan(pause, Event::Start(id));
     }
 
@@ -206,7 +264,7 @@ impl SiteWorld<'_> {
         let host = &mut self.hosts[id.index()];
         host.replace_disk(image);
         host.watcher = Watcher::default();
-        self.env.truth.instances.on_disk_replaced(id);
+        self.env.truth.instances.on_disk_replaced(id, is_backup, self.now);
         self.env.truth.on_disk_replaced(id, is_backup, self.now);
     }
 

@@ -3,23 +3,29 @@
 //! Success means done, a refusal means unchanged, and anything else means either. So a host has a set of possible states.
 
 mod events;
+pub(super) mod history;
 pub(super) mod instances;
+pub(super) mod traffic;
 
 use self::events::Events;
-use self::instances::Instances;
+use self::instances::{Instance, Instances};
+use self::traffic::Exclusion;
 use super::plan::{Scope, Service, name};
 use super::rules::is_drained;
 use super::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use villein_agent::internal::client::drain::Outcome;
 use villein_core::Node;
-use villein_core::member::{Member, Status};
+use villein_core::member::Member;
 use villein_core::time::{Duration, Instant};
 
 /// Agents count `-for` in whole seconds of the time of day.
 const ROUNDING: Duration = Duration::from_secs(1);
+
+/// Longest `-for` in any plan.
+const LONGEST_DRAIN: Duration = Duration::from_secs(30);
 
 /// Time after which an agent must know of a member that runs, or that it is partitioned itself.
 const NOTICE: Duration = Duration::from_secs(10);
@@ -27,12 +33,23 @@ const NOTICE: Duration = Duration::from_secs(10);
 /// Time after a partition in which members may still take each other for failed: Serf's interval of reconnection.
 const HEALING: Duration = Duration::from_secs(40);
 
+/// Longest loss of all packets after which no member takes another for failed.
+const SHORT_LOSS: Duration = Duration::from_millis(1500);
+
 #[derive(Default)]
 pub(super) struct Truth {
     /// In the order in which agents got them.
     changes: Vec<Change>,
     /// Faults of the network, each with the host that it isolates, if it does.
     partitions: Vec<(Option<HostId>, Range<Instant>)>,
+    /// The last loss of all packets. Those that follow each other closely count as one.
+    blackout: Range<Instant>,
+    /// Why each instance must get no traffic now.
+    pub(super) excluded: BTreeMap<Instance, Vec<Exclusion>>,
+    /// Hosts on which a drain has succeeded, each with a member that was not asked, and whether the command has named it.
+    pub(super) unasked: Vec<(HostId, HostId, bool)>,
+    /// State files that could not be written, and whether `status` has named them.
+    pub(super) unwritable_files: Vec<(HostId, String, bool)>,
     pub(super) events: Events,
     pub(super) instances: Instances,
     /// The hosts of the last `exec`, and its `-keep`.
@@ -48,6 +65,8 @@ struct Change {
     /// End of the drain, which is `NEVER` without `-for`; `None` for the end of a drain.
     drained_until: Option<Instant>,
     state: State,
+    /// End of its command.
+    ended: Instant,
     /// Load balancers for which its success speaks.
     proxies: Vec<HostId>,
     /// Hosts that have started from a snapshot without it.
@@ -64,6 +83,16 @@ pub(super) enum State {
     Uncertain,
 }
 
+impl State {
+    fn after(outcome: Option<&Outcome>) -> State {
+        match outcome {
+            Some(Outcome::Confirmed { .. }) => State::Confirmed,
+            Some(Outcome::Refused(_)) => State::Refused,
+            _ => State::Uncertain,
+        }
+    }
+}
+
 impl Change {
     fn new(
         conn: Option<u64>,
@@ -71,7 +100,15 @@ impl Change {
         drained_until: Option<Instant>,
         state: State,
     ) -> Change {
-        Change { conn, subject, drained_until, state, proxies: Vec::new(), excused: Vec::new() }
+        Change {
+            conn,
+            subject,
+            drained_until,
+            state,
+            ended: Instant::ORIGIN,
+            proxies: Vec::new(),
+            excused: Vec::new(),
+        }
     }
 }
 
@@ -88,14 +125,30 @@ impl Truth {
     }
 
     /// Without an outcome, the connection has broken.
-    pub(super) fn on_outcome(&mut self, conn: u64, outcome: Option<&Outcome>, proxies: Vec<HostId>) {
+    pub(super) fn on_outcome(
+        &mut self,
+        conn: u64,
+        outcome: Option<&Outcome>,
+        proxies: Vec<HostId>,
+        now: Instant,
+    ) {
         let change = self.changes.iter_mut().rfind(|change| change.conn == Some(conn)).expect("it was begun");
-        change.proxies = proxies;
-        change.state = match outcome {
-            Some(Outcome::Confirmed { .. }) => State::Confirmed,
-            Some(Outcome::Refused(_)) => State::Refused,
-            _ => State::Uncertain,
-        };
+        (change.state, change.proxies, change.ended) = (State::after(outcome), proxies, now);
+    }
+
+    /// Across a boot or a rollback, `-for` has only the time of day. If that was wrong, the drain may end early, or begin anew.
+    /// Release 0.3.0 does not even keep its length.
+    pub(super) fn on_timers_lost(&mut self, host: &SiteHost, now: Instant) {
+        for subject in Scope::ALL.map(|scope| (host.id, scope)) {
+            let is_timed =
+                |change: &Change| change.drained_until.is_some_and(|until| until != Instant::NEVER);
+            if host.history.has_stepped_clock && self.effective(subject).any(is_timed) {
+                let latest = if host.history.has_rolled_back { Instant::NEVER } else { now + LONGEST_DRAIN };
+                for until in [None, Some(latest)] {
+                    self.changes.push(Change::new(None, subject, until, State::Uncertain));
+                }
+            }
+        }
     }
 
     pub(super) fn last_state(&self) -> Option<State> {
@@ -130,7 +183,21 @@ impl Truth {
 
     /// Whether members may still disagree because of a fault of the network.
     pub(super) fn is_network_unsettled(&self, now: Instant) -> bool {
-        self.partitions.iter().any(|(_, time)| now.since(time.end) <= HEALING)
+        now <= self.settled_at()
+    }
+
+    /// Time from which no fault of the network so far has any effect.
+    pub(super) fn settled_at(&self) -> Instant {
+        self.partitions.iter().map(|(_, time)| time.end + HEALING).fold(self.blackout.end, Instant::max)
+    }
+
+    pub(super) fn on_blackout(&mut self, time: Range<Instant>) {
+        let start =
+            if time.start.since(self.blackout.end) < NOTICE / 2 { self.blackout.start } else { time.start };
+        self.blackout = start..time.end;
+        if time.end.since(start) > SHORT_LOSS {
+            self.on_partition(None, time);
+        }
     }
 
     /// An agent uses the tags in its snapshot until it hears from their host or gives it up. So it is not bound by a drain
@@ -175,28 +242,50 @@ impl Truth {
         !is_drained
     }
 
+    /// The confirmed drain of a subject, if nothing can have ended it.
+    fn drain(&self, subject: (HostId, Scope), now: Instant) -> Option<&Change> {
+        self.effective(subject).next().filter(|change| {
+            change.state == State::Confirmed
+                && change.drained_until.is_some_and(|until| until.since(now) > ROUNDING)
+        })
+    }
+
+    fn drained_since(&self, subject: (HostId, Scope), now: Instant) -> Option<Instant> {
+        Some(self.drain(subject, now)?.ended)
+    }
+
     /// The load balancers that must send the subject no traffic now.
     pub(super) fn bound_balancers(
         &self,
         subject: (HostId, Scope),
         now: Instant,
     ) -> impl Iterator<Item = &HostId> {
-        let holds = |change: &&Change| {
-            change.state == State::Confirmed
-                && change.drained_until.is_some_and(|until| until.since(now) > ROUNDING)
-        };
-        let change = self.effective(subject).next().filter(holds);
-        change
+        self.drain(subject, now)
             .into_iter()
             .flat_map(|change| change.proxies.iter().filter(|host| !change.excused.contains(host)))
     }
 }
 
 impl SiteWorld<'_> {
-    /// The load balancers for which a drain on this host speaks if it succeeds now: those that its agent takes for alive, and
-    /// those of which it has no excuse not to know.
-    pub(super) fn live_balancers(&self, host: HostId) -> Vec<HostId> {
-        let Some(own) = self.running(host) else { return Vec::new() };
+    /// Records the success of a drain whose barrier began at `since`, and returns the load balancers for which it speaks: those
+    /// that the command has not named, and those that its agent has no excuse to take for failed.
+    pub(super) fn on_confirmed(
+        &mut self,
+        host: HostId,
+        since: Instant,
+        asked: &[HostId],
+        named: &[HostId],
+    ) -> Vec<HostId> {
+        let own = &self.hosts[host.index()];
+        let is_unasked = |other: &&SiteHost| {
+            other.id != host
+                && !other.role.speaks_serf
+                && own.must_know(other, since)
+                && !asked.contains(&other.id)
+        };
+        let unasked =
+            self.hosts.iter().filter(is_unasked).map(|other| (host, other.id, named.contains(&other.id)));
+        self.env.truth.unasked.extend(unasked);
         let now = self.now;
         let is_steady =
             |host| self.working(host).is_some_and(|host| now.since(host.run.frozen_until) > NOTICE);
@@ -216,8 +305,11 @@ impl SiteWorld<'_> {
             .iter()
             .all(|fault| now.since(fault.1.end) > HEALING || knows_of_isolation(fault));
         let is_live = |proxy: &HostId| {
-            let member = own.agent.node().member(name(*proxy).as_bytes());
-            member.is_some_and(|member| member.status == Status::Alive)
+            let other = &self.hosts[proxy.index()];
+            let is_member =
+                own.must_know(other, since) || asked.contains(proxy) && !other.history.has_left_since(since);
+            *proxy == host
+                || is_member && !named.contains(proxy)
                 || has_no_excuse && is_steady(host) && is_steady(*proxy)
         };
         self.hosts.iter().filter(|host| host.role.is_proxy).map(|host| host.id).filter(is_live).collect()

@@ -104,6 +104,10 @@ pub struct Host<L> {
     pub has_power: bool,
     /// Until then every write fails.
     pub(super) full_until: Instant,
+    /// Paths that begin with this cannot be written until then.
+    pub(super) unwritable: (String, Instant),
+    /// When each other host has last sent data on a connection that this one had opened.
+    pub(super) answered: BTreeMap<HostId, Instant>,
     /// Until then operations on files take up to a second.
     pub(super) slow_until: Instant,
     pub(super) run: Run,
@@ -124,6 +128,8 @@ pub(super) struct Run {
     /// Operations on files that are not done yet, in their order, and the time at which the last one will be.
     disk_jobs: VecDeque<DiskJob>,
     pub(super) disk_idle: Instant,
+    /// The first write to an unwritable path, and its time.
+    pub(super) denied: Option<(String, Instant)>,
     /// Whether a write to the events file has failed since it was last replaced.
     has_lost_events: bool,
 }
@@ -217,6 +223,8 @@ impl<E: Environment> World<E> {
             has_power: true,
             full_until: Instant::ORIGIN,
             slow_until: Instant::ORIGIN,
+            unwritable: Default::default(),
+            answered: BTreeMap::new(),
             run: Run::default(),
             local,
         });

@@ -68,6 +68,10 @@ impl<L> Host<L> {
                 Some(present.unwrap_or_default())
             }
             FileOp::Keep(_) | FileOp::Replace { .. } if is_full => return Err(DISK_FULL),
+            FileOp::Keep(_) if now < self.unwritable.1 && path.starts_with(&self.unwritable.0) => {
+                self.run.denied.get_or_insert((path.clone(), now));
+                return Err("permission denied");
+            }
             FileOp::Keep(new) | FileOp::Replace { new, .. } => {
                 self.files.insert(path.clone(), new.0.into()).and(None)
             }

@@ -109,7 +109,12 @@ impl<E: Environment> World<E> {
                 return self.send_segment(receiver, Segment::Reset("connection reset by peer"));
             }
             _ if !self.is_open(receiver) => return,
-            Segment::Data(bytes) => return self.deliver(host, Message::Data(conn, bytes)),
+            Segment::Data(bytes) => {
+                if receiver < sender {
+                    self.hosts[host.index()].answered.insert(self.streams.ends[sender].host, self.now);
+                }
+                return self.deliver(host, Message::Data(conn, bytes));
+            }
             Segment::Accept => ConnEvent::Connected,
             Segment::Close => ConnEvent::End,
             Segment::Reset(why) => {

@@ -34,7 +34,9 @@ const labelOf = ({ service, id }) => (id === service ? service : `${service}:${i
 
 /** The service or duty that a problem is about, or else its whole subject. */
 const subjectName = ({ subject }) => subject.replace(/^service ([^:]*).*|^duty /, "$1");
-const problemsOf = (kinds, name) => problems().filter((problem) => kinds.includes(problem.kind) && subjectName(problem) === name);
+const isAbout = (problem, name) =>
+  (SERVICE_KINDS.includes(problem.kind) ? subjectName(problem).toLowerCase() === name.toLowerCase() : subjectName(problem) === name);
+const problemsOf = (kinds, name) => problems().filter((problem) => kinds.includes(problem.kind) && isAbout(problem, name));
 
 // ---- Loading ----
 
@@ -177,7 +179,9 @@ function groupLook(instances) {
 
 /** Returns the services by name, and sets `instances`, `problems` and `look` of each host. */
 function assess() {
-  const listed = groupBy(cluster.instances, ({ service }) => service);
+  // Names ignore case. Like the agent, show the spelling that is nearest to lower case.
+  const groups = [...groupBy(cluster.instances, ({ service }) => service.toLowerCase()).values()];
+  const listed = new Map(groups.map((all) => [all.reduce((name, { service }) => (service > name ? service : name), ""), all]));
   // A service without any instance is known only from its problem.
   for (const problem of problems()) {
     if (problem.kind === "unavailable" && !listed.has(subjectName(problem))) listed.set(subjectName(problem), []);

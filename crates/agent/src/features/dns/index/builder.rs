@@ -9,13 +9,12 @@
 
 use super::{ADDRESS, EMPTY, Host, Index, NODE, SERVICE};
 use crate::features::dns::name;
-use crate::model::service::endpoint::{self, Endpoint};
-use crate::model::service::{SERVICES, State};
-use crate::model::tags::{UNAVAILABLE_TAG, is_reserved};
+use crate::model::service::{Health, Instance, SERVICES, Services};
+use crate::model::tags::is_reserved;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use villein_core::internal::catalog::{Definition, Lists};
+use villein_core::internal::catalog::Definition;
 use villein_core::member::{Member, Status, Tags};
 use villein_core::time::Duration;
 
@@ -31,7 +30,7 @@ const UNNAMED: [&[u8]; 3] = [b"meta.", b"consul.", b"traefik."];
 /// An index that is being made.
 pub(super) struct Builder<'a> {
     index: Index,
-    lists: &'a Lists,
+    services: &'a Services,
     /// Places of the hosts that are in service under each name of a tag or service, nearest first.
     groups: BTreeMap<Vec<u8>, Vec<u32>>,
     /// The names of the instances with each definition. Replicas share one, and its tags are decoded once.
@@ -51,9 +50,15 @@ struct Claim {
 }
 
 impl<'a> Builder<'a> {
-    pub(super) fn new(lists: &'a Lists, knows_instances: bool) -> Builder<'a> {
+    pub(super) fn new(services: &'a Services, knows_instances: bool) -> Builder<'a> {
         let index = Index { lacks_instances: !knows_instances, ..Index::default() };
-        Builder { index, lists, groups: BTreeMap::new(), defined: BTreeMap::new(), owners: BTreeMap::new() }
+        Builder {
+            index,
+            services,
+            groups: BTreeMap::new(),
+            defined: BTreeMap::new(),
+            owners: BTreeMap::new(),
+        }
     }
 
     /// Indexes members, each with the distance to it.
@@ -104,7 +109,7 @@ impl<'a> Builder<'a> {
 
     /// Adds the member at this place of the list, and its instances. Returns the place of its entry.
     fn add_member(&mut self, place: usize, distance: Duration, mut member: Member) -> usize {
-        let offered = endpoint::outline(&member.name, &member.tags, self.lists);
+        let offered = self.services.on(&member.name).collect::<Vec<_>>();
         member.tags.remove(SERVICES.as_bytes());
         let owns =
             |label: &&[u8]| name::of([*label]).is_some_and(|name| self.owners.get(&name) == Some(&place));
@@ -115,12 +120,11 @@ impl<'a> Builder<'a> {
         if label.is_some() {
             self.index.by_ip.entry(ip).or_default().push(host);
         }
-        let is_in_service =
-            member.status == Status::Alive && !member.tags.contains_key(UNAVAILABLE_TAG.as_bytes());
+        let is_in_service = Health::of_host(member.status, &member.tags).gets_traffic();
         for (tag, value) in &member.tags {
             // A service counts instead of a tag that says the same.
-            let is_service = tag.eq_ignore_ascii_case(SERVICE)
-                && offered.iter().any(|one| value.eq_ignore_ascii_case(one.service.name.as_bytes()));
+            let is_service =
+                tag.eq_ignore_ascii_case(SERVICE) && offered.iter().any(|one| one.service().is(value));
             let Some(name) = name::of([&value[..], &tag[..]]).filter(|_| !is_service) else { continue };
             // A tag holds its name even if all its hosts are drained, or their requests would go to whoever has the alias.
             let group = self.groups.entry(name).or_default();
@@ -128,12 +132,12 @@ impl<'a> Builder<'a> {
                 group.push(host);
             }
         }
-        for one in offered.iter().filter(|one| is_in_service && one.service.state == State::Well) {
-            let own_ip = one.address.unwrap_or(ip);
+        for one in offered.iter().filter(|one| one.health.gets_traffic()) {
+            let own_ip = one.addr().ip();
             if can_be_reached(own_ip) {
                 let label = label.filter(|_| own_ip == ip).unwrap_or_default().into();
-                let host = self.add_host(Host { label, ip: own_ip, port: Some(one.service.port), distance });
-                self.add_instance(&member.name, one, host);
+                let host = self.add_host(Host { label, ip: own_ip, port: Some(one.addr().port()), distance });
+                self.add_instance(*one, host);
             }
         }
         self.index.add_entry(&[host], member.tags)
@@ -170,20 +174,13 @@ impl<'a> Builder<'a> {
             .expect("there are more labels than members")
     }
 
-    /// Puts the host of an instance of this member into the groups of its service.
-    fn add_instance(&mut self, member: &[u8], instance: &Endpoint, host: u32) {
-        let service = instance.service.name.as_bytes();
-        let listed = self.lists.get(member).map_or(&[][..], |list| list.instances());
-        let definition = listed
-            .binary_search_by(|one| one.id[..].cmp(instance.id.as_bytes()))
-            .map(|place| &listed[place].definition);
-        let names = match definition {
-            Ok(definition) if definition.service() == service => &*self
-                .defined
-                .entry(definition)
-                .or_insert_with(|| instance_names(service, &definition.tags())),
-            _ => &instance_names(service, &instance.service.tags),
-        };
+    /// Puts the host of an instance into the groups of its service.
+    fn add_instance(&mut self, instance: Instance<'a>, host: u32) {
+        let definition = instance.definition();
+        let names = &*self
+            .defined
+            .entry(definition)
+            .or_insert_with(|| instance_names(definition.service(), &definition.tags()));
         for name in names {
             match self.groups.get_mut(name) {
                 Some(group) => group.push(host),

@@ -9,10 +9,10 @@ mod builder;
 use self::builder::Builder;
 use super::name;
 use super::rotation::{self, Turn, UNKNOWN};
+use crate::model::service::Services;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::Node;
-use villein_core::internal::catalog::Lists;
 use villein_core::member::{Absence, Tags};
 use villein_core::time::Duration;
 
@@ -85,7 +85,7 @@ pub(super) struct Index {
 
 impl Index {
     /// Makes the index of the members that a node knows.
-    pub(super) fn of(node: &Node, lists: &Lists, knows_instances: bool) -> Index {
+    pub(super) fn of(node: &Node, services: &Services, knows_instances: bool) -> Index {
         let own = node.coordinate(node.name());
         let distance = |name: &[u8]| match (own, node.coordinate(name)) {
             _ if name == node.name() => Duration::ZERO,
@@ -93,7 +93,8 @@ impl Index {
             _ => UNKNOWN,
         };
         let members = node.members().map(|member| (distance(&member.name), member)).collect();
-        Builder::new(lists, knows_instances).build(members, |name| node.absence(name) == Some(Absence::Away))
+        Builder::new(services, knows_instances)
+            .build(members, |name| node.absence(name) == Some(Absence::Away))
     }
 
     /// Looks up a name below the domain. Consul's forms may end with `datacenter`. Both are names in lower case.

@@ -4,7 +4,7 @@ use super::*;
 use crate::model::service::SERVICES;
 use crate::model::service::endpoint::tests::endpoint;
 use crate::model::tags::UNAVAILABLE_TAG;
-use villein_core::internal::catalog::List;
+use villein_core::internal::catalog::{List, Lists};
 use villein_core::member::{Member, Status, Versions, WireAddr};
 
 /// A live member with this name, last part of its address, and tags.
@@ -25,9 +25,11 @@ pub(in crate::features::dns) fn index(members: impl IntoIterator<Item = Member>)
 }
 
 fn with_lists(members: impl IntoIterator<Item = Member>, lists: &Lists, knows_instances: bool) -> Index {
+    let members: Vec<Member> = members.into_iter().collect();
+    let services = Services::new(members.clone(), lists);
     let at = |(place, member)| (Duration::from_millis(place as u64), member);
     let members = members.into_iter().enumerate().map(at).collect();
-    Builder::new(lists, knows_instances).build(members, |name| name.starts_with(b"away"))
+    Builder::new(&services, knows_instances).build(members, |name| name.starts_with(b"away"))
 }
 
 /// The list of one host: instances as `endpoint` reads them, each with its tags.

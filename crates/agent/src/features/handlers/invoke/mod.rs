@@ -31,7 +31,7 @@ use crate::features::handlers::responses::{HandlerAnswers, HandlerOutput};
 use crate::features::handlers::script::Job;
 use crate::io::{ChildId, ChildStatus};
 use crate::model::contact::Contact;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use villein_core::member::Event;
 use villein_core::time::Instant;
 
@@ -46,6 +46,9 @@ pub(crate) struct Handlers {
     next_number: u64,
     answers: HandlerAnswers,
     events_file: EventsWriter,
+    /// Fingerprints of the user events in the events file of a killed agent. Its snapshot is written later than that file,
+    /// so the node may deliver them again.
+    inherited: BTreeSet<u64>,
     /// Time and end of the last run, by program, if that run has failed.
     pub(super) failures: BTreeMap<String, (Instant, String)>,
 }
@@ -61,6 +64,7 @@ impl Handlers {
             next_number: 0,
             answers: HandlerAnswers::default(),
             events_file: EventsWriter::new(seed),
+            inherited: BTreeSet::new(),
             failures: BTreeMap::new(),
         }
     }
@@ -68,9 +72,18 @@ impl Handlers {
     /// Gives an event to every handler whose filter matches it.
     pub(super) fn on_event(&mut self, event: &Event, cx: &mut Cx<'_>) {
         let wanted = self.queues_for(|filter| filter.matches(event));
-        if let Some(job) = Some(event).filter(|_| !wanted.is_empty()).and_then(Job::new) {
+        if let Some(job) = Some(event).filter(|_| !wanted.is_empty()).and_then(Job::new)
+            && !self.is_redelivered(&job, cx)
+        {
             self.begin(wanted, &job, cx);
         }
+    }
+
+    /// Only another member can bring an event back. For a lone agent, an equal one is new.
+    fn is_redelivered(&mut self, job: &Job, cx: &Cx<'_>) -> bool {
+        !self.inherited.is_empty()
+            && job.user_fingerprint().is_some_and(|print| self.inherited.remove(&print))
+            && cx.node.others_live()
     }
 
     /// Passes a partition or a reconnection to the handlers that subscribe to it.
@@ -82,11 +95,7 @@ impl Handlers {
     }
 
     /// Gives changes of services to the handlers that name them.
-    pub(super) fn on_services(
-        &mut self,
-        changes: &[crate::model::service::instance::Instance],
-        cx: &mut Cx<'_>,
-    ) {
+    pub(super) fn on_services(&mut self, changes: &[crate::model::service::Instance<'_>], cx: &mut Cx<'_>) {
         let wanted = self.queues_for(EventFilter::names_services);
         if !wanted.is_empty() {
             self.begin(wanted, &Job::of_services(crate::model::service::changes::lines(changes)), cx);

@@ -5,7 +5,7 @@
 
 use crate::config::entry::handler::Handler;
 use crate::cx::Cx;
-use crate::cx::faults::{Fault, StateFile};
+use crate::cx::faults::{FailedFile, Fault};
 use crate::features::handlers::events_file::{self, Mark, Record};
 use crate::features::handlers::script::Job;
 use crate::io::{ChildId, Process};
@@ -136,7 +136,7 @@ impl EventsWriter {
     /// Replaces the file with the records since [`begin`](EventsWriter::begin).
     pub(super) fn replace(&mut self, cx: &mut Cx<'_>) {
         // The driver reports only failures, so the fault comes back if this write fails too.
-        cx.faults.on_written(StateFile::Events);
+        cx.faults.on_written(FailedFile::Events);
         if self.records.len() > EVENTS_FILE_BYTES {
             self.on_failed("too many events are queued", cx);
             self.records = events_file::header(self.mark);
@@ -162,7 +162,7 @@ impl EventsWriter {
             let text = format!("cannot save queued handler events, so a restart would lose them: {why}");
             cx.log(Level::Warn, "agent", &text);
         }
-        cx.faults.record(Fault::WriteFailed(StateFile::Events, why.to_owned()), now);
+        cx.faults.record(Fault::WriteFailed(FailedFile::Events, why.to_owned()), now);
         self.state = State::Failed(now + EVENTS_FILE_RETRY);
         self.records.clear();
     }

@@ -28,6 +28,9 @@ impl Handlers {
             let text = "the events file is corrupt: queued handler events may have been lost";
             cx.log(Level::Warn, "agent", text);
         }
+        if heard.is_none() {
+            self.inherited = events.values().filter_map(|pending| pending.job.user_fingerprint()).collect();
+        }
         let places = self.places(&handlers);
         let (mut unanswered, mut overtaken) = (Vec::new(), Vec::new());
         let mut unwanted: BTreeMap<u64, Vec<String>> = BTreeMap::new();

@@ -11,6 +11,7 @@ use crate::config::entry::service::{ReportedState, Source};
 use crate::cx::request::RegisterError;
 use crate::features::instances::admission::{Candidate, Rejection};
 use crate::limits::{DOCKER_LISTING, DOCKER_STOPPING};
+use crate::model::drain::fingerprint;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::net::IpAddr;
@@ -219,8 +220,8 @@ impl Container {
         self.has_crashed
     }
 
-    /// Its instances, on the host with the address `own`.
-    pub(super) fn instances(&self, own: IpAddr) -> Vec<Candidate> {
+    /// Its instances, on the host with the address `own`. `id` is what Docker calls it.
+    pub(super) fn instances(&self, id: &str, own: IpAddr) -> Vec<Candidate> {
         let reject = |why| Rejection {
             subject: format!("container {}", self.name),
             error: RegisterError::Invalid,
@@ -230,8 +231,10 @@ impl Container {
             Some(_) => ReportedState::Unhealthy("the container was killed".to_owned()),
             None => self.state.clone(),
         };
-        let parse = |request: &Register| {
-            let source = Source::Container { run: self.run.clone(), state: state.clone() };
+        let parse = |(index, request): (usize, &Register)| {
+            // The labels of a container never change, so neither does the order of its instances.
+            let identity = (fingerprint(id), index);
+            let source = Source::Container { identity, run: self.run.clone(), state: state.clone() };
             let parsed = registration::parse(request, source, own);
             parsed
                 .map(|(rule, _)| rule)
@@ -241,6 +244,7 @@ impl Container {
         let all = self
             .requests
             .iter()
+            .enumerate()
             .map(parse)
             .chain(self.error.clone().or_else(unreadable).map(reject).map(Err));
         all.filter(|_| !self.is_stopped).collect()

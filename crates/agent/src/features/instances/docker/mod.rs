@@ -22,6 +22,7 @@ use super::admission::Candidate;
 use crate::config::entry::docker::DockerRule;
 use crate::cx::Cx;
 use crate::limits::{DOCKER_LISTING, DOCKER_RESPONSE, DOCKER_RETRY, DOCKER_TIMEOUT};
+use crate::model::drain::{Removal, fingerprint};
 use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -49,6 +50,8 @@ pub(crate) struct Docker {
     next_round: Instant,
     is_read: bool,
     has_changed: bool,
+    /// Removals that have not been passed on. The drain of a container whose event is missed expires by itself.
+    pub(super) removed: Vec<Removal>,
     /// Why the last listing has failed, and why the stream has, each since when.
     failures: [Option<(Instant, String)>; 2],
 }
@@ -125,8 +128,8 @@ impl Docker {
     pub(super) fn instances(&self, own: IpAddr) -> Vec<Candidate> {
         let of = |has_crashed: bool| {
             let containers =
-                self.containers.values().filter(move |container| container.has_crashed() == has_crashed);
-            containers.flat_map(move |container| container.instances(own))
+                self.containers.iter().filter(move |(_, container)| container.has_crashed() == has_crashed);
+            containers.flat_map(move |(id, container)| container.instances(id, own))
         };
         let place = |one: &Candidate| {
             one.as_ref().ok().map(|rule| (rule.endpoint.address, rule.endpoint.service.port))
@@ -223,6 +226,7 @@ impl Docker {
         {
             if event.action == "destroy" {
                 self.containers.remove(&event.actor.id);
+                self.removed.push(Removal::Container(fingerprint(&event.actor.id)));
             } else {
                 self.containers.entry(event.actor.id.clone()).or_default().on_event(&event, cx.clock.now);
             }

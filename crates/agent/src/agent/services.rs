@@ -1,0 +1,76 @@
+//! Keeps the view of services current, and gives each change of it to the parts that follow services.
+//!
+//! Invariant: whenever a part runs, the view matches the node and the catalog.
+
+use super::Agent;
+use crate::api::http::records;
+use crate::features::{files, handlers};
+use crate::io::Outbox;
+use crate::model::service::changes::Change;
+use crate::model::service::{Health, Provider};
+use crate::ops::service_events::{Audience, Update};
+use std::sync::Arc;
+use villein_core::internal::take_changed_member;
+use villein_core::member::{Member, Status};
+use villein_core::text::Text;
+
+impl Agent {
+    /// Follows an input of the node.
+    pub(super) fn follow_members(&mut self, out: &mut Outbox) {
+        while let Some((name, before)) = take_changed_member(&mut self.node) {
+            self.follow_host(&name, before, out);
+        }
+    }
+
+    /// Follows an input of the catalog.
+    pub(super) fn follow_lists(&mut self, out: &mut Outbox) {
+        for name in self.catalog.take_changed() {
+            let before = self.services.provider(&name).is_none().then(|| self.node.member(&name)).flatten();
+            self.follow_host(&name, before, out);
+        }
+    }
+
+    /// `before` is the member as it was. The view has that only if it had instances.
+    fn follow_host(&mut self, name: &Text, before: Option<Member>, out: &mut Outbox) {
+        let mut member = self.node.member(name);
+        // The node leaves for a restart, but the instances of its host stay in service, here as on all other hosts.
+        if let Some(own) = member.as_mut().filter(|_| self.is_restarting && **name == *self.node.name()) {
+            own.status = Status::Alive;
+        }
+        let now = member.map(|member| Arc::new(Provider::new(member, self.catalog.lists().get(name))));
+        let before = self
+            .services
+            .replace(name, now.as_ref())
+            .or_else(|| Some(Arc::new(Provider::new(before?, None))));
+        let change = Change::new(name, before.as_deref(), now.as_deref());
+        if change.is_bad_news() {
+            self.send(files::Input::BadNews, out);
+        }
+        self.ops.on_change(&change, self.clock);
+    }
+
+    /// Sends listeners the next `service-change` events.
+    pub(super) fn report_services(&mut self, out: &mut Outbox) {
+        if !self.ops.has_service_events() {
+            return;
+        }
+        let updates = with_cx!(self, out, |cx| self.ops.service_events.take_updates(cx));
+        let (mut events, mut for_handlers) = (Vec::new(), Vec::new());
+        for (event, audience) in updates.iter().flat_map(Update::events) {
+            if event.health == Health::Gone {
+                self.ops.departures.on_gone(event.service().0, self.clock.now);
+            }
+            events.push(event);
+            for_handlers.extend((audience == Audience::All).then_some(event));
+        }
+        if !for_handlers.is_empty() {
+            self.send(handlers::Input::Services(&for_handlers), out);
+        }
+        if !events.is_empty() {
+            with_cx!(self, out, |cx| {
+                self.rpc.watch_services(&events, cx);
+                self.http.publish(|cx| Some(records::services(&events, cx.clock)), cx);
+            });
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! The drains of this host's services and instances.
+//!
+//! The drain of a service also covers instances that appear later, so that containers can be replaced during it. That of
+//! an instance waits for it while it is absent, within [`ABSENT_DRAIN`] and [`ABSENT_DRAINS`].
+//!
+//! Invariant: otherwise a drain ends only by a request, by its timer, or because its target was deliberately removed: from
+//! the configuration, by a deregistration, or with its container.
+
+use super::saved::{Author, Origin, SavedDrain, SavedService};
+use super::timer::{Now, Timer};
+use crate::config::entry::service::{ServiceRule, Source};
+use crate::limits::{ABSENT_DRAIN, ABSENT_DRAINS};
+use crate::model::drain::{Drain, INSTANCE_MARK, Removal};
+use crate::model::service::ServiceName;
+use crate::model::service::endpoint::Endpoint;
+use std::collections::{BTreeMap, BTreeSet};
+use villein_core::time::Duration;
+
+/// Precedes the name of a service in the snapshot if its drain outlasts its instances.
+const LASTING: char = '*';
+
+/// Drains by their targets. A target is the name of a service, or [`INSTANCE_MARK`] and the ID of an instance.
+#[derive(Debug, Default)]
+pub(super) struct Drains {
+    services: BTreeMap<ServiceName, ServiceDrain>,
+    instances: BTreeMap<String, SavedDrain>,
+}
+
+#[derive(Debug, Default)]
+struct ServiceDrain {
+    saved: SavedDrain,
+    /// Whether the service has had a container or a registration.
+    is_lasting: bool,
+    /// The name as its instances spell it. Releases before 0.5 need a drain for each.
+    spellings: BTreeSet<String>,
+}
+
+/// Why a drain has ended by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Expiry {
+    TimeOver,
+    AbsentTooLong,
+    TooManyAbsent,
+}
+
+/// Whether a target means this instance.
+pub(super) fn covers(target: &str, endpoint: &Endpoint) -> bool {
+    target
+        .strip_prefix(INSTANCE_MARK)
+        .map_or(ServiceName(target).is(&endpoint.service.name), |id| id == endpoint.id)
+}
+
+impl Drains {
+    pub(super) fn restored(saved: &[SavedService]) -> Drains {
+        let mut drains = Drains::default();
+        for (target, saved) in saved.iter().filter_map(|saved| Some((&saved.name, saved.drain?))) {
+            if let Some(id) = target.strip_prefix(INSTANCE_MARK) {
+                drains.instances.insert(id.to_owned(), saved);
+                continue;
+            }
+            let name = target.trim_start_matches(LASTING);
+            let service = drains.services.entry(key(name)).or_default();
+            // An older release may have drained two spellings for different times.
+            let end = |saved: SavedDrain| saved.drain.until.unwrap_or(i64::MAX);
+            if service.spellings.is_empty() || end(saved) > end(service.saved) {
+                service.saved = saved;
+            }
+            service.is_lasting |= target.starts_with(LASTING);
+            service.spellings.insert(name.to_owned());
+        }
+        drains
+    }
+
+    /// Adds the drains to the results of checks, for the next agent.
+    pub(super) fn save(&self, saved: &mut Vec<SavedService>) {
+        for (name, drain) in self.iter().chain(self.lasting()) {
+            match saved.iter_mut().find(|saved| saved.name == name) {
+                Some(saved) => saved.drain = Some(drain),
+                None => saved.push(SavedService { name, drain: Some(drain), result: None }),
+            }
+        }
+    }
+
+    /// The drains that an older release may drop from the snapshot.
+    pub(super) fn backup(&self) -> Vec<SavedService> {
+        let all = self.of_instances().chain(self.lasting());
+        all.map(|(name, drain)| SavedService { name, drain: Some(drain), result: None }).collect()
+    }
+
+    /// Takes from a backup what the snapshot's author could not keep. Whatever else the snapshot lacks was ended there.
+    pub(super) fn recover(&mut self, backup: Drains, author: Author, configured: &[ServiceRule]) {
+        if author == Author::Current {
+            return;
+        }
+        for (id, saved) in backup.instances {
+            let is_wanted = match self.instances.get(&id) {
+                // The backup has more details of the same drain.
+                Some(known) => (known.drain, known.since) == (saved.drain, saved.since),
+                None => author == Author::Unknown || saved.absence.is_some(),
+            };
+            self.instances.extend(is_wanted.then_some((id, saved)));
+        }
+        for (name, service) in backup.services {
+            if let Some(known) = self.services.get_mut(&name) {
+                known.is_lasting = true;
+            } else if author == Author::Unknown
+                && !configured.iter().any(|rule| name.is(&rule.endpoint.service.name))
+            {
+                self.services.insert(name, service);
+            }
+        }
+    }
+
+    pub(super) fn has(&self, target: &str) -> bool {
+        match target.strip_prefix(INSTANCE_MARK) {
+            Some(id) => self.instances.contains_key(id),
+            None => !self.services.is_empty() && self.services.contains_key(&key(target)),
+        }
+    }
+
+    pub(super) fn cover(&self, endpoint: &Endpoint) -> bool {
+        self.instances.contains_key(&endpoint.id) || self.has(&endpoint.service.name)
+    }
+
+    /// Begins or changes a drain. [`follow`](Drains::follow) must come next.
+    pub(super) fn set(&mut self, target: &str, drain: Drain, now: Now) {
+        let new = SavedDrain::new(now);
+        let saved = if let Some(id) = target.strip_prefix(INSTANCE_MARK) {
+            self.instances.entry(id.to_owned()).or_insert(new)
+        } else {
+            &mut self
+                .services
+                .entry(key(target))
+                .or_insert(ServiceDrain { saved: new, ..ServiceDrain::default() })
+                .saved
+        };
+        *saved = saved.renewed(drain, now);
+    }
+
+    pub(super) fn end(&mut self, target: &str) {
+        match target.strip_prefix(INSTANCE_MARK) {
+            Some(id) => drop(self.instances.remove(id)),
+            None => drop(self.services.remove(&key(target))),
+        }
+    }
+
+    pub(super) fn on_removed(&mut self, removal: &Removal) {
+        self.instances.retain(|id, saved| match (removal, saved.origin) {
+            (Removal::Registration(removed), Origin::Other) => id != removed,
+            (Removal::Container(removed), Origin::Container((container, _))) => container != *removed,
+            _ => true,
+        });
+    }
+
+    /// Matches the drains with the instances. `complete` has the time once more than the configuration is known.
+    pub(super) fn follow<'a>(
+        &mut self,
+        rules: &(impl Iterator<Item = &'a ServiceRule> + Clone),
+        complete: Option<Now>,
+    ) {
+        self.services.retain(|name, service| {
+            let own: Vec<_> = rules.clone().filter(|rule| name.is(&rule.endpoint.service.name)).collect();
+            service.is_lasting |= own.iter().any(|rule| rule.source != Source::File);
+            if complete.is_some() && !own.is_empty() {
+                service.spellings.clear();
+            }
+            service.spellings.extend(own.iter().map(|rule| rule.endpoint.service.name.clone()));
+            service.is_lasting || !own.is_empty()
+        });
+        let follow = |(id, saved): (String, SavedDrain)| {
+            let namesake = rules.clone().find(|rule| rule.endpoint.id == id);
+            let own = match saved.origin {
+                Origin::Container(_) => rules.clone().find(|rule| origin(rule) == saved.origin),
+                Origin::File | Origin::Other => namesake,
+            };
+            if let Some(rule) = own {
+                return Some((
+                    rule.endpoint.id.clone(),
+                    SavedDrain { origin: origin(rule), absence: None, ..saved },
+                ));
+            }
+            let absence = saved.absence.or(complete.map(|now| Timer::after(ABSENT_DRAIN, now)));
+            let id = match saved.origin {
+                Origin::File => return None,
+                // It may have been renamed, so its drain waits under an ID that no instance can have.
+                Origin::Container((container, index)) if namesake.is_some() => {
+                    format!("{id}~{container:x}.{index}")
+                }
+                _ => id,
+            };
+            Some((id, SavedDrain { absence, ..saved }))
+        };
+        let mut followed: Vec<_> =
+            std::mem::take(&mut self.instances).into_iter().filter_map(follow).collect();
+        // A renamed container may meet a drain of its new ID. The later end counts.
+        followed.sort_by_key(|(_, saved)| saved.drain.until.unwrap_or(i64::MAX));
+        self.instances.extend(followed);
+    }
+
+    /// Runs all timers, and ends the drains that have expired. Returns their targets, and the time until the next one.
+    pub(super) fn expire(&mut self, now: Now) -> (Vec<(String, Expiry)>, Option<Duration>) {
+        let (mut timers, mut absent) = (Vec::new(), Vec::new());
+        for (name, service) in &mut self.services {
+            timers.extend(service.saved.advance(now).map(|left| (left, name.to_string(), Expiry::TimeOver)));
+        }
+        for (id, saved) in &mut self.instances {
+            timers.extend(saved.advance(now).map(|left| (left, target_of(id), Expiry::TimeOver)));
+            absent.extend(saved.absence.as_mut().map(|timer| (timer.advance(now), target_of(id))));
+        }
+        absent.sort();
+        let excess = absent.drain(..absent.len().saturating_sub(ABSENT_DRAINS));
+        timers.extend(excess.map(|(_, target)| (Duration::ZERO, target, Expiry::TooManyAbsent)));
+        timers.extend(absent.into_iter().map(|(left, target)| (left, target, Expiry::AbsentTooLong)));
+        let mut expired = Vec::new();
+        for (_, target, why) in timers.extract_if(.., |(left, ..)| left.is_zero()) {
+            self.end(&target);
+            expired.push((target, why));
+        }
+        (expired, timers.into_iter().map(|(left, ..)| left).min())
+    }
+
+    /// All drains by their targets, and those of services under each spelling.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (String, SavedDrain)> {
+        self.of_instances().chain(self.services.values().flat_map(ServiceDrain::spelled))
+    }
+
+    fn of_instances(&self) -> impl Iterator<Item = (String, SavedDrain)> {
+        self.instances.iter().map(|(id, saved)| (target_of(id), *saved))
+    }
+
+    fn lasting(&self) -> impl Iterator<Item = (String, SavedDrain)> {
+        let all = self.services.values().filter(|service| service.is_lasting).flat_map(ServiceDrain::spelled);
+        all.map(|(name, saved)| (format!("{LASTING}{name}"), saved))
+    }
+}
+
+impl ServiceDrain {
+    fn spelled(&self) -> impl Iterator<Item = (String, SavedDrain)> {
+        self.spellings.iter().map(|name| (name.clone(), self.saved))
+    }
+}
+
+fn target_of(id: &str) -> String {
+    format!("{INSTANCE_MARK}{id}")
+}
+
+fn key(name: &str) -> ServiceName {
+    ServiceName(name.to_owned())
+}
+
+fn origin(rule: &ServiceRule) -> Origin {
+    match rule.source {
+        Source::File => Origin::File,
+        Source::Container { identity, .. } => Origin::Container(identity),
+        Source::Registration | Source::Heartbeats(_) => Origin::Other,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,227 @@
+//! How long drains last: through absences, restarts, boots, steps of the clock and downgrades.
+
+use super::*;
+use crate::config::Settings;
+use crate::config::entry::registration;
+use crate::config::entry::service::ReportedState;
+use crate::cx::testing::{CLIENT, TestCx};
+use crate::features::health::{Health, Input};
+use crate::io::{Action, FileContents, FileOp};
+use crate::model::service::State;
+use villein_core::snapshot::Restored;
+use villein_core::time::Instant;
+use villein_rpc::internal::Register;
+
+const DB: &str = r#"{"services": [{"name": "db", "port": 1}]}"#;
+const SECOND: Duration = Duration::from_secs(1);
+
+/// What release 0.4 keeps of the snapshot's marks.
+const BY_0_4: &str = "service ~ drained; service *~ drained";
+
+/// The health feature with a disk.
+struct Host {
+    health: Health,
+    test: TestCx,
+    file: Option<Vec<u8>>,
+}
+
+impl Host {
+    fn new(json: &str) -> Host {
+        Host::start(json, "", None, ("1", 100), 10_000)
+    }
+
+    fn start(
+        json: &str,
+        stored: &str,
+        file: Option<Vec<u8>>,
+        (boot, uptime): (&str, u32),
+        today: i64,
+    ) -> Host {
+        let mut settings = Settings::of_json(json);
+        (settings.snapshot_path, settings.uptime_ahead) = (Some("snapshot".into()), Some(SECOND * uptime));
+        boot.clone_into(&mut settings.process_env.boot);
+        let restored = Restored { drained: stored.into(), ..Restored::default() };
+        let health = Health::new(&mut settings, &restored, Instant::ORIGIN);
+        let mut host = Host { health, test: TestCx::of(settings), file };
+        host.test.clock.unix_seconds = today;
+        host.give(Input::BootKnown);
+        host.give(Input::ProcessStarted);
+        host
+    }
+
+    fn rebooted(&self, json: &str) -> Host {
+        Host::start(json, &self.health.stored, self.file.clone(), ("2", 5), self.test.clock.unix_seconds)
+    }
+
+    fn give(&mut self, input: Input<'_>) {
+        let done = self.test.out.actions().count();
+        self.health.handle(input, &mut self.test.cx());
+        self.health.handle(Input::Tick, &mut self.test.cx());
+        let operation = self.test.out.actions().skip(done).find(|one| matches!(one, Action::File { .. }));
+        let Some(Action::File { id, op, .. }) = operation else { return };
+        match op {
+            FileOp::Keep(contents) => self.file = Some(contents.0.to_vec()),
+            FileOp::Remove => self.file = None,
+            _ => {}
+        }
+        self.give(Input::File(id, &Ok(self.file.clone().map(FileContents))));
+    }
+
+    fn pass(&mut self, time: Duration) {
+        self.test.clock.now = self.test.clock.now + time;
+        self.test.clock.unix_seconds += time.as_secs() as i64;
+        self.give(Input::Tick);
+    }
+
+    fn drain(&mut self, target: &str) {
+        self.give(Input::DrainService(CLIENT, &target.into(), Some(Drain::default())));
+    }
+
+    /// Discovers these instances, and returns the IDs of all that are drained.
+    fn with(&mut self, rules: &[ServiceRule]) -> String {
+        self.give(Input::Discovered(rules));
+        let drained = self.health.services.announced().filter(|one| one.service.state == State::Drained);
+        drained.map(|one| one.id).collect::<Vec<_>>().join(" ")
+    }
+}
+
+fn registered(service: &str, id: &str) -> ServiceRule {
+    let request = Register {
+        name: service.into(),
+        id: id.into(),
+        port: 80,
+        check: "none".into(),
+        ..Register::default()
+    };
+    registration::parse(&request, Source::Registration, [127, 0, 0, 1].into()).expect("it is valid").0
+}
+
+fn container(id: &str, number: u64) -> ServiceRule {
+    let source =
+        Source::Container { identity: (number, 0), run: number.to_string(), state: ReportedState::Running };
+    ServiceRule { source, ..registered("web", id) }
+}
+
+#[test]
+fn registration_drain_outlasts_absence_and_boot_but_not_deregistration() {
+    let (mut host, rules) = (Host::new("{}"), [registered("web", "a")]);
+    host.with(&rules);
+    host.drain("@a");
+    assert_eq!([host.with(&[]), host.with(&rules)], ["", "a"]);
+    let mut host = host.rebooted("{}");
+    assert_eq!([host.with(&[]), host.with(&rules), host.with(&[])], ["", "a", ""]);
+    host.give(Input::Removed(&Removal::Registration("a".to_owned())));
+    assert_eq!((&*host.with(&rules), host.file), ("", None));
+}
+
+#[test]
+fn container_drain_stays_with_its_container_until_that_is_removed() {
+    let mut host = Host::new("{}");
+    host.with(&[container("a", 1)]);
+    host.drain("@a");
+    assert_eq!([host.with(&[]), host.with(&[container("a", 1)])], ["", "a"]);
+    assert_eq!(host.with(&[container("a", 2)]), "");
+    let mut host = host.rebooted("{}");
+    assert_eq!(host.with(&[container("a", 2), container("old", 1)]), "old");
+    host.with(&[]);
+    host.give(Input::Removed(&Removal::Container(1)));
+    assert_eq!(host.file, None);
+}
+
+#[test]
+fn configured_drain_ends_with_its_entry() {
+    for target in ["db", "@db"] {
+        let mut host = Host::new(DB);
+        host.drain(target);
+        assert_eq!(host.rebooted(DB).with(&[]), "db");
+        let mut host = host.rebooted("{}");
+        host.with(&[]);
+        assert_eq!(host.rebooted(DB).with(&[]), "");
+    }
+}
+
+#[test]
+fn absent_drain_expires_in_time_despite_a_boot() {
+    for (rest, drained) in [(ABSENT_DRAIN / 3, "a"), (ABSENT_DRAIN / 2, "")] {
+        let (mut host, rules) = (Host::new("{}"), [registered("web", "a")]);
+        host.with(&rules);
+        host.drain("@a");
+        host.pass(ABSENT_DRAIN);
+        host.with(&[]);
+        host.pass(ABSENT_DRAIN / 2);
+        let mut host = host.rebooted("{}");
+        host.with(&[]);
+        host.pass(rest);
+        assert_eq!(host.with(&rules), drained);
+    }
+}
+
+#[test]
+fn absent_drains_over_the_limit_lose_the_oldest() {
+    let (mut drains, mut test) = (Drains::default(), Host::new("{}").test);
+    for id in (0..=ABSENT_DRAINS).rev() {
+        test.advance(SECOND);
+        drains.set(&format!("@{id}"), Drain::default(), Now::of(&test.cx()));
+        drains.follow(&[].iter(), Some(Now::of(&test.cx())));
+    }
+    assert_eq!(drains.expire(Now::of(&test.cx())).0, [(format!("@{ABSENT_DRAINS}"), Expiry::TooManyAbsent)]);
+    assert_eq!(drains.iter().count(), ABSENT_DRAINS);
+}
+
+#[test]
+fn timed_drain_ignores_clock_steps_also_across_a_restart() {
+    for step in [3600, -3600] {
+        let (mut host, drain) = (Host::new(DB), Some(Drain { until: Some(10_600) }));
+        host.give(Input::DrainHost(CLIENT, drain));
+        host.give(Input::DrainService(CLIENT, &"db".into(), drain));
+        assert!(!host.health.report().has_clock_stepped(host.test.clock));
+        host.test.clock.unix_seconds += step;
+        assert!(host.health.report().has_clock_stepped(host.test.clock));
+        host.pass(SECOND * 100);
+        assert_eq!(Drain::read(&host.health.stored), Some(Drain { until: Some(10_600 + step) }));
+
+        let mut host = Host::start(DB, &host.health.stored, None, ("1", 300), 10_200 + 2 * step);
+        host.pass(SECOND * 399);
+        assert_eq!((&*host.with(&[]), host.health.report().is_in_service()), ("db", false));
+        host.pass(SECOND);
+        assert_eq!((&*host.with(&[]), host.health.report().is_in_service()), ("", true));
+    }
+}
+
+#[test]
+fn service_drain_covers_and_stores_every_spelling() {
+    let (mut host, rules) = (Host::new(DB), [registered("Db", "a"), registered("web", "A")]);
+    host.with(&rules);
+    host.drain("DB");
+    assert_eq!(host.with(&rules), "db a");
+    for part in ["service db drained", "service Db drained", "service *Db drained"] {
+        assert!(host.health.stored.contains(part), "{}", host.health.stored);
+    }
+    let mut host = host.rebooted(DB);
+    assert_eq!(host.with(&rules), "db a");
+    host.give(Input::DrainService(CLIENT, &"dB".into(), None));
+    host.drain("@A");
+    assert_eq!(host.with(&rules), "A", "IDs keep their case");
+}
+
+#[test]
+fn backup_restores_only_what_the_older_release_could_not_keep() {
+    let rules =
+        [("web", "a"), ("api", "b"), ("db", "c"), ("web", "absent")].map(|(name, id)| registered(name, id));
+    let mut host = Host::new(DB);
+    host.with(&rules);
+    for target in ["@a", "api", "db", "@absent"] {
+        host.drain(target);
+    }
+    host.with(&rules[..3]);
+    for (stored, drained) in [
+        ("", "a b absent"),
+        ("service db drained", "db a b c absent"),
+        (BY_0_4, "absent"),
+        (&format!("service @c drained; {BY_0_4}"), "c absent"),
+        (&format!("{BY_0_4}; drains complete"), ""),
+    ] {
+        let mut upgraded = Host::start(DB, stored, host.file.clone(), ("1", 200), 10_100);
+        assert_eq!(upgraded.with(&rules), drained, "{stored}");
+    }
+}

@@ -1,0 +1,21 @@
+//! Bounds for the failed hosts and vanished services that agents remember and share.
+
+use villein_core::time::Duration;
+
+/// Shortest time between two writes of `SNAPSHOT.departures`. A deployment removes many instances in a row.
+pub(crate) const DEPARTURES_WRITE_PAUSE: Duration = Duration::from_secs(10);
+
+/// Failed hosts that one agent reports to another, and removed hosts that it remembers. The newest are kept.
+pub(crate) const OUTAGE_HOSTS: usize = 1024;
+
+/// Bytes of the name of such a host, as in DNS.
+pub(crate) const OUTAGE_HOST_NAME: usize = 255;
+
+/// Instances on all those failed hosts together. With the two limits above, the lists fit in one message of a call.
+pub(crate) const OUTAGE_SERVICES: usize = 4096;
+
+/// Agents from which `status` fetches each kind of list. The longest lists usually contain the shorter ones.
+pub(crate) const OUTAGE_WITNESSES: usize = 8;
+
+/// Longest time out of contact after which the departures that an agent notices still count as new. A restart fits in it.
+pub(crate) const CONTACT_GAP: Duration = Duration::from_mins(1);

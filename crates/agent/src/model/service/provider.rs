@@ -1,0 +1,136 @@
+//! A host with its instances, from both places in which they travel: its tag, and its list in the catalog.
+//!
+//! The tag carries one instance of each service from the configuration, without an ID or an address. The catalog carries
+//! all others. Invariant: an instance that is in both appears once, as the catalog has it.
+
+use super::endpoint::{self, Endpoint};
+use super::{Health, Instance, SERVICES, ServiceName};
+use std::sync::Arc;
+use villein_core::internal::catalog::{self, List};
+use villein_core::member::Member;
+use villein_core::text::Text;
+
+/// One state of a host. It shares its list with the catalog.
+#[derive(Debug)]
+pub struct Provider {
+    pub(crate) member: Member,
+    pub(crate) health: Health,
+    /// The entries of the tag that the list lacks.
+    tagged: Box<[catalog::Instance]>,
+    list: Option<Arc<List>>,
+}
+
+impl Provider {
+    pub(crate) fn new(member: Member, list: Option<&Arc<List>>) -> Provider {
+        let list = list.filter(|list| !list.instances().is_empty()).cloned();
+        let tagged = tagged(&member).filter(|entry| listed_as(entry, list.as_deref()).is_none()).collect();
+        Provider { health: Health::of_host(member.status, &member.tags), member, tagged, list }
+    }
+
+    /// What the tag alone says. The list contributes only IDs, so that no instance changes its identity later.
+    #[must_use]
+    pub fn without_list(&self) -> Provider {
+        let identify = |entry: catalog::Instance| match listed_as(&entry, self.list.as_deref()) {
+            Some(listed) => catalog::Instance { id: listed.id.clone(), ..entry },
+            None => entry,
+        };
+        let tagged = tagged(&self.member).map(identify).collect();
+        Provider { member: self.member.clone(), health: self.health, tagged, list: None }
+    }
+
+    /// Its instances. A host that has left has none.
+    pub fn instances(&self) -> impl Iterator<Item = Instance<'_>> {
+        self.announced().take_while(|_| self.health != Health::Gone)
+    }
+
+    /// Its instances of one service.
+    pub(crate) fn of<'a>(&'a self, service: &[u8]) -> impl Iterator<Item = Instance<'a>> {
+        self.instances().filter(move |one| one.service().is(service))
+    }
+
+    /// The instances that it has announced last, even if it has left since.
+    pub(crate) fn announced(&self) -> impl Iterator<Item = Instance<'_>> {
+        let listed = self.list.iter().flat_map(|list| list.instances());
+        self.tagged.iter().chain(listed).filter_map(|entry| Instance::new(self, entry))
+    }
+
+    /// The number of its entries, valid or not.
+    pub(crate) fn len(&self) -> usize {
+        self.tagged.len() + self.list.as_ref().map_or(0, |list| list.instances().len())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Its list, for the file that stores it.
+    pub(crate) fn list(&self) -> Option<&Arc<List>> {
+        self.list.as_ref()
+    }
+
+    /// Its tag, for the file that stores it.
+    pub(crate) fn tag(&self) -> Option<&Text> {
+        self.member.tags.get(SERVICES.as_bytes())
+    }
+
+    pub(super) fn is_from_tag(&self, entry: &catalog::Instance) -> bool {
+        self.tagged.contains(entry)
+    }
+}
+
+fn tagged(member: &Member) -> impl Iterator<Item = catalog::Instance> {
+    super::of(&member.tags).into_iter().map(|service| Endpoint::from(service).listed())
+}
+
+/// The entry of the list that is the same instance as this entry of the tag.
+fn listed_as<'a>(tagged: &catalog::Instance, list: Option<&'a List>) -> Option<&'a catalog::Instance> {
+    list?.instances().iter().find(|listed| {
+        (listed.id == tagged.id || listed.address.is_none() && listed.port == tagged.port)
+            && endpoint::valid_service(listed).is_some_and(|name| ServiceName(name).is(&tagged.id))
+    })
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use villein_core::member::{Status, Versions, WireAddr};
+
+    /// The live host `h` with this tag, and with a list as [`endpoint::tests::lists`] reads it.
+    pub(crate) fn provider(tag: &str, listed: &str) -> Provider {
+        let member = Member {
+            name: "h".into(),
+            addr: WireAddr::from_ip([10, 0, 0, 1].into()),
+            port: 7946,
+            tags: [(SERVICES.into(), tag.into())].into(),
+            status: Status::Alive,
+            versions: Versions::ours(5),
+        };
+        Provider::new(member, endpoint::tests::lists(&[("h", listed)]).get(b"h"))
+    }
+
+    pub(crate) fn shown<'a>(all: impl IntoIterator<Item = Instance<'a>>) -> String {
+        let all = all.into_iter().map(|one| format!("{} {}", one.label(), one.health.word()));
+        all.collect::<Vec<_>>().join(", ")
+    }
+
+    #[test]
+    fn instance_in_tag_and_catalog_counts_once() {
+        for (listed, expected) in [
+            ("!web:a:80", "web:a unhealthy"),
+            ("!Web:a:80", "Web:a unhealthy"),
+            ("!web:web:81", "web unhealthy"),
+            ("!web:a:81", "web healthy, web:a unhealthy"),
+            ("!web:a:80:10.0.0.9", "web healthy, web:a unhealthy"),
+            ("!db:a:80", "web healthy, db:a unhealthy"),
+            ("+w_b:a:1 +web:a/b:2 +web:c:0 *web:d:3", "web healthy, web:d starting"),
+        ] {
+            assert_eq!(shown(provider("+web:80", listed).instances()), expected);
+        }
+    }
+
+    #[test]
+    fn provider_without_list_keeps_ids_and_the_states_of_the_tag() {
+        let host = provider("!web:80;+db:1", "+web:a:80 +web:b:81").without_list();
+        assert_eq!(shown(host.instances()), "web:a unhealthy, db healthy");
+    }
+}

@@ -1,0 +1,157 @@
+//! What listeners know of services, and the `service-change` events that bring them up to date with the view.
+//!
+//! A new agent reports every instance once, and those that have gone since its predecessor reported them. `SNAPSHOT.members`
+//! and `SNAPSHOT.catalog` store what that was. Until the view is ready, only the tags of members that have responded count.
+//!
+//! Invariant: applying the events of all runs in order yields the instances of the view.
+
+use crate::cx::Cx;
+use crate::limits::CATALOG_REPORTED;
+use crate::model::service::changes::Change;
+use crate::model::service::{Instance, Provider, Services};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use villein_core::text::Text;
+
+#[derive(Debug, Default)]
+pub(crate) struct ServiceEvents {
+    /// The hosts as this run has last reported them. At rest, these are the view's own.
+    reported: Services,
+    /// What earlier runs have reported of each host, by the files that store it.
+    inherited: BTreeMap<Text, Vec<(Provider, Audience)>>,
+    /// The hosts that may differ from that.
+    backlog: BTreeSet<Text>,
+    /// Whether the view has been ready at some time. A later partition does not stop events.
+    is_ready: bool,
+    pub(super) unsaved: Unsaved,
+}
+
+/// Which parts of [`ServiceEvents::known`] have changed since their files last asked.
+#[derive(Debug, Default)]
+pub(super) struct Unsaved {
+    pub(super) tags: bool,
+    pub(super) lists: bool,
+}
+
+/// The listeners that an event is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    All,
+    /// The clients of streams, which may have read the members of the snapshot.
+    Streams,
+}
+
+/// The states of one host between which listeners get events.
+#[derive(Debug)]
+pub(crate) struct Update {
+    name: Text,
+    inherited: Vec<(Provider, Audience)>,
+    before: Option<Arc<Provider>>,
+    now: Option<Arc<Provider>>,
+}
+
+impl ServiceEvents {
+    pub(super) fn inherit(&mut self, host: Provider, audience: Audience) {
+        if !host.is_empty() {
+            self.backlog.insert(host.member.name.clone());
+            let all = self.inherited.entry(host.member.name.clone()).or_default();
+            all.push((host, audience));
+            // An instance that is gone is reported from the first that has it, and only a list has its ID.
+            all.sort_by_key(|(host, audience)| (host.list().is_none(), *audience != Audience::All));
+        }
+    }
+
+    pub(super) fn on_change(&mut self, change: &Change<'_>) {
+        let has_instances = [change.before, change.now].into_iter().flatten().any(|host| !host.is_empty());
+        if has_instances || self.inherited.contains_key(change.name) {
+            self.backlog.insert(change.name.clone());
+        }
+    }
+
+    #[inline]
+    pub(crate) fn on_ready(&mut self, services: &Services) {
+        if !std::mem::replace(&mut self.is_ready, true) {
+            let hosts = services.providers().map(|host| &host.member.name);
+            self.backlog.extend(hosts.chain(self.inherited.keys()).cloned());
+        }
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.is_ready
+    }
+
+    pub(super) fn has_backlog(&self) -> bool {
+        !self.backlog.is_empty()
+    }
+
+    /// The hosts as listeners know them. Of each host, at most one has a list.
+    pub(super) fn known(&self) -> impl Iterator<Item = &Provider> {
+        let inherited = self.inherited.values().flatten().filter(|(_, audience)| *audience == Audience::All);
+        inherited.map(|(host, _)| host).chain(self.reported.providers().map(|host| &**host))
+    }
+
+    /// Takes as much of the backlog as one turn may report.
+    pub(crate) fn take_updates(&mut self, cx: &Cx<'_>) -> Vec<Update> {
+        let (mut updates, mut work) = (Vec::new(), 0);
+        while work < CATALOG_REPORTED
+            && let Some(name) = self.backlog.pop_first()
+        {
+            if self.is_ready || self.has_responded(&name, cx) {
+                let update = self.update(name, cx);
+                work += 1 + update.old().chain(update.now.as_deref()).map(Provider::len).sum::<usize>();
+                self.unsaved.tags |= update.changes(Provider::tag);
+                self.unsaved.lists |= update.changes(Provider::list);
+                updates.push(update);
+            }
+        }
+        updates
+    }
+
+    /// Whether this run knows more of a member than the snapshot does.
+    fn has_responded(&self, name: &Text, cx: &Cx<'_>) -> bool {
+        self.reported.provider(name).is_some()
+            || !cx.node.awaits(name) && cx.node.member(name).is_some_and(|member| member.status.is_here())
+    }
+
+    fn update(&mut self, name: Text, cx: &Cx<'_>) -> Update {
+        let mut now = cx.services.provider(&name).filter(|host| host.instances().next().is_some()).cloned();
+        let mut inherited = self.inherited.remove(&name).unwrap_or_default();
+        if !self.is_ready {
+            now = now.map(|host| Arc::new(host.without_list()));
+            self.inherited
+                .insert(name.clone(), inherited.extract_if(.., |(host, _)| host.list().is_some()).collect());
+        }
+        Update { before: self.reported.replace(&name, now.as_ref()), name, inherited, now }
+    }
+}
+
+impl Update {
+    /// Its events, in order.
+    pub(crate) fn events(&self) -> Vec<(Instance<'_>, Audience)> {
+        let mut events: Vec<(Instance<'_>, Audience)> = Vec::new();
+        for (host, audience) in &self.inherited {
+            for gone in Change::new(&self.name, Some(host), self.now.as_deref()).gone() {
+                // What this run has reported at that place has replaced it.
+                let reported = self.before.iter().flat_map(|host| host.instances());
+                if !events.iter().map(|(earlier, _)| *earlier).chain(reported).any(|other| other.is_at(gone))
+                {
+                    events.push((gone, *audience));
+                }
+            }
+        }
+        let change = Change::new(&self.name, self.before.as_deref(), self.now.as_deref());
+        events.extend(change.events().map(|event| (event, Audience::All)));
+        events
+    }
+
+    fn old(&self) -> impl Iterator<Item = &Provider> {
+        let inherited = self.inherited.iter().filter(|(_, audience)| *audience == Audience::All);
+        inherited.map(|(host, _)| host).chain(self.before.as_deref())
+    }
+
+    /// Whether a file that stores this part of the host, and its address, is outdated.
+    fn changes<T: PartialEq>(&self, part: fn(&Provider) -> Option<&T>) -> bool {
+        let stored = |host| part(host).map(|part| (part, host.member.addr.ip()));
+        self.old().find_map(stored) != self.now.as_deref().and_then(stored)
+    }
+}

@@ -1,0 +1,270 @@
+//! Remembers what the member list no longer shows: services that have lost an instance, and hosts that were removed.
+//!
+//! Both are kept in `SNAPSHOT.departures`. Invariant: a restart neither clears an entry nor renews it.
+
+use crate::cx::Cx;
+use crate::cx::faults::Fault;
+use crate::cx::state_file::{Outcome, StateFile};
+use crate::io::{FileContents, FileId};
+use crate::limits::{CONTACT_GAP, DEPARTURES_WRITE_PAUSE, OUTAGE_HOSTS, SERVICE_MISSED, SERVICES_MISSED};
+use crate::model::moment::Moment;
+use crate::model::outages::{Outages, Removal};
+use crate::model::service::ServiceName;
+use crate::ops::Input;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use villein_core::internal::catalog::Size;
+use villein_core::member::{Event, MemberEventKind, Status};
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+use villein_core::wire::native;
+
+/// First bytes of the file. A [`Saved`] follows in postcard.
+const MAGIC: &[u8] = b"villein departures 1\n";
+
+#[derive(Debug, Default)]
+pub(crate) struct Departures {
+    /// When each service has last lost an instance.
+    services: BTreeMap<ServiceName, Moment>,
+    /// When each host was removed or, with `true`, has returned after that.
+    hosts: BTreeMap<Text, (Moment, bool)>,
+    /// When this agent will have been in contact with its cluster for [`SERVICE_MISSED`], apart from short gaps.
+    established_at: Instant,
+    /// The start of the present gap.
+    out_of_contact: Option<Moment>,
+    is_in_minority: bool,
+    /// Whether the file of the previous run has been read. Nothing is written before that.
+    is_read: bool,
+    is_unsaved: bool,
+    next_write: Instant,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Saved {
+    unix_seconds: i64,
+    is_established: bool,
+    /// Without the failed hosts, which are in the snapshot.
+    outages: Outages,
+}
+
+impl Departures {
+    #[inline]
+    pub(crate) fn handle(&mut self, input: Input, cx: &mut Cx<'_>) {
+        if cx.stale.is_some() || self.is_in_minority {
+            self.out_of_contact.get_or_insert(cx.clock.now.into());
+        } else if self.out_of_contact.take().is_some_and(|since| since.age(cx.clock.now) > CONTACT_GAP) {
+            self.established_at = cx.clock.now + SERVICE_MISSED;
+        }
+        match input {
+            Input::Restore => {
+                self.established_at = cx.clock.now + SERVICE_MISSED;
+                StateFile::Departures.open(cx.settings.catalog_room != Size::default(), cx);
+            }
+            Input::Tick if self.deadline().is_some_and(|due| due <= cx.clock.now) => self.save(cx),
+            // The next run measures its downtime from the time in the file.
+            Input::Exit if self.is_read => self.save(cx),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        (self.is_unsaved && self.is_read).then_some(self.next_write)
+    }
+
+    /// Records that an instance of this service has gone.
+    pub(crate) fn on_gone(&mut self, service: &str, now: Instant) {
+        self.services.insert(ServiceName(service.to_owned()), now.into());
+        keep_newest(&mut self.services, SERVICES_MISSED);
+        self.is_unsaved = true;
+    }
+
+    pub(crate) fn on_event(&mut self, event: &Event, cx: &Cx<'_>) {
+        let Event::Members { kind, members } = event else { return };
+        if *kind == MemberEventKind::Update {
+            return;
+        }
+        self.is_in_minority = cx.node.stats().failed >= cx.node.live_nodes();
+        for name in members.iter().map(|member| &member.name) {
+            let is_member = is_member(name, cx);
+            if self.hosts.get(name).is_none_or(|(_, has_returned)| *has_returned) != is_member {
+                self.hosts.insert(name.clone(), (cx.clock.now.into(), is_member));
+                self.is_unsaved = true;
+            }
+        }
+        keep_newest(&mut self.hosts, OUTAGE_HOSTS);
+    }
+
+    pub(crate) fn on_file(
+        &mut self,
+        id: FileId,
+        result: &Result<Option<FileContents>, &str>,
+        cx: &mut Cx<'_>,
+    ) {
+        let Some(Outcome::Read(file)) = StateFile::Departures.on_file(id, result, cx) else { return };
+        self.is_read = true;
+        let Some(Saved { unix_seconds: written, is_established, outages: saved }) = file.and_then(decode)
+        else {
+            return;
+        };
+        // A clock that was set back must not move entries into the future.
+        let downtime = u64::try_from(cx.clock.unix_seconds.saturating_sub(written)).unwrap_or(0);
+        let moment = |age: u32| Moment::before(cx.clock.now, Duration::from_secs(downtime + u64::from(age)));
+        if is_established && written <= cx.clock.unix_seconds {
+            (self.established_at, self.out_of_contact) = (cx.clock.now, Some(moment(0)));
+        }
+        for (name, age) in saved.departed {
+            self.services.entry(ServiceName(name)).or_insert(moment(age));
+        }
+        for Removal { name, age, is_undone } in saved.removals {
+            // A return that this run has seen already is newer than the file.
+            let is_back = !is_undone
+                && is_member(&name, cx)
+                && cx.node.gone_for(&name).is_none()
+                && !cx.node.awaits(&name);
+            self.hosts.entry(name).or_insert(if is_back {
+                (cx.clock.now.into(), true)
+            } else {
+                (moment(age), is_undone)
+            });
+        }
+    }
+
+    /// The services that have lost an instance recently, each with the time since then.
+    pub(super) fn services(&self, now: Instant) -> impl Iterator<Item = (&str, Duration)> {
+        let ages = self.services.iter().map(move |(name, at)| (&*name.0, at.age(now)));
+        ages.filter(|(_, age)| *age < SERVICE_MISSED)
+    }
+
+    /// The entries that still count. A removal does for as long as other agents keep a failed member.
+    pub(super) fn current(&self, cx: &Cx<'_>) -> Outages {
+        let now = cx.clock.now;
+        let hosts = self.hosts.iter().filter(|(_, (at, _))| at.age(now) < cx.settings.node.reconnect_timeout);
+        Outages {
+            failed: Vec::new(),
+            departed: self.services(now).map(|(name, age)| (name.to_owned(), seconds(age))).collect(),
+            removals: hosts
+                .map(|(name, &(at, is_undone))| Removal {
+                    name: name.clone(),
+                    age: seconds(at.age(now)),
+                    is_undone,
+                })
+                .collect(),
+        }
+    }
+
+    /// Whether this agent has seen all recent departures as they happened. After a downtime, a partition or a stall, it
+    /// cannot tell a new one from one that is hours old.
+    pub(super) fn is_established(&self, cx: &Cx<'_>) -> bool {
+        self.established_at <= cx.clock.now
+            && self.out_of_contact.is_none_or(|since| since.age(cx.clock.now) <= CONTACT_GAP)
+            && !cx.faults.recent(cx.clock.now).any(|(_, fault)| matches!(fault, Fault::Stalled(_)))
+    }
+
+    fn save(&mut self, cx: &mut Cx<'_>) {
+        (self.is_unsaved, self.next_write) = (false, cx.clock.now + DEPARTURES_WRITE_PAUSE);
+        let (outages, is_established) = (self.current(cx), self.is_established(cx));
+        if outages == Outages::default() && !is_established {
+            StateFile::Departures.remove(cx);
+        } else {
+            StateFile::Departures
+                .write(encode(&Saved { unix_seconds: cx.clock.unix_seconds, is_established, outages }), cx);
+        }
+    }
+}
+
+/// Whether a host belongs to the cluster as this agent sees it. One that has shut down and is expected back does.
+pub(super) fn is_member(name: &[u8], cx: &Cx<'_>) -> bool {
+    cx.node
+        .member(name)
+        .is_some_and(|member| member.status != Status::Left || cx.node.absence(name).is_some())
+}
+
+pub(super) fn seconds(age: Duration) -> u32 {
+    u32::try_from(age.as_secs()).unwrap_or(u32::MAX)
+}
+
+/// Trims a map that is over its limit. It frees an eighth, so that a burst does not sort the map for every entry.
+fn keep_newest<K: Ord, V: Ord>(map: &mut BTreeMap<K, V>, limit: usize) {
+    if map.len() > limit {
+        let mut entries = Vec::from_iter(std::mem::take(map));
+        entries.sort_by(|(_, one), (_, other)| other.cmp(one));
+        map.extend(entries.into_iter().take(limit - limit / 8));
+    }
+}
+
+fn encode(saved: &Saved) -> Vec<u8> {
+    let mut file = MAGIC.to_vec();
+    native::append(saved, &mut file);
+    file
+}
+
+fn decode(file: &[u8]) -> Option<Saved> {
+    let saved: Saved = postcard::from_bytes(file.strip_prefix(MAGIC)?).ok()?;
+    Some(Saved { outages: saved.outages.bounded(), ..saved })
+}
+
+/// Decodes a file and encodes it again, for the fuzzer. `None` if the file is damaged.
+pub fn rewrite(file: &[u8]) -> Option<Vec<u8>> {
+    decode(file).as_ref().map(encode)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cx::ids::FileOwner;
+    use crate::cx::testing::{TestCx, config};
+    use proptest::prelude::*;
+
+    fn file_of(unix_seconds: i64, outages: &Outages) -> Vec<u8> {
+        encode(&Saved { unix_seconds, is_established: true, outages: outages.clone() })
+    }
+
+    /// What an agent makes of this file at the time of day 0.
+    fn restored(file: Vec<u8>) -> Outages {
+        let (mut departures, mut test) = (Departures::default(), TestCx::new(config()));
+        test.settings.snapshot_path = Some("snapshot".into());
+        departures.handle(Input::Restore, &mut test.cx());
+        departures.on_file(FileOwner::Departures.id(0), &Ok(Some(FileContents(file))), &mut test.cx());
+        departures.current(&test.cx())
+    }
+
+    #[test]
+    fn downtime_ages_a_departure_unless_the_clock_went_back() {
+        let saved = Outages { departed: vec![("web".to_owned(), 100)], ..Outages::default() };
+        for (written, age) in [(-60, Some(160)), (3600, Some(100)), (-500, None), (i64::MIN, None)] {
+            assert_eq!(restored(file_of(written, &saved)).departed.pop().map(|(_, age)| age), age);
+        }
+    }
+
+    #[test]
+    fn too_many_departures_displace_the_oldest() {
+        let (mut departures, mut now) = (Departures::default(), Instant::ORIGIN);
+        for number in 0..=SERVICES_MISSED {
+            now = now + Duration::from_millis(1);
+            departures.on_gone(&number.to_string(), now);
+        }
+        let has = |number: usize| departures.services(now).any(|(name, _)| name == number.to_string());
+        assert_eq!((has(0), has(SERVICES_MISSED)), (false, true));
+    }
+
+    proptest! {
+        #[test]
+        fn damaged_file_is_refused_or_bounded(
+            entries in prop::collection::btree_map("[a-z]{2,5}", (0..600_u32, any::<bool>()), 0..5),
+            damage in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 0..3),
+        ) {
+            let mut saved = Outages::default();
+            for (name, (age, is_undone)) in entries {
+                saved.removals.push(Removal { name: name.as_str().into(), age, is_undone });
+                saved.departed.push((name, age));
+            }
+            let mut file = file_of(0, &saved);
+            for (index, byte) in &damage {
+                *index.get_mut(&mut file) = *byte;
+            }
+            let once = rewrite(&file);
+            prop_assert_eq!(once.as_deref().and_then(rewrite), once);
+            prop_assert!(restored(file) == saved || !damage.is_empty());
+        }
+    }
+}

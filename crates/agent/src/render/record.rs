@@ -1,0 +1,32 @@
+//! An instance as the member record that formats, templates and their filters take.
+//!
+//! The released records have no field for the identity of an instance, so inside `render` a reserved tag carries it.
+
+use crate::model::records::octets;
+use crate::model::service::endpoint::Endpoint;
+use crate::model::tags::INSTANCE_TAG;
+use villein_core::member::Tags;
+use villein_rpc::response::Member;
+
+/// The member with the address, port, tags and identity of one of its instances.
+pub(super) fn of(endpoint: &Endpoint, member: &Member) -> Member {
+    let mut record = endpoint.service.on(member);
+    set_identity(&mut record.tags, &endpoint.service.name, &endpoint.id);
+    if let Some(ip) = endpoint.address {
+        record.addr = octets(ip);
+    }
+    record
+}
+
+/// Service and ID of the instance that has these tags.
+pub(super) fn identity(tags: &Tags) -> Option<(&str, &str)> {
+    str::from_utf8(tags.get(INSTANCE_TAG.as_bytes())?).ok()?.split_once(':')
+}
+
+pub(super) fn set_identity(tags: &mut Tags, service: &str, id: &str) {
+    tags.insert(INSTANCE_TAG.into(), format!("{service}:{id}").into());
+}
+
+pub(crate) fn is_identity(tag: &[u8]) -> bool {
+    tag == INSTANCE_TAG.as_bytes()
+}

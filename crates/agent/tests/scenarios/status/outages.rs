@@ -1,0 +1,196 @@
+//! Outages that an agent has not seen in its present run: `status` learns them from its disk or from other agents.
+
+use super::states::{CLIENT, SECOND, kill, send};
+use super::{ask_at, fits, summary};
+use crate::lab::cluster::Cluster;
+use serde_json::json;
+use std::collections::BTreeMap;
+use villein_agent::internal::io::Input;
+use villein_agent::io::Signal;
+use villein_rpc::Request;
+use villein_rpc::request::{Doctor, ForceLeave, StatusOf};
+use villein_rpc::response::Finding;
+
+/// The only host of the service `db`, and a host that joins later.
+const DB: u8 = 4;
+const NEW: u8 = 5;
+
+const HEALTHY: &str = "Nothing is wrong. All … hosts are alive.";
+const FAILED: &str = "2 critical problems. … hosts are alive.\ndb | no healthy instance: 1 failed\nh4 | failed … ago: reported by h…";
+const VANISHED: &str =
+    "1 critical problem. All … hosts are alive.\ndb | no instance: the last one disappeared … ago";
+
+/// Hosts by number, whose disks outlive their agents.
+struct Site {
+    cluster: Cluster,
+    agents: BTreeMap<u8, usize>,
+}
+
+impl Site {
+    fn new() -> Site {
+        let mut site = Site { cluster: Cluster::new([]), agents: BTreeMap::new() };
+        for host in 1..=DB {
+            site.start(host);
+        }
+        site
+    }
+
+    fn start(&mut self, host: u8) {
+        self.start_with(host, (host == DB).then_some("db"));
+    }
+
+    fn start_with(&mut self, host: u8, service: Option<&str>) {
+        let config = json!({
+            "node_name": format!("h{host}"), "snapshot_path": "/state/snapshot", "rejoin_after_leave": true,
+            "retry_join": ["127.0.0.1", "127.0.0.2"], "retry_interval": "1s", "event_handlers": ["service-change=true"],
+            "services": Vec::from_iter(service.map(|name| json!({"name": name, "port": 5432, "check": "true"}))),
+        });
+        let at = self.cluster.add_configured(host, &config, self.agents.get(&host).copied());
+        self.agents.insert(host, at);
+        self.cluster.begin(at);
+        self.cluster.local_client(at, CLIENT);
+        self.pass(5);
+    }
+
+    fn pass(&mut self, seconds: u32) {
+        self.cluster.pass(SECOND * seconds);
+    }
+
+    fn stop(&mut self, host: u8, signal: Signal) {
+        let at = self.agents[&host];
+        self.cluster.give(at, Input::Signal(signal));
+        while self.cluster.hosts[at].exit.is_none() {
+            self.pass(1);
+        }
+    }
+
+    fn crash(&mut self, hosts: &[u8]) {
+        kill(&mut self.cluster, &hosts.iter().map(|host| self.agents[host]).collect::<Vec<_>>());
+        self.pass(40);
+    }
+
+    fn restart(&mut self, hosts: &[u8]) {
+        for &host in hosts {
+            self.stop(host, Signal::Terminate);
+            self.start(host);
+        }
+    }
+
+    fn remove_db(&mut self, on: u8, prune: bool) {
+        send(
+            &mut self.cluster,
+            self.agents[&on],
+            &Request::ForceLeave(ForceLeave { node: "h4".into(), prune }),
+        );
+        self.pass(10);
+    }
+
+    #[track_caller]
+    fn expect(&mut self, hosts: &[u8], pattern: &str) {
+        for host in hosts {
+            let status = ask_at(&mut self.cluster, self.agents[host], &Request::Status(StatusOf::default()));
+            let text = summary(&status, |_| false);
+            assert!(fits(&text, pattern), "on h{host}: {text}");
+        }
+    }
+}
+
+#[test]
+fn newcomer_reports_an_earlier_failure_until_the_host_returns() {
+    let mut site = Site::new();
+    site.crash(&[DB]);
+    site.start(NEW);
+    site.expect(&[NEW], &FAILED.replace("… hosts", "4 of 5 hosts"));
+    let doctor: Vec<Finding> =
+        ask_at(&mut site.cluster, site.agents[&NEW], &Request::Doctor(Doctor::default()));
+    assert!(format!("{doctor:?}").contains("reported by"), "{doctor:?}");
+    site.restart(&[1, 2, 3, NEW]);
+    site.expect(&[NEW], FAILED);
+    site.start(DB);
+    site.expect(&[NEW], HEALTHY);
+}
+
+#[test]
+fn force_leave_on_a_newcomer_clears_a_reported_failure() {
+    for prune in [false, true] {
+        let mut site = Site::new();
+        site.crash(&[DB]);
+        site.start(NEW);
+        site.remove_db(NEW, prune);
+        site.expect(&[1, NEW], VANISHED);
+        site.pass(600);
+        site.expect(&[1, NEW], HEALTHY);
+    }
+}
+
+#[test]
+fn agent_that_missed_a_removal_raises_no_failure_elsewhere() {
+    for has_seen_failure in [false, true] {
+        let mut site = Site::new();
+        site.crash(if has_seen_failure { &[DB] } else { &[DB, 3] });
+        site.crash(&[3]);
+        site.remove_db(1, true);
+        site.pass(600);
+        site.restart(&[1, 2]);
+        site.start(3);
+        site.start(NEW);
+        site.pass(40);
+        if has_seen_failure {
+            site.expect(&[3], "…\n…\nh4 | failed…");
+        }
+        site.expect(&[1, 2, NEW], HEALTHY);
+        site.remove_db(3, true);
+        site.pass(600);
+        site.expect(&[1, 3], HEALTHY);
+    }
+}
+
+#[test]
+fn agent_that_missed_a_return_hides_no_later_failure() {
+    let mut site = Site::new();
+    site.stop(DB, Signal::Interrupt);
+    site.pass(20);
+    site.crash(&[3]);
+    site.start(DB);
+    site.crash(&[DB]);
+    site.start(3);
+    site.start(NEW);
+    site.expect(&[3, NEW], FAILED);
+}
+
+#[test]
+fn vanished_service_outlasts_restarts_and_clears_on_time() {
+    let mut site = Site::new();
+    site.stop(DB, Signal::Interrupt);
+    let gone = site.cluster.now;
+    site.pass(60);
+    site.restart(&[1, 2, 3]);
+    site.crash(&[1, 2, 3]);
+    for host in [1, 2, 3, NEW] {
+        site.start(host);
+    }
+    for (age, expected) in [(580, VANISHED), (605, HEALTHY)] {
+        site.cluster.pass((gone + SECOND * age).since(site.cluster.now));
+        site.expect(&[1, 2, 3, NEW], expected);
+    }
+}
+
+#[test]
+fn vanished_service_clears_with_an_instance_in_another_case() {
+    let mut site = Site::new();
+    site.stop(DB, Signal::Interrupt);
+    site.start_with(NEW, Some("DB"));
+    site.expect(&[1, NEW], HEALTHY);
+}
+
+#[test]
+fn departure_that_one_agent_notices_late_raises_no_problem_elsewhere() {
+    let mut site = Site::new();
+    site.crash(&[3]);
+    site.stop(DB, Signal::Terminate);
+    site.start_with(DB, None);
+    site.pass(610);
+    site.start(3);
+    site.start(NEW);
+    site.expect(&[1, NEW], HEALTHY);
+}

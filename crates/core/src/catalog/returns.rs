@@ -1,0 +1,120 @@
+//! Members that return after a failure or a leave (catalog.md 6).
+//!
+//! Such a host may have booted, and then the instances of its last list are dead. A higher stamp proves nothing, because it
+//! may be a late change of the previous boot. Invariant: from its return, a member's list is withheld until the member
+//! itself confirms it, or has been alive without answering for [`CATALOG_CONFIRM`].
+
+use super::list::Hash;
+use super::message::{Delta, Message, Stamp};
+use super::peers::{Peer, Role};
+use super::{Action, Catalog};
+use crate::limits::{CATALOG_CONFIRM, CATALOG_CONFIRM_PAUSE, CATALOG_PAUSE};
+use crate::text::Text;
+use crate::time::{Duration, Instant};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+#[derive(Debug, Default)]
+pub(super) struct Returns {
+    /// The members that have failed or left.
+    gone: BTreeSet<Text>,
+    /// The live members whose lists are withheld.
+    inquiries: BTreeMap<Text, Inquiry>,
+    /// Those that have not answered a datagram, as release 0.4 never does. Their lists are fetched from them.
+    pub(super) to_fetch: BTreeSet<Text>,
+    /// No inquiry is due before this time.
+    pub(super) due: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Inquiry {
+    due: Instant,
+    pause: Duration,
+    give_up: Instant,
+    is_unanswered: bool,
+}
+
+impl Catalog {
+    /// The members that have failed, and whose instances are still known. If one returns, the catalog must get
+    /// [`Input::Members`](super::Input::Members) before anyone reads its lists.
+    pub fn failed_owners(&self) -> impl Iterator<Item = &Text> {
+        self.returns.gone.iter().filter(|name| self.lists.get(name).is_some())
+    }
+
+    /// Withholds the lists of those who have returned.
+    pub(super) fn follow_returns(&mut self, peers: &[Peer]) {
+        let mut before = std::mem::take(&mut self.returns);
+        let mut withheld = BTreeSet::new();
+        for Peer { name, role, .. } in peers.iter().filter(|peer| peer.name != self.own) {
+            if matches!(role, Role::Failed | Role::Left) {
+                self.returns.gone.insert(name.clone());
+            } else if before.gone.contains(name) || self.lists.is_withheld(name) {
+                withheld.insert(name.clone());
+                if *role == Role::Live {
+                    let (due, give_up) = (self.now, self.now + CATALOG_CONFIRM);
+                    let new = Inquiry { due, pause: CATALOG_PAUSE, give_up, is_unanswered: false };
+                    self.returns.inquiries.insert(name.clone(), before.inquiries.remove(name).unwrap_or(new));
+                    self.returns.to_fetch.extend(before.to_fetch.take(name));
+                    self.returns.due = Some(self.now);
+                }
+            }
+        }
+        self.lists.withhold(withheld);
+    }
+
+    /// Asks at once about a list that has just arrived, if it is withheld.
+    pub(super) fn inquire_now(&mut self, owner: &Text) {
+        if let Some(inquiry) = self.returns.inquiries.get_mut(owner) {
+            (inquiry.due, inquiry.pause, self.returns.due) = (self.now, CATALOG_PAUSE, Some(self.now));
+        }
+    }
+
+    pub(super) fn on_returns_tick(&mut self, out: &mut Vec<Action>) {
+        let now = self.now;
+        if self.returns.due.is_none_or(|due| due > now) {
+            return;
+        }
+        let due: Vec<_> = self.returns.inquiries.extract_if(.., |_, inquiry| inquiry.due <= now).collect();
+        for (owner, mut inquiry) in due {
+            if inquiry.give_up <= now {
+                self.release(&owner);
+                continue;
+            }
+            let stamp = self.lists.stamp(&owner);
+            inquiry.due = inquiry.give_up;
+            if let Some(peer) = self.peers.get(&owner).filter(|_| stamp.version > 0) {
+                out.push(Action::Send { to: peer.addr, bytes: self.datagram(Message::Inquiry(stamp)) });
+                if std::mem::replace(&mut inquiry.is_unanswered, true) {
+                    self.returns.to_fetch.insert(owner.clone());
+                }
+                inquiry.due = inquiry.give_up.min(now + inquiry.pause);
+                inquiry.pause = (inquiry.pause * 2).min(CATALOG_CONFIRM_PAUSE);
+            }
+            self.returns.inquiries.insert(owner, inquiry);
+        }
+        self.returns.due = self.returns.inquiries.values().map(|inquiry| inquiry.due).min();
+        self.fetch_wanted(out);
+    }
+
+    /// Tells a member the stamp of this host's list, whose version is 0 until this run has published.
+    pub(super) fn on_inquiry(&mut self, source: SocketAddr, theirs: Stamp, out: &mut Vec<Action>) {
+        self.supersede(theirs);
+        let delta = Delta::bare(self.own.clone(), self.lists.stamp(&self.own));
+        out.push(Action::Send { to: source, bytes: self.datagram(Message::Delta(delta)) });
+    }
+
+    /// Handles what a member itself says about its list: the hash, or that it has published none.
+    pub(super) fn on_first_hand(&mut self, owner: &Text, hash: Option<Hash>) {
+        let Some(inquiry) = self.returns.inquiries.get_mut(owner) else { return };
+        (inquiry.give_up, inquiry.is_unanswered) = (self.now + CATALOG_CONFIRM, false);
+        if hash == Some(self.lists.stamp(owner).hash) {
+            self.release(owner);
+        }
+    }
+
+    fn release(&mut self, owner: &Text) {
+        self.returns.inquiries.remove(owner);
+        self.returns.to_fetch.remove(owner);
+        self.lists.release(owner);
+    }
+}

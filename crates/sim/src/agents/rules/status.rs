@@ -1,0 +1,156 @@
+//! The rules about `status` at rest. Each function says what differs from the truth; `None` if nothing does.
+
+use super::instances::seen_by;
+use super::is_drained;
+use super::rest::{expected, present, tags_of};
+use crate::agents::plan::{BATCH, REPORTING, Scope, name};
+use crate::agents::site::docker::State as Run;
+use crate::agents::site::{SiteHost, SiteWorld};
+use crate::agents::truth::history::End;
+use crate::agents::truth::instances::{Target, service_at};
+use crate::network::HostId;
+use std::collections::BTreeSet;
+use villein_agent::internal::model::service::State;
+use villein_agent::internal::ops::status::title;
+use villein_core::time::Duration;
+
+/// Time for which `status` must report a service that has vanished. The manual has 10 minutes.
+const MISSED: Duration = Duration::from_mins(9);
+
+/// Whether `status` must report a host as failed; `None` if no agent need know how it has ended.
+fn has_failed(world: &SiteWorld<'_>, host: &SiteHost) -> Option<bool> {
+    let Some(absence) = &host.history.absence else { return Some(false) };
+    let witnesses = absence.witnesses.as_ref()?;
+    let remembers = |(id, _): &(HostId, u64)| {
+        let witness = &world.hosts[id.index()];
+        !witness.is_retired && witness.history.forgot_at < absence.time.start
+    };
+    match absence.end {
+        End::Crash => witnesses.iter().any(remembers).then_some(true),
+        // An agent forgets a leave when it restarts, so it cannot correct one that has missed it.
+        End::Leave if !host.history.has_shut_down(absence) => {
+            let is_running =
+                |(id, run): &(HostId, u64)| world.running(*id).is_some_and(|one| one.run.number == *run);
+            let all_know = witnesses.iter().filter(|one| remembers(one)).count() == present(world).count();
+            // In Serf's dialect, a leave looks like a failure to those that have missed its intent.
+            (all_know || !host.role.speaks_serf && witnesses.iter().any(is_running)).then_some(false)
+        }
+        _ => None,
+    }
+}
+
+/// Whether some agent must remember that [`BATCH`] has had an instance.
+fn remembers_batch(world: &SiteWorld<'_>) -> bool {
+    present(world).map(|host| &host.history).any(|history| {
+        history.saw_batch > history.forgot_at
+            && world.now.since(history.saw_batch) < MISSED
+            && !history.has_stepped_clock
+    })
+}
+
+/// Whether `status` has a problem that only the memory of agents can tell.
+pub(in crate::agents) fn depends_on_memory(world: &SiteWorld<'_>) -> bool {
+    world.hosts.iter().any(|host| has_failed(world, host) == Some(true))
+        || remembers_batch(world) && unavailable(world).contains(BATCH)
+}
+
+/// Judges the answers that `status` has last given.
+pub(in crate::agents) fn hosts(world: &SiteWorld<'_>) -> Option<String> {
+    // The rule `OutcomeIsTrue` compares these announcements with the outcomes of commands.
+    let has_drain =
+        |host: &&SiteHost| Scope::ALL.iter().any(|scope| is_drained(&tags_of(host), *scope) == Some(true));
+    present(world).find_map(|host| {
+        let Some(status) = &host.status else {
+            return Some(format!("status on {} did not respond", name(host.id)));
+        };
+        let faults = status.faults.iter().filter(|fault| fault.kind == "failed");
+        let reported_failed: BTreeSet<String> =
+            faults.flat_map(|fault| &fault.hosts).map(ToString::to_string).collect();
+        // An agent in Serf's dialect cannot ask the others.
+        let is_failed = |other: &&SiteHost| {
+            let verdict = has_failed(world, other).filter(|_| !host.role.speaks_serf || !other.is_retired);
+            verdict.unwrap_or_else(|| reported_failed.contains(&name(other.id)))
+        };
+        let failed: BTreeSet<String> =
+            world.hosts.iter().filter(is_failed).map(|host| name(host.id)).collect();
+        let items = status
+            .lists
+            .iter()
+            .filter(|list| list.title == title::OUT_OF_SERVICE)
+            .flat_map(|list| &list.items);
+        let items = items.filter(|item| item.text.to_string().contains("drained"));
+        let reported_drained: BTreeSet<String> = items.map(|item| item.name.to_string()).collect();
+        // The drain of a registered service lasts without an instance, and is then not announced.
+        let is_drained = |other: &&SiteHost| {
+            has_drain(other)
+                || seen_by(other, other.id).into_values().any(|state| state == State::Drained)
+                || reported_drained.contains(&name(other.id))
+                    && world.env.truth.instances.may_be_drained(other, Target::App)
+        };
+        let drained: BTreeSet<String> = present(world).filter(is_drained).map(|host| name(host.id)).collect();
+        let (reported, wanted) = (
+            (status.alive as usize, reported_failed, &reported_drained),
+            (present(world).count(), failed, &drained),
+        );
+        (reported != wanted).then(|| {
+            format!(
+                "status on {} reports {reported:?} as alive, failed and drained, expected {wanted:?}",
+                name(host.id)
+            )
+        })
+    })
+}
+
+/// The services that have no healthy instance. The files of the load balancers name all but [`BATCH`].
+fn unavailable(world: &SiteWorld<'_>) -> BTreeSet<String> {
+    let served: Vec<&str> = expected(world).into_iter().map(|(_, port)| service_at(port)).collect();
+    let counts = |service: &&str| *service != BATCH || world.env.truth.instances.has_had_batch();
+    world
+        .services()
+        .into_iter()
+        .filter(counts)
+        .filter(|service| !served.contains(service))
+        .map(str::to_owned)
+        .collect()
+}
+
+pub(in crate::agents) fn outages(world: &SiteWorld<'_>) -> Option<String> {
+    let mut wanted = unavailable(world);
+    let is_batch_optional = !remembers_batch(world) && wanted.remove(BATCH);
+    // An agent in Serf's dialect cannot ask the load balancers what their files need.
+    present(world).filter(|host| !host.role.speaks_serf).find_map(|host| {
+        let status = host.status.as_ref()?;
+        let critical =
+            status.faults.iter().filter(|fault| fault.kind == "unavailable" && fault.weight == "bad");
+        let reported: BTreeSet<String> = critical
+            .map(|fault| fault.subject.to_string().to_lowercase())
+            .filter(|service| service != BATCH || !is_batch_optional)
+            .collect();
+        let is_wrong = reported != wanted || !wanted.is_empty() && status.verdict == "well";
+        is_wrong.then(|| {
+            format!("status on {} reports {reported:?} as unavailable, expected {wanted:?}", name(host.id))
+        })
+    })
+}
+
+/// Whether all hosts, services and the duty are in order. Drains are, while other instances serve.
+pub(in crate::agents) fn is_nothing_wrong(world: &SiteWorld<'_>) -> bool {
+    // A member of Serf is worth a warning where `exec` is allowed, and so are two spellings of a name and a wrong clock.
+    let is_in_order = |host: &SiteHost| {
+        !host.is_retired
+            && !host.role.speaks_serf
+            && !host.history.has_respelled
+            && host.clock_ahead == 0
+            && world.env.truth.instances.is_registered(host, REPORTING).is_some()
+            && host.docker.containers.values().all(|one| one.state == Run::Running)
+    };
+    let has_leader = !world.env.plan.has_duty || world.hosts.iter().any(|host| host.runs_duty());
+    has_leader && unavailable(world).is_empty() && world.hosts.iter().all(is_in_order)
+}
+
+pub(in crate::agents) fn false_problem(world: &SiteWorld<'_>) -> Option<String> {
+    present(world).find_map(|host| {
+        let status = host.status.as_ref().filter(|status| status.verdict != "well")?;
+        Some(format!("status on {} reports: {} {:?}", name(host.id), status.headline, status.faults))
+    })
+}

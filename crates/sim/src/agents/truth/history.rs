@@ -1,0 +1,167 @@
+//! When the agents of each host have worked, how they have ended, and what a host can therefore be expected to know.
+
+use super::HEALING;
+use crate::agents::site::{SiteHost, SiteWorld};
+use crate::network::HostId;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use villein_core::time::{Duration, Instant};
+
+/// Time in which a cluster that is otherwise in order marks a dead member as failed. The manual has 3 to 4 s.
+pub(in crate::agents) const DETECTION: Duration = Duration::from_secs(7);
+
+/// Time for which two agents must have been in contact to know each other's state.
+pub(super) const INTRODUCTION: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::agents) enum End {
+    Restart,
+    /// A leave or a shutdown.
+    Leave,
+    /// A kill or a power failure.
+    Crash,
+}
+
+#[derive(Default)]
+pub(in crate::agents) struct History {
+    /// How its last agent has ended, while none runs.
+    pub(in crate::agents) absence: Option<Absence>,
+    /// The last time at which an agent has ended with state that was not on the disk.
+    pub(in crate::agents) forgot_at: Instant,
+    pub(super) powered_off_at: Instant,
+    /// Hosts that must have noticed that it was down before its present agent.
+    pub(super) missed_by: Vec<HostId>,
+    /// Whether its agent has found no instances of its own on the disk, and so cannot tell a boot from a restart.
+    pub(in crate::agents) has_blank_disk: bool,
+    /// The last time at which it was not a member by its own will; `NEVER` while it is not.
+    left_until: Instant,
+    /// Whether its agent has started after a boot or a leave, so that no stored result of a check counts.
+    pub(super) is_fresh: bool,
+    /// Whether these operations have ever happened to it.
+    pub(in crate::agents) has_stepped_clock: bool,
+    pub(in crate::agents) has_frozen: bool,
+    pub(in crate::agents) has_rolled_back: bool,
+    pub(in crate::agents) has_respelled: bool,
+    /// For each other host, the last run from which the present agent has had a packet, and the time of the first one.
+    heard: BTreeMap<HostId, (u64, Instant)>,
+    /// For each other host, the time since which this one must know it as a member.
+    met: BTreeMap<HostId, Instant>,
+    /// The last time at which it must have known an instance of the service that no file names.
+    pub(in crate::agents) saw_batch: Instant,
+}
+
+pub(in crate::agents) struct Absence {
+    pub(in crate::agents) end: End,
+    /// From the signal to the exit.
+    pub(in crate::agents) time: Range<Instant>,
+    /// Hosts that must have noticed, each with the run of its agent; `None` until they have had the time.
+    pub(in crate::agents) witnesses: Option<Vec<(HostId, u64)>>,
+}
+
+impl Absence {
+    /// Time by which witnesses have noticed.
+    pub(in crate::agents) fn noticed_at(&self) -> Instant {
+        self.time.end + if self.end == End::Crash { DETECTION } else { INTRODUCTION }
+    }
+}
+
+impl History {
+    pub(in crate::agents) fn on_start(&mut self, has_blank_disk: bool) {
+        let witnesses = self
+            .absence
+            .take()
+            .filter(|absence| absence.end != End::Restart)
+            .and_then(|absence| absence.witnesses);
+        self.missed_by = witnesses.into_iter().flatten().map(|(id, _)| id).collect();
+        self.has_blank_disk = has_blank_disk;
+        self.heard.clear();
+    }
+
+    pub(in crate::agents) fn on_signal(&mut self, is_leave: bool) {
+        if is_leave {
+            self.left_until = Instant::NEVER;
+        }
+    }
+
+    pub(in crate::agents) fn on_end(&mut self, end: End, time: Range<Instant>, has_lost_state: bool) {
+        if has_lost_state {
+            self.forgot_at = time.end;
+        }
+        if self.left_until == Instant::NEVER {
+            self.left_until = time.end;
+        }
+        self.is_fresh = end == End::Leave && !has_lost_state;
+        if self.absence.as_ref().is_none_or(|absence| absence.end == End::Restart) {
+            // Nobody can tell when an agent dies that has announced its end.
+            let is_unclear = self.absence.is_some() || end == End::Crash && !time.is_empty();
+            self.absence = Some(Absence { end, time, witnesses: is_unclear.then(Vec::new) });
+        }
+    }
+
+    pub(in crate::agents) fn on_power_off(&mut self, now: Instant) {
+        (self.is_fresh, self.powered_off_at) = (true, now);
+    }
+
+    pub(in crate::agents) fn on_packet(&mut self, from: HostId, run: u64, now: Instant) {
+        if self.heard.get(&from).is_none_or(|(known, _)| *known != run) {
+            self.heard.insert(from, (run, now));
+        }
+    }
+
+    pub(in crate::agents) fn has_shut_down(&self, absence: &Absence) -> bool {
+        self.powered_off_at == absence.time.end
+    }
+
+    pub(super) fn has_left_since(&self, time: Instant) -> bool {
+        self.left_until >= time
+    }
+}
+
+impl SiteHost {
+    /// Whether its agents must have known another host as a member ever since that time.
+    pub(super) fn must_know(&self, other: &SiteHost, since: Instant) -> bool {
+        let met = self.history.met.get(&other.id);
+        met.is_some_and(|met| {
+            *met <= since && *met > self.history.forgot_at && !other.history.has_left_since(*met)
+        })
+    }
+}
+
+impl SiteWorld<'_> {
+    /// Time from which nothing keeps news of one working agent from another. It may be in the future.
+    pub(in crate::agents) fn contact(&self, host: &SiteHost, other: &SiteHost) -> Instant {
+        let awake = host.run.frozen_until.max(other.run.frozen_until);
+        if host.id == other.id {
+            return awake;
+        }
+        let heard = host.history.heard.get(&other.id).filter(|(run, _)| *run == other.run.number);
+        heard.map_or(awake + HEALING, |(_, first)| awake.max(*first)).max(self.env.truth.settled_at())
+    }
+
+    /// Notes who is in contact, and who has witnessed the end of an agent.
+    pub(super) fn update_histories(&mut self) {
+        let ids = || (0..self.env.plan.roles.len() as u32).map(HostId);
+        let working: Vec<HostId> = ids().filter(|id| self.working(*id).is_some()).collect();
+        for (id, other) in working.iter().flat_map(|id| working.iter().map(move |other| (id, *other))) {
+            let (host, peer) = (&self.hosts[id.index()], &self.hosts[other.index()]);
+            if !host.must_know(peer, self.now) && self.contact(host, peer) + INTRODUCTION <= self.now {
+                self.hosts[id.index()].history.met.insert(other, self.now);
+            }
+        }
+        for at in 0..self.hosts.len() {
+            let gone = &self.hosts[at];
+            let is_due = |absence: &&Absence| absence.witnesses.is_none() && absence.noticed_at() <= self.now;
+            let Some(absence) = gone.history.absence.as_ref().filter(is_due) else { continue };
+            let has_seen = |host: &&SiteHost| {
+                !host.role.speaks_serf && self.contact(host, gone) + INTRODUCTION <= absence.time.start
+            };
+            let steady = working.iter().map(|id| &self.hosts[id.index()]).filter(has_seen);
+            let mut witnesses: Vec<_> = steady.map(|host| (host.id, host.run.number)).collect();
+            // A minority doubts itself, and takes much longer.
+            if witnesses.len() * 2 <= self.hosts.len() {
+                witnesses.clear();
+            }
+            self.hosts[at].history.absence.as_mut().expect("it is absent").witnesses = Some(witnesses);
+        }
+    }
+}
