@@ -200,14 +200,21 @@ impl SiteWorld<'_> {
                 if since <= off { off } else { by_docker.min(by_checks(since, CONTAINER_CHECKS)) },
             );
         }
-        let slot = (0..=BATCH_SLOT).find(|slot| registered_port(*slot) == port);
-        let Some((slot, last)) =
-            slot.and_then(|slot| Some((slot, truth.instances.registrations.get(&(host.id, slot))?)))
-        else {
-            return;
-        };
+        causes.extend(self.end_of_registration(host, port, is_fresh, steady));
+    }
+
+    /// Whether the registration at a port was removed or has expired. Its agent has been running since `steady`.
+    fn end_of_registration(
+        &self,
+        host: &SiteHost,
+        port: u16,
+        is_fresh: bool,
+        steady: Instant,
+    ) -> Option<Exclusion> {
+        let slot = (0..=BATCH_SLOT).find(|slot| registered_port(*slot) == port)?;
+        let last = self.env.truth.instances.registrations.get(&(host.id, slot))?;
         match (last.ttl, last.confirmed) {
-            (None, Some(since)) => add(Cause::Removed, since, since),
+            (None, Some(since)) => Some(Exclusion { cause: Cause::Removed, since, noticed: since }),
             // Without a confirmation, an earlier registration that has no TTL may be in force.
             (Some(ttl @ 1..), confirmed)
                 if !host.applications.contains_key(&slot) && (confirmed.is_some() || slot >= SLOTS) =>
@@ -216,13 +223,10 @@ impl SiteWorld<'_> {
                 let is_over = is_fresh && slot == REPORTING && last.sent < host.run.started
                     || !host.history.has_frozen
                         && last.sent + ttl + TTL_GRACE + DOCKER_START < host.run.started;
-                add(
-                    Cause::Expired,
-                    last.sent,
-                    if is_over { host.run.started } else { last.sent.max(steady) + ttl },
-                );
+                let noticed = if is_over { host.run.started } else { last.sent.max(steady) + ttl };
+                Some(Exclusion { cause: Cause::Expired, since: last.sent, noticed })
             }
-            _ => {}
+            _ => None,
         }
     }
 }
