@@ -147,6 +147,10 @@ pub mod io {
 }
 
 pub mod model {
+    pub mod floating {
+        pub use crate::model::floating::*;
+    }
+
     pub mod drain {
         pub use crate::model::drain::*;
     }

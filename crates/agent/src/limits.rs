@@ -518,6 +518,9 @@ pub const GUARD_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration
 /// of a second.
 pub const GUARD_LOOK: Duration = Duration::from_millis(250);
 
+/// Longest lifetime of a floating address, in seconds. An address with a longer one is not a guard's.
+pub(crate) const ADDRESS_LIFETIME_MAX: u32 = 10;
+
 /// Agents whose addresses are known from what they said about leases, and not as members. A voter that has just started
 /// hears from as many before it has joined its cluster.
 pub const LEASE_WAYS: usize = 4096;

@@ -6,6 +6,7 @@ pub(crate) mod contact;
 pub(crate) mod domain;
 pub(crate) mod drain;
 pub(crate) mod filter;
+pub(crate) mod floating;
 pub(crate) mod host;
 pub(crate) mod moment;
 pub(crate) mod outages;
