@@ -63,6 +63,8 @@ macro_rules! replies {
 replies! {
     /// Reply to `instances`.
     Instances(Instances),
+    /// Reply to `move-duty`.
+    Moved(Moved),
 }
 
 records! {
@@ -84,6 +86,32 @@ records! {
         pub unaware: Vec<Text> = "Unaware",
         /// Empty, or why members or instances may be missing.
         pub incomplete: Text = "Incomplete",
+        /// The leaders of all duties, sorted by duty and member. Release 0.4 and `resolve` name none.
+        pub leaders: Vec<Leader> = "Leaders",
+    }
+
+    /// A host that leads a duty.
+    pub struct Leader {
+        /// Name of the duty.
+        pub duty: Text = "Duty",
+        /// Name of the member.
+        pub node: Text = "Node",
+    }
+
+    /// Body of `move-duty`.
+    pub struct MoveDuty {
+        /// Name of the duty.
+        pub name: Text = "Name",
+        /// The standby that is to lead; empty for the first one.
+        pub to: Text = "To",
+    }
+
+    /// Body of the reply to `move-duty`.
+    pub struct Moved {
+        /// The previous leader; empty if it is unknown.
+        pub from: Text = "From",
+        /// The new leader.
+        pub to: Text = "To",
     }
 
     /// An instance in the catalog.
@@ -177,6 +205,11 @@ impl From<Heed> for AwaitDrain {
 /// Sends any request whose reply has no body, and waits for as long as that takes.
 pub fn perform_any(client: &mut Client, request: &AnyRequest) -> Result<(), RpcError> {
     client.call(request, None)
+}
+
+/// Moves a duty, and waits until the agent reports the outcome. Agents before release 0.5 refuse, and close the connection.
+pub fn move_duty(client: &mut Client, request: MoveDuty) -> Result<Moved, RpcError> {
+    client.call(&AnyRequest::MoveDuty(request), None)
 }
 
 impl From<Reply> for AnyReply {

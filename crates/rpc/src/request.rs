@@ -197,6 +197,8 @@ requests! {
         Watch = "watch" => Header,
         /// `resolve`: the instances of services, wherever they travel, with the state that decides about traffic.
         Resolve(crate::internal::InstancesOf) = "resolve" => Body,
+        /// `move-duty`: hand a duty to a standby, and wait until that host leads.
+        MoveDuty(crate::internal::MoveDuty) = "move-duty" => Body,
     }
 }
 

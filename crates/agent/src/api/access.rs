@@ -68,6 +68,7 @@ impl Need {
             | Request::RemoveKey(_)
             // Whoever says that a holder has ended has another host begin.
             | Request::Ended(_)
+            | Request::MoveDuty(_)
             | Request::Exec(_) => Need::Keys,
         }
     }

@@ -23,13 +23,13 @@ impl Catalog {
     pub(super) fn fetch(client: &mut Client, services: &[Text]) -> Result<Catalog, RpcError> {
         // Older agents close the connection at a request that they do not know.
         let stats = client.stats()?;
-        let Instances { mut members, instances, unaware, incomplete } = if stats.contains_key(&b"catalog"[..])
-        {
-            call(client, &AnyRequest::Instances(InstancesOf { services: services.to_vec() }))?
-        } else {
-            let Listing { members, incomplete } = client.members_filtered(MemberFilter::default())?;
-            Instances { members, incomplete, ..Instances::default() }
-        };
+        let Instances { mut members, instances, unaware, incomplete, .. } =
+            if stats.contains_key(&b"catalog"[..]) {
+                call(client, &AnyRequest::Instances(InstancesOf { services: services.to_vec() }))?
+            } else {
+                let Listing { members, incomplete } = client.members_filtered(MemberFilter::default())?;
+                Instances { members, incomplete, ..Instances::default() }
+            };
         members.sort_by(|one, other| one.name.cmp(&other.name));
         let services = Services::of_records(&members, &instances::lists(&instances));
         Ok(Catalog { members, services, unaware, incomplete, stats })

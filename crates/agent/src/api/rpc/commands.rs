@@ -197,6 +197,7 @@ impl Session {
             reason => reason,
         };
         let body = Instances {
+            leaders: Vec::new(),
             members: cx.member_cache.records(cx.node).to_vec(),
             instances: instances::listed(cx.lists, services),
             unaware: unaware(cx),
