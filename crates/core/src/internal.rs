@@ -68,6 +68,11 @@ pub fn has_catalog(versions: Versions) -> bool {
     versions.replicate_catalog()
 }
 
+/// Whether a member with these versions replicates the leaders of duties, and can be the target of a move.
+pub fn tracks_leaders(versions: Versions) -> bool {
+    versions.memberlist_max() >= Versions::LEADERS
+}
+
 /// A value that changes whenever [`Peer::all`](catalog::Peer::all) may.
 pub fn membership(node: &Node) -> (u64, usize, u64) {
     (node.changes(), node.awaited(), node.incarnations())

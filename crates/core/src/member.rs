@@ -98,6 +98,9 @@ impl Versions {
     /// The highest memberlist protocol of nodes whose applications also replicate the catalog of instances.
     const CATALOG: u8 = 9;
 
+    /// The highest memberlist protocol of nodes whose applications also replicate the leaders of duties.
+    pub(crate) const LEADERS: u8 = 10;
+
     /// Versions that one of Serf's agents announces when it speaks Serf protocol `serf`.
     pub const fn ours(serf: u8) -> Versions {
         Versions([1, 5, 2, 2, 5, serf])
@@ -113,10 +116,10 @@ impl Versions {
         Versions([1, Versions::HEED, 2, 2, 5, serf])
     }
 
-    /// These versions for a node with a catalog, which needs all that came before it.
+    /// These versions for a node with a catalog and the leaders of duties, which need all that came before them.
     pub(crate) const fn with_catalog(mut self) -> Versions {
         if self.can_heed() {
-            self.0[1] = Versions::CATALOG;
+            self.0[1] = Versions::LEADERS;
         }
         self
     }
