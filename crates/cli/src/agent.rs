@@ -15,6 +15,7 @@ use villein_host::start::Console;
 
 /// Runs an agent with these arguments. `flags` has the values of all flags that are settings. Returns the exit status.
 pub(crate) fn run(args: &AgentArgs, flags: &RawConfig) -> u8 {
+    villein_host::internal::os::priority::raise();
     let mut console = Console::of(&args.flags);
     let started = args
         .sources()

@@ -58,6 +58,10 @@ pub mod os {
         pub use crate::os::notify::*;
     }
 
+    pub mod priority {
+        pub use crate::os::priority::*;
+    }
+
     pub mod process {
         pub use crate::os::process::*;
     }

@@ -7,18 +7,19 @@ use crate::children::orphans::Waited;
 use crate::children::output::{self, BoundedOutput};
 use crate::children::shell::{feed, with_read_access};
 use crate::limits;
-use crate::os::notify;
 use crate::os::worker::thread_named;
+use crate::os::{notify, priority};
 use nix::unistd::{Gid, Pid, Uid, fchown, setgid, setgroups, setuid};
 use std::ffi::OsStr;
 use std::io::{self, PipeReader};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
+use villein_agent::internal::features::duties::guard::GUARD;
 use villein_agent::io::{PROGRAM_OUTPUT, Program};
 use villein_rpc::system::os_words;
 
@@ -96,7 +97,7 @@ pub(crate) fn start(program: &Program, waited: &Waited, place: &Arc<()>) -> io::
         command.stdout(stdout).stderr(stderr);
     }
     // Dropping the child neither ends it nor waits for it.
-    let begin = || Ok(Pid::from_raw(command.spawn()?.id().cast_signed()));
+    let begin = || Ok(Pid::from_raw(spawn(&mut command, program)?.id().cast_signed()));
     let named = |error: io::Error| {
         let name = String::from_utf8_lossy(name);
         io::Error::new(error.kind(), format!("cannot run '{name}': {}", os_words(&error)))
@@ -107,6 +108,20 @@ pub(crate) fn start(program: &Program, waited: &Waited, place: &Arc<()>) -> io::
     }
     let outputs = [Output::read(output, place.clone())?, Output::read(errors, place.clone())?];
     Ok(RunningProgram { pid, outputs: Some(outputs) })
+}
+
+/// Spawns a guard at the agent's priority, and any other program at the original one.
+fn spawn(command: &mut Command, program: &Program) -> io::Result<Child> {
+    if program.prints && program.words.get(1).is_some_and(|word| word == GUARD.as_bytes()) {
+        priority::pass_on(command);
+        command.spawn()
+    } else if program.user.is_some() {
+        // Changing the user takes a fork, which locks the allocator. That must not happen at a low priority.
+        priority::reset_before_exec(command);
+        command.spawn()
+    } else {
+        priority::at_original_level(|| command.spawn())
+    }
 }
 
 /// Has a command run for this user, with all of the user's groups.

@@ -6,8 +6,8 @@
 
 use crate::children::orphans::Waited;
 use crate::limits;
-use crate::os::notify;
 use crate::os::worker::thread_named;
+use crate::os::{notify, priority};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::spawn::{PosixSpawnAttr, PosixSpawnFileActions, PosixSpawnFlags, posix_spawn};
 use nix::sys::signal::{SigSet, Signal};
@@ -97,7 +97,8 @@ pub(crate) fn start_with(
         args.insert(2, PROVING);
         args.push(trace);
     }
-    let pid = waited.start(|| Ok(posix_spawn(PATH, &files, &attributes, &args, &env)?))?;
+    let begin = || posix_spawn(PATH, &files, &attributes, &args, &env);
+    let pid = waited.start(|| Ok(priority::at_original_level(begin)?))?;
     Ok((pid, ParentPipes { output, feeder }))
 }
 

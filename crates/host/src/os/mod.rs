@@ -8,6 +8,7 @@ pub(crate) mod machine;
 pub(crate) mod memory;
 pub(crate) mod notify;
 pub(crate) mod pool;
+pub(crate) mod priority;
 pub(crate) mod process;
 pub(crate) mod worker;
 mod zone;

@@ -15,10 +15,13 @@ use nix::errno::Errno;
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
-use nix::unistd::{Pid, getpid, getppid};
+use nix::unistd::{ForkResult, Pid, fork, getpid, getppid, setpgid};
 use rustix::process::{PidfdFlags, pidfd_open, pidfd_send_signal};
 use villein_agent::internal::features::duties::guard::Job;
+use villein_agent::internal::text::escape;
+use villein_host::internal::os::priority;
 use villein_host::internal::os::process::{self, Stat, stat};
+use villein_host::internal::os_words;
 
 /// Variables with which a command finds its lease.
 pub(super) const NAME: &str = "VILLEIN_LEASE_NAME";
@@ -43,12 +46,15 @@ pub(super) struct Children(BTreeMap<Pid, Job>);
 
 impl Children {
     /// Starts a job, which dies with this process. `group` is the process group that it joins; `None` for one of its own.
+    /// If its program cannot be run, the job reports that and exits as a shell would.
     pub(super) fn start(&mut self, job: Job, mut command: Command, group: Option<Pid>) -> io::Result<()> {
         command.process_group(group.map_or(0, Pid::as_raw));
         bind(&mut command);
-        // Dropping the child neither ends it nor waits for it.
-        let child = command.spawn()?;
-        self.0.insert(Pid::from_raw(child.id().cast_signed()), job);
+        priority::reset_before_exec(&mut command);
+        let child = spawn_without_waiting(&mut command)?;
+        // The group must exist before it is signaled. This fails if the child was faster.
+        let _ = setpgid(child, group.unwrap_or(child));
+        self.0.insert(child, job);
         Ok(())
     }
 
@@ -94,6 +100,24 @@ pub(super) fn shell(line: &OsStr) -> Command {
     let mut command = Command::new("/bin/sh");
     command.arg("-c").arg(line).stdin(Stdio::null()).stdout(io::stderr());
     command
+}
+
+/// Returns right after the fork. `Command::spawn` waits for the exec, which a child at normal priority may reach so late
+/// on a busy host that the lease would expire.
+#[expect(unsafe_code, reason = "the standard library cannot spawn without waiting for the exec")]
+fn spawn_without_waiting(command: &mut Command) -> io::Result<Pid> {
+    // SAFETY: the child needs two locks that another thread could hold. The C library's `fork` releases that of the
+    // allocator, and that of the environment has only readers in a guard. The child never returns.
+    if let ForkResult::Parent { child } = unsafe { fork() }? {
+        return Ok(child);
+    }
+    let error = command.exec();
+    let name = escape::line(command.get_program().as_bytes());
+    // This bypasses the lock of `Stderr`. The exit status reports the failure even if the message is lost.
+    let _ = rustix::io::write(io::stderr(), format!("Cannot run {name}: {}\n", os_words(&error)).as_bytes());
+    let status = if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
+    // SAFETY: `_exit` has no preconditions. Unlike `exit`, it runs none of the parent's handlers.
+    unsafe { nix::libc::_exit(status) }
 }
 
 /// Makes a command die with the guard and start with no signal blocked.
