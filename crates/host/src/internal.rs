@@ -33,6 +33,10 @@ pub mod fs {
 }
 
 pub mod net {
+    pub mod floating {
+        pub use crate::net::floating::Kernel;
+    }
+
     pub mod peer_uid {
         pub use crate::net::peer_uid::{Callers, UNMAPPED, listed};
     }

@@ -261,6 +261,27 @@ pub const ADDRESS_SETTLED: Duration = Duration::from_millis(500);
 /// Pause between two reports that the address is still gone.
 pub const ADDRESS_REMINDER: Duration = Duration::from_mins(1);
 
+/// Bytes of a datagram from rtnetlink. A dump fills 32 KiB, and a link with many alternative names can exceed that.
+pub(crate) const NETLINK_DATAGRAM: usize = 96 * 1024;
+
+/// Attempts at a dump that concurrent changes interrupt.
+pub(crate) const NETLINK_DUMP_ATTEMPTS: u32 = 16;
+
+/// Notifications that are read at a time: more than a socket's default buffer holds.
+pub(crate) const NETLINK_BATCH: usize = 1024;
+
+/// Bytes of an ARP packet or neighbour advertisement that are read. The usual ones have 28 and 32.
+pub(crate) const NEIGHBOUR_PACKET: usize = 256;
+
+/// Such packets that are read at a time, so that a flood cannot delay a renewal.
+pub(crate) const NEIGHBOUR_BATCH: usize = 64;
+
+/// Addresses that a socket filter compares. Older kernels allow a socket 20 KiB for its filters.
+pub(crate) const FILTERED_ADDRESSES: usize = 256;
+
+/// Longest wait for a new IPv6 address. Some kernels mark it as tentative until a worker has run, even with `nodad`.
+pub(crate) const TENTATIVE_WAIT: Duration = Duration::from_millis(50);
+
 /// Attempts to find a port that is free for TCP and for UDP.
 pub const PORT_ATTEMPTS: usize = 16;
 

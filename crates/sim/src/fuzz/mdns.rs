@@ -1,9 +1,10 @@
-//! Packets of multicast discovery from any sender on the local network.
+//! Packets of multicast discovery, ARP and neighbour discovery from any sender on the local network.
 //!
 //! The input consists of pieces. The byte before each chooses the socket on which it arrives, its sender and the delay.
 
 use super::{Progress, pieces};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use villein_agent::internal::model::floating::neighbour::{parse_advertisement, parse_arp};
 use villein_core::limits;
 use villein_core::mdns::{Action, Config, GROUP_V4, Input, Mdns, Via};
 use villein_core::time::{Duration, Instant};
@@ -23,6 +24,9 @@ struct Twins {
 pub fn mdns(bytes: &[u8]) {
     let mut twins = Twins::new();
     for (how, packet) in pieces(bytes) {
+        if let Some((_, mac)) = parse_arp(packet).or_else(|| parse_advertisement(packet)) {
+            assert!(packet.windows(6).any(|part| part == mac), "the claim is not in the packet");
+        }
         twins.pass(Duration::from_millis(PAUSES[usize::from(how >> 6)]));
         let via = if how & 1 == 0 { Via::Group } else { Via::Query };
         let ip: IpAddr =

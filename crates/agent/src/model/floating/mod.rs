@@ -1,6 +1,7 @@
 //! The addresses and routes that move with a duty, and what its guard and the kernel exchange about them.
 
 mod kernel;
+pub mod neighbour;
 mod parse;
 
 pub use self::kernel::{KernelAddress, KernelEvent, KernelRequest, KernelRoute, Link, NetworkState};

@@ -7,5 +7,6 @@ mod discovery;
 mod doctor;
 mod exec;
 mod join_errors;
+mod kernel;
 mod member_events;
 mod topologies;
