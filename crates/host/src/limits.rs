@@ -244,7 +244,7 @@ pub const OVERFLOW_INTERVAL: Duration = Duration::from_secs(1);
 /// Size of the receive buffer that the gossip socket asks for, in bytes (gossip.md 5.7). The system may grant less.
 pub const UDP_RECEIVE_BUFFER: usize = 2 << 20;
 
-/// Bytes of one message of the kernel about addresses: several of them fit. A cut one is still news.
+/// Bytes of a notification about a link, an address or a route. A longer one counts as a change.
 pub const ADDRESS_NEWS: usize = 4096;
 
 /// Bytes of the kernel's answer about a socket: the part that is read comes first and has 88, the rest may be cut.
@@ -257,6 +257,15 @@ pub const SOCKET_TABLE: u64 = 1 << 20;
 /// Time without further news after which changed addresses are read. A DHCP client removes the old address right before
 /// it adds the new one.
 pub const ADDRESS_SETTLED: Duration = Duration::from_millis(500);
+
+/// Longest wait for such a quiet period. On a busy container host it may never come.
+pub(crate) const ADDRESS_SETTLED_MAX: Duration = Duration::from_secs(2);
+
+/// Shortest and longest time for which a new route to the cluster must persist before the agent changes its address.
+pub(crate) const ROUTE_STABLE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_mins(1));
+
+/// Members of the snapshot whose routes are looked up. A few show the cluster's network.
+pub(crate) const ROUTED_MEMBERS: usize = 16;
 
 /// Pause between two reports that the address is still gone.
 pub const ADDRESS_REMINDER: Duration = Duration::from_mins(1);

@@ -17,7 +17,7 @@ use villein_agent::io::{ChildId, Clock, ConfigFile, Input, Spawn};
 /// Name of the interface with the default IPv4 route. From release 0.1.0; the successor is
 /// [`Network`](crate::net::advertise::Network).
 pub fn default_route() -> Option<String> {
-    default_route_of(&fs::read_to_string("/proc/net/route").ok()?)
+    default_route_of(&fs::read_to_string("/proc/net/route").ok()?, &[])
 }
 
 /// Chooses a private address to advertise, as release 0.1.0 did: it prefers the interface of the default route, then IPv4,

@@ -4,7 +4,7 @@
 //! has. If there are several, these questions decide, one after the other:
 //!
 //! 1. Is it the main address of its interface? A /32 or /128 beside a wider address is an additional one, which may
-//!    move to another host (keepalived), belong to a service (Docker Swarm), or be on every host (an address of a load
+//!    move to another host (keepalived), belong to a service (Docker Swarm), or be on every host (an address of a
 //!    load balancer, on `lo`).
 //! 2. Does the default route use its interface?
 //! 3. Is it an IPv4 address?
@@ -17,6 +17,8 @@
 //! chosen only if the default route or the way to a seed leads through it.
 
 use crate::net::interface::{InterfaceAddr, is_link_local};
+use crate::net::routes::floating_default_metrics;
+use nix::libc::{AF_INET, AF_INET6};
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
@@ -33,7 +35,7 @@ const LAYERS: u32 = 8;
 pub struct Network {
     /// Addresses of all interfaces, in the order of the system.
     pub addrs: Vec<InterfaceAddr>,
-    /// Interface of the default route.
+    /// Interface of the default route. That of a duty does not count.
     pub default_route: Option<String>,
     /// Interfaces with a network card, directly or through an interface below them.
     pub cards: Vec<String>,
@@ -54,8 +56,14 @@ impl Network {
             names.into_iter().partition(|name| has_physical_device(dir, name, LAYERS));
         let is_inner = |name: &String| dir.join(name).join("bridge").exists() && !has_tunnel(dir, name);
         let inner_bridges = others.into_iter().filter(is_inner).collect();
-        let of_ipv6 = || default_route_of_ipv6(&fs::read_to_string("/proc/net/ipv6_route").ok()?);
-        Network { addrs, default_route: default_route_of(&table).or_else(of_ipv6), cards, inner_bridges }
+        let of_ipv6 = || {
+            default_route_of_ipv6(
+                &fs::read_to_string("/proc/net/ipv6_route").ok()?,
+                &floating_default_metrics(AF_INET6),
+            )
+        };
+        let default_route = default_route_of(&table, &floating_default_metrics(AF_INET)).or_else(of_ipv6);
+        Network { addrs, default_route, cards, inner_bridges }
     }
 
     /// Chooses the advertised address; `None` if there is no private one. IPv6 is allowed only if the agent
@@ -69,6 +77,11 @@ impl Network {
     /// Chooses the address for an agent that listens in both families and prefers IPv4, which more hosts have.
     pub(crate) fn announced_in_any_family(&self) -> Option<IpAddr> {
         self.announced(false).or_else(|| self.announced(true))
+    }
+
+    /// Chooses the address without regard to the routes to other members.
+    pub(crate) fn preferred(&self, is_bound_to_ipv6: bool) -> Option<IpAddr> {
+        if is_bound_to_ipv6 { self.announced(true) } else { self.announced_in_any_family() }
     }
 
     /// Chooses the address of the interface and the family of `source`, which this host sends from. That one itself may be
@@ -149,19 +162,22 @@ fn has_tunnel(dir: &Path, name: &str) -> bool {
 
 /// Finds the interface of the default route of IPv6. The columns are: destination and source, each with its prefix,
 /// gateway, metric, two counters, flags, interface. The route through `lo` only rejects.
-fn default_route_of_ipv6(table: &str) -> Option<String> {
+fn default_route_of_ipv6(table: &str, ignored_metrics: &[u32]) -> Option<String> {
     let routes = table.lines().filter_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
         [_, "00", _, _, _, metric, _, _, _, name] if name != "lo" => {
             Some((u32::from_str_radix(metric, 16).ok()?, name))
         }
         _ => None,
     });
-    routes.min_by_key(|route| route.0).map(|(_, name)| name.to_owned())
+    routes
+        .filter(|route| !ignored_metrics.contains(&route.0))
+        .min_by_key(|route| route.0)
+        .map(|(_, name)| name.to_owned())
 }
 
 /// Finds the interface of the default route in the kernel's table, whose columns are: interface, destination, gateway,
 /// flags, two counters, metric, mask.
-pub(crate) fn default_route_of(table: &str) -> Option<String> {
+pub(crate) fn default_route_of(table: &str, ignored_metrics: &[u32]) -> Option<String> {
     let routes = table.lines().skip(1).filter_map(|line| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let (name, destination, metric, mask) =
@@ -169,7 +185,10 @@ pub(crate) fn default_route_of(table: &str) -> Option<String> {
         let is_default = *destination == "00000000" && *mask == "00000000";
         is_default.then_some((metric.parse::<u32>().ok()?, *name))
     });
-    routes.min_by_key(|route| route.0).map(|(_, name)| name.to_owned())
+    routes
+        .filter(|route| !ignored_metrics.contains(&route.0))
+        .min_by_key(|route| route.0)
+        .map(|(_, name)| name.to_owned())
 }
 
 /// Whether the address is in a special-purpose range that is forwarded between networks (agent.md 5.1).
@@ -317,7 +336,7 @@ mod tests {
             ([head, slow, fast].concat(), Some("eth0")),
         ];
         for (table, expected) in cases {
-            assert_eq!(default_route_of(&table).as_deref(), expected);
+            assert_eq!(default_route_of(&table, &[]).as_deref(), expected);
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::net::advertise::Network;
 use crate::net::bind::{self, Listeners};
 use crate::net::interface::{Interface, is_link_local};
 use crate::net::listener::{UNIX, check_place};
-use crate::net::routes;
+use crate::net::routes::{self, Peers};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::thread;
@@ -38,8 +38,7 @@ pub struct BindPlan {
     private: bool,
     /// Whether `0.0.0.0` means IPv6 too, as it does for Serf's agent.
     dual_stack: bool,
-    /// Addresses to join, which show the network of the cluster.
-    seeds: Vec<Text>,
+    pub(crate) peers: Peers,
     has_key: bool,
 }
 
@@ -76,14 +75,19 @@ impl BindPlan {
         let dual_stack = !private || advertise.is_some_and(|addr| addr.is_ipv6());
         // An operator who names an interface, or an address for others, has chosen where the agent can be reached.
         let private = private && interface.is_none() && advertise.is_none();
-        let seeds = [&file.retry_join[..], &file.start_join].concat();
+        let peers = Peers { seeds: [&file.retry_join[..], &file.start_join].concat(), members: Vec::new() };
         let has_key = file.encrypt_key.is_some() || file.keyring_file.is_some();
-        Ok(BindPlan { interface, mdns_interface, bind, advertise, private, dual_stack, seeds, has_key })
+        Ok(BindPlan { interface, mdns_interface, bind, advertise, private, dual_stack, peers, has_key })
     }
 
     /// Whether the agent listens on a private address of its own choice.
     pub(crate) fn is_private(&self) -> bool {
         self.private
+    }
+
+    /// Lets the other members in a snapshot show the cluster's network, in case the seeds do not.
+    pub(crate) fn remember_members(&mut self, past: &Restored, own_name: &Text) {
+        self.peers.members = other_members(past, own_name).take(limits::ROUTED_MEMBERS).collect();
     }
 
     /// Opens the sockets for gossip. `Err` is the reason.
@@ -102,11 +106,10 @@ impl BindPlan {
 
     /// Chooses among the private addresses of this machine.
     fn choose(&self, network: &Network) -> Option<IpAddr> {
-        let usual =
-            if self.bind.ip.is_ipv6() { network.announced(true) } else { network.announced_in_any_family() };
+        let usual = network.preferred(self.bind.ip.is_ipv6());
         let is_open = network.choices() > usize::from(usual.is_some()) && (self.private || usual.is_none());
-        let sources = if is_open { routes::sources_towards(&self.seeds) } else { Vec::new() };
-        sources.into_iter().find_map(|source| network.announced_beside(source)).or(usual)
+        let routes = if is_open { routes::towards(&self.peers.resolve(), network) } else { Vec::new() };
+        routes.first().map(|route| route.from).or(usual)
     }
 
     /// Finds the advertised address. An agent that `is_without_members` and must not listen on a public address can do
@@ -176,10 +179,14 @@ impl BindPlan {
 pub(crate) fn is_without_members(file: &RawConfig, name: &Text, known: &[u8]) -> bool {
     let has_aims = !file.start_join.is_empty() || !file.retry_join.is_empty() || file.discover.is_some();
     let past = Restored::parse(known, file.rejoin_after_leave == Some(true));
+    !has_aims && other_members(&past, name).next().is_none()
+}
+
+fn other_members(past: &Restored, own_name: &Text) -> impl Iterator<Item = SocketAddr> {
+    let all = past.alive.iter().chain(&past.failed).chain(&past.away);
     // The snapshot may list this agent itself under an earlier name of the host, so loopback addresses do not count
     // either.
-    let is_other = |(other, addr): &(Text, SocketAddr)| other != name && !addr.ip().is_loopback();
-    !has_aims && !past.alive.iter().chain(&past.failed).chain(&past.away).any(is_other)
+    all.filter(move |(name, addr)| name != own_name && !addr.ip().is_loopback()).map(|(_, addr)| *addr)
 }
 
 /// Reasons why an agent with these settings cannot start on this machine, each with the key of its setting. A port that

@@ -4,9 +4,9 @@
 
 use crate::net::address::Bind;
 use crate::net::advertise::is_additional;
-use nix::ifaddrs::getifaddrs;
-use nix::net::if_::{InterfaceFlags, if_nametoindex};
-use nix::sys::socket::SockaddrStorage;
+use crate::net::netlink::Netlink;
+use nix::net::if_::if_nametoindex;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use villein_agent::internal::config::merge::{MergedSources, merge};
 use villein_agent::internal::config::raw::RawConfig;
@@ -44,22 +44,17 @@ pub struct Interface {
     pub addrs: Vec<IpAddr>,
 }
 
-/// Reads all addresses of all interfaces; those of one interface and address family are sorted oldest first.
+/// Reads the addresses of all interfaces; those of one interface and address family are sorted oldest first. The floating
+/// addresses of duties are left out, because they are not this host's own.
 pub fn all() -> Vec<InterfaceAddr> {
-    let ip_of = |storage: &SockaddrStorage| {
-        let v4 = storage.as_sockaddr_in().map(|addr| IpAddr::V4(addr.ip()));
-        v4.or_else(|| storage.as_sockaddr_in6().map(|addr| IpAddr::V6(addr.ip())))
-    };
-    let Ok(list) = getifaddrs() else { return Vec::new() };
-    let read = list.filter_map(|entry| {
-        let ip = ip_of(entry.address.as_ref()?)?;
-        let prefix = match entry.netmask.as_ref().and_then(ip_of) {
-            Some(IpAddr::V4(mask)) => mask.to_bits().leading_ones(),
-            Some(IpAddr::V6(mask)) => mask.to_bits().leading_ones(),
-            None => 0,
-        };
-        let up = entry.flags.contains(InterfaceFlags::IFF_UP);
-        Some(InterfaceAddr { name: interface_of(&entry.interface_name).to_owned(), up, ip, prefix })
+    let Ok(mut netlink) = Netlink::open() else { return Vec::new() };
+    let (Ok(addresses), Ok(links)) = (netlink.addresses(), netlink.links()) else { return Vec::new() };
+    let links: BTreeMap<_, _> = links.iter().map(|record| (record.link.index, record)).collect();
+    let own = addresses.iter().map(|record| record.address).filter(|address| !address.is_floating);
+    let read = own.filter_map(|address| {
+        let (record, ip, prefix) =
+            (links.get(&address.link)?, address.prefix.ip, address.prefix.length.into());
+        Some(InterfaceAddr { name: record.link.name.clone(), up: record.is_enabled, ip, prefix })
     });
     let mut addrs: Vec<InterfaceAddr> = read.collect();
     // The system lists the newest IPv6 address first. That may be a shared address, or a temporary one that is gone
@@ -72,7 +67,7 @@ pub fn all() -> Vec<InterfaceAddr> {
     addrs
 }
 
-/// Name of the interface in `name`. The system may give the label of an IPv4 address (`eth0:1`) instead of the
+/// Name of the interface in `name`. An operator may give the label of an IPv4 address (`eth0:1`) instead of the
 /// interface's name, which never has a colon.
 fn interface_of(name: &str) -> &str {
     name.split(':').next().unwrap_or(name)

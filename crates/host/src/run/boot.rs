@@ -10,6 +10,7 @@ use crate::driver::{Driver, signals};
 use crate::fs::recorder::{self, Recording};
 use crate::fs::snapshot::Snapshot;
 use crate::inbox::{Sender, inbox};
+use crate::net::routes::Peers;
 use crate::net::sinks::Sinks;
 use crate::os::clock::Clock;
 use crate::os::machine;
@@ -134,12 +135,7 @@ impl Boot {
     /// Has the agent follow its host to another address. Where the kernel does not report addresses, as in some
     /// sandboxes, the agent stays where it was.
     pub fn watch_address(&self, announced: Announced) {
-        let _ = address_watch::watch(announced, self.late(), None);
-    }
-
-    /// The same for an agent that listens on a private address alone, at this port.
-    pub(crate) fn watch_private_address(&self, announced: Announced, port: u16) {
-        let _ = address_watch::watch(announced, self.late(), Some(port));
+        let _ = address_watch::watch(announced, self.late(), None, Peers::default());
     }
 
     /// Way for sockets that are opened after the start.

@@ -12,6 +12,7 @@ use crate::fs::recorder::{self, Recording};
 use crate::fs::snapshot::Snapshot;
 use crate::net::bind_plan::{BindPlan, is_without_members};
 use crate::net::fd_store::{self, Inherited};
+use crate::net::routes::Peers;
 use crate::net::sinks::Sinks;
 use crate::os::machine;
 use crate::os::notify::{self, ServiceManager};
@@ -22,7 +23,7 @@ use crate::preflight::plan::{
 pub use crate::preflight::validate::{FileFindings, Rehearsal, rehearse};
 pub use crate::preflight::warnings::exposed;
 use crate::preflight::{lints, warnings};
-use crate::run::address_watch::Announced;
+use crate::run::address_watch::{self, Announced};
 use crate::run::boot::{self, Boot};
 use crate::run::listen::open;
 use crate::run::process_env;
@@ -152,6 +153,7 @@ fn start_with<L>(
     }
     let sinks = sinks(file);
     let Chosen { event_loop, name: runtime_name, warning: fallback } = choose(checked.runtime);
+    place.remember_members(&restored.restored, &node.name);
     let announced = place
         .find_advertised(|| is_without_members(file, &node.name, &known))
         .map_err(|why| format!("{FAILED}: {why}"))?;
@@ -206,11 +208,9 @@ fn start_with<L>(
 fn follow_address(boot: &Boot, place: &BindPlan, (ip, port): (IpAddr, u16)) {
     let is_chosen = place.is_private() || (place.advertise.is_none() && place.bind.ip.is_unspecified());
     let announced = Announced { ip, is_chosen, ipv6: place.bind.ip.is_ipv6() || ip.is_ipv6() };
-    if place.is_private() {
-        boot.watch_private_address(announced, port);
-    } else {
-        boot.watch_address(announced);
-    }
+    let peers = if is_chosen { place.peers.clone() } else { Peers::default() };
+    // Some sandboxes do not report addresses. There the agent keeps its address.
+    let _ = address_watch::watch(announced, boot.late(), place.is_private().then_some(port), peers);
 }
 
 /// Reads the configuration files, and stores the merged settings. Returns warnings and lints for the log.

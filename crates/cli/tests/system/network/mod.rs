@@ -9,4 +9,5 @@ mod exec;
 mod join_errors;
 mod kernel;
 mod member_events;
+mod own_address;
 mod topologies;

@@ -10,7 +10,7 @@ use self::neighbours::Neighbours;
 use crate::limits;
 use crate::net::netlink::codec::{Message, family};
 use crate::net::netlink::records::{AddressRecord, LinkRecord, ROUTE_PROTOCOL, parse_route};
-use crate::net::netlink::{Error, Netlink, Subscription};
+use crate::net::netlink::{Error, Netlink, Subscription, tolerate};
 use nix::errno::Errno;
 use nix::libc;
 use std::collections::BTreeSet;
@@ -122,14 +122,9 @@ impl Kernel {
             let _ = self.netlink.execute(&requests::barrier());
         }
         let mut routes = Vec::new();
-        for (wanted, table) in tables {
-            let is_wanted = |key: RouteKey| {
-                (family(key.to.ip), key.table) == (wanted, table) && self.route_keys.contains(&key)
-            };
-            let parse = |body: &[u8]| parse_route(body).filter(|route| is_wanted(route.key));
-            let found = self.netlink.query(&requests::list_routes(wanted, table, 0), parse);
-            // A table does not exist before its first route.
-            routes.extend(tolerate(found, &[Errno::ENOENT])?);
+        for (family, table) in tables {
+            routes
+                .extend(self.netlink.routes(family, table, 0, |route| self.route_keys.contains(&route.key))?);
         }
         Ok(routes)
     }
@@ -182,12 +177,11 @@ impl Kernel {
 
     fn remove_route(&mut self, key: RouteKey) -> Result<(), Error> {
         // If this route is absent, a request with the metric 0 would remove another duty's.
-        if key.metric == 0 {
-            let list = requests::list_routes(family(key.to.ip), key.table, ROUTE_PROTOCOL);
-            let parse = |body: &[u8]| parse_route(body).filter(|route| route.key == key && route.is_floating);
-            if tolerate(self.netlink.query(&list, parse), &[Errno::ENOENT])?.is_empty() {
-                return Ok(());
-            }
+        let is_it = |route: &KernelRoute| route.key == key && route.is_floating;
+        if key.metric == 0
+            && self.netlink.routes(family(key.to.ip), key.table, ROUTE_PROTOCOL, is_it)?.is_empty()
+        {
+            return Ok(());
         }
         tolerate(self.netlink.execute(&requests::remove_route(key)), &[Errno::ESRCH])
     }
@@ -254,8 +248,4 @@ impl Known {
             _ => None,
         })
     }
-}
-
-fn tolerate<T: Default>(result: Result<T, Error>, harmless: &[Errno]) -> Result<T, Error> {
-    result.or_else(|error| if harmless.contains(&error.errno) { Ok(T::default()) } else { Err(error) })
 }

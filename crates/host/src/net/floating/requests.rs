@@ -72,13 +72,6 @@ pub(super) fn remove_route(key: RouteKey) -> Request {
     route_request(libc::RTM_DELROUTE, 0, key, (libc::RT_SCOPE_NOWHERE, libc::RTN_UNSPEC, 0))
 }
 
-/// The protocol 0 matches all. Kernels before 4.20 ignore the table and the protocol.
-pub(super) fn list_routes(family: u8, table: u32, protocol: u8) -> Request {
-    let header = [[family, 0, 0, 0], [0, protocol, 0, 0], [0; 4]];
-    Request::new(libc::RTM_GETROUTE, libc::NLM_F_DUMP, header.as_flattened())
-        .with(libc::RTA_TABLE, table.to_ne_bytes())
-}
-
 fn address_request(kind: u16, flags: i32, link: u32, Prefix { ip, length }: Prefix) -> Request {
     let header = [[family(ip), length, 0, libc::RT_SCOPE_UNIVERSE], link.to_ne_bytes()];
     Request::new(kind, flags, header.as_flattened())

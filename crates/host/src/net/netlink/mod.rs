@@ -7,15 +7,18 @@ pub(crate) mod codec;
 pub(crate) mod records;
 
 use self::codec::{Message, Request, find, messages, text, u32_at};
-use self::records::{AddressRecord, LinkRecord};
+use self::records::{AddressRecord, LinkRecord, parse_route};
 use crate::limits;
+use crate::net::bpf;
 use nix::errno::Errno;
 use nix::libc;
 use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, send, socket,
 };
-use std::fmt;
+use socket2::SockRef;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::{fmt, io};
+use villein_agent::internal::model::floating::KernelRoute;
 
 const NLMSGERR_ATTR_MSG: u16 = 1;
 
@@ -74,6 +77,24 @@ impl Netlink {
         Ok(self.query(&link_query(0, index), LinkRecord::parse)?.pop().ok_or(Errno::ENODEV)?)
     }
 
+    /// Lists the wanted routes of a table. A `protocol` other than 0 only saves work, since kernels before 4.20 list all.
+    pub(crate) fn routes(
+        &mut self,
+        family: u8,
+        table: u32,
+        protocol: u8,
+        is_wanted: impl Fn(&KernelRoute) -> bool,
+    ) -> Result<Vec<KernelRoute>, Error> {
+        let header = [[family, 0, 0, 0], [0, protocol, 0, 0], [0; 4]];
+        let request = Request::new(libc::RTM_GETROUTE, libc::NLM_F_DUMP, header.as_flattened())
+            .with(libc::RTA_TABLE, table.to_ne_bytes());
+        let is_in_table =
+            |route: &KernelRoute| codec::family(route.key.to.ip) == family && route.key.table == table;
+        let found = self.query(&request, |body| parse_route(body).filter(is_in_table).filter(&is_wanted));
+        // A table does not exist before its first route.
+        tolerate(found, &[Errno::ENOENT])
+    }
+
     /// Returns whether the reply is consistent. A concurrent change can make a dump skip records.
     fn exchange(&mut self, request: &Request, mut visit: impl FnMut(&[u8])) -> Result<bool, Error> {
         self.sequence = self.sequence.wrapping_add(1);
@@ -102,7 +123,22 @@ pub(crate) struct Subscription {
 impl Subscription {
     /// `groups` is a set of `RTMGRP_*` bits.
     pub(crate) fn open(groups: i32) -> nix::Result<Subscription> {
-        Ok(Subscription { socket: open(groups as u32)?, buffer: vec![0; limits::NETLINK_DATAGRAM] })
+        Ok(Subscription { socket: open(groups as u32)?, buffer: vec![0; limits::ADDRESS_NEWS] })
+    }
+
+    /// Has the kernel drop notifications of deprecated addresses that expire, so that renewals cause no wake-up.
+    pub(crate) fn ignore_renewals(&self) -> io::Result<()> {
+        // The offsets are those of `nlmsg_type` and `ifa_flags`.
+        SockRef::from(self).attach_filter(&[
+            bpf::load(libc::BPF_H, 4),
+            bpf::unless_equal(libc::RTM_NEWADDR.to_be().into()),
+            bpf::ACCEPT,
+            bpf::load(libc::BPF_B, 18),
+            bpf::mask(libc::IFA_F_DEPRECATED | libc::IFA_F_PERMANENT),
+            bpf::if_equal(libc::IFA_F_DEPRECATED),
+            bpf::DROP,
+            bpf::ACCEPT,
+        ])
     }
 
     /// Reads a batch of pending notifications. Returns whether any is relevant or was lost.
@@ -159,6 +195,10 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.explanation.as_deref().unwrap_or(self.errno.desc()))
     }
+}
+
+pub(crate) fn tolerate<T: Default>(result: Result<T, Error>, harmless: &[Errno]) -> Result<T, Error> {
+    result.or_else(|error| if harmless.contains(&error.errno) { Ok(T::default()) } else { Err(error) })
 }
 
 /// A request that begins with `ifinfomsg`.

@@ -18,6 +18,8 @@ pub(crate) const PROMOTE_SECONDARIES: u16 = 20;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LinkRecord {
     pub(crate) link: Link,
+    /// Whether it is up, with or without a carrier.
+    pub(crate) is_enabled: bool,
     /// `None` unless it is an Ethernet link.
     pub(crate) mac: Option<Mac>,
     pub(crate) promotes_secondaries: bool,
@@ -42,6 +44,7 @@ impl LinkRecord {
         let name = text(find(attributes, libc::IFLA_IFNAME)?);
         Some(LinkRecord {
             link: Link { index: u32_at(header, 4)?, name, is_up: u32_at(header, 8)? & UP == UP },
+            is_enabled: u32_at(header, 8)? & libc::IFF_UP as u32 != 0,
             mac: find(attributes, libc::IFLA_ADDRESS)
                 .filter(|_| is_ethernet)
                 .and_then(|mac| mac.try_into().ok()),
