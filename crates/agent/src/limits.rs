@@ -512,7 +512,7 @@ pub const VOTER_MISSING: (Duration, Duration) = (Duration::from_mins(1), Duratio
 
 /// Shortest and longest pause before a duty that has ended by itself is offered again. Each pause is twice as long as
 /// the one before; after a run that was longer than the second, the first one counts again.
-pub const GUARD_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+pub const GUARD_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(5));
 
 /// Interval between checks that the guard of an earlier agent is still running. It connects to the next agent within a tenth
 /// of a second.
@@ -520,6 +520,12 @@ pub const GUARD_LOOK: Duration = Duration::from_millis(250);
 
 /// Longest lifetime of a floating address, in seconds. An address with a longer one is not a guard's.
 pub(crate) const ADDRESS_LIFETIME_MAX: u32 = 10;
+
+/// Longest time that an address outlasts its lifetime: Linux schedules its check at least a second ahead, on a coarse timer.
+pub(crate) const ADDRESS_EXPIRY_DELAY: Duration = Duration::from_millis(1100);
+
+/// Addresses and routes of one duty. Its guard gets them in one environment variable, which Linux limits to 128 KiB.
+pub(crate) const DUTY_ADDRESSES: usize = 400;
 
 /// Agents whose addresses are known from what they said about leases, and not as members. A voter that has just started
 /// hears from as many before it has joined its cluster.

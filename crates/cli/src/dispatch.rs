@@ -50,10 +50,14 @@ pub fn run(line: &[OsString]) -> u8 {
         Some((name, words)) => (Path::new(name).file_name().unwrap_or(name), words),
         None => (OsStr::new(args::PROGRAM), line),
     };
-    if let Some((first, words)) = words.split_first()
-        && first == villein_agent::internal::features::duties::guard::GUARD
-    {
-        return commands::lock::guard(words);
+    match words.split_first() {
+        Some((first, words)) if first == villein_agent::internal::features::duties::guard::GUARD => {
+            return commands::lock::guard(words);
+        }
+        Some((first, words)) if first == commands::lock::HOLD_ADDRESS => {
+            return commands::lock::hold_address(words);
+        }
+        _ => {}
     }
     let shell = Shell { name: name.to_string_lossy().into_owned() };
     let ended = match plan(words) {

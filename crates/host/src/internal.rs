@@ -2,6 +2,7 @@
 //!
 //! The paths are those of the source tree.
 
+pub use crate::children::probe::perform as probe;
 pub use villein_rpc::system::os_words;
 
 pub mod preflight {

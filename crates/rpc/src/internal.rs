@@ -163,6 +163,14 @@ records! {
         pub ttl: Text = "TTL",
     }
 
+    /// Body of `guard-status`.
+    pub struct GuardReport {
+        /// Name of the duty.
+        pub name: Text = "Name",
+        /// The status, as JSON.
+        pub status: Text = "Status",
+    }
+
     /// Body of `deregister`.
     pub struct Deregister {
         /// ID of a registered instance.

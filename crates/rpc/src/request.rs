@@ -193,6 +193,8 @@ requests! {
         Deregister(crate::internal::Deregister) = "deregister" => Header,
         /// `await-drain`: like `heed`, but the reply also has notes, which are no failure.
         AwaitDrain(crate::internal::AwaitDrain) = "await-drain" => Body,
+        /// `guard-status`: the guard of a duty reports its status. The agent's orders follow as lines, like those of `monitor`.
+        GuardReport(crate::internal::GuardReport) = "guard-status" => Header,
         /// `watch`: subscribe to all that a program follows, at once and without gaps.
         Watch = "watch" => Header,
         /// `resolve`: the instances of services, wherever they travel, with the state that decides about traffic.

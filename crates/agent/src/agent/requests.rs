@@ -50,6 +50,7 @@ impl Agent {
             Body::AwaitDrain(body) => self.ops.drain.begin(id, &body, true, self.clock.now),
             Body::Exec(body) => self.send(exec::Input::Request(id, body), out),
             Body::Lock(body) => self.send(duties::Input::Lock(id, body), out),
+            Body::GuardReport(body) => self.send(duties::Input::GuardStatus(id, body), out),
             Body::LockState(body) => self.send(duties::Input::GuardState(id, body), out),
             Body::Ended(body) => self.send(duties::Input::ConfirmEnded(id, &body.name), out),
             Body::Duties => self.send(duties::Input::List(id), out),

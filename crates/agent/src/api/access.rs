@@ -60,6 +60,7 @@ impl Need {
             | Request::ForceLeave(_)
             | Request::Lock(_)
             | Request::LockState(_)
+            | Request::GuardReport(_)
             | Request::Monitor(_) => Need::Change,
             Request::Register(_) | Request::Deregister(_) => Need::Register,
             Request::ListKeys

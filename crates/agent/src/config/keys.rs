@@ -326,7 +326,7 @@ macro_rules! table {
                     take_back: Flag { default: "false" },
                     /// Maximum number of hosts that hold the duty at once, up to 64
                     at_most: Positive { default: "1" },
-                    /// Command that must succeed for this host to acquire and keep the duty (health check)
+                    /// Health check that must pass for this host to acquire and keep the duty: a command, http://HOST:PORT/PATH or tcp://HOST:PORT; an empty HOST means this host
                     check: Text {},
                     /// Command that fences the previous holder, which may be frozen; it must succeed before this host starts the duty
                     fence: Text {},
@@ -334,6 +334,32 @@ macro_rules! table {
                     grace_ns: Duration { key: "grace", default: "10s" },
                     /// Time the duty needs to stop completely; if this host is partitioned, failover is delayed by this much
                     ends_in_ns: Duration { key: "ends_in", default: "0s" },
+                }
+            }
+            since "0.5" {
+                "Duties": {
+                    /// Floating addresses that the leader holds, such as "10.0.0.100/24 dev eth0"
+                    addresses: Texts {},
+                    /// Routes that the leader holds, such as "default via 10.0.0.1 src 10.0.0.100"
+                    routes: Texts {},
+                    /// Health check that runs only on the leader, once the duty has started; it has the same forms as check
+                    leader_check: Text {},
+                    /// Interval between checks
+                    every_ns: Duration { key: "every", default: "5s" },
+                    /// Timeout for each check
+                    timeout_ns: Duration { key: "timeout", default: "5s" },
+                    /// Consecutive failures before this host gives up the duty
+                    failures: Positive { default: "1" },
+                    /// Consecutive successes before this host is eligible again
+                    successes: Positive { default: "1" },
+                    /// Request headers for HTTP checks, such as `Host`
+                    headers: Tags {},
+                    /// Status codes that HTTP checks accept, such as "200-399,401"
+                    statuses: Text { default: "200-299" },
+                    /// Treat check as a preference: a host that fails it leads only while no host passes it
+                    may_fail: Flag { default: "false" },
+                    /// Preempt a holder that has a lower priority once this host has been healthy for this long
+                    take_back_after_ns: Duration { key: "take_back_after" },
                 }
             }
         }

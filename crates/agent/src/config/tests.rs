@@ -93,6 +93,8 @@ fn every_key_of_a_duty_changes_its_fingerprint() {
     for (index, duty) in duties.iter_mut().enumerate() {
         match duty.places().nth(index) {
             Some((_, Slot::Text(text))) => *text = Some("x".into()),
+            Some((_, Slot::Texts(texts))) => texts.push("x".into()),
+            Some((_, Slot::Tags(tags))) => tags.push(("x".into(), "y".into())),
             Some((_, Slot::Flag(flag))) => *flag = Some(true),
             Some((_, Slot::Number(number) | Slot::Positive(number) | Slot::Duration(number))) => {
                 *number = Some(2);

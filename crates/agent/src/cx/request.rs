@@ -45,6 +45,8 @@ pub(crate) enum Response {
     Exec { records: Vec<ExecRecord>, more: Option<StreamId> },
     /// A change of the lease that the client holds or waits for.
     Lease(LeaseRecord),
+    /// An order for the guard of a duty, as JSON.
+    GuardOrder(Vec<u8>),
     /// A registration or its removal has failed, for this reason.
     Unregistered(RegisterError, String),
 }

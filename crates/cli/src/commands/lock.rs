@@ -8,7 +8,10 @@
 mod children;
 mod events;
 mod guard;
+mod hold_address;
 mod link;
+mod network;
+mod shared_lease;
 mod signals;
 mod state_file;
 mod stderr;
@@ -34,6 +37,7 @@ use villein_core::limits::LEASE_ENDS_IN;
 use villein_rpc::Text;
 
 pub(crate) use self::guard::run as guard;
+pub(crate) use self::hold_address::{HOLD_ADDRESS, run as hold_address};
 use self::signals::{Heard, Signals};
 use self::stderr::Stderr;
 use super::{Failure, Outcome};

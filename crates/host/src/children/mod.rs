@@ -15,7 +15,7 @@ pub(crate) mod events_file;
 mod next;
 mod orphans;
 mod output;
-mod probe;
+pub(crate) mod probe;
 pub(crate) mod program;
 mod shell;
 

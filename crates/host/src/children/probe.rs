@@ -11,7 +11,7 @@ use villein_agent::io::Probe;
 use villein_rpc::system::os_words;
 
 /// Performs a probe. Returns what it has found, or why it has failed.
-pub(crate) fn perform(probe: &Probe) -> Result<Vec<u8>, String> {
+pub fn perform(probe: &Probe) -> Result<Vec<u8>, String> {
     match probe {
         Probe::Listeners { port } => listeners(&[*port], |addr| addr.ip().to_string()),
         Probe::Connect { host, port, request, longest } => {

@@ -11,6 +11,7 @@ use villein_agent::internal::config::lint::command::{Line, quoted};
 use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::config::values::{conflicts, keyring_text, problems};
 use villein_agent::internal::io::Input;
+use villein_agent::internal::model::floating::{Address, Route};
 use villein_agent::io::{ConfigFile, Signal};
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -42,10 +43,21 @@ pub fn config(bytes: &[u8]) {
         check(&Problem { line: decoded.line(&problem.key), ..problem });
     }
     check_value(&String::from_utf8_lossy(bytes));
+    check_floating(&String::from_utf8_lossy(bytes));
     check_encodings(bytes);
     check_comments(bytes);
     check_kept(bytes, check);
     check_agent(bytes, &File::from(&merged));
+}
+
+/// A floating address or route that is accepted has a text that parses to the same value.
+fn check_floating(text: &str) {
+    if let Ok(address) = text.parse::<Address>() {
+        assert_eq!(address.to_string().parse(), Ok(address));
+    }
+    if let Ok(route) = text.parse::<Route>() {
+        assert_eq!(route.to_string().parse(), Ok(route));
+    }
 }
 
 /// Runs the lint for each kind of value on the text. No remedy is the text itself, and quoting makes it one word.

@@ -3,14 +3,18 @@
 //! The rule *never two at work* looks at the work alone, whatever guards and agents believe. It excuses only what the
 //! manual names as beyond any program.
 
-use villein_agent::internal::features::duties::guard::Wishes;
+use super::kernel::{self, Kernel};
+use villein_agent::internal::features::duties::guard::protocol::{DutySpec, GuardSettings};
+use villein_agent::internal::features::duties::guard::{GuardSpec, Wishes};
+use villein_agent::internal::model::floating::AddressGroup;
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::response::Held;
 
 /// A duty as configured, with the behaviour of its commands.
-#[derive(Debug)]
 pub(super) struct Duty {
+    pub(super) guard: GuardSpec,
+    pub(super) spec: DutySpec,
     pub(super) wishes: Wishes,
     pub(super) ends_in: Duration,
     /// Time that a host has to end everything when it is cut off.
@@ -32,26 +36,32 @@ pub(super) struct Site {
     pub(super) needs_voters: bool,
     /// End of the time in which a thawed host ends its work.
     pub(super) thawed_until: Instant,
+    pub(super) kernel: Kernel,
+    /// Whether the kernel has changed since the guard has read it.
+    pub(super) has_notification: bool,
+    /// Whether the host had a floating address when its guard last ran.
+    pub(super) had_address: bool,
+    /// Whether the guard knows that it is the only one, and so may remove what another has left.
+    pub(super) is_cleared: bool,
 }
 
 impl Duty {
     /// Draws a duty for leases of this time.
     pub(super) fn draw(rng: &mut Rng, time: Duration) -> Duty {
-        let (serves, has_stop) = [(true, true), (false, true), (false, false)][rng.below(3)];
-        let ends_in = time * [0, 0, 1, 3][rng.below(4)];
+        let (has_no_command, has_addresses) = [(true, true), (false, true), (false, false)][rng.below(3)];
+        let (serves, has_stop) =
+            [(false, false), (true, true), (false, true)][if has_no_command { 0 } else { rng.below(3) }];
+        let group = if has_addresses { kernel::group() } else { AddressGroup::default() };
+        let ends_in = (time * [0, 0, 1, 3][rng.below(4)]).max(group.least_ends_in(time));
         let grace = rng.duration_below(time * 3).as_nanos() as u64;
-        let wishes = Wishes {
-            is_duty: true,
-            waits: true,
-            serves,
-            has_stop,
-            grace,
-            ends_in: ends_in.as_nanos() as u64,
-            ..Wishes::default()
-        };
+        let (start, stop) = (serves.then(|| "start".into()), has_stop.then(|| "stop".into()));
+        let guard = GuardSpec { duty: 1, waits: true, at_most: 1, start, stop, ..GuardSpec::default() };
+        let settings =
+            GuardSettings { grace, ends_in: ends_in.as_nanos() as u64, ..GuardSettings::default() };
+        let (wishes, spec) = (guard.wishes(), DutySpec { work: 1, has_no_command, group, settings });
         let ending = time * 3 / 10 + ends_in;
         // After `run`, half of the time is left. The guard's clock may be fast.
-        Duty { wishes, ends_in, ending, stop: ending * 9 / if serves { 10 } else { 20 } }
+        Duty { guard, spec, wishes, ends_in, ending, stop: ending * 9 / if serves { 10 } else { 20 } }
     }
 }
 

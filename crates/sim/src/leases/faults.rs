@@ -46,6 +46,16 @@ pub(super) enum Fault {
     Drain,
     /// `stop` fails, or takes longer than the duty says.
     BadStop,
+    /// A link that has a floating address loses its carrier.
+    LinkDown,
+    /// A floating address or route is removed from outside.
+    Flush,
+    /// An administrator configures a floating address as a permanent one.
+    Permanent,
+    /// A reload changes the duty's priority and lengthens its lease, or undoes that.
+    Reload,
+    /// An operator moves the duty.
+    Move,
 }
 
 /// The mix of faults in a world. The milder it is, the more is promised.
@@ -57,25 +67,27 @@ pub(super) enum FaultMix {
     Connected,
     /// The list of voters is changed in one step, which needs a sound network.
     Switching,
-    /// Agents are only restarted, which moves nothing.
+    /// Agents are only restarted and reloaded, and addresses flushed, which moves nothing.
     Restarting,
 }
 
 impl FaultMix {
     /// Kinds of faults that all strike; none if they are drawn.
     pub(super) fn faults(self) -> &'static [Fault] {
-        use Fault::{BadStop, Drain, Drift, KillBoth, KillGuard, Restart, Switch};
+        use Fault::{
+            BadStop, Drain, Drift, Flush, KillBoth, KillGuard, LinkDown, Move, Reload, Restart, Switch,
+        };
         match self {
             FaultMix::Rough => &[],
-            FaultMix::Connected => &[Drift, Restart, KillGuard, KillBoth, Drain, BadStop],
+            FaultMix::Connected => &[Drift, Restart, KillGuard, KillBoth, Drain, BadStop, LinkDown, Move],
             FaultMix::Switching => &[Drift, Restart, Switch],
-            FaultMix::Restarting => &[Drift, Restart],
+            FaultMix::Restarting => &[Drift, Restart, Reload, Flush],
         }
     }
 }
 
 impl Fault {
-    pub(super) const ALL: [Fault; 18] = [
+    pub(super) const ALL: [Fault; 23] = [
         Fault::Loss,
         Fault::Again,
         Fault::Delay,
@@ -94,6 +106,11 @@ impl Fault {
         Fault::KillBoth,
         Fault::Drain,
         Fault::BadStop,
+        Fault::LinkDown,
+        Fault::Flush,
+        Fault::Permanent,
+        Fault::Reload,
+        Fault::Move,
     ];
 }
 

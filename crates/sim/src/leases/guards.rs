@@ -1,14 +1,17 @@
-//! Guards in a world with leases: the [`GuardState`] of production, between made-up processes and the leases of its host.
+//! Guards in a world with leases: the [`GuardMachine`] of production, between made-up processes and the leases of its host.
 
 use super::faults::{Fault, FaultMix};
 use super::planted::PlantedBug;
 use super::rules::Verdict;
 use super::scheduled::{News, Scheduled};
 use super::world::World;
-use villein_agent::internal::features::duties::guard::{Action, GuardState, Input, Job};
+use villein_agent::internal::features::duties::guard::{
+    Action, GuardAction, GuardInput, GuardMachine, Input, Job,
+};
 use villein_core::lease::{self, Event, Grip, Want, WantId};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_rpc::request::Lock;
 use villein_rpc::response::{Held, LeaseRecord, Parting, Voter};
 
 /// Exit status of a killed process.
@@ -19,7 +22,7 @@ const KILLED: u8 = 137;
 pub(super) struct Guard {
     /// A number that no other guard or process of its host has.
     id: u64,
-    course: GuardState,
+    machine: GuardMachine,
     /// Its last request to the present agent.
     pub(super) want: Option<WantId>,
     /// Commands that run, each with the number of its process.
@@ -31,9 +34,11 @@ impl World {
     /// Gives a running agent a guard, unless there is one.
     pub(super) fn start_guard(&mut self, host: usize) {
         if self.hosts[host].leases.is_some() && self.hosts[host].guard.is_none() {
-            let (id, course) = (self.hosts[host].new_id(), GuardState::new(self.duty.wishes.clone()));
+            let machine = GuardMachine::new("duty".into(), &self.duty.guard, Some(self.duty.spec.clone()));
+            let id = self.hosts[host].new_id();
+            self.hosts[host].site.is_cleared = false;
             self.hosts[host].guard =
-                Some(Guard { id, course, want: None, jobs: Vec::new(), alarm: Instant::NEVER });
+                Some(Guard { id, machine, want: None, jobs: Vec::new(), alarm: Instant::NEVER });
             self.send_to_guard(host, Input::Time);
         }
     }
@@ -53,8 +58,8 @@ impl World {
         }
     }
 
-    pub(super) fn send_to_guard(&mut self, host: usize, input: Input) {
-        self.plan_news(host, self.now, News::Input(input));
+    pub(super) fn send_to_guard(&mut self, host: usize, input: impl Into<GuardInput>) {
+        self.plan_news(host, self.now, News::Input(input.into()));
     }
 
     fn plan_news(&mut self, host: usize, at: Instant, news: News) {
@@ -90,6 +95,7 @@ impl World {
                     ..Held::default()
                 })
             }
+            Event::Stop { .. } if self.duty.spec.has_no_command => return,
             Event::Stop { .. } | Event::GiveWay | Event::Lost => LeaseRecord::End(Text::default()),
             Event::Waiting(_) => LeaseRecord::Waiting(Text::default()),
             Event::Refused(_) => LeaseRecord::Refused(Text::default()),
@@ -107,46 +113,60 @@ impl World {
         let Some(guard) = here.guard.as_mut().filter(|guard| guard.id == id) else { return Ok(()) };
         let input = match news {
             News::Input(input) => input,
-            News::Record(want, record) if guard.want == Some(want) => Input::Lease(record),
+            News::Record(want, record) if guard.want == Some(want) => Input::Lease(record).into(),
             News::Ended(job, process, status) if guard.jobs.contains(&(job, process)) => {
                 guard.jobs.retain(|(other, _)| *other != job);
                 here.site.has_process &= job != Job::Main;
                 // A service is there when its `start` succeeds, even if a `stop` has overtaken that.
                 here.site.has_service |= job == Job::Main && status == 0 && self.duty.wishes.serves;
                 here.site.has_service &= job != Job::Stop || status != 0;
-                Input::Ended(job, if self.bug == Some(PlantedBug::TrustStop) { 0 } else { status })
+                Input::Ended(job, if self.bug == Some(PlantedBug::TrustStop) { 0 } else { status }).into()
             }
             News::Record(..) | News::Ended(..) => return Ok(()),
         };
+        here.site.is_cleared |= matches!(input, GuardInput::Basic(Input::Cleared(_)));
+        if std::mem::take(&mut here.site.has_notification) {
+            let state = here.site.kernel.state();
+            self.step(host, GuardInput::Kernel(state))?;
+        }
         self.step(host, input)?;
-        let is_alone = |guard: &Guard| guard.course.is_busy() && guard.jobs.is_empty();
+        self.check_link(host)?;
+        let is_alone = |guard: &Guard| guard.machine.state().is_busy() && guard.jobs.is_empty();
         if self.hosts[host].guard.as_ref().is_some_and(is_alone) {
-            self.step(host, Input::Alone)?;
+            self.step(host, Input::Alone.into())?;
         }
         let here = &mut self.hosts[host];
         let Some(guard) = &mut here.guard else { return Ok(()) };
-        if let Some((note, held)) = here.site.note.as_mut().zip(guard.course.held()) {
+        if let Some((note, held)) = here.site.note.as_mut().zip(guard.machine.state().held()) {
             *note = Held { farewell: Vec::new(), ..held.clone() };
         }
-        if let Some(due) = guard.course.deadline() {
+        if let Some(due) = guard.machine.state().deadline() {
             let due = here.drift.world(Instant::from_nanos(due)).max(self.now + Duration::from_micros(10));
             if due < guard.alarm || guard.alarm <= self.now {
                 guard.alarm = due;
-                self.plan_news(host, due, News::Input(Input::Time));
+                self.plan_news(host, due, News::Input(Input::Time.into()));
             }
         }
         Ok(())
     }
 
-    fn step(&mut self, host: usize, input: Input) -> Verdict {
-        let (now, mut actions) = (self.hosts[host].drift.local(self.now).as_nanos(), Vec::new());
-        self.guard(host).course.handle(now, input, &mut actions);
+    fn step(&mut self, host: usize, input: GuardInput) -> Verdict {
+        let now = self.hosts[host].drift.local(self.now).as_nanos();
+        let Some(guard) = &mut self.hosts[host].guard else { return Ok(()) };
         self.inputs += 1;
-        actions.into_iter().try_for_each(|action| self.perform(host, action))
+        let mut events = Vec::new();
+        for action in guard.machine.handle(now, input) {
+            self.trace(|| format!("the guard on host{host}: {action:?}"));
+            match action {
+                GuardAction::Basic(action) => self.perform(host, action)?,
+                GuardAction::Kernel(request) => events.extend(self.ask_kernel(host, request)?),
+                GuardAction::Status(_) => {}
+            }
+        }
+        events.into_iter().try_for_each(|event| self.step(host, GuardInput::Kernel(event)))
     }
 
     fn perform(&mut self, host: usize, action: Action) -> Verdict {
-        self.trace(|| format!("the guard on host{host}: {action:?}"));
         match action {
             Action::Clear if self.bug == Some(PlantedBug::LeaveRest) => {
                 self.send_to_guard(host, Input::Cleared(false));
@@ -160,14 +180,14 @@ impl World {
                 self.send_to_guard(host, Input::Cleared(note.is_some()));
             }
             Action::Prepare => {
-                self.hosts[host].site.note = self.guard(host).course.held().cloned();
+                self.hosts[host].site.note = self.guard(host).machine.state().held().cloned();
                 let at = self.now + self.rng.duration_below(self.time / 50);
-                self.plan_news(host, at, News::Input(Input::Ready));
+                self.plan_news(host, at, News::Input(Input::Ready.into()));
             }
             Action::Settle => self.hosts[host].site.note = None,
             Action::Ask { .. } => return self.ask(host, None),
             Action::Resume => {
-                let held = self.guard(host).course.held().cloned();
+                let held = self.guard(host).machine.state().held().cloned();
                 return self.ask(host, held);
             }
             Action::GiveBack => {
@@ -199,13 +219,14 @@ impl World {
     fn ask(&mut self, host: usize, held: Option<Held>) -> Verdict {
         let id = self.hosts[host].new_id();
         if let Some(id) = self.guard(host).want.replace(id) {
-            // The request was for an agent that has ended while the guard stood still.
+            // The new request replaces it.
             self.give(host, lease::Input::Abandon { id })?;
         }
+        let Lock { name, at_most, priority, take_back: takes_back, wait: waits, ends_in, .. } =
+            self.guard(host).machine.lock_request(false);
         let ends_in =
-            if self.bug == Some(PlantedBug::ShortLease) { Duration::ZERO } else { self.duty.ends_in };
-        let want =
-            Want { name: "duty".into(), at_most: 1, priority: 0, takes_back: false, waits: true, ends_in };
+            Duration::from_nanos(if self.bug == Some(PlantedBug::ShortLease) { 0 } else { ends_in });
+        let want = Want { name, at_most, priority, takes_back, waits, ends_in };
         match held {
             None => self.give(host, lease::Input::Want { id, want }),
             Some(Held { number, life, place, ballot, until, voters, .. }) if voters == self.voters(host) => {

@@ -6,7 +6,8 @@ use super::planted::PlantedBug;
 use super::rules::Verdict;
 use super::scheduled::Scheduled;
 use super::world::{Host, World};
-use villein_agent::internal::features::duties::guard;
+use villein_agent::internal::features::duties::guard::protocol::GuardOrder;
+use villein_agent::internal::features::duties::guard::{self, GuardInput};
 use villein_core::lease::{Input, Leases, Past, Terms};
 use villein_core::time::{Duration, Instant};
 
@@ -31,6 +32,12 @@ impl World {
                         self.agenda.plan(episode.until, Scheduled::Start(host));
                     }
                 }
+                Fault::LinkDown | Fault::Permanent => {
+                    for host in hosts {
+                        self.agenda.plan(episode.from, Scheduled::Kernel(host));
+                        self.agenda.plan(episode.until, Scheduled::Kernel(host));
+                    }
+                }
                 Fault::Relist => {
                     let list = if self.bug == Some(PlantedBug::AnyList) { 2 } else { 1 };
                     // An operator who does not wait for the old votes to end does not hurry either.
@@ -50,7 +57,14 @@ impl World {
                         self.agenda.plan(at, Scheduled::Configure { host, list: 2 });
                     }
                 }
-                Fault::Restart | Fault::Relapse | Fault::KillGuard | Fault::KillBoth | Fault::Drain => {
+                Fault::Restart
+                | Fault::Relapse
+                | Fault::KillGuard
+                | Fault::KillBoth
+                | Fault::Drain
+                | Fault::Flush
+                | Fault::Reload
+                | Fault::Move => {
                     self.agenda.plan(episode.from, Scheduled::Strike(episode.fault, episode.hosts));
                 }
                 _ => {}
@@ -61,7 +75,7 @@ impl World {
     /// Strikes the processes of these hosts, one bit for each.
     pub(super) fn strike(&mut self, fault: Fault, hosts: u32) -> Verdict {
         let is_rough = self.faults.mix == FaultMix::Rough;
-        if fault != Fault::Drain && !is_rough {
+        if !matches!(fault, Fault::Drain | Fault::Flush | Fault::Reload | Fault::Move) && !is_rough {
             // A chain of short absences is a long one, in which a host does not reach its voters.
             if self.now < self.spared_until {
                 return Ok(());
@@ -77,6 +91,19 @@ impl World {
             let may_crash = is_rough || host == 1 || host >= self.lists[0].len();
             match fault {
                 Fault::Drain => self.send_to_guard(host, guard::Input::Told(143)),
+                Fault::Flush => {
+                    self.hosts[host].site.kernel.flush(self.rng.below(2) == 0);
+                    self.notify_of_kernel(host);
+                }
+                Fault::Reload if has_agent => {
+                    let mut settings = self.duty.spec.settings.clone();
+                    settings.priority = self.rng.below(3) as i32;
+                    settings.ends_in += self.rng.below(2) as u64 * self.time.as_nanos() as u64 / 100;
+                    self.send_to_guard(host, GuardInput::Order(GuardOrder::Configure(settings.into())));
+                }
+                Fault::Move if has_agent && host == hosts.trailing_zeros() as usize => {
+                    self.send_to_guard(host, GuardInput::Order(GuardOrder::Claim));
+                }
                 Fault::Restart if has_agent => self.leave(host)?,
                 Fault::Relapse if has_agent => {
                     self.leave(host)?;

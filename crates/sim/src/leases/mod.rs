@@ -1,10 +1,12 @@
 //! Many small worlds in which hosts want leases and much goes wrong: there are never more holders than allowed,
-//! and never two hosts at work.
+//! and never two hosts at work or with a floating address.
 
+mod addresses;
 mod duty;
 mod faults;
 mod guards;
 mod inject;
+mod kernel;
 pub(crate) mod planted;
 mod rules;
 mod scheduled;

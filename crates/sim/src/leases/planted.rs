@@ -25,6 +25,10 @@ pub enum PlantedBug {
     DropLease,
     /// A lease is not longer by the time that its work needs to end.
     ShortLease,
+    /// An address has a lifetime that is one second too long.
+    LongLifetime,
+    /// A guard is not notified of changes in the kernel.
+    NoNotifications,
 }
 
 impl PlantedBug {
@@ -36,6 +40,8 @@ impl PlantedBug {
             PlantedBug::CountFromAnswer => &[Fault::Delay, Fault::Cut, Fault::Drift, Fault::Pause],
             PlantedBug::AnyList => &[Fault::Relist, Fault::Part],
             PlantedBug::WrongClocks | PlantedBug::ShortLease => &[Fault::Drift, Fault::Part],
+            PlantedBug::LongLifetime => &[Fault::Drift, Fault::Pause],
+            PlantedBug::NoNotifications => return whole(FaultMix::Rough),
             PlantedBug::ForgetGrants => return whole(FaultMix::Switching),
             PlantedBug::TrustStop
             | PlantedBug::FreeWithoutWord

@@ -42,8 +42,17 @@ pub(super) struct Oracle {
 }
 
 impl Oracle {
-    fn check(&mut self, rule: &'static str, holds: bool, what: impl FnOnce() -> String) -> Verdict {
-        *self.checked.entry(rule).or_default() += 1;
+    pub(super) fn count(&mut self, what: &'static str) {
+        *self.checked.entry(what).or_default() += 1;
+    }
+
+    pub(super) fn check(
+        &mut self,
+        rule: &'static str,
+        holds: bool,
+        what: impl FnOnce() -> String,
+    ) -> Verdict {
+        self.count(rule);
         if holds { Ok(()) } else { Err(format!("{rule}: {}", what())) }
     }
 
@@ -92,10 +101,7 @@ impl Oracle {
     pub(super) fn begin_work(&mut self, host: usize, others: &[(usize, bool)]) -> Verdict {
         self.begun += 1;
         if !others.is_empty() {
-            *self
-                .checked
-                .entry("(excused: frozen, or late while voters may be out of reach)")
-                .or_default() += 1;
+            self.count("(excused: frozen, or late while voters may be out of reach)");
         }
         self.check("never two at work", others.iter().all(|(_, is_excused)| *is_excused), || {
             format!("host{host} starts the job while {others:?} still run it")
@@ -111,7 +117,9 @@ impl Oracle {
         if may_move {
             return Ok(());
         }
-        self.check("restarts move nothing", begun == 1, || format!("the job started {begun} times"))
+        self.check("restarts and reloads move nothing", begun == 1, || {
+            format!("the job started {begun} times")
+        })
     }
 
     /// A host stops what it does under a lease, and has stopped at this time.

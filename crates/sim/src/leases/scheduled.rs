@@ -1,7 +1,7 @@
 //! What can happen in a world with leases.
 
 use super::faults::Fault;
-use villein_agent::internal::features::duties::guard::{Input, Job};
+use villein_agent::internal::features::duties::guard::{GuardInput, Job};
 use villein_core::lease::{Receipt, WantId};
 use villein_core::time::Duration;
 use villein_rpc::response::LeaseRecord;
@@ -55,6 +55,8 @@ pub(super) enum Scheduled {
     ChangeList,
     /// A fault strikes the processes of these hosts, one bit for each.
     Strike(Fault, u32),
+    /// Something may change in the kernel of this host, whether or not its processes run.
+    Kernel(usize),
     StartGuard(usize),
     Guard {
         host: usize,
@@ -66,7 +68,7 @@ pub(super) enum Scheduled {
 /// News for a guard.
 #[derive(Clone, Debug)]
 pub(super) enum News {
-    Input(Input),
+    Input(GuardInput),
     /// The agent answers this request.
     Record(WantId, LeaseRecord),
     /// The process with this number ends with this status.

@@ -151,7 +151,7 @@ impl World {
         let voters = if bug == Some(PlantedBug::ForgetGrants) { 1 } else { voters };
         let count = voters + rng.below(4);
         let names: Vec<Text> = (0..=count).map(|number| format!("host{number}").into()).collect();
-        let time = Duration::from_millis([1000, 2000, 5000][rng.below(3)]);
+        let time = Duration::from_millis([1000, 2000, 3000, 5000][rng.below(4)]);
         let now = Instant::from_nanos(1 << 40);
         let end = now + time * (20 + rng.below(20) as u32);
         let mild = [FaultMix::Connected, FaultMix::Connected, FaultMix::Switching, FaultMix::Restarting];
@@ -239,8 +239,12 @@ impl World {
         }
         // A `stop` that has failed is tried again within 30 s.
         let working = |world: &World| world.hosts.iter().filter(|host| host.site.works()).count();
-        if working(self) != 1 {
+        if working(self) != 1 && !self.duty.spec.has_no_command {
             self.run(self.now + Duration::from_secs(35))?;
+        }
+        self.check_group()?;
+        if self.duty.spec.has_no_command {
+            return Ok(());
         }
         self.oracle.end_work(working(self), self.faults.mix != FaultMix::Restarting)
     }
@@ -332,6 +336,10 @@ impl World {
             }
             Scheduled::Configure { host, list } => self.configure(host, list),
             Scheduled::Strike(fault, hosts) => self.strike(fault, hosts),
+            Scheduled::Kernel(host) => {
+                self.update_kernel(host);
+                Ok(())
+            }
             Scheduled::StartGuard(host) => {
                 self.start_guard(host);
                 Ok(())

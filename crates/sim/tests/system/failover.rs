@@ -31,3 +31,11 @@ fn planted_guard_bugs_are_found() {
         assert!(is_found(bug, "never two at work"), "{bug:?}");
     }
 }
+
+#[test]
+fn planted_address_bugs_are_found() {
+    assert!(is_found(PlantedBug::LongLifetime, "never on two hosts"));
+    for rule in ["a permanent address stays", "without a link", "all addresses and routes"] {
+        assert!(is_found(PlantedBug::NoNotifications, rule), "{rule}");
+    }
+}

@@ -70,7 +70,7 @@ impl Session {
             }
 
             // These are acknowledged at once, and records follow.
-            Request::Exec(_) | Request::Lock(_) | Request::LockState(_) => {
+            Request::Exec(_) | Request::Lock(_) | Request::LockState(_) | Request::GuardReport(_) => {
                 self.has_commands = true;
                 self.forward(seq, request, cx);
                 self.accept(seq, None, cx)

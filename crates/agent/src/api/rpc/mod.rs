@@ -228,6 +228,11 @@ impl Rpc {
                     session.put_exec(seq, &records, more, cx);
                 }
             }
+            Response::GuardOrder(order) => {
+                if let Some(session) = self.sessions.get_mut(&conn) {
+                    session.put_order(seq, order, cx);
+                }
+            }
             Response::Lease(record) => {
                 if let Some(session) = self.sessions.get_mut(&conn) {
                     session.put_lease(seq, record, cx);

@@ -251,6 +251,11 @@ impl Session {
         }
     }
 
+    /// Sends an order to a guard.
+    pub(super) fn put_order(&mut self, seq: u64, order: Vec<u8>, cx: &mut Cx<'_>) {
+        self.write(&encoded(seq, &Record::Log(order.into())), cx);
+    }
+
     /// Sends a record about a lease. While the client does not read, it gets no news of a lease that goes on: a later
     /// record says the same.
     pub(super) fn put_lease(&mut self, seq: u64, record: LeaseRecord, cx: &mut Cx<'_>) {

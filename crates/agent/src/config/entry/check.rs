@@ -79,6 +79,15 @@ impl Method {
         Ok(if is_http { Method::Http(url, HttpCheck::default()) } else { Method::Tcp(url) })
     }
 
+    /// Parses a check of a duty, which has no default port.
+    pub(crate) fn of_duty(check: &[u8]) -> Result<Method, String> {
+        match (Method::of_service(check, 80)?, Method::of_service(check, 0)) {
+            (Method::Listens(_), _) => Ok(Method::Command(check.into())),
+            (_, Err(_)) => Err("has no port: add one, as in \"tcp://:80\"".to_owned()),
+            (method, Ok(_)) => Ok(method),
+        }
+    }
+
     /// Evaluates the output of a probe on the host with the address `own`. `Err` is one line.
     pub fn judge(&self, output: &[u8], own: IpAddr) -> Result<(), String> {
         match self {

@@ -1,10 +1,17 @@
 //! Parses the entries of `duties`, and checks the settings of leases.
 
+use super::check::{CheckRule, CheckTarget, Method};
+use super::http_check::HttpCheck;
 use super::{Entries, Entry, entries};
 use crate::config::diagnostic::Diagnostic;
 use crate::config::raw::{RawConfig, RawDuty, Record, Slot};
 use crate::config::values;
+use crate::limits::DUTY_ADDRESSES;
+use crate::model::floating::{Address, AddressGroup, Route};
 use crc32fast::Hasher;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::str::FromStr;
 use villein_core::lease::{Terms, TermsError};
 use villein_core::limits::{LEASE_ENDS_IN, LEASE_NAME, LEASE_PLACES};
 use villein_core::text::Text;
@@ -13,19 +20,31 @@ use villein_core::time::Duration;
 /// Default of `grace`, in nanoseconds.
 const GRACE: u64 = 10_000_000_000;
 
+/// Default of `every` and `timeout`, in nanoseconds.
+const CHECK_TIME: i64 = 5_000_000_000;
+
+/// The keys that define the work. A change of any other is applied while it runs.
+const WORK: [&str; 8] = ["name", "run", "start", "stop", "fence", "at_most", "addresses", "routes"];
+
 /// A duty that this host offers, with defaults applied. The fields are the keys of [`RawDuty`].
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct DutyRule {
     pub(crate) name: Text,
     /// Identifies this configuration of the duty, also to a guard that an earlier agent started.
     pub(crate) fingerprint: u64,
+    /// The same for the keys of [`WORK`] alone. It differs from every `fingerprint`.
+    pub(crate) work: u64,
+    pub(crate) group: AddressGroup,
     pub(crate) run: Option<Text>,
     pub(crate) start: Option<Text>,
     pub(crate) stop: Option<Text>,
-    pub(crate) check: Option<Text>,
+    pub(crate) check: Option<CheckRule>,
+    pub(crate) leader_check: Option<CheckRule>,
+    pub(crate) may_fail: bool,
     pub(crate) fence: Option<Text>,
     pub(crate) priority: i32,
     pub(crate) take_back: bool,
+    pub(crate) take_back_after_ns: Option<u64>,
     pub(crate) at_most: u8,
     pub(crate) grace_ns: u64,
     pub(crate) ends_in_ns: u64,
@@ -54,29 +73,111 @@ pub(crate) fn rules(list: &[RawDuty], scope: LeaseScope<'_>) -> Vec<DutyRule> {
 }
 
 impl DutyRule {
+    /// Whether a guard that reports this fingerprint can go on.
+    pub(crate) fn matches(&self, fingerprint: u64) -> bool {
+        fingerprint == self.fingerprint || fingerprint == self.work
+    }
+
     /// Applies the defaults, also in place of numbers that are out of range: an embedder's duties are not validated.
     fn new(spec: &RawDuty, scope: LeaseScope<'_>) -> DutyRule {
         let given = |text: &Option<Text>| text.clone().filter(|text| !text.is_empty());
         let nanos = |time: i64| u64::try_from(time).unwrap_or(0);
+        let (group, [check, leader_check]) =
+            (group(spec).unwrap_or_default(), checks(spec).unwrap_or_default());
+        let for_addresses = group.least_ends_in(scope.time).as_nanos() as u64;
         DutyRule {
             name: spec.name.clone().unwrap_or_default(),
-            fingerprint: fingerprint(spec, scope),
+            fingerprint: fingerprint(spec, scope, |_| true),
+            work: fingerprint(spec, scope, |key| WORK.contains(&key)) | 1 << 40,
+            group,
             run: given(&spec.run),
             start: given(&spec.start),
             stop: given(&spec.stop),
-            check: given(&spec.check),
+            check,
+            leader_check,
+            may_fail: spec.may_fail == Some(true),
             fence: given(&spec.fence),
             priority: spec.priority.and_then(|priority| i32::try_from(priority).ok()).unwrap_or(0),
-            take_back: spec.take_back == Some(true),
+            take_back: spec.take_back.unwrap_or(spec.take_back_after_ns.is_some()),
+            take_back_after_ns: spec.take_back_after_ns.map(nanos),
             at_most: spec.at_most.and_then(|most| u8::try_from(most).ok()).unwrap_or(1),
             grace_ns: spec.grace_ns.map_or(GRACE, nanos),
-            ends_in_ns: spec.ends_in_ns.map_or(0, nanos),
+            ends_in_ns: spec.ends_in_ns.map_or(0, nanos).max(for_addresses),
         }
     }
 }
 
+fn group(spec: &RawDuty) -> Result<AddressGroup, Diagnostic> {
+    fn parsed<T: FromStr<Err = String>>(key: &str, list: &[Text]) -> Result<Vec<T>, Diagnostic> {
+        let one = |(at, text): (usize, &Text)| {
+            text.to_string().parse().map_err(|why| Diagnostic::fatal(format!("{key}[{at}]"), why))
+        };
+        list.iter().enumerate().map(one).collect()
+    }
+    if spec.addresses.len() + spec.routes.len() > DUTY_ADDRESSES {
+        let reason = format!("and 'routes' have more than {DUTY_ADDRESSES} entries together: split the duty");
+        return Err(Diagnostic::fatal("addresses", reason));
+    }
+    Ok(AddressGroup {
+        addresses: parsed("addresses", &spec.addresses)?,
+        routes: parsed("routes", &spec.routes)?,
+    })
+}
+
+/// Parses `check` and `leader_check`.
+fn checks(spec: &RawDuty) -> Result<[Option<CheckRule>; 2], Diagnostic> {
+    let http = HttpCheck::new(&spec.headers, spec.statuses.as_ref())?;
+    let times = [
+        spec.every_ns.or(Some(CHECK_TIME)),
+        spec.timeout_ns.or(Some(CHECK_TIME)),
+        spec.failures.or(Some(1)),
+        spec.successes,
+    ];
+    let rule = |key: &str, text: &Option<Text>| {
+        let Some(text) = text.as_ref().filter(|text| !text.is_empty()) else { return Ok(None) };
+        let method = match Method::of_duty(text) {
+            Ok(Method::Http(url, _)) => Method::Http(url, http.clone()),
+            Ok(method) => method,
+            // Earlier releases start with such a duty, so it only gets a warning.
+            Err(_) if key == "check" && spec.addresses.is_empty() => Method::Command(text.clone()),
+            Err(why) => return Err(Diagnostic::fatal(key, why)),
+        };
+        CheckRule::new(CheckTarget::Host, key.to_owned(), method, times).map(Some)
+    };
+    let both = [rule("check", &spec.check)?, rule("leader_check", &spec.leader_check)?];
+    if http != HttpCheck::default()
+        && !both.iter().flatten().any(|rule| matches!(rule.method, Method::Http(..)))
+    {
+        let key = if spec.headers.is_empty() { "statuses" } else { "headers" };
+        return Err(Diagnostic::fatal(key, "needs an HTTP check: remove it, or start 'check' with http://"));
+    }
+    Ok(both)
+}
+
+/// Finds addresses and routes that are named twice. Two guards would remove each other's.
+fn duplicates(list: &[RawDuty]) -> Vec<Diagnostic> {
+    let (mut addresses, mut routes, mut errors) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    for (duty, group) in list.iter().map(|spec| group(spec).unwrap_or_default()).enumerate() {
+        let address = group.addresses.into_iter().position(|Address { prefix, dev, .. }| {
+            let is_link_local = matches!(prefix.ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+            !addresses.insert((prefix.ip, dev.filter(|_| is_link_local)))
+        });
+        let route = group.routes.iter().position(|Route { key, .. }| !routes.insert(*key));
+        let error = |key, at, reason| Diagnostic::fatal(format!("duties[{duty}].{key}[{at}]"), reason);
+        errors.extend(
+            address.map(|at| error("addresses", at, "duplicates an earlier address: remove one of them")),
+        );
+        errors.extend(
+            route.map(|at| {
+                error("routes", at, "duplicates an earlier route: give it another metric or table")
+            }),
+        );
+    }
+    errors
+}
+
 /// Hashes the keys that are set, so that a later release computes the same value as long as no new key is set.
-fn fingerprint(spec: &RawDuty, scope: LeaseScope<'_>) -> u64 {
+fn fingerprint(spec: &RawDuty, scope: LeaseScope<'_>, is_included: fn(&str) -> bool) -> u64 {
     let mut hash = Hasher::new();
     let mut add = |key: &str, value: &[u8]| {
         for part in [key.as_bytes(), value] {
@@ -85,9 +186,13 @@ fn fingerprint(spec: &RawDuty, scope: LeaseScope<'_>) -> u64 {
         }
     };
     let mut spec = spec.clone();
-    for (setting, slot) in spec.places() {
+    for (setting, slot) in spec.places().filter(|(setting, _)| is_included(setting.key)) {
         match slot {
             Slot::Text(Some(text)) => add(setting.key, text),
+            Slot::Texts(texts) => texts.iter().for_each(|text| add(setting.key, text)),
+            Slot::Tags(tags) => {
+                tags.iter().flat_map(|(name, value)| [name, value]).for_each(|text| add(setting.key, text));
+            }
             Slot::Flag(Some(flag)) => add(setting.key, flag.to_string().as_bytes()),
             Slot::Number(Some(number)) | Slot::Positive(Some(number)) | Slot::Duration(Some(number)) => {
                 add(setting.key, number.to_string().as_bytes());
@@ -118,6 +223,7 @@ pub(crate) fn need_voters(file: &RawConfig) -> Result<(), Diagnostic> {
 /// Validates the settings of leases and each duty.
 pub(crate) fn validate(file: &RawConfig) -> Entries<()> {
     let mut duties = entries(&file.duties, validate_entry);
+    duties.errors.extend(duplicates(&file.duties));
     let time = values::lease_time(file);
     if let Err(error) = Terms::new(Text::default(), file.lease_voters.clone(), time) {
         let key = if matches!(error, TermsError::Time(_)) { "lease_time" } else { "lease_voters" };
@@ -144,8 +250,18 @@ fn validate_entry(spec: &RawDuty) -> Result<(), Diagnostic> {
             "start",
             "conflicts with 'run': use 'run' for a command that keeps running, or 'start' for one that exits",
         ),
-        () if !is_given(&spec.run) && !is_given(&spec.start) => {
-            Diagnostic::missing("run", "is missing: set either 'run' or 'start'")
+        () if !is_given(&spec.run)
+            && !is_given(&spec.start)
+            && spec.addresses.is_empty()
+            && spec.routes.is_empty() =>
+        {
+            Diagnostic::missing("run", "is missing: set 'run', 'start' or 'addresses'")
+        }
+        () if !spec.addresses.is_empty() && spec.at_most.is_some_and(|most| most > 1) => {
+            Diagnostic::fatal("at_most", "would put the addresses on several hosts: remove it")
+        }
+        () if spec.take_back_after_ns.is_some_and(|time| time < 0) => {
+            Diagnostic::fatal("take_back_after", "must not be negative")
         }
         () if is_given(&spec.start) && !is_given(&spec.stop) => {
             Diagnostic::missing("stop", "is missing: a duty with 'start' needs a command that stops it")
@@ -159,6 +275,6 @@ fn validate_entry(spec: &RawDuty) -> Result<(), Diagnostic> {
         () if spec.priority.is_some_and(|priority| i32::try_from(priority).is_err()) => {
             Diagnostic::fatal("priority", "must be between -2147483648 and 2147483647")
         }
-        () => return Ok(()),
+        () => return group(spec).and(checks(spec)).map(drop),
     })
 }

@@ -6,6 +6,7 @@ use super::check::Url;
 use crate::config::diagnostic::Diagnostic;
 use crate::io::http_response::status;
 use crate::text::escape;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -14,8 +15,8 @@ use villein_core::text::Text;
 /// Headers that would change how the request or the response is delimited.
 const FRAMING: [&str; 4] = ["connection", "content-length", "transfer-encoding", "upgrade"];
 
-/// The keys `headers` and `statuses` of a service.
-#[derive(Clone, PartialEq)]
+/// The keys `headers` and `statuses` of a service or duty. Guards get it as JSON, so its fields keep their names.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct HttpCheck {
     headers: Vec<(String, String)>,
     statuses: Vec<RangeInclusive<u16>>,

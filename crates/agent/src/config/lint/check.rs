@@ -31,7 +31,10 @@ struct Mistake {
 
 /// Whether a key such as `services[2].check` holds a health check.
 pub fn is_check(key: &str) -> bool {
-    matches!(general(key).as_str(), "services.check" | "checks.command" | "duties.check")
+    matches!(
+        general(key).as_str(),
+        "services.check" | "checks.command" | "duties.check" | "duties.leader_check"
+    )
 }
 
 /// The warnings about all checks, each with its key.
@@ -44,14 +47,26 @@ pub(super) fn lint(file: &RawConfig) -> Vec<(String, Flaw)> {
     let checks = file.checks.iter().enumerate();
     let checks =
         checks.filter_map(|(at, spec)| Some((format!("checks[{at}].command"), spec.command.as_ref()?, None)));
-    let duties = file.duties.iter().enumerate();
-    let duties =
-        duties.filter_map(|(at, spec)| Some((format!("duties[{at}].check"), spec.check.as_ref()?, None)));
-    let all = services.chain(checks).chain(duties);
-    all.filter_map(|(key, text, port)| Some((key, flaw(&text.to_string(), port)?))).collect()
+    let all =
+        services.chain(checks).filter_map(|(key, text, port)| Some((key, flaw(&text.to_string(), port)?)));
+    let duties = file.duties.iter().enumerate().flat_map(|(at, spec)| {
+        let both = [("check", &spec.check), ("leader_check", &spec.leader_check)].into_iter();
+        both.filter_map(move |(key, text)| Some((format!("duties[{at}].{key}"), of_duty(text.as_ref()?)?)))
+    });
+    all.chain(duties).collect()
 }
 
-/// Lints one check. `port` is that of its service, if it has one; only services take URLs.
+/// A duty has no port of its own that its URL could contradict.
+fn of_duty(text: &[u8]) -> Option<Flaw> {
+    let port = match Method::of_duty(text) {
+        Err(why) => return Some(Flaw::new(format!("never passes, because it {why}"), "")),
+        Ok(Method::Http(url, _) | Method::Tcp(url)) => url.port,
+        Ok(_) => 80,
+    };
+    flaw(&String::from_utf8_lossy(text), Some(port))
+}
+
+/// Lints one check. `port` is that of its service, and `None` for a host check, which takes no URL.
 pub fn flaw(text: &str, port: Option<u16>) -> Option<Flaw> {
     let Mistake { reason, mut meant } = mistake(text, port)?;
     for _ in 0..ROUNDS {
@@ -108,12 +123,12 @@ fn mistake(text: &str, port: Option<u16>) -> Option<Mistake> {
         (Ok(Method::Tcp(url)), Some(port)) => of_url("tcp", &url, port),
         (Ok(Method::Tcp(url)), None) => {
             let command = format!("nc -z {} {}", quoted(&url.host([127, 0, 0, 1].into())), url.port);
-            found("never passes, because only services support URL checks", command)
+            found("never passes, because only services and duties support URL checks", command)
         }
         (Ok(Method::Http(..)) | Err(_), None) if is_word => {
             let url = text.replacen("://:", "://127.0.0.1:", 1);
             found(
-                "never passes, because only services support URL checks",
+                "never passes, because only services and duties support URL checks",
                 format!("curl -fsS {}", quoted(&url)),
             )
         }

@@ -5,15 +5,13 @@
 
 use super::Flaw;
 use crate::config::raw::{RawConfig, RawDuty};
+use crate::limits::ADDRESS_EXPIRY_DELAY;
 use villein_core::gotext::duration;
 use villein_core::time::Duration;
 
 /// Lifetime that `hold-address` gives the address, by default and with `-short`.
 const LIFETIME: Duration = Duration::from_secs(2);
 const SHORT_LIFETIME: Duration = Duration::from_secs(1);
-
-/// Longest time that an address outlasts its lifetime: Linux schedules its check at least a second ahead, on a coarse timer.
-const EXPIRY_DELAY: Duration = Duration::from_millis(1100);
 
 /// Returns the key and the warning for each duty whose address can outlast its lease.
 pub(super) fn lint(file: &RawConfig) -> impl Iterator<Item = (String, Flaw)> {
@@ -31,7 +29,7 @@ fn of_duty(duty: &RawDuty, lease_time: Duration) -> Option<Flaw> {
     let is_short = command.split_whitespace().any(|word| word == "-short");
     // The last renewal may be three tenths of the lease time old. The voters' extra tenth is for clock drift.
     let earliest_successor = lease_time * 7 / 10 + non_negative(duty.ends_in_ns).unwrap_or_default();
-    let is_safe = |lifetime| lifetime + EXPIRY_DELAY <= earliest_successor;
+    let is_safe = |lifetime| lifetime + ADDRESS_EXPIRY_DELAY <= earliest_successor;
     if is_safe(if is_short { SHORT_LIFETIME } else { LIFETIME }) {
         return None;
     }

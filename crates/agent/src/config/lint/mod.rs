@@ -61,7 +61,7 @@ impl Kind {
     pub fn of(key: &str) -> Option<Kind> {
         Some(match general(key).as_str() {
             "event_handlers" | "event_handlers.command" | "checks.command" => Kind::Command,
-            "files.check" | "files.reload" | "services.check" => Kind::Command,
+            "files.check" | "files.reload" | "services.check" | "duties.leader_check" => Kind::Command,
             "duties.run" | "duties.start" | "duties.stop" | "duties.check" | "duties.fence" => Kind::Command,
             "exec.allow" => Kind::Words,
             "node_name" => Kind::OwnName,
@@ -125,7 +125,7 @@ pub fn values(file: &RawConfig) -> Vec<Value> {
         };
         match slot {
             Slot::Text(Some(text))
-                if general(key) == "services.check"
+                if matches!(&*general(key), "services.check" | "duties.check" | "duties.leader_check")
                     && !matches!(Method::of_service(text, 1), Ok(Method::Command(_))) => {}
             Slot::Text(Some(text)) => add(key.to_owned(), text),
             Slot::Path(Some(path)) => add(key.to_owned(), path.as_os_str().as_encoded_bytes()),

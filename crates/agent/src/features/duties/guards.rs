@@ -1,25 +1,134 @@
-//! The states that this host's guards report: whether each can run its job, and why not.
+//! The states that this host's guards report: whether each can run its job, and why not. Orders go the other way.
 //!
 //! Invariant: a guard's report counts for as long as its connection is open.
 
-use super::Duties;
+use super::guard::protocol::{self, GuardOrder, GuardStatus};
+use super::{Duties, launch};
 use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
 use crate::io::Conn;
+use crate::limits::DUTY_ADDRESSES;
 use crate::text::escape;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use villein_core::note::Level;
 use villein_core::text::Text;
+use villein_rpc::internal::GuardReport;
 use villein_rpc::request::{Ability, LockState};
 use villein_rpc::response::LeaseRecord;
 
-/// Last words of each guard, by its connection.
+/// The last reports of each guard, by its connection.
 #[derive(Debug, Default)]
-pub(super) struct Guards(BTreeMap<Conn, (RequestId, LockState)>);
+pub(super) struct Guards {
+    states: BTreeMap<Conn, (RequestId, LockState)>,
+    /// Guards of locks and of releases before 0.5 are missing here.
+    subscribers: BTreeMap<Conn, Subscriber>,
+}
+
+/// A guard that reports its status and takes orders.
+#[derive(Debug)]
+struct Subscriber {
+    request: RequestId,
+    name: Text,
+    status: GuardStatus,
+    /// The duty's fingerprint and this host's address in the settings that it was sent last.
+    configured: Option<(u64, IpAddr)>,
+}
+
+impl Subscriber {
+    fn send(&self, order: &GuardOrder, cx: &mut Cx<'_>) {
+        cx.respond(self.request, Response::GuardOrder(protocol::encode(order)));
+    }
+}
 
 impl Guards {
+    pub(super) fn on_status(
+        &mut self,
+        request: RequestId,
+        GuardReport { name, status }: GuardReport,
+        cx: &mut Cx<'_>,
+    ) {
+        let Ok(mut status) = serde_json::from_slice::<GuardStatus>(&status) else { return };
+        status.conflicts.truncate(DUTY_ADDRESSES);
+        let (before, configured) = self
+            .subscribers
+            .remove(&request.conn)
+            .map(|known| (known.status, known.configured))
+            .unwrap_or_default();
+        for (ip, mac) in status.conflicts.iter().filter(|conflict| !before.conflicts.contains(conflict)) {
+            let (name, mac) = (escape::line(&name), mac.map(|byte| format!("{byte:02x}")).join(":"));
+            cx.log(
+                Level::Err,
+                "agent",
+                &format!("another host ({mac}) answers for {ip}, which belongs to duty {name}"),
+            );
+        }
+        self.subscribers.insert(request.conn, Subscriber { request, name, status, configured });
+    }
+
+    /// Sends the guards their settings, if those may have changed.
+    pub(super) fn configure(&mut self, cx: &mut Cx<'_>) {
+        let (rules, own) = (&cx.settings.dynamic.duties, cx.settings.node.addr.ip());
+        for guard in self.subscribers.values_mut() {
+            let Some(rule) =
+                rules.iter().find(|rule| rule.work == guard.status.work && rule.name == guard.name)
+            else {
+                continue;
+            };
+            if guard.configured.replace((rule.fingerprint, own)) != guard.configured {
+                guard.send(&GuardOrder::Configure(launch::settings(rule, own).into()), cx);
+            }
+        }
+    }
+
+    /// Has this host's guard of a duty preempt the leader. `Err` says why it cannot.
+    pub(super) fn claim(&self, name: &Text, cx: &mut Cx<'_>) -> Result<(), String> {
+        let guard = self.subscribers.values().find(|guard| guard.name == *name && guard.status.work != 0);
+        let guard = guard.ok_or("it has no guard for this duty, or one of an earlier release")?;
+        if let Some(why) = &guard.status.degraded {
+            return Err(why.clone());
+        }
+        guard.send(&GuardOrder::Claim, cx);
+        Ok(())
+    }
+
+    fn status(&self, conn: Conn) -> Option<&GuardStatus> {
+        self.subscribers.get(&conn).map(|guard| &guard.status)
+    }
+
+    /// What identifies the duty of a guard: its work if it takes new settings, or else the fingerprint that it has `reported`.
+    pub(super) fn fingerprint(&self, conn: Conn, reported: u64) -> u64 {
+        self.status(conn).map_or(reported, |status| status.work)
+    }
+
+    pub(super) fn stops_at_once(&self, conn: Conn) -> bool {
+        self.status(conn).is_some_and(|status| status.stops_at_once)
+    }
+
+    /// Why a guard gives up its lease, unless this agent has asked for that.
+    pub(super) fn release_reason(&self, conn: Conn) -> Option<&str> {
+        self.status(conn)?.release_reason.as_deref()
+    }
+
+    /// Whether a guard requests or holds its lease because an operator has moved the duty.
+    pub(super) fn is_claimed(&self, conn: Conn) -> bool {
+        self.status(conn).is_some_and(|status| status.is_claimed)
+    }
+
+    /// The addresses for which another host answers: the duty, the address, and that host's MAC address.
+    pub(super) fn conflicts(&self) -> impl Iterator<Item = (&Text, IpAddr, [u8; 6])> {
+        self.subscribers
+            .values()
+            .flat_map(|guard| guard.status.conflicts.iter().map(|(ip, mac)| (&guard.name, *ip, *mac)))
+    }
+
+    /// The duties whose check is a preference and fails, with the reason.
+    pub(super) fn degraded(&self) -> impl Iterator<Item = (&Text, &str)> {
+        self.subscribers.values().filter_map(|guard| Some((&guard.name, guard.status.degraded.as_deref()?)))
+    }
+
     fn record(&mut self, client: RequestId, reported: LockState, cx: &mut Cx<'_>) {
-        let before = self.0.get(&client.conn).map_or(Ability::Able, |(_, reported)| reported.state);
+        let before = self.states.get(&client.conn).map_or(Ability::Able, |(_, reported)| reported.state);
         let name = escape::line(&reported.name).into_owned();
         if before != reported.state {
             let why = escape::line(&reported.why);
@@ -35,21 +144,23 @@ impl Guards {
             };
             cx.log(level, "agent", &text);
         }
-        self.0.insert(client.conn, (client, reported));
+        self.states.insert(client.conn, (client, reported));
     }
 
     pub(super) fn forget(&mut self, conn: Conn) {
-        self.0.remove(&conn);
+        self.states.remove(&conn);
+        self.subscribers.remove(&conn);
     }
 
     /// The last report of each guard.
     pub(super) fn states(&self) -> impl Iterator<Item = &LockState> {
-        self.0.values().map(|(_, state)| state)
+        self.states.values().map(|(_, state)| state)
     }
 
     /// The worst that a guard of this lease has told, and whether it keeps the lease because of that.
     pub(super) fn blocker(&self, name: &Text) -> Option<(&[u8], bool)> {
-        let all = self.0.values().map(|(_, reported)| reported).filter(|reported| reported.name == *name);
+        let all =
+            self.states.values().map(|(_, reported)| reported).filter(|reported| reported.name == *name);
         let worst =
             all.max_by_key(|reported| reported.state).filter(|reported| reported.state != Ability::Able)?;
         Some((&worst.why, worst.state != Ability::Unable))
@@ -57,7 +168,7 @@ impl Guards {
 
     /// Names of the leases under which something runs that its guard cannot end.
     pub(super) fn stuck(&self) -> impl Iterator<Item = &Text> {
-        self.0
+        self.states
             .values()
             .filter(|(_, reported)| reported.state == Ability::Stuck)
             .map(|(_, reported)| &reported.name)
@@ -65,7 +176,7 @@ impl Guards {
 
     /// Names of the leases whose guards run nothing because a command has ended at once.
     pub(super) fn idle(&self) -> impl Iterator<Item = &Text> {
-        self.0
+        self.states
             .values()
             .filter(|(_, reported)| reported.state == Ability::Idle)
             .map(|(_, reported)| &reported.name)
@@ -76,7 +187,11 @@ impl Duties {
     /// Takes note of what a guard says of itself.
     pub(super) fn on_state(&mut self, client: RequestId, reported: LockState, cx: &mut Cx<'_>) {
         if reported.duty != 0 {
-            self.supervisor.on_guard_request(client, (&reported.name, reported.duty), cx);
+            self.supervisor.on_guard_request(
+                client,
+                (&reported.name, self.guards.fingerprint(client.conn, reported.duty)),
+                cx,
+            );
         }
         self.guards.record(client, reported, cx);
     }
@@ -87,7 +202,7 @@ impl Duties {
             reported.name == *name && matches!(reported.state, Ability::Idle | Ability::Stuck)
         };
         let guards: Vec<RequestId> =
-            self.guards.0.values().filter(is_meant).map(|(client, _)| *client).collect();
+            self.guards.states.values().filter(is_meant).map(|(client, _)| *client).collect();
         let shown = escape::line(name);
         if guards.is_empty() {
             let why = format!("'{shown}' is not stuck on this host, so there is nothing to confirm");

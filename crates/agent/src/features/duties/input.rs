@@ -14,6 +14,7 @@ use villein_core::lease::WantId;
 use villein_core::member::{CallNews, Member, MemberEventKind};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_rpc::internal::GuardReport;
 use villein_rpc::request::{Lock, LockState};
 
 /// Inputs of [`Duties`].
@@ -34,6 +35,8 @@ pub(crate) enum Input<'a> {
     Release(RequestId),
     /// A guard reports whether it can run its duty.
     GuardState(RequestId, LockState),
+    /// It reports the rest of its status.
+    GuardStatus(RequestId, GuardReport),
     /// An operator confirms that nothing runs under this lease any more.
     ConfirmEnded(RequestId, &'a Text),
     /// A client asks for all leases of the cluster.
@@ -72,6 +75,7 @@ impl Duties {
             Input::InService(is_in_service) => self.is_in_service = is_in_service,
             Input::Lock(client, lock) => self.lock(client, lock, cx),
             Input::Release(client) => self.release(client, cx),
+            Input::GuardStatus(client, report) => self.guards.on_status(client, report, cx),
             Input::GuardState(client, state) => self.on_state(client, state, cx),
             Input::ConfirmEnded(client, name) => self.confirm_ended(client, name, cx),
             Input::List(client) => {

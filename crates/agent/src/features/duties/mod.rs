@@ -12,6 +12,7 @@ mod broadcast;
 pub(crate) mod guard;
 mod guards;
 mod input;
+mod launch;
 mod listing;
 mod missing_voters;
 mod offers;
@@ -194,10 +195,21 @@ impl Duties {
         }
         let id = self.next_want;
         self.next_want += 1;
-        self.clients
-            .insert(id, Client { request: ticket, name: lock.name.clone(), held: None, blocker: None });
+        // A guard changes the terms of its lease by resuming it.
+        let is_resumed = |held: &Held| lock.resume.as_ref().is_some_and(|lease| lease.number == held.number);
+        let earlier = self.wants_of(|client| {
+            client.request.conn == ticket.conn
+                && client.name == lock.name
+                && client.held.as_ref().is_some_and(is_resumed)
+        });
+        let held = earlier.first().and_then(|earlier| self.clients.remove(earlier)?.held);
+        self.clients.insert(id, Client { request: ticket, name: lock.name.clone(), held, blocker: None });
         if lock.duty != 0 {
-            self.supervisor.on_guard_request(ticket, (&lock.name, lock.duty), cx);
+            self.supervisor.on_guard_request(
+                ticket,
+                (&lock.name, self.guards.fingerprint(ticket.conn, lock.duty)),
+                cx,
+            );
         }
         let Lock { name, at_most, priority, take_back: takes_back, wait: waits, ends_in, resume, .. } = lock;
         for voter in resume.iter().flat_map(|lease| &lease.voters) {
@@ -317,6 +329,11 @@ impl Duties {
                 self.remove(id);
                 return;
             }
+            lease::Event::Stop { .. } if self.guards.stops_at_once(client.request.conn) => {
+                let (name, why) =
+                    (escape::line(&client.name), reasons::silent_voters(&self.silent_voters, cx));
+                return cx.log(Level::Warn, "agent", &format!("the renewal of {name} is overdue: {why}"));
+            }
             lease::Event::Stop { .. } => {
                 let why = format!("no quorum: {}", reasons::silent_voters(&self.silent_voters, cx));
                 let text = format!("giving up {}: {why}", escape::line(&client.name));
@@ -424,6 +441,7 @@ impl Duties {
             self.drive(lease::Input::Tick, cx);
         }
         self.supervisor.on_tick(self.is_in_service, cx);
+        self.guards.configure(cx);
         self.send_offers(self.is_in_service, cx);
         if self.missing_voters.deadline().is_some_and(|due| due <= cx.clock.now) {
             self.missing_voters.poll(cx);

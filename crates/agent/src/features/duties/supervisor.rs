@@ -7,13 +7,14 @@
 //! each start. The guard of a removed duty is asked to stop once, and is never killed, because it must first stop its job.
 //! If a guard may have left processes behind, another one cleans up, even on a host that is out of service.
 
+use super::guard;
+use super::launch::guard_of;
 use crate::config::entry::duty::DutyRule;
 use crate::cx::Cx;
 use crate::cx::child::timeout::reason;
 use crate::cx::ids::{ChildOwner, FileOwner};
 use crate::cx::request::{RequestId, Response};
-use crate::features::duties::guard;
-use crate::io::{ChildId, ChildStatus, Conn, FileContents, FileId, FileOp, Kill, Printed, Program};
+use crate::io::{ChildId, ChildStatus, Conn, FileContents, FileId, FileOp, Kill, Printed};
 use crate::limits::{GUARD_LOOK, GUARD_PAUSES};
 use crate::text::escape;
 
@@ -25,9 +26,6 @@ use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::response::LeaseRecord;
-
-/// Time between two checks of a duty.
-const CHECK_INTERVAL: guard::Nanos = 5_000_000_000;
 
 /// The duties that this host offers, and those whose guard still ends.
 #[derive(Debug, Default)]
@@ -43,7 +41,7 @@ pub(crate) struct Supervisor {
 #[derive(Debug)]
 struct Duty {
     name: Text,
-    /// Fingerprint of the duty as configured.
+    /// Fingerprint of the duty as configured, or only of its work once its guard is known to accept new settings.
     fingerprint: u64,
     /// `None` for a duty that only an earlier configuration has had.
     rule: Option<DutyRule>,
@@ -130,15 +128,14 @@ impl Supervisor {
         self.on_tick(false, cx);
     }
 
-    /// Takes up the duties of the configuration. One that stays the same goes on.
+    /// Takes up the duties of the configuration. One whose work stays the same goes on.
     pub(super) fn reload(&mut self, cx: &mut Cx<'_>) {
         for duty in &mut self.duties {
-            duty.is_offered =
-                duty.rule.as_ref().is_some_and(|rule| cx.settings.dynamic.duties.contains(rule));
+            duty.is_offered = false;
         }
         for rule in &cx.settings.dynamic.duties {
             let (name, mark) = (rule.name.clone(), rule.fingerprint);
-            match self.duties.iter_mut().find(|duty| duty.name == name && duty.fingerprint == mark) {
+            match self.duties.iter_mut().rfind(|duty| duty.name == name && rule.matches(duty.fingerprint)) {
                 Some(duty) => (duty.is_offered, duty.rule) = (true, Some(rule.clone())),
                 None => self.duties.push(Duty::new(name, mark, Some(rule.clone()), cx)),
             }
@@ -203,12 +200,16 @@ impl Supervisor {
         (name, mark): (&Text, u64),
         cx: &mut Cx<'_>,
     ) {
-        let known = self.duties.iter().position(|duty| duty.name == *name && duty.fingerprint == mark);
+        let is_its = |duty: &Duty| {
+            duty.fingerprint == mark || duty.rule.as_ref().is_some_and(|rule| rule.matches(mark))
+        };
+        let known = self.duties.iter().position(|duty| duty.name == *name && is_its(duty));
         let at = known.unwrap_or_else(|| {
             self.duties.push(Duty::new(name.clone(), mark, None, cx));
             self.duties.len() - 1
         });
         let duty = &mut self.duties[at];
+        duty.fingerprint = mark;
         match duty.guard {
             Some(Guard::Started { .. }) => return,
             Some(Guard::Inherited { .. }) => {}
@@ -288,50 +289,4 @@ impl Supervisor {
 pub fn guard_file(folder: &[u8], name: &[u8]) -> PathBuf {
     let own = format!(".{}.guard", guard::file_name(name));
     OsString::from_vec([folder, own.as_bytes()].concat()).into()
-}
-
-/// The guard of a duty: `villein lock` without its front.
-fn guard_of(rule: &DutyRule, only_clears: bool, cx: &Cx<'_>) -> Program {
-    let name = &*rule.name;
-    let mark_of = |snapshot: &PathBuf| {
-        [snapshot.as_os_str().as_encoded_bytes(), b".duties/", guard::file_name(name).as_bytes()]
-            .concat()
-            .into()
-    };
-    let order = guard::GuardSpec {
-        duty: rule.fingerprint,
-        only_clears,
-        waits: true,
-        takes_back: rule.take_back,
-        at_most: rule.at_most,
-        priority: rule.priority,
-        start: rule.start.clone(),
-        stop: rule.stop.clone(),
-        fence: rule.fence.clone(),
-        check: rule.check.clone(),
-        check_interval: CHECK_INTERVAL,
-        grace: rule.grace_ns,
-        ends_in: rule.ends_in_ns,
-        mark: cx.settings.snapshot_path.as_ref().map(mark_of),
-        folder: Some(cx.settings.process_env.run_files.clone()).filter(|folder| !folder.is_empty()),
-        ..guard::GuardSpec::default()
-    };
-    let mut words = vec![b"/proc/self/exe".to_vec(), guard::GUARD.into(), name.to_vec()];
-    words.extend(rule.run.iter().flat_map(|run| [b"/bin/sh".to_vec(), b"-c".to_vec(), run.to_vec()]));
-    let socket = &cx.settings.rpc_socket;
-    let addr = match socket {
-        Some(path) => [b"unix:", path.as_os_str().as_encoded_bytes()].concat(),
-        None => cx.settings.rpc_text.clone().into_bytes(),
-    };
-    // A duty may start services of other users, and the token is as good as root. The socket needs none.
-    let needs_token = !cx.settings.rpc_auth.is_empty() && !addr.starts_with(b"unix:");
-    let mut env = vec![
-        (b"SERF_SELF_NAME".to_vec(), cx.node.name().to_vec()),
-        (b"SERF_RPC_ADDR".to_vec(), addr),
-        (guard::ORDER.into(), order.encode().into()),
-    ];
-    if needs_token {
-        env.push((b"SERF_RPC_AUTH".to_vec(), cx.settings.rpc_auth.reveal().to_vec()));
-    }
-    Program { words, user: None, env, prints: true, stdin: [].into() }
 }

@@ -8,6 +8,7 @@ pub use self::kernel::{KernelAddress, KernelEvent, KernelRequest, KernelRoute, L
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
+use villein_core::time::Duration;
 
 /// The routing table that `ip route` uses by default.
 pub const MAIN_TABLE: u32 = 254;
@@ -137,6 +138,12 @@ pub struct AddressGroup {
 }
 
 impl AddressGroup {
+    /// The time by which a short lease must be longer, because lifetimes are whole seconds (`leases.md 5`).
+    pub fn least_ends_in(&self, lease_time: Duration) -> Duration {
+        let shortfall = Duration::from_secs(3).saturating_sub(lease_time);
+        if self.addresses.is_empty() { Duration::ZERO } else { shortfall * 6 / 10 }
+    }
+
     /// Whether there is nothing to hold.
     pub fn is_empty(&self) -> bool {
         self.addresses.is_empty() && self.routes.is_empty()

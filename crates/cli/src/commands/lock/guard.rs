@@ -1,7 +1,7 @@
 //! The guard: requests a lease, runs the command while this host holds it, and stops the command before it expires.
 //!
-//! One thread polls the agent, the front, signals, children and the lease clock, which keeps running during suspend.
-//! `GuardState` decides; this file only performs its actions. Invariant: nothing here blocks for an unbounded time.
+//! One thread polls the agent, the front, signals, children, the kernel and the lease clock, which keeps running during suspend.
+//! `GuardMachine` decides; this file only performs its actions. Invariant: nothing here blocks for an unbounded time.
 //!
 //! An agent also starts guards, for its duties. A guard that holds a lease survives a restart of the agent.
 
@@ -24,22 +24,26 @@ use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
+use villein_agent::internal::features::duties::guard::protocol::{CheckMethod, DUTY, DutySpec};
 use villein_agent::internal::features::duties::guard::{
-    Action, Conversation, GuardSpec, GuardState, Input, Job, Nanos, ORDER, Place,
+    Action, Conversation, GuardAction, GuardInput, GuardMachine, GuardSpec, Input, Job, Nanos, ORDER, Place,
 };
 use villein_agent::internal::text::escape;
-use villein_rpc::request::{Ability, Lock, LockState, Resume};
+use villein_agent::io::Probe;
+use villein_rpc::request::Ability;
 use villein_rpc::response::Parting;
 use villein_rpc::{Client, Text};
 
 use super::children::{self, Children, Found, Reaped};
 use super::events::{self, EventSender, GuardEvent, Inbox};
-use super::link::Link;
+use super::link::{self, Link};
+use super::network::Network;
+use super::shared_lease::SharedLease;
 use super::signals::{self, Heard, Signals};
 use super::state_file::{About, StateFile};
 use super::stderr::Stderr;
 use crate::args::RpcArgs;
-use crate::commands::{Failure, connect, connect_quietly, warn};
+use crate::commands::{Failure, connect, warn};
 
 /// Time limit at exit for flushing to a blocked stderr or a hung disk.
 pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
@@ -53,6 +57,9 @@ const FAREWELLS: (u32, Duration) = (3, Duration::from_millis(100));
 /// Exit statuses of a shell for a program that is not there, and for one that cannot be run.
 const NOT_FOUND: u8 = 127;
 const NOT_RUN: u8 = 126;
+
+/// Exit status of a killed process, as a shell shows it.
+const KILLED: u8 = 137;
 
 /// Runs a guard and returns its exit status. A guard started without a front becomes one first, so that something
 /// cleans up if the guard is killed.
@@ -81,9 +88,16 @@ struct Guard {
     /// The command with its arguments.
     command: Vec<OsString>,
     rpc: RpcArgs,
-    request: Lock,
+    /// Name of the lease.
+    name: Text,
     place: Place,
-    machine: GuardState,
+    machine: GuardMachine,
+    network: Network,
+    shared_lease: SharedLease,
+    /// Number of the last probe, and whether its result is awaited.
+    probe: (u64, bool),
+    /// Whether the agent knows `guard-status`. The one that has started this guard does.
+    takes_status: bool,
     children: Children,
     signals: Signals,
     timer: OwnedFd,
@@ -113,6 +127,7 @@ impl Guard {
     /// Connects to the agent. Until that has succeeded, every signal ends the guard.
     fn new(spec: GuardSpec, words: &[OsString]) -> Result<Guard, String> {
         let describe = |error: io::Error| villein_host::internal::os_words(&error);
+        villein_host::internal::os::priority::raise();
         signals::reset().map_err(describe)?;
         let open = |number: Option<i32>| number.map(inherited).transpose().map_err(describe);
         let (front, notes) = (open(spec.front)?, open(spec.notes)?);
@@ -120,7 +135,11 @@ impl Guard {
             rpc_addr: spec.rpc_addr.clone(),
             rpc_auth: spec.token.as_ref().map(|token| token.to_vec().into()),
         };
-        let request = spec.request(words[0].as_bytes().into());
+        let name = Text::from(words[0].as_bytes());
+        let duty = std::env::var_os(DUTY).filter(|_| spec.duty != 0);
+        let duty = duty.and_then(|duty| DutySpec::decode(duty.as_bytes()));
+        let network = Network::open(&duty.as_ref().map(|duty| duty.group.clone()).unwrap_or_default())
+            .map_err(describe)?;
         prctl::set_child_subreaper(true).map_err(|error| describe(error.into()))?;
         let client = connect(&rpc).map_err(|failure| match failure {
             Failure::Message(text) => String::from_utf8_lossy(&text).into_owned(),
@@ -141,15 +160,19 @@ impl Guard {
         let (sender, inbox) = events::channels().map_err(describe)?;
         let path = |path: &Option<Text>| path.as_ref().map(|path| OsStr::from_bytes(path).into());
         let (mark, directory) = (path(&spec.mark), path(&spec.folder));
-        let about = About { name: request.name.to_vec(), is_duty: spec.duty != 0, notes, mark, directory };
+        let about = About { name: name.to_vec(), is_duty: spec.duty != 0, notes, mark, directory };
         let state_file = StateFile::new(about, sender.try_clone().map_err(describe)?).map_err(describe)?;
         Ok(Guard {
-            machine: GuardState::new(spec.wishes()),
+            machine: GuardMachine::new(name.clone(), &spec, duty),
+            network,
+            shared_lease: SharedLease::create().map_err(describe)?,
+            probe: (0, false),
+            takes_status: true,
             place: Place { boot: villein_host::internal::os::process::boot().unwrap_or_default(), now: 0 },
             spec,
             command: words[1..].to_vec(),
             rpc,
-            request,
+            name,
             children: Children::default(),
             signals,
             timer: timer.map_err(|error| describe(error.into()))?,
@@ -176,7 +199,7 @@ impl Guard {
             if let Some(status) = self.exit {
                 return Ok(self.finish(status));
             }
-            if self.pending.is_empty() {
+            if self.pending.is_empty() && !self.network.has_events() {
                 self.wait().map_err(|error| villein_host::internal::os_words(&error))?;
             }
         }
@@ -196,12 +219,22 @@ impl Guard {
     fn take_in(&mut self) {
         // The guard may stand still anywhere below, and would then miss what the agent says meanwhile.
         let heard = now();
+        // What has become permanent meanwhile must be known before the next renewal.
+        self.network.receive();
         self.read_agent();
+        while let Some(event) = self.network.next_event() {
+            self.drive(GuardInput::Kernel(event));
+        }
         while let Some(event) = self.inbox.next() {
             match event {
                 GuardEvent::Input(input) => self.drive(input),
                 GuardEvent::Kept => self.is_kept = true,
-                GuardEvent::Connected(client) => self.take_up(*client),
+                GuardEvent::Connected(client, takes_status) => self.take_up(*client, takes_status),
+                GuardEvent::Probed(number, result) if self.probe == (number, true) => {
+                    self.probe.1 = false;
+                    self.drive(GuardInput::Probed(result));
+                }
+                GuardEvent::Probed(..) => {}
             }
         }
         while let Some(input) = self.pending.pop_front() {
@@ -219,7 +252,7 @@ impl Guard {
             match self.children.reap() {
                 Reaped::Job(job, status) => self.drive(Input::Ended(job, status)),
                 Reaped::Other => {}
-                Reaped::Alone if self.machine.is_busy() && self.pending.is_empty() => {
+                Reaped::Alone if self.machine.state().is_busy() && self.pending.is_empty() => {
                     self.drive(Input::Alone);
                 }
                 Reaped::Alone | Reaped::Nobody => break,
@@ -236,7 +269,8 @@ impl Guard {
         for input in heard {
             self.drive(input);
         }
-        if let Some(held) = self.machine.held().filter(|_| has_news) {
+        if let Some(held) = self.machine.state().held().filter(|_| has_news) {
+            self.shared_lease.write(held);
             self.state_file.extend(held);
         }
         if let Err(why) = end {
@@ -252,22 +286,22 @@ impl Guard {
 
     /// Reconnects in a thread, because connecting can block.
     fn seek_agent(&mut self) {
-        if self.is_seeking || !self.machine.wants_agent() {
+        if self.is_seeking || !self.machine.state().wants_agent() {
             return;
         }
         let Ok(sender) = self.sender.try_clone() else { return };
-        let rpc = self.rpc.clone();
+        let (rpc, has_status) = (self.rpc.clone(), self.machine.has_status());
         let seek = move || loop {
-            if let Some(client) = connect_quietly(&rpc) {
-                return sender.send(GuardEvent::Connected(Box::new(client)));
+            if let Some((client, takes_status)) = link::reconnect(&rpc, has_status) {
+                return sender.send(GuardEvent::Connected(Box::new(client), takes_status));
             }
             thread::park_timeout(SEEK_AGAIN);
         };
         self.is_seeking = thread::Builder::new().name("agent".to_owned()).spawn(seek).is_ok();
     }
 
-    fn take_up(&mut self, client: Client) {
-        self.is_seeking = false;
+    fn take_up(&mut self, client: Client, takes_status: bool) {
+        (self.is_seeking, self.takes_status) = (false, takes_status);
         if let Ok(link) = Link::new(client) {
             self.link = Some(link);
             self.drive(Input::Connected);
@@ -291,15 +325,21 @@ impl Guard {
         }
     }
 
-    fn drive(&mut self, input: Input) {
+    fn drive(&mut self, input: impl Into<GuardInput>) {
         self.drive_at(now(), input);
     }
 
-    fn drive_at(&mut self, now: Nanos, input: Input) {
-        let mut actions = Vec::new();
-        self.machine.handle(now, input, &mut actions);
-        for action in actions {
-            self.perform(action);
+    fn drive_at(&mut self, now: Nanos, input: impl Into<GuardInput>) {
+        for action in self.machine.handle(now, input) {
+            match action {
+                GuardAction::Basic(action) => self.perform(action),
+                GuardAction::Kernel(request) => self.network.perform(request, self.machine.addresses()),
+                GuardAction::Status(status) if self.takes_status => {
+                    let name = self.name.clone();
+                    self.send_to_agent(|conversation| conversation.report(name, &status));
+                }
+                GuardAction::Status(_) => {}
+            }
         }
     }
 
@@ -307,14 +347,13 @@ impl Guard {
         match action {
             Action::Clear => self.state_file.clear(),
             Action::Prepare => {
-                self.state_file.prepare(self.machine.held().expect("work is prepared under a lease"));
+                self.state_file.prepare(self.machine.state().held().expect("work is prepared under a lease"));
             }
             Action::Settle => self.state_file.settle(),
-            Action::Ask { takes_back } => {
-                self.request.take_back = takes_back;
-                self.ask(None);
+            Action::Ask { .. } | Action::Resume => {
+                let request = self.machine.lock_request(action == Action::Resume);
+                self.send_to_agent(|conversation| conversation.ask(request, now()));
             }
-            Action::Resume => self.ask(self.machine.held().map(GuardSpec::resume)),
             Action::GiveBack => self.send_to_agent(Conversation::release),
             Action::Farewell(partings) => {
                 self.direct_release = Some(thread::spawn(move || release_directly(&partings)));
@@ -328,11 +367,15 @@ impl Guard {
                     self.pending.push_back(Input::Alone);
                 }
             }
+            // The thread of a probe ends by its own timeout.
+            Action::KillCheck if std::mem::take(&mut self.probe.1) => {
+                self.pending.push_back(Input::Ended(Job::Check, KILLED))
+            }
             Action::KillCheck => self.children.kill(Job::Check),
             Action::KillStop => self.children.kill(Job::Stop),
             Action::State(state, why) => self.report_state(state, &why),
             Action::Say(text) => {
-                let name = escape::line(&self.request.name);
+                let name = escape::line(&self.name);
                 self.stderr.print(&format!("{name}: {}", escape::line(text.as_bytes())));
             }
             Action::Exit(status) => self.exit = Some(status),
@@ -345,22 +388,11 @@ impl Guard {
     }
 
     fn number(&self) -> Option<u64> {
-        self.machine.held().map(|held| held.number)
-    }
-
-    fn ask(&mut self, resume: Option<Resume>) {
-        let request = Lock { resume, ..self.request.clone() };
-        self.send_to_agent(|conversation| conversation.ask(request, now()));
+        self.machine.state().held().map(|held| held.number)
     }
 
     fn report_state(&mut self, state: Ability, why: &str) {
-        let report = LockState {
-            name: self.request.name.clone(),
-            duty: self.request.duty,
-            state,
-            why: why.into(),
-            ..LockState::default()
-        };
+        let report = self.machine.lock_state(state, why);
         // An agent that has started this guard for a duty is of the same release.
         let is_heard = self.spec.duty != 0 && !self.is_mute;
         if self.link.as_ref().is_some_and(|link| link.conversation.hears_states || is_heard) {
@@ -381,7 +413,14 @@ impl Guard {
         };
         let spec = &self.spec;
         let (mut command, group) = match job {
-            Job::Check => (line(&spec.check), None),
+            Job::Check => match self.machine.check().expect("a check runs") {
+                (CheckMethod::Command(line), _) => (children::shell(OsStr::from_bytes(line)), None),
+                (CheckMethod::Connect { host, port, request, .. }, timeout) => {
+                    let (host, request, longest) =
+                        (host.clone(), request.clone(), Duration::from_nanos(timeout));
+                    return self.start_probe(Probe::Connect { host, port: *port, request, longest });
+                }
+            },
             Job::Fence => (line(&spec.fence), None),
             Job::Stop => (line(&spec.stop), None),
             Job::Main if self.spec.start.is_some() => (line(&spec.start), None),
@@ -396,7 +435,8 @@ impl Guard {
             // The output of a check every few seconds is of no use to anybody.
             command.stdout(Stdio::null());
         }
-        command.env_remove(ORDER).env(children::NAME, OsStr::from_bytes(&self.request.name));
+        self.shared_lease.pass_to(&mut command);
+        command.env_remove(ORDER).env_remove(DUTY).env(children::NAME, OsStr::from_bytes(&self.name));
         match self.number() {
             Some(number) => command.env(children::NUMBER, number.to_string()),
             None => command.env_remove(children::NUMBER),
@@ -411,11 +451,24 @@ impl Guard {
         }
     }
 
+    /// Runs a check in a thread, because connecting and resolving can block.
+    fn start_probe(&mut self, probe: Probe) {
+        let number = self.probe.0 + 1;
+        self.probe = (number, true);
+        let started = self.sender.try_clone().and_then(|sender| {
+            let run = move || sender.send(GuardEvent::Probed(number, villein_host::internal::probe(&probe)));
+            thread::Builder::new().name("probe".to_owned()).spawn(run)
+        });
+        if let Err(error) = started {
+            self.sender.send(GuardEvent::Probed(number, Err(villein_host::internal::os_words(&error))));
+        }
+    }
+
     /// Waits until something happens, or something is due.
     fn wait(&self) -> io::Result<()> {
         // A timer that is set to 0 never ends. It is set past the C library, as the clock is read, so that a preloaded
         // library such as faketime cannot shift one of the two.
-        let at = Duration::from_nanos(self.machine.deadline().map_or(0, |deadline| deadline.max(1)));
+        let at = Duration::from_nanos(self.machine.state().deadline().map_or(0, |deadline| deadline.max(1)));
         let it_value = Timespec::try_from(at).map_err(io::Error::other)?;
         let once = Itimerspec { it_value, it_interval: Timespec::default() };
         timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &once)?;
@@ -425,6 +478,7 @@ impl Guard {
             PollFd::new(&self.inbox, PollFlags::IN),
         ];
         watched.extend(self.link.iter().map(|link| PollFd::new(link, PollFlags::IN)));
+        watched.extend(self.network.watched());
         watched.extend(self.front.iter().map(|front| PollFd::new(front, PollFlags::IN)));
         // An interrupted wait counts as a wait without a result.
         let _ = poll(&mut watched, None);

@@ -1,11 +1,15 @@
-//! The guard's connection to the agent. Nothing here blocks, because a blocked guard cannot stop its command in time.
+//! The guard's connection to the agent. A `Link` never blocks, because a blocked guard cannot stop its command in time.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::os::fd::{AsFd, BorrowedFd};
 
-use villein_agent::internal::features::duties::guard::{Conversation, Input, Place};
-use villein_rpc::Client;
+use villein_agent::internal::features::duties::guard::{Conversation, GuardInput, Place};
+use villein_rpc::internal::{AnyRequest, GuardReport, perform_any};
+use villein_rpc::{Client, RpcError};
+
+use crate::args::RpcArgs;
+use crate::commands::connect_quietly;
 
 /// A socket, and the conversation on it.
 #[derive(Debug)]
@@ -39,7 +43,7 @@ impl Link {
     }
 
     /// Reads all that has arrived. `Err` is the reason for the end of the connection, and may come with last records.
-    pub(super) fn hear(&mut self, place: &mut Place) -> (Vec<Input>, Result<(), String>) {
+    pub(super) fn hear(&mut self, place: &mut Place) -> (Vec<GuardInput>, Result<(), String>) {
         let mut chunk = [0; 16 << 10];
         let mut heard = Vec::new();
         let end = loop {
@@ -61,6 +65,20 @@ impl Link {
 impl AsFd for Link {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
+    }
+}
+
+/// Connects to the next agent, which blocks. If the guard `has_status`, it also finds out whether that agent takes one.
+pub(super) fn reconnect(rpc: &RpcArgs, has_status: bool) -> Option<(Client, bool)> {
+    let mut client = connect_quietly(rpc)?;
+    if !has_status {
+        return Some((client, false));
+    }
+    match perform_any(&mut client, &AnyRequest::GuardReport(GuardReport::default())) {
+        Ok(()) => Some((client, true)),
+        // After a rollback, the agent refuses it and closes the connection.
+        Err(RpcError::Refused(_)) => Some((connect_quietly(rpc)?, false)),
+        Err(_) => None,
     }
 }
 

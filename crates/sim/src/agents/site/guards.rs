@@ -8,13 +8,13 @@ use crate::agents::planted::Fault;
 use crate::agents::world::Message;
 use crate::network::HostId;
 use villein_agent::internal::features::duties::guard::{
-    Action, Conversation, GuardSpec, GuardState, Input, Job, ORDER, Place,
+    Action, Conversation, GuardAction, GuardInput, GuardMachine, GuardSpec, Input, Job, ORDER, Place,
+    protocol,
 };
 use villein_agent::internal::features::duties::supervisor::guard_file;
 use villein_agent::internal::io::Input as AgentInput;
 use villein_agent::io::{ChildId, ChildStatus, Conn, Printed, Program};
 use villein_core::time::{Duration, Instant};
-use villein_rpc::request::{Lock, LockState, Resume};
 
 /// Pause between two looks for the next agent.
 const SEEK: Duration = Duration::from_millis(100);
@@ -26,8 +26,7 @@ pub(super) struct Guard {
     number: u64,
     /// The run of the agent that has started it, and its ID there.
     parent: (u64, ChildId),
-    state: GuardState,
-    request: Lock,
+    machine: GuardMachine,
     /// The connection to the agent, by its number.
     link: Option<(u64, Conversation)>,
     runs_job: bool,
@@ -46,16 +45,18 @@ fn lock_file() -> String {
 
 impl SiteWorld<'_> {
     pub(super) fn start_guard(&mut self, id: HostId, child: ChildId, program: &Program) {
-        let order = program.env.iter().find(|(name, _)| name == ORDER.as_bytes());
-        let spec = order.and_then(|(_, value)| GuardSpec::decode(value)).expect("a guard has an order");
+        let variable = |wanted: &str| {
+            program.env.iter().find(|(name, _)| name == wanted.as_bytes()).map(|(_, value)| &value[..])
+        };
+        let spec = variable(ORDER).and_then(GuardSpec::decode).expect("a guard has an order");
+        let duty = variable(protocol::DUTY).and_then(protocol::DutySpec::decode);
         let (number, link) = (self.new_number(), self.link(id));
         let host = &mut self.hosts[id.index()];
         assert!(host.guard.is_none(), "the duty has two guards on host {}", id.index());
         host.files.insert(lock_file(), "guard".into());
         host.locked.insert(lock_file());
-        let (parent, state, request) =
-            ((host.run.number, child), GuardState::new(spec.wishes()), spec.request(DUTY.into()));
-        host.guard = Some(Guard { number, parent, state, request, link, runs_job: false, timer: None });
+        let (parent, machine) = ((host.run.number, child), GuardMachine::new(DUTY.into(), &spec, duty));
+        host.guard = Some(Guard { number, parent, machine, link, runs_job: false, timer: None });
         self.send_to_guard(id, Duration::ZERO, Input::Time);
     }
 
@@ -67,9 +68,9 @@ impl SiteWorld<'_> {
         self.hosts[id.index()].guard.as_mut()
     }
 
-    fn send_to_guard(&mut self, id: HostId, delay: Duration, input: Input) {
+    fn send_to_guard(&mut self, id: HostId, delay: Duration, input: impl Into<GuardInput>) {
         if let Some(number) = self.guard(id).map(|guard| guard.number) {
-            self.plan(delay, Event::Guard(id, number, input));
+            self.plan(delay, Event::Guard(id, number, input.into()));
         }
     }
 
@@ -91,12 +92,12 @@ impl SiteWorld<'_> {
 
     pub(super) fn connect_guard(&mut self, id: HostId, number: u64) {
         let Some(guard) = self.guard(id).filter(|guard| guard.number == number) else { return };
-        let link = if guard.state.wants_agent() { self.link(id) } else { None };
+        let link = if guard.machine.state().wants_agent() { self.link(id) } else { None };
         if link.is_none() {
             return self.plan(SEEK, Event::GuardSeeks(id, number));
         }
         self.guard(id).expect("it lives").link = link;
-        self.on_guard_event(id, number, Input::Connected);
+        self.on_guard_event(id, number, Input::Connected.into());
     }
 
     pub(super) fn on_guard_bytes(&mut self, id: HostId, conn: u64, bytes: &[u8]) {
@@ -111,26 +112,34 @@ impl SiteWorld<'_> {
         }
     }
 
-    pub(super) fn on_guard_event(&mut self, id: HostId, number: u64, input: Input) {
+    pub(super) fn on_guard_event(&mut self, id: HostId, number: u64, input: GuardInput) {
         let now = self.now;
         let Some(guard) = self.guard(id).filter(|guard| guard.number == number) else { return };
-        let mut actions = Vec::new();
-        guard.runs_job &= !matches!(input, Input::Ended(Job::Main, _));
-        guard.state.handle(now.as_nanos(), input, &mut actions);
-        let will_run = actions.contains(&Action::Run(Job::Main));
-        if guard.state.is_busy() && !guard.runs_job && !will_run {
-            guard.state.handle(now.as_nanos(), Input::Alone, &mut actions);
+        guard.runs_job &= !matches!(input, GuardInput::Basic(Input::Ended(Job::Main, _)));
+        let mut actions = guard.machine.handle(now.as_nanos(), input);
+        let will_run = actions.contains(&GuardAction::Basic(Action::Run(Job::Main)));
+        if guard.machine.state().is_busy() && !guard.runs_job && !will_run {
+            actions.extend(guard.machine.handle(now.as_nanos(), Input::Alone));
         }
-        guard.state.handle(now.as_nanos(), Input::Time, &mut actions);
-        let due =
-            guard.state.deadline().map(|due| Instant::from_nanos(due).max(now + Duration::from_micros(10)));
+        actions.extend(guard.machine.handle(now.as_nanos(), Input::Time));
+        let due = guard
+            .machine
+            .state()
+            .deadline()
+            .map(|due| Instant::from_nanos(due).max(now + Duration::from_micros(10)));
         if let Some(due) = due.filter(|due| guard.timer.is_none_or(|timer| *due < timer || timer <= now)) {
             guard.timer = Some(due);
             self.send_to_guard(id, due.since(now), Input::Time);
         }
         for action in actions {
             self.trace(id, format_args!("GUARD {action:.80?}"));
-            self.perform_for_guard(id, action);
+            match action {
+                GuardAction::Basic(action) => self.perform_for_guard(id, action),
+                GuardAction::Status(status) => {
+                    self.send_to_agent(id, |conversation| conversation.report(DUTY.into(), &status));
+                }
+                GuardAction::Kernel(_) => unreachable!("this duty has no addresses"),
+            }
         }
     }
 
@@ -140,23 +149,14 @@ impl SiteWorld<'_> {
         match action {
             Action::Clear => self.send_to_guard(id, quick, Input::Cleared(false)),
             Action::Prepare => self.send_to_guard(id, quick, Input::Ready),
-            Action::Ask { takes_back } => {
-                guard.request.take_back = takes_back;
-                self.ask_for_lease(id, None);
-            }
-            Action::Resume => {
-                let resume = guard.state.held().map(GuardSpec::resume);
-                self.ask_for_lease(id, resume);
+            Action::Ask { .. } | Action::Resume => {
+                let (request, now) =
+                    (guard.machine.lock_request(action == Action::Resume), self.now.as_nanos());
+                self.send_to_agent(id, |conversation| conversation.ask(request, now));
             }
             Action::GiveBack => self.send_to_agent(id, Conversation::release),
             Action::State(state, why) => {
-                let state = LockState {
-                    name: DUTY.into(),
-                    duty: guard.request.duty,
-                    state,
-                    why: why.into(),
-                    ..LockState::default()
-                };
+                let state = guard.machine.lock_state(state, &why);
                 self.send_to_agent(id, |conversation| conversation.submit(state));
             }
             Action::Farewell(partings) => {
@@ -175,14 +175,6 @@ impl SiteWorld<'_> {
             Action::Exit(status) => self.end_guard(id, status),
             _ => {}
         }
-    }
-
-    fn ask_for_lease(&mut self, id: HostId, resume: Option<Resume>) {
-        let now = self.now.as_nanos();
-        let Some(request) = self.guard(id).map(|guard| Lock { resume, ..guard.request.clone() }) else {
-            return;
-        };
-        self.send_to_agent(id, |conversation| conversation.ask(request, now));
     }
 
     fn send_to_agent(&mut self, id: HostId, request: impl FnOnce(&mut Conversation) -> Vec<u8>) {

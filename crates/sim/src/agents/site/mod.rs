@@ -63,7 +63,7 @@ pub(super) enum Event {
     /// The client of the Consul API with this index sends a request to that run.
     Read(HostId, u64, usize),
     /// Something for the guard with this number.
-    Guard(HostId, u64, guard::Input),
+    Guard(HostId, u64, guard::GuardInput),
     /// That guard looks for an agent.
     GuardSeeks(HostId, u64),
     /// The deadline of the `exec` on this connection.

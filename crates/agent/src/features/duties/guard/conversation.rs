@@ -2,7 +2,10 @@
 //!
 //! Invariant: only records about the lease that was requested last reach the guard.
 
-use super::{Input, Nanos};
+use super::protocol::GuardStatus;
+use super::{GuardInput, Input, Nanos};
+use villein_core::text::Text;
+use villein_rpc::internal;
 use villein_rpc::request::{Lock, LockState, Request, Stop};
 use villein_rpc::response::{Held, LeaseRecord};
 use villein_rpc::{Record, Response, Session};
@@ -62,6 +65,13 @@ impl Conversation {
         bytes
     }
 
+    /// Reports the status of a duty's guard, and subscribes to orders. Agents before release 0.5 close the connection.
+    pub fn report(&mut self, name: Text, status: &GuardStatus) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        internal::ask(&mut self.session, &status.request(name), &mut bytes);
+        bytes
+    }
+
     /// Whether the agent has not answered `lock-state`.
     pub fn awaits_state(&self) -> bool {
         self.session.open().any(|seq| seq == self.state)
@@ -73,11 +83,16 @@ impl Conversation {
     }
 
     /// Appends the inputs that the bytes so far hold. `Err` says how the agent has broken the protocol.
-    pub fn read(&mut self, place: &Place, heard: &mut Vec<Input>) -> Result<(), &'static str> {
+    pub fn read(&mut self, place: &Place, heard: &mut Vec<GuardInput>) -> Result<(), &'static str> {
         while let Some((seq, response)) =
             self.session.response().map_err(|_| "it sent an invalid response")?
         {
-            heard.push(match response {
+            let input = match response {
+                Response::Record(Record::Log(order)) => {
+                    // An order of a later release is ignored.
+                    heard.extend(serde_json::from_slice(&order).map(GuardInput::Order));
+                    continue;
+                }
                 Response::Record(Record::Lease(LeaseRecord::Held(held))) if seq == self.lease => {
                     self.hears_states |= !held.boot.is_empty();
                     let doubt = remote_reason(&held, place, self.asked);
@@ -97,7 +112,8 @@ impl Conversation {
                 Response::Answer(_) if seq == self.returned => Input::Returned,
                 // Records of an earlier lease may still be under way.
                 _ => continue,
-            });
+            };
+            heard.push(input.into());
         }
         Ok(())
     }

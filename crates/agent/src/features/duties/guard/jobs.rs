@@ -1,8 +1,9 @@
 //! The commands that a guard runs under its lease, and what the exit of each one means.
 
-use super::eligibility::{CheckFailure, Checked, PROOF};
+use super::checks::{CheckFailure, CheckKind};
+use super::eligibility::PROOF;
 use super::state::{GuardState, NextStep, Phase};
-use super::termination::{Rules, Stopped, Termination};
+use super::termination::{Rules, Stopped, Termination, last_moment};
 use super::{Action, Job, LOST, NOT_NOW, Nanos, SECOND};
 use villein_core::gotext::duration;
 use villein_core::time::Duration;
@@ -14,6 +15,8 @@ const REASON: Nanos = SECOND / 5;
 pub(super) const NO_AGENT: Nanos = 60 * SECOND;
 /// Time in which the agent confirms that it has the lease back.
 pub(super) const PATIENCE: Nanos = 2 * SECOND;
+/// Time in which the lease must become long enough for addresses. Voters grant `ends_in` only once they have stored it.
+pub(super) const PLACING: Nanos = 10 * SECOND;
 /// A command of a duty that ends sooner, and well, has probably started something.
 const AT_ONCE: Nanos = SECOND;
 /// Time for which `villein lock` tries `-stop`.
@@ -47,7 +50,9 @@ impl GuardState {
 
     pub(super) fn on_time(&mut self, now: Nanos, out: &mut Vec<Action>) {
         if self.is_held() && !self.has_time(now) {
-            self.unexplained = Some(now + REASON);
+            // The agent explains an end at the usual time only.
+            self.unexplained = Some(if self.stops_at_once() { now } else { now + REASON });
+            self.release_reason = Some("its lease was not renewed in time".to_owned());
             self.lose(out);
         }
         if self.unexplained.is_some_and(|until| now >= until) {
@@ -88,12 +93,15 @@ impl GuardState {
 
     /// Begins to end all that runs.
     pub(super) fn end(&mut self, then: NextStep, out: &mut Vec<Action>) {
-        self.fitness.call_off(out);
+        self.checks.cancel(out);
+        if self.is_held() {
+            self.claim = None;
+        }
         let rules = Rules {
             // A `start` that still runs is ended first, or it could bring the service up behind `stop`.
             stop_first: self.wishes.serves && self.phase != Phase::Working || self.phase == Phase::Idle,
-            grace: self.wishes.grace,
-            patience: (!self.wishes.is_duty).then_some(STOP_PATIENCE.max(self.wishes.ends_in)),
+            grace: self.settings.grace,
+            patience: (!self.wishes.is_duty).then_some(STOP_PATIENCE.max(self.settings.ends_in)),
         };
         self.ending = Termination::new(rules, self.has_run);
         self.is_late = self.held.is_none();
@@ -111,13 +119,20 @@ impl GuardState {
         if !self.has_time(now) {
             return;
         }
-        if self.wishes.has_fence && self.phase != Phase::Fencing {
+        if self.wishes.has_fence && self.phase == Phase::Preparing {
             self.phase = Phase::Fencing;
             return self.run(Job::Fence, out);
         }
         self.began = now;
+        self.addresses.hold(self.span().map_or(0, |(_, until)| until));
+        if !self.addresses.is_complete() {
+            self.phase = Phase::Placing;
+            return;
+        }
         self.has_run = self.wishes.has_stop;
-        if self.is_idle {
+        if !self.has_command {
+            self.phase = Phase::Serving;
+        } else if self.is_idle {
             self.phase = Phase::Idle;
         } else {
             self.phase = Phase::Working;
@@ -130,7 +145,8 @@ impl GuardState {
             self.status = Some(status);
         }
         match (job, self.phase) {
-            (Job::Check, _) => self.on_checked(now, status, out),
+            (Job::Check, _) if status == 0 => self.on_checked(now, Ok(()), out),
+            (Job::Check, _) => self.on_checked(now, Err(CheckFailure::Status(status)), out),
             (Job::Stop, _) => self.on_stopped(now, status),
             (Job::Fence, Phase::Fencing) if status == 0 => self.begin(now, out),
             (Job::Main, Phase::Working) if status == 0 && self.wishes.serves => self.phase = Phase::Serving,
@@ -141,7 +157,9 @@ impl GuardState {
             (Job::Fence | Job::Main, Phase::Fencing | Phase::Working) => {
                 let name = self.named(job);
                 self.print(format!("The {name} command failed with status {status}."));
-                let pause = self.fitness.fail(format!("its {name} command failed with status {status}"));
+                let why =
+                    self.release_reason.insert(format!("its {name} command failed with status {status}"));
+                let pause = self.record.fail(why.clone());
                 let then = if job == Job::Main { NextStep::Again(pause) } else { self.again_or(pause) };
                 self.end(then, out);
             }
@@ -161,35 +179,35 @@ impl GuardState {
             return;
         }
         let how = format!("with status {status} after {}", duration_text(ran));
-        let pause = if ran >= PROOF {
-            SECOND
-        } else {
-            self.fitness.fail(format!("its command exited with status {status}"))
-        };
+        let pause = self.fail_work(now, format!("its command exited with status {status}"), out);
         self.print(format!(
             "The command exited {how}. Requesting the lease again in {}.",
             duration_text(pause)
         ));
-        self.end(NextStep::Again(pause), out);
     }
 
-    fn on_checked(&mut self, now: Nanos, status: u8, out: &mut Vec<Action>) {
-        let Some(checked) = self.fitness.on_checked(now, status, self.is_held()) else { return };
-        if checked == Checked::Good {
-            // From now on the lease can be had from a host that has it, too.
-            if self.phase == Phase::Asking && !self.takes_back && self.fitness.takes_back() {
-                self.end(NextStep::Again(0), out);
-            }
-            return;
+    /// Gives up the lease because the work has failed. Returns the back-off, which grows only if it fails soon after its start.
+    pub(super) fn fail_work(&mut self, now: Nanos, why: String, out: &mut Vec<Action>) -> Nanos {
+        let pause = if now >= self.began + PROOF { SECOND } else { self.record.fail(why.clone()) };
+        self.release_reason = Some(why);
+        self.end(NextStep::Again(pause), out);
+        pause
+    }
+
+    /// Keeps the addresses and routes, starts the command once they are there, and gives up if they cannot be added.
+    fn pass_addresses(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        self.addresses.poll(now, &mut self.requests);
+        if self.phase == Phase::Placing && self.addresses.is_complete() {
+            self.begin(now, out);
         }
-        if checked == Checked::Bad {
-            let (name, failure) = (self.named(Job::Check), self.fitness.check_failure());
-            let does = if failure == Some(CheckFailure::TimedOut) { "timed out" } else { "failed" };
-            self.print(format!("The {name} command {does}: this host is not eligible for the lease."));
-        }
-        if self.is_held() || self.phase == Phase::Asking || !self.wishes.waits && self.is_checked() {
-            let then = self.again_or(0);
-            self.end(then, out);
+        let is_overdue = self.phase == Phase::Placing && now >= self.began + PLACING;
+        let too_short =
+            is_overdue.then_some("its lease is too short for addresses; set lease_time to at least 3s");
+        if let Some(why) =
+            self.addresses.failure(now).or(too_short).filter(|_| self.is_held()).map(str::to_owned)
+        {
+            self.print(format!("Giving up the lease: {why}"));
+            self.fail_work(now, why, out);
         }
     }
 
@@ -222,7 +240,7 @@ impl GuardState {
             return;
         }
         self.longest = taken;
-        let needed = (taken * share * 5 / 4 + self.wishes.ends_in).saturating_sub(time).div_ceil(SECOND);
+        let needed = (taken * share * 5 / 4 + self.settings.ends_in).saturating_sub(time).div_ceil(SECOND);
         let remedy = if self.wishes.is_duty {
             format!("\"ends_in\": \"{needed}s\"")
         } else {
@@ -240,8 +258,10 @@ impl GuardState {
     /// Does what is due by the clock, or possible now.
     pub(super) fn pass_time(&mut self, now: Nanos, out: &mut Vec<Action>) {
         if self.is_proving() && now >= self.began + PROOF {
-            self.fitness.prove();
+            self.record.prove();
         }
+        self.review(now, out);
+        self.pass_addresses(now, out);
         match self.phase {
             Phase::Resting(_) if self.alone_since.is_some_and(|since| now >= since + NO_AGENT) => {
                 self.print("The agent did not come back.");
@@ -252,8 +272,8 @@ impl GuardState {
                 self.phase = Phase::Asking;
                 (self.is_asked, self.status) = (true, None);
                 self.logged_reason.clear();
-                self.takes_back = self.fitness.takes_back();
-                out.push(Action::Ask { takes_back: self.takes_back });
+                (self.bid, self.release_reason) = (self.current_bid(), None);
+                out.push(Action::Ask { takes_back: self.bid.preempts });
             }
             Phase::Ending(then) => self.pass_ending(now, then, out),
             Phase::Keeping(until, then) if now >= until.min(self.span().map_or(0, |(_, end)| end)) => {
@@ -262,17 +282,26 @@ impl GuardState {
             Phase::Returning(since, then) if now >= since + PATIENCE => self.finish(now, then, out),
             _ => {}
         }
-        if self.is_checked() && self.fitness.pass(now, out) {
+        let has_started = self.phase == Phase::Serving || self.phase == Phase::Working && !self.wishes.serves;
+        let first = (has_started && self.settings.leader_check.is_some()).then(|| now + self.settings.every);
+        self.checks.enable(CheckKind::Leader, first, true);
+        if self.is_checked() && self.checks.poll(now, self.settings.timeout, out) {
             self.is_busy = true;
         }
     }
 
     fn pass_ending(&mut self, now: Nanos, then: NextStep, out: &mut Vec<Action>) {
         let span = self.span();
-        let is_done = self.ending.pass(now, self.is_busy, span, out);
+        let has_stopped = self.ending.pass(now, self.is_busy, span, out);
+        // A service keeps its addresses while it stops, so that it can close its connections.
+        if has_stopped || !self.has_command || span.is_none_or(|span| now >= last_moment(span)) {
+            self.addresses.remove();
+            self.addresses.poll(now, &mut self.requests);
+        }
+        let is_done = has_stopped && self.addresses.is_removed();
         if !self.is_late && span.is_some_and(|(_, until)| now >= until) {
             self.is_late = true;
-            if !is_done {
+            if !has_stopped {
                 self.print(
                     "The lease has expired, but the job is still running. Another host may have taken over.",
                 );
@@ -311,11 +340,14 @@ impl GuardState {
             Phase::Ending(_) if self.ending.is_stuck(now) => {
                 (Ability::Stuck, "one of its processes cannot be killed".to_owned())
             }
+            Phase::Ending(_) if let Some(why) = self.addresses.failure(now) => {
+                (Ability::Stuck, why.to_owned())
+            }
             Phase::Idle => (
                 Ability::Idle,
                 "its command exited immediately; if it starts a daemon, use 'start' and 'stop'".to_owned(),
             ),
-            _ => match &*self.fitness.blocker() {
+            _ => match &*self.blocker() {
                 "" => (Ability::Able, String::new()),
                 why => (Ability::Unable, why.to_owned()),
             },

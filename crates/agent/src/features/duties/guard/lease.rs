@@ -29,6 +29,9 @@ impl GuardState {
         }
         if self.is_asked {
             self.is_known = true;
+            if self.addresses.is_holding() {
+                self.addresses.hold(held.until);
+            }
             self.held = Some(held);
         }
         if self.phase == Phase::Asking && self.has_time(now) {
@@ -79,7 +82,7 @@ impl GuardState {
                 self.print(format!("Cannot acquire the lease: {why}"));
             }
             let then = match (self.wishes.is_duty, self.wishes.waits) {
-                (true, _) => NextStep::Again(self.fitness.fail(why.to_string())),
+                (true, _) => NextStep::Again(self.record.fail(why.to_string())),
                 (false, true) => NextStep::Exit(LOST),
                 (false, false) => NextStep::Exit(NOT_NOW),
             };
@@ -92,7 +95,10 @@ impl GuardState {
             self.print(format!("Giving up the lease: {why}"));
         }
         match self.phase {
-            _ if self.is_held() => self.lose(out),
+            _ if self.is_held() => {
+                self.release_reason = self.weakness();
+                self.lose(out);
+            }
             Phase::Keeping(_, then) => self.release(now, then, out),
             Phase::Asking => {
                 self.print(format!("The lease ended before anything was started: {why}"));
@@ -110,6 +116,9 @@ impl GuardState {
             Phase::Idle => self.end(NextStep::Again(SECOND), out),
             Phase::Ending(_) => {
                 self.ending.forgive(out);
+                if self.addresses.failure(now).is_some() && !self.addresses.is_holding() {
+                    self.addresses.mark_removed();
+                }
                 // What cannot be killed stays, but nobody waits for it.
                 self.is_busy &= !self.ending.is_stuck(now);
             }

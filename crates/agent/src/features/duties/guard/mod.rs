@@ -1,17 +1,22 @@
 //! The state machine of a guard: the process that supervises a job while this host holds a lease. `villein lock` has one,
 //! and so does each duty of the configuration.
 //!
-//! [`GuardState`] decides when the guard asks for the lease, what it starts, stops and prints, and when it releases the
-//! lease. It reads no clock and starts no process. `eligibility` decides whether this host can run the job, `jobs` what runs
-//! under the lease, `termination` how all of it is stopped, and `lease` how the guard reacts to its agent.
+//! [`GuardMachine`] decides when the guard asks for the lease, what it starts, stops and prints, and when it releases the
+//! lease. It reads no clock and starts no process. `checks` and `eligibility` decide whether this host can run the job, `jobs`
+//! what runs under the lease, `addresses` what the kernel holds, `termination` how processes are stopped, and `lease` how the
+//! guard reacts to its agent.
 //!
 //! Invariants, provided that it is called on time: nothing starts unless the lease has time left, and a lease is released
-//! only when no process remains and `-stop` has succeeded.
+//! only when no process, address or route remains and `-stop` has succeeded.
 
+mod addresses;
+mod checks;
 mod conversation;
 mod eligibility;
 mod jobs;
 mod lease;
+mod machine;
+pub mod protocol;
 mod spec;
 mod state;
 mod termination;
@@ -19,8 +24,10 @@ mod termination;
 #[cfg(test)]
 mod tests;
 
+pub use self::addresses::{AddressHolder, Obstacle};
+pub(crate) use self::checks::is_check_failure;
 pub use self::conversation::{Conversation, Place};
-pub(crate) use self::eligibility::is_check_failure;
+pub use self::machine::{GuardAction, GuardInput, GuardMachine};
 pub use self::spec::{GUARD, GuardSpec, ORDER};
 pub use self::state::GuardState;
 use villein_rpc::request::Ability;
@@ -29,6 +36,7 @@ use villein_rpc::response::{Held, LeaseRecord, Parting};
 /// Nanoseconds of `CLOCK_BOOTTIME`, or between two of its readings.
 pub type Nanos = u64;
 
+const MILLISECOND: Nanos = 1_000_000;
 const SECOND: Nanos = 1_000_000_000;
 
 /// Exit status if the lease cannot be had now: `EX_TEMPFAIL` of sysexits.h.

@@ -1,9 +1,12 @@
 //! The state of a guard, and its phases from one lease to the next.
 
-use super::eligibility::{Eligibility, PROOF};
-use super::jobs::{NO_AGENT, PATIENCE};
-use super::termination::{Span, Termination};
-use super::{Action, Input, Job, Nanos, Wishes};
+use super::checks::{CheckKind, Checks};
+use super::eligibility::{Bid, PROOF, Record};
+use super::jobs::{NO_AGENT, PATIENCE, PLACING};
+use super::protocol::{DutySpec, GuardSettings};
+use super::termination::{Span, Termination, last_moment};
+use super::{Action, AddressHolder, GuardInput, Input, Job, Nanos, Wishes};
+use crate::model::floating::KernelRequest;
 use villein_rpc::request::Ability;
 use villein_rpc::response::{Held, LeaseRecord};
 
@@ -27,9 +30,11 @@ pub(super) enum Phase {
     /// The lease is there, and the start is being noted.
     Preparing,
     Fencing,
+    /// Addresses and routes are being added.
+    Placing,
     /// The command runs.
     Working,
-    /// The command of `-start` has succeeded.
+    /// The command of `-start` has succeeded, or there is no command.
     Serving,
     /// The command of a duty has ended at once. It probably runs on elsewhere.
     Idle,
@@ -45,7 +50,10 @@ pub(super) enum Phase {
 /// Everything that a guard knows.
 #[derive(Debug)]
 pub struct GuardState {
+    /// What cannot change. `settings` has the rest.
     pub(super) wishes: Wishes,
+    pub(super) settings: GuardSettings,
+    pub(super) has_command: bool,
     pub(super) phase: Phase,
     /// The lease, with the last times that were told.
     pub(super) held: Option<Held>,
@@ -66,9 +74,17 @@ pub struct GuardState {
     /// Time at which the command began.
     pub(super) began: Nanos,
     pub(super) ending: Termination,
-    pub(super) fitness: Eligibility,
-    /// Whether the lease was asked for from holders of lower priority too.
-    pub(super) takes_back: bool,
+    pub(super) checks: Checks,
+    pub(super) record: Record,
+    /// The terms of the last request to the agent.
+    pub(super) bid: Bid,
+    /// Set if an operator moves the duty here, to the time at which this host stops trying.
+    pub(super) claim: Option<Nanos>,
+    pub(super) addresses: AddressHolder,
+    /// Requests to the kernel that the last input has caused.
+    pub(super) requests: Vec<KernelRequest>,
+    /// Why the guard has given up the last lease, unless it was told to.
+    pub(super) release_reason: Option<String>,
     /// Exit status of the command.
     pub(super) status: Option<u8>,
     /// Last reason for waiting.
@@ -88,7 +104,18 @@ pub struct GuardState {
 impl GuardState {
     /// A guard that has done nothing yet. It begins with the first input.
     pub fn new(wishes: Wishes) -> GuardState {
+        let settings = GuardSettings::of_lock(&wishes, b"");
+        GuardState::with_duty(wishes, DutySpec { settings, ..DutySpec::default() })
+    }
+
+    pub(super) fn with_duty(
+        wishes: Wishes,
+        DutySpec { has_no_command, group, settings, .. }: DutySpec,
+    ) -> GuardState {
+        let mut checks = Checks::default();
+        checks.enable(CheckKind::Host, settings.check.as_ref().map(|_| 0), false);
         GuardState {
+            has_command: !has_no_command,
             phase: Phase::New,
             held: None,
             alone_since: None,
@@ -100,8 +127,13 @@ impl GuardState {
             is_prepared: false,
             began: 0,
             ending: Termination::default(),
-            fitness: Eligibility::new(wishes.takes_back, wishes.check),
-            takes_back: false,
+            checks,
+            record: Record::default(),
+            bid: Bid { priority: settings.priority, preempts: false, ends_in: settings.ends_in },
+            claim: None,
+            addresses: AddressHolder::new(group),
+            requests: Vec::new(),
+            release_reason: None,
             status: None,
             logged_reason: String::new(),
             unexplained: None,
@@ -110,6 +142,7 @@ impl GuardState {
             longest: 0,
             state: (Ability::Able, String::new()),
             messages: Vec::new(),
+            settings,
             wishes,
         }
     }
@@ -132,11 +165,31 @@ impl GuardState {
     /// Takes in what has happened. Only [`Input::Time`] tells that a lease was not extended: a guard that stood still must
     /// first hear what the agent has said meanwhile.
     pub fn handle(&mut self, now: Nanos, input: Input, out: &mut Vec<Action>) {
+        self.step(now, input.into(), out);
+    }
+
+    pub(super) fn step(&mut self, now: Nanos, input: GuardInput, out: &mut Vec<Action>) {
         if self.phase == Phase::New {
             self.clear(out);
         }
         // More records may have come meanwhile, which extend the lease further.
-        let (is_whole, was_held) = (!matches!(input, Input::Lease(LeaseRecord::Held(_))), self.is_held());
+        let is_whole = !matches!(input, GuardInput::Basic(Input::Lease(LeaseRecord::Held(_))));
+        let was_held = self.is_held();
+        match input {
+            GuardInput::Basic(input) => self.on_input(now, input, out),
+            GuardInput::Kernel(event) => self.addresses.on_event(now, event),
+            GuardInput::Probed(result) => self.on_probed(now, result, out),
+            GuardInput::Order(order) => self.on_order(now, order, out),
+        }
+        if is_whole || was_held && !self.is_held() {
+            self.pass_time(now, out);
+        }
+        self.report_state(now, out);
+        // Whatever has to end was told so by now.
+        out.extend(self.messages.drain(..).map(Action::Say));
+    }
+
+    fn on_input(&mut self, now: Nanos, input: Input, out: &mut Vec<Action>) {
         match input {
             Input::Time => self.on_time(now, out),
             Input::Inherited(held) => self.on_inherited(now, held, out),
@@ -158,12 +211,6 @@ impl GuardState {
             Input::Typed(_) if self.phase == Phase::Working && !self.wishes.serves => {}
             Input::Told(status) | Input::Typed(status) => self.on_stop_requested(now, status, out),
         }
-        if is_whole || was_held && !self.is_held() {
-            self.pass_time(now, out);
-        }
-        self.report_state(now, out);
-        // Whatever has to end was told so by now.
-        out.extend(self.messages.drain(..).map(Action::Say));
     }
 
     /// Time at which the guard must be called with [`Input::Time`], if nothing happens before.
@@ -172,32 +219,38 @@ impl GuardState {
             Phase::New => 0,
             Phase::Resting(until) if self.may_ask() => until,
             Phase::Resting(_) => self.alone_since.map_or(Nanos::MAX, |since| since + NO_AGENT),
+            Phase::Placing => self.stop_at().min(self.began + PLACING),
             Phase::Preparing | Phase::Fencing | Phase::Working | Phase::Serving | Phase::Idle => {
                 let proof = if self.is_proving() { self.began + PROOF } else { Nanos::MAX };
-                self.held.as_ref().map_or(0, |held| held.stop).min(proof)
+                self.stop_at().min(proof)
             }
             Phase::Ending(_) => {
                 let late = self.span().filter(|_| !self.is_late).map_or(Nanos::MAX, |(_, until)| until);
-                self.ending.deadline(self.is_busy, self.span()).min(late)
+                let removal =
+                    self.span().filter(|_| self.addresses.is_holding()).map_or(Nanos::MAX, last_moment);
+                self.ending.deadline(self.is_busy, self.span()).min(late).min(removal)
             }
             Phase::Keeping(until, _) => until.min(self.held.as_ref().map_or(0, |held| held.until)),
             Phase::Returning(since, _) => since + PATIENCE,
             Phase::Clearing(_) | Phase::Asking | Phase::Over => Nanos::MAX,
         };
-        let check = if self.is_checked() { self.fitness.deadline() } else { Nanos::MAX };
+        let check = if self.is_checked() { self.checks.deadline() } else { Nanos::MAX };
         let reason = self.unexplained.unwrap_or(Nanos::MAX);
-        Some(own.min(check).min(reason)).filter(|at| *at < Nanos::MAX)
+        [own, check, reason, self.review_deadline(), self.addresses.deadline()]
+            .into_iter()
+            .min()
+            .filter(|at| *at < Nanos::MAX)
     }
 
     /// Whether something runs, or may begin to, under the lease.
     pub(super) fn is_held(&self) -> bool {
-        use Phase::{Fencing, Idle, Preparing, Serving, Working};
-        matches!(self.phase, Preparing | Fencing | Working | Serving | Idle)
+        use Phase::{Fencing, Idle, Placing, Preparing, Serving, Working};
+        matches!(self.phase, Preparing | Fencing | Placing | Working | Serving | Idle)
     }
 
     /// Whether earlier failures are forgotten if the command runs on.
     pub(super) fn is_proving(&self) -> bool {
-        matches!(self.phase, Phase::Working | Phase::Serving) && self.fitness.has_failed()
+        matches!(self.phase, Phase::Working | Phase::Serving) && self.record.has_failed()
     }
 
     /// Whether `-check` runs now and then.
@@ -206,7 +259,7 @@ impl GuardState {
     }
 
     pub(super) fn may_ask(&self) -> bool {
-        self.alone_since.is_none() && self.fitness.is_eligible()
+        self.alone_since.is_none() && self.is_eligible()
     }
 
     fn report_state(&mut self, now: Nanos, out: &mut Vec<Action>) {
@@ -218,7 +271,17 @@ impl GuardState {
     }
 
     pub(super) fn has_time(&self, now: Nanos) -> bool {
-        self.held.as_ref().is_some_and(|held| now < held.stop && held.stop <= held.until)
+        self.held.as_ref().is_some_and(|held| now < self.stop_at() && held.stop <= held.until)
+    }
+
+    /// Whether the work is only addresses and routes, which need no time to stop.
+    pub(super) fn stops_at_once(&self) -> bool {
+        !self.has_command && !self.wishes.has_stop
+    }
+
+    /// Time at which the work begins to stop, unless the lease is extended.
+    fn stop_at(&self) -> Nanos {
+        self.span().map_or(0, |span| if self.stops_at_once() { last_moment(span) } else { span.0 })
     }
 
     pub(super) fn span(&self) -> Option<Span> {

@@ -1,3 +1,5 @@
+mod duty;
+
 use super::*;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
@@ -467,7 +469,7 @@ fn failing_duty_backs_off_and_does_not_preempt() {
         }
         pauses.push((world.now - began) / SECOND);
     }
-    assert_eq!(pauses, [1, 2, 4, 8, 16, 30, 30, 30]);
+    assert_eq!(pauses, [1, 2, 4, 5, 5, 5, 5, 5]);
     world.hold();
     world.end(Job::Main, 0);
     world.pass(31 * SECOND);

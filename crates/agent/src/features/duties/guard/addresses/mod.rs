@@ -1,0 +1,320 @@
+//! Holds a duty's floating addresses and routes: adds, renews, restores, announces and removes them.
+//!
+//! Whether this host leads is not its concern. It compares its goal with the kernel's last report, and reads the state back
+//! after each change. Invariant: it never replaces or removes an address or route that a guard did not add.
+
+mod lifetime;
+mod placement;
+
+pub use self::placement::Obstacle;
+use self::placement::{Placement, floating};
+use super::{MILLISECOND, Nanos, SECOND};
+use crate::model::floating::{AddressGroup, KernelEvent, KernelRequest, NetworkState, Route};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+/// Shortest time between two attempts at the same change.
+const RETRY: Nanos = 100 * MILLISECOND;
+/// Time for which the kernel may refuse a change before this host gives up. Errors are normal while a link is reconfigured.
+const PATIENCE: Nanos = SECOND;
+/// Announcements can be lost, so the first ones follow each other closely. The last interval repeats, in case a former leader
+/// has resumed and announced the address again.
+const ANNOUNCEMENTS: [Nanos; 5] = [SECOND / 4, SECOND, SECOND, 2 * SECOND, 5 * SECOND];
+/// A conflict is over when the other host has not answered two probes.
+const CONFLICT: Nanos = 11 * SECOND;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Goal {
+    /// Change nothing.
+    Watch,
+    /// Hold everything under a lease that expires at this time.
+    Hold(Nanos),
+    Remove,
+}
+
+/// The state of one address group on this host. For an empty group it requests nothing.
+#[derive(Debug)]
+pub struct AddressHolder {
+    group: AddressGroup,
+    goal: Goal,
+    network: NetworkState,
+    /// `None` until the kernel has been read.
+    placement: Option<Result<Placement, Obstacle>>,
+    /// Whether `network` is older than the last change.
+    is_reading: bool,
+    /// Whether all of the group is in `network`.
+    is_complete: bool,
+    /// Whether this guard or an earlier one may have left something.
+    is_dirty: bool,
+    /// Times at which goal and state are compared next, and before which no change is repeated.
+    compare_at: Nanos,
+    retry_at: Nanos,
+    renew_at: Nanos,
+    /// End of the addresses' lifetime.
+    expires: Nanos,
+    announce_at: Nanos,
+    announced: usize,
+    /// The first refusal since the goal was last met, and its time.
+    error: Option<(Nanos, String)>,
+    /// Other hosts that answer for an address: the MAC address, and when it is forgotten.
+    conflicts: BTreeMap<IpAddr, ([u8; 6], Nanos)>,
+}
+
+impl AddressHolder {
+    /// Begins by reading the kernel's state.
+    pub fn new(group: AddressGroup) -> AddressHolder {
+        let (network, is_empty) = (NetworkState::default(), group.is_empty());
+        AddressHolder {
+            goal: Goal::Watch,
+            placement: is_empty.then(|| Placement::new(&group, &network)),
+            is_reading: false,
+            is_complete: is_empty,
+            is_dirty: !is_empty,
+            compare_at: if is_empty { Nanos::MAX } else { 0 },
+            retry_at: 0,
+            renew_at: Nanos::MAX,
+            expires: 0,
+            announce_at: Nanos::MAX,
+            announced: 0,
+            error: None,
+            conflicts: BTreeMap::new(),
+            network,
+            group,
+        }
+    }
+
+    /// Holds the group under a lease that expires at `until`. Call it again whenever the lease is extended.
+    pub fn hold(&mut self, until: Nanos) {
+        if self.group.is_empty() || self.goal == Goal::Hold(until) {
+            return;
+        }
+        if !self.is_holding() {
+            (self.expires, self.announce_at, self.announced, self.retry_at, self.error) = (0, 0, 0, 0, None);
+        }
+        (self.goal, self.is_dirty, self.compare_at, self.renew_at) = (Goal::Hold(until), true, 0, 0);
+    }
+
+    /// The argument of [`hold`](AddressHolder::hold) that gives the addresses this lifetime once.
+    pub fn expiry_for(now: Nanos, seconds: u32) -> Nanos {
+        lifetime::expiry_for(now, seconds)
+    }
+
+    /// Removes what this guard has added, or what an earlier one has left.
+    pub fn remove(&mut self) {
+        if self.is_dirty && self.goal != Goal::Remove {
+            (self.goal, self.compare_at, self.retry_at, self.error) = (Goal::Remove, 0, 0, None);
+            self.conflicts.clear();
+        }
+    }
+
+    /// Takes it that nothing is left.
+    pub(super) fn mark_removed(&mut self) {
+        (self.goal, self.is_dirty, self.error) = (Goal::Watch, false, None);
+    }
+
+    pub(super) fn is_holding(&self) -> bool {
+        matches!(self.goal, Goal::Hold(_))
+    }
+
+    /// Whether the kernel has confirmed all addresses and routes.
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_complete && !self.is_reading
+    }
+
+    /// Whether the kernel has confirmed that nothing is left.
+    pub fn is_removed(&self) -> bool {
+        !self.is_dirty
+    }
+
+    /// Whether this host is known to have no [`Obstacle`].
+    pub fn is_eligible(&self) -> bool {
+        matches!(self.placement, Some(Ok(_)))
+    }
+
+    /// Why this host cannot hold the group.
+    pub fn obstacle(&self) -> Option<&Obstacle> {
+        self.placement.as_ref()?.as_ref().err()
+    }
+
+    /// The change that the kernel keeps refusing.
+    pub fn failure(&self, now: Nanos) -> Option<&str> {
+        self.error.as_ref().filter(|(since, _)| now >= since + PATIENCE).map(|(_, why)| &**why)
+    }
+
+    /// The addresses for which another host answers, with its MAC address.
+    pub fn conflicts(&self) -> Vec<(IpAddr, [u8; 6])> {
+        self.conflicts.iter().map(|(ip, (mac, _))| (*ip, *mac)).collect()
+    }
+
+    /// Shortens or drops a request that is performed only `now`. The process may have stalled since the decision.
+    pub fn revalidate(&self, now: Nanos, mut request: KernelRequest) -> Option<KernelRequest> {
+        match (&mut request, self.goal) {
+            (KernelRequest::SetAddress { seconds, .. }, Goal::Hold(until)) => {
+                *seconds = lifetime::longest(now, until).min(*seconds);
+                (*seconds > 0).then_some(request)
+            }
+            (KernelRequest::Announce { .. }, Goal::Hold(until)) => (now < until).then_some(request),
+            (KernelRequest::SetAddress { .. } | KernelRequest::Announce { .. }, _) => None,
+            _ => Some(request),
+        }
+    }
+
+    /// Takes a report of the kernel. A state must not be older than a request that was performed before this call.
+    pub fn on_event(&mut self, now: Nanos, event: KernelEvent) {
+        match event {
+            KernelEvent::State(network) => {
+                self.placement = Some(Placement::new(&self.group, &network));
+                (self.network, self.is_reading, self.compare_at) = (network, false, 0);
+                self.is_complete =
+                    self.has_addresses() && self.group.routes.iter().all(|route| self.has_route(route));
+            }
+            KernelEvent::Failed(request, why) => self.on_failed(now, &request, &why),
+            KernelEvent::Claimed(ip, mac) => {
+                if self.is_holding() && self.group.addresses.iter().any(|address| address.prefix.ip == ip) {
+                    // With two other hosts, the report would alternate.
+                    self.conflicts.entry(ip).or_insert((mac, 0)).1 = now + CONFLICT;
+                }
+            }
+        }
+    }
+
+    fn on_failed(&mut self, now: Nanos, request: &KernelRequest, why: &str) {
+        let what = match request {
+            KernelRequest::Read => {
+                (self.is_reading, self.compare_at) = (true, now + RETRY);
+                self.placement.get_or_insert_with(|| Err(Obstacle::Unreadable(why.to_owned())));
+                "read the network configuration".to_owned()
+            }
+            KernelRequest::SetAddress { address, .. } => format!("add {}", address.prefix),
+            KernelRequest::RemoveAddress { prefix, .. } => format!("remove {prefix}"),
+            KernelRequest::AddRoute { route, .. } => format!("add the route to {}", route.key.to),
+            KernelRequest::RemoveRoute(key) => format!("remove the route to {}", key.to),
+            // These are repeated anyway, because packets get lost.
+            KernelRequest::Announce { .. } | KernelRequest::Probe { .. } => return,
+        };
+        self.error.get_or_insert_with(|| (now, format!("it cannot {what}: {why}")));
+    }
+
+    /// Appends the requests that are due.
+    pub fn poll(&mut self, now: Nanos, out: &mut Vec<KernelRequest>) {
+        self.conflicts.retain(|_, (_, until)| now < *until);
+        if now >= self.compare_at {
+            self.compare_at = Nanos::MAX;
+            self.compare(now, out);
+        }
+        let Some(until) = self.active_lease() else { return };
+        if now >= self.renew_at {
+            self.renew_at = lifetime::next_renewal(now, until);
+            let seconds = lifetime::longest(now, until);
+            if seconds > 0 && now + Nanos::from(seconds) * SECOND > self.expires {
+                self.set_addresses(now, seconds, out);
+            }
+        }
+        if now >= self.announce_at && self.is_complete {
+            self.announce(now, out);
+        }
+    }
+
+    /// Time at which [`poll`](AddressHolder::poll) has something to do.
+    pub fn deadline(&self) -> Nanos {
+        let announcement = if self.is_complete { self.announce_at } else { Nanos::MAX };
+        let upkeep = self.active_lease().map_or(Nanos::MAX, |_| self.renew_at.min(announcement));
+        self.conflicts.values().map(|(_, until)| *until).fold(upkeep.min(self.compare_at), Nanos::min)
+    }
+
+    /// The lease's expiry, if the group is to be held and a current report allows it.
+    fn active_lease(&self) -> Option<Nanos> {
+        match self.goal {
+            Goal::Hold(until) if self.is_eligible() && !self.is_reading => Some(until),
+            _ => None,
+        }
+    }
+
+    fn compare(&mut self, now: Nanos, out: &mut Vec<KernelRequest>) {
+        let lacks_something = self.active_lease().is_some() && !self.is_complete;
+        let before = out.len();
+        match self.goal {
+            _ if self.is_reading || self.placement.is_none() => self.read(out),
+            Goal::Remove if self.removals().is_empty() => self.mark_removed(),
+            Goal::Watch | Goal::Hold(_) if !lacks_something => self.error = None,
+            _ if now < self.retry_at => self.compare_at = self.retry_at,
+            Goal::Hold(until) => self.restore(now, until, out),
+            _ => out.extend(self.removals()),
+        }
+        if out.len() > before && !self.is_reading {
+            self.retry_at = now + RETRY;
+            self.read(out);
+        }
+    }
+
+    fn read(&mut self, out: &mut Vec<KernelRequest>) {
+        self.is_reading = true;
+        out.push(KernelRequest::Read);
+    }
+
+    /// Adds what is missing, unless the lease must be extended first.
+    fn restore(&mut self, now: Nanos, until: Nanos, out: &mut Vec<KernelRequest>) {
+        if !self.has_addresses() {
+            let seconds = lifetime::longest(now, until);
+            if seconds == 0 {
+                return;
+            }
+            self.set_addresses(now, seconds, out);
+            (self.renew_at, self.announce_at, self.announced) = (lifetime::next_renewal(now, until), 0, 0);
+        }
+        let links = self.placement.iter().flatten().flat_map(|placement| &placement.routes);
+        for (route, link) in self.group.routes.iter().zip(links).filter(|(route, _)| !self.has_route(route)) {
+            // It may exist without its source address.
+            out.push(KernelRequest::RemoveRoute(route.key));
+            out.push(KernelRequest::AddRoute { link: *link, route: route.clone() });
+        }
+    }
+
+    fn set_addresses(&mut self, now: Nanos, seconds: u32, out: &mut Vec<KernelRequest>) {
+        self.expires = now + Nanos::from(seconds) * SECOND;
+        let all = self.address_links().zip(self.group.addresses.iter().cloned());
+        out.extend(all.map(|(link, address)| KernelRequest::SetAddress { link, address, seconds }));
+    }
+
+    fn announce(&mut self, now: Nanos, out: &mut Vec<KernelRequest>) {
+        let all = || self.address_links().zip(self.group.addresses.iter().map(|address| address.prefix.ip));
+        // Nothing shall delay the first announcements.
+        if self.announced > 0 {
+            out.extend(all().map(|(link, ip)| KernelRequest::Probe { link, ip }));
+        }
+        out.extend(all().map(|(link, ip)| KernelRequest::Announce { link, ip }));
+        self.announce_at = now + ANNOUNCEMENTS[self.announced];
+        self.announced = (self.announced + 1).min(ANNOUNCEMENTS.len() - 1);
+    }
+
+    fn address_links(&self) -> impl Iterator<Item = u32> {
+        self.placement.iter().flatten().flat_map(|placement| &placement.addresses).copied()
+    }
+
+    /// Requests that remove all that is there. Without the privilege, it cannot be a guard's of this agent.
+    fn removals(&self) -> Vec<KernelRequest> {
+        if self.network.missing_capability.is_some() {
+            return Vec::new();
+        }
+        let routes = self.network.routes.iter().filter(|found| found.is_floating);
+        let addresses =
+            self.group.addresses.iter().rev().flat_map(|address| floating(address, &self.network));
+        (routes.map(|found| KernelRequest::RemoveRoute(found.key)))
+            .chain(
+                addresses
+                    .map(|found| KernelRequest::RemoveAddress { link: found.link, prefix: found.prefix }),
+            )
+            .collect()
+    }
+
+    fn has_addresses(&self) -> bool {
+        self.group.addresses.iter().all(|address| floating(address, &self.network).next().is_some())
+    }
+
+    fn has_route(&self, route: &Route) -> bool {
+        self.network
+            .routes
+            .iter()
+            .any(|found| found.is_floating && (found.key, found.src) == (route.key, route.src))
+    }
+}

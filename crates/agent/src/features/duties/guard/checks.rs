@@ -1,0 +1,175 @@
+//! Schedules a guard's checks, one at a time, and turns their results into verdicts.
+
+use super::protocol::{CheckMethod, GuardSettings};
+use super::{Action, Job, Nanos};
+use std::fmt;
+
+/// Which of a duty's checks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CheckKind {
+    /// `check`
+    Host,
+    /// `leader_check`
+    Leader,
+}
+
+impl CheckKind {
+    fn method(self, settings: &GuardSettings) -> Option<&CheckMethod> {
+        match self {
+            CheckKind::Host => settings.check.as_ref(),
+            CheckKind::Leader => settings.leader_check.as_ref(),
+        }
+    }
+}
+
+/// The state of the checks that apply now.
+#[derive(Debug, Default)]
+pub(super) struct Checks {
+    by_kind: [Option<Check>; 2],
+    running: Option<Run>,
+}
+
+#[derive(Debug, Default)]
+struct Check {
+    due: Nanos,
+    /// `None` until the first result, which decides alone.
+    verdict: Option<Result<(), CheckFailure>>,
+    /// Consecutive results that contradict the verdict.
+    contrary: u32,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Run {
+    kind: CheckKind,
+    began: Nanos,
+    until: Nanos,
+    killed: Option<Killed>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Killed {
+    TimedOut,
+    Cancelled,
+}
+
+impl Checks {
+    /// Starts or stops a check. One that starts while the work runs counts as passing until it has failed often enough.
+    pub(super) fn enable(&mut self, kind: CheckKind, due: Option<Nanos>, is_working: bool) {
+        let check = &mut self.by_kind[kind as usize];
+        *check = due.map(|due| {
+            check.take().unwrap_or(Check { due, verdict: is_working.then_some(Ok(())), contrary: 0 })
+        });
+    }
+
+    /// Runs the checks again now, because their settings have changed. Their verdicts stay.
+    pub(super) fn restart(&mut self, out: &mut Vec<Action>) {
+        self.cancel(out);
+        self.by_kind.iter_mut().flatten().for_each(|check| check.due = 0);
+    }
+
+    /// Whether `check` has had no result yet.
+    pub(super) fn is_pending(&self) -> bool {
+        self.by_kind.iter().flatten().any(|check| check.verdict.is_none())
+    }
+
+    pub(super) fn failure(&self, kind: CheckKind) -> Option<&CheckFailure> {
+        self.by_kind[kind as usize].as_ref()?.verdict.as_ref()?.as_ref().err()
+    }
+
+    /// The method of the check that runs.
+    pub(super) fn method<'a>(&self, settings: &'a GuardSettings) -> Option<&'a CheckMethod> {
+        self.running?.kind.method(settings)
+    }
+
+    /// Runs a check that is due, and kills one that takes too long. Returns whether one has started.
+    pub(super) fn poll(&mut self, now: Nanos, timeout: Nanos, out: &mut Vec<Action>) -> bool {
+        match (self.running, self.next()) {
+            (None, Some((due, kind))) if now >= due => {
+                self.running = Some(Run { kind, began: now, until: now + timeout, killed: None });
+                out.push(Action::Run(Job::Check));
+                return true;
+            }
+            (Some(run), _) if now >= run.until => self.kill(Killed::TimedOut, out),
+            _ => {}
+        }
+        false
+    }
+
+    /// Kills the check that runs, and ignores its result.
+    pub(super) fn cancel(&mut self, out: &mut Vec<Action>) {
+        self.kill(Killed::Cancelled, out);
+    }
+
+    fn kill(&mut self, why: Killed, out: &mut Vec<Action>) {
+        if let Some(run) = self.running.as_mut().filter(|run| run.killed.is_none()) {
+            run.killed = Some(why);
+            out.push(Action::KillCheck);
+        }
+    }
+
+    /// Takes the result of the check that ran. Returns its kind, unless the result does not count.
+    pub(super) fn on_result(
+        &mut self,
+        result: Result<(), CheckFailure>,
+        settings: &GuardSettings,
+    ) -> Option<CheckKind> {
+        let Run { kind, began, killed, .. } = self.running.take()?;
+        let check = self.by_kind[kind as usize].as_mut()?;
+        let result = match killed {
+            Some(Killed::Cancelled) => return None,
+            Some(Killed::TimedOut) => Err(CheckFailure::TimedOut),
+            None => result,
+        };
+        check.due = began + settings.every;
+        let is_contrary = check.verdict.as_ref().is_some_and(|verdict| verdict.is_ok() != result.is_ok());
+        check.contrary += 1;
+        if !is_contrary
+            || check.contrary >= if result.is_ok() { settings.successes } else { settings.failures }
+        {
+            (check.verdict, check.contrary) = (Some(result), 0);
+        }
+        Some(kind)
+    }
+
+    /// Time at which [`poll`](Checks::poll) has something to do.
+    pub(super) fn deadline(&self) -> Nanos {
+        match self.running {
+            Some(run) if run.killed.is_none() => run.until,
+            Some(_) => Nanos::MAX,
+            None => self.next().map_or(Nanos::MAX, |(due, _)| due),
+        }
+    }
+
+    fn next(&self) -> Option<(Nanos, CheckKind)> {
+        let due = |kind: CheckKind| Some((self.by_kind[kind as usize].as_ref()?.due, kind));
+        [CheckKind::Host, CheckKind::Leader].into_iter().filter_map(due).min_by_key(|(due, _)| *due)
+    }
+}
+
+/// How a check has failed. It is displayed without its subject.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum CheckFailure {
+    TimedOut,
+    Status(u8),
+    /// The error of a connection, or the status of a response.
+    Probe(String),
+}
+
+impl fmt::Display for CheckFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            CheckFailure::TimedOut => f.write_str("timed out"),
+            CheckFailure::Status(status) => write!(f, "fails with status {status}"),
+            CheckFailure::Probe(why) => write!(f, "fails ({why})"),
+        }
+    }
+}
+
+/// The request `lock-state` has no field for the cause, and guards outlive an upgrade of their agent. So this beginning of
+/// the reason is part of the protocol.
+pub(super) const CHECK_PREFIX: &str = "its check ";
+
+/// Whether the reason that a guard has sent is a failure of `check`.
+pub(crate) fn is_check_failure(reason: &[u8]) -> bool {
+    reason.starts_with(CHECK_PREFIX.as_bytes())
+}

@@ -1,0 +1,121 @@
+//! What an agent and the guard of a duty exchange beyond the lease: settings, orders and the guard's status.
+//!
+//! A guard outlives upgrades and rollbacks of its agent, so these values travel as JSON. Invariant: fields are only added,
+//! each with a default.
+
+use super::{Nanos, Wishes};
+use crate::config::entry::http_check::HttpCheck;
+use crate::model::floating::AddressGroup;
+use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
+use villein_core::text::Text;
+use villein_rpc::internal::{AnyRequest, GuardReport};
+
+/// The variable with a guard's [`DutySpec`].
+pub const DUTY: &str = "VILLEIN_GUARD_DUTY";
+
+/// What the guard of a duty gets at its start, in addition to its [`GuardSpec`](super::GuardSpec).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct DutySpec {
+    /// Fingerprint of the keys that cannot change while the work runs.
+    pub work: u64,
+    /// Whether there is no `run` and no `start`.
+    pub has_no_command: bool,
+    /// The addresses and routes.
+    pub group: AddressGroup,
+    /// The first settings.
+    pub settings: GuardSettings,
+}
+
+impl DutySpec {
+    /// Reads the value of [`DUTY`].
+    pub fn decode(value: &[u8]) -> Option<DutySpec> {
+        serde_json::from_slice(value).ok()
+    }
+}
+
+/// The settings that can change while the work runs.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[expect(missing_docs, reason = "most fields are the keys of a duty")]
+pub struct GuardSettings {
+    /// Fingerprint of all keys. Agents before release 0.5 recognise their guards by it.
+    pub fingerprint: u64,
+    pub priority: i32,
+    pub take_back: bool,
+    pub take_back_after: Option<Nanos>,
+    pub grace: Nanos,
+    pub ends_in: Nanos,
+    pub check: Option<CheckMethod>,
+    pub leader_check: Option<CheckMethod>,
+    pub every: Nanos,
+    pub timeout: Nanos,
+    pub failures: u32,
+    pub successes: u32,
+    pub may_fail: bool,
+}
+
+impl GuardSettings {
+    /// The settings of `villein lock`, which has one interval for its check, and acts on each result.
+    pub(super) fn of_lock(wishes: &Wishes, check: &[u8]) -> GuardSettings {
+        let every = wishes.check.unwrap_or_default();
+        GuardSettings {
+            take_back: wishes.takes_back,
+            grace: wishes.grace,
+            ends_in: wishes.ends_in,
+            check: wishes.check.map(|_| CheckMethod::Command(check.to_vec())),
+            every,
+            timeout: every,
+            ..GuardSettings::default()
+        }
+    }
+}
+
+/// How a guard runs a check.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the variant describes its fields")]
+pub enum CheckMethod {
+    /// A command line that must succeed.
+    Command(Vec<u8>),
+    /// A TCP connection. For HTTP, `request` is sent on it, and `http` evaluates the response.
+    Connect { host: String, port: u16, request: String, http: Option<HttpCheck> },
+}
+
+/// An order of the agent.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum GuardOrder {
+    /// Use these settings from now on.
+    Configure(Box<GuardSettings>),
+    /// An operator moves the duty to this host.
+    Claim,
+}
+
+/// What a guard reports in addition to its `lock-state`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GuardStatus {
+    /// See [`DutySpec::work`]. It is 0 for `hold-address`, which only reports conflicts.
+    pub work: u64,
+    /// Whether the work needs no time to stop, and so continues until just before the lease expires.
+    pub stops_at_once: bool,
+    /// Whether the guard requests or holds the lease because of [`GuardOrder::Claim`].
+    pub is_claimed: bool,
+    /// Why the guard gives up the lease, unless the agent has asked for that.
+    pub release_reason: Option<String>,
+    /// How a check with `may_fail` fails.
+    pub degraded: Option<String>,
+    /// The addresses for which another host answers, with its MAC address.
+    pub conflicts: Vec<(IpAddr, [u8; 6])>,
+}
+
+impl GuardStatus {
+    /// The request that reports this for a duty.
+    pub fn request(&self, name: Text) -> AnyRequest {
+        AnyRequest::GuardReport(GuardReport { name, status: encode(self).into() })
+    }
+}
+
+/// The JSON form of one of these values.
+pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("it has no map")
+}

@@ -1,0 +1,98 @@
+//! Turns a configured duty into the command line, environment and settings of its guard.
+
+use super::guard::protocol::{self, CheckMethod, DutySpec, GuardSettings};
+use super::guard::{self, Nanos};
+use crate::config::entry::check::{CheckRule, Method};
+use crate::config::entry::duty::DutyRule;
+use crate::cx::Cx;
+use crate::io::Program;
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+/// The guard of a duty: `villein lock` without its front.
+pub(super) fn guard_of(rule: &DutyRule, only_clears: bool, cx: &Cx<'_>) -> Program {
+    let name = &*rule.name;
+    let mark_of = |snapshot: &PathBuf| {
+        [snapshot.as_os_str().as_encoded_bytes(), b".duties/", guard::file_name(name).as_bytes()]
+            .concat()
+            .into()
+    };
+    let duty = DutySpec {
+        work: rule.work,
+        has_no_command: rule.run.is_none() && rule.start.is_none(),
+        group: rule.group.clone(),
+        settings: settings(rule, cx.settings.node.addr.ip()),
+    };
+    // Addresses do not survive a reboot, so they need not wait for a disk.
+    let needs_mark = !duty.has_no_command || rule.stop.is_some();
+    let order = guard::GuardSpec {
+        duty: rule.fingerprint,
+        only_clears,
+        waits: true,
+        takes_back: rule.take_back,
+        at_most: rule.at_most,
+        priority: rule.priority,
+        start: rule.start.clone(),
+        stop: rule.stop.clone(),
+        fence: rule.fence.clone(),
+        check: match &duty.settings.check {
+            Some(CheckMethod::Command(line)) => Some(line[..].into()),
+            _ => None,
+        },
+        check_interval: duty.settings.every,
+        grace: rule.grace_ns,
+        ends_in: rule.ends_in_ns,
+        mark: cx.settings.snapshot_path.as_ref().filter(|_| needs_mark).map(mark_of),
+        folder: Some(cx.settings.process_env.run_files.clone()).filter(|folder| !folder.is_empty()),
+        ..guard::GuardSpec::default()
+    };
+    let mut words = vec![b"/proc/self/exe".to_vec(), guard::GUARD.into(), name.to_vec()];
+    words.extend(rule.run.iter().flat_map(|run| [b"/bin/sh".to_vec(), b"-c".to_vec(), run.to_vec()]));
+    let socket = &cx.settings.rpc_socket;
+    let addr = match socket {
+        Some(path) => [b"unix:", path.as_os_str().as_encoded_bytes()].concat(),
+        None => cx.settings.rpc_text.clone().into_bytes(),
+    };
+    // A duty may start services of other users, and the token is as good as root. The socket needs none.
+    let needs_token = !cx.settings.rpc_auth.is_empty() && !addr.starts_with(b"unix:");
+    let mut env = vec![
+        (b"SERF_SELF_NAME".to_vec(), cx.node.name().to_vec()),
+        (b"SERF_RPC_ADDR".to_vec(), addr),
+        (guard::ORDER.into(), order.encode().into()),
+        (protocol::DUTY.into(), protocol::encode(&duty)),
+    ];
+    if needs_token {
+        env.push((b"SERF_RPC_AUTH".to_vec(), cx.settings.rpc_auth.reveal().to_vec()));
+    }
+    Program { words, user: None, env, prints: true, stdin: [].into() }
+}
+
+/// The settings of a duty on the host with the address `own`.
+pub(super) fn settings(rule: &DutyRule, own: IpAddr) -> GuardSettings {
+    let method = |check: &CheckRule| {
+        let (url, http) = match &check.method {
+            Method::Command(line) => return CheckMethod::Command(line.to_vec()),
+            Method::Tcp(url) => (url, None),
+            Method::Http(url, http) => (url, Some(http.clone())),
+            _ => unreachable!("the other methods need the port of a service"),
+        };
+        let request = http.as_ref().map(|http| http.request(url, own)).unwrap_or_default();
+        CheckMethod::Connect { host: url.host(own), port: url.port, request, http }
+    };
+    let timing = rule.check.as_ref().or(rule.leader_check.as_ref());
+    GuardSettings {
+        fingerprint: rule.fingerprint,
+        priority: rule.priority,
+        take_back: rule.take_back,
+        take_back_after: rule.take_back_after_ns,
+        grace: rule.grace_ns,
+        ends_in: rule.ends_in_ns,
+        check: rule.check.as_ref().map(method),
+        leader_check: rule.leader_check.as_ref().map(method),
+        every: timing.map_or(0, |check| check.every.as_nanos() as Nanos),
+        timeout: timing.map_or(0, |check| check.timeout.as_nanos() as Nanos),
+        failures: timing.map_or(0, |check| check.failures),
+        successes: timing.map_or(0, |check| check.successes),
+        may_fail: rule.may_fail,
+    }
+}
