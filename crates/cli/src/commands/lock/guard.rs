@@ -54,8 +54,7 @@ const SEEK_AGAIN: Duration = Duration::from_millis(100);
 /// Number and interval of release packets. They are repeated because packets can be lost.
 const FAREWELLS: (u32, Duration) = (3, Duration::from_millis(100));
 
-/// Exit statuses of a shell for a program that is not there, and for one that cannot be run.
-const NOT_FOUND: u8 = 127;
+/// Exit status of a shell for a program that cannot be run.
 const NOT_RUN: u8 = 126;
 
 /// Exit status of a killed process, as a shell shows it.
@@ -442,12 +441,9 @@ impl Guard {
             None => command.env_remove(children::NUMBER),
         };
         if let Err(error) = self.children.start(job, command, group) {
-            let is_missing = error.kind() == io::ErrorKind::NotFound;
-            let name = self.command.first().filter(|_| job == Job::Main && self.spec.start.is_none());
-            let name = name.map_or_else(|| "/bin/sh".into(), |name| escape::line(name.as_bytes()));
-            self.stderr.print(&format!("Cannot run {name}: {}", villein_host::internal::os_words(&error)));
-            let status = if is_missing { NOT_FOUND } else { NOT_RUN };
-            self.pending.push_back(Input::Ended(job, status));
+            self.stderr
+                .print(&format!("Cannot start a process: {}", villein_host::internal::os_words(&error)));
+            self.pending.push_back(Input::Ended(job, NOT_RUN));
         }
     }
 
