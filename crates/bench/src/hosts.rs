@@ -1,9 +1,11 @@
 //! Hosts on one machine that can be switched off, partitioned and frozen, each with an agent that is started again when it ends.
 //!
 //! A host is a process with its own network and its own process numbers; what runs on it ends with that process. All hosts
-//! are on one bridge, and this program is there too.
+//! are on two bridges, and this program is there too.
 
+use crate::network::Network;
 use crate::process;
+use crate::timeline::Timeline;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs::{self, File};
@@ -12,30 +14,34 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
 
-/// Brings the network of a host up, and starts a server that greets its clients.
-const HOST: &str = r#"
+/// Brings the networks of a host up, and starts a server that greets its clients and each program that has a configuration.
+///
+/// - A killed agent is started again after the longest delay of the package's unit: `RestartSec` plus 0.25 s of timer slack.
+/// - The service of the stand-in for a service manager works while the file `on` exists.
+/// - keepalived is not started while `drained` exists, nor HAProxy while `dead` does.
+const BOOT: &str = r#"
 read -r _
-ip link set lo up && ip address add "$1/24" dev eth0 && ip link set eth0 up || exit 1
+ip link set lo up && ip address add "10.77.0.$1/24" dev eth0 && ip link set eth0 up &&
+    ip address add "10.78.0.$1/24" dev eth1 && ip link set eth1 up || exit 1
 "$2" answer &
-"#;
-
-/// Runs the agent and, if a duty needs it, a stand-in for a service manager, whose service works while the file `on` is there.
-/// A killed agent is started again after the longest delay of the package's unit: `RestartSec` plus 0.25 s of timer slack.
-const VILLEIN: &str = r#"
-grep -q '"service"' configuration &&
+[ -e haproxy.cfg ] && while :; do haproxy -db -f haproxy.cfg; while sleep 0.1; [ -e dead ]; do :; done; done &
+grep -qs '"service"' agent.json &&
     while :; do if [ -e on ]; then touch running; "$2" beat service on; rm -f running; fi; sleep 0.02; done &
-while :; do "$3" agent -config-file=configuration </dev/null >>log 2>&1; [ $? = 137 ] && sleep 0.35; done
+[ -e agent.json ] && while :; do "$3" agent -config-file=agent.json >>log 2>&1; [ $? = 137 ] && sleep 0.35; done &
+[ -e keepalived.conf ] && while :; do
+    while [ -e drained ]; do sleep 0.1; done
+    rm -f pid vrrp
+    keepalived --dont-fork --vrrp --log-console --no-syslog -f "$PWD/keepalived.conf" -p "$PWD/pid" -r "$PWD/vrrp" >>log 2>&1
+    [ $? = 137 ] && sleep 0.35
+done &
+wait
 "#;
 
-/// Runs keepalived in the same way, unless the file `drained` is there.
-const KEEPALIVED: &str = r#"
-while :; do
-    while [ -e drained ]; do sleep 0.1; done
-    rm -f run/*
-    "$3" --dont-fork --vrrp --log-console --no-syslog -f "$PWD/configuration" -p "$PWD/run/pid" -r "$PWD/run/vrrp" >>log 2>&1
-    [ $? = 137 ] && sleep 0.35
-done
-"#;
+/// The interface index of `eth1` is this plus the number of its host, which identifies the host in netlink events.
+pub(crate) const FRONT_INDEX: usize = 1000;
+
+/// The name and the text of a configuration file.
+pub(crate) type ConfigFile = (&'static str, String);
 
 /// The program that a host runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,14 +50,25 @@ pub(crate) enum Kind {
     Keepalived,
 }
 
+impl Kind {
+    /// The floating address that this program holds.
+    pub(crate) fn address(self) -> &'static str {
+        if self == Kind::Villein { "10.78.0.100" } else { "10.78.0.101" }
+    }
+
+    /// The beginning of the names of its figures.
+    pub(crate) fn prefix(self) -> &'static str {
+        if self == Kind::Villein { "" } else { "keepalived, " }
+    }
+}
+
 /// Port of the server that each host has.
 pub(crate) const PORT: u16 = 80;
 
 /// A host. It loses its power when this is dropped.
 pub(crate) struct Host {
-    number: usize,
+    pub(crate) number: usize,
     dir: PathBuf,
-    kind: Kind,
     program: PathBuf,
     power: Option<Child>,
 }
@@ -71,11 +88,27 @@ pub(crate) fn address(number: usize) -> String {
     format!("10.77.0.{}", number + 1)
 }
 
-/// Makes the network of the hosts in that of this program.
-pub(crate) fn bridge(own: &str) -> Result<(), String> {
-    ip(&["link", "add", "br0", "address", "02:00:00:00:00:fe", "type", "bridge"])?;
-    ip(&["address", "add", own, "dev", "br0"])?;
-    ip(&["link", "set", "br0", "up"])
+/// The two networks and the directory that the hosts share.
+pub(crate) struct Site {
+    dir: PathBuf,
+    pub(crate) timeline: Timeline,
+}
+
+impl Site {
+    /// Moves this thread to a new site for `work`. The hosts' logs stay in `dir` until the next run.
+    pub(crate) fn with(dir: PathBuf, work: impl FnOnce(&Site) -> Result<(), String>) -> Result<(), String> {
+        Network::new().is_own()?;
+        for (bridge, own) in [("br0", "10.77.0.254/24"), ("br1", "10.78.0.254/24")] {
+            ip(&["link", "add", bridge, "address", "02:00:00:00:00:fe", "type", "bridge"])?;
+            ip(&["address", "add", own, "dev", bridge])?;
+            ip(&["link", "set", bridge, "up"])?;
+        }
+        let dir = std::path::absolute(dir).map_err(|error| format!("current directory: {error}"))?;
+        // There may have been no earlier run.
+        let _ = fs::remove_dir_all(&dir);
+        let site = Site { dir, timeline: Timeline::start().map_err(|error| format!("ip monitor: {error}"))? };
+        work(&site).map_err(|why| format!("{why}; see {}", site.dir.display()))
+    }
 }
 
 fn ip(words: &[&str]) -> Result<(), String> {
@@ -91,18 +124,18 @@ fn run(command: &mut Command) -> Result<(), String> {
 }
 
 impl Host {
-    /// A host without power, whose agent will have this configuration.
+    /// A host without power. `program` is the binary of Villein.
     pub(crate) fn new(
-        dir: &Path,
-        (kind, program): (Kind, &Path),
+        site: &Site,
+        program: &Path,
         number: usize,
-        configuration: &str,
+        files: &[ConfigFile],
     ) -> Result<Host, String> {
-        let dir = dir.join(number.to_string());
+        let dir = site.dir.join(number.to_string());
         fs::create_dir_all(dir.join("run"))
-            .and_then(|()| fs::write(dir.join("configuration"), configuration))
+            .and_then(|()| files.iter().try_for_each(|(name, text)| fs::write(dir.join(name), text)))
             .map_err(|error| format!("{}: {error}", dir.display()))?;
-        Ok(Host { number, dir, kind, program: program.to_owned(), power: None })
+        Ok(Host { number, dir, program: program.to_owned(), power: None })
     }
 
     /// A file on the disk of this host.
@@ -119,12 +152,19 @@ impl Host {
         for file in fs::read_dir(self.file("run")).into_iter().flatten().flatten() {
             let _ = fs::remove_file(file.path());
         }
-        let script = [HOST, if self.kind == Kind::Villein { VILLEIN } else { KEEPALIVED }].concat();
         let this = std::env::current_exe()
             .map_err(|error| format!("cannot find the path of this binary: {error}"))?;
         let mut command = Command::new("setpriv");
         command.args(["--pdeathsig", "KILL", "--", "unshare", "--net", "--pid", "--fork"]);
-        command.args(["--mount-proc", "--kill-child", "sh", "-c", &script, "sh", &address(self.number)]);
+        command.args([
+            "--mount-proc",
+            "--kill-child",
+            "sh",
+            "-c",
+            BOOT,
+            "sh",
+            &(self.number + 1).to_string(),
+        ]);
         command.arg(this).arg(&self.program).current_dir(&self.dir);
         command.env("RUNTIME_DIRECTORY", self.file("run")).stdin(Stdio::piped());
         let output = |name| File::create(self.file(name)).map_err(|error| format!("{name}: {error}"));
@@ -133,15 +173,18 @@ impl Host {
         let mut stdin = power.stdin.take().expect("it was asked for");
         let process = power.id().to_string();
         self.power = Some(power);
-        let port = format!("port{}", self.number);
         wait_for_network(&process)?;
-        // Neighbours remember the hardware address, which a real host keeps over a boot.
-        let hardware = format!("02:00:00:00:00:{:02x}", self.number + 1);
-        ip(&[
-            "link", "add", &port, "type", "veth", "peer", "name", "eth0", "address", &hardware, "netns",
-            &process,
-        ])?;
-        ip(&["link", "set", &port, "master", "br0", "up"])?;
+        for (network, index) in [(0, 2), (1, FRONT_INDEX + self.number)] {
+            // Neighbours remember the hardware address, which a real host keeps over a boot.
+            let (port, hardware) =
+                (self.port(network), format!("02:00:00:00:0{network}:{:02x}", self.number + 1));
+            // The kernel honours the index of a peer only if both ends have one.
+            let port_index = 100 + 2 * self.number + network;
+            let peer = format!("name eth{network} index {index} address {hardware} netns {process}");
+            let line = format!("link add {port} index {port_index} type veth peer {peer}");
+            ip(&line.split(' ').collect::<Vec<_>>())?;
+            ip(&["link", "set", &port, "master", &format!("br{network}"), "up"])?;
+        }
         stdin.write_all(b"go\n").map_err(|error| format!("host {process}: {error}"))
     }
 
@@ -151,14 +194,33 @@ impl Host {
             // The process may have ended already.
             let _ = power.kill();
             let _ = power.wait();
-            // The kernel removes it too, but maybe not before the next boot.
-            let _ = ip(&["link", "delete", &format!("port{}", self.number)]);
+            for network in [1, 0] {
+                // The kernel removes it too, but maybe not before the next boot.
+                let _ = ip(&["link", "delete", &self.port(network)]);
+            }
         }
     }
 
-    /// Takes the cable out, or puts it back.
-    pub(crate) fn cable(&self, is_in: bool) -> Result<(), String> {
-        ip(&["link", "set", &format!("port{}", self.number), if is_in { "up" } else { "down" }])
+    /// Pulls the cable of `eth0` or `eth1`, or plugs it in.
+    pub(crate) fn cable(&self, network: usize, is_in: bool) -> Result<(), String> {
+        ip(&["link", "set", &self.port(network), if is_in { "up" } else { "down" }])
+    }
+
+    /// Stops or resumes forwarding for `eth0`, which keeps its carrier.
+    pub(crate) fn partition(&self, begins: bool) -> Result<(), String> {
+        let change: &[&str] = if begins { &["nomaster"] } else { &["master", "br0"] };
+        run(Command::new("ip").args(["link", "set", &self.port(0)]).args(change))
+    }
+
+    /// Creates or removes an empty file, which the host's scripts look for.
+    pub(crate) fn mark(&self, name: &str, exists: bool) -> Result<(), String> {
+        let file = self.file(name);
+        let done = if exists { fs::write(&file, "") } else { fs::remove_file(&file) };
+        done.map_err(|error| format!("{}: {error}", file.display()))
+    }
+
+    fn port(&self, network: usize) -> String {
+        format!("port{}-{network}", self.number)
     }
 
     /// Runs a command of Villein on this host.
@@ -171,6 +233,12 @@ impl Host {
         let rules = "table inet loss { chain received { \
             type filter hook input priority 0; iif eth0 numgen random mod 100 < 1 drop; }; }";
         self.run_in_network(Path::new("nft"), &[rules])
+    }
+
+    /// Lets a floating address outlast a freeze.
+    pub(crate) fn postpone_expiry(&self, address: &str) -> Result<(), String> {
+        let line = format!("address change {address}/24 dev eth1 valid_lft 10 preferred_lft 0");
+        self.run_in_network(Path::new("ip"), &line.split(' ').collect::<Vec<_>>())
     }
 
     fn run_in_network(&self, program: &Path, words: &[&str]) -> Result<(), String> {
@@ -193,14 +261,6 @@ impl Host {
             // It may have ended meanwhile.
             let _ = kill(Pid::from_raw(process.cast_signed()), signal);
         }
-    }
-
-    /// Whether the interface of this host has this address now.
-    pub(crate) fn has(&self, address: &str) -> bool {
-        let process = self.power.as_ref().map_or(0, Child::id);
-        let table = fs::read_to_string(format!("/proc/{process}/net/fib_trie")).unwrap_or_default();
-        let mut lines = table.lines().skip_while(|line| !line.ends_with(&format!("-- {address}")));
-        lines.nth(1).is_some_and(|line| line.contains("host LOCAL"))
     }
 }
 

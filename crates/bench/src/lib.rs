@@ -4,6 +4,7 @@
 //! machine affects all of them. Figures are medians of several runs; targets are ratios within one run.
 
 mod backend;
+mod balancers;
 mod beat;
 mod callgrind;
 mod cluster;
@@ -18,6 +19,7 @@ mod network;
 mod process;
 mod resolver;
 mod scenarios;
+mod timeline;
 
 pub use delay::Delay;
 pub use network::Network;

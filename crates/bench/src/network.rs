@@ -140,7 +140,7 @@ impl Network {
         run("nft", &["-f", "-"], rules).map(drop)
     }
 
-    fn is_own(&self) -> Result<(), String> {
+    pub(crate) fn is_own(&self) -> Result<(), String> {
         self.shared.clone().map_or(Ok(()), Err)
     }
 }

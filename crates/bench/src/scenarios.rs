@@ -1,5 +1,6 @@
 //! Scenarios: one question in each file, which is put to every program in the same way.
 
+mod busy;
 mod catalog;
 mod consul;
 mod convergence;
@@ -87,7 +88,7 @@ scenarios! {
     ["dnsmasq", "consul"] {
         dns, "DNS answers per second for a service, compared with dnsmasq and Consul";
     }
-    // These need features that Serf lacks. `duties` and `failover` run keepalived themselves.
+    // These need features that Serf lacks. `duties`, `failover` and `busy` run keepalived themselves.
     [] {
         growth, "cost of many generated files and web UI clients in a large cluster, and ping latency under that load";
         instances, "time for the change of an instance to reach every agent, compared with an event";
@@ -95,6 +96,7 @@ scenarios! {
         voters, "cost of ten leases to a voter while all hosts wait for them";
         duties, "failover time and mutual exclusion of duties while hosts fail";
         failover, "failover time of a floating address with the tutorial's settings, compared with keepalived";
+        busy, "moves and losses of floating addresses in ten minutes of overload, compared with keepalived";
         instructions, "instructions per datagram, DNS query, members call and service change, with budgets";
     }
 }

@@ -5,29 +5,30 @@
 //! Serf know no duties. If keepalived is installed, three more hosts share another address with it, under the same faults.
 
 use super::Run;
+use crate::balancers::{self, HOSTS};
 use crate::beat::{self, Interval, intervals};
-use crate::figures::{Figures, Target, Unit};
-use crate::hosts::{self, Host, Kind, PORT};
-use crate::network::Network;
+use crate::cluster::Program;
+use crate::figures::{self, Figures, Target, Unit};
+use crate::hosts::{ConfigFile, Host, Kind, PORT, Site};
+use crate::timeline::Timeline;
 use nix::sys::signal::Signal;
+use serde_json::json;
 use std::io::Read;
 use std::net::{SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
-use std::{env, fs, thread};
+use std::{env, thread};
 use villein_sim::seed::Seed;
 use villein_sim::statistics::median;
 
-/// Number of hosts.
-const HOSTS: usize = 3;
 /// Names of the duties. keepalived has only the first one.
 const DUTIES: [&str; 3] = ["address", "job", "service"];
 /// Pause between two connections of the client, and between two looks where the address is.
 pub(super) const PACE: Duration = Duration::from_millis(20);
 /// Longest time that the client waits for the greeting.
-const GREETING: Duration = Duration::from_millis(200);
+pub(super) const GREETING: Duration = Duration::from_millis(200);
 /// Time after a fault in which everything has its place again.
 const CALM: Duration = Duration::from_secs(12);
 /// Time until all duties must have a host at the beginning.
@@ -54,7 +55,13 @@ pub(super) enum Fault {
     Signal(&'static [&'static str], Signal),
     /// The same processes, or all, stand still for a while.
     Freeze(&'static [&'static str]),
+    /// Both cables are pulled.
     Cable,
+    /// Only the network of the floating address loses its carrier.
+    FrontCable,
+    Partition,
+    /// HAProxy is killed.
+    Proxy,
     Power,
     Drain,
     /// The agents of all hosts are restarted.
@@ -63,16 +70,18 @@ pub(super) enum Fault {
     Loop,
 }
 
-/// What the hosts with Villein are configured with.
-pub(super) struct Settings {
+/// How a scenario configures its hosts.
+pub(super) struct Setup<'a> {
+    pub(super) name: &'static str,
+    /// The names of Villein's duties.
     pub(super) duties: &'static [&'static str],
-    pub(super) lease_time: Duration,
-    /// Options of `hold-address`.
-    pub(super) hold_options: String,
+    /// Returns the files of the host with this number.
+    pub(super) configure: &'a dyn Fn(Kind, usize) -> Vec<ConfigFile>,
 }
 
 /// Hosts that share an address.
-pub(super) struct Group {
+pub(super) struct Group<'a> {
+    pub(super) timeline: &'a Timeline,
     pub(super) kind: Kind,
     pub(super) address: &'static str,
     duties: &'static [&'static str],
@@ -97,59 +106,68 @@ struct Seen {
 }
 
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
-    let settings =
-        Settings { duties: &DUTIES, lease_time: Duration::from_secs(5), hold_options: String::new() };
+    let this = env::current_exe().map_err(|error| format!("cannot find the path of this binary: {error}"))?;
+    let duties = [
+        json!({"name": "job", "run": format!("exec {} beat job", this.display())}),
+        json!({"name": "service", "start": "touch on", "stop": "rm -f on; while [ -e running ]; do sleep 0.01; done"}),
+        json!({"name": "address", "addresses": [format!("{}/24 dev eth1", Kind::Villein.address())]}),
+    ];
+    let configure = |kind: Kind, number| match kind {
+        Kind::Villein => vec![balancers::villein(number, Duration::from_secs(5), &duties)],
+        Kind::Keepalived => vec![balancers::keepalived(kind.address(), false)],
+    };
+    let setup = Setup { name: "duties", duties: &DUTIES, configure: &configure };
     let faults = run.pick(20, 1) * FAULTS.len();
-    compare(run, figures, &settings, |group| group.watch(faults), Group::summarize)
+    compare(
+        run,
+        figures,
+        &setup,
+        |group| group.watch(faults),
+        |group, seen, figures| group.summarize(&seen, figures),
+    )
 }
 
 /// Observes a group with Villein and one with keepalived at the same time, and then judges them in this order.
 pub(super) fn compare<T: Send>(
     run: &Run<'_>,
     figures: &mut Figures,
-    settings: &Settings,
-    observe: impl Fn(&Group) -> Result<T, String> + Sync,
-    mut summarize: impl FnMut(&Group, &T, &mut Figures),
+    setup: &Setup<'_>,
+    observe: impl Fn(&Group<'_>) -> Result<T, String> + Sync,
+    mut summarize: impl FnMut(&Group<'_>, T, &mut Figures),
 ) -> Result<(), String> {
-    if run.program.name == "serf" {
-        figures.note("duties are not supported");
-        return Ok(());
-    }
-    let _network = Network::new();
-    hosts::bridge("10.77.0.254/24")?;
-    let dir = env::temp_dir().join(format!("villein-duties-{}", std::process::id()));
-    let mut groups = vec![Group::new(&dir, Kind::Villein, &run.program.path, settings)?];
-    let dirs = env::var_os("PATH").unwrap_or_default();
-    match env::split_paths(&dirs).map(|dir| dir.join("keepalived")).find(|path| path.is_file()) {
-        Some(path) => groups.push(Group::new(&dir, Kind::Keepalived, &path, settings)?),
-        None => figures.note("keepalived is not installed"),
-    }
-    thread::scope(|scope| {
-        let runs: Vec<_> = groups.iter().map(|group| (group, scope.spawn(|| observe(group)))).collect();
-        runs.into_iter().try_for_each(|(group, run)| {
-            run.join().expect("no thread panics").map(|seen| summarize(group, &seen, figures))
+    Site::with(run.out.join(format!("{}-hosts", setup.name)), |site| {
+        let mut groups = vec![Group::new(site, Kind::Villein, &run.program.path, setup)?];
+        match Program::find("keepalived") {
+            Some(_) => groups.push(Group::new(site, Kind::Keepalived, &run.program.path, setup)?),
+            None => figures.note(figures::skipped("the comparison with keepalived", "keepalived")),
+        }
+        thread::scope(|scope| {
+            let runs: Vec<_> = groups.iter().map(|group| (group, scope.spawn(|| observe(group)))).collect();
+            runs.into_iter().try_for_each(|(group, run)| {
+                run.join().expect("no thread panics").map(|seen| summarize(group, seen, figures))
+            })
         })
     })
-    .map_err(|why| format!("{why}; see {}", dir.display()))?;
-    drop(groups);
-    let _ = fs::remove_dir_all(&dir);
-    Ok(())
 }
 
-impl Group {
-    fn new(dir: &Path, kind: Kind, program: &Path, settings: &Settings) -> Result<Group, String> {
-        let (first, address, duties) = match kind {
-            Kind::Villein => (0, "10.77.0.100", settings.duties),
-            Kind::Keepalived => (HOSTS, "10.77.0.101", &DUTIES[..1]),
+impl<'a> Group<'a> {
+    fn new(site: &'a Site, kind: Kind, villein: &Path, setup: &Setup<'_>) -> Result<Group<'a>, String> {
+        let (first, duties) = match kind {
+            Kind::Villein => (0, setup.duties),
+            Kind::Keepalived => (HOSTS, &DUTIES[..1]),
         };
         let mut hosts = Vec::new();
         for number in first..first + HOSTS {
-            let text =
-                if kind == Kind::Villein { configuration(number, address, settings)? } else { vrrp(address) };
-            hosts.push(Host::new(dir, (kind, program), number, &text)?);
+            hosts.push(Host::new(site, villein, number, &(setup.configure)(kind, number))?);
         }
         hosts.iter_mut().try_for_each(Host::start)?;
-        Ok(Group { kind, address, duties, hosts: RwLock::new(hosts) })
+        Ok(Group {
+            timeline: &site.timeline,
+            kind,
+            address: kind.address(),
+            duties,
+            hosts: RwLock::new(hosts),
+        })
     }
 
     pub(super) fn hosts(&self) -> RwLockReadGuard<'_, Vec<Host>> {
@@ -157,16 +175,16 @@ impl Group {
     }
 
     /// Host that does this work now.
-    pub(super) fn holder(&self, duty: &str) -> Option<usize> {
+    fn holder(&self, duty: &str) -> Option<usize> {
         self.hosts().iter().position(|host| match duty {
-            "address" => host.has(self.address),
+            "address" => self.timeline.holders(self.address).contains(&host.number),
             _ => intervals(&host.file(duty)).last().is_some_and(|last| beat::now() - last.until < 0.2),
         })
     }
 
     /// Whether several hosts have the address now.
-    pub(super) fn is_double(&self) -> bool {
-        self.hosts().iter().filter(|host| host.has(self.address)).count() > 1
+    fn is_double(&self) -> bool {
+        self.timeline.holders(self.address).len() > 1
     }
 
     /// Waits until each duty has a leader, and the address answers.
@@ -239,21 +257,30 @@ impl Group {
             Fault::Freeze(words) => {
                 send(victim, words, if begins { Signal::SIGSTOP } else { Signal::SIGCONT });
             }
-            Fault::Cable => self.hosts()[victim].cable(!begins)?,
-            Fault::Power if begins => self.hosts.write().expect("no thread panics")[victim].unplug(),
+            Fault::Cable => (0..2).try_for_each(|network| self.hosts()[victim].cable(network, !begins))?,
+            Fault::FrontCable => self.hosts()[victim].cable(1, !begins)?,
+            Fault::Partition => self.hosts()[victim].partition(begins)?,
+            Fault::Proxy => {
+                self.hosts()[victim].mark("dead", begins)?;
+                if begins {
+                    self.hosts()[victim].signal(&["-db"], Signal::SIGKILL);
+                }
+            }
+            Fault::Power if begins => {
+                let host = &mut self.hosts.write().expect("no thread panics")[victim];
+                host.unplug();
+                self.timeline.power_off(host.number);
+            }
             Fault::Power => self.hosts.write().expect("no thread panics")[victim].start()?,
             Fault::Drain if self.kind == Kind::Villein => {
                 // The drain also holds if the command is tired of waiting for other hosts.
                 let _ = self.hosts()[victim].villein(if begins { &["drain"] } else { &["drain", "-off"] });
             }
             Fault::Drain => {
-                let file = self.hosts()[victim].file("drained");
-                let done = if begins {
-                    fs::write(&file, "").map(|()| restart(victim))
-                } else {
-                    fs::remove_file(&file)
-                };
-                done.map_err(|error| format!("{}: {error}", file.display()))?;
+                self.hosts()[victim].mark("drained", begins)?;
+                if begins {
+                    restart(victim);
+                }
             }
         }
         Ok(())
@@ -261,7 +288,7 @@ impl Group {
 
     /// Sums up what each kind of fault did to each duty.
     fn summarize(&self, seen: &Seen, figures: &mut Figures) {
-        let of = if self.kind == Kind::Villein { "" } else { "keepalived, " };
+        let of = self.kind.prefix();
         for (fault, _) in FAULTS {
             let struck = || seen.struck.iter().filter(|struck| struck.name == fault);
             let during = |samples: &[(Interval, bool)], wanted: bool| -> Vec<Interval> {
@@ -302,36 +329,6 @@ impl Group {
     }
 }
 
-/// Configuration of a host with Villein. All offer the same duties.
-fn configuration(number: usize, address: &str, settings: &Settings) -> Result<String, String> {
-    let this = env::current_exe().map_err(|error| format!("cannot find the path of this binary: {error}"))?;
-    let hold = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../dist/hold-address");
-    let hold = |options: &str| format!("exec {} {options} {address} eth0", hold.display());
-    let seeds: Vec<String> = (0..HOSTS).map(hosts::address).collect();
-    let duties = serde_json::json!([
-        {"name": "job", "run": format!("exec {} beat job", this.display())},
-        {"name": "service", "start": "touch on", "stop": "rm -f on; while [ -e running ]; do sleep 0.01; done"},
-        {"name": "address", "run": hold(&settings.hold_options), "stop": hold("-stop")},
-    ]);
-    let is_wanted = |duty: &&serde_json::Value| settings.duties.iter().any(|name| duty["name"] == *name);
-    let duties: Vec<_> = duties.as_array().into_iter().flatten().filter(is_wanted).collect();
-    let value = serde_json::json!({
-        "node_name": format!("host{number}"), "bind": hosts::address(number), "snapshot_path": "snapshot",
-        "retry_join": seeds, "retry_interval": "1s", "rejoin_after_leave": true,
-        "lease_voters": ["host0", "host1", "host2"], "duties": duties,
-        "lease_time": format!("{}ms", settings.lease_time.as_millis()),
-    });
-    Ok(value.to_string())
-}
-
-/// Configuration of a host with keepalived. A host that returns takes nothing back, as with Villein.
-fn vrrp(address: &str) -> String {
-    format!(
-        "vrrp_instance floating {{\n state BACKUP\n nopreempt\n interface eth0\n virtual_router_id 77\n \
-         virtual_ipaddress {{\n {address}\n }}\n}}\n"
-    )
-}
-
 /// Whether a client connects within `timeout`, and is greeted.
 pub(super) fn is_answered(address: &str, timeout: Duration) -> bool {
     let to = SocketAddr::new(address.parse().expect("it is an address"), PORT);
@@ -343,7 +340,7 @@ pub(super) fn is_answered(address: &str, timeout: Duration) -> bool {
 }
 
 /// Asks at a steady pace until the campaign is over. Each answer stands for the time until the next question.
-pub(super) fn sample(is_over: &AtomicBool, is_so: impl Fn() -> bool) -> Vec<(Interval, bool)> {
+fn sample(is_over: &AtomicBool, is_so: impl Fn() -> bool) -> Vec<(Interval, bool)> {
     let mut samples = Vec::new();
     while !is_over.load(Ordering::Relaxed) {
         let (from, next) = (beat::now(), Instant::now() + PACE);
