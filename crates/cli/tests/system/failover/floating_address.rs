@@ -3,6 +3,7 @@
 use crate::harness::namespaces::{GUESTS, Hosts, can_create_namespaces};
 use crate::support::{Agent, TempDir, wait_until};
 use nix::sched::{CloneFlags, setns};
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
@@ -183,12 +184,13 @@ pub(crate) struct Offering<'a> {
 impl Offering<'_> {
     pub(crate) fn start(hosts: &Hosts) -> Offering<'_> {
         let dir = TempDir::new("floating");
-        let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("../dist").display().to_string();
-        let example = EXAMPLE.replace("/usr/lib/villein", &scripts).replace("10.0.0.100", ADDRESS);
-        // These hosts have no systemd. The tutorial's test covers the check of HAProxy.
-        let example = example.replace("systemctl is-active --quiet haproxy && ", "");
+        let example: String = EXAMPLE.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
+        let mut example: Value =
+            serde_json::from_str(&example.replace("10.0.0.100", ADDRESS)).expect("it is JSON");
+        // These hosts have no HAProxy. The tutorial's test covers its check.
+        example["duties"][0]["check"] = "true".into();
         let voters = format!("{{\"lease_voters\": {GUESTS:?}}}");
-        for (file, text) in [("address.json", example), ("voters.json", voters)] {
+        for (file, text) in [("address.json", example.to_string()), ("voters.json", voters)] {
             std::fs::write(dir.path(file), text).expect("the directory can be written");
         }
         let mut offering = Offering { hosts, dir, agents: Vec::new() };

@@ -1,6 +1,10 @@
 //! Leases, duties and floating addresses.
 
+mod address_groups;
 mod agent_restarts;
+mod duty_checks;
 mod floating_address;
+mod hold_address;
 mod leases;
 mod lock;
+mod priority;

@@ -2,6 +2,7 @@
 
 pub(crate) mod booted;
 pub(crate) mod clients;
+pub(crate) mod gateways;
 pub(crate) mod machine;
 pub(crate) mod namespaces;
 mod runtime;

@@ -114,9 +114,14 @@ impl Hosts {
         format!("{}-{host}", self.prefix)
     }
 
+    pub(crate) fn command(&self, host: &str, program: &str) -> Command {
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", &self.namespace(host), program]);
+        command
+    }
+
     pub(crate) fn shell(&self, host: &str, script: &str) {
-        let printed =
-            run(Command::new("ip").args(["netns", "exec", &self.namespace(host), "sh", "-c", script]));
+        let printed = run(self.command(host, "sh").args(["-c", script]));
         assert_eq!(printed.status, Some(0), "{script} on {host}: {}", printed.stderr);
     }
 

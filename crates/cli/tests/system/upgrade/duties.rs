@@ -1,5 +1,6 @@
 //! Duties in a cluster with Serf and earlier releases.
 
+use crate::harness::gateways::{FIRST, Gateways, V4, hold_address_duty};
 use crate::harness::{has_serf, on_every_runtime, released};
 use crate::support::{Agent, Program, Runtime, TempDir, run, wait_until};
 use std::ffi::OsStr;
@@ -78,4 +79,34 @@ fn restart_mixed_releases(runtime: Runtime, release: &str, net: &str) {
     ask(0, &["drain"]);
     has_begun("on.a\non.c\n");
     wait(1, &["duties"], "x  c  for ");
+}
+
+/// The package replaces `hold-address` and the binary while a guard of 0.4.0 runs, which then calls the new ones.
+#[test]
+fn address_survives_upgrade_from_0_4() {
+    let Some(old) = released("VILLEIN_RELEASED_0_4") else { return };
+    keep_address_across("upgrade", &old, Program::Villein.path());
+}
+
+#[test]
+fn address_survives_rollback_to_0_4() {
+    let Some(old) = released("VILLEIN_RELEASED_0_4") else { return };
+    keep_address_across("rollback", Program::Villein.path(), &old);
+}
+
+/// Replaces the leader's agent by the other binary, back, and by the other one again.
+fn keep_address_across(test: &str, first: &str, other: &str) {
+    let Some(mut site) = Gateways::new(test) else { return };
+    std::os::unix::fs::symlink(Program::Villein.path(), site.dir.path("bin/villein")).expect("it is new");
+    let duty = hold_address_duty();
+    site.elect(first, &duty);
+    let lease = site.lease(FIRST);
+    for binary in [other, first, other] {
+        site.start(FIRST, binary, Some(&duty));
+        site.wait_for_renewals();
+        site.expect_history(V4, "+1");
+        assert_eq!(site.lease(FIRST), lease, "{binary}");
+    }
+    site.villein(FIRST, "drain");
+    site.expect_history(V4, "+1 -1 +2");
 }

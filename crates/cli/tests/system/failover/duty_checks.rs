@@ -1,0 +1,68 @@
+//! The checks of a duty, and reloads that change them.
+
+use crate::harness::gateways::{FIRST, Gateways, SECOND, V4};
+use crate::support::wait_until;
+use serde_json::{Value, json};
+
+/// Appends a line to `HOST.checks`, and fails while `HOST.broken` has content.
+const CHECK: &str = "echo >>$SERF_SELF_NAME.checks; test ! -s $SERF_SELF_NAME.broken";
+
+fn duty(mut keys: Value) -> Value {
+    keys["name"] = json!("gateway");
+    keys["addresses"] = json!([V4]);
+    keys["every"] = json!("200ms");
+    keys
+}
+
+fn set_broken(site: &Gateways, host: &str, is_broken: bool) {
+    site.write(&format!("{host}.broken"), if is_broken { "yes" } else { "" });
+}
+
+fn wait_for_checks(site: &Gateways, host: &str) {
+    let checks = || site.dir.read(&format!("{host}.checks")).len();
+    let enough = checks() + 3;
+    wait_until(&format!("the check runs on {host}"), || checks() >= enough, String::new);
+}
+
+#[test]
+fn reload_of_priority_and_check_keeps_lease() {
+    let before = duty(json!({"priority": 100, "check": "true"}));
+    let Some(site) = Gateways::with_duty("reload", &before) else { return };
+    let lease = site.lease(FIRST);
+    site.reload(FIRST, Some(&duty(json!({"priority": 150, "check": CHECK, "failures": 2, "timeout": "1m"}))));
+    wait_for_checks(&site, FIRST);
+    site.expect_history(V4, "+1");
+    assert_eq!(site.lease(FIRST), lease);
+    set_broken(&site, FIRST, true);
+    site.expect_history(V4, "+1 -1 +2");
+}
+
+#[test]
+fn preference_that_fails_everywhere_keeps_address() {
+    let duty = duty(json!({"check": CHECK, "may_fail": true}));
+    let Some(site) = Gateways::with_duty("preference", &duty) else { return };
+    set_broken(&site, FIRST, true);
+    site.expect_history(V4, "+1 -1 +2");
+    set_broken(&site, SECOND, true);
+    wait_for_checks(&site, SECOND);
+    site.wait_for_renewals();
+    site.expect_history(V4, "+1 -1 +2");
+    set_broken(&site, FIRST, false);
+    site.expect_history(V4, "+1 -1 +2 -2 +1");
+}
+
+#[test]
+fn leader_check_runs_only_on_leader_and_moves_duty() {
+    let note = |what: &str| format!("echo {what} $SERF_SELF_NAME >>journal");
+    let duty = duty(json!({"start": note("start"), "stop": note("stop"), "leader_check": CHECK}));
+    let Some(site) = Gateways::with_duty("leader-check", &duty) else { return };
+    wait_for_checks(&site, FIRST);
+    assert_eq!(site.dir.read(&format!("{SECOND}.checks")), "");
+    site.write("journal", "");
+    set_broken(&site, FIRST, true);
+    site.expect_history(V4, "+1 -1 +2");
+    wait_for_checks(&site, SECOND);
+    let journal = site.dir.read("journal");
+    assert!(journal.starts_with("stop node1\n") && journal.contains("start node2\n"), "{journal}");
+    site.wait_for_standby(FIRST);
+}
