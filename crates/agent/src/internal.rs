@@ -147,6 +147,10 @@ pub mod io {
 }
 
 pub mod model {
+    pub mod leaders {
+        pub use crate::model::leaders::rewrite;
+    }
+
     pub mod floating {
         pub use crate::model::floating::*;
     }
@@ -210,7 +214,7 @@ pub mod render {
     pub use crate::render::*;
 
     pub mod duties {
-        pub use crate::render::duties::json;
+        pub use crate::render::duties::{json, render_with_leaders};
     }
 
     pub mod instances {

@@ -4,12 +4,14 @@ mod consul;
 mod dns;
 mod http;
 mod instances;
+mod leaders;
 mod outages;
 
 pub(crate) use self::consul::*;
 pub(crate) use self::dns::*;
 pub use self::http::*;
 pub(crate) use self::instances::*;
+pub(crate) use self::leaders::*;
 pub(crate) use self::outages::*;
 
 use villein_core::time::Duration;

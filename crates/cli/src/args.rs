@@ -162,7 +162,7 @@ commands! {
         Version = "version",
         /// Wait until enough members match a filter
         Wait(WaitArgs) = "wait",
-        /// Explain why a member was marked as failed
+        /// Explain why a member was marked as failed, or why a duty moved
         Why(AskArgs) = "why",
     }
 }
@@ -214,6 +214,12 @@ pub struct DutiesArgs {
     /// Output format: text or json [default: text]
     #[arg(long, text = "FORMAT", default_value = "text")]
     pub format: Text,
+    /// Move a duty to a standby, and wait until that host leads
+    #[arg(long = "move", text = "NAME")]
+    pub(crate) moved: Option<Text>,
+    /// The standby that takes over with -move [default: the first one]
+    #[arg(long, text = "HOST")]
+    pub(crate) to: Option<Text>,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
     #[arg(words = "[NAME...]")]

@@ -30,9 +30,12 @@ pub(super) struct Link {
 }
 
 impl Agent {
-    /// Whether no instance is missing because this agent has just started.
+    /// Whether no instance or leader is missing because this agent has just started.
     pub(super) fn knows_instances(&self) -> bool {
-        !self.capabilities.catalog || self.catalog.is_complete() && self.ops.catalog_file.is_read()
+        !self.capabilities.catalog
+            || self.catalog.is_complete()
+                && self.ops.catalog_file.is_read()
+                && !self.features.duties.report().is_loading_leaders()
     }
 
     /// Gives the catalog an input, after the members if they have changed.

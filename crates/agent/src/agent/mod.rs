@@ -27,6 +27,7 @@ use crate::features::cluster::{self, LifecycleState};
 use crate::features::{self, Features, Seeds};
 use crate::io::inner::Input;
 use crate::io::{Clock, Outbox};
+use crate::model::leaders::Leaders;
 use crate::model::records;
 use crate::model::service::Services;
 use crate::ops::{self, Ops};
@@ -55,6 +56,7 @@ pub struct Agent {
     node: Node,
     catalog: Catalog,
     services: Services,
+    leaders: Leaders,
     member_cache: MemberCache,
     counters: Counters,
     faults: Faults,
@@ -107,6 +109,7 @@ macro_rules! with_cx {
             services: &$agent.services,
             lists: $agent.catalog.lists(),
             knows_instances: $agent.knows_instances(),
+            leaders: &$agent.leaders,
             member_cache: &mut $agent.member_cache,
             counters: &mut $agent.counters,
             faults: &mut $agent.faults,
@@ -186,6 +189,7 @@ impl Agent {
             node,
             catalog: Catalog::new(settings.node.name.clone(), catalog_seed),
             services: Services::default(),
+            leaders: Leaders::default(),
             member_cache: MemberCache::default(),
             counters: Counters::default(),
             faults: Faults::default(),

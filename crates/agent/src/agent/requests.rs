@@ -53,6 +53,7 @@ impl Agent {
             Body::GuardReport(body) => self.send(duties::Input::GuardStatus(id, body), out),
             Body::LockState(body) => self.send(duties::Input::GuardState(id, body), out),
             Body::Ended(body) => self.send(duties::Input::ConfirmEnded(id, &body.name), out),
+            Body::MoveDuty(body) => self.send(duties::Input::Move(id, body), out),
             Body::Duties => self.send(duties::Input::List(id), out),
             Body::Stop(body) => {
                 let stopped = RequestId { seq: body.stop, ..id };

@@ -50,6 +50,7 @@ impl Agent {
             FileOwner::Files => self.send(files::Input::File(id, result), out),
             FileOwner::Voter => self.send(duties::Input::VoterFile(id, &result), out),
             FileOwner::Guards => self.send(duties::Input::GuardFile(id, &result), out),
+            FileOwner::Leaders => self.send(duties::Input::TermsFile(id, &result), out),
             FileOwner::Drains => self.send(health::Input::File(id, &result), out),
             FileOwner::Instances => self.send(instances::Input::File(id, result), out),
             FileOwner::Catalog => {
@@ -118,6 +119,7 @@ impl Agent {
         with_cx!(self, out, |cx| match owner {
             FanOutOwner::Catalog => {}
             FanOutOwner::Duties => self.features.handle(duties::Input::Answers(*number, answers), cx),
+            FanOutOwner::Leaders => self.features.handle(duties::Input::TermsExchanged(answers), cx),
             FanOutOwner::Status =>
                 self.ops.status.on_answers(*number, answers, &mut self.ops.doctor, view!(self), cx),
             FanOutOwner::Why => self.ops.why.on_answers(*number, answers, view!(self), cx),
@@ -171,7 +173,12 @@ fn callee(first_message: &[u8]) -> CallOwner {
         Some(PeerMessage::Examine(_) | PeerMessage::PassOn { .. } | PeerMessage::Greet(_)) => {
             CallOwner::Doctor
         }
-        Some(PeerMessage::ListLeases | PeerMessage::ListDuties) => CallOwner::Duties,
+        Some(
+            PeerMessage::ListLeases
+            | PeerMessage::ListDuties
+            | PeerMessage::Terms(_)
+            | PeerMessage::Claim { .. },
+        ) => CallOwner::Duties,
         Some(PeerMessage::AwaitDrain { .. }) => CallOwner::Drain,
         Some(PeerMessage::Catalog(_)) => CallOwner::Catalog,
         Some(PeerMessage::Recall { .. }) => CallOwner::Why,

@@ -76,6 +76,9 @@ impl Agent {
 
     /// Passes on what has changed in [`Shared`].
     pub(super) fn propagate(&mut self, out: &mut Outbox) {
+        if self.leaders.follow(self.features.duties.report().terms()) {
+            self.features.wake(Feature::Files);
+        }
         let cluster = self.features.cluster.report();
         let now = Shared {
             member_changes: self.node.changes(),

@@ -32,6 +32,7 @@ pub(crate) enum FileOwner {
     Readers,
     Drains,
     Departures,
+    Leaders,
 }
 
 /// Part that talks in calls.
@@ -51,6 +52,7 @@ pub(crate) enum CallOwner {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FanOutOwner {
     Duties,
+    Leaders,
     Status,
     Why,
     Catalog,
@@ -107,6 +109,7 @@ impl FileOwner {
             FileOwner::Readers,
             FileOwner::Drains,
             FileOwner::Departures,
+            FileOwner::Leaders,
         ];
         all.get((id.0 >> 56) as usize).copied()
     }

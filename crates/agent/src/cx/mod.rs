@@ -33,6 +33,7 @@ use crate::io::conn::is_on_socket;
 use crate::io::{Clock, Outbox};
 use crate::limits::ORDINARY_INTERVAL;
 use crate::model::contact::StaleReason;
+use crate::model::leaders::Leaders;
 use crate::model::peer::PeerMessage;
 use crate::model::service::Services;
 use villein_core::internal::catalog::Lists;
@@ -61,6 +62,8 @@ pub(crate) struct Cx<'a> {
     pub(crate) lists: &'a Lists,
     /// Whether none of them is missing because this agent has just started.
     pub(crate) knows_instances: bool,
+    /// The leaders of all duties.
+    pub(crate) leaders: &'a Leaders,
 
     pub(crate) member_cache: &'a mut MemberCache,
     pub(crate) counters: &'a mut Counters,
@@ -74,9 +77,9 @@ pub(crate) struct Cx<'a> {
 }
 
 impl Cx<'_> {
-    /// A number that grows with every change of a member or an instance.
+    /// A number that grows with every change of a member, an instance or a leader.
     pub(crate) fn changes(&self) -> u64 {
-        self.node.changes() + self.lists.changes()
+        self.node.changes() + self.lists.changes() + self.leaders.changes()
     }
 
     /// Why the instances of services may be wrong. Files, DNS, HTTP and the Consul API all wait for this one condition.

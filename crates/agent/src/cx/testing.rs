@@ -15,6 +15,7 @@ use crate::config::entry::{check, entries, service};
 use crate::config::setup::Setup;
 use crate::config::{Config, Machine, Settings};
 use crate::io::{Action, ChildId, Clock, Conn, Outbox, Spawn};
+use crate::model::leaders::Leaders;
 use crate::model::service::Services;
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
@@ -38,6 +39,7 @@ pub(crate) struct TestCx {
     pub(crate) out: Outbox,
     pub(crate) lists: Lists,
     services: Services,
+    leaders: Leaders,
     node: Node,
     member_cache: MemberCache,
     faults: Faults,
@@ -69,6 +71,7 @@ impl TestCx {
             node: Node::new(settings.node.clone(), [1; 32], Restored::default(), Instant::ORIGIN),
             lists: Lists::default(),
             services: Services::default(),
+            leaders: Leaders::default(),
             member_cache: MemberCache::default(),
             faults: Faults::default(),
             state_files: StateFiles::default(),
@@ -89,6 +92,7 @@ impl TestCx {
             services: &self.services,
             lists: &self.lists,
             knows_instances: true,
+            leaders: &self.leaders,
             member_cache: &mut self.member_cache,
             counters: &mut self.counters,
             faults: &mut self.faults,

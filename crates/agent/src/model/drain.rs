@@ -8,6 +8,9 @@ const DAY: i64 = 24 * 3600;
 /// The word with which the text of a drain begins.
 pub(crate) const DRAINED: &str = "drained";
 
+/// The reason in the tag of a host that is shutting down.
+pub(crate) const SHUTTING_DOWN: &str = "shuts down";
+
 /// Precedes the ID of an instance where a request names the service to drain. No name of a service has it.
 pub const INSTANCE_MARK: char = '@';
 

@@ -8,6 +8,7 @@ pub(crate) mod drain;
 pub(crate) mod filter;
 pub(crate) mod floating;
 pub(crate) mod host;
+pub(crate) mod leaders;
 pub(crate) mod moment;
 pub(crate) mod outages;
 pub(crate) mod peer;

@@ -3,6 +3,7 @@
 //! The encoding is postcard, which is positional: new variants go last, and a new field needs a new message.
 
 use crate::io::{ChildStatus, raw};
+use crate::model::leaders::Term;
 use crate::model::outages::Outages;
 use crate::model::problem::Problem;
 use serde::{Deserialize, Serialize};
@@ -100,6 +101,15 @@ pub(crate) enum PeerMessage<'a> {
     ListOutages,
     /// The answer to that.
     Outages(Outages),
+    /// Terms of duties: changes in a datagram, or all in a call and in its answer. Like the next three, only for members
+    /// that track leaders.
+    Terms(Vec<Term>),
+    /// The digest of all terms that this member knows, in a datagram.
+    TermsDigest { from: &'a [u8], digest: u32 },
+    /// Asks this member to take over a duty.
+    Claim { node: &'a [u8], duty: &'a [u8] },
+    /// The answer: the seconds that the leader may take to stop, or why the member is no standby.
+    Claimed(Result<u32, String>),
 }
 
 /// A duty in the configuration of a host, or a lock that is stuck there.

@@ -9,6 +9,7 @@ use villein_core::time::Duration;
 /// Kinds of problems. They are sent as strings, so that a later release can add some.
 pub(crate) mod kind {
     pub(crate) const CHECK: &str = "check";
+    pub(crate) const CONFLICT: &str = "conflict";
     pub(crate) const DUTY: &str = "duty";
     pub(crate) const FILE: &str = "file";
     pub(crate) const HANDLER: &str = "handler";
@@ -20,13 +21,14 @@ pub(crate) mod kind {
     pub(crate) const STUCK: &str = "stuck";
     pub(crate) const WRITE: &str = "write";
     /// Faults that an agent finds on its own host and counts in a metric. A lost contact has a metric of its own.
-    pub(crate) const COUNTED: [&str; 11] =
-        [CHECK, DUTY, FILE, HANDLER, KEY, OVERLOAD, PORT, SERVICE, SETTINGS, STUCK, WRITE];
+    pub(crate) const COUNTED: [&str; 12] =
+        [CHECK, CONFLICT, DUTY, FILE, HANDLER, KEY, OVERLOAD, PORT, SERVICE, SETTINGS, STUCK, WRITE];
 
     pub(crate) const CONTACT: &str = "contact";
     pub(crate) const CLOCK: &str = "clock";
     pub(crate) const FAILED: &str = "failed";
     pub(crate) const FLAPPING: &str = "flapping";
+    pub(crate) const MOVES: &str = "moves";
     pub(crate) const NO_HOLDER: &str = "nobody";
     pub(crate) const QUORUM: &str = "quorum";
     pub(crate) const SILENT: &str = "silent";
@@ -34,7 +36,7 @@ pub(crate) mod kind {
     pub(crate) const UNAVAILABLE: &str = "unavailable";
 
     /// Problems of a service, a duty or the voters as a whole, which belong to no host.
-    pub(crate) const OF_CLUSTER: [&str; 4] = [UNAVAILABLE, QUORUM, NO_HOLDER, STANDBY];
+    pub(crate) const OF_CLUSTER: [&str; 5] = [UNAVAILABLE, QUORUM, NO_HOLDER, STANDBY, MOVES];
     pub(crate) const VOTER: &str = "voter";
 }
 
@@ -143,10 +145,12 @@ impl Problem {
     pub(crate) fn sentence(&self) -> String {
         match &*self.kind {
             _ if self.subject.is_empty() => self.text(),
-            kind::NO_HOLDER | kind::STANDBY => format!("duty {} has {}", self.subject, self.text()),
+            kind::NO_HOLDER | kind::STANDBY | kind::MOVES => {
+                format!("duty {} has {}", self.subject, self.text())
+            }
             kind::UNAVAILABLE => format!("service {} has {}", self.subject, self.text()),
             kind::STUCK => format!("{} is {}", self.subject, self.text()),
-            kind::FILE | kind::WRITE => format!("{}: {}", self.subject, self.text()),
+            kind::FILE | kind::WRITE | kind::CONFLICT => format!("{}: {}", self.subject, self.text()),
             _ => format!("{} {}", self.subject, self.text()),
         }
     }

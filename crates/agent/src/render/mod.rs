@@ -86,12 +86,7 @@ impl Form {
 
     /// The same, and a template gets the services too.
     pub fn render_chosen(&self, chosen: &Chosen, me: &Host, now: Option<&[u8]>) -> Result<Contents, String> {
-        match self {
-            Form::Template(template) => {
-                template::render_with(template, (&chosen.members, &chosen.services), me)
-            }
-            _ => self.render(&chosen.members, me, now),
-        }
+        duties::render_with_leaders(self, chosen, &[], me, now)
     }
 }
 

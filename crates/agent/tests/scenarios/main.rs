@@ -13,6 +13,7 @@ mod handlers;
 mod hosts_file;
 mod http;
 mod lab;
+mod leaders;
 mod lifecycle;
 mod lint;
 mod mdns;

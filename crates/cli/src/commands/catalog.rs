@@ -2,7 +2,7 @@
 
 use villein_agent::internal::client::instances;
 use villein_agent::internal::model::service::Services;
-use villein_rpc::internal::{AnyRequest, Instances, InstancesOf, call};
+use villein_rpc::internal::{AnyRequest, Instances, InstancesOf, Leader, call};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{Listing, Member, Stats};
 use villein_rpc::{Client, RpcError, Text};
@@ -12,6 +12,7 @@ pub(super) struct Catalog {
     /// Sorted by name.
     pub(super) members: Vec<Member>,
     pub(super) services: Services,
+    pub(super) leaders: Vec<Leader>,
     /// Live members that do not see the instances of the catalog.
     pub(super) unaware: Vec<Text>,
     pub(super) incomplete: Text,
@@ -23,7 +24,7 @@ impl Catalog {
     pub(super) fn fetch(client: &mut Client, services: &[Text]) -> Result<Catalog, RpcError> {
         // Older agents close the connection at a request that they do not know.
         let stats = client.stats()?;
-        let Instances { mut members, instances, unaware, incomplete, .. } =
+        let Instances { mut members, instances, unaware, incomplete, leaders } =
             if stats.contains_key(&b"catalog"[..]) {
                 call(client, &AnyRequest::Instances(InstancesOf { services: services.to_vec() }))?
             } else {
@@ -32,7 +33,7 @@ impl Catalog {
             };
         members.sort_by(|one, other| one.name.cmp(&other.name));
         let services = Services::of_records(&members, &instances::lists(&instances));
-        Ok(Catalog { members, services, unaware, incomplete, stats })
+        Ok(Catalog { members, services, leaders, unaware, incomplete, stats })
     }
 
     /// A value of `villein info`.

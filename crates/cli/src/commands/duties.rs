@@ -1,4 +1,4 @@
-//! `duties`: lists duties and locks with their holders and standbys, and the voters.
+//! `duties`: lists duties and locks with their holders and standbys, and the voters; or moves a duty.
 
 use std::io::Write;
 use std::time::Duration;
@@ -6,8 +6,9 @@ use std::time::Duration;
 use villein_agent::internal::render;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
-use villein_rpc::Text;
-use villein_rpc::response::{Duties, Duty, VoterState};
+use villein_rpc::internal::{MoveDuty, Moved, move_duty};
+use villein_rpc::response::{Duties, Duty, VoterState, refusal};
+use villein_rpc::{RpcError, Text};
 
 use super::{Failure, Format, Outcome, connect, failed, output_format, warn};
 use crate::args::DutiesArgs;
@@ -15,6 +16,9 @@ use crate::output::table;
 
 pub(crate) fn run(args: &DutiesArgs, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
+    if args.moved.is_some() || args.to.is_some() {
+        return run_move(args, format, out);
+    }
     let mut client = connect(&args.rpc)?;
     if let Some(name) = &args.ended {
         return client.ended(name.clone()).map_err(failed("Error releasing the duty"));
@@ -39,6 +43,35 @@ pub(crate) fn run(args: &DutiesArgs, out: &mut impl Write) -> Outcome {
     };
     out.write_all(text.as_bytes())?;
     if are_held { Ok(()) } else { Err(Failure::AlreadyReported) }
+}
+
+fn run_move(args: &DutiesArgs, format: Format, out: &mut impl Write) -> Outcome {
+    let misuse = |why| Err(Failure::Misuse(Some(why)));
+    let Some(name) = &args.moved else { return misuse("-to needs -move=NAME.") };
+    if name.is_empty() || args.to.as_ref().is_some_and(|to| to.is_empty()) {
+        return misuse("-move or -to has an empty value; is a variable not set?");
+    }
+    if args.ended.is_some() || !args.words.is_empty() {
+        return misuse("-move takes neither -ended nor arguments. Name the new leader with -to=HOST.");
+    }
+    let request = MoveDuty { name: name.clone(), to: args.to.clone().unwrap_or_default() };
+    let Moved { from, to } = move_duty(&mut connect(&args.rpc)?, request).map_err(|error| match error {
+        RpcError::Refused(why) if why == refusal::UNSUPPORTED_COMMAND => Failure::Message(
+            "The local agent cannot move duties: restart it with Villein 0.5 or later.".into(),
+        ),
+        error => failed("Error moving the duty")(error),
+    })?;
+    let text = match format {
+        Format::Json => {
+            serde_json::json!({"name": name.to_string(), "from": from.to_string(), "to": to.to_string()})
+                .to_string()
+        }
+        Format::Text => {
+            let from = if from.is_empty() { String::new() } else { format!(" from {}", escape::line(&from)) };
+            format!("Moved {}{from} to {}.", escape::line(name), escape::line(&to))
+        }
+    };
+    Ok(writeln!(out, "{text}")?)
 }
 
 fn text(duties: &Duties, with_voters: bool) -> String {
@@ -73,7 +106,12 @@ fn text(duties: &Duties, with_voters: bool) -> String {
         let votes = duties.voters.iter().filter(|voter| voter.votes);
         let votes: Vec<Text> = votes.map(|voter| voter.node.clone()).collect();
         let named = if votes.is_empty() { "none".to_owned() } else { list(&votes) };
-        text.extend(["Voters: ", &named, "\n"]);
+        let count = match (votes.len(), duties.voters.len()) {
+            (voting, all) if voting == all => String::new(),
+            (voting, all) if voting > all / 2 => format!(" ({voting} of {all} voting)"),
+            (voting, all) => format!(" ({voting} of {all} voting: no quorum)"),
+        };
+        text.extend(["Voters: ", &named, &count, "\n"]);
         for VoterState { node, why, .. } in duties.voters.iter().filter(|voter| !voter.votes) {
             text.extend([&escape::line(node), " does not vote: ", &escape::line(why), "\n"]);
         }
@@ -115,7 +153,7 @@ backup  nobody  x\\ny               waiting: a
 vip     a       for 1m5s, lease 7  waiting: c, d
 vip     b       for 1m5s, lease 7  
 Stuck: vip on b: no
-Voters: a, b
+Voters: a, b (2 of 3 voting)
 c does not vote: it is gone
 ";
         assert_eq!(text(&duties, true), expected);

@@ -10,6 +10,7 @@ use villein_agent::internal::config::entry::file::{self, ANY, MODE, Plan};
 use villein_agent::internal::cx::child::timeout::failure;
 use villein_agent::internal::features::files::round::{Answer, Change, Round, Step};
 use villein_agent::internal::model::host::Host;
+use villein_agent::internal::render::duties::render_with_leaders;
 use villein_agent::internal::render::selector::{Choice, choose};
 use villein_agent::internal::render::template::Template;
 use villein_agent::internal::render::{Form, OWN_PORT};
@@ -48,6 +49,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     let choice = choice(args.services.first())?;
     let catalog = Catalog::fetch(&mut client, &[]).map_err(failed("Error retrieving members"))?;
     let name = catalog.stat("agent", "name").cloned().unwrap_or_default();
+    let leaders = leaders(&catalog);
     let Catalog { mut members, services, incomplete: doubt, .. } = catalog;
     if !doubt.is_empty() && doubt != incomplete::FIRST {
         let why =
@@ -68,7 +70,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     );
     let me = Host { member: me, rtt_ms: rtt_ms(&name) };
     let make = |now: Option<&[u8]>| {
-        let contents = form.render_chosen(&chosen, &me, now)?;
+        let contents = render_with_leaders(&form, &chosen, &leaders, &me, now)?;
         for why in &contents.left_out {
             warn(&format!("skipped: {why}"));
         }
@@ -93,6 +95,15 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
         Change::None => writeln!(out, "{} is up to date", path.display())?,
     }
     Ok(())
+}
+
+/// The leaders of all duties, as templates get them.
+fn leaders(catalog: &Catalog) -> Vec<(String, Host)> {
+    let hosts = catalog.leaders.iter().filter_map(|leader| {
+        let member = catalog.members.iter().find(|member| member.name == leader.node)?.clone();
+        Some((leader.duty.to_string(), Host { member, rtt_ms: None }))
+    });
+    hosts.collect()
 }
 
 /// Removes the members that have left for good, as the agent does for its own hosts files.

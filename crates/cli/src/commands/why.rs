@@ -1,9 +1,9 @@
-//! `why`: shows who suspected a member, on what evidence, and when it was marked as failed.
+//! `why`: shows who suspected a member, on what evidence, and when it was marked as failed; or why a duty has moved.
 
 use std::io::Write;
 
 use serde::Serialize;
-use villein_agent::internal::ops::why::HINT;
+use villein_agent::internal::ops::why::{DUTY_STATUS, HINT, unplanned_moves};
 use villein_agent::internal::text::escape;
 use villein_agent::internal::text::time::{iso_time, time_text};
 use villein_agent::io::Clock;
@@ -41,7 +41,7 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
             suggest::propose(&mut client, std::slice::from_ref(node));
             let name = escape::line(node);
             let known = if account.status.is_empty() {
-                " knows no member of that name"
+                " knows no member or duty of that name"
             } else {
                 " has only just discovered it"
             };
@@ -75,7 +75,12 @@ fn text(account: &Account, terminal: Option<Terminal>) -> String {
         1 => "marked as failed once".to_owned(),
         _ => format!("marked as failed {failures} times"),
     };
-    let mut text = format!("{} is {status}; {times} in the last day.\n", escape::line(node));
+    let summary = if account.status == DUTY_STATUS {
+        format!("a duty; {}", unplanned_moves(*failures))
+    } else {
+        format!("{status}; {times}")
+    };
+    let mut text = format!("{} is {summary} in the last day.\n", escape::line(node));
     for trace in traces {
         let [by, what] = [&trace.by, &trace.what].map(|text| escape::line(text));
         text.push_str(&[&time_text(clock(trace)), "  ", &by, " ", &what, "\n"].concat());

@@ -47,6 +47,18 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "Prometheus has no Villein targets. Check the agent on the Prometheus host."}
 
+      - alert: VilleinDutyFlapping
+        expr: max by (duty) (villein_duty_flapping) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "Duty {{ $labels.duty }} keeps failing over. Run villein why {{ $labels.duty }} for the reasons."}
+
+      - alert: VilleinAddressConflict
+        expr: max by (name) (max_over_time(villein_faults{fault="conflict"}[1m])) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "Another host answers for a floating address of {{ $labels.name }}. Run villein status for details."}
+
       # Keeps firing for an hour after the duty's last candidate has left, or the duty was removed from every configuration.
       - alert: VilleinDutyOnNobody
         expr: |
@@ -71,7 +83,7 @@ groups:
       # Excludes problems with a duty that has no standby, because the two alerts above report those.
       - alert: VilleinHostFault
         expr: |
-          max by (name, fault) (max_over_time(villein_faults[1m])) > 0
+          max by (name, fault) (max_over_time(villein_faults{fault!="conflict"}[1m])) > 0
             unless (
               max by (name, fault) (villein_faults{fault="duty"})
                 and on (name) (villein_duty_unable == 1 unless on (duty) villein_duty_standby == 1 unless on (duty) villein_duty_stuck == 1)

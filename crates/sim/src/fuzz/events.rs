@@ -4,6 +4,7 @@ use super::isolated::{self, IsolatedAgent};
 use super::twins;
 use villein_agent::internal::features::handlers::events_file;
 use villein_agent::internal::io::Input;
+use villein_agent::internal::model::leaders;
 use villein_agent::internal::ops::{catch_up, departures, history_file};
 use villein_agent::io::{ChildId, Process};
 use villein_core::time::Duration;
@@ -18,6 +19,8 @@ pub fn events(bytes: &[u8]) {
     assert_eq!(history.as_deref().and_then(history_file::rewrite), history);
     let departed = departures::rewrite(&[b"villein departures 1\n", bytes].concat());
     assert_eq!(departed.as_deref().and_then(departures::rewrite), departed);
+    let terms = leaders::rewrite(&[b"villein leaders 1\n", bytes].concat());
+    assert_eq!(terms.as_deref().and_then(leaders::rewrite), terms);
     let mut agent = IsolatedAgent::new(isolated::config(twins::settings(0)));
     agent.give(Input::EventsRead(bytes));
     agent.pass(Duration::from_secs(3));

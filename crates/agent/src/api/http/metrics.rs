@@ -113,6 +113,7 @@ pub(super) fn text(is_open: bool, view: View<'_>, cx: &Cx<'_>) -> Vec<u8> {
     of_faults(&mut page, &services, view, cx);
     of_services(&mut page, &services, cx);
     of_duties(&mut page, view, cx);
+    of_moves(&mut page, view, cx);
     if is_open {
         page.text.push_str("# EOF\n");
     }
@@ -234,10 +235,7 @@ fn of_duties(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     let names = leases.keys().chain(blocked.keys().copied()).chain(configured.iter().copied());
     // Names that differ only in invalid UTF-8 share a label.
     let duties: BTreeMap<String, &Text> = names.map(|name| (name.to_string(), name)).collect();
-    let label = |name: &String| {
-        format!("duty={}", escape::line(name.as_bytes()).replace('\\', "\\\\").replace('"', "\\\""))
-    };
-    let labels: Vec<String> = duties.keys().map(label).collect();
+    let labels: Vec<String> = duties.keys().map(|name| duty_label(name)).collect();
     let is_drained = view.features.health.report().drained_at().is_some();
     let (mut held, mut stuck, mut offered, mut unable) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     let mut standby = Vec::new();
@@ -274,6 +272,44 @@ fn of_duties(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
         "1 while this agent sees a majority of the voters alive.",
         &[("", f64::from(has_quorum))],
     );
+}
+
+/// Counts the moves of the duties that this host offers or votes on. With all duties on all agents, a large cluster would
+/// have too many series.
+fn of_moves(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
+    let (report, voters) = (view.features.duties.report(), &cx.settings.lease_voters);
+    if voters.is_empty() {
+        return;
+    }
+    let is_voter = voters.iter().any(|voter| **voter == *cx.node.name());
+    let known = report.terms().slots().filter(|_| is_voter).map(|slot| &slot[0].id.duty);
+    let names = known.chain(cx.settings.dynamic.duty_names());
+    let duties: BTreeMap<String, &Text> = names.map(|name| (duty_label(&name.to_string()), name)).collect();
+    let flapping = report.terms().flapping(cx.clock.unix_seconds);
+    let (mut moves, mut flaps) = (Vec::new(), Vec::new());
+    for (label, name) in &duties {
+        let counts = report.move_counts(name);
+        moves.push((format!("{label}\",planned=\"true"), counts.planned as f64));
+        moves.push((format!("{label}\",planned=\"false"), counts.unplanned as f64));
+        flaps.push((label.as_str(), f64::from(flapping.contains_key(name))));
+    }
+    let moves: Vec<(&str, f64)> = moves.iter().map(|(labels, count)| (labels.as_str(), *count)).collect();
+    page.put(
+        "duty_moves",
+        "counter",
+        "Moves of the duty in the whole cluster, including restarts on its leader.",
+        &moves,
+    );
+    page.put(
+        "duty_flapping",
+        "gauge",
+        "1 if the duty has had three unplanned moves within 30 minutes.",
+        &flaps,
+    );
+}
+
+fn duty_label(name: &str) -> String {
+    format!("duty={}", escape::line(name.as_bytes()).replace('\\', "\\\\").replace('"', "\\\""))
 }
 
 /// Writes what the node counts and measures.

@@ -26,7 +26,7 @@ use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::internal::{AnyReply, AnyRequest as Request, Instances, Listed, NO_VOTERS};
+use villein_rpc::internal::{AnyReply, AnyRequest as Request, Instances, Leader, Listed, NO_VOTERS};
 use villein_rpc::request::{self, Query, Respond, TagChange, UserEvent, VERSION};
 use villein_rpc::response::{Listing, incomplete, refusal};
 use villein_rpc::{Reply as Body, ResponseHeader};
@@ -65,7 +65,9 @@ impl Session {
             }
             Request::ForceLeave(body) => self.force_leave(seq, &body, cx),
             Request::Tags(body) => self.tags(seq, body, cx),
-            Request::Lock(_) | Request::Duties if cx.settings.lease_voters.is_empty() => {
+            Request::Lock(_) | Request::Duties | Request::MoveDuty(_)
+                if cx.settings.lease_voters.is_empty() =>
+            {
                 self.refuse(seq, NO_VOTERS, cx)
             }
 
@@ -197,7 +199,11 @@ impl Session {
             reason => reason,
         };
         let body = Instances {
-            leaders: Vec::new(),
+            leaders: cx
+                .leaders
+                .live(cx.node)
+                .map(|(duty, host)| Leader { duty: duty.clone(), node: host.name })
+                .collect(),
             members: cx.member_cache.records(cx.node).to_vec(),
             instances: instances::listed(cx.lists, services),
             unaware: unaware(cx),

@@ -256,7 +256,7 @@ impl Dns {
     fn rebuild(&mut self, cx: &Cx<'_>) {
         // The old index goes first, because it may be large.
         self.index = Index::default();
-        self.index = Index::of(cx.node, cx.services, cx.stale_services().is_none());
+        self.index = Index::of(cx.node, cx.services, cx.leaders, cx.stale_services().is_none());
         self.own_ip = Some(cx.node.local_member().addr.ip().to_canonical());
         self.made = Some((cx.changes(), cx.clock.now));
     }

@@ -14,7 +14,7 @@ use villein_core::lease::WantId;
 use villein_core::member::{CallNews, Member, MemberEventKind};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::internal::GuardReport;
+use villein_rpc::internal::{GuardReport, MoveDuty};
 use villein_rpc::request::{Lock, LockState};
 
 /// Inputs of [`Duties`].
@@ -41,6 +41,11 @@ pub(crate) enum Input<'a> {
     ConfirmEnded(RequestId, &'a Text),
     /// A client asks for all leases of the cluster.
     List(RequestId),
+    /// An operator moves a duty.
+    Move(RequestId, MoveDuty),
+    /// Another agent has answered with its terms, or has failed to.
+    TermsExchanged(&'a Answers),
+    TermsFile(FileId, &'a Result<Option<FileContents>, &'a str>),
     /// The voters' answers to the fan-out with this number.
     Answers(u64, &'a Answers),
     Disconnected(Conn),
@@ -82,7 +87,11 @@ impl Duties {
                 let (listing, questions) = self.report().listing(cx);
                 self.listings.insert(cx.fan_out(FanOutOwner::Duties, questions), (client, listing));
             }
+            Input::Move(client, request) => self.begin_handover(client, request, cx),
+            Input::TermsExchanged(answers) => self.leaders.on_answers(answers, cx),
+            Input::TermsFile(id, result) => self.leaders.on_file(id, result, cx),
             Input::Answers(number, answers) => {
+                self.continue_handover(number, answers, cx);
                 if let Some((client, listing)) = self.listings.remove(&number) {
                     let duties = listing.merged(answers, cx).duties;
                     cx.respond(client, Response::Body(villein_rpc::Reply::Duties(duties).into()));
@@ -90,7 +99,10 @@ impl Duties {
             }
             Input::Disconnected(conn) => self.forget(conn, cx),
             Input::Members(kind, members) => self.on_members(kind, members, cx),
-            Input::MemberRestarted(name) => self.on_joined(name, cx),
+            Input::MemberRestarted(name) => {
+                self.on_joined(name, cx);
+                self.leaders.greet([name], cx);
+            }
             Input::Datagram(from, message) => self.on_datagram(from, message, cx),
             Input::Call(call, news) => self.on_call(call, news, cx),
             Input::Sealed(want, reply) => self.on_sealed(want, reply, cx),

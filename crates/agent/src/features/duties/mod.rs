@@ -3,7 +3,8 @@
 //! [`Leases`] decides. This feature carries its messages directly from agent to agent, stores its fencing tokens, and
 //! notifies clients about their leases. A job runs under a guard, which is a separate process and a client of this feature
 //! (`villein lock`). `supervisor` starts one for each duty of the configuration, `listing` asks the voters what they know,
-//! and `storage` persists what a voter must not forget.
+//! and `storage` persists what a voter must not forget. `leaders` tells all hosts who leads each duty, and `handover` moves one
+//! for an operator.
 //!
 //! Invariant: a lease is released only when its client confirms that nothing runs under it any more. If a client disconnects
 //! without doing so, the lease expires.
@@ -11,8 +12,10 @@
 mod broadcast;
 pub(crate) mod guard;
 mod guards;
+mod handover;
 mod input;
 mod launch;
+mod leaders;
 mod listing;
 mod missing_voters;
 mod offers;
@@ -26,7 +29,10 @@ pub(crate) mod supervisor;
 
 use self::broadcast::Broadcast;
 use self::guards::Guards;
+use self::handover::Handovers;
 pub(crate) use self::input::Input;
+pub(crate) use self::leaders::MoveCounts;
+use self::leaders::{Candidacy, Replica};
 pub(crate) use self::listing::Listing;
 use self::missing_voters::MissingVoters;
 use self::offers::Offers;
@@ -91,6 +97,8 @@ pub(crate) struct Duties {
     guards: Guards,
     broadcast: Broadcast,
     routes: Routes,
+    leaders: Replica,
+    handovers: Handovers,
     /// Set when the agent is about to end.
     shutdown: Option<Shutdown>,
 }
@@ -104,6 +112,8 @@ struct Client {
     held: Option<Held>,
     /// Why it waits, if the configurations of the hosts do not fit together.
     blocker: Option<Text>,
+    /// Set if it is the guard of a duty.
+    candidacy: Option<Candidacy>,
 }
 
 impl Duties {
@@ -127,6 +137,8 @@ impl Duties {
             guards: Guards::default(),
             broadcast: Broadcast::default(),
             routes: Routes::default(),
+            leaders: Replica::new(seed),
+            handovers: Handovers::default(),
             shutdown: None,
         }
     }
@@ -138,6 +150,7 @@ impl Duties {
     /// Begins to vote and to take requests. Guards of an earlier agent may be in a hurry, so this does not wait for the
     /// cluster.
     fn begin(&mut self, cx: &mut Cx<'_>) {
+        self.leaders.start(cx);
         if cx.settings.lease_voters.is_empty() {
             return;
         }
@@ -202,8 +215,12 @@ impl Duties {
                 && client.name == lock.name
                 && client.held.as_ref().is_some_and(is_resumed)
         });
-        let held = earlier.first().and_then(|earlier| self.clients.remove(earlier)?.held);
-        self.clients.insert(id, Client { request: ticket, name: lock.name.clone(), held, blocker: None });
+        let (held, candidacy) = match earlier.first().and_then(|earlier| self.clients.remove(earlier)) {
+            Some(client) => (client.held, client.candidacy),
+            None => (None, Candidacy::new(lock.duty)),
+        };
+        self.clients
+            .insert(id, Client { request: ticket, name: lock.name.clone(), held, blocker: None, candidacy });
         if lock.duty != 0 {
             self.supervisor.on_guard_request(
                 ticket,
@@ -248,6 +265,7 @@ impl Duties {
     fn release(&mut self, ticket: RequestId, cx: &mut Cx<'_>) {
         self.early.retain(|(early, _)| *early != ticket);
         for id in self.wants_of(|client| client.request == ticket) {
+            self.end_term(id, cx);
             if let Some((name, held)) = self.remove(id) {
                 cx.log(Level::Info, "agent", &format!("released {name} (lease {})", held.number));
             }
@@ -260,11 +278,13 @@ impl Duties {
         self.early.retain(|(early, _)| early.conn != conn);
         self.supervisor.on_gone(conn, cx);
         self.guards.forget(conn);
+        self.handovers.forget(conn);
         for id in self.wants_of(|client| client.request.conn == conn) {
             if let Some((name, held)) = self.remove(id) {
                 let text =
                     format!("the client that held {name} disconnected: lease {} will expire", held.number);
                 cx.log(Level::Warn, "agent", &text);
+                self.leaders.await_resume(cx);
             }
             self.drive(lease::Input::Abandon { id }, cx);
         }
@@ -313,6 +333,7 @@ impl Duties {
     }
 
     fn on_event(&mut self, id: WantId, event: lease::Event, cx: &mut Cx<'_>) {
+        self.track_term(id, &event, cx);
         let Some(client) = self.clients.get_mut(&id) else { return };
         client.blocker = match &event {
             lease::Event::Waiting(why @ (lease::Why::OtherList(_) | lease::Why::TwoLists(_))) => {
@@ -383,6 +404,9 @@ impl Duties {
     /// Takes note of members that have come or gone. Voters tell them which list they have.
     fn on_members(&mut self, kind: MemberEventKind, members: &[Member], cx: &mut Cx<'_>) {
         self.missing_voters.poll(cx);
+        if kind == MemberEventKind::Join {
+            self.leaders.greet(members.iter().map(|member| &member.name), cx);
+        }
         for member in members {
             match kind {
                 MemberEventKind::Join => self.on_joined(&member.name, cx),
@@ -414,6 +438,8 @@ impl Duties {
                 self.drive(lease::Input::Message { from, bytes: message }, cx);
             }
             Some(PeerMessage::Offers { from, sum, offers }) => self.offers.receive(from, sum, offers, cx),
+            Some(PeerMessage::Terms(terms)) => _ = self.leaders.merge(terms, cx),
+            Some(PeerMessage::TermsDigest { from, digest }) => self.leaders.on_digest(from, digest, cx),
             _ => {}
         }
     }
@@ -423,14 +449,21 @@ impl Duties {
         listing::own(self.leases.as_ref()?, self.now(cx))
     }
 
-    /// Answers another agent that lists the leases.
-    fn on_call(&self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+    /// Answers another agent that lists the leases, exchanges terms, or moves a duty.
+    fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         let CallNews::Heard { body, .. } = news else { return };
-        let answer = match self.known(cx) {
-            Some(known) if PeerMessage::decode(body) == Some(PeerMessage::ListDuties) => {
-                PeerMessage::Duties(known, self.offers.known(cx))
+        let answer = match PeerMessage::decode(body) {
+            Some(PeerMessage::Terms(terms)) => {
+                self.leaders.merge(terms, cx);
+                PeerMessage::Terms(self.leaders.table.terms().to_vec())
             }
-            known => PeerMessage::Leases(known),
+            Some(PeerMessage::Claim { node, duty }) => PeerMessage::Claimed(self.claim_duty(node, duty, cx)),
+            question => match self.known(cx) {
+                Some(known) if question == Some(PeerMessage::ListDuties) => {
+                    PeerMessage::Duties(known, self.offers.known(cx))
+                }
+                known => PeerMessage::Leases(known),
+            },
         };
         cx.send(call, &answer);
     }
@@ -448,6 +481,8 @@ impl Duties {
         }
         self.poll_shutdown(cx);
         self.broadcast.on_tick(cx);
+        self.tick_terms(cx);
+        self.handovers.on_tick(&self.leaders.table, cx);
     }
 
     /// Time at which something is due.
@@ -460,6 +495,8 @@ impl Duties {
             self.supervisor.deadline(),
             self.missing_voters.deadline(),
             self.broadcast.deadline(),
+            self.leaders.deadline(),
+            self.handovers.deadline(),
             self.shutdown_deadline(),
         ];
         own.into_iter().chain([leases]).flatten().min()

@@ -65,6 +65,15 @@ impl Offers {
         }
     }
 
+    /// Why this host cannot run a duty.
+    pub(super) fn own_blocker(&self, duty: &[u8]) -> Option<&Text> {
+        self.own
+            .iter()
+            .find(|offer| *offer.name == *duty)
+            .map(|offer| &offer.why)
+            .filter(|why| !why.is_empty())
+    }
+
     /// Forgets a host that is no member any more.
     pub(super) fn forget(&mut self, node: &[u8]) {
         self.heard.remove(node);

@@ -1,10 +1,12 @@
 //! The state of this host's duties and leases, as other layers read it.
 
-use super::Duties;
 use super::listing::Listing;
+use super::{Duties, MoveCounts};
 use crate::cx::Cx;
+use crate::model::leaders::Table;
 use crate::model::peer::{KnownLeases, Offer, PeerMessage};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_rpc::request::Ability;
@@ -68,6 +70,36 @@ impl<'a> Report<'a> {
             all.insert(&state.name, Blocked { cause, why: &state.why });
         }
         all
+    }
+
+    /// The recent terms of all duties in the cluster.
+    #[inline]
+    pub(crate) fn terms(self) -> &'a Table {
+        &self.0.leaders.table
+    }
+
+    /// Whether terms may be missing because this agent has just started.
+    #[inline]
+    pub(crate) fn is_loading_leaders(self) -> bool {
+        self.0.leaders.is_loading()
+    }
+
+    /// The moves of a duty that this agent has learned of since it started.
+    pub(crate) fn move_counts(self, duty: &Text) -> MoveCounts {
+        self.0.leaders.counts.get(duty).copied().unwrap_or_default()
+    }
+
+    /// The addresses of this host's duties for which another host answers, with its MAC address.
+    pub(crate) fn conflicts(self) -> impl Iterator<Item = (&'a Text, IpAddr, [u8; 6])> {
+        self.0.guards.conflicts()
+    }
+
+    /// The duties that this host leads although their preference check fails, with the reason.
+    pub(crate) fn degraded(self) -> impl Iterator<Item = (&'a Text, &'a str)> {
+        self.0
+            .guards
+            .degraded()
+            .filter(move |(duty, _)| matches!(self.leases().get(*duty), Some(LeaseState::Held(_))))
     }
 
     /// Names of the duties that may still run here.

@@ -56,6 +56,7 @@ impl Duties {
     /// all that it has granted.
     pub(super) fn close(&mut self, cx: &mut Cx<'_>) {
         self.extend(cx);
+        self.leaders.close(cx);
         if let Some(memory) = self.leases.take().and_then(lease::Leases::memory) {
             self.storage.leave(&memory, cx);
         }
@@ -63,7 +64,7 @@ impl Duties {
 
     /// Whether the agent has been told to end, and need not wait for anything here.
     pub(super) fn is_stopped(&self) -> bool {
-        self.shutdown.as_ref().is_some_and(|clearing| clearing.is_over)
+        self.shutdown.as_ref().is_some_and(|clearing| clearing.is_over) && !self.leaders.is_announcing()
     }
 
     /// Time at which the agent stops waiting for something.

@@ -144,7 +144,7 @@ fn duty(name: Text, known: &[KnownLease], (votes, majority): (usize, usize)) -> 
         _ if !holders.is_empty() => String::new(),
         _ if votes < majority => format!("no quorum: {votes} voting, {majority} needed"),
         Some((node, _)) => format!("only a minority of the voters still lists {node} as the holder"),
-        None => "failover is in progress".to_owned(),
+        None => "election is in progress".to_owned(),
     };
     Duty { name, holders, waiting, why: why.into(), stuck: Vec::new() }
 }

@@ -9,7 +9,9 @@ use crate::cx::Cx;
 use crate::io::Clock;
 use crate::limits::LEFT_OUT_NAMED;
 use crate::model::host::{Distances, Host};
+use crate::model::records::of_member;
 use crate::model::service::{ServiceName, Services};
+use crate::render::duties::render_with_leaders;
 use crate::render::selector::{Chosen, choose};
 use crate::render::template::Template;
 use crate::render::{Contents, Form, hosts, keep_last, prometheus};
@@ -157,9 +159,12 @@ impl GeneratedFile {
         kept.values_mut().flatten().for_each(|host| host.rtt_ms = Host::distance(&host.member.name, node));
         let services = chosen.services.iter_mut().map(|(_, host)| host);
         self.distances.steady(chosen.members.iter_mut().chain(services).chain(kept.values_mut().flatten()));
-        let without = (!kept.is_empty()).then(|| form.render_chosen(chosen, &me, now));
+        let leaders: Vec<_> = (cx.leaders.live(node))
+            .map(|(duty, member)| (duty.to_string(), Host { member: of_member(&member), rtt_ms: None }))
+            .collect();
+        let without = (!kept.is_empty()).then(|| render_with_leaders(form, chosen, &leaders, &me, now));
         keep_last::add(choice, chosen, &kept);
-        let contents = form.render_chosen(chosen, &me, now)?;
+        let contents = render_with_leaders(form, chosen, &leaders, &me, now)?;
         // A service that the template does not show is no problem of this file.
         if without.is_some_and(|without| without.is_ok_and(|without| without.bytes == contents.bytes)) {
             kept.clear();
@@ -294,7 +299,7 @@ impl GeneratedFile {
         let may_ask = self.template.as_ref().is_none_or(|template| template.text.contains("services"));
         matches!(self.rule.source, Source::Template(_))
             && (has_services && may_ask
-                || !self.rule.choice.records(&crate::model::records::of_member(member), services).is_empty()
+                || !self.rule.choice.records(&of_member(member), services).is_empty()
                 || self.loaded.may_have(member))
     }
 

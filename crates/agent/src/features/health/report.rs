@@ -7,7 +7,7 @@ use crate::config::entry::check::CheckTarget;
 use crate::config::entry::service::Source;
 use crate::io::Clock;
 use crate::limits::CLOCK_STEP;
-use crate::model::drain::Drain;
+use crate::model::drain::{Drain, SHUTTING_DOWN};
 use crate::model::problem::listed;
 use crate::model::service::State;
 use crate::model::service::endpoint::Endpoint;
@@ -199,7 +199,7 @@ impl fmt::Display for Unavailable<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Unavailable::Drained(drain) => drain.fmt(f),
-            Unavailable::ShuttingDown => f.write_str("shuts down"),
+            Unavailable::ShuttingDown => f.write_str(SHUTTING_DOWN),
             Unavailable::CheckFails(name) => write!(f, "check {name} fails"),
             Unavailable::CheckPending(name) => write!(f, "check {name} has not succeeded yet"),
         }

@@ -1,11 +1,15 @@
-//! Problems of duties and their voters, from the voters' answers.
+//! Problems of duties and their voters, and the moves of duties.
 
+use super::overview::item;
 use crate::cx::Cx;
 use crate::features::duties::Summary;
+use crate::limits::{DUTY_FLAPPING, WHY_DAY};
 use crate::model::problem::{Placed, Problem, Severity, kind};
+use crate::ops::View;
 use crate::ops::why::absence::is_expected;
+use crate::text::time::span;
 use villein_core::member::{Absence, Status};
-use villein_rpc::response::{Duty, VoterState};
+use villein_rpc::response::{Duty, StatusItem, VoterState};
 
 pub(super) fn problems(
     Summary { duties, starting_voters, failing_over, without_standby }: &Summary,
@@ -27,7 +31,8 @@ pub(super) fn problems(
         found.push((own(), Problem::new(Severity::Critical, kind::QUORUM, what, remedy).of("quorum")));
     }
     for (name, (hosts, why)) in without_standby {
-        let remedy = "repair a standby; if the leader fails now, the duty has none";
+        let remedy = "on a standby, run the duty's check by hand and read 'journalctl -u villein'; \
+                      if the check can only pass on the leader, make it a leader_check or set may_fail";
         let problem = Problem::new(Severity::Warning, kind::STANDBY, "no standby", remedy);
         let problem = problem.of(name.to_string()).because(why);
         found.extend(hosts.iter().map(|host| (host.clone(), problem.clone())));
@@ -38,7 +43,7 @@ pub(super) fn problems(
                 Severity::Critical,
                 kind::NO_HOLDER,
                 "no leader",
-                "fix the cause; the hosts retry automatically",
+                "see 'villein duties', and 'journalctl -u villein' on the duty's hosts; they retry automatically",
             );
             found.push((own(), finding.of(name.to_string()).because(&why.to_string())));
         }
@@ -57,6 +62,49 @@ pub(super) fn problems(
         found.push((voter.node.clone(), finding.because(&voter.why.to_string())));
     }
     found
+}
+
+/// The duties that keep failing over.
+pub(super) fn flapping(view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
+    let mut found = Vec::new();
+    for (name, moves) in view.features.duties.report().terms().flapping(cx.clock.unix_seconds) {
+        let what = format!("failed over {} times within {}", moves.len(), span(DUTY_FLAPPING.1));
+        let remedy = format!(
+            "run 'villein why {name}' for the reasons; if a check is too strict, raise its 'failures' or 'timeout'"
+        );
+        let problem = Problem::new(Severity::Warning, kind::MOVES, what, remedy).of(name.to_string());
+        found.push((cx.node.name().into(), problem));
+    }
+    found
+}
+
+/// The problems of the duties that this host leads.
+pub(super) fn of_leader(view: View<'_>) -> impl Iterator<Item = Problem> {
+    let report = view.features.duties.report();
+    let conflicts = report.conflicts().map(|(name, address, mac)| {
+        let mac = mac.map(|byte| format!("{byte:02x}")).join(":");
+        let what = format!("another host ({mac}) also answers for {address}");
+        let remedy = "on the host with that MAC address ('ip link'), stop keepalived or remove the address; \
+                      if 'villein duties' lists this duty under two names, correct the misspelled one";
+        Problem::new(Severity::Critical, kind::CONFLICT, what, remedy).of(name.to_string())
+    });
+    conflicts.chain(report.degraded().map(|(name, why)| {
+        let remedy = "run the duty's check by hand on its hosts; the duty moves to the first one that passes";
+        Problem::new(Severity::Warning, kind::DUTY, "runs on an unhealthy leader", remedy)
+            .of(name.to_string())
+            .because(why)
+    }))
+}
+
+/// The moves of the last day; those of one slot come newest first.
+pub(super) fn moves(view: View<'_>, cx: &Cx<'_>) -> Vec<StatusItem> {
+    let (now, all) = (cx.clock.unix_seconds, view.features.duties.report().terms().moves());
+    let mut items: Vec<StatusItem> = all
+        .filter(|one| one.to.began.abs_diff(now) < WHY_DAY.as_secs())
+        .map(|one| StatusItem { at: one.to.began.min(now), ..item(one.to.id.duty.clone(), one.describe()) })
+        .collect();
+    items.reverse();
+    items
 }
 
 /// A host cannot end the work under a lease.

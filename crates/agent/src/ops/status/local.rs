@@ -112,6 +112,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(connectivity::problems(view, cx));
     all.extend(of_keys(cx));
     all.extend(of_duties(view, cx));
+    all.extend(duties::of_leader(view));
     all.extend(file_warnings(view));
     all.extend(slow_handler(view, now));
     all
@@ -269,7 +270,8 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
             Cause::CheckFails => Severity::Info,
             Cause::CommandFails => Severity::Warning,
         };
-        let remedy = "fix the cause; the host retries automatically";
+        let remedy =
+            "read the command's output with 'journalctl -u villein' on that host; it retries automatically";
         Problem::new(severity, kind::DUTY, "cannot run", remedy).of(name).because(&why)
     }));
     all

@@ -57,7 +57,7 @@ use villein_rpc::response::Status;
 pub mod title {
     /// Drained hosts and services, and hosts that are expected back.
     pub const OUT_OF_SERVICE: &str = "Out of service";
-    /// Changes of members during the last day.
+    /// Changes of members and moves of duties during the last day.
     pub const CHANGES: &str = "Changes";
     pub(crate) const CHECKS: &str = "Checks";
     pub(crate) const SERVICES: &str = "Services";

@@ -65,7 +65,7 @@ pub(super) fn of_cluster(
         .into_iter()
         .map(|(hosts, finding)| line(hosts, &finding))
         .map(|line| item(line.subject, line.text.to_string()));
-    let changes = changes(history, cx);
+    let changes = changes(history, view, cx);
     let mut last: Vec<StatusItem> = changes.iter().take(LAST).cloned().collect();
     last.extend(
         history.event.iter().map(|(at, name)| timed(cx.clock.now.since(*at), "event", name.to_string(), cx)),
@@ -344,8 +344,9 @@ fn releases(gathered: &Gathered, cx: &Cx<'_>) -> Vec<StatusItem> {
         .collect()
 }
 
-/// The changes of members, the newest first. Those to which the same happens at about the same time share a line.
-fn changes(history: &History, cx: &Cx<'_>) -> Vec<StatusItem> {
+/// The changes of members and the moves of duties, the newest first. Members to which the same happens at about the same
+/// time share a line.
+fn changes(history: &History, view: View<'_>, cx: &Cx<'_>) -> Vec<StatusItem> {
     let recent: Vec<_> = history.recent(cx.clock.now).collect();
     let bursts = recent.chunk_by(|later, earlier| {
         later.what == earlier.what && later.at.since(earlier.at) < HISTORY_TOGETHER
@@ -355,7 +356,11 @@ fn changes(history: &History, cx: &Cx<'_>) -> Vec<StatusItem> {
         let what = burst[0].what.describe(names.len() > 1);
         timed(burst[0].at.age(cx.clock.now), listed(&Vec::from_iter(names)), what, cx)
     };
-    bursts.take(HISTORY_SHOWN).map(line).collect()
+    let mut all = super::duties::moves(view, cx);
+    all.extend(bursts.take(HISTORY_SHOWN).map(line));
+    all.sort_by_key(|item| std::cmp::Reverse(item.at));
+    all.truncate(HISTORY_SHOWN);
+    all
 }
 
 pub(super) fn item(name: impl Into<Text>, text: impl Into<Text>) -> StatusItem {

@@ -4,6 +4,7 @@
 //! are queried too, starting with those that suspected the member.
 
 pub(crate) mod absence;
+mod duty;
 pub(crate) mod journal;
 
 use self::journal::{Outlier, Trace};
@@ -30,6 +31,14 @@ use villein_rpc::response::{Account, Finding, Trace as TraceRecord};
 /// Beginning of a remedy that only points to the account of a member. Clients match it to print it once.
 pub const HINT: &str = "'villein why ";
 
+/// `Status` of an account that is about a duty. Its `Failures` are unplanned moves.
+pub const DUTY_STATUS: &str = "duty";
+
+/// `1 unplanned move`
+pub fn unplanned_moves(count: u64) -> String {
+    format!("{count} unplanned move{}", if count == 1 { "" } else { "s" })
+}
+
 /// Chooses the agents that are asked.
 #[derive(Debug)]
 pub(crate) struct Why {
@@ -53,8 +62,12 @@ impl Why {
 
     /// Answers a client; without a name, it wants to know which members stand out.
     pub(crate) fn begin(&mut self, client: RequestId, node: &Text, view: View<'_>, cx: &mut Cx<'_>) {
+        let terms = view.features.duties.report().terms();
+        if let Some(account) = duty::account(node, terms, cx) {
+            return cx.respond(client, Response::Body(Body::Account(account).into()));
+        }
         if node.is_empty() {
-            let findings = suspects(view, cx);
+            let findings = [suspects(view, cx), duty::outliers(terms, cx)].concat();
             return cx.respond(client, Response::Body(Body::Findings(findings).into()));
         }
         let (question, others) = self.question(node, view, cx);
@@ -65,7 +78,10 @@ impl Why {
     /// Answers the client whose fan-out has ended.
     pub(crate) fn on_answers(&mut self, number: u64, answers: &Answers, view: View<'_>, cx: &mut Cx<'_>) {
         if let Some((client, question)) = self.pending.remove(&number) {
-            let account = question.account(answers, view, cx);
+            let mut account = question.account(answers, view, cx);
+            // A duty may have the name of a member.
+            account.traces.extend(duty::traces(&account.node, view.features.duties.report().terms(), cx));
+            account.traces.sort_by_key(|trace| trace.at);
             cx.respond(client, Response::Body(Body::Account(account).into()));
         }
     }

@@ -20,7 +20,7 @@ use std::path::Path;
 use villein_template::{Cause, Fault, Value, context};
 
 /// Variables of a template.
-const VARIABLES: [&str; 5] = ["members", "services", "all_services", "self", "ansible_managed"];
+const VARIABLES: [&str; 6] = ["members", "services", "all_services", "leaders", "self", "ansible_managed"];
 
 /// Keys of a member.
 const KEYS: [&str; 6] = ["name", "addr", "port", "tags", "status", "rtt_ms"];
@@ -101,6 +101,7 @@ fn suggest(expression: &str) -> Option<&'static str> {
         ("hostvars" | "ansible_play_hosts" | "play_hosts", _) => "members, each with name, addr and tags",
         ("inventory_hostname" | "ansible_hostname" | "ansible_fqdn", _) => "self.name",
         ("ansible_host" | "ansible_default_ipv4", _) => "self.addr",
+        ("duties" | "duty", _) => "leaders",
         ("hosts" | "nodes", None) => "members",
         (name, None) => nearest(name, &VARIABLES).filter(|meant| *meant != name)?,
         (_, Some(key)) => match key.to_ascii_lowercase().as_str() {
@@ -140,7 +141,9 @@ struct Scope<'a> {
     me: Value,
     /// Names of the services that have an instance, in any state.
     offered: BTreeSet<&'a str>,
-    /// The list of a service that nobody offers.
+    /// The leaders of each duty.
+    leaders: BTreeMap<String, Vec<Value>>,
+    /// The list of a service that nobody offers, and of a duty without a leader.
     unknown: Vec<Value>,
 }
 
@@ -152,19 +155,20 @@ fn values(hosts: Vec<Seen<'_>>, scope: &Scope<'_>) -> Value {
     }
     let mut all: BTreeMap<_, _> = scope.offered.iter().map(|&name| (name.to_owned(), Vec::new())).collect();
     all.extend(services.clone());
-    let [services, all_services] =
-        [services, all].map(|known| villein_template::lists(known, scope.unknown.clone()));
-    context! { members => Value::from(members), services, all_services, self => scope.me, ansible_managed => "Ansible managed" }
+    let [services, all_services, leaders] = [services, all, scope.leaders.clone()]
+        .map(|known| villein_template::lists(known, scope.unknown.clone()));
+    context! { members => Value::from(members), services, all_services, leaders, self => scope.me, ansible_managed => "Ansible managed" }
 }
 
 pub(super) fn render(template: &Template, members: &[Host], me: &Host) -> Result<Contents, String> {
-    render_with(template, (members, &[]), me)
+    render_with(template, (members, &[]), &[], me)
 }
 
 /// Renders a template, without hosts that are out of service, could inject a line, or cause an error.
 pub(super) fn render_with(
     template: &Template,
     (members, services): (&[Host], &[(String, Host)]),
+    leaders: &[(String, Host)],
     me: &Host,
 ) -> Result<Contents, String> {
     let mut compiled = template.compile()?;
@@ -172,8 +176,13 @@ pub(super) fn render_with(
     for (name, host) in services {
         ServiceName(name.as_str()).entry(&mut lists).push(host);
     }
-    let scope =
+    let mut scope =
         Scope { me: seen(me), offered: lists.keys().map(|name| name.0).collect(), ..Scope::default() };
+    for (duty, host) in
+        leaders.iter().filter(|(_, host)| !host.has_control_characters() && host.ip().is_some())
+    {
+        scope.leaders.entry(escape::line(duty.as_bytes()).into_owned()).or_default().push(seen(host));
+    }
     let services = lists.iter().flat_map(|(name, hosts)| hosts.iter().map(|host| (Some(name.0), *host)));
     let (odd, kept): (Vec<_>, Vec<_>) = (members.iter().map(|host| (None, host)).chain(services))
         .filter(|(_, host)| host.takes_work())

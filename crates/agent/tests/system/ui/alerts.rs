@@ -132,6 +132,16 @@ fn alerts_fire_in_the_moments_of_change() {
             &[(4, none), (8, &["DutyOnNobody"]), (50, &["DutyOnNobody"])],
         ),
         case("labels change in between", retagged, &[(3, &["HostFault"]), (5, &["HostFault"])]),
+        case(
+            "a flapping duty",
+            web1("villein_duty_flapping", "duty=\"vip\"", "1+0x6 0+0x9"),
+            &[(2, &["DutyFlapping"]), (5, none)],
+        ),
+        case(
+            "an address conflict",
+            web1("villein_faults", "fault=\"conflict\"", "1+0x20"),
+            &[(5, &["AddressConflict"])],
+        ),
         case("a full queue", queue, &[(2, &["QueueFull"])]),
         case("no targets", vec![json!({"series": "other", "values": "1+0x20"})], &[(2, &["NoAgent"])]),
     ];

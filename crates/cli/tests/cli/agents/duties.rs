@@ -2,7 +2,7 @@
 
 use crate::support::{Agent, Kind, Printed, Program, Runtime, TempDir, run, wait_until};
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpStream, UdpSocket};
 use std::process::Command;
 use villein_rpc::request::Lock;
 use villein_rpc::response::{Held, LeaseRecord};
@@ -12,6 +12,7 @@ agent_tests! {
     lease_has_one_holder_and_passes_to_the_next,
     lease_without_voters_is_refused,
     duty_problems_appear_in_doctor_and_metrics,
+    moved_duty_appears_in_why_dns_and_templates,
 }
 
 /// A cluster whose hosts vote.
@@ -154,4 +155,42 @@ fn duty_problems_appear_in_doctor_and_metrics(runtime: Runtime) {
     for line in ["villein_duty_stuck{duty=\"db\"} 0\n", "villein_duty_held{duty=\"ill\"} 0\n"] {
         wait_until(line, || metrics().contains(line), metrics);
     }
+}
+
+fn moved_duty_appears_in_why_dns_and_templates(runtime: Runtime) {
+    let mut hosts =
+        Hosts::new(runtime, 9, &["a"], r#", "duties": [{"name": "vip", "run": "exec sleep 1000"}]"#);
+    let shows = |hosts: &Hosts, host, args: &[&str], text: &str| {
+        let printed = || hosts.villein(host, args).stdout;
+        wait_until(text, || printed().contains(text), printed);
+    };
+    shows(&hosts, 0, &["duties"], "vip  a  for ");
+    hosts.add("b");
+    let dns = format!("{}:7353", runtime.here("127.51.9.3"));
+    let config = format!(r#"{{"lease_voters": ["a"], "dns_addr": "{dns}"}}"#);
+    std::fs::write(hosts.dir.path("agent.json"), config).expect("the directory can be written");
+    hosts.add("c");
+    let template = hosts.dir.path("t.j2").display().to_string();
+    std::fs::write(&template, "on {{ leaders.vip[0].name }}").expect("the directory can be written");
+    let last_octet = || {
+        let (socket, mut answer) = (UdpSocket::bind("127.0.0.1:0").ok()?, [0; 512]);
+        socket.set_read_timeout(Some(std::time::Duration::from_secs(1))).ok()?;
+        socket
+            .send_to(b"\0\0\0\0\0\x01\0\0\0\0\0\0\x03vip\x04duty\x07cluster\x08internal\0\0\x01\0\x01", &dns)
+            .ok()?;
+        let length = socket.recv(&mut answer).ok()?;
+        // The eighth byte counts the records.
+        (answer[7] == 1).then(|| answer[length - 1])
+    };
+    for (flags, from, to, octet) in [(&[][..], "a", "b", 2), (&["-to=a"], "b", "a", 1)] {
+        shows(&hosts, 2, &["duties"], &format!("waiting: {to}"));
+        let printed = hosts.villein(2, &[&["duties", "-move=vip"], flags].concat());
+        assert_eq!(printed.stdout, format!("Moved vip from {from} to {to}.\n"), "{printed:?}");
+        shows(&hosts, 2, &["why", "vip"], &format!("vip moved from {from} to {to}: an operator moved it\n"));
+        shows(&hosts, 2, &["render", &template], &format!("on {to}"));
+        wait_until("DNS names the leader", || last_octet() == Some(octet), || format!("{:?}", last_octet()));
+    }
+    let refused = hosts.villein(2, &["duties", "-move=vip", "-to=a"]);
+    assert_eq!(refused.status, Some(1));
+    assert!(format!("{refused:?}").contains("vip is already on a"), "{refused:?}");
 }

@@ -20,7 +20,7 @@ fn failure_is_explained_by_its_witnesses(runtime: Runtime) {
 
     let Printed { stdout, stderr, status } = why(&["nobody"]);
     assert_eq!((&*stdout, status), ("", Some(1)), "{stderr}");
-    assert!(stderr.contains("knows no member of that name"), "{stderr}");
+    assert!(stderr.contains("knows no member or duty of that name"), "{stderr}");
 
     agents[3].signal("KILL");
     let failed = "[WARN] agent: web4 has failed: detected by web";

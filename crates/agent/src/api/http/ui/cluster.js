@@ -27,7 +27,7 @@ const ago = (time) => (time ? `${duration((Date.now() - cluster.clockOffset - ne
 
 /** Kinds of problems whose subject is a service, or a duty. */
 const SERVICE_KINDS = ["unavailable", "service"];
-const DUTY_KINDS = ["nobody", "standby", "stuck", "duty"];
+const DUTY_KINDS = ["nobody", "standby", "stuck", "duty", "conflict", "moves"];
 
 /** The agent names an instance `SERVICE` or `SERVICE:ID`. That label is unique on its host, and has no space. */
 const labelOf = ({ service, id }) => (id === service ? service : `${service}:${id}`);
@@ -208,6 +208,8 @@ function dutyLook({ name, holders, stuck }) {
   const has = (kind) => own.some((problem) => problem.kind === kind);
   if (stuck?.length) return look("critical", "Stuck");
   if (!holders.length) return has("nobody") ? look("critical", "No leader") : look("neutral", "Electing");
+  if (has("conflict")) return look("critical", "Address conflict");
+  if (has("moves")) return look("warning", "Flapping");
   if (has("standby")) return look("warning", "No standby");
   return own.length ? look("warning", "Degraded") : HOST_LOOKS.alive;
 }

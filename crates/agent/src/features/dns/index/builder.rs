@@ -1,13 +1,13 @@
 //! Decides which names members and instances have.
 //!
 //! One label is a member's name, and two are a tag's value and name, so members and tags cannot collide. Consul's forms
-//! (`NAME.node`, `TAG.NAME.service`, and those of RFC 2782) get only the names that this leaves free. A host that is being
-//! rebooted keeps its name and its address, and is in no answer for a tag.
+//! (`NAME.node`, `TAG.NAME.service`, and those of RFC 2782) and `NAME.duty` get only the names that this leaves free. A host
+//! that is being rebooted keeps its name and its address, and is in no answer for a tag.
 //!
 //! Invariant: a name below the domain belongs to one member at most, so that a member cannot get what is meant for another
 //! one.
 
-use super::{ADDRESS, EMPTY, Host, Index, NODE, SERVICE};
+use super::{ADDRESS, DUTY, EMPTY, Host, Index, NODE, SERVICE};
 use crate::features::dns::name;
 use crate::model::service::{Health, Instance, SERVICES, Services};
 use crate::model::tags::is_reserved;
@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::internal::catalog::Definition;
 use villein_core::member::{Member, Status, Tags};
+use villein_core::text::Text;
 use villein_core::time::Duration;
 
 /// Tag with the port of the service that a member offers.
@@ -37,6 +38,10 @@ pub(super) struct Builder<'a> {
     defined: BTreeMap<&'a Definition, Vec<Vec<u8>>>,
     /// Place of the member that has each name of one label.
     owners: BTreeMap<Vec<u8>, usize>,
+    /// The names of the duties that each member leads.
+    led: BTreeMap<Text, BTreeSet<Vec<u8>>>,
+    /// Places of the leaders under each of these names, nearest first.
+    duties: BTreeMap<Vec<u8>, Vec<u32>>,
 }
 
 /// A member's claim to a name.
@@ -58,7 +63,16 @@ impl<'a> Builder<'a> {
             groups: BTreeMap::new(),
             defined: BTreeMap::new(),
             owners: BTreeMap::new(),
+            led: BTreeMap::new(),
+            duties: BTreeMap::new(),
         }
+    }
+
+    pub(super) fn with_leaders(mut self, leaders: impl Iterator<Item = (&'a Text, Member)>) -> Builder<'a> {
+        for (duty, member) in leaders {
+            self.led.entry(member.name).or_default().extend(name::of(name::dotted(duty).chain([DUTY])));
+        }
+        self
     }
 
     /// Indexes members, each with the distance to it.
@@ -84,7 +98,7 @@ impl<'a> Builder<'a> {
             .map(|(place, (distance, member))| self.add_member(place, distance, member))
             .collect();
 
-        let Builder { mut index, groups, owners, .. } = self;
+        let Builder { mut index, groups, owners, duties, .. } = self;
         let mut aliases = Vec::new();
         for (name, group) in groups.iter().filter(|(_, group)| !group.is_empty()) {
             let entry = index.add_entry(group, Tags::new());
@@ -93,6 +107,7 @@ impl<'a> Builder<'a> {
                 aliases.extend(rfc_2782(name).into_iter().flatten().map(|alias| (alias, entry)));
             }
         }
+        aliases.extend(duties.into_iter().map(|(name, group)| (name, index.add_entry(&group, Tags::new()))));
         for (name, place) in dotted.iter().chain(&owners) {
             aliases.extend(name::of(name::labels(name).chain([NODE])).map(|alias| (alias, entries[*place])));
         }
@@ -119,6 +134,9 @@ impl<'a> Builder<'a> {
         let host = self.add_host(Host { label: label.unwrap_or_default().into(), ip, port, distance });
         if label.is_some() {
             self.index.by_ip.entry(ip).or_default().push(host);
+        }
+        for name in self.led.remove(&member.name).into_iter().flatten() {
+            self.duties.entry(name).or_default().push(host);
         }
         let is_in_service = Health::of_host(member.status, &member.tags).gets_traffic();
         for (tag, value) in &member.tags {

@@ -9,6 +9,7 @@ mod builder;
 use self::builder::Builder;
 use super::name;
 use super::rotation::{self, Turn, UNKNOWN};
+use crate::model::leaders::Leaders;
 use crate::model::service::Services;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -21,6 +22,9 @@ const SERVICE: &[u8] = b"service";
 
 /// Label below which members have the names that Consul would give them.
 const NODE: &[u8] = b"node";
+
+/// Label below which the leaders of duties have their names.
+const DUTY: &[u8] = b"duty";
 
 /// Beginning of the label of an address.
 const ADDRESS: &str = "addr-";
@@ -85,7 +89,7 @@ pub(super) struct Index {
 
 impl Index {
     /// Makes the index of the members that a node knows.
-    pub(super) fn of(node: &Node, services: &Services, knows_instances: bool) -> Index {
+    pub(super) fn of(node: &Node, services: &Services, leaders: &Leaders, knows_instances: bool) -> Index {
         let own = node.coordinate(node.name());
         let distance = |name: &[u8]| match (own, node.coordinate(name)) {
             _ if name == node.name() => Duration::ZERO,
@@ -94,6 +98,7 @@ impl Index {
         };
         let members = node.members().map(|member| (distance(&member.name), member)).collect();
         Builder::new(services, knows_instances)
+            .with_leaders(leaders.live(node))
             .build(members, |name| node.absence(name) == Some(Absence::Away))
     }
 
@@ -120,7 +125,7 @@ impl Index {
         if self.lacks_instances
             && let Some((depth, top)) = name::labels(name).enumerate().last()
         {
-            let may_come = top.starts_with(b"_") || top.starts_with(ADDRESS.as_bytes());
+            let may_come = top == DUTY || top.starts_with(b"_") || top.starts_with(ADDRESS.as_bytes());
             if top == SERVICE && depth > 0 || entry.is_none() && may_come {
                 return Found::Unknown;
             }

@@ -1,0 +1,209 @@
+//! This agent's replica of the terms of all duties (leaders.md): it stores them, and logs and counts each move.
+//!
+//! `own` reports the terms of this host, `announce` sends them to all members, and `repair` finds what was missed.
+//!
+//! Invariant: an agent that knows no term has no timer and writes no file.
+
+mod announce;
+mod own;
+mod repair;
+
+pub(super) use self::own::Candidacy;
+
+use self::announce::Announcer;
+use self::repair::Repair;
+use super::LEASE_MARK;
+use crate::cx::Cx;
+use crate::cx::effect::ReplyTo;
+use crate::cx::fanout::Answers;
+use crate::cx::state_file::{Outcome, StateFile};
+use crate::io::{FileContents, FileId};
+use crate::limits::{MOVE_SETTLE, SPREAD_AT_ONCE};
+use crate::model::leaders::{Table, Term, TermId};
+use crate::model::peer::PeerMessage;
+use crate::text::escape;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use villein_core::command::Command;
+use villein_core::internal::{earliest, tracks_leaders};
+use villein_core::member::{Member, Status};
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_core::time::Instant;
+
+#[derive(Debug)]
+pub(super) struct Replica {
+    pub(super) table: Table,
+    /// Moves since this agent started, by duty.
+    pub(super) counts: BTreeMap<Text, MoveCounts>,
+    phase: Phase,
+    announcer: Announcer,
+    repair: Repair,
+    /// New terms, each with the time at which its move is logged even without a reason.
+    unlogged: BTreeMap<TermId, Instant>,
+    save_at: Option<Instant>,
+    /// Time at which this host ends those of its terms that no guard holds.
+    expire_at: Option<Instant>,
+}
+
+/// Numbers of moves of one duty.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct MoveCounts {
+    pub(crate) planned: u64,
+    pub(crate) unplanned: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// The agent has not started, or does not announce this protocol.
+    Off,
+    Reading,
+    Running,
+}
+
+impl Replica {
+    pub(super) fn new(seed: [u8; 32]) -> Replica {
+        Replica {
+            table: Table::default(),
+            counts: BTreeMap::new(),
+            phase: Phase::Off,
+            announcer: Announcer::default(),
+            repair: Repair::new(seed),
+            unlogged: BTreeMap::new(),
+            save_at: None,
+            expire_at: None,
+        }
+    }
+
+    pub(super) fn start(&mut self, cx: &mut Cx<'_>) {
+        if tracks_leaders(cx.node.local_member().versions) {
+            self.phase = if StateFile::Leaders.open(true, cx) { Phase::Reading } else { Phase::Running };
+        }
+    }
+
+    /// Whether leaders may be missing because this agent has just started.
+    #[inline]
+    pub(super) fn is_loading(&self) -> bool {
+        self.phase == Phase::Reading || self.repair.is_loading()
+    }
+
+    /// Whether some members have not been sent the last change of this host yet.
+    pub(super) fn is_announcing(&self) -> bool {
+        self.announcer.is_in_first_pass()
+    }
+
+    /// A missing or damaged file counts as empty.
+    pub(super) fn on_file(
+        &mut self,
+        id: FileId,
+        result: &Result<Option<FileContents>, &str>,
+        cx: &mut Cx<'_>,
+    ) {
+        if let Some(Outcome::Read(file)) = StateFile::Leaders.on_file(id, result, cx) {
+            self.merge(file.and_then(Table::decode).unwrap_or_default(), cx);
+            self.phase = Phase::Running;
+        }
+    }
+
+    /// Adds reports of terms, and returns whether they have changed anything.
+    pub(super) fn merge(&mut self, terms: Vec<Term>, cx: &Cx<'_>) -> bool {
+        if self.phase == Phase::Off {
+            return false;
+        }
+        let (now, revision) = (cx.clock.now, self.table.revision());
+        let new = self.table.merge(terms);
+        if self.table.revision() == revision {
+            return false;
+        }
+        self.unlogged.extend(new.into_iter().map(|id| (id, now + MOVE_SETTLE)));
+        self.save_at.get_or_insert(now + MOVE_SETTLE);
+        self.expire_at.get_or_insert(now + cx.settings.lease_time);
+        self.repair.on_change(now);
+        true
+    }
+
+    /// Lets new or restarted members compare their terms at once. Only leaders do so, or thousands of agents would.
+    pub(super) fn greet<'a>(&self, names: impl IntoIterator<Item = &'a Text>, cx: &mut Cx<'_>) {
+        if self.table.open().any(|term| *term.node == *cx.node.name()) {
+            for name in names.into_iter().take(SPREAD_AT_ONCE) {
+                repair::send_digest(name, &self.table, cx);
+            }
+        }
+    }
+
+    pub(super) fn on_digest(&mut self, from: &[u8], digest: u32, cx: &mut Cx<'_>) {
+        if self.phase == Phase::Running && digest != self.table.digest() {
+            self.repair.exchange(from, &self.table, cx);
+        }
+    }
+
+    /// Ends the exchange that this agent has started.
+    pub(super) fn on_answers(&mut self, answers: &Answers, cx: &Cx<'_>) {
+        self.repair.on_exchanged(cx.clock.now);
+        for body in answers.values().flatten() {
+            if let Some(PeerMessage::Terms(terms)) = PeerMessage::decode(body) {
+                self.merge(terms, cx);
+            }
+        }
+    }
+
+    fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        self.announcer.on_tick(&self.table, cx);
+        if self.phase != Phase::Running {
+            return;
+        }
+        self.repair.on_tick(&self.table, cx);
+        self.log_moves(cx.clock.now, cx);
+        if self.save_at.is_some_and(|at| at <= cx.clock.now) {
+            self.save(cx);
+        }
+    }
+
+    /// Logs the moves whose reason is known, or that are due by this time.
+    fn log_moves(&mut self, until: Instant, cx: &mut Cx<'_>) {
+        self.unlogged.retain(|id, due| {
+            let Some(one) = self.table.move_to(id) else { return false };
+            if one.from.end.is_none() && until < *due {
+                return true;
+            }
+            let counts = self.counts.entry(id.duty.clone()).or_default();
+            *(if one.is_planned() { &mut counts.planned } else { &mut counts.unplanned }) += 1;
+            let text = format!("duty {} {}", id.duty, one.describe());
+            cx.log(Level::Warn, "agent", &escape::line(text.as_bytes()));
+            false
+        });
+    }
+
+    fn save(&mut self, cx: &mut Cx<'_>) {
+        if self.save_at.take().is_some() {
+            StateFile::Leaders.write(self.table.encode(), cx);
+            self.counts.retain(|duty, _| self.table.terms().iter().any(|term| term.id.duty == *duty));
+        }
+    }
+
+    /// The process is about to exit.
+    pub(super) fn close(&mut self, cx: &mut Cx<'_>) {
+        if self.phase == Phase::Running {
+            self.log_moves(Instant::NEVER, cx);
+            self.save(cx);
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let running = earliest([self.repair.deadline(), self.save_at, self.unlogged.values().min().copied()]);
+        earliest([
+            self.announcer.deadline(),
+            self.expire_at,
+            running.filter(|_| self.phase == Phase::Running),
+        ])
+    }
+}
+
+/// Whether a member is another agent that replicates terms now.
+fn is_peer(member: &Member, cx: &Cx<'_>) -> bool {
+    member.status == Status::Alive && tracks_leaders(member.versions) && *member.name != *cx.node.name()
+}
+
+fn send(to: SocketAddr, message: &[u8], cx: &mut Cx<'_>) {
+    cx.command(ReplyTo::Nobody, Command::Tell { to, body: [&LEASE_MARK[..], message].concat().into() });
+}

@@ -1,0 +1,154 @@
+//! The terms of this host: when one begins, and why it has ended.
+//!
+//! Invariant: only its own host reports a term. Each renewal of the lease corrects a table that names another leader.
+
+use super::Replica;
+use crate::cx::Cx;
+use crate::features::duties::{Client, Duties};
+use crate::model::drain::{SHUTTING_DOWN, is_drain};
+use crate::model::leaders::{End, Reason, Term, TermId};
+use crate::model::tags::UNAVAILABLE_TAG;
+use villein_core::lease::{Event, WantId};
+
+/// What the agent knows about the guard of a duty that asks for its lease.
+#[derive(Debug)]
+pub(in crate::features::duties) struct Candidacy {
+    /// Identifies the configuration that the guard runs.
+    fingerprint: u64,
+    /// Why the voters have made it stop.
+    stopped: Option<Reason>,
+    /// Why the host was last out of service. It may be back by the time that the guard has stopped.
+    out_of_service: Option<Reason>,
+}
+
+impl Candidacy {
+    /// `None` for a client of `villein lock`, which has no fingerprint.
+    pub(in crate::features::duties) fn new(fingerprint: u64) -> Option<Candidacy> {
+        (fingerprint != 0).then_some(Candidacy { fingerprint, stopped: None, out_of_service: None })
+    }
+}
+
+impl Duties {
+    /// Follows an event of a lease, before its client hears of it.
+    pub(in crate::features::duties) fn track_term(&mut self, id: WantId, event: &Event, cx: &Cx<'_>) {
+        let Some(Client { candidacy: Some(candidacy), name, request, .. }) = self.clients.get_mut(&id) else {
+            return;
+        };
+        match event {
+            Event::Held { receipt, place, .. } => {
+                // Such a guard keeps working while a renewal is overdue.
+                if self.guards.stops_at_once(request.conn) {
+                    candidacy.stopped.take_if(|reason| *reason == Reason::NoQuorum);
+                }
+                let term = Term {
+                    id: TermId { duty: name.clone(), slot: *place, rank: receipt.number },
+                    node: cx.node.name().into(),
+                    token: receipt.number,
+                    began: cx.clock.unix_seconds,
+                    is_claimed: self.guards.is_claimed(request.conn),
+                    end: None,
+                };
+                self.leaders.lead(term, cx);
+            }
+            Event::Stop { .. } => _ = candidacy.stopped.get_or_insert(Reason::NoQuorum),
+            Event::GiveWay => _ = candidacy.stopped.get_or_insert(Reason::Preempted),
+            Event::Lost | Event::Refused(_) => {
+                candidacy.stopped.get_or_insert(Reason::Expired);
+                self.end_term(id, cx);
+            }
+            Event::Waiting(_) => {}
+        }
+    }
+
+    /// Ends the term of a client that has released or lost its lease.
+    pub(in crate::features::duties) fn end_term(&mut self, id: WantId, cx: &Cx<'_>) {
+        let Some(client @ Client { candidacy: Some(candidacy), .. }) = self.clients.get(&id) else { return };
+        let reason = self.end_reason(client, candidacy, cx);
+        let term = self.leaders.table.terms().iter().rfind(|term| holds(client, term));
+        if let Some(term) = term.filter(|term| term.end.is_none()).cloned() {
+            self.leaders.end(term, reason, cx);
+        }
+    }
+
+    fn end_reason(&self, client: &Client, candidacy: &Candidacy, cx: &Cx<'_>) -> Reason {
+        let mut rules = cx.settings.dynamic.duties.iter();
+        let is_configured =
+            rules.any(|rule| rule.name == client.name && rule.fingerprint == candidacy.fingerprint);
+        match (self.guards.release_reason(client.request.conn), &candidacy.stopped, &candidacy.out_of_service)
+        {
+            // The guard notices this too, but only as a late renewal.
+            (_, Some(Reason::NoQuorum), _) => Reason::NoQuorum,
+            (Some(phrase), ..) => Reason::of_guard(phrase),
+            (_, Some(reason), _) | (.., Some(reason)) => reason.clone(),
+            _ if self.shutdown.is_some() => Reason::AgentStopped,
+            _ if !is_configured => Reason::Reconfigured,
+            // Guards of earlier releases report only their state.
+            _ => match self.guards.blocker(&client.name) {
+                Some((why, _)) => Reason::of_guard(&String::from_utf8_lossy(why)),
+                None => Reason::of_guard("its guard released it"),
+            },
+        }
+    }
+
+    pub(in crate::features::duties) fn tick_terms(&mut self, cx: &mut Cx<'_>) {
+        if !self.is_in_service && self.shutdown.is_none() {
+            for candidacy in self.clients.values_mut().filter_map(|client| client.candidacy.as_mut()) {
+                candidacy.out_of_service = why_out_of_service(cx);
+            }
+        }
+        // The guard has died, or has not survived a restart of the host.
+        if self.leaders.expire_at.take_if(|at| *at <= cx.clock.now).is_some() {
+            let own = self.leaders.table.open().filter(|term| *term.node == *cx.node.name());
+            let orphans: Vec<Term> = own
+                .filter(|term| !self.clients.values().any(|client| holds(client, term)))
+                .cloned()
+                .collect();
+            for term in orphans {
+                self.leaders.end(term, Reason::Expired, cx);
+            }
+        }
+        self.leaders.on_tick(cx);
+    }
+}
+
+impl Replica {
+    /// Gives the next guard the time to resume a lease whose guard has disconnected.
+    pub(in crate::features::duties) fn await_resume(&mut self, cx: &Cx<'_>) {
+        self.expire_at = Some(cx.clock.now + cx.settings.lease_time);
+    }
+
+    /// Makes this the newest term of its slot, unless its lease already has that.
+    fn lead(&mut self, mut term: Term, cx: &Cx<'_>) {
+        let previous = self.table.slot(&term.id.duty, term.id.slot).last();
+        if previous
+            .is_some_and(|last| last.token == term.token && last.node == term.node && last.end.is_none())
+        {
+            return;
+        }
+        let previous = previous.map(|last| last.id.clone());
+        term.id.rank = previous.as_ref().map_or(0, |id| id.rank.saturating_add(1)).max(term.token);
+        let id = term.id.clone();
+        if self.merge(vec![term], cx) {
+            // The previous term has the reason for the move.
+            previous.into_iter().chain([id]).for_each(|id| self.announcer.add(id));
+        }
+    }
+
+    fn end(&mut self, term: Term, reason: Reason, cx: &Cx<'_>) {
+        self.announcer.add(term.id.clone());
+        self.merge(vec![Term { end: Some(End { reason, at: cx.clock.unix_seconds }), ..term }], cx);
+    }
+}
+
+fn holds(client: &Client, term: &Term) -> bool {
+    client.name == term.id.duty && client.held.as_ref().is_some_and(|held| held.number == term.token)
+}
+
+fn why_out_of_service(cx: &Cx<'_>) -> Option<Reason> {
+    let tag = cx.node.local_member().tags.get(UNAVAILABLE_TAG.as_bytes())?.to_string();
+    Some(match () {
+        () if tag.split("; ").any(|reason| reason == SHUTTING_DOWN) => Reason::ShutDown,
+        () if is_drain(&tag) => Reason::Drained,
+        () => Reason::Unhealthy,
+    })
+}

@@ -1,0 +1,37 @@
+//! Bounds for the leaders of duties and their moves.
+
+use villein_core::time::Duration;
+
+/// Terms of all duties that an agent keeps. With the longest names and reasons they fit into one message of a call.
+pub(crate) const TERMS: usize = 1024;
+
+/// Terms that are kept for each slot of a duty: a screen of `villein why`.
+pub(crate) const TERMS_PER_SLOT: usize = 32;
+
+/// Bytes of the reason why a term has ended.
+pub(crate) const TERM_REASON: usize = 200;
+
+/// Times that a leader sends a change to each member. At 1 % packet loss, one member in 10,000 then needs a comparison.
+pub(crate) const LEADER_ANNOUNCEMENTS: usize = 2;
+
+/// Interval at which an agent sends the digest of its terms to one member: a twentieth of the packets of an idle node.
+pub(crate) const LEADER_COMPARISON: Duration = Duration::from_secs(10);
+
+/// Members that are drawn at once for these comparisons, because a draw visits the whole member list.
+pub(crate) const LEADER_PARTNERS: usize = 16;
+
+/// Time for which comparisons continue after the last change if no duty has a leader.
+pub(crate) const LEADER_LINGER: Duration = Duration::from_mins(10);
+
+/// Shortest time between two exchanges of all terms that an agent starts.
+pub(crate) const LEADER_EXCHANGE_PAUSE: Duration = Duration::from_secs(1);
+
+/// Time for which a move waits for the previous leader's reason before it is logged, and a change before it is stored. An
+/// announcement reaches 5,000 members sooner.
+pub(crate) const MOVE_SETTLE: Duration = Duration::from_secs(3);
+
+/// Time that a requested move may take, besides the time that the leader has to stop. The target's claim lasts as long.
+pub(crate) const MOVE_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// A duty flaps if it has had so many unplanned moves within this time. A failover and a second fault stay below that.
+pub(crate) const DUTY_FLAPPING: (usize, Duration) = (3, Duration::from_mins(30));

@@ -1,0 +1,197 @@
+//! Who leads each duty, who has led it before, and why it has moved (leaders.md).
+//!
+//! Invariant: these records only inform. No lease depends on them.
+
+mod table;
+
+pub(crate) use self::table::Table;
+
+use crate::limits::TERM_REASON;
+use serde::{Deserialize, Serialize};
+use villein_core::Node;
+use villein_core::internal::tracks_leaders;
+use villein_core::limits::{LEASE_NAME, LEASE_PLACES, NAME};
+use villein_core::member::{Member, Status};
+use villein_core::text::Text;
+
+/// The time for which one host has held one lease of a duty. Agents send and store it, so a new field needs a new format.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Term {
+    pub(crate) id: TermId,
+    pub(crate) node: Text,
+    /// Fencing token of the lease.
+    pub(crate) token: u64,
+    /// Seconds since 1970, by the leader's clock.
+    pub(crate) began: i64,
+    /// Whether an operator has moved the duty to this host.
+    pub(crate) is_claimed: bool,
+    /// `None` while it lasts, and if its host could not report the end.
+    pub(crate) end: Option<End>,
+}
+
+/// Identifies a term, and orders those of one slot.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct TermId {
+    pub(crate) duty: Text,
+    pub(crate) slot: u8,
+    /// The fencing token, or more if an earlier term has a higher one because the voters have lost their state.
+    pub(crate) rank: u64,
+}
+
+/// The end of a term, as its host reports it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct End {
+    pub(crate) reason: Reason,
+    /// Seconds since 1970.
+    pub(crate) at: i64,
+}
+
+/// Why a term has ended. Of two reports the later variant wins, so the least informative one is first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Reason {
+    Expired,
+    NoQuorum,
+    /// A host check has failed.
+    Unhealthy,
+    /// The guard has given up, with this phrase.
+    Guard(String),
+    Preempted,
+    Reconfigured,
+    Drained,
+    AgentStopped,
+    ShutDown,
+}
+
+/// Two successive terms of one slot.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Move<'a> {
+    pub(crate) from: &'a Term,
+    pub(crate) to: &'a Term,
+}
+
+/// The leaders of all duties, as DNS, templates and clients read them.
+#[derive(Debug, Default)]
+pub(crate) struct Leaders {
+    /// Duty and host of each open term, sorted.
+    open: Vec<(Text, Text)>,
+    /// [`Table::revision`] of which they were made.
+    revision: u64,
+    changes: u64,
+}
+
+impl Term {
+    fn is_valid(&self) -> bool {
+        (1..=LEASE_NAME).contains(&self.id.duty.len())
+            && self.id.slot < LEASE_PLACES
+            && self.node.len() <= NAME
+            && self.end.as_ref().is_none_or(|end| end.reason.phrase().len() <= TERM_REASON)
+    }
+
+    /// Adds another report of this term. The order of the reports makes no difference.
+    fn merge(&mut self, other: Term) {
+        if self.has_lease_of(&other) {
+            // An agent that resumes a lease without its stored terms reports a later beginning.
+            self.began = self.began.min(other.began);
+            self.is_claimed |= other.is_claimed;
+            self.end = self.end.take().max(other.end);
+        } else if other > *self {
+            *self = other;
+        }
+    }
+
+    fn has_lease_of(&self, other: &Term) -> bool {
+        self.node == other.node && self.token == other.token
+    }
+}
+
+impl Reason {
+    pub(crate) fn of_guard(phrase: &str) -> Reason {
+        Reason::Guard(phrase[..phrase.floor_char_boundary(TERM_REASON)].to_owned())
+    }
+
+    /// Follows the name of the leader and a colon.
+    pub(crate) fn phrase(&self) -> &str {
+        match self {
+            Reason::Expired => "its lease expired",
+            Reason::NoQuorum => "it could not reach a quorum of voters",
+            Reason::Unhealthy => "a host check failed",
+            Reason::Guard(phrase) => phrase,
+            Reason::Preempted => "it was preempted by a host with a higher priority",
+            Reason::Reconfigured => "its configuration changed",
+            Reason::Drained => "the host was drained",
+            Reason::AgentStopped => "its agent was stopped",
+            Reason::ShutDown => "the host was shut down",
+        }
+    }
+}
+
+impl<'a> Move<'a> {
+    /// `None` if the later term only continues the lease of the earlier one.
+    pub(crate) fn between(from: &'a Term, to: &'a Term) -> Option<Move<'a>> {
+        (!from.has_lease_of(to)).then_some(Move { from, to })
+    }
+
+    /// Whether an operator or the configuration has asked for it.
+    pub(crate) fn is_planned(self) -> bool {
+        use Reason::{AgentStopped, Drained, Preempted, Reconfigured, ShutDown};
+        matches!(self.reason(), Some(Preempted | Reconfigured | Drained | AgentStopped | ShutDown))
+    }
+
+    fn reason(self) -> Option<&'a Reason> {
+        self.from.end.as_ref().map(|end| &end.reason)
+    }
+
+    /// The rest of a sentence that begins with the name of the duty. It is not escaped.
+    pub(crate) fn describe(self) -> String {
+        let why = match self.reason() {
+            None => "the host stopped responding, and its lease expired",
+            Some(Reason::Preempted) if self.to.is_claimed => "an operator moved it",
+            Some(reason) => reason.phrase(),
+        };
+        let (from, to) = (&self.from.node, &self.to.node);
+        if from == to {
+            format!("restarted on {to}: {why}")
+        } else {
+            format!("moved from {from} to {to}: {why}")
+        }
+    }
+}
+
+impl Leaders {
+    /// Brings the view up to date, and returns whether it has changed.
+    #[inline]
+    pub(crate) fn follow(&mut self, table: &Table) -> bool {
+        self.revision != table.revision() && self.rebuild(table)
+    }
+
+    fn rebuild(&mut self, table: &Table) -> bool {
+        let mut open: Vec<_> = table.open().map(|term| (term.id.duty.clone(), term.node.clone())).collect();
+        open.sort();
+        open.dedup();
+        let has_changed = open != self.open;
+        *self = Leaders { open, revision: table.revision(), changes: self.changes + u64::from(has_changed) };
+        has_changed
+    }
+
+    /// A number that grows with each change.
+    pub(crate) fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    /// Each duty with each of its leaders, sorted. A host that has failed or left leads nothing.
+    pub(crate) fn live<'a>(&'a self, node: &'a Node) -> impl Iterator<Item = (&'a Text, Member)> {
+        self.open.iter().filter_map(|(duty, host)| {
+            let member = node.member(host).filter(|member| member.status == Status::Alive)?;
+            // A downgraded agent would never end its term. A member from the snapshot has no versions yet.
+            let is_downgraded = member.versions.are_native() && !tracks_leaders(member.versions);
+            (!is_downgraded).then_some((duty, member))
+        })
+    }
+}
+
+/// Decodes the stored terms and encodes them again, for the fuzzer. `None` if the file is damaged.
+pub fn rewrite(file: &[u8]) -> Option<Vec<u8>> {
+    let mut table = Table::default();
+    table.merge(Table::decode(file)?);
+    Some(table.encode())
+}
