@@ -43,6 +43,8 @@ pub enum Fault {
     ReusedIndex,
     /// DNS never drops a record.
     CachedDns,
+    /// DNS keeps the duty's first leader.
+    CachedLeader,
     /// An agent takes its instances and results from before a boot for current.
     UnnoticedBoot,
     /// The Consul API refuses after a restart.
@@ -55,7 +57,7 @@ pub enum Fault {
 
 impl Fault {
     /// Each fault with the rule that must notice it.
-    pub(super) const ALL: [(Fault, Rule); 23] = [
+    pub(super) const ALL: [(Fault, Rule); 24] = [
         (Fault::EarlyConfirmation, Rule::DrainedGetsNoTraffic),
         (Fault::DrainNotStored, Rule::OutcomeIsTrue),
         (Fault::SnapshotOverridesCluster, Rule::BalancersFollow),
@@ -73,6 +75,7 @@ impl Fault {
         (Fault::ReusedIndex, Rule::ReadersConverge),
         (Fault::CachedDns, Rule::OutInTime),
         (Fault::CachedDns, Rule::ConsumersAgree),
+        (Fault::CachedLeader, Rule::LeaderIsKnown),
         (Fault::UnnoticedBoot, Rule::StaysOut),
         (Fault::LateConsulApi, Rule::ReadyTogether),
         (Fault::SilentDrain, Rule::DrainNamesUnasked),
@@ -89,6 +92,7 @@ impl Fault {
             Fault::ReusedIndex => &[Kind::Kill, Kind::ToggleService],
             Fault::UnseenReaders => &[Kind::Drain, Kind::Tag],
             Fault::UnnoticedBoot => &[Kind::PowerLoss, Kind::Tag, Kind::Tag, Kind::Tag],
+            Fault::CachedLeader => &[Kind::PowerLoss, Kind::Drain],
             Fault::SilentStatus => &[Kind::Retire, Kind::Tag],
             _ => &[],
         }

@@ -69,6 +69,9 @@ impl Run<'_> {
             self.require(Rule::ReadersConverge, DELIVERY, readers::disagreement)?;
         }
         self.require(Rule::NoEventLost, DELIVERY, rest::events)?;
+        if self.world.env.plan.has_duty {
+            self.require(Rule::LeaderIsKnown, DELIVERY, rest::leaders)?;
+        }
         let found = rest::dns(&mut self.world);
         self.conclude(Rule::DnsIsTrue, found)?;
         let found = rest::consumers(&mut self.world);

@@ -76,6 +76,8 @@ pub enum Rule {
     NoEventLost,
     /// At rest, DNS names the healthy instances.
     DnsIsTrue,
+    /// At rest, DNS names the host that runs the duty.
+    LeaderIsKnown,
     /// At rest, `status` names the failed and the drained hosts.
     StatusIsTrue,
     /// At rest, `status` has a critical problem for each service without a healthy instance, and for no other.
@@ -88,7 +90,7 @@ pub enum Rule {
 
 impl Rule {
     /// The rules that apply only at times, which a campaign must therefore meet.
-    pub(super) const COUNTED: [Rule; 26] = [
+    pub(super) const COUNTED: [Rule; 27] = [
         Rule::OutInTime,
         Rule::StaysOut,
         Rule::ReadyTogether,
@@ -111,6 +113,7 @@ impl Rule {
         Rule::StreamsAddUp,
         Rule::NoEventLost,
         Rule::DnsIsTrue,
+        Rule::LeaderIsKnown,
         Rule::StatusIsTrue,
         Rule::OutagesAreCritical,
         Rule::StatusIsClean,

@@ -94,6 +94,15 @@ fn duty(world: &SiteWorld<'_>) -> Option<String> {
     is_wrong.then(|| format!("the duty runs on {leaders} hosts, and {} are in service", able().count()))
 }
 
+pub(in crate::agents) fn leaders(world: &SiteWorld<'_>) -> Option<String> {
+    let wanted: BTreeSet<IpAddr> =
+        world.hosts.iter().filter(|host| host.runs_duty()).map(|host| host.addr.ip()).collect();
+    let has_dns =
+        |host: &&SiteHost| (host.role.has_apis || host.role.has_listeners) && !host.role.speaks_serf;
+    let host = present(world).filter(has_dns).find(|host| host.answers.leaders != wanted)?;
+    Some(format!("DNS of {} has {:?} for the duty, expected {wanted:?}", name(host.id), host.answers.leaders))
+}
+
 pub(in crate::agents) fn streams(world: &SiteWorld<'_>) -> Option<String> {
     present(world).filter(|host| host.role.has_listeners).find_map(|host| {
         let wanted = Folded::of(&host.agent, host.answers.http.clone().unwrap_or_default());
@@ -124,7 +133,7 @@ pub(in crate::agents) fn dns(world: &mut SiteWorld<'_>) -> Option<String> {
     let mut questions =
         resolvers.into_iter().flat_map(|host| wanted.iter().map(move |question| (host, question)));
     questions.find_map(|(host, (service, wanted))| {
-        let found = world.look_up(host, service);
+        let found = world.look_up(host, &format!("{service}.service"));
         // An agent in Serf's dialect has no catalog.
         let is_blind = *service == APP && world.hosts[host.index()].role.speaks_serf;
         (found != *wanted && !is_blind)

@@ -46,6 +46,8 @@ pub(in crate::agents) struct Answers {
     pub(in crate::agents) dns: Option<BTreeSet<Instance>>,
     pub(in crate::agents) http: Option<States>,
     pub(in crate::agents) has_consul: bool,
+    /// The addresses that DNS gives for the duty.
+    pub(in crate::agents) leaders: BTreeSet<IpAddr>,
     /// The last time at which the HTTP API gave no list, and the last at which it gave one.
     pub(in crate::agents) refused_at: Instant,
     pub(in crate::agents) answered_at: Instant,
@@ -117,6 +119,11 @@ impl SiteWorld<'_> {
         }
         let has_apis = host.role.has_apis;
         let dns = self.resolve_all(id);
+        let is_cached = self.has(Fault::CachedLeader) && !self.hosts[id.index()].answers.leaders.is_empty();
+        if self.env.plan.has_duty && !is_cached {
+            self.hosts[id.index()].answers.leaders =
+                self.look_up(id, &format!("{}.duty", super::machine::DUTY));
+        }
         let answers = &mut self.hosts[id.index()].answers;
         (answers.version, answers.next_query) = (version, now + if is_due { DNS_INDEX_PAUSE } else { POLL });
         if !is_due && dns == answers.dns {
@@ -209,7 +216,7 @@ impl SiteWorld<'_> {
     fn resolve_all(&mut self, id: HostId) -> Option<BTreeSet<Instance>> {
         let mut all = BTreeSet::new();
         for service in self.services() {
-            all.extend(self.resolve(id, service, TYPE::SRV, |data| match data {
+            all.extend(self.resolve(id, &format!("{service}.service"), TYPE::SRV, |data| match data {
                 RData::SRV(record) => {
                     Some((host_named(&record.target.get_labels()[0].to_string()), record.port))
                 }
@@ -222,24 +229,24 @@ impl SiteWorld<'_> {
         Some(all)
     }
 
-    /// The addresses that the agent of a host gives for a service.
-    pub(in crate::agents) fn look_up(&mut self, id: HostId, service: &str) -> BTreeSet<IpAddr> {
+    /// The addresses that the agent of a host gives for a name below the domain.
+    pub(in crate::agents) fn look_up(&mut self, id: HostId, name: &str) -> BTreeSet<IpAddr> {
         let address = |data: &RData<'_>| match data {
             RData::A(record) => Some(IpAddr::V4(record.address.into())),
             _ => None,
         };
-        self.resolve(id, service, TYPE::A, address).into_iter().flatten().collect()
+        self.resolve(id, name, TYPE::A, address).into_iter().flatten().collect()
     }
 
     /// Returns `None` if the query fails or is held.
     fn resolve<T>(
         &mut self,
         id: HostId,
-        service: &str,
+        name: &str,
         kind: TYPE,
         read: fn(&RData<'_>) -> Option<T>,
     ) -> Option<Vec<T>> {
-        let name = format!("{service}.service.cluster.internal");
+        let name = format!("{name}.cluster.internal");
         let mut query = Packet::new_query(1);
         query.questions.push(Question::new(Name::new_unchecked(&name), kind.into(), CLASS::IN.into(), false));
         *query.opt_mut() = Some(OPT { opt_codes: Vec::new(), udp_packet_size: 8192, version: 0 });
