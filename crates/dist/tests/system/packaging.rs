@@ -85,6 +85,7 @@ fn archive_is_complete_and_reproducible() {
         "hold-address",
         "villein.logrotate",
         "examples/duties/address.json",
+        "examples/duties/gateway.json",
         "man/villein-agent.1",
         "completions/_villein",
         "docs/getting-started/install.md",

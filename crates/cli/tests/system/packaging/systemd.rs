@@ -339,6 +339,10 @@ fn unit_runs_while_its_host_holds_the_duty() {
     assert_eq!(host.run("/villein drain -off").status, Some(0));
     wait_for("it runs again", &|process| process != "0\n");
 
+    // A unit that is stopped cleanly has not failed, so only `leader_check` notices it.
+    assert_eq!(host.run("systemctl stop worker").status, Some(0));
+    wait_for("a stopped unit is started again", &|process| process != "0\n");
+
     // A restart of the agent does not disturb it.
     let (before, agent) = (process(), host.setting("MainPID"));
     assert_eq!(host.run("systemctl restart villein").status, Some(0), "{}", host.status());

@@ -134,10 +134,10 @@ fn stop_haproxy(site: &Site, reader: &mut Reader) {
     wait_for_client(site, 1, &["web1", "web2", "web3"]);
     expect_problem(site, reader, "warning", first);
 
-    reader.run_up_to("promtool");
+    reader.run("systemctl start haproxy", 0);
     wait_for_duty(site, second, &[first]);
-    wait_for_series(site, "sum(up) == 6 and count(up) == 6");
-    assert!(reader.run("promtool", 0).contains("=> 6 @"));
+    wait_for_series(site, r#"sum(up{job="villein"}) == 6 and count(up) == 6"#);
+    site.until("mon", &format!("villein why address | grep 'moved from {first} to {second}: its check'"));
     wait_for_series(site, r#"min(villein_members{status="alive"}) == 6"#);
 }
 
