@@ -148,6 +148,9 @@ impl Address {
             }
             self.exchange();
             self.check()?;
+            if let Some(warning) = self.holder.take_warning() {
+                warn(&format!("{HOLD_ADDRESS}: {warning}"));
+            }
             if conflicts != self.holder.conflicts() {
                 conflicts = self.holder.conflicts();
                 let _ = reports.send(conflicts.clone());

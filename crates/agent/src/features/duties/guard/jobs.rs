@@ -197,6 +197,7 @@ impl GuardState {
     /// Keeps the addresses and routes, starts the command once they are there, and gives up if they cannot be added.
     fn pass_addresses(&mut self, now: Nanos, out: &mut Vec<Action>) {
         self.addresses.poll(now, &mut self.requests);
+        self.messages.extend(self.addresses.take_warning());
         if self.phase == Phase::Placing && self.addresses.is_complete() {
             self.begin(now, out);
         }

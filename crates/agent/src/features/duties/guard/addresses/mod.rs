@@ -56,6 +56,9 @@ pub struct AddressHolder {
     announced: usize,
     /// The first refusal since the goal was last met, and its time.
     error: Option<(Nanos, String)>,
+    /// A failed announcement is logged once for each lease.
+    warning: Option<String>,
+    has_warned: bool,
     /// Other hosts that answer for an address: the MAC address, and when it is forgotten.
     conflicts: BTreeMap<IpAddr, ([u8; 6], Nanos)>,
 }
@@ -77,6 +80,8 @@ impl AddressHolder {
             announce_at: Nanos::MAX,
             announced: 0,
             error: None,
+            warning: None,
+            has_warned: false,
             conflicts: BTreeMap::new(),
             network,
             group,
@@ -104,6 +109,7 @@ impl AddressHolder {
         if self.is_dirty && self.goal != Goal::Remove {
             (self.goal, self.compare_at, self.retry_at, self.error) = (Goal::Remove, 0, 0, None);
             self.conflicts.clear();
+            self.has_warned = false;
         }
     }
 
@@ -139,6 +145,11 @@ impl AddressHolder {
     /// The change that the kernel keeps refusing.
     pub fn failure(&self, now: Nanos) -> Option<&str> {
         self.error.as_ref().filter(|(since, _)| now >= since + PATIENCE).map(|(_, why)| &**why)
+    }
+
+    /// A new message for the log.
+    pub fn take_warning(&mut self) -> Option<String> {
+        self.warning.take()
     }
 
     /// The addresses for which another host answers, with its MAC address.
@@ -189,8 +200,13 @@ impl AddressHolder {
             KernelRequest::RemoveAddress { prefix, .. } => format!("remove {prefix}"),
             KernelRequest::AddRoute { route, .. } => format!("add the route to {}", route.key.to),
             KernelRequest::RemoveRoute(key) => format!("remove the route to {}", key.to),
-            // These are repeated anyway, because packets get lost.
-            KernelRequest::Announce { .. } | KernelRequest::Probe { .. } => return,
+            // Neighbours find the address without an announcement too, only later.
+            KernelRequest::Announce { ip, .. } | KernelRequest::Probe { ip, .. } => {
+                if !std::mem::replace(&mut self.has_warned, true) {
+                    self.warning = Some(format!("Cannot announce {ip} to the neighbours: {why}"));
+                }
+                return;
+            }
         };
         self.error.get_or_insert_with(|| (now, format!("it cannot {what}: {why}")));
     }
