@@ -368,7 +368,7 @@ impl Guard {
             }
             // The thread of a probe ends by its own timeout.
             Action::KillCheck if std::mem::take(&mut self.probe.1) => {
-                self.pending.push_back(Input::Ended(Job::Check, KILLED))
+                self.pending.push_back(Input::Ended(Job::Check, KILLED));
             }
             Action::KillCheck => self.children.kill(Job::Check),
             Action::KillStop => self.children.kill(Job::Stop),

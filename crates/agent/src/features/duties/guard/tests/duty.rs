@@ -130,13 +130,13 @@ impl Host {
                 self.expires = self.now + Nanos::from(seconds) * SECOND;
             }
             KernelRequest::RemoveAddress { prefix, .. } => {
-                network.addresses.retain(|found| found.prefix != prefix)
+                network.addresses.retain(|found| found.prefix != prefix);
             }
             KernelRequest::AddRoute { .. } if self.refuses_routes => {
                 return Some(KernelEvent::Failed(request, "no".to_owned()));
             }
             KernelRequest::AddRoute { route, .. } => {
-                network.routes.push(KernelRoute { key: route.key, src: route.src, is_floating: true })
+                network.routes.push(KernelRoute { key: route.key, src: route.src, is_floating: true });
             }
             KernelRequest::RemoveRoute(_) => network.routes.retain(|found| !found.is_floating),
             KernelRequest::Announce { .. } | KernelRequest::Probe { .. } => {}
@@ -204,7 +204,7 @@ fn stalled_holder_resumes_only_under_a_valid_lease() {
     for (stall, resumes) in [(2400 * MILLISECOND, true), (2700 * MILLISECOND, false)] {
         let mut host = Host::new(settings());
         let renew = |host: &mut Host| {
-            host.give(held(7, host.now + 1800 * MILLISECOND, host.now + 2700 * MILLISECOND))
+            host.give(held(7, host.now + 1800 * MILLISECOND, host.now + 2700 * MILLISECOND));
         };
         renew(&mut host);
         host.now += stall;
