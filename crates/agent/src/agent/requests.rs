@@ -16,9 +16,7 @@ use villein_rpc::response::refusal;
 impl Agent {
     pub(super) fn on_request(&mut self, Request { id, may_change, body }: Request, out: &mut Outbox) {
         let today = self.clock.unix_seconds;
-        let drain = |off: bool, seconds: u64| {
-            (!off).then(|| Drain { until: (seconds > 0).then(|| today.saturating_add_unsigned(seconds)) })
-        };
+        let drain = |off, seconds| drain(today, off, seconds);
         match body {
             Body::Join(join) => {
                 let (purpose, texts) = (JoinPurpose::Rpc(id), &join.existing);
@@ -101,4 +99,9 @@ impl Agent {
         self.send(exec::Input::Disconnected(conn), out);
         self.send(duties::Input::Disconnected(conn), out);
     }
+}
+
+/// The drain that a request at the Unix time `now` asks for; `None` if it ends one.
+fn drain(now: i64, off: bool, seconds: u64) -> Option<Drain> {
+    (!off).then(|| Drain { until: (seconds > 0).then(|| now.saturating_add_unsigned(seconds)) })
 }

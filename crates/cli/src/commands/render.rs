@@ -81,6 +81,15 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
         }
         Ok(contents.bytes)
     };
+    deliver(args, make, out)
+}
+
+/// Prints the result, or writes its file. `make` gets the file's present contents.
+fn deliver(
+    args: &RenderArgs,
+    make: impl Fn(Option<&[u8]>) -> Result<Vec<u8>, String>,
+    out: &mut impl Write,
+) -> Outcome {
     let Some(path) = target(args) else {
         if args.check.is_some() || args.reload.is_some() {
             warn("-check and -reload are ignored when writing to standard output: add -out=FILE");
