@@ -53,10 +53,10 @@ pub(crate) const CATALOG_WRITE_DELAY: Duration = Duration::from_secs(1);
 /// Time in which the changes of one host's instances share an entry of the history.
 pub(crate) const HISTORY_MERGE: Duration = Duration::from_secs(5);
 
-/// Time for which the drain of an absent instance waits for its return. It covers a working day of maintenance.
+/// Time for which the drain of an absent instance or service waits for its return. It covers a working day of maintenance.
 pub(crate) const ABSENT_DRAIN: Duration = Duration::from_hours(24);
 
-/// Drains of absent instances: as many as a host can lose at once.
+/// Drains of absent instances, and separately of absent services: as many as a host can lose at once.
 pub(crate) const ABSENT_DRAINS: usize = 256;
 
 /// Seconds by which the announced end of a drain may be off. Two clocks that are read in whole seconds differ by less.

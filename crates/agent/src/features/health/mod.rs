@@ -319,7 +319,7 @@ impl Health {
             let why = match expiry {
                 Expiry::TimeOver => "its drain has expired",
                 Expiry::AbsentTooLong => "it has not returned",
-                Expiry::TooManyAbsent => "too many drained instances are absent",
+                Expiry::TooManyAbsent => "too many drained services or instances are absent",
             };
             let text = format!("{} is no longer drained: {why}", described(&target));
             cx.log(Level::Info, "agent", &escape::line(text.as_bytes()));

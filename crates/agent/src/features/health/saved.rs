@@ -71,7 +71,7 @@ pub(super) struct SavedDrain {
     pub(super) since: Option<i64>,
     /// Decides when the drain ends, if it has an end.
     pub(super) timer: Option<Timer>,
-    /// Runs while its instance is absent.
+    /// Runs while its instance is absent, or its service has no instance.
     pub(super) absence: Option<Timer>,
     pub(super) origin: Origin,
 }

@@ -1,7 +1,7 @@
 //! The drains of this host's services and instances.
 //!
-//! The drain of a service also covers instances that appear later, so that containers can be replaced during it. That of
-//! an instance waits for it while it is absent, within [`ABSENT_DRAIN`] and [`ABSENT_DRAINS`].
+//! The drain of a service also covers instances that appear later, so that containers can be replaced during it. A drain
+//! waits for a target that is absent, within [`ABSENT_DRAIN`] and [`ABSENT_DRAINS`].
 //!
 //! Invariant: otherwise a drain ends only by a request, by its timer, or because its target was deliberately removed: from
 //! the configuration, by a deregistration, or with its container.
@@ -158,6 +158,8 @@ impl Drains {
         rules: &(impl Iterator<Item = &'a ServiceRule> + Clone),
         complete: Option<Now>,
     ) {
+        let absence =
+            |saved: SavedDrain| saved.absence.or(complete.map(|now| Timer::after(ABSENT_DRAIN, now)));
         self.services.retain(|name, service| {
             let own: Vec<_> = rules.clone().filter(|rule| name.is(&rule.endpoint.service.name)).collect();
             service.is_lasting |= own.iter().any(|rule| rule.source != Source::File);
@@ -165,6 +167,7 @@ impl Drains {
                 service.spellings.clear();
             }
             service.spellings.extend(own.iter().map(|rule| rule.endpoint.service.name.clone()));
+            service.saved.absence = absence(service.saved).filter(|_| own.is_empty());
             service.is_lasting || !own.is_empty()
         });
         let follow = |(id, saved): (String, SavedDrain)| {
@@ -179,7 +182,6 @@ impl Drains {
                     SavedDrain { origin: origin(rule), absence: None, ..saved },
                 ));
             }
-            let absence = saved.absence.or(complete.map(|now| Timer::after(ABSENT_DRAIN, now)));
             let id = match saved.origin {
                 Origin::File => return None,
                 // It may have been renamed, so its drain waits under an ID that no instance can have.
@@ -188,7 +190,7 @@ impl Drains {
                 }
                 _ => id,
             };
-            Some((id, SavedDrain { absence, ..saved }))
+            Some((id, SavedDrain { absence: absence(saved), ..saved }))
         };
         let mut followed: Vec<_> =
             std::mem::take(&mut self.instances).into_iter().filter_map(follow).collect();
@@ -199,18 +201,9 @@ impl Drains {
 
     /// Runs all timers, and ends the drains that have expired. Returns their targets, and the time until the next one.
     pub(super) fn expire(&mut self, now: Now) -> (Vec<(String, Expiry)>, Option<Duration>) {
-        let (mut timers, mut absent) = (Vec::new(), Vec::new());
-        for (name, service) in &mut self.services {
-            timers.extend(service.saved.advance(now).map(|left| (left, name.to_string(), Expiry::TimeOver)));
-        }
-        for (id, saved) in &mut self.instances {
-            timers.extend(saved.advance(now).map(|left| (left, target_of(id), Expiry::TimeOver)));
-            absent.extend(saved.absence.as_mut().map(|timer| (timer.advance(now), target_of(id))));
-        }
-        absent.sort();
-        let excess = absent.drain(..absent.len().saturating_sub(ABSENT_DRAINS));
-        timers.extend(excess.map(|(_, target)| (Duration::ZERO, target, Expiry::TooManyAbsent)));
-        timers.extend(absent.into_iter().map(|(left, target)| (left, target, Expiry::AbsentTooLong)));
+        let services = self.services.iter_mut().map(|(name, service)| (name.to_string(), &mut service.saved));
+        let mut timers = advance(services, now);
+        timers.extend(advance(self.instances.iter_mut().map(|(id, saved)| (target_of(id), saved)), now));
         let mut expired = Vec::new();
         for (_, target, why) in timers.extract_if(.., |(left, ..)| left.is_zero()) {
             self.end(&target);
@@ -238,6 +231,23 @@ impl ServiceDrain {
     fn spelled(&self) -> impl Iterator<Item = (String, SavedDrain)> {
         self.spellings.iter().map(|name| (name.clone(), self.saved))
     }
+}
+
+/// Advances the timers of one kind of drains. Returns the time that each has left, with its target and its meaning.
+fn advance<'a>(
+    drains: impl Iterator<Item = (String, &'a mut SavedDrain)>,
+    now: Now,
+) -> Vec<(Duration, String, Expiry)> {
+    let (mut timers, mut absent) = (Vec::new(), Vec::new());
+    for (target, saved) in drains {
+        timers.extend(saved.advance(now).map(|left| (left, target.clone(), Expiry::TimeOver)));
+        absent.extend(saved.absence.as_mut().map(|timer| (timer.advance(now), target)));
+    }
+    absent.sort();
+    let excess = absent.drain(..absent.len().saturating_sub(ABSENT_DRAINS));
+    timers.extend(excess.map(|(_, target)| (Duration::ZERO, target, Expiry::TooManyAbsent)));
+    timers.extend(absent.into_iter().map(|(left, target)| (left, target, Expiry::AbsentTooLong)));
+    timers
 }
 
 fn target_of(id: &str) -> String {

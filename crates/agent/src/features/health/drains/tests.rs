@@ -142,17 +142,22 @@ fn configured_drain_ends_with_its_entry() {
 
 #[test]
 fn absent_drain_expires_in_time_despite_a_boot() {
-    for (rest, drained) in [(ABSENT_DRAIN / 3, "a"), (ABSENT_DRAIN / 2, "")] {
+    let (early, late) = (ABSENT_DRAIN / 3, ABSENT_DRAIN / 2);
+    for (target, rest, drained) in
+        [("@a", early, "a"), ("@a", late, ""), ("web", early, "a"), ("web", late, "")]
+    {
         let (mut host, rules) = (Host::new("{}"), [registered("web", "a")]);
         host.with(&rules);
-        host.drain("@a");
+        host.drain(target);
         host.pass(ABSENT_DRAIN);
         host.with(&[]);
         host.pass(ABSENT_DRAIN / 2);
         let mut host = host.rebooted("{}");
         host.with(&[]);
         host.pass(rest);
-        assert_eq!(host.with(&rules), drained);
+        assert_eq!(host.with(&rules), drained, "{target}");
+        host.pass(ABSENT_DRAIN);
+        assert_eq!(host.with(&rules), drained, "the return of {target} stops the timer");
     }
 }
 
@@ -162,10 +167,14 @@ fn absent_drains_over_the_limit_lose_the_oldest() {
     for id in (0..=ABSENT_DRAINS).rev() {
         test.advance(SECOND);
         drains.set(&format!("@{id}"), Drain::default(), Now::of(&test.cx()));
+        let service = format!("s{id}");
+        drains.set(&service, Drain::default(), Now::of(&test.cx()));
+        drains.follow(&[registered(&service, "a")].iter(), Some(Now::of(&test.cx())));
         drains.follow(&[].iter(), Some(Now::of(&test.cx())));
     }
-    assert_eq!(drains.expire(Now::of(&test.cx())).0, [(format!("@{ABSENT_DRAINS}"), Expiry::TooManyAbsent)]);
-    assert_eq!(drains.iter().count(), ABSENT_DRAINS);
+    let oldest = ["s", "@"].map(|prefix| (format!("{prefix}{ABSENT_DRAINS}"), Expiry::TooManyAbsent));
+    assert_eq!(drains.expire(Now::of(&test.cx())).0, oldest);
+    assert_eq!(drains.iter().count(), 2 * ABSENT_DRAINS);
 }
 
 #[test]
