@@ -49,6 +49,11 @@ impl Faults {
         self.0.insert(key, (now, fault));
     }
 
+    /// Whether the last write has failed, however long ago.
+    pub(crate) fn is_unwritten(&self, file: FailedFile) -> bool {
+        self.0.contains_key(&Key::Write(file))
+    }
+
     /// Forgets a failed write, because a later one has succeeded.
     pub(crate) fn on_written(&mut self, file: FailedFile) {
         self.0.remove(&Key::Write(file));

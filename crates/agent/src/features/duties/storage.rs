@@ -143,7 +143,9 @@ impl Storage {
                     format!("cannot save the lease duration, so this voter cannot grant ends_in: {why}")
                 }
             };
-            cx.log_sparingly("lease file errors", (Level::Err, "agent"), &text);
+            if !written.is_some_and(|file| cx.faults.is_unwritten(file)) {
+                cx.log_sparingly("lease file errors", (Level::Err, "agent"), &text);
+            }
             if let Some(file) = written {
                 cx.faults.record(Fault::WriteFailed(file, why.into_owned()), cx.clock.now);
             }
@@ -187,4 +189,23 @@ fn path(settings: &Settings, name: &str) -> Option<PathBuf> {
     path.push(".leases");
     path.push(name);
     Some(path.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cx::testing::{TestCx, config};
+
+    #[test]
+    fn failed_write_is_logged_once_until_one_succeeds() {
+        let (mut storage, mut test) = (Storage::default(), TestCx::new(config()));
+        let full = || Err("disk full");
+        for (result, lines) in [(full(), 1), (full(), 1), (Ok(None), 1), (full(), 2)] {
+            test.advance(Duration::from_hours(1));
+            let id = storage.begin(Task::Bound(1), &mut test.cx());
+            storage.on_file(id, &result, &mut test.cx());
+            assert_eq!(test.printed().matches("cannot save fencing tokens").count(), lines);
+            assert_eq!(test.cx().faults.is_unwritten(FailedFile::FencingTokens), result.is_err());
+        }
+    }
 }
