@@ -11,10 +11,10 @@ use crate::io::{Contents, FileContents, FileId, FileOp};
 use crate::limits::WRITABLE_RETRY;
 use crate::text::escape;
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use xxhash_rust::xxh64::xxh64;
 
 /// A file in which the agent stores state for its next run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -287,9 +287,7 @@ impl Change {
 
 /// Stands in for contents that are on the disk, because a copy of the catalog would take megabytes.
 fn hash(contents: Option<&[u8]>) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    contents.hash(&mut hasher);
-    hasher.finish()
+    contents.map_or(0, |bytes| xxh64(bytes, 0))
 }
 
 #[cfg(test)]
@@ -352,6 +350,16 @@ mod tests {
         assert_eq!(finish(&Ok(Some(FileContents("a".into()))), &mut test), Outcome::Read(Some(b"a")));
         FILE.write("a".into(), &mut test.cx());
         assert_eq!(operations(&test), ["Read"]);
+    }
+
+    #[test]
+    fn empty_file_differs_from_a_missing_one() {
+        let mut test = with_snapshot();
+        FILE.open(true, &mut test.cx());
+        finish(OK, &mut test);
+        assert!(!FILE.exists(&test.cx()));
+        FILE.write(Vec::new(), &mut test.cx());
+        assert!(FILE.exists(&test.cx()));
     }
 
     #[test]
