@@ -65,7 +65,7 @@ impl Agent {
             let member = cx.node.members().find(|member| member.name == *name);
             let Some(member) = member else { return };
             let why = match (cx.stale, cx.node.absence(name)) {
-                (Some(stale), _) => format!("but {stale}"),
+                (Some(stale), _) => format!("the cause is unknown, because {stale}"),
                 (None, Some(absence)) => format!("it {}", absence::describe(absence).1),
                 (None, None) => self.ops.journal.describe(
                     name,

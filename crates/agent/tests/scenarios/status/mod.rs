@@ -86,6 +86,12 @@ fn a_partitioned_agent_blames_no_member() {
 }
 
 #[test]
+fn partitioned_agent_logs_that_it_cannot_explain_failures() {
+    let log = states::plain(60, |all| all.hosts[0].side = 1).log_since(0, 0);
+    assert!(log.contains(" has failed: the cause is unknown, because this agent appears to be"), "{log}");
+}
+
+#[test]
 fn targets_keep_their_labels_in_a_drain_and_hide_none_that_alerts_need() {
     let mut cluster =
         cluster(|_, config| drop(config.node.tags.insert("status".into(), "production".into())));
