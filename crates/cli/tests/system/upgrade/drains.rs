@@ -4,7 +4,8 @@ use super::catalog::downgrade;
 use crate::harness::released;
 use crate::support::host::{Host, succeeds, villein};
 use crate::support::{Runtime, run, wait_until};
-use serde_json::json;
+use serde_json::{Map, Value, json};
+use std::fs;
 use std::process::Command;
 
 /// A host with a drain of each kind, on which only `mail` is in service.
@@ -24,6 +25,11 @@ fn drained_host(ip: &str) -> Host {
 fn drains_dropped_by_0_3_return_with_the_upgrade() {
     let Some(program) = released("VILLEIN_RELEASED_0_3") else { return };
     let mut host = drained_host("127.55.42.1");
+    // Release 0.3 rejects the keys that it does not know.
+    let mut settings: Map<String, Value> =
+        serde_json::from_str(&host.dir.read("etc/0.json")).expect("it is JSON");
+    settings.remove("http_register_token");
+    fs::write(host.dir.path("etc/0.json"), json!(settings).to_string()).expect("the directory is writable");
     downgrade(&mut host, &program);
     let members = || succeeds(&host, "members");
     wait_until("it keeps the drain of the service", || members().contains("-web:3"), members);
