@@ -94,3 +94,13 @@ fn exactly_the_unsafe_lease_times_get_a_warning() {
         assert!(remedies(&format!(r#"{{"duties": [{{{harmless}}}]}}"#), ms(1000)).is_empty(), "{harmless}");
     }
 }
+
+#[test]
+fn several_holders_in_one_duty_get_a_warning() {
+    let warnings = |run: &str| remedies(&format!(r#"{{"duties": [{{"run": "{run}"}}]}}"#), ms(5000));
+    assert_eq!(
+        warnings("hold-address 10.0.0.1 a & hold-address 10.0.1.1 b & wait"),
+        ["list them in 'addresses' instead"]
+    );
+    assert!(warnings("hold-address -check 10.0.0.1 a && hold-address 10.0.0.1 a").is_empty());
+}

@@ -1,4 +1,4 @@
-//! Lints the lease time of duties that run the packaged `hold-address`.
+//! Lints duties that run the packaged `hold-address`.
 //!
 //! Only the kernel can remove a floating address from a frozen host, and it must do so before a successor starts
 //! (`leases.md 5`). A command that runs the script through another script is not recognised.
@@ -13,19 +13,25 @@ use villein_core::time::Duration;
 const LIFETIME: Duration = Duration::from_secs(2);
 const SHORT_LIFETIME: Duration = Duration::from_secs(1);
 
-/// Returns the key and the warning for each duty whose address can outlast its lease.
+/// Returns the key and the warning for each duty whose address can outlast its lease, or get lost unnoticed.
 pub(super) fn lint(file: &RawConfig) -> impl Iterator<Item = (String, Flaw)> {
     file.duties.iter().enumerate().filter_map(|(at, duty)| {
-        // The default is long enough.
-        let lease_time = non_negative(file.lease_time_ns)?;
-        Some((format!("duties[{at}].run"), of_duty(duty, lease_time)?))
+        Some((format!("duties[{at}].run"), of_duty(duty, non_negative(file.lease_time_ns))?))
     })
 }
 
-fn of_duty(duty: &RawDuty, lease_time: Duration) -> Option<Flaw> {
+fn of_duty(duty: &RawDuty, lease_time: Option<Duration>) -> Option<Flaw> {
     let command = duty.run.as_ref()?.to_string();
     let mut words = command.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
-    words.find(|word| word.rsplit('/').next() == Some("hold-address"))?;
+    let is_script = |word: &&str| word.rsplit('/').next() == Some("hold-address");
+    words.find(is_script)?;
+    if words.skip_while(|word| !word.ends_with('&') || word.ends_with("&&")).any(|word| is_script(&word)) {
+        let reason =
+            "holds several addresses in separate processes, so the duty does not fail over if one is lost";
+        return Some(Flaw::new(reason, "list them in 'addresses' instead"));
+    }
+    // The default is long enough.
+    let lease_time = lease_time?;
     let is_short = command.split_whitespace().any(|word| word == "-short");
     // The last renewal may be three tenths of the lease time old. The voters' extra tenth is for clock drift.
     let earliest_successor = lease_time * 7 / 10 + non_negative(duty.ends_in_ns).unwrap_or_default();

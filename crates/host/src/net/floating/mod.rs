@@ -86,13 +86,8 @@ impl Kernel {
         if self.changes.any(|message| self.known.is_outdated_by(message, &self.route_keys)) || self.is_stale {
             self.perform(KernelRequest::Read, events);
         }
-        let is_foreign = |mac: Mac| self.known.links.iter().all(|link| link.mac != Some(mac));
-        events.extend(
-            claims
-                .into_iter()
-                .filter(|claim| is_foreign(claim.1))
-                .map(|(ip, mac)| KernelEvent::Claimed(ip, mac)),
-        );
+        let foreign = claims.into_iter().filter(|(ip, mac)| self.known.is_second_owner(*ip, *mac));
+        events.extend(foreign.map(|(ip, mac)| KernelEvent::Claimed(ip, mac)));
     }
 
     /// Call [`Kernel::receive`] when one of these is readable or has an error. A request can add descriptors.
@@ -228,6 +223,12 @@ impl Known {
             }
             _ => false,
         }
+    }
+
+    /// Any link of this host may answer for its addresses. That is a conflict only if two of them have the floating address.
+    fn is_second_owner(&self, ip: IpAddr, mac: Mac) -> bool {
+        let copies = self.addresses.iter().filter(|record| record.address.prefix.ip == ip);
+        self.links.iter().all(|link| link.mac != Some(mac)) || copies.count() > 1
     }
 
     /// The usable addresses of a link that do not float.
