@@ -71,9 +71,9 @@ impl Duties {
     }
 
     fn end_reason(&self, client: &Client, candidacy: &Candidacy, cx: &Cx<'_>) -> Reason {
+        let fingerprint = self.guards.fingerprint(client.request.conn, candidacy.fingerprint);
         let mut rules = cx.settings.dynamic.duties.iter();
-        let is_configured =
-            rules.any(|rule| rule.name == client.name && rule.fingerprint == candidacy.fingerprint);
+        let is_configured = rules.any(|rule| rule.name == client.name && rule.matches(fingerprint));
         match (self.guards.release_reason(client.request.conn), &candidacy.stopped, &candidacy.out_of_service)
         {
             // The guard notices this too, but only as a late renewal.
