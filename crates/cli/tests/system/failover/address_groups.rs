@@ -82,7 +82,7 @@ fn host_without_link_is_neither_leader_nor_standby() {
     let Some(site) = Gateways::with_duty("links", &gateway()) else { return };
     site.ip(NEIGHBOUR, &format!("link set {FIRST} down"));
     expect_histories(&site, "+1 -1 +2");
-    site.wait_for_output(NEIGHBOUR, "duties", "eth1 is down");
+    site.wait_for_output(NEIGHBOUR, "status", "eth1 is down");
     site.ip(SECOND, "link delete eth1");
     expect_histories(&site, "+1 -1 +2 -2");
     site.wait_for_output(NEIGHBOUR, "duties", "eth1 does not exist");
