@@ -13,7 +13,7 @@ const CLUSTER: &str = include_str!("../../dist/examples/tutorial/cluster.json");
 /// Number of hosts that share an address.
 pub(crate) const HOSTS: usize = 3;
 
-/// The health check, with the tutorial's interval and number of failures, and a duty's default timeout.
+/// An HTTP health check, with the tutorial's interval and number of failures, and a duty's default timeout.
 const HEALTH: &str = "http://127.0.0.1:8404/health";
 const EVERY_SECONDS: u32 = 1;
 const FAILURES: u32 = 2;

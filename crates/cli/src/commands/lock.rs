@@ -84,7 +84,6 @@ fn lead(words: &[OsString], order: GuardSpec) -> io::Result<WaitStatus> {
     let mut guard = Command::new("/proc/self/exe");
     guard.arg0(crate::args::PROGRAM).arg(GUARD).args(words);
     guard.env(ORDER, GuardSpec { front: Some(lifeline.as_raw_fd()), ..order }.encode());
-    villein_host::internal::os::priority::pass_on(&mut guard);
     let guard = Pid::from_raw(guard.spawn()?.id().cast_signed());
     drop(lifeline);
     let ended = attend(guard, &signals, pipe);

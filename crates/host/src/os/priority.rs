@@ -50,7 +50,7 @@ fn has_capability() -> bool {
 }
 
 /// Lets a guard start at the raised level, and tells it the level for its commands.
-pub fn pass_on(guard: &mut Command) {
+pub(crate) fn pass_on(guard: &mut Command) {
     guard.envs(ORIGINAL.get().map(|level| (VARIABLE, level.to_string())));
 }
 
