@@ -227,7 +227,6 @@ fn permanent_addresses_survive_removal_and_expiry() {
         sh(
             "ip addr flush dev eth0; for dev in all eth0; do echo 0 >/proc/sys/net/ipv4/conf/$dev/promote_secondaries; done",
         );
-        lab.state();
         lab.hold(10);
         sh("ip addr add 10.60.0.11/24 dev eth0; ip addr add fd00::11/64 dev eth0 nodad");
         lab.hold(1);
@@ -280,9 +279,15 @@ fn changes_are_reported_but_renewals_are_not() {
     });
 
     lab.hosts.shell("host", "ip link set port0 down");
-    lab.wait_for_state("no carrier", |state| {
-        state.links.iter().any(|link| link.name == "eth0" && !link.is_up)
-    });
+    lab.hold(10);
+    assert!(lab.is_readable());
+    let is_down = |state: &NetworkState| state.links.iter().any(|link| link.name == "eth0" && !link.is_up);
+    assert!(
+        matches!(&lab.receive()[..], [KernelEvent::State(state)] if is_down(state)),
+        "a renewal checks the carrier"
+    );
+    lab.hosts.shell("host", "ip link set port0 up");
+    lab.wait_for_state("the carrier is back", |state| !is_down(state));
     sh("ip link del eth0");
     lab.wait_for_state("no link", |state| state.links.iter().all(|link| link.name != "eth0"));
     lab.release();

@@ -32,7 +32,7 @@ pub struct Kernel {
     route_keys: BTreeSet<RouteKey>,
     missing_capability: Option<&'static str>,
     known: Known,
-    /// Whether the last reading has failed.
+    /// Whether the last reading has failed or is outdated.
     is_stale: bool,
 }
 
@@ -125,10 +125,10 @@ impl Kernel {
     }
 
     fn set_address(&mut self, link: u32, address: &Address, seconds: u32) -> Result<(), Error> {
-        let prefix = address.prefix;
-        if !self.known.links.iter().any(|known| known.link.index == link && known.promotes_secondaries) {
-            self.protect_secondaries(link, prefix)?;
-        }
+        let (prefix, record) = (address.prefix, self.netlink.link(link)?);
+        // The kernel delays the notification of a lost carrier by up to a second. That of this renewal wakes the guard.
+        self.is_stale |= !self.known.links.contains(&record);
+        self.protect_secondaries(&record, prefix)?;
         self.netlink.execute(&requests::set_address(link, address, seconds))?;
         let needs_route = prefix.ip.is_ipv6() && prefix.length < 128 && address.has_prefix_route;
         if needs_route && !self.known.has_subnet(link, prefix) {
@@ -142,17 +142,17 @@ impl Kernel {
 
     fn remove_address(&mut self, link: u32, prefix: Prefix) -> Result<(), Error> {
         self.neighbours.unwatch(link, prefix.ip);
-        // The setting may have been reset, which causes no notification. The address must go even if this fails.
-        let _ = self.protect_secondaries(link, prefix);
+        // The address must go even if this fails.
+        let _ = self.netlink.link(link).and_then(|record| self.protect_secondaries(&record, prefix));
         let removed = self.netlink.execute(&requests::remove_address(link, prefix));
         tolerate(removed, &[Errno::EADDRNOTAVAIL, Errno::ENODEV, Errno::ENXIO])
     }
 
     /// By default, the oldest IPv4 address of a subnet takes all others with it. A floating address becomes the oldest when
     /// a network manager adds the permanent one again.
-    fn protect_secondaries(&mut self, link: u32, prefix: Prefix) -> Result<(), Error> {
-        if prefix.ip.is_ipv4() && prefix.length < 32 && !self.netlink.link(link)?.promotes_secondaries {
-            self.netlink.execute(&requests::promote_secondaries(link))?;
+    fn protect_secondaries(&mut self, record: &LinkRecord, prefix: Prefix) -> Result<(), Error> {
+        if prefix.ip.is_ipv4() && prefix.length < 32 && !record.promotes_secondaries {
+            self.netlink.execute(&requests::promote_secondaries(record.link.index))?;
         }
         Ok(())
     }
