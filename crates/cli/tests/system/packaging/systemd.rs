@@ -1,6 +1,7 @@
 //! The package's unit under a real systemd, on one [booted](crate::harness::booted) host.
 
-use crate::harness::booted::{Host, docker_output, packaged};
+use crate::harness::booted::{Host, can_boot, docker_output, packaged};
+use crate::harness::has_programs;
 use crate::support::wait_until;
 
 /// Runs a script that must exit with this status, and returns its output.
@@ -311,6 +312,28 @@ fn shutdown_drains_before_services_stop() {
     let file = host.dir.path("at-the-end");
     docker_output(&["cp", &format!("{}:/at-the-end", host.name), &file.display().to_string()]);
     assert_eq!(host.dir.read("at-the-end"), "", "the balancer has no host left");
+}
+
+#[test]
+fn hardened_unit_with_capabilities_holds_the_gateway_example() {
+    if !has_programs(&["ip"]) || !can_boot() {
+        return;
+    }
+    let host = Host::new("gateway", "basic.target", &["--network=none", "--cap-add=NET_ADMIN"], &[]);
+    host.switch_on();
+    expect(&host, 0, "ip link add eth0 up type veth peer name eth1 && ip link set eth1 up");
+    host.configure(r#"{"node_name": "one", "bind": "127.0.0.1", "lease_voters": ["one"]}"#);
+    host.put("/etc/villein/gateway.json", &packaged("examples/duties/gateway.json"));
+    harden(&host, "");
+    expect(&host, 0, "systemctl start villein");
+    let status = || host.run("/villein status").stdout;
+    wait_until("the capability is named", || status().contains("CAP_NET_ADMIN"), status);
+
+    expect(&host, 0, "sed -i '/^#[A-Z]/s/#//' /etc/systemd/system/villein.service.d/hardening.conf");
+    expect(&host, 0, "systemctl daemon-reload && systemctl restart villein");
+    let has_route = || host.run("ip route").stdout.contains("default via 203.0.113.1");
+    wait_until("the route is added", has_route, || host.status());
+    expect(&host, 0, "ip address show eth1 | grep 10.0.0.1/24");
 }
 
 /// Uses the package's examples.
