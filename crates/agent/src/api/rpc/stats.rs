@@ -77,6 +77,7 @@ pub(crate) fn of_agent(with_commands: bool, view: View<'_>, cx: &Cx<'_>) -> Stat
     // A client that finds no such section need not ask for `instances`, which older agents would hang up on.
     if cx.lists.total().instances > 0
         || cx.settings.dynamic.docker.is_some()
+        || cx.leaders.live(cx.node).next().is_some()
         || !cx.knows_instances && cx.stale.is_none()
     {
         stats.insert("catalog".into(), catalog(view, cx));

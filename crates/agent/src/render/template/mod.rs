@@ -101,6 +101,7 @@ fn suggest(expression: &str) -> Option<&'static str> {
         ("hostvars" | "ansible_play_hosts" | "play_hosts", _) => "members, each with name, addr and tags",
         ("inventory_hostname" | "ansible_hostname" | "ansible_fqdn", _) => "self.name",
         ("ansible_host" | "ansible_default_ipv4", _) => "self.addr",
+        ("leaders", Some(_)) => return None,
         ("duties" | "duty", _) => "leaders",
         ("hosts" | "nodes", None) => "members",
         (name, None) => nearest(name, &VARIABLES).filter(|meant| *meant != name)?,
