@@ -141,7 +141,11 @@ impl AddressGroup {
     /// The time by which a short lease must be longer, because lifetimes are whole seconds (`leases.md 5`).
     pub fn least_ends_in(&self, lease_time: Duration) -> Duration {
         let shortfall = Duration::from_secs(3).saturating_sub(lease_time);
-        if self.addresses.is_empty() { Duration::ZERO } else { shortfall * 6 / 10 }
+        if self.addresses.is_empty() {
+            Duration::ZERO
+        } else {
+            Duration::from_millis(shortfall.as_millis() as u64 * 9 / 10)
+        }
     }
 
     /// Whether there is nothing to hold.

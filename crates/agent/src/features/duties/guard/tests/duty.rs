@@ -37,16 +37,14 @@ fn route() -> Route {
     "default via 10.0.0.254 src 10.0.0.100".parse().expect("it is valid")
 }
 
+fn group() -> AddressGroup {
+    let addresses = ["10.0.0.100/24", "fd00::1/64 dev eth1"].map(|text| text.parse().expect("it is valid"));
+    AddressGroup { addresses: addresses.into(), routes: vec![route()] }
+}
+
 impl Host {
     fn new(settings: GuardSettings) -> Host {
-        let addresses =
-            ["10.0.0.100/24", "fd00::1/64 dev eth1"].map(|text| text.parse().expect("it is valid")).into();
-        let duty = DutySpec {
-            work: 1,
-            has_no_command: true,
-            group: AddressGroup { addresses, routes: vec![route()] },
-            settings,
-        };
+        let duty = DutySpec { work: 1, has_no_command: true, group: group(), settings };
         let links = [0, 1].map(|index| Link { index, name: format!("eth{index}"), is_up: true }).into();
         let mut host = Host {
             guard: GuardMachine::new(
@@ -185,12 +183,14 @@ impl Host {
 #[test]
 fn lifetime_for_any_lease_time_ends_in_time_and_leaves_slack() {
     for tenth in (10..200).map(|tenths| tenths * SECOND / 100) {
-        let ends_in = (3 * SECOND).saturating_sub(10 * tenth) * 6 / 10;
+        let ends_in = group().least_ends_in(std::time::Duration::from_nanos(10 * tenth)).as_nanos() as Nanos;
         let mut host = Host::new(GuardSettings::default());
         for _ in 0..3 {
-            let until = host.now + 9 * tenth + ends_in;
-            host.give(held(7, host.now + 6 * tenth, until));
-            for _ in 0..30 {
+            let (stop, until) = (host.now + 6 * tenth, host.now + 9 * tenth + ends_in);
+            // The voters' answers take a moment.
+            host.pass(tenth / 10);
+            host.give(held(7, stop, until));
+            for _ in 1..30 {
                 host.pass(tenth / 10);
                 assert!(host.expires + 1100 * MILLISECOND <= until, "{tenth}");
                 assert!(host.expires >= host.now + 640 * MILLISECOND, "{tenth}: {}", host.expires - host.now);
