@@ -14,7 +14,7 @@ use nix::sys::signal::{self, Signal as Number};
 use nix::unistd::Pid;
 use std::io::Write;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{env, fs, process, thread};
 use villein_agent::internal::config::entry::handler::Handler;
@@ -153,20 +153,19 @@ fn end_in_the_middle(run: Run, signal: Signal, status: u8) {
         thread::spawn(move || client.join(Join { existing, replay: false }))
     });
     agent.screen.wait_for_times("joining: ", 2);
-    let flooding = AtomicBool::new(true);
     let (ended, text) = thread::scope(|scope| {
-        let (to, flooding) = (agent.gossip, &flooding);
+        // The flood also stops if the test fails.
+        let (to, flooding) = (agent.gossip, Arc::new(()));
+        let is_flooding = Arc::downgrade(&flooding);
         scope.spawn(move || {
             let source = udp();
-            while flooding.load(Ordering::Relaxed) {
+            while is_flooding.strong_count() > 0 {
                 // At the end the agent's socket is closed.
                 let _ = source.send_to(&ping(1), to);
             }
         });
         agent.signal(signal);
-        let end = agent.end();
-        flooding.store(false, Ordering::Relaxed);
-        end
+        agent.end()
     });
     assert_eq!(ended, status, "{text}");
     for join in joins {
