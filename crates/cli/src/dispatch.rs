@@ -469,6 +469,6 @@ mod tests {
         assert!(listed.contains("\n    reachability    Test"), "{listed}");
         assert!(listed.lines().all(|line| line.chars().count() <= 80), "{listed}");
         assert!(listed.contains("\n    version         Print the version\n"), "{listed}");
-        assert!(listed.ends_with("marked as failed\n\n"), "{listed}");
+        assert!(listed.ends_with("a duty moved\n\n"), "{listed}");
     }
 }
