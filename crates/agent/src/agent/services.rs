@@ -37,7 +37,7 @@ impl Agent {
         if let Some(own) = member.as_mut().filter(|_| self.is_restarting && **name == *self.node.name()) {
             own.status = Status::Alive;
         }
-        let now = member.map(|member| Arc::new(Provider::new(member, self.catalog.lists().get(name))));
+        let now = member.map(|member| Arc::new(self.provider(member)));
         let before = self
             .services
             .replace(name, now.as_ref())
@@ -47,6 +47,25 @@ impl Agent {
             self.send(files::Input::BadNews, out);
         }
         self.ops.on_change(&change, self.clock);
+    }
+
+    /// The new state of a host. One that has a list returns to service only when it has confirmed that list.
+    fn provider(&mut self, member: Member) -> Provider {
+        let is_in_service = |member: &Member| Health::of_host(member.status, &member.tags).gets_traffic();
+        let returning = self.services.provider(&member.name).filter(|known| {
+            matches!(known.health, Health::Drained | Health::Out)
+                && known.list().is_some()
+                && is_in_service(&member)
+        });
+        if returning.is_some_and(|known| !is_in_service(&known.member)) {
+            self.catalog.reconfirm(self.clock.now, &member.name);
+        }
+        let lists = self.catalog.lists();
+        let (list, waiting) =
+            (lists.get(&member.name), returning.filter(|_| lists.is_unconfirmed(&member.name)));
+        let mut provider = Provider::new(member, list);
+        provider.health = waiting.map_or(provider.health, |known| known.health);
+        provider
     }
 
     /// Sends listeners the next `service-change` events.

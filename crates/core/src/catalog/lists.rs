@@ -59,6 +59,11 @@ impl Lists {
             .map_or(0, |entry| if entry.substitute.is_some() { 1 } else { entry.stamp.version })
     }
 
+    /// Whether a host has healthy instances that it has yet to confirm.
+    pub fn is_unconfirmed(&self, owner: &[u8]) -> bool {
+        self.entries.get(owner).is_some_and(|entry| entry.substitute.is_some())
+    }
+
     /// The lists that have instances, sorted by owner.
     pub fn iter(&self) -> impl Iterator<Item = (&Text, &Arc<List>)> {
         let all = self.entries.iter().filter_map(|(owner, entry)| Some((owner, entry.shown()?)));
@@ -96,6 +101,11 @@ impl Lists {
         for owner in &changed {
             self.set(owner, self.entries.get(owner).cloned());
         }
+    }
+
+    pub(super) fn withhold_too(&mut self, owner: &Text) {
+        self.withheld.insert(owner.clone());
+        self.set(owner, self.entries.get(owner).cloned());
     }
 
     pub(super) fn release(&mut self, owner: &Text) {

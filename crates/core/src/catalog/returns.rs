@@ -1,4 +1,4 @@
-//! Members that return after a failure or a leave (catalog.md 6).
+//! Members that return after a failure, a leave or a time out of service (catalog.md 6).
 //!
 //! Such a host may have booted, and then the instances of its last list are dead. A higher stamp proves nothing, because it
 //! may be a late change of the previous boot. Invariant: from its return, a member's list is withheld until the member
@@ -34,7 +34,23 @@ struct Inquiry {
     is_unanswered: bool,
 }
 
+impl Inquiry {
+    fn new(now: Instant) -> Inquiry {
+        Inquiry { due: now, pause: CATALOG_PAUSE, give_up: now + CATALOG_CONFIRM, is_unanswered: false }
+    }
+}
+
 impl Catalog {
+    /// Withholds the list of a member whose tags put it back in service. Tags can overtake the list that says which of its
+    /// instances have ended meanwhile.
+    pub fn reconfirm(&mut self, now: Instant, owner: &Text) {
+        if *owner != self.own && self.peers.is_live(owner) {
+            self.lists.withhold_too(owner);
+            self.returns.inquiries.insert(owner.clone(), Inquiry::new(now));
+            self.returns.due = Some(now);
+        }
+    }
+
     /// The members that have failed, and whose instances are still known. If one returns, the catalog must get
     /// [`Input::Members`](super::Input::Members) before anyone reads its lists.
     pub fn failed_owners(&self) -> impl Iterator<Item = &Text> {
@@ -51,9 +67,8 @@ impl Catalog {
             } else if before.gone.contains(name) || self.lists.is_withheld(name) {
                 withheld.insert(name.clone());
                 if *role == Role::Live {
-                    let (due, give_up) = (self.now, self.now + CATALOG_CONFIRM);
-                    let new = Inquiry { due, pause: CATALOG_PAUSE, give_up, is_unanswered: false };
-                    self.returns.inquiries.insert(name.clone(), before.inquiries.remove(name).unwrap_or(new));
+                    let inquiry = before.inquiries.remove(name).unwrap_or(Inquiry::new(self.now));
+                    self.returns.inquiries.insert(name.clone(), inquiry);
                     self.returns.to_fetch.extend(before.to_fetch.take(name));
                     self.returns.due = Some(self.now);
                 }

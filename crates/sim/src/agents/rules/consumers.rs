@@ -38,11 +38,6 @@ impl Oracle {
             memory
                 .dropped
                 .retain(|instance, at| *at > host.history.forgot_at && !excluded[instance].is_empty());
-            // A blank disk ends the drain of a host at once, and its old list only when the sources have been read.
-            memory.dropped.retain(|(owner, _), _| {
-                let owner = &world.hosts[owner.index()];
-                !owner.history.has_blank_disk || world.now > owner.reveals_loss_at(host) + SLACK
-            });
             let lists = host.consumers();
             if world.working(host.id).is_some() {
                 self.readiness(host, &lists, &memory, world.now)?;
