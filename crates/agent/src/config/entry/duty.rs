@@ -278,3 +278,51 @@ fn validate_entry(spec: &RawDuty) -> Result<(), Diagnostic> {
         () => return group(spec).and(checks(spec)).map(drop),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::decoder::decode;
+
+    fn file(keys: &str) -> RawConfig {
+        let text = format!(r#"{{"lease_voters": ["a"], "duties": [{{"name": "gateway", {keys}}}]}}"#);
+        decode(text.as_bytes()).expect("the types are right").file
+    }
+
+    #[test]
+    fn invalid_duty_names_its_key() {
+        let many = format!(r#""addresses": [{}]"#, [r#""10.0.0.1""#; DUTY_ADDRESSES + 1].join(","));
+        for (keys, expected) in [
+            (r#""routes": ["default via 10.0.0.1"]"#, "valid"),
+            (r#""run": "x", "check": "https://x/""#, "valid"),
+            (r#""addresses": ["10.0.0.1"], "check": "https://x/""#, "check' does not support https"),
+            (r#""addresses": ["10.0.0.1", "eth0"]"#, "addresses[1]' has 'eth0' in place of an IP address"),
+            (
+                r#""addresses": ["10.0.0.1"]}, {"name": "b", "addresses": ["10.0.0.1/24"]"#,
+                "duties[1].addresses[0]' duplicates",
+            ),
+            (r#""routes": ["default dev a", "default dev b"]"#, "routes[1]' duplicates"),
+            (r#""addresses": ["10.0.0.1"], "at_most": 2"#, "at_most' would put"),
+            (r#""run": "x", "leader_check": "tcp://localhost""#, "leader_check' has no port"),
+            (r#""run": "x", "check": "true", "every": "1ms""#, "every' must be at least"),
+            (r#""run": "x", "check": "true", "statuses": "401""#, "statuses' needs an HTTP check"),
+            (&many, "split the duty"),
+        ] {
+            let found = validate_merged(&file(keys)).err().unwrap_or("valid".to_owned());
+            assert!(
+                if expected == "valid" { found == expected } else { found.contains(expected) },
+                "{keys}: {found}"
+            );
+        }
+    }
+
+    #[test]
+    fn edit_changes_the_work_only_for_commands_and_addresses() {
+        let scope = LeaseScope { node_name: &"a".into(), time: Duration::from_secs(5), voters: &[] };
+        let work = |more: &str| rules(&file(&format!(r#""run": "x"{more}"#)).duties, scope)[0].work;
+        assert_eq!(work(r#", "priority": 3, "check": "y", "grace": "1s", "ends_in": "9s""#), work(""));
+        for more in [r#", "stop": "y""#, r#", "addresses": ["10.0.0.1"]"#, r#", "at_most": 2"#] {
+            assert_ne!(work(more), work(""), "{more}");
+        }
+    }
+}
