@@ -38,8 +38,8 @@ enum Command {
     /// `villein register` or `deregister`.
     Register,
     Status,
-    /// `villein status`, while the state file at this path cannot be written.
-    FileStatus(String),
+    /// `villein status`, while the state file at this path cannot be written. That lasts at least until this time.
+    FileStatus(String, Instant),
     Tags,
 }
 
@@ -182,7 +182,8 @@ impl SiteWorld<'_> {
     pub(super) fn ask_about_denied_write(&mut self, id: HostId) {
         let (now, host) = (self.now, &mut self.hosts[id.index()]);
         if let Some((path, _)) = host.run.denied.take_if(|(_, at)| now.since(*at) > Duration::from_secs(6)) {
-            self.run_command(id, Command::FileStatus(path), &Request::Status(StatusOf::default()));
+            let until = host.unwritable.1;
+            self.run_command(id, Command::FileStatus(path, until), &Request::Status(StatusOf::default()));
         }
     }
 
@@ -273,7 +274,7 @@ impl SiteWorld<'_> {
                 status.faults.retain(|_| self.env.plan.planted != Some(Fault::SilentStatus));
                 self.hosts[host.index()].status = Some(status);
             }
-            Command::FileStatus(path) if self.now < self.hosts[host.index()].unwritable.1 => {
+            Command::FileStatus(path, until) if self.now < *until => {
                 let subject = if path.contains(".leases") { "the voter's" } else { &**path };
                 let is_named = decode::<Status>(body)
                     .faults
@@ -283,7 +284,7 @@ impl SiteWorld<'_> {
                 self.env.truth.unwritable_files.push((*host, path.clone(), is_named));
             }
             Command::Register => self.env.truth.instances.on_registered(conn, error.is_empty(), self.now),
-            Command::FileStatus(_) | Command::Tags => {}
+            Command::FileStatus(..) | Command::Tags => {}
         }
         self.finish(conn, None);
     }
