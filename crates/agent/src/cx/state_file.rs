@@ -145,6 +145,11 @@ impl StateFile {
         cx.state_files.slots.get(&self).filter(|slot| slot.unsaved.is_some()).map(|slot| slot.version)
     }
 
+    /// Whether the disk lacks a change.
+    pub(crate) fn is_behind(self, cx: &Cx<'_>) -> bool {
+        cx.state_files.slots.get(&self).is_some_and(|slot| slot.unsaved.is_some())
+    }
+
     /// Whether a write would have to wait. An owner whose encoding is expensive can put it off until then.
     pub(crate) fn is_busy(self, cx: &Cx<'_>) -> bool {
         cx.state_files.slots.get(&self).is_some_and(|slot| slot.busy.is_some())

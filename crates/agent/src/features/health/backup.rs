@@ -16,6 +16,8 @@ const HEADER: &str = "villein drains 1\n";
 pub(super) struct Backup {
     author: Author,
     phase: Phase,
+    /// Whether the file lacks a change, so that a rollback would lose it.
+    pub(super) is_behind: bool,
 }
 
 #[derive(Debug, Default)]
@@ -29,7 +31,7 @@ enum Phase {
 
 impl Backup {
     pub(super) fn new(author: Author) -> Backup {
-        Backup { author, phase: Phase::Closed }
+        Backup { author, phase: Phase::Closed, is_behind: false }
     }
 
     pub(super) fn open(&mut self, cx: &mut Cx<'_>) {
@@ -38,13 +40,15 @@ impl Backup {
         }
     }
 
-    pub(super) fn on_request(&mut self, target: String) {
+    pub(super) fn on_request(&mut self, target: String, cx: &mut Cx<'_>) {
+        StateFile::Drains.sync(cx);
         if let Phase::Reading(changed) = &mut self.phase {
             changed.insert(target);
+            self.is_behind = true;
         }
     }
 
-    /// Recovers the lost drains when the file has been read. Returns whether they may have changed.
+    /// Recovers the lost drains when the file has been read. Returns whether they must be stored and published.
     pub(super) fn on_file(
         &mut self,
         id: FileId,
@@ -52,12 +56,14 @@ impl Backup {
         drains: &mut Drains,
         cx: &mut Cx<'_>,
     ) -> bool {
-        let Some(Outcome::Read(file)) = StateFile::Drains.on_file(id, result, cx) else { return false };
+        let outcome = StateFile::Drains.on_file(id, result, cx);
+        self.is_behind = StateFile::Drains.is_behind(cx);
+        let Some(Outcome::Read(file)) = outcome else { return false };
         let Phase::Reading(changed) = std::mem::replace(&mut self.phase, Phase::Open) else { return false };
         let Some(text) =
             file.and_then(|file| str::from_utf8(file).ok()?.strip_prefix(HEADER)?.lines().next())
         else {
-            return false;
+            return !changed.is_empty();
         };
         let mut backup = Drains::restored(&SavedHealth::parse(text).services);
         for target in &changed {
@@ -78,6 +84,7 @@ impl Backup {
                 StateFile::Drains.write(format!("{HEADER}{saved}\n").into_bytes(), cx);
                 self.author = Author::Current;
             }
+            self.is_behind = StateFile::Drains.is_behind(cx);
         }
         self.author
     }

@@ -295,7 +295,7 @@ impl Health {
         if let Err(why) = self.services.drain(name, drain, cx) {
             return cx.respond(client, Response::Done(Err(why)));
         }
-        self.backup.on_request(name.to_string());
+        self.backup.on_request(name.to_string(), cx);
         let state = drain.map_or_else(|| "no longer drained".to_owned(), |drain| drain.to_string());
         cx.log(Level::Info, "agent", &format!("{} is {state}", described(&name.to_string())));
         self.persist(cx);

@@ -64,6 +64,11 @@ pub(crate) struct Excess {
 }
 
 impl<'a> Report<'a> {
+    /// Whether the disk has all drains of services and instances.
+    pub(crate) fn has_stored_drains(self) -> bool {
+        !self.0.backup.is_behind
+    }
+
     pub(crate) fn is_in_service(self) -> bool {
         self.unavailable().next().is_none()
     }

@@ -280,7 +280,12 @@ impl Client {
         let of_health =
             features.health.report().blockers(&self.service, self.wants_in_service).into_iter().map(describe);
         let duties = features.duties.report().running().filter(|_| self.wants_duties);
+        let is_unstored = !self.service.is_empty() && !features.health.report().has_stored_drains();
         of_health
+            .chain(
+                is_unstored
+                    .then(|| "has not stored the change; 'villein status' shows write errors".to_owned()),
+            )
             .chain(duties.map(|duty| format!("duty {} is still running here", escape::line(duty))))
             .collect()
     }
