@@ -42,15 +42,16 @@ pub(super) struct JoinTime {
 }
 
 impl JoinTime {
-    pub(super) fn new(replay: bool, Snapshot { restored, is_copy, .. }: &Snapshot) -> JoinTime {
+    pub(super) fn new(replay: bool, Snapshot { restored, is_copy, former, .. }: &Snapshot) -> JoinTime {
         let knows_nobody =
             [&restored.alive, &restored.failed, &restored.away].iter().all(|all| all.is_empty());
         JoinTime {
-            is_new: *is_copy || knows_nobody && restored.event_clock == 0,
+            is_new: *is_copy || knows_nobody && former.is_empty() && restored.event_clock == 0,
             replay,
             recently_met: VecDeque::new(),
             unshared: 0,
-            former: BTreeSet::new(),
+            // If all others had left before a restart, they are still this node's cluster when they return.
+            former: former.iter().filter(|_| !is_copy).map(|name| xxh64(name, 0)).collect(),
         }
     }
 

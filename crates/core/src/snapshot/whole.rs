@@ -2,8 +2,11 @@
 
 use super::owner::Owner;
 use super::{Anomalies, Delivered, Known, Line, Record, Restored, lines};
+use crate::limits::FORMER_MEMBERS;
 use crate::note::Note;
+use crate::text::Text;
 use crate::wire::message::{Offer, UserEvent};
+use std::collections::BTreeSet;
 
 /// Contents of a snapshot file.
 #[derive(Clone, Debug, Default)]
@@ -15,6 +18,8 @@ pub struct Snapshot {
     pub(crate) owner: Option<Owner>,
     pub(crate) claimant: Option<Owner>,
     pub(crate) is_copy: bool,
+    /// Members that have left since the file was last compacted.
+    pub(crate) former: BTreeSet<Text>,
 }
 
 impl Snapshot {
@@ -24,11 +29,19 @@ impl Snapshot {
         let mut oddities = Anomalies::default();
         let mut torn = false;
         let mut left = false;
+        let mut former = BTreeSet::new();
         for Line { number, bytes, is_whole, is_clean } in lines(bytes) {
             torn |= !is_whole || !is_clean;
             match Record::read(bytes, number) {
                 Ok(Some(Record::Leave)) if rejoin_after_leave => left = true,
                 Ok(Some(record)) if is_whole => {
+                    match &record {
+                        Record::NotAlive(name) if former.len() < FORMER_MEMBERS => {
+                            _ = former.insert(name.clone())
+                        }
+                        Record::Leave => former.clear(),
+                        _ => {}
+                    }
                     known.apply(record).unwrap_or_else(|note| oddities.push(note));
                 }
                 Ok(Some(record)) => known.apply_cut(record),
@@ -44,7 +57,7 @@ impl Snapshot {
         known.event_clock = known.event_clock.max(known.delivered.last());
         let (owner, delivered) = (known.owner.take(), std::mem::take(&mut known.delivered));
         let restored = Restored { length: bytes.len() as u64, torn, oddities, ..known.into() };
-        Snapshot { restored, owner, delivered, claimant: None, is_copy: false }
+        Snapshot { restored, owner, delivered, claimant: None, is_copy: false, former }
     }
 
     /// Whether a node that starts with this file takes the user event for delivered.
