@@ -107,6 +107,15 @@ impl SiteWorld<'_> {
         }
     }
 
+    /// An agent can be ready for only a moment between two steps, and begin to update its files then.
+    pub(super) fn sample_readiness(&mut self, id: HostId) {
+        if self.working(id).is_some_and(|host| host.role.has_apis)
+            && self.get(id, 0, "/v1/services").is_some()
+        {
+            self.hosts[id.index()].answers.answered_at = self.now;
+        }
+    }
+
     fn ask_agent(&mut self, id: HostId, is_forced: bool) {
         let (now, host) = (self.now, &self.hosts[id.index()]);
         let version = [host.run.number, host.agent.node().changes(), lists(&host.agent).changes()];

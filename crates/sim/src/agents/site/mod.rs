@@ -62,6 +62,8 @@ pub(super) enum Event {
     Watch(HostId, u64),
     /// The client of the Consul API with this index sends a request to that run.
     Read(HostId, u64, usize),
+    /// An agent that did not answer at the last step works on a generated file.
+    FileTouched(HostId),
     /// Something for the guard with this number.
     Guard(HostId, u64, guard::GuardInput),
     /// That guard looks for an agent.
@@ -87,6 +89,7 @@ impl Environment for Site<'_> {
             Event::ChildEnds(host, child) => world.finish_child(host, child),
             Event::Watch(host, run) => world.watch(host, run),
             Event::Read(host, run, at) => world.read(host, run, at),
+            Event::FileTouched(host) => world.sample_readiness(host),
             Event::Guard(host, number, input) => world.on_guard_event(host, number, input),
             Event::GuardSeeks(host, number) => world.connect_guard(host, number),
             Event::ExecTick(conn) => world.on_exec_tick(conn),
@@ -135,6 +138,12 @@ impl Environment for Site<'_> {
                 let files = vec![machine.config_file(world.env.plan)];
                 world.env.truth.on_configured(machine);
                 world.post(host, Duration::ZERO, Input::ConfigRead(Ok(files.into())));
+            }
+            Action::File { path, .. }
+                if path.starts_with("/etc/lb") && world.hosts[host.index()].answers.http.is_none() =>
+            {
+                world.perform(host, action);
+                world.plan(Duration::ZERO, Event::FileTouched(host));
             }
             Action::Spawn { id, spawn } => world.spawn(host, id, spawn),
             Action::Run { id, program } => world.run_program(host, id, program),

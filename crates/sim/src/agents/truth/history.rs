@@ -128,6 +128,19 @@ impl SiteHost {
 }
 
 impl SiteWorld<'_> {
+    /// Time from a peer's first packet until a host has it as a member. A ping introduces nobody, so a host that has lost its
+    /// state needs a third one that knows the peer, or else the peer's next reconnection.
+    fn introduction(&self, host: &SiteHost, peer: &SiteHost) -> Duration {
+        let knows_peer = |third: &SiteHost| {
+            third.id != peer.id && self.working(third.id).is_some() && third.must_know(peer, self.now)
+        };
+        if host.history.forgot_at <= peer.run.started || self.hosts.iter().any(knows_peer) {
+            INTRODUCTION
+        } else {
+            HEALING
+        }
+    }
+
     /// Time from which nothing keeps news of one working agent from another. It may be in the future.
     pub(in crate::agents) fn contact(&self, host: &SiteHost, other: &SiteHost) -> Instant {
         let awake = host.run.frozen_until.max(other.run.frozen_until);
@@ -144,7 +157,9 @@ impl SiteWorld<'_> {
         let working: Vec<HostId> = ids().filter(|id| self.working(*id).is_some()).collect();
         for (id, other) in working.iter().flat_map(|id| working.iter().map(move |other| (id, *other))) {
             let (host, peer) = (&self.hosts[id.index()], &self.hosts[other.index()]);
-            if !host.must_know(peer, self.now) && self.contact(host, peer) + INTRODUCTION <= self.now {
+            if !host.must_know(peer, self.now)
+                && self.contact(host, peer) + self.introduction(host, peer) <= self.now
+            {
                 self.hosts[id.index()].history.met.insert(other, self.now);
             }
         }
