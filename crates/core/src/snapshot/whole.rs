@@ -37,7 +37,7 @@ impl Snapshot {
                 Ok(Some(record)) if is_whole => {
                     match &record {
                         Record::NotAlive(name) if former.len() < FORMER_MEMBERS => {
-                            _ = former.insert(name.clone())
+                            _ = former.insert(name.clone());
                         }
                         Record::Leave => former.clear(),
                         _ => {}
