@@ -63,6 +63,12 @@ pub fn new_node_with_catalog(config: Config, seed: [u8; 32], snapshot: Snapshot,
     Node::announcing(versions, config, seed, snapshot, now)
 }
 
+/// The same for an application that does not replicate the leaders of duties.
+pub fn new_node_without_leaders(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
+    let versions = config.versions().with_catalog().without_leaders();
+    Node::announcing(versions, config, seed, snapshot, now)
+}
+
 /// Whether a member with these versions sees the instances that only the catalog carries.
 pub fn has_catalog(versions: Versions) -> bool {
     versions.replicate_catalog()

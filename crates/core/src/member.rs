@@ -124,6 +124,12 @@ impl Versions {
         self
     }
 
+    /// These versions for a node that does not replicate the leaders of duties.
+    pub(crate) fn without_leaders(mut self) -> Versions {
+        self.0[1] = self.0[1].min(Versions::CATALOG);
+        self
+    }
+
     /// Whether the node's application replicates the catalog.
     pub(crate) const fn replicate_catalog(self) -> bool {
         self.memberlist_max() >= Versions::CATALOG

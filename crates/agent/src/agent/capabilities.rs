@@ -1,5 +1,5 @@
-//! What the driver of an agent can do. Only a program that builds its agent with [`Agent::new`](super::Agent::new) lacks
-//! anything.
+//! What the driver of an agent can do. Only a program that builds its agent with [`Agent::new`](super::Agent::new), or the
+//! recording of an earlier release, lacks anything.
 //!
 //! Features and operations never see this value: the agent lowers their limits, and withholds inputs and actions.
 
@@ -11,13 +11,16 @@ use villein_core::internal::catalog::Size;
 pub(crate) struct Capabilities {
     /// Whether the agent has a catalog, and so registrations and containers, with their state files.
     pub(crate) catalog: bool,
+    /// Whether it also replicates the leaders of duties. A recording of release 0.4 has no answers for that.
+    pub(crate) leaders: bool,
     /// Whether the driver performs all actions, and not only the frozen ones.
     pub(crate) all_actions: bool,
 }
 
 impl Capabilities {
-    pub(crate) const ALL: Capabilities = Capabilities { catalog: true, all_actions: true };
-    pub(crate) const FROZEN: Capabilities = Capabilities { catalog: false, all_actions: false };
+    pub(crate) const ALL: Capabilities = Capabilities { catalog: true, leaders: true, all_actions: true };
+    pub(crate) const FROZEN: Capabilities =
+        Capabilities { catalog: false, leaders: false, all_actions: false };
 
     /// Sets the settings that depend on the driver.
     pub(super) fn configure(self, settings: &mut Settings) {

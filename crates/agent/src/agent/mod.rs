@@ -35,7 +35,9 @@ use std::collections::{BTreeMap, VecDeque};
 use villein_core::Node;
 use villein_core::command::CommandId;
 use villein_core::internal::catalog::{Catalog, Lists};
-use villein_core::internal::{Snapshot, collect_unmerged_events, earliest, new_node, new_node_with_catalog};
+use villein_core::internal::{
+    Snapshot, collect_unmerged_events, earliest, new_node, new_node_with_catalog, new_node_without_leaders,
+};
 use villein_core::io as node_io;
 use villein_core::member::Event;
 use villein_core::note::Level;
@@ -181,7 +183,11 @@ impl Agent {
             std::array::from_fn(|_| rng.seed());
         let seeds = Seeds { discovery, healing, events, leases };
         let features = Features::new(&mut settings, &snapshot.restored, &seeds, now);
-        let new_node = if capabilities.catalog { new_node_with_catalog } else { new_node };
+        let new_node = match capabilities {
+            Capabilities { leaders: true, .. } => new_node_with_catalog,
+            Capabilities { catalog: true, .. } => new_node_without_leaders,
+            _ => new_node,
+        };
         let mut node = new_node(settings.node.clone(), node_seed, snapshot, now);
         collect_unmerged_events(&mut node);
         Agent {

@@ -52,7 +52,9 @@ impl<'a> Replay<'a> {
         let has_catalog =
             !["0.1.", "0.2.", "0.3."].iter().any(|release| header.build.version.starts_with(release))
                 && matches!(next, Ok(AnyEntry { input: Input::Enable, .. }));
-        let capabilities = if has_catalog { Capabilities::ALL } else { Capabilities::FROZEN };
+        let leaders = !header.build.version.starts_with("0.4.");
+        let capabilities =
+            if has_catalog { Capabilities { leaders, ..Capabilities::ALL } } else { Capabilities::FROZEN };
         let agent = Agent::create(setup, capabilities, header.seed, snapshot, header.clock.now);
         Ok(Replay {
             agent,
