@@ -27,7 +27,7 @@ pub(super) struct Guard {
     pub(super) want: Option<WantId>,
     /// Commands that run, each with the number of its process.
     jobs: Vec<(Job, u64)>,
-    alarm: Instant,
+    timer: Instant,
 }
 
 impl World {
@@ -38,7 +38,7 @@ impl World {
             let id = self.hosts[host].new_id();
             self.hosts[host].site.is_cleared = false;
             self.hosts[host].guard =
-                Some(Guard { id, machine, want: None, jobs: Vec::new(), alarm: Instant::NEVER });
+                Some(Guard { id, machine, want: None, jobs: Vec::new(), timer: Instant::NEVER });
             self.send_to_guard(host, Input::Time);
         }
     }
@@ -142,8 +142,8 @@ impl World {
         }
         if let Some(due) = guard.machine.state().deadline() {
             let due = here.drift.world(Instant::from_nanos(due)).max(self.now + Duration::from_micros(10));
-            if due < guard.alarm || guard.alarm <= self.now {
-                guard.alarm = due;
+            if due < guard.timer || guard.timer <= self.now {
+                guard.timer = due;
                 self.plan_news(host, due, News::Input(Input::Time.into()));
             }
         }
