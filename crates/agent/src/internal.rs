@@ -11,6 +11,7 @@ pub mod agent {
 
 pub mod api {
     pub use crate::api::consul::CONSUL_CONN;
+    pub use crate::api::consul::translate::{Translation, translate};
 }
 
 pub mod client {
@@ -144,6 +145,7 @@ pub mod io {
     pub use crate::io::http_response::ResponseReader;
     pub use crate::io::inner::{Action, Input};
     pub use crate::io::outbox::all_actions;
+    pub use crate::io::probe::{Aliases, UrlProbe, is_link_local};
 }
 
 pub mod model {
@@ -214,7 +216,11 @@ pub mod render {
     pub use crate::render::*;
 
     pub mod duties {
-        pub use crate::render::duties::{json, render_with_leaders};
+        pub use crate::render::duties::json;
+    }
+
+    pub mod extras {
+        pub use crate::render::extras::*;
     }
 
     pub mod instances {

@@ -10,7 +10,7 @@ mod kinds;
 mod lock;
 
 pub use self::hosts::{DrainArgs, ExecArgs};
-pub(crate) use self::instances::{DeregisterArgs, RegisterArgs};
+pub(crate) use self::instances::{DeregisterArgs, FromConsulArgs, RegisterArgs};
 use self::kinds::Kinds;
 pub use self::lock::LockArgs;
 
@@ -102,6 +102,8 @@ commands! {
     pub(crate) enum Added {
         /// Remove a registered service instance
         Deregister(DeregisterArgs) = "deregister",
+        /// Translate Consul's service files
+        FromConsul(FromConsulArgs) = "from-consul",
         /// Register a service instance on this host
         Register(Box<RegisterArgs>) = "register",
     }

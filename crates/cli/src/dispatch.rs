@@ -238,6 +238,9 @@ impl Shell {
             AnyInvocation::Added(Added::Register(args)) => {
                 return commands::register::register(&args, out).map(|()| 0);
             }
+            AnyInvocation::Added(Added::FromConsul(args)) => {
+                return commands::from_consul::run(&args, out).map(|()| 0);
+            }
             AnyInvocation::Added(Added::Deregister(args)) => {
                 return commands::register::deregister(&args, out).map(|()| 0);
             }

@@ -103,6 +103,15 @@ host's exec.allow permits it. 'exec' skips drained hosts unless -all is given.
   villein exec -node=web1 -- villein drain
   villein exec -node=web1 -all -- villein drain -off";
 
+/// Text of `from-consul -help` below its flags.
+pub(crate) const FROM_CONSUL_NOTES: &str = "\
+Reads the services and checks in Consul's JSON files or directories, and prints
+them as a configuration file. It names whatever it leaves out on standard error,
+and then exits with status 1.
+
+Example:
+  villein from-consul /etc/consul.d > services.json";
+
 /// Text of `register -help` below its flags.
 pub(crate) const REGISTER_NOTES: &str = "\
 The instance gets traffic once its check passes. It survives a restart of the

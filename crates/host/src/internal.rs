@@ -34,6 +34,10 @@ pub mod fs {
 }
 
 pub mod net {
+    pub mod aliases {
+        pub use crate::net::aliases::find;
+    }
+
     pub mod floating {
         pub use crate::net::floating::Kernel;
     }

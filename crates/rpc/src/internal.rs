@@ -88,6 +88,8 @@ records! {
         pub incomplete: Text = "Incomplete",
         /// The leaders of all duties, sorted by duty and member. Release 0.4 and `resolve` name none.
         pub leaders: Vec<Leader> = "Leaders",
+        /// The instances with port 0 or a name as their address, which clients of release 0.4 do not expect.
+        pub unroutable: Vec<Listed> = "Unroutable",
     }
 
     /// A host that leads a duty.
@@ -141,11 +143,11 @@ records! {
         pub id: Text = "ID",
         /// Port of the instance.
         pub port: u64 = "Port",
-        /// Its IP address; the default is that of the host.
+        /// Its IP address, or the name of an external host; the default is the address of this host.
         pub address: Text = "Address",
         /// Its tags.
         pub tags: BTreeMap<Text, Text> = "Tags",
-        /// An HTTP path, `tcp` or `none`.
+        /// An HTTP path, a URL on the instance or this host, `tcp` or `none`.
         pub check: Text = "Check",
         /// Interval of the check, such as `5s`.
         pub every: Text = "Every",
@@ -161,6 +163,34 @@ records! {
         pub statuses: Text = "Statuses",
         /// Time after which it is removed unless it is registered again.
         pub ttl: Text = "TTL",
+        /// Whether an HTTPS check accepts any certificate. Release 0.4 ignores this field and the following ones.
+        pub tls_skip_verify: bool = "TLSSkipVerify",
+        /// Whether the instance has no port.
+        pub portless: bool = "Portless",
+        /// Further checks. The fields above are their defaults.
+        pub checks: Vec<RegisterCheck> = "Checks",
+    }
+
+    /// One of several checks of an instance. Its values have the same forms as in [`Register`].
+    pub struct RegisterCheck {
+        /// Names it in messages.
+        pub name: Text = "Name",
+        /// Its method.
+        pub check: Text = "Check",
+        /// Its interval.
+        pub every: Text = "Every",
+        /// Its time limit.
+        pub timeout: Text = "Timeout",
+        /// Failures in a row that make it fail.
+        pub failures: u64 = "Failures",
+        /// Successes in a row that make it pass.
+        pub successes: u64 = "Successes",
+        /// Its headers.
+        pub headers: BTreeMap<Text, Text> = "Headers",
+        /// The statuses that it accepts.
+        pub statuses: Text = "Statuses",
+        /// Whether it accepts any certificate.
+        pub tls_skip_verify: bool = "TLSSkipVerify",
     }
 
     /// Body of `guard-status`.
@@ -240,13 +270,18 @@ pub fn call<T: FromReply>(client: &mut Client, request: &AnyRequest) -> Result<T
 /// Whether the agent with these statistics knows the requests that were added in release 0.4. An older one, or one of Serf,
 /// closes the connection at any of them.
 pub fn has_extensions(stats: &Stats) -> bool {
+    is_at_least(stats, [0, 4])
+}
+
+/// Whether the agent with these statistics is of this release of Villein, or a later one.
+pub fn is_at_least(stats: &Stats, release: [u32; 2]) -> bool {
     let version =
         stats.get(&b"runtime"[..]).and_then(|runtime| runtime.get(&b"version"[..])).map(Text::to_string);
     let numbers = version
         .iter()
         .filter_map(|version| version.strip_prefix("villein "))
         .flat_map(|rest| rest.split('.'));
-    numbers.map_while(|number| number.parse::<u32>().ok()).ge([0, 4])
+    numbers.map_while(|number| number.parse::<u32>().ok()).ge(release)
 }
 
 /// Does what [`Client::heed`] does, with an agent of release 0.4 or later. Findings with the weight `note` name readers that

@@ -37,7 +37,7 @@ pub fn list(host: usize, count: usize, labels: Labels, first: State) -> List {
         }
         let tags = tags.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
         let (id, state) = (format!("production-{name}-{slot}"), if slot == 0 { first } else { State::Well });
-        Endpoint { id, address: None, service: Service { name, port, tags, state } }.listed()
+        Endpoint { id, ..Service { name, port, tags, state }.into() }.listed()
     };
     List::new((0..count).map(instance).collect()).expect("they fit a host")
 }

@@ -18,7 +18,7 @@ use villein_rpc::internal::{AnyRequest, Instances, InstancesOf, Listed, Register
 pub struct Service(Register);
 
 impl Service {
-    /// An instance on this port of the member's address. The name is a DNS label: letters, digits and `-`.
+    /// An instance on this port of the member's address. The name has letters, digits, `-`, `_` and `.`.
     pub fn new(name: &str, port: u16) -> Service {
         Service(Register {
             name: name.into(),

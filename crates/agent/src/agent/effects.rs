@@ -34,6 +34,11 @@ impl Agent {
                 }
                 Effect::Removed(removal) => self.send(health::Input::Removed(&removal), out),
                 Effect::Discovered(rules) => self.send(health::Input::Discovered(&rules), out),
+                Effect::HostChecks(rules) => self.send(health::Input::HostChecks(&rules), out),
+                Effect::CheckStates(states) => {
+                    self.send(instances::Input::CheckStates(&states), out);
+                    self.ops.discovery.index.on_checks(states, self.clock.unix_seconds);
+                }
                 Effect::PublishInstances(list) => {
                     let unix_seconds = u64::try_from(self.clock.unix_seconds).unwrap_or(0);
                     self.drive_catalog(catalog::Input::Publish { list, unix_seconds }, out);

@@ -71,6 +71,7 @@ impl Agent {
                 self.log(Level::Warn, "agent", &format!("recording stopped: {why}"), out);
             }
             Input::Enable => self.enable_all_actions(),
+            Input::Aliases(aliases) => self.settings.aliases = aliases,
             Input::UnixData { id, bytes } => self.send(instances::Input::DockerData(id, &bytes.0), out),
             Input::UnixEnd { id, error } => self.send(instances::Input::DockerEnd(id, error.as_deref()), out),
             Input::Unwritable(files) => self.ops.local.on_unwritable(files, self.clock.now),

@@ -4,11 +4,10 @@ use super::Agent;
 use crate::api::consul::CONSUL_CONN;
 use crate::api::rpc::stats;
 use crate::cx::effect::JoinPurpose;
-use crate::cx::request::{InstanceChange, Request, RequestId, Response};
+use crate::cx::request::{InstanceChange, KeptChecks, Request, RequestId, Response};
 use crate::features::{cluster, duties, exec, health, instances};
 use crate::io::{Conn, Outbox};
 use crate::model::drain::Drain;
-use crate::model::service::terms::Terms;
 use crate::ops::doctor::Examination;
 use villein_rpc::internal::{AnyRequest as Body, AwaitDrain};
 use villein_rpc::response::refusal;
@@ -29,7 +28,10 @@ impl Agent {
             }
             Body::Register(body) => {
                 self.send(
-                    instances::Input::Request(id, InstanceChange::Register(body.into(), Terms::default())),
+                    instances::Input::Request(
+                        id,
+                        InstanceChange::Register(body.into(), Vec::new(), KeptChecks::Added),
+                    ),
                     out,
                 );
             }

@@ -14,17 +14,20 @@ const STATES: [(State, &str); 4] = [
     (State::Unknown, "starting"),
 ];
 
-/// The instances of these services, or of all if none is named.
-pub(crate) fn listed(lists: &Lists, services: &[Text]) -> Vec<Listed> {
+/// The routable instances of these services, or their others. No names mean all services.
+pub(crate) fn listed(lists: &Lists, services: &[Text], routable: bool) -> Vec<Listed> {
     let of_host = |(node, list): (&Text, &List)| {
         let is_wanted =
             |name: &[u8]| services.is_empty() || services.iter().any(|wanted| ServiceName(wanted).is(name));
-        let wanted = list.instances().iter().filter(|one| is_wanted(one.definition.service()));
-        let record = |Endpoint { id, address, service }| Listed {
+        let wanted = list
+            .instances()
+            .iter()
+            .filter(|one| (one.port > 0) == routable && is_wanted(one.definition.service()));
+        let record = |Endpoint { id, address, host_name, service, .. }| Listed {
             node: node.clone(),
             id: Text::from(id),
             service: service.name.into(),
-            address: address.map(|ip| ip.to_string()).unwrap_or_default().into(),
+            address: host_name.or(address.map(|ip| ip.to_string())).unwrap_or_default().into(),
             port: service.port,
             tags: service.tags,
             state: STATES
@@ -38,14 +41,17 @@ pub(crate) fn listed(lists: &Lists, services: &[Text]) -> Vec<Listed> {
     lists.iter().flat_map(|(node, list)| of_host((node, list))).collect()
 }
 
-/// The inverse of what the agent does.
+/// The inverse of what the agent does. The instances must be sorted by member.
 pub fn lists(listed: &[Listed]) -> Lists {
     let instance = |one: &Listed| {
         let state =
             STATES.iter().find(|(_, word)| one.state == **word).map_or(State::Unknown, |(state, _)| *state);
         let service =
             Service { name: one.service.to_string(), port: one.port, tags: one.tags.clone(), state };
-        Endpoint { id: one.id.to_string(), address: one.address.to_string().parse().ok(), service }.listed()
+        let address = one.address.to_string();
+        let (address, host_name) =
+            (address.parse().ok(), Some(address).filter(|name| endpoint::is_host_name(name)));
+        Endpoint { id: one.id.to_string(), address, host_name, service, failure: None }.listed()
     };
     let hosts = listed.chunk_by(|one, other| one.node == other.node);
     hosts
@@ -72,7 +78,7 @@ mod tests {
         let own = endpoint::tests::lists(&[("a", "+web:x:1 !web:y:2:fd00::1 -db:z:3"), ("b", "?web:x:4")]);
         let all =
             |lists: &Lists| lists.iter().map(|(host, list)| (host.clone(), list.clone())).collect::<Vec<_>>();
-        assert_eq!(all(&lists(&listed(&own, &[]))), all(&own));
-        assert_eq!(listed(&own, &["db".into()]).iter().map(|one| one.port).collect::<Vec<_>>(), [3]);
+        assert_eq!(all(&lists(&listed(&own, &[], true))), all(&own));
+        assert_eq!(listed(&own, &["db".into()], true).iter().map(|one| one.port).collect::<Vec<_>>(), [3]);
     }
 }

@@ -201,6 +201,12 @@ macro_rules! table {
                     docker_image_labels: Flag { default: "false", reload: true },
                 }
             }
+            since "0.5" {
+                "Addresses": {
+                    /// Let HTTP clients on loopback do without a token what the register token allows, as Consul does by default
+                    http_register_loopback: Flag { default: "false", reload: true },
+                }
+            }
         }
 
         $generate! {
@@ -274,13 +280,13 @@ macro_rules! table {
             /// Service that this host offers, as it is written in the configuration.
             RawService, frozen as ServiceSpec {
                 "Services": {
-                    /// Service name: letters, digits and '-'
+                    /// Service name: letters, digits, '-', '_' and '.'
                     name: Text {},
                     /// Port that clients connect to
                     port: Positive {},
                     /// Tags of the service; they override the host's tags
                     tags: Tags {},
-                    /// Health check: a command, http://HOST:PORT/PATH or tcp://HOST:PORT; an empty HOST means this host. By default the service is healthy while something listens on its port
+                    /// Health check: a command, http://HOST:PORT/PATH, the same with https, or tcp://HOST:PORT; an empty HOST means this host. By default the service is healthy while something listens on its port
                     check: Text {},
                     /// Interval between checks
                     every_ns: Duration { key: "every", default: "10s" },
@@ -294,7 +300,7 @@ macro_rules! table {
                 "Services": {
                     /// Tells the instances of a host apart
                     id: Text { default: "the name" },
-                    /// IP address of the instance
+                    /// IP address of the instance, or the full name of an external host
                     address: Text { default: "that of the host" },
                     /// Consecutive successes before the instance is marked healthy again
                     successes: Positive { default: "1" },
@@ -305,6 +311,48 @@ macro_rules! table {
                     /// Do not report a failing check as a problem, because it is expected on this host
                     may_fail: Flag { default: "false" },
                 }
+            }
+            since "0.5" {
+                "Services": {
+                    /// Further health checks, which must all pass; the keys of the service are their defaults
+                    checks: ServiceChecks {},
+                    /// Accept any certificate in an HTTPS check
+                    tls_skip_verify: Flag { default: "false" },
+                    /// Follow redirects on the same host in an HTTP check
+                    follow_redirects: Flag { default: "false" },
+                    /// The instance has no port, as a worker has none
+                    portless: Flag { default: "false" },
+                }
+            }
+        }
+
+        $generate! {
+            /// One of several checks of a service, as it is written in the configuration.
+            RawServiceCheck: "Checks of services": {
+                /// Health check, in the same forms as that of a service
+                check: Text {},
+                /// Name of the check, shown in status output and logs
+                name: Text {},
+                /// Identifies the check in Consul's API
+                id: Text { default: "service:ID:NUMBER" },
+                /// Interval between checks
+                every_ns: Duration { key: "every" },
+                /// Timeout for each check
+                timeout_ns: Duration { key: "timeout" },
+                /// Consecutive failures before the check fails
+                failures: Positive {},
+                /// Consecutive successes before it passes again
+                successes: Positive {},
+                /// Request headers for an HTTP check
+                headers: Tags {},
+                /// Status codes that an HTTP check accepts
+                statuses: Text {},
+                /// Accept any certificate in an HTTPS check
+                tls_skip_verify: Flag {},
+                /// Name that the certificate must have
+                tls_server_name: Text { default: "the header Host, or the host in the URL" },
+                /// Follow redirects on the same host
+                follow_redirects: Flag {},
             }
         }
 

@@ -14,7 +14,7 @@ use super::entry::handler::Handler;
 use super::entry::service::{self, ServiceRule};
 use super::raw::RawConfig;
 use super::{Changes, Discover, Facility, HostFacts, LogFormat, Machine, ServiceManager, values};
-use crate::io::{ProcessEnv, Sink};
+use crate::io::{Aliases, ProcessEnv, Sink};
 use crate::model::domain::Domain;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -44,6 +44,8 @@ pub(crate) struct Settings {
     pub(crate) machine: Machine,
     pub(crate) host_name: String,
     pub(crate) process_env: ProcessEnv,
+    /// Further names and addresses of this host, once the driver has reported them.
+    pub(crate) aliases: Aliases,
     pub(crate) service_manager: Option<ServiceManager>,
     pub(crate) runtime_name: String,
     pub(crate) profile_name: String,
@@ -103,6 +105,7 @@ pub(crate) struct Dynamic {
     pub(crate) duties: Vec<DutyRule>,
     pub(crate) exec: Allowed,
     pub(crate) rpc_changes: Changes,
+    pub(crate) http_register_loopback: bool,
     /// The valid `encrypt_key`, if any. Only a restart applies it; status compares it with the key in use.
     pub(crate) configured_key: Option<Key>,
     pub(crate) away_time: Duration,
@@ -143,6 +146,7 @@ impl Settings {
             machine: facts.machine,
             host_name: facts.host_name,
             process_env: ProcessEnv::default(),
+            aliases: Aliases::default(),
             service_manager: facts.service_manager,
             runtime_name: facts.runtime_name,
             profile_name: values::profile_name(file),
@@ -188,6 +192,14 @@ impl Settings {
         Dynamic::parse(file, scope, Some(&self.dynamic))
     }
 
+    /// Whether a name is one of this host's, other than `localhost`.
+    pub(crate) fn is_own_name(&self, name: &str) -> bool {
+        let short = self.host_name.split('.').next().unwrap_or_default();
+        let mut names = [self.host_name.as_bytes(), short.as_bytes(), &self.node.name].into_iter();
+        names.any(|own| own.eq_ignore_ascii_case(name.trim_end_matches('.').as_bytes()))
+            || self.aliases.has_name(name)
+    }
+
     /// Gossip address that this node advertises.
     pub(crate) fn advertised(&self) -> SocketAddr {
         SocketAddr::new(self.node.addr.ip(), self.node.port)
@@ -217,6 +229,7 @@ impl Dynamic {
             checks,
             exec: values::exec(file)?,
             rpc_changes: values::rpc_changes(file)?,
+            http_register_loopback: values::on(file.http_register_loopback),
             duties: duty::validate_merged(file).map(|()| duty::rules(&file.duties, scope))?,
             services: services?,
             configured_key: values::configured_key(file),

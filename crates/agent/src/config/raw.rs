@@ -82,6 +82,8 @@ pub enum Slot<'a> {
     Duties(&'a mut Vec<RawDuty>),
     /// List of services that this host offers; later ones are appended.
     Services(&'a mut Vec<RawService>),
+    /// List of checks within one service.
+    ServiceChecks(&'a mut Vec<RawServiceCheck>),
 }
 
 impl Slot<'_> {
@@ -94,6 +96,7 @@ impl Slot<'_> {
             Slot::Checks(list) => Some(list.len()),
             Slot::Duties(list) => Some(list.len()),
             Slot::Services(list) => Some(list.len()),
+            Slot::ServiceChecks(list) => Some(list.len()),
             _ => None,
         }
     }
@@ -141,6 +144,7 @@ macro_rules! field {
     (Checks) => { Vec<RawCheck> };
     (Duties) => { Vec<RawDuty> };
     (Services) => { Vec<RawService> };
+    (ServiceChecks) => { Vec<RawServiceCheck> };
 }
 
 pub(super) use field;

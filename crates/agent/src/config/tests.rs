@@ -81,7 +81,7 @@ fn reload_applies_later_keys_unless_restricted() {
     };
     let (full, restricted) = (plan(false), plan(true));
     assert_eq!(full.dynamic.services[0], restricted.dynamic.services[0]);
-    assert_eq!([&full, &restricted].map(|plan| plan.dynamic.services[1].check.successes), [7, 1]);
+    assert_eq!([&full, &restricted].map(|plan| plan.dynamic.services[1].checks[0].successes), [7, 1]);
     assert_eq!(full.warnings, ["restart the agent to apply these settings: lease_voters, consul_addr"]);
     assert!(restricted.warnings[0].ends_with("ignores them: consul_addr, docker, services[1].successes"));
     assert_eq!(settings::merge(&files(&[PLAIN]), &File::default()).map(|merged| merged.warnings), Ok(vec![]));

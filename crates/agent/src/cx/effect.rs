@@ -6,9 +6,11 @@
 use super::fanout::FanOut;
 use super::ids::CallOwner;
 use super::request::{InstanceChange, Request, RequestId, RequestKind, Response};
+use crate::config::entry::check::CheckRule;
 use crate::config::entry::service::ServiceRule;
 use crate::io::Conn;
 use crate::model::drain::Removal;
+use crate::model::service::check_state::CheckState;
 use crate::model::shutdown::Departure;
 use crate::model::tags::TagChange;
 use villein_core::command::{Command, Reply};
@@ -40,6 +42,10 @@ pub(crate) enum Effect {
     ChangeInstance(RequestId, InstanceChange),
     /// These are the registrations and containers of this host now.
     Discovered(Vec<ServiceRule>),
+    /// These are the checks of the host that clients have registered now.
+    HostChecks(Vec<CheckRule>),
+    /// These are the states of single checks now.
+    CheckStates(Vec<CheckState>),
     /// Instances that are gone were removed on purpose.
     Removed(Removal),
     /// These are this host's instances in the catalog now.

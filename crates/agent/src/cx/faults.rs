@@ -1,7 +1,9 @@
-//! Recent faults of the agent process that belong to no single feature: failed writes of its state, and overload.
+//! Recent faults of the agent process that belong to no single feature: failed writes of its state, overload, and
+//! refused requests.
 //!
 //! A failed write counts until a later one succeeds. No fault counts for longer than [`FAULT_MEMORY`] after it was last seen.
 
+use super::refusals::Refusals;
 use crate::limits::{FAULT_MEMORY, SNAPSHOT_FAULT_MEMORY};
 use std::collections::BTreeMap;
 use villein_core::time::{Duration, Instant};
@@ -30,7 +32,10 @@ pub(crate) enum Fault {
 
 /// The last fault of each kind, with its time.
 #[derive(Debug, Default)]
-pub(crate) struct Faults(BTreeMap<Key, (Instant, Fault)>);
+pub(crate) struct Faults {
+    last: BTreeMap<Key, (Instant, Fault)>,
+    pub(crate) refusals: Refusals,
+}
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
@@ -46,17 +51,17 @@ impl Faults {
             Fault::Overflow => Key::Overflow,
             Fault::WriteFailed(file, _) => Key::Write(file),
         };
-        self.0.insert(key, (now, fault));
+        self.last.insert(key, (now, fault));
     }
 
     /// Whether the last write has failed, however long ago.
     pub(crate) fn is_unwritten(&self, file: FailedFile) -> bool {
-        self.0.contains_key(&Key::Write(file))
+        self.last.contains_key(&Key::Write(file))
     }
 
     /// Forgets a failed write, because a later one has succeeded.
     pub(crate) fn on_written(&mut self, file: FailedFile) {
-        self.0.remove(&Key::Write(file));
+        self.last.remove(&Key::Write(file));
     }
 
     /// The faults that still count, each with its age.
@@ -65,7 +70,7 @@ impl Faults {
             Fault::WriteFailed(FailedFile::Snapshot, _) => SNAPSHOT_FAULT_MEMORY,
             _ => FAULT_MEMORY,
         };
-        let all = self.0.values().map(move |(at, fault)| (now.since(*at), fault));
+        let all = self.last.values().map(move |(at, fault)| (now.since(*at), fault));
         all.filter(move |(age, fault)| *age < memory(fault))
     }
 }

@@ -12,6 +12,7 @@ pub(crate) mod faults;
 pub(crate) mod ids;
 pub(crate) mod log;
 pub(crate) mod member_cache;
+pub(crate) mod refusals;
 pub(crate) mod request;
 pub(crate) mod state_file;
 pub(crate) mod telemetry;

@@ -4,7 +4,7 @@
 //! its [`RequestId`], and never learns which protocol the client speaks.
 
 use crate::io::Conn;
-use crate::model::service::terms::{Heartbeat, Terms};
+use crate::model::service::consul_check::{ConsulCheck, Heartbeat};
 use std::sync::Arc;
 use villein_core::io::StreamId;
 use villein_core::text::Text;
@@ -54,16 +54,40 @@ pub(crate) enum Response {
 /// A change of this host's registrations.
 #[derive(Debug)]
 pub(crate) enum InstanceChange {
-    Register(Box<Register>, Terms),
+    Register(Box<Register>, Vec<ConsulCheck>, KeptChecks),
     Deregister(Text),
-    /// A result of the TTL check with this ID.
-    Heartbeat(String, Heartbeat),
+    /// Adds a check to the registration with this ID, or else to the host.
+    AddCheck(Option<String>, Box<ConsulCheck>),
+    /// Changes the check with this ID. One of the host needs `has_full_access`.
+    Check {
+        id: String,
+        change: CheckChange,
+        has_full_access: bool,
+    },
+}
+
+/// Which of its earlier checks from the Consul API an instance keeps when it is registered again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KeptChecks {
+    All,
+    /// Those that came in requests of their own.
+    Added,
+    None,
+}
+
+#[derive(Debug)]
+pub(crate) enum CheckChange {
+    /// A result of a TTL check, with its output.
+    Heartbeat(Heartbeat, String),
+    Remove,
 }
 
 /// Kinds of failures of a registration, which HTTP tells apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RegisterError {
     Invalid,
+    /// The client lacks the permission.
+    Denied,
     /// There is no such registration.
     Unknown,
     /// Another instance has its ID or its address.

@@ -4,7 +4,7 @@
 //! and the reader finishes after [`CHECK_RESPONSE`] bytes at the latest.
 
 use super::PROBE_ANSWER;
-use crate::limits::CHECK_RESPONSE;
+use crate::limits::{CHECK_HEADER, CHECK_RESPONSE};
 
 const CUT_OFF: &str = "the connection was closed in the middle of the response";
 
@@ -15,6 +15,9 @@ pub struct ResponseReader {
     /// The beginning of the current line.
     line: Vec<u8>,
     status_line: Vec<u8>,
+    location: Vec<u8>,
+    /// Whether the request was `HEAD`, whose response announces a body and has none.
+    is_head: bool,
     length: Option<u64>,
     is_chunked: bool,
     total: usize,
@@ -36,6 +39,16 @@ enum Part {
 }
 
 impl ResponseReader {
+    /// A reader for the response to this request.
+    pub fn new(request: &str) -> ResponseReader {
+        ResponseReader { is_head: request.starts_with("HEAD "), ..ResponseReader::default() }
+    }
+
+    /// The header `Location`; empty if there is none.
+    pub fn location(&self) -> &[u8] {
+        &self.location
+    }
+
     /// Takes the next bytes. Returns whether more are needed.
     pub fn feed(&mut self, bytes: &[u8]) -> bool {
         for &byte in bytes {
@@ -51,7 +64,8 @@ impl ResponseReader {
                 Part::UntilClose => Part::UntilClose,
                 _ if byte == b'\n' => self.end_line(),
                 part => {
-                    self.line.extend((self.line.len() < PROBE_ANSWER).then_some(byte));
+                    let limit = if part == Part::Headers { CHECK_HEADER } else { PROBE_ANSWER };
+                    self.line.extend((self.line.len() < limit).then_some(byte));
                     part
                 }
             };
@@ -80,6 +94,10 @@ impl ResponseReader {
                 if status(line).is_some() { Part::Headers } else { Part::Done }
             }
             Part::Headers if line.is_empty() => self.body(),
+            Part::Headers if line.get(..9).is_some_and(|name| name.eq_ignore_ascii_case(b"location:")) => {
+                self.location = line[9..].trim_ascii().to_vec();
+                Part::Headers
+            }
             Part::Headers => self.header(&String::from_utf8_lossy(line).to_ascii_lowercase()),
             Part::ChunkSize => {
                 let size = String::from_utf8_lossy(line);
@@ -109,6 +127,7 @@ impl ResponseReader {
         match (status(&self.status_line), self.length) {
             (Some(101 | 204 | 304), _) => Part::Done,
             (Some(100..200), _) => Part::StatusLine,
+            _ if self.is_head => Part::Done,
             _ if self.is_chunked => Part::ChunkSize,
             (_, Some(0)) => Part::Done,
             (_, Some(length)) => Part::Data(length),

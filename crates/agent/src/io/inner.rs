@@ -4,9 +4,9 @@
 
 use super::table::enum_table;
 use super::{
-    ChildId, ChildStatus, ConfigFile, Conn, ConnEvent, ConnOp, Contents, FileContents, FileId, FileOp,
-    KeepOp, Kill, Lookup, Printed, Probe, Process, ProcessEnv, Program, ResolveId, SaveId, ServiceState,
-    Signal, Sink, Socket, Spawn, StoreOp, raw,
+    Aliases, ChildId, ChildStatus, ConfigFile, Conn, ConnEvent, ConnOp, Contents, FileContents, FileId,
+    FileOp, KeepOp, Kill, Lookup, Printed, Probe, Process, ProcessEnv, Program, ResolveId, SaveId,
+    ServiceState, Signal, Sink, Socket, Spawn, StoreOp, UrlProbe, raw,
 };
 use serde::{Deserialize, Serialize, Serializer};
 use std::borrow::Cow;
@@ -209,6 +209,8 @@ enum_table! {
             /// Why it has failed, if it has.
             error: Option<Cow<'a, str>>,
         },
+        /// The names and addresses of this host. Comes before `Started`, and again with each reload.
+        Aliases(Aliases),
     }
 
     /// Action that the driver performs for the agent.
@@ -354,6 +356,13 @@ enum_table! {
         },
         /// Close the connection of such a request. Inputs for it that are under way still arrive.
         UnixClose(u64),
+        /// Probe a service. It ends like a [`Probe`].
+        ProbeUrl {
+            /// Identifies the answer.
+            id: ChildId,
+            /// The probe.
+            probe: &'a UrlProbe,
+        },
     }
 }
 

@@ -9,7 +9,7 @@ mod file;
 pub(crate) mod http_response;
 pub(crate) mod inner;
 pub(crate) mod outbox;
-mod probe;
+pub(crate) mod probe;
 mod process_env;
 mod program;
 mod table;
@@ -20,6 +20,7 @@ pub use self::file::FileContents as Held;
 pub use self::file::{Contents, FileContents, FileOp, OwnedFileOp};
 pub use self::inner::frozen::{Action, Input};
 pub use self::outbox::Outbox;
+pub(crate) use self::probe::{Aliases, UrlProbe, is_link_local};
 pub use self::probe::{PROBE_ANSWER, Probe};
 #[doc(hidden)] // Its name in release 0.3.0.
 pub use self::process_env::ProcessEnv as Surroundings;

@@ -47,6 +47,7 @@ enum Entry {
     ListListeners(ChildId, Vec<u16>),
     CheckWritable(Vec<Vec<u8>>),
     UnixRequest(u64, Vec<u8>, String),
+    ProbeUrl(ChildId, Box<super::UrlProbe>),
 }
 
 impl Outbox {
@@ -89,6 +90,7 @@ impl Outbox {
             Entry::ListListeners(id, ports) => Action::ListListeners { id: *id, ports },
             Entry::CheckWritable(paths) => Action::CheckWritable(paths),
             Entry::UnixRequest(id, socket, request) => Action::UnixRequest { id: *id, socket, request },
+            Entry::ProbeUrl(id, probe) => Action::ProbeUrl { id: *id, probe },
         }
     }
 
@@ -225,6 +227,10 @@ impl Outbox {
 
     pub(crate) fn probe_accepts(&mut self, id: ChildId, addr: SocketAddr, longest: Duration) {
         self.entries.push(Entry::Plain(Action::ProbeAccepts { id, addr, longest }));
+    }
+
+    pub(crate) fn probe_url(&mut self, id: ChildId, probe: super::UrlProbe) {
+        self.entries.push(Entry::ProbeUrl(id, probe.into()));
     }
 
     pub(crate) fn unix_request(&mut self, id: u64, socket: Vec<u8>, request: String) {

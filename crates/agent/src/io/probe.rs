@@ -1,6 +1,7 @@
 //! Health probes that need no child process.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+use std::net::{IpAddr, Ipv6Addr};
 use villein_core::time::Duration;
 
 /// Number of the first bytes of an answer that a probe reports, at most.
@@ -27,4 +28,49 @@ pub enum Probe {
         /// Port of TCP or UDP.
         port: u16,
     },
+}
+
+/// Does what [`Probe::Connect`] does, with more options. After the status line, it reports the header `Location` on a line of
+/// its own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct UrlProbe {
+    /// Names or addresses. The first that accepts a connection counts.
+    pub hosts: Vec<String>,
+    /// Port.
+    pub port: u16,
+    /// For TLS, the name or address that the certificate must have.
+    pub tls_name: Option<String>,
+    /// Whether any certificate will do.
+    pub tls_skip_verify: bool,
+    /// Bytes to send; may be empty.
+    pub request: String,
+    /// Whether to skip the addresses for which [`is_link_local`] holds.
+    pub avoids_link_local: bool,
+    /// Time for all of it.
+    pub longest: Duration,
+}
+
+/// Whether an address means something else on each host, as a cloud's metadata service does.
+pub fn is_link_local(ip: IpAddr) -> bool {
+    /// Amazon serves its metadata here too, outside the link-local range.
+    const METADATA: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254);
+    match ip.to_canonical() {
+        IpAddr::V4(ip) => ip.is_link_local(),
+        IpAddr::V6(ip) => ip.is_unicast_link_local() || ip == METADATA,
+    }
+}
+
+/// The names and addresses by which applications may refer to this host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Aliases {
+    /// Its host name, with and without its domain.
+    pub names: Vec<String>,
+    /// The addresses of its interfaces.
+    pub addresses: Vec<IpAddr>,
+}
+
+impl Aliases {
+    pub(crate) fn has_name(&self, name: &str) -> bool {
+        self.names.iter().any(|own| own.eq_ignore_ascii_case(name.trim_end_matches('.')))
+    }
 }

@@ -15,7 +15,20 @@ pub(crate) const CONSUL_CACHE_BYTES: usize = 8 << 20;
 /// Shortest time for which an instance must be critical before it is removed. It is Consul's, and clients rely on it.
 pub(crate) const CONSUL_REMOVE_AFTER: Duration = Duration::from_mins(1);
 
-/// Bytes that are kept of the reason in a failing heartbeat.
+/// Timeout of a check that names none. It is Consul's.
+pub(crate) const CONSUL_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Bytes of one check as JSON. That leaves room for a long token in a header.
+pub(crate) const CONSUL_CHECK_BYTES: usize = 16 << 10;
+
+/// Kinds of refused requests that `doctor` lists, and for how long.
+pub(crate) const REFUSALS: usize = 12;
+pub(crate) const REFUSAL_MEMORY: Duration = Duration::from_hours(1);
+
+/// Kinds of refused requests that the log remembers having shown.
+pub(crate) const REFUSALS_LOGGED: usize = 1024;
+
+/// Bytes that are kept of the output of a heartbeat.
 pub(crate) const HEARTBEAT_OUTPUT: usize = 256;
 
 /// Services without instances whose index is remembered. Beyond that, the watchers of all of them wake once.

@@ -11,6 +11,9 @@ pub const HTTP_HEADERS: usize = 64;
 /// Bytes of the body of an HTTP request: the longest event.
 pub const HTTP_BODY: usize = 64 << 10;
 
+/// Bytes of a line in a chunked body: the size of a chunk with its extensions, or a trailer.
+pub(crate) const HTTP_CHUNK_LINE: usize = 1024;
+
 /// HTTP connections at once. A browser opens up to six, and each open web UI keeps one. A new connection is never
 /// refused: it replaces the one that was silent for the longest time.
 pub const HTTP_CONNECTIONS: usize = 1024;

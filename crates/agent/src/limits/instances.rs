@@ -5,6 +5,24 @@ use villein_core::time::Duration;
 /// Bytes of the ID of an instance. The names that Compose gives containers are shorter.
 pub(crate) const INSTANCE_ID: usize = 128;
 
+/// Bytes of the name of an external host: what DNS can carry.
+pub(crate) const HOST_NAME: usize = 253;
+
+/// Checks of one instance, and checks of the host that clients have registered. Frameworks register up to three.
+pub(crate) const CHECKS_PER_INSTANCE: usize = 16;
+
+/// Bytes of the failure that other hosts learn about an instance.
+pub(crate) const INSTANCE_FAILURE: usize = 80;
+
+/// Redirects that a check follows, as in Consul.
+pub(crate) const CHECK_REDIRECTS: u8 = 10;
+
+/// Bytes that are kept of a header of a check's response. A redirect to a login page may have a long query.
+pub(crate) const CHECK_HEADER: usize = 2048;
+
+/// Time for which `doctor` names the registrations that a reboot has dropped.
+pub(crate) const DROPPED_MEMORY: Duration = Duration::from_hours(24);
+
 /// Interval and time limit of the check of a container or a registration, unless it sets its own.
 pub(crate) const INSTANCE_CHECK_EVERY: Duration = Duration::from_secs(5);
 pub(crate) const INSTANCE_CHECK_TIMEOUT: Duration = Duration::from_secs(3);

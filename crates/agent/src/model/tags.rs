@@ -14,7 +14,8 @@ use villein_core::wire::serf::encode_meta;
 /// Value of [`UNAVAILABLE_TAG`] when there is no room for more.
 pub(crate) const SHORT: &str = "yes";
 
-/// Tag that says which instance a record for a template stands for. It is never gossiped, and never shown.
+/// Tag that says which instance a record for a template stands for. In the catalog, it has the host name and port of an
+/// instance that is not routable. It is never shown.
 pub(crate) const INSTANCE_TAG: &str = "villein_instance";
 
 /// Whether only the agent sets the tag with this name.

@@ -1,26 +1,7 @@
-//! Duties in generated files, and as JSON for `villein duties -format=json` and `GET /v1/duties`.
+//! Duties as JSON, for `villein duties -format=json` and `GET /v1/duties`.
 
-use super::selector::Chosen;
-use super::{Contents, Form, template};
-use crate::model::host::Host;
 use serde_json::{Value, json};
 use villein_rpc::response::{Duties, Duty, Holder, Stuck, VoterState};
-
-/// Does what [`Form::render_chosen`] does, and a template also gets these leaders, each with the name of its duty.
-pub fn render_with_leaders(
-    form: &Form,
-    chosen: &Chosen,
-    leaders: &[(String, Host)],
-    me: &Host,
-    now: Option<&[u8]>,
-) -> Result<Contents, String> {
-    match form {
-        Form::Template(template) => {
-            template::render_with(template, (&chosen.members, &chosen.services), leaders, me)
-        }
-        _ => form.render(&chosen.members, me, now),
-    }
-}
 
 /// The object with the keys `duties` and `voters`.
 pub fn json(all: &Duties) -> Value {

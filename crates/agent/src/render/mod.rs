@@ -5,6 +5,7 @@
 
 mod ansible;
 pub(crate) mod duties;
+pub(crate) mod extras;
 pub(crate) mod hosts;
 pub(crate) mod instances;
 pub(crate) mod keep_last;
@@ -86,7 +87,7 @@ impl Form {
 
     /// The same, and a template gets the services too.
     pub fn render_chosen(&self, chosen: &Chosen, me: &Host, now: Option<&[u8]>) -> Result<Contents, String> {
-        duties::render_with_leaders(self, chosen, &[], me, now)
+        extras::Extras::default().render(self, chosen, me, now)
     }
 }
 

@@ -38,7 +38,7 @@ impl Choice {
         match service {
             Some(name) if name.is_empty() => Err("is empty; check for an unset variable"),
             Some(name) if !service::is_name(name) => {
-                Err("is not a valid service name: use only letters, digits and '-'")
+                Err("is not a valid service name: use only letters, digits, '-', '_' and '.'")
             }
             _ => Ok(Choice { filter, service: service.cloned() }),
         }

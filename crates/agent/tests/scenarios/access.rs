@@ -248,7 +248,12 @@ fn consul_permissions_match_the_table() {
                 let reply = Client::connect(cluster, 0, from, &headers).ask(cluster, line, body);
                 let case = format!("{tokens} {from} {token} {line}: {reply:?}");
                 assert_eq!(reply.status, if is_allowed { 200 } else { 403 }, "{case}");
-                assert_eq!(checks(cluster) != before, is_allowed && line.starts_with("PUT"), "{case}");
+                let after = checks(cluster);
+                assert_eq!(
+                    after != before,
+                    is_allowed && line.starts_with("PUT"),
+                    "{case}\n{before}\n{after}"
+                );
             }
         }
     }

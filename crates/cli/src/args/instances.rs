@@ -1,4 +1,6 @@
-//! Flags of `register` and `deregister`. The agent validates the values, so that HTTP clients get the same errors.
+//! Flags of `register`, `deregister` and `from-consul`.
+//!
+//! The agent validates the values, so that HTTP clients get the same errors.
 
 use clap::Args;
 use villein_core::text::Text;
@@ -16,10 +18,13 @@ pub(crate) struct RegisterArgs {
     /// Port that clients connect to
     #[arg(long, number = "PORT")]
     pub(crate) port: Option<i64>,
+    /// The instance has no port, as a worker has none
+    #[arg(long, switch = false)]
+    pub(crate) portless: bool,
     /// ID of the instance, unique on this host [default: the name of the service]
     #[arg(long, text = "ID", default_value = "")]
     pub(crate) id: Text,
-    /// IP address that clients connect to [default: this host's]
+    /// IP address that clients connect to, or the name of an external host [default: this host's]
     #[arg(long, text = "ADDRESS", default_value = "")]
     pub(crate) address: Text,
     /// Tag of the instance. May be repeated
@@ -28,9 +33,9 @@ pub(crate) struct RegisterArgs {
     /// Remove the instance after this time, such as 30s, unless it is registered again
     #[arg(long, text = "DURATION", default_value = "")]
     pub(crate) ttl: Text,
-    /// Health check: an HTTP path such as /health, tcp, or none [default: something listens on the port]
-    #[arg(long, text = "CHECK", default_value = "")]
-    pub(crate) check: Text,
+    /// Health check: an HTTP path such as /health, a URL such as https://:8443/health, tcp, or none. May be repeated, and all must pass [default: something listens on the port]
+    #[arg(long = "check", text = "CHECK")]
+    pub(crate) checks: Vec<Text>,
     /// Interval of the check [default: 5s]
     #[arg(long, text = "DURATION", default_value = "")]
     pub(crate) every: Text,
@@ -49,6 +54,9 @@ pub(crate) struct RegisterArgs {
     /// Status codes that an HTTP check accepts, such as 200-399,401 [default: 200-299]
     #[arg(long, text = "CODES", default_value = "")]
     pub(crate) statuses: Text,
+    /// Accept any certificate in an HTTPS check
+    #[arg(long, switch = false)]
+    pub(crate) tls_skip_verify: bool,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
     #[arg(words = "")]
@@ -61,5 +69,13 @@ pub(crate) struct DeregisterArgs {
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
     #[arg(words = "ID")]
+    pub(crate) words: Vec<Text>,
+}
+
+/// Arguments of `from-consul`.
+#[derive(Args, Debug)]
+#[command(after_help = help::FROM_CONSUL_NOTES)]
+pub(crate) struct FromConsulArgs {
+    #[arg(words = "PATH ...")]
     pub(crate) words: Vec<Text>,
 }

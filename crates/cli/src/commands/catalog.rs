@@ -24,7 +24,7 @@ impl Catalog {
     pub(super) fn fetch(client: &mut Client, services: &[Text]) -> Result<Catalog, RpcError> {
         // Older agents close the connection at a request that they do not know.
         let stats = client.stats()?;
-        let Instances { mut members, instances, unaware, incomplete, leaders } =
+        let Instances { mut members, mut instances, unaware, incomplete, leaders, unroutable } =
             if stats.contains_key(&b"catalog"[..]) {
                 call(client, &AnyRequest::Instances(InstancesOf { services: services.to_vec() }))?
             } else {
@@ -32,6 +32,8 @@ impl Catalog {
                 Instances { members, incomplete, ..Instances::default() }
             };
         members.sort_by(|one, other| one.name.cmp(&other.name));
+        instances.extend(unroutable);
+        instances.sort_by(|one, other| one.node.cmp(&other.node));
         let services = Services::of_records(&members, &instances::lists(&instances));
         Ok(Catalog { members, services, leaders, unaware, incomplete, stats })
     }

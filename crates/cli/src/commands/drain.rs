@@ -80,8 +80,9 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Resu
         // If this fails, so does the drain itself, with a better message.
         let Ok(catalog) = Catalog::fetch(client, &[]) else { return Ok(None) };
         let Some(host) = catalog.stat("agent", "name") else { return Ok(None) };
-        let all = catalog.services.of(&[]);
-        let is_there = |target: &Target| all.iter().any(|one| one.host().name == *host && target.covers(one));
+        let (all, own) = (catalog.services.of(&[]), catalog.services.provider(host));
+        let is_there =
+            |target: &Target| own.is_some_and(|own| own.all_instances().any(|one| target.covers(&one)));
         let unknown = targets.iter().find_map(|target| described(target).filter(|_| !is_there(target)));
         let has_docker = catalog.stat("catalog", "docker").is_some_and(|state| *state == "connected");
         if unknown.is_some() && has_docker && began.elapsed() < DISCOVERY {

@@ -29,6 +29,7 @@ pub(crate) mod duties;
 pub(crate) mod event;
 pub(crate) mod exec;
 pub(crate) mod force_leave;
+pub(crate) mod from_consul;
 pub(crate) mod info;
 pub(crate) mod join;
 pub(crate) mod keygen;

@@ -4,14 +4,14 @@ use std::io::Write;
 
 use villein_agent::internal::text::escape;
 use villein_rpc::RpcError;
-use villein_rpc::internal::{AnyRequest, Deregister, Register, perform_any};
+use villein_rpc::internal::{AnyRequest, Deregister, Register, RegisterCheck, is_at_least, perform_any};
 use villein_rpc::response::refusal;
 
 use super::{Failure, Outcome, connect, failed, tag_map};
 use crate::args::{DeregisterArgs, RegisterArgs, RpcArgs};
 
 pub(crate) fn register(args: &RegisterArgs, out: &mut impl Write) -> Outcome {
-    if !args.words.is_empty() || args.service.is_empty() || args.port.is_none() {
+    if !args.words.is_empty() || args.service.is_empty() || args.port.is_none() && !args.portless {
         return Err(Failure::Misuse(Some(
             "register takes no arguments, and needs -service=NAME and -port=PORT",
         )));
@@ -21,13 +21,19 @@ pub(crate) fn register(args: &RegisterArgs, out: &mut impl Write) -> Outcome {
         Some(number @ 1..) => Ok(number.unsigned_abs()),
         Some(_) => Err(Failure::Message(format!("-{flag} must be at least 1").into())),
     };
+    // An empty value or `none` overrides those before it.
+    let last_reset = args.checks.iter().rposition(|check| check.is_empty() || *check == "none");
+    let mut checks = args.checks.iter().skip(last_reset.unwrap_or(0)).cloned();
     let request = Register {
         name: args.service.clone(),
         id: args.id.clone(),
         port: positive("port", args.port)?,
         address: args.address.clone(),
         tags: tag_map(&args.tags)?,
-        check: args.check.clone(),
+        check: checks.next().unwrap_or_default(),
+        checks: checks.map(|check| RegisterCheck { check, ..RegisterCheck::default() }).collect(),
+        portless: args.portless,
+        tls_skip_verify: args.tls_skip_verify,
         every: args.every.clone(),
         timeout: args.timeout.clone(),
         failures: positive("failures", args.failures)?,
@@ -37,7 +43,16 @@ pub(crate) fn register(args: &RegisterArgs, out: &mut impl Write) -> Outcome {
         ttl: args.ttl.clone(),
     };
     let id = if args.id.is_empty() { String::new() } else { format!(" as instance {}", args.id) };
-    let done = format!("Registered service {} on port {}{id}.", args.service, request.port);
+    let port = args.port.map(|port| format!(" on port {port}")).unwrap_or_default();
+    let done = format!("Registered service {}{port}{id}.", args.service);
+    // Release 0.4 would ignore all checks but the first.
+    if !request.checks.is_empty()
+        && connect(&args.rpc)?.stats().is_ok_and(|stats| !is_at_least(&stats, [0, 5]))
+    {
+        return Err(Failure::Message(
+            "Several checks need an agent of 0.5 or later. Upgrade and restart it.".into(),
+        ));
+    }
     perform(&args.rpc, &AnyRequest::Register(request), "Error registering the instance")?;
     Ok(writeln!(out, "{done}")?)
 }

@@ -10,7 +10,7 @@ use villein_agent::internal::config::entry::file::{self, ANY, MODE, Plan};
 use villein_agent::internal::cx::child::timeout::failure;
 use villein_agent::internal::features::files::round::{Answer, Change, Round, Step};
 use villein_agent::internal::model::host::Host;
-use villein_agent::internal::render::duties::render_with_leaders;
+use villein_agent::internal::render::extras::Extras;
 use villein_agent::internal::render::selector::{Choice, choose};
 use villein_agent::internal::render::template::Template;
 use villein_agent::internal::render::{Form, OWN_PORT};
@@ -69,8 +69,9 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
         more.iter().flat_map(|choice| choose(choice, &form, &members, &services, &mut rtt_ms).members),
     );
     let me = Host { member: me, rtt_ms: rtt_ms(&name) };
+    let extras = Extras::new(leaders, &choice, &form, &members, &services);
     let make = |now: Option<&[u8]>| {
-        let contents = render_with_leaders(&form, &chosen, &leaders, &me, now)?;
+        let contents = extras.render(&form, &chosen, &me, now)?;
         for why in &contents.left_out {
             warn(&format!("skipped: {why}"));
         }

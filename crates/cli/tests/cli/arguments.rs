@@ -11,7 +11,7 @@ const MARK: &str = "MarkMark";
 /// Nobody listens here.
 const UNUSED_ADDRESS: &str = "127.47.255.254:7373";
 
-const COMMANDS: [&str; 29] = [
+const COMMANDS: [&str; 30] = [
     "agent",
     "deregister",
     "doctor",
@@ -20,6 +20,7 @@ const COMMANDS: [&str; 29] = [
     "event",
     "exec",
     "force-leave",
+    "from-consul",
     "info",
     "join",
     "keygen",

@@ -152,6 +152,14 @@ impl Children {
         self.start_probe(id, move || probe::perform(&probe))
     }
 
+    pub(crate) fn probe_url(
+        &self,
+        id: ChildId,
+        probe: villein_agent::internal::io::UrlProbe,
+    ) -> Result<(), String> {
+        self.start_probe(id, move || probe::perform_url(&probe))
+    }
+
     /// Lists the sockets that listen on these ports, as a probe.
     pub(crate) fn list_listeners(&self, id: ChildId, ports: Vec<u16>) -> Result<(), String> {
         self.start_probe(id, move || probe::listeners(&ports, ToString::to_string))

@@ -2,11 +2,11 @@
 //! runs on its own thread.
 
 use crate::limits;
-use crate::net::{listening, resolve};
+use crate::net::{listening, resolve, tls};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
-use villein_agent::internal::io::ResponseReader;
+use villein_agent::internal::io::{ResponseReader, UrlProbe, is_link_local};
 use villein_agent::io::Probe;
 use villein_rpc::system::os_words;
 
@@ -15,15 +15,24 @@ pub fn perform(probe: &Probe) -> Result<Vec<u8>, String> {
     match probe {
         Probe::Listeners { port } => listeners(&[*port], |addr| addr.ip().to_string()),
         Probe::Connect { host, port, request, longest } => {
-            let end = Instant::now() + *longest;
-            let stream = connect(host, *port, end)?;
-            if request.is_empty() {
-                return Ok(Vec::new());
-            }
-            let response = exchange(stream, request, end).map_err(|error| os_words(&error))?;
-            response.finish().map_err(str::to_owned)
+            let mut stream = connect(host, *port, false, Instant::now() + *longest)?;
+            exchange(&mut stream, request)?.finish().map_err(str::to_owned)
         }
     }
+}
+
+pub(crate) fn perform_url(probe: &UrlProbe) -> Result<Vec<u8>, String> {
+    let end = Instant::now() + probe.longest;
+    let mut attempts = probe.hosts.iter().map(|host| connect(host, probe.port, probe.avoids_link_local, end));
+    let first = attempts.next().ok_or("the check has no host")?;
+    let mut stream = first.or_else(|why| attempts.find_map(Result::ok).ok_or(why))?;
+    let response = match &probe.tls_name {
+        Some(name) => exchange(&mut tls::connect(stream, name, probe.tls_skip_verify)?, &probe.request),
+        None => exchange(&mut stream, &probe.request),
+    }?;
+    let location = response.location().to_vec();
+    let status = response.finish()?;
+    Ok(if location.is_empty() { status } else { [status, location].join(&b'\n') })
 }
 
 /// Connects, and fails if the other side closes the connection at once, as a proxy does that finds nothing behind it.
@@ -45,37 +54,66 @@ pub(crate) fn listeners(ports: &[u16], line: fn(&SocketAddr) -> String) -> Resul
     Ok(all.iter().map(|addr| line(addr) + "\n").collect::<String>().into_bytes())
 }
 
-/// Sends a request and reads the response until `end`, however slowly its bytes come.
-fn exchange(mut stream: TcpStream, request: &str, end: Instant) -> io::Result<ResponseReader> {
-    stream.set_write_timeout(Some(left(end)?))?;
-    stream.write_all(request.as_bytes())?;
-    let (mut response, mut buffer, mut has_data) = (ResponseReader::default(), [0; 4096], false);
+/// Sends a request, if there is one, and reads the response.
+fn exchange(stream: &mut (impl Read + Write), request: &str) -> Result<ResponseReader, String> {
+    let (mut response, mut buffer, mut has_data) = (ResponseReader::new(request), [0; 4096], false);
+    if request.is_empty() {
+        return Ok(response);
+    }
+    stream.write_all(request.as_bytes()).map_err(|error| os_words(&error))?;
     loop {
-        stream.set_read_timeout(Some(left(end)?))?;
         match stream.read(&mut buffer) {
             Ok(length) if length > 0 && response.feed(&buffer[..length]) => has_data = true,
             Ok(_) => return Ok(response),
             Err(error) => match error.kind() {
-                // A script that responds without reading the request closes with a reset.
-                ErrorKind::ConnectionReset if has_data => return Ok(response),
+                // A script that responds without reading the request closes with a reset. Many TLS servers just close.
+                ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof if has_data => return Ok(response),
                 ErrorKind::Interrupted => {}
-                ErrorKind::WouldBlock => return Err(ErrorKind::TimedOut.into()),
-                _ => return Err(error),
+                _ => return Err(os_words(&error)),
             },
         }
     }
 }
 
 /// Tries each address of the host.
-fn connect(host: &str, port: u16, end: Instant) -> Result<TcpStream, String> {
-    let mut failure = String::new();
-    for addr in resolve::lookup(host, port)? {
+fn connect(host: &str, port: u16, avoids_link_local: bool, end: Instant) -> Result<Connection, String> {
+    let mut failure = format!("{host} has a link-local address, which a registered check cannot probe");
+    let all = resolve::lookup(host, port)?.into_iter();
+    for addr in all.filter(|addr| !(avoids_link_local && is_link_local(addr.ip()))) {
         match left(end).and_then(|left| TcpStream::connect_timeout(&addr, left)) {
-            Ok(stream) => return Ok(stream),
+            Ok(stream) => return Ok(Connection { stream, end }),
             Err(error) => failure = format!("{addr}: {}", os_words(&error)),
         }
     }
     Err(failure)
+}
+
+/// A connection that times out at `end`, however slowly its bytes come.
+struct Connection {
+    stream: TcpStream,
+    end: Instant,
+}
+
+impl Read for Connection {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.stream.set_read_timeout(Some(left(self.end)?))?;
+        self.stream.read(buffer).map_err(as_timeout)
+    }
+}
+
+impl Write for Connection {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.stream.set_write_timeout(Some(left(self.end)?))?;
+        self.stream.write(bytes).map_err(as_timeout)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn as_timeout(error: io::Error) -> io::Error {
+    if error.kind() == ErrorKind::WouldBlock { ErrorKind::TimedOut.into() } else { error }
 }
 
 fn left(end: Instant) -> io::Result<Duration> {

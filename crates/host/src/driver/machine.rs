@@ -6,10 +6,11 @@ use super::users::Users;
 use super::writers::Writers;
 use crate::children::Children;
 use crate::inbox::{Arrival, ConnArrival, Credit, Queued};
+use crate::net::aliases;
 use crate::net::resolve::Resolver;
 use crate::net::unix_requests::UnixRequests;
 use std::collections::{BTreeMap, VecDeque};
-use villein_agent::internal::io::Action;
+use villein_agent::internal::io::{Action, Input};
 use villein_agent::io::{ChildId, ChildStatus, Conn, ConnOp};
 use villein_rpc::system::os_words;
 
@@ -94,6 +95,9 @@ impl Machine {
                 }
             }
             Action::Probe { id, probe } => self.answers.expect_exit(id, self.children.probe(id, probe)),
+            Action::ProbeUrl { id, probe } => {
+                self.answers.expect_exit(id, self.children.probe_url(id, probe.clone()));
+            }
             Action::ListListeners { id, ports } => {
                 self.answers.expect_exit(id, self.children.list_listeners(id, ports.to_vec()));
             }
@@ -110,7 +114,10 @@ impl Machine {
             Action::Save { id, path, bytes } => self.answers.extend(self.writers.save(id, path, bytes.0)),
             Action::File { id, path, op } => self.answers.extend(self.writers.work_on(id, path, op)),
             Action::Store(op) => self.answers.extend(self.writers.store(op)),
-            Action::ReadConfig(paths) => self.answers.extend(self.writers.read_config(paths)),
+            Action::ReadConfig(paths) => {
+                self.answers.push(Input::Aliases(aliases::find()));
+                self.answers.extend(self.writers.read_config(paths));
+            }
             Action::Report { sink, bytes } => self.answers.extend(self.writers.report(sink, bytes)),
             Action::Notify(states) => self.answers.extend(self.writers.notify(states)),
             Action::Print(bytes) => self.console.print(bytes),

@@ -214,6 +214,7 @@ impl Driver {
             // The clock of leases is reported first too, so that the agent never counts on another one.
             ended = (self.dispatch(Input::Enable, net))
                 .or_else(|| self.dispatch(Input::Surroundings(process_env), net))
+                .or_else(|| self.dispatch(Input::Aliases(crate::net::aliases::find()), net))
                 .or_else(|| self.dispatch(Input::Started, net));
             if let Some(events) = self.machine.writers.take_known_events().filter(|_| ended.is_none()) {
                 ended = self.dispatch(Input::EventsRead(&events), net);
@@ -433,7 +434,11 @@ impl Driver {
     fn dispatch(&mut self, input: Input<'_>, net: &mut impl Net) -> Option<u8> {
         let is_preamble = matches!(
             input,
-            Input::Enable | Input::Surroundings(_) | Input::EventsRead(_) | Input::Boottime { .. }
+            Input::Enable
+                | Input::Surroundings(_)
+                | Input::Aliases(_)
+                | Input::EventsRead(_)
+                | Input::Boottime { .. }
         );
         if self.started
             && !is_preamble
@@ -652,7 +657,7 @@ mod tests {
         for action in actions {
             assert_eq!(lab.driver.machine.perform(&action, &mut lab.net), None);
         }
-        assert!(lab.driver.machine.answers.0.is_empty(), "all of it takes time");
+        assert_eq!(lab.driver.machine.answers.0.len(), 1, "all but this host's names takes time");
         let mut arrived = Vec::new();
         while arrived.len() < 3 {
             match lab.driver.inbox.take() {

@@ -2,6 +2,7 @@
 
 pub(crate) mod address;
 pub(crate) mod advertise;
+pub(crate) mod aliases;
 pub(crate) mod bind;
 pub(crate) mod bind_plan;
 pub(crate) mod bpf;
@@ -21,4 +22,6 @@ pub(crate) mod routes;
 pub(crate) mod sinks;
 pub(crate) mod sockets;
 mod srv_lookup;
+#[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
+pub(crate) mod tls;
 pub(crate) mod unix_requests;

@@ -4,13 +4,14 @@ use super::isolated::{self, IsolatedAgent, machine};
 use super::twins;
 use villein_agent::config::kept::{kept_keys, kept_tags};
 use villein_agent::config::{Config, File, Sources, settings};
+use villein_agent::internal::api::translate;
 use villein_agent::internal::config::decoder::{DecodeError, Problem, decode};
 use villein_agent::internal::config::entry::handler::{EventFilter, Handler, HandlerSpec};
 use villein_agent::internal::config::lint;
 use villein_agent::internal::config::lint::command::{Line, quoted};
 use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::config::values::{conflicts, keyring_text, problems};
-use villein_agent::internal::io::Input;
+use villein_agent::internal::io::{Aliases, Input};
 use villein_agent::internal::model::floating::{Address, Route};
 use villein_agent::io::{ConfigFile, Signal};
 use villein_core::text::Text;
@@ -43,6 +44,9 @@ pub fn config(bytes: &[u8]) {
         check(&Problem { line: decoded.line(&problem.key), ..problem });
     }
     check_value(&String::from_utf8_lossy(bytes));
+    let file = ConfigFile { path: "f".to_owned(), bytes: bytes.to_vec() };
+    let translated = translate(&[file], &Aliases::default()).config;
+    assert!(decode(translated.as_bytes()).is_ok(), "a file of Consul is translated to {translated}");
     check_floating(&String::from_utf8_lossy(bytes));
     check_encodings(bytes);
     check_comments(bytes);

@@ -69,6 +69,11 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         let head = format!("{line} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n", body.len());
         [&[how], head.as_bytes(), body.as_bytes()].concat()
     };
+    let chunked = |line: &str, body: &str| {
+        let (first, rest) = body.split_at(10);
+        let head = format!("\x03{line} HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n");
+        format!("{head}a;x=y\r\n{first}\r\n{:X}\r\n{rest}\r\n0\r\nA: b\r\n\r\n", rest.len()).into_bytes()
+    };
     let of_check = |(check, line, body): (&str, &str, &str)| {
         let registration = format!(
             r#"{{"ID": "a/1", "Name": "web", "Port": 80, "Tags": ["v=1", "x"], "Meta": {{"k": "v"}}, "Check": {check}}}"#
@@ -76,7 +81,12 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         let requests = [
             request(0x82, "GET /v1/health/service/web", ""),
             request(2, "GET /v1/health/service/web?index=$INDEX&wait=30s&tag=x&near=_agent", ""),
-            request(3, "PUT /v1/agent/service/register", &registration),
+            chunked("PUT /v1/agent/service/register", &registration),
+            request(
+                3,
+                "PUT /v1/agent/check/register",
+                r#"{"Name": "more", "ServiceID": "a/1", "TTL": "9s"}"#,
+            ),
             request(3, line, body),
             request(0x82, "GET /v1/catalog/service/web?dc=dc1&stale&pretty", ""),
             request(3, "PUT /v1/agent/service/maintenance/a/1?enable=true&reason=x", ""),

@@ -206,7 +206,14 @@ impl IsolatedAgent {
     }
 
     fn check_probe(&self, to: SocketAddr) {
-        assert!(self.may_probe.contains(&to), "a probe of {to}, with instances at {:?}", self.may_probe);
+        let is_here = to.ip() == self.config.advertised().ip()
+            || to.ip().to_canonical().is_loopback()
+            || to.ip().is_unspecified();
+        assert!(
+            is_here || self.may_probe.iter().any(|place| place.ip() == to.ip()),
+            "a probe of {to}, with instances at {:?}",
+            self.may_probe
+        );
     }
 
     /// Performs what only a configured agent gets answers to.
@@ -227,10 +234,20 @@ impl IsolatedAgent {
             }
             Action::Probe { id, probe } => {
                 if let Probe::Connect { host, port, request, .. } = probe {
-                    self.check_probe(SocketAddr::new(host.parse().expect("no instance has a name"), *port));
+                    self.check_probe(SocketAddr::new(
+                        host.parse().expect("a name needs a probe that avoids link-local addresses"),
+                        *port,
+                    ));
                     if !request.is_empty() {
                         check_request(request);
                     }
+                }
+                Some(Answer::Probed(id))
+            }
+            Action::ProbeUrl { id, probe } => {
+                assert!(probe.avoids_link_local, "{probe:?}");
+                if !probe.request.is_empty() {
+                    check_request(&probe.request);
                 }
                 Some(Answer::Probed(id))
             }
@@ -321,7 +338,7 @@ fn check_request(request: &str) {
     let is_line = |line: &str| !line.is_empty() && !line.contains(['\r', '\n']);
     let words: Vec<&str> = head.lines().next().unwrap_or_default().split(' ').collect();
     assert!(
-        matches!(words[..], ["GET", _, "HTTP/1.0" | "HTTP/1.1"]) && head.split("\r\n").all(is_line),
+        matches!(words[..], ["GET" | "HEAD", _, "HTTP/1.0" | "HTTP/1.1"]) && head.split("\r\n").all(is_line),
         "{request:?}"
     );
 }

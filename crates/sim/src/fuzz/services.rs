@@ -18,6 +18,11 @@ pub fn services(bytes: &[u8]) {
     for http in configured.into_iter().flatten() {
         assert!(matches!(&plain, Method::Http(url, _) if http.request(url, own).lines().count() <= 7));
     }
+    if let Method::Http(url, http) = &plain
+        && let Ok(next) = http.redirect(url, &String::from_utf8_lossy(bytes), own)
+    {
+        assert!(http.request(&next, own).lines().count() == 6, "{next:?}");
+    }
     for method in [plain, Method::Listens(1)] {
         assert!(!method.judge(bytes, own).is_err_and(|why| why.contains('\n')));
     }

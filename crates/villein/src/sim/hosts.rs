@@ -125,6 +125,13 @@ impl Environment for Hosts {
                     if matches!(probe, Probe::Listeners { .. }) { "0.0.0.0\n" } else { "HTTP/1.1 200 OK" };
                 world.post(id, Duration::ZERO, Message::Exited(child, ChildStatus::Exited(0), output.into()));
             }
+            Action::ProbeUrl { id: child, .. } => {
+                world.post(
+                    id,
+                    Duration::ZERO,
+                    Message::Exited(child, ChildStatus::Exited(0), "HTTP/1.1 200 OK".into()),
+                );
+            }
             Action::ListListeners { id: child, ports } => {
                 let output = ports.iter().flat_map(|port| format!("0.0.0.0:{port}\n").into_bytes()).collect();
                 world.post(id, Duration::ZERO, Message::Exited(child, ChildStatus::Exited(0), output));

@@ -1,12 +1,13 @@
 //! The routes below `catalog/` and `health/`: the members and instances of the whole cluster.
 
-use super::json::{Array, Context, Entry, Status, encode};
+use super::json::{Array, Context, Entry, encode};
 use super::tags;
 use crate::cx::Cx;
+use crate::model::service::check_state::Status;
 use crate::model::service::endpoint::Endpoint;
 use crate::model::service::{Health, Instance, Provider, ServiceName};
 use crate::ops::discovery::index::{Index, Topic};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::Node;
@@ -28,6 +29,8 @@ pub(super) enum Resource {
     Service(ServiceName),
     Nodes,
     Node(Text),
+    /// The same with its instances as a list.
+    NodeServices(Text),
     ServiceHealth(ServiceName),
     ServiceChecks(ServiceName),
     NodeChecks(Text),
@@ -52,7 +55,7 @@ impl Resource {
             Resource::Service(name) | Resource::ServiceHealth(name) | Resource::ServiceChecks(name) => {
                 Topic::service(&name.0)
             }
-            Resource::Services | Resource::Node(_) => Topic::Catalog,
+            Resource::Services | Resource::Node(_) | Resource::NodeServices(_) => Topic::Catalog,
             Resource::Nodes => Topic::Nodes,
             Resource::NodeChecks(_) | Resource::Checks(_) => Topic::All,
         }
@@ -71,7 +74,7 @@ impl Read {
             Resource::Service(name) | Resource::ServiceHealth(name) | Resource::ServiceChecks(name) => {
                 name.0.len()
             }
-            Resource::Node(name) | Resource::NodeChecks(name) => name.len(),
+            Resource::Node(name) | Resource::NodeServices(name) | Resource::NodeChecks(name) => name.len(),
             Resource::Services | Resource::Nodes | Resource::Checks(_) => 0,
         };
         let tags = self.filter.tags.iter().map(String::len);
@@ -108,11 +111,10 @@ impl Filter {
     }
 }
 
-/// The body of the response. `current` is the index of its topic.
-pub(super) fn render(read: &Read, current: u64, index: &Index, cx: &Cx<'_>) -> Vec<u8> {
+/// The body of the response.
+pub(super) fn render(read: &Read, index: &Index, cx: &Cx<'_>) -> Vec<u8> {
     let Read { resource, filter, is_pretty } = read;
-    let (context, mut array) =
-        (Context { datacenter: &cx.settings.consul_datacenter, index: current }, Array::new(*is_pretty));
+    let (context, mut array) = (Context::new(&index.entries, cx), Array::new(*is_pretty));
     // Consul's nodes include the hosts without an instance.
     let host = |member: Member| {
         cx.services.provider(&member.name).cloned().unwrap_or_else(|| Arc::new(Provider::new(member, None)))
@@ -123,24 +125,21 @@ pub(super) fn render(read: &Read, current: u64, index: &Index, cx: &Cx<'_>) -> V
             (filter.hosts(hosts.cloned(), cx.node), &*name.0)
         }
         Resource::Services => (filter.hosts(cx.services.providers().cloned(), cx.node), ""),
-        Resource::Node(name) | Resource::NodeChecks(name) => {
-            (filter.hosts(cx.node.member(name).map(host), cx.node), "")
+        Resource::Node(name) | Resource::NodeServices(name) | Resource::NodeChecks(name) => {
+            let in_any_case = || cx.node.members().find(|member| member.name.eq_ignore_ascii_case(name));
+            (filter.hosts(cx.node.member(name).or_else(in_any_case).map(host), cx.node), "")
         }
         Resource::Nodes | Resource::Checks(_) => (filter.hosts(cx.node.members().map(host), cx.node), ""),
     };
-    let instances = hosts.iter().flat_map(|host| host.of(service.as_bytes()));
+    let instances =
+        hosts.iter().flat_map(|host| host.all_instances()).filter(|one| one.service().is(service));
     let instances =
         instances.map(|one| (one, one.endpoint())).filter(|(_, endpoint)| filter.has_tags(endpoint));
     match resource {
         Resource::Services => return encode(&services(&hosts), *is_pretty),
-        Resource::Node(_) => {
-            let node = hosts.first().map(|host| {
-                let endpoints: Vec<_> = host.instances().map(Instance::endpoint).collect();
-                let services: BTreeMap<_, _> =
-                    endpoints.iter().map(|one| (tags::id(one), context.service(&host.member, one))).collect();
-                json!({"Node": context.node(&host.member), "Services": services})
-            });
-            return encode(&node, *is_pretty);
+        Resource::Node(_) | Resource::NodeServices(_) => {
+            let is_list = matches!(resource, Resource::NodeServices(_));
+            return encode(&hosts.first().map(|host| node(host, is_list, context)), *is_pretty);
         }
         Resource::Nodes => hosts.iter().for_each(|host| array.push(&context.node(&host.member))),
         Resource::Service(_) => {
@@ -149,7 +148,9 @@ pub(super) fn render(read: &Read, current: u64, index: &Index, cx: &Cx<'_>) -> V
         Resource::ServiceHealth(_) => {
             for (one, endpoint) in instances {
                 // Consul's `passing` also leaves out an instance with a warning.
-                if !filter.only_passing || one.health.gets_traffic() && !tags::has_warning(&endpoint) {
+                if !filter.only_passing
+                    || one.health.gets_traffic() && endpoint.verdict().0 == Status::Passing
+                {
                     let member = one.host();
                     let checks =
                         [context.node_checks(member), context.service_checks(member, &endpoint)].concat();
@@ -172,10 +173,18 @@ pub(super) fn render(read: &Read, current: u64, index: &Index, cx: &Cx<'_>) -> V
     array.finish()
 }
 
+fn node(host: &Provider, is_list: bool, context: Context<'_>) -> Value {
+    let endpoints: Vec<_> = host.all_instances().map(Instance::endpoint).collect();
+    let by_id: BTreeMap<_, _> =
+        endpoints.iter().map(|one| (tags::id(one), context.service(&host.member, one))).collect();
+    let services = if is_list { json!(by_id.values().collect::<Vec<_>>()) } else { json!(by_id) };
+    json!({"Node": context.node(&host.member), "Services": services})
+}
+
 /// Each service with the tags of all its instances.
 fn services(hosts: &[Arc<Provider>]) -> BTreeMap<&str, BTreeSet<String>> {
     let mut services = BTreeMap::<_, BTreeSet<_>>::new();
-    for one in hosts.iter().flat_map(|host| host.instances()) {
+    for one in hosts.iter().flat_map(|host| host.all_instances()) {
         one.service().entry(&mut services).extend(tags::list(&one.endpoint().service.tags));
     }
     services.into_iter().map(|(name, tags)| (name.0, tags)).collect()
@@ -183,7 +192,7 @@ fn services(hosts: &[Arc<Provider>]) -> BTreeMap<&str, BTreeSet<String>> {
 
 fn push_checks(hosts: &[Arc<Provider>], status: Option<Status>, context: Context<'_>, array: &mut Array) {
     for host in hosts {
-        let endpoints: Vec<_> = host.instances().map(Instance::endpoint).collect();
+        let endpoints: Vec<_> = host.all_instances().map(Instance::endpoint).collect();
         let of_services = endpoints.iter().flat_map(|one| context.service_checks(&host.member, one));
         let all = context.node_checks(&host.member).into_iter().chain(of_services);
         all.filter(|check| status.is_none_or(|status| check.status == status))

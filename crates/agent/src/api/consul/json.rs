@@ -1,11 +1,15 @@
 //! Members, instances and their states as the objects of Consul's API.
 
 use super::tags;
+use crate::config::entry::registration::REGISTERED_CHECK;
+use crate::cx::Cx;
 use crate::model::records;
 use crate::model::service::State;
+use crate::model::service::check_state::{CheckState, Status};
 use crate::model::service::endpoint::Endpoint;
 use crate::model::tags::{UNAVAILABLE_TAG, is_reserved};
-use serde::Serialize;
+use crate::ops::discovery::entries::{Entries, Part};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -13,22 +17,18 @@ use std::net::IpAddr;
 use villein_core::member::{self, Member};
 use xxhash_rust::xxh64::xxh64;
 
-/// The version of Consul whose API this follows. Some clients choose their requests by it.
-pub(super) const VERSION: &str = "1.7.3";
+/// The version of Consul whose API this follows. Some clients choose their requests by it, and Nomad places no job
+/// with a service below this one.
+pub(super) const VERSION: &str = "1.8.0";
 
 /// What all objects of a response share.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Context<'a> {
     pub(super) datacenter: &'a str,
-    pub(super) index: u64,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Status {
-    Passing,
-    Warning,
-    Critical,
+    pub(super) own_name: &'a [u8],
+    pub(super) entries: &'a Entries,
+    /// The routes below `agent/` have none, as in Consul.
+    pub(super) has_indexes: bool,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -61,7 +61,9 @@ pub(super) struct Service<'a> {
     name: &'a str,
     tags: Vec<String>,
     /// Never empty, although Consul's may be: many programs do not fall back on the node's.
-    address: IpAddr,
+    address: String,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    tagged_addresses: TaggedAddresses,
     meta: BTreeMap<String, String>,
     port: u16,
     weights: Weights,
@@ -70,11 +72,30 @@ pub(super) struct Service<'a> {
     modify_index: u64,
 }
 
-#[derive(Clone, Copy, Debug, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Weights {
-    passing: u8,
-    warning: u8,
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct Weights {
+    #[serde(alias = "passing")]
+    pub(super) passing: u16,
+    #[serde(alias = "warning")]
+    warning: u16,
+}
+
+impl Default for Weights {
+    fn default() -> Weights {
+        Weights { passing: 1, warning: 1 }
+    }
+}
+
+pub(super) type TaggedAddresses = BTreeMap<String, TaggedAddress>;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct TaggedAddress {
+    #[serde(alias = "address")]
+    address: String,
+    #[serde(alias = "port")]
+    port: u16,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -86,13 +107,21 @@ pub(super) struct Check<'a> {
     name: Cow<'a, str>,
     pub(super) status: Status,
     notes: Cow<'a, str>,
-    output: &'a str,
+    pub(super) output: &'a str,
     #[serde(rename = "ServiceID")]
     service_id: Cow<'a, str>,
     service_name: &'a str,
     service_tags: Vec<String>,
+    #[serde(rename = "Type")]
+    kind: &'static str,
     create_index: u64,
     modify_index: u64,
+}
+
+impl Check<'_> {
+    pub(super) fn is_maintenance(&self) -> bool {
+        self.kind == "maintenance"
+    }
 }
 
 /// An element of `health/service`.
@@ -105,6 +134,19 @@ pub(super) struct Entry<'a> {
 }
 
 impl<'a> Context<'a> {
+    pub(super) fn new(entries: &'a Entries, cx: &Cx<'a>) -> Context<'a> {
+        Context {
+            datacenter: &cx.settings.consul_datacenter,
+            own_name: cx.node.name(),
+            entries,
+            has_indexes: true,
+        }
+    }
+
+    fn index(self, member: &Member, part: Part<'_>) -> u64 {
+        if self.has_indexes { self.entries.of(&member.name, part).max(1) } else { 1 }
+    }
+
     pub(super) fn node(self, member: &'a Member) -> Node<'a> {
         let meta = member.tags.iter().filter(|(name, _)| !is_reserved(name));
         Node {
@@ -117,7 +159,7 @@ impl<'a> Context<'a> {
                 .map(|(name, value)| (String::from_utf8_lossy(name), String::from_utf8_lossy(value)))
                 .collect(),
             create_index: 1,
-            modify_index: self.index,
+            modify_index: self.index(member, Part::Node),
         }
     }
 
@@ -126,13 +168,14 @@ impl<'a> Context<'a> {
             id: tags::id(endpoint),
             name: &endpoint.service.name,
             tags: tags::list(&endpoint.service.tags),
-            address: endpoint.address.unwrap_or(member.addr.ip()),
+            address: endpoint.address_text(member.addr.ip()),
+            tagged_addresses: tags::echoed(endpoint, tags::ADDRESSES),
             meta: tags::meta(&endpoint.service.tags),
             port: endpoint.service.port,
-            weights: Weights { passing: 1, warning: 1 },
-            enable_tag_override: false,
+            weights: tags::echoed(endpoint, tags::WEIGHTS),
+            enable_tag_override: tags::echoed(endpoint, tags::TAG_OVERRIDE),
             create_index: 1,
-            modify_index: self.index,
+            modify_index: self.index(member, Part::Instance(&endpoint.id)),
         }
     }
 
@@ -144,70 +187,108 @@ impl<'a> Context<'a> {
             "TaggedAddresses": node.tagged_addresses, "NodeMeta": node.meta,
             "ServiceKind": "", "ServiceID": service.id, "ServiceName": service.name, "ServiceTags": service.tags,
             "ServiceAddress": service.address, "ServiceWeights": service.weights, "ServiceMeta": service.meta,
-            "ServicePort": service.port, "ServiceEnableTagOverride": false, "CreateIndex": 1, "ModifyIndex": self.index,
+            "ServicePort": service.port, "ServiceTaggedAddresses": service.tagged_addresses,
+            "ServiceEnableTagOverride": service.enable_tag_override, "CreateIndex": 1, "ModifyIndex": service.modify_index,
         })
     }
 
-    fn check(self, member: &'a Member, id: &str, name: &'a str, status: Status) -> Check<'a> {
+    /// A critical check of a host or of its instance, with a default name. It has last changed at this index.
+    fn check(self, member: &'a Member, instance: Option<&'a Endpoint>, id: String, index: u64) -> Check<'a> {
         Check {
             node: String::from_utf8_lossy(&member.name),
-            id: id.to_owned(),
-            name: name.into(),
-            status,
+            name: instance
+                .map_or_else(|| id.clone(), |one| format!("Service '{}' check", one.service.name))
+                .into(),
+            id,
+            status: Status::Critical,
             notes: "".into(),
             output: "",
-            service_id: "".into(),
-            service_name: "",
-            service_tags: Vec::new(),
+            service_id: instance.map(tags::id).unwrap_or_default(),
+            service_name: instance.map_or("", |one| &one.service.name),
+            service_tags: instance.map(|one| tags::list(&one.service.tags)).unwrap_or_default(),
+            kind: "",
             create_index: 1,
-            modify_index: self.index,
+            modify_index: index.max(instance.map_or(1, |one| self.index(member, Part::Instance(&one.id)))),
         }
     }
 
-    /// The checks of a host: `serfHealth`, and `_node_maintenance` while it is out of service for any reason.
+    /// The single checks of an instance, or the registered ones of the host. Only their own agent knows them.
+    pub(super) fn own_checks(self, member: &'a Member, instance: Option<&'a Endpoint>) -> Vec<Check<'a>> {
+        if *member.name != *self.own_name {
+            return Vec::new();
+        }
+        let check = |(CheckState { identity, kind, status, output, .. }, index): (&'a CheckState, u64)| {
+            let id = identity.id_for(&instance.map(tags::id).unwrap_or_default());
+            let plain = self.check(member, instance, id, if self.has_indexes { index } else { 1 });
+            let name = if identity.name.is_empty() { plain.name } else { (&identity.name).into() };
+            Check { name, status: *status, notes: (&identity.notes).into(), output, kind, ..plain }
+        };
+        self.entries.own_checks(instance.map_or("", |one| &one.id)).map(check).collect()
+    }
+
+    /// The checks of a host, beginning with `serfHealth`.
     pub(super) fn node_checks(self, member: &'a Member) -> Vec<Check<'a>> {
         let (status, output) = match member.status {
             member::Status::Alive => (Status::Passing, "the host is alive"),
             member::Status::Leaving => (Status::Critical, "the host is leaving"),
             _ => (Status::Critical, "the host has failed"),
         };
-        let alive = Check { output, ..self.check(member, "serfHealth", "Serf Health Status", status) };
-        [alive].into_iter().chain(self.node_maintenance(member)).collect()
+        let alive = self.check(member, None, "serfHealth".to_owned(), self.index(member, Part::Liveness));
+        let alive = Check { name: "Serf Health Status".into(), status, output, ..alive };
+        [alive]
+            .into_iter()
+            .chain(self.own_checks(member, None))
+            .chain(self.node_maintenance(member))
+            .collect()
     }
 
+    /// Present while the host is out of service, unless checks that are listed beside it are the only reason.
     pub(super) fn node_maintenance(self, member: &'a Member) -> Option<Check<'a>> {
         let notes = String::from_utf8_lossy(member.tags.get(UNAVAILABLE_TAG.as_bytes())?);
-        Some(Check {
-            notes,
-            ..self.check(member, "_node_maintenance", "Node Maintenance Mode", Status::Critical)
-        })
+        let is_listed = |reason: &str| {
+            reason.strip_prefix("check ").is_some_and(|name| name.starts_with(REGISTERED_CHECK))
+        };
+        if *member.name == *self.own_name && notes.split("; ").all(is_listed) {
+            return None;
+        }
+        let check = self.check(
+            member,
+            None,
+            "_node_maintenance".to_owned(),
+            self.index(member, Part::NodeMaintenance),
+        );
+        Some(Check { name: "Node Maintenance Mode".into(), notes, kind: "maintenance", ..check })
     }
 
-    /// The check of an instance, and `_service_maintenance:ID` while it is drained. Its host announces no health then.
+    /// The checks of an instance. Where they are not known, one check has their verdict.
     pub(super) fn service_checks(self, member: &'a Member, endpoint: &'a Endpoint) -> Vec<Check<'a>> {
-        let Endpoint { service, .. } = endpoint;
-        let (status, output) = match service.state {
-            State::Well if tags::has_warning(endpoint) => (Status::Warning, ""),
-            State::Well | State::Drained => (Status::Passing, ""),
-            State::Ill => (Status::Critical, "the check fails"),
-            State::Unknown => (Status::Critical, "the check has not passed yet"),
-        };
-        let own = Check {
-            name: format!("Service '{}' check", service.name).into(),
-            output,
-            service_id: tags::id(endpoint),
-            service_name: &service.name,
-            service_tags: tags::list(&service.tags),
-            ..self.check(member, &tags::check_id(endpoint), "", status)
-        };
-        let maintenance = (service.state == State::Drained).then(|| Check {
-            id: format!("_service_maintenance:{}", own.service_id),
-            name: "Service Maintenance Mode".into(),
-            status: Status::Critical,
-            notes: "drained".into(),
-            ..own.clone()
-        });
-        [own].into_iter().chain(maintenance).collect()
+        let mut all = self.own_checks(member, Some(endpoint));
+        if all.is_empty() {
+            let ((status, output), index) =
+                (endpoint.verdict(), self.index(member, Part::Verdict(&endpoint.id)));
+            all.push(Check {
+                status,
+                output,
+                ..self.check(member, Some(endpoint), tags::check_id(endpoint), index)
+            });
+        }
+        all.extend(self.service_maintenance(member, endpoint));
+        all
+    }
+
+    /// Present while the instance is drained.
+    pub(super) fn service_maintenance(self, member: &'a Member, endpoint: &'a Endpoint) -> Option<Check<'a>> {
+        (endpoint.service.state == State::Drained).then(|| {
+            let id = format!("_service_maintenance:{}", tags::id(endpoint));
+            let check =
+                self.check(member, Some(endpoint), id, self.index(member, Part::Maintenance(&endpoint.id)));
+            Check {
+                name: "Service Maintenance Mode".into(),
+                notes: "drained".into(),
+                kind: "maintenance",
+                ..check
+            }
+        })
     }
 
     /// An element of `agent/members`. The tags are those from which `consul members` makes its columns.

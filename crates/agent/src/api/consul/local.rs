@@ -1,11 +1,14 @@
 //! The routes below `agent/` and `status/` that read: what this agent knows first hand. None of them blocks.
 
-use super::json::{Context, VERSION, encode, node_id};
-use super::{refuse, tags};
+use super::json::{Check, Context, VERSION, encode, node_id};
+use super::{Sources, refuse, tags};
+use crate::api::http::request::Request;
 use crate::api::http::response::{JSON, Response};
 use crate::cx::Cx;
 use crate::model::contact::StaleReason;
-use crate::model::service::endpoint::Endpoint;
+use crate::model::service::ServiceName;
+use crate::model::service::check_state::Status;
+use crate::model::service::endpoint::{Endpoint, native_id};
 use crate::ops::View;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -15,9 +18,14 @@ use villein_core::member::Member;
 pub(super) enum Local {
     Agent,
     Members,
+    /// There are no servers, and so no pool of them.
+    WanMembers,
     Services,
     Service(String),
     Checks,
+    /// The health of the instance with this ID, or of all that have this name.
+    HealthById(String),
+    HealthByName(String),
     Leader,
     Peers,
     Datacenters,
@@ -26,18 +34,20 @@ pub(super) enum Local {
 /// `Err` is a refusal.
 pub(super) fn respond(
     what: &Local,
-    is_pretty: bool,
-    view: View<'_>,
-    cx: &mut Cx<'_>,
+    request: &Request,
+    from: &Sources<'_>,
+    cx: &Cx<'_>,
 ) -> Result<Response, Response> {
-    let (context, own) =
-        (Context { datacenter: &cx.settings.consul_datacenter, index: 1 }, cx.node.local_member());
+    let context = Context { has_indexes: false, ..Context::new(&from.discovery.index.entries, cx) };
+    let (own, view) = (cx.node.local_member(), from.view);
     let is_known = || cx.stale_services().map_or(Ok(()), |reason| Err(refuse(503, reason.text())));
     let body = match what {
         Local::Agent => agent(&own, context, cx),
         Local::Datacenters => json!([context.datacenter]),
         Local::Leader => is_known().map(|()| json!(cx.settings.advertised()))?,
         Local::Peers => is_known().map(|()| json!([cx.settings.advertised()]))?,
+        Local::WanMembers => json!([]),
+        Local::HealthById(_) | Local::HealthByName(_) => return health(what, request, (&own, context), view),
         Local::Members => {
             is_known()?;
             cx.node.members().map(|member| context.member(&member)).collect()
@@ -49,19 +59,77 @@ pub(super) fn respond(
                 .collect::<BTreeMap<_, _>>()
         ),
         Local::Service(id) => {
-            let found = endpoints(view)?.into_iter().find(|one| one.id == tags::native_id(id));
+            let found = endpoints(view)?.into_iter().find(|one| one.id == native_id(id));
             json!(context.service(&own, &found.ok_or_else(|| unknown(id))?))
         }
         Local::Checks => {
             let endpoints = endpoints(view)?;
-            let all = endpoints
-                .iter()
-                .flat_map(|one| context.service_checks(&own, one))
-                .chain(context.node_maintenance(&own));
-            json!(all.map(|check| (check.id.clone(), check)).collect::<BTreeMap<_, _>>())
+            let all = checks(endpoints.iter().map(Some).chain([None]), (&own, context), view);
+            json!(all.into_iter().map(|check| (check.id.clone(), check)).collect::<BTreeMap<_, _>>())
         }
     };
-    Ok(Response::new(JSON, encode(&body, is_pretty)))
+    Ok(Response::new(JSON, encode(&body, request.parameter("pretty").is_some())))
+}
+
+/// The checks of these instances, where `None` is the host. TTL checks have their latest output.
+fn checks<'a>(
+    of: impl IntoIterator<Item = Option<&'a Endpoint>>,
+    (own, context): (&'a Member, Context<'a>),
+    view: View<'a>,
+) -> Vec<Check<'a>> {
+    let (mut all, outputs) = (Vec::new(), view.features.instances.report().outputs());
+    for instance in of {
+        all.extend(context.own_checks(own, instance));
+        all.extend(
+            instance
+                .map_or_else(|| context.node_maintenance(own), |one| context.service_maintenance(own, one)),
+        );
+    }
+    for check in &mut all {
+        check.output = outputs.get(&*check.id).unwrap_or(&check.output);
+    }
+    all
+}
+
+/// `agent/health/service`, whose status is that of the worst check. Load balancers probe it.
+fn health(
+    what: &Local,
+    request: &Request,
+    (own, context): (&Member, Context<'_>),
+    view: View<'_>,
+) -> Result<Response, Response> {
+    let mut found = endpoints(view)?;
+    found.retain(|one| match what {
+        Local::HealthById(id) => one.id == native_id(id),
+        _ => matches!(what, Local::HealthByName(name) if ServiceName(name).is(&one.service.name)),
+    });
+    let word = |(is_maintenance, status)| if is_maintenance { json!("maintenance") } else { json!(status) };
+    let entry = |one| {
+        let checks = checks([Some(one), None], (own, context), view);
+        let worst = checks
+            .iter()
+            .map(|check| (check.is_maintenance(), check.status))
+            .max()
+            .unwrap_or((false, Status::Passing));
+        (
+            worst,
+            json!({"AggregatedStatus": word(worst), "Service": context.service(own, one), "Checks": checks}),
+        )
+    };
+    let (states, entries): (Vec<_>, Vec<_>) = found.iter().map(entry).unzip();
+    let worst = states.into_iter().max().ok_or_else(|| refuse(404, "this host has no such instance"))?;
+    let status = match worst.1 {
+        Status::Passing => 200,
+        Status::Warning => 429,
+        Status::Critical => 503,
+    };
+    if request.parameter("format").is_some_and(|format| *format == "text")
+        || request.accept.starts_with("text/plain")
+    {
+        return Ok(refuse(status, word(worst).as_str().unwrap_or_default()));
+    }
+    let body = if let Local::HealthById(_) = what { json!(entries[0]) } else { json!(entries) };
+    Ok(Response { status, ..Response::new(JSON, encode(&body, request.parameter("pretty").is_some())) })
 }
 
 /// The instances of this host. The catalog may have a new one a moment later, and a client reads what it has just written.
@@ -89,7 +157,7 @@ fn agent(own: &Member, context: Context<'_>, cx: &Cx<'_>) -> Value {
             "Datacenter": context.datacenter, "PrimaryDatacenter": context.datacenter, "NodeName": own.name.to_string(),
             "NodeID": node_id(cx.node.name()), "Revision": "", "Server": false, "Version": VERSION,
         },
-        "DebugConfig": {},
+        "DebugConfig": {"ConnectEnabled": false, "GRPCPort": -1},
         "Member": context.member(own),
         "Stats": stats,
         "Meta": context.node(own).meta,

@@ -6,17 +6,20 @@
 mod cache;
 mod catalog;
 mod json;
+mod keys;
 mod local;
 mod params;
 mod register;
 mod routes;
 mod tags;
+pub(crate) mod translate;
 
 use self::cache::Cache;
 use self::routes::{Next, Query};
 use super::http::response::{JSON, Response};
 use super::http::session::{Activity, Incoming, Session};
 use crate::cx::Cx;
+use crate::cx::refusals::Refusals;
 use crate::cx::request::{RegisterError, RequestId, Response as Outcome};
 use crate::io::{Conn, ConnEvent, ConnOp};
 use crate::limits::{CONSUL_CONNECTIONS, HTTP_SWEEP};
@@ -24,6 +27,7 @@ use crate::model::problem::listed;
 use crate::ops::View;
 use crate::ops::discovery::Discovery;
 use crate::ops::discovery::index::Topic;
+use crate::ops::discovery::readers::Client;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_core::note::Level;
@@ -41,6 +45,8 @@ pub(crate) struct Consul {
     blocked: BTreeMap<u64, (Query, Instant)>,
     by_topic: BTreeSet<(Topic, u64)>,
     by_timeout: BTreeSet<(Instant, u64)>,
+    /// The client and the route of each change that the agent has not answered yet.
+    changing: BTreeMap<u64, (Client, String)>,
     cache: Cache,
     /// Time at which idle connections and absent readers are looked for.
     sweep: Option<Instant>,
@@ -93,7 +99,12 @@ impl Consul {
         while let Some(session) = self.sessions.get_mut(&conn) {
             let (mut request, body) = match session.next_request(cx) {
                 Incoming::Request(request, body) => (request, body),
-                Incoming::Refused(refusal) => return self.answer(conn, &refusal, true, from, cx),
+                Incoming::Refused(refusal) => {
+                    let client =
+                        Client { address: session.peer.ip().to_canonical(), user_agent: String::new() };
+                    record(&(client, "a request".to_owned()), &refusal, cx);
+                    return self.answer(conn, &refusal, true, from, cx);
+                }
                 Incoming::Nothing => return,
                 Incoming::End => return self.close(conn, from, cx),
             };
@@ -101,12 +112,15 @@ impl Consul {
             session.count_token(&request, cx);
             let (client, has_body) = (RequestId { conn: Conn::Http(conn), seq: 0 }, request.wants_body());
             session.doing = Activity::Looking { has_body, services: None };
-            match routes::next(&request, &body, (client, session.peer), from.view, cx)
-                .unwrap_or_else(Next::Answer)
-            {
+            let next = routes::next(&mut request, &body, (client, session.peer), from, cx);
+            let origin = || (routes::client(&request, session.peer), routes::describe(&request));
+            match next.inspect_err(|refusal| record(&origin(), refusal, cx)).unwrap_or_else(Next::Answer) {
                 Next::Answer(response) => self.answer(conn, &response, has_body, from, cx),
                 Next::Read(query) => self.read(conn, query, from, cx),
-                Next::Change(effect) => cx.emit(effect),
+                Next::Change(effect) => {
+                    self.changing.insert(conn, origin());
+                    cx.emit(effect);
+                }
             }
         }
     }
@@ -141,8 +155,7 @@ impl Consul {
             refuse(503, reason.text())
         } else {
             let current = index.of(&query.topic);
-            let body =
-                self.cache.get(&query.read, current, || catalog::render(&query.read, current, index, cx));
+            let body = self.cache.get(&query.read, current, || catalog::render(&query.read, index, cx));
             if let Some(subscription) = query.subscription {
                 readers.on_read(subscription, conn, index, cx.clock.now);
             }
@@ -169,12 +182,18 @@ impl Consul {
                 RegisterError::Invalid | RegisterError::Conflict | RegisterError::Full,
                 why,
             ) => refuse(400, &why),
+            Outcome::Unregistered(RegisterError::Denied, why) => {
+                refuse(403, &format!("Permission denied: {why}"))
+            }
             Outcome::Unregistered(RegisterError::Unknown, why) => refuse(404, &why),
             Outcome::Unregistered(RegisterError::NotStored, why) | Outcome::Done(Err(why)) => {
                 refuse(500, &why)
             }
             other => unreachable!("no route makes a request with the response {other:?}"),
         };
+        if let Some(origin) = self.changing.remove(&conn) {
+            record(&origin, &response, cx);
+        }
         self.answer(conn, &response, true, from, cx);
         self.run(conn, from, cx);
     }
@@ -263,8 +282,16 @@ impl Consul {
 
     fn forget(&mut self, conn: u64, from: &mut Sources<'_>) {
         self.sessions.remove(&conn);
+        self.changing.remove(&conn);
         let blocked = self.unblock(conn).and_then(|query| query.subscription);
         from.discovery.readers.on_closed(conn, blocked.as_ref());
+    }
+}
+
+/// Makes a response visible to the operator if it is a refusal. An agent that is not ready says so itself.
+fn record((client, route): &(Client, String), response: &Response, cx: &mut Cx<'_>) {
+    if ![200, 503].contains(&response.status) {
+        Refusals::record(&client.to_string(), route, String::from_utf8_lossy(&response.body).trim_end(), cx);
     }
 }
 

@@ -1,6 +1,6 @@
 //! The parameters of a request.
 //!
-//! Invariant: one that would change the response is honoured or refused, never ignored.
+//! Invariant: one that would change Consul's response is honoured or refused. Consul ignores all others, and so does this.
 
 use super::catalog::Filter;
 use super::refuse;
@@ -16,11 +16,10 @@ use villein_core::time::Duration;
 const COMMON: [&str; 10] =
     ["token", "pretty", "dc", "ns", "partition", "stale", "consistent", "cached", "index", "wait"];
 
-/// Refuses the parameters that a route does not have, beside the `known` ones, and places that do not exist.
-pub(super) fn check(request: &Request, known: &[&str], cx: &Cx<'_>) -> Result<(), Response> {
+/// Refuses what cannot be honoured, and drops all parameters but the common and the `known` ones.
+pub(super) fn check(request: &mut Request, known: &[&str], cx: &Cx<'_>) -> Result<(), Response> {
     let datacenter = &*cx.settings.consul_datacenter;
     for (name, value) in &request.query {
-        let is = |names: &[&str]| names.iter().any(|known| *name == **known);
         let is_default = value.is_empty() || *value == "default";
         let (status, why) = match &**name {
             b"dc" if !value.is_empty() && !value.eq_ignore_ascii_case(datacenter.as_bytes()) => (
@@ -39,20 +38,15 @@ pub(super) fn check(request: &Request, known: &[&str], cx: &Cx<'_>) -> Result<()
             b"filter" => {
                 (501, format!("Villein has no filter expressions: this endpoint takes {}", known.join(", ")))
             }
-            b"segment" if is(known) && !value.is_empty() && *value != "_all" => {
+            b"segment" if !value.is_empty() && *value != "_all" => {
                 (501, "Villein has no network segments: use tags".to_owned())
             }
-            _ if is(&COMMON) || is(known) => continue,
-            _ => (
-                400,
-                format!(
-                    "unknown parameter '{name}': this endpoint takes {}",
-                    [known, &COMMON].concat().join(", ")
-                ),
-            ),
+            b"peer" | b"sameness-group" => (501, "Villein has no cluster peering".to_owned()),
+            _ => continue,
         };
         return Err(refuse(status, &why));
     }
+    request.query.retain(|(name, _)| COMMON.iter().chain(known).any(|known| *name == **known));
     Ok(())
 }
 
@@ -90,13 +84,8 @@ pub(super) fn filter(request: &Request, cx: &Cx<'_>) -> Result<Filter, Response>
         (parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
     };
     let near = request.parameter("near").filter(|name| !name.is_empty());
-    let near = near.map(|name| if *name == "_agent" { cx.node.name().into() } else { name.clone() });
-    // A stale list may only lack the member.
-    if let Some(name) =
-        near.as_ref().filter(|name| cx.stale_services().is_none() && cx.node.member(name).is_none())
-    {
-        return Err(refuse(400, &format!("near={name}: expected the name of a member, or _agent")));
-    }
+    let near = near
+        .map(|name| if *name == "_agent" || *name == "_ip" { cx.node.name().into() } else { name.clone() });
     Ok(Filter {
         only_passing: flag(request, "passing")?.unwrap_or(false),
         tags: request.parameters("tag").filter(|tag| !tag.is_empty()).map(Text::to_string).collect(),

@@ -1,95 +1,32 @@
-//! Turns the body of `agent/service/register` into a registration, and that of `agent/check/update` into a heartbeat.
+//! Turns the bodies of `agent/service/register`, `agent/check/register` and `agent/check/update` into changes.
 //!
-//! Invariants: a key that would make a difference is honoured or refused. The check is one that `villein register` allows.
+//! Invariant: what Consul accepts has Consul's meaning, unless that would be unsafe or untrue. Then it is refused.
 
-use super::json::Status;
+use super::json::{TaggedAddresses, Weights};
+use super::keys::Keys;
 use super::tags;
-use crate::config::Settings;
-use crate::config::entry::check::Method;
+use crate::api::http::request::decoded;
 use crate::config::entry::registration;
 use crate::config::entry::service::Source;
-use crate::cx::request::InstanceChange;
-use crate::limits::{CONSUL_REMOVE_AFTER, HEARTBEAT_OUTPUT, INSTANCE_PAUSE};
-use crate::model::service::terms::{Heartbeat, Terms, TtlCheck};
+use crate::cx::request::{CheckChange, InstanceChange, KeptChecks};
+use crate::limits::{
+    CHECK_PAUSE, CHECKS_PER_INSTANCE, CONSUL_CHECK_BYTES, CONSUL_CHECK_TIMEOUT, CONSUL_REMOVE_AFTER,
+    HEARTBEAT_OUTPUT, INSTANCE_CHECK_EVERY, INSTANCE_PAUSE,
+};
+use crate::model::service::check_state::{CheckIdentity, Status};
+use crate::model::service::consul_check::{ConsulCheck, Heartbeat, ID_TAG, Kind, ProbeSpec};
+use crate::model::service::endpoint::native_id;
 use crate::text::escape;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use villein_core::gotext::{self, parse_duration};
-use villein_core::text::Text;
-use villein_core::time::Duration;
 use villein_rpc::internal::Register;
 
-/// Keys of a check that make no difference here.
-const HARMLESS: [&str; 5] = ["name", "notes", "tlsskipverify", "outputmaxsize", "disableredirects"];
-
-/// The keys of a JSON object that have not been read. As in Consul, case and underscores do not matter, and a zero value is
-/// the same as none.
-struct Keys(BTreeMap<String, (String, Value)>);
-
-impl Keys {
-    fn new(value: Value) -> Result<Keys, String> {
-        let Value::Object(object) = value else { return Err("expected a JSON object".to_owned()) };
-        let given = object.into_iter().filter(|(_, value)| !is_zero(value));
-        Ok(Keys(
-            given.map(|(key, value)| (key.to_ascii_lowercase().replace('_', ""), (key, value))).collect(),
-        ))
-    }
-
-    fn parse(body: &[u8]) -> Result<Keys, String> {
-        Keys::new(serde_json::from_slice(body).map_err(|error| format!("the body is not JSON: {error}"))?)
-    }
-
-    fn take<T: DeserializeOwned + Default>(&mut self, key: &str) -> Result<T, String> {
-        let Some((_, value)) = self.0.remove(&key.to_ascii_lowercase()) else { return Ok(T::default()) };
-        serde_json::from_value(value).map_err(|error| format!("'{key}': {error}"))
-    }
-
-    fn duration(&mut self, key: &str) -> Result<Option<Duration>, String> {
-        let nanos = match self.take(key)? {
-            Value::Null => return Ok(None),
-            Value::String(text) => parse_duration(&text).ok().and_then(|nanos| u64::try_from(nanos).ok()),
-            other => other.as_u64(),
-        };
-        let nanos = nanos.ok_or_else(|| format!("'{key}' is not a duration: write one such as \"10s\""))?;
-        Ok((nanos > 0).then(|| Duration::from_nanos(nanos)))
-    }
-
-    /// Refuses all keys that are left, except those that make no difference here.
-    fn finish(self, harmless: &[&str]) -> Result<(), String> {
-        let Some((known, (key, _))) = self.0.iter().find(|(key, _)| !harmless.contains(&key.as_str())) else {
-            return Ok(());
-        };
-        let remedy = match known.as_str() {
-            "args" | "script" | "scriptargs" | "shell" | "dockercontainerid" => {
-                "script checks are refused; use HTTP, TCP or TTL, or put the service in a configuration file"
-            }
-            "grpc" | "grpcusetls" | "h2ping" | "udp" | "aliasnode" | "aliasservice" | "tcpusetls" => {
-                "use an HTTP, TCP or TTL check"
-            }
-            "kind" | "proxy" | "connect" => "Villein has no service mesh",
-            _ => "remove it",
-        };
-        Err(format!("'{}' is not supported: {remedy}", escape::line(key.as_bytes())))
-    }
-}
-
-fn is_zero(value: &Value) -> bool {
-    match value {
-        Value::Null | Value::Bool(false) => true,
-        Value::Bool(true) => false,
-        Value::Number(number) => number.as_f64() == Some(0.0),
-        Value::String(text) => text.is_empty(),
-        Value::Array(all) => all.is_empty(),
-        // An empty object is how a sidecar is asked for.
-        Value::Object(all) => all.iter().all(|(key, value)| {
-            value.is_null()
-                || *value == false
-                || value.is_object() && is_zero(value) && !key.to_ascii_lowercase().starts_with("sidecar")
-        }),
-    }
-}
+/// Keys of a check that make no difference here. Clients send those of other kinds of checks along.
+pub(super) const HARMLESS: [&str; 6] =
+    ["outputmaxsize", "shell", "grpcusetls", "h2pingusetls", "failuresbeforewarning", "serviceid"];
 
 pub(super) fn status(name: &str) -> Option<Status> {
     match name {
@@ -100,41 +37,65 @@ pub(super) fn status(name: &str) -> Option<Status> {
     }
 }
 
-/// `Err` names the key and the remedy.
-pub(super) fn parse(body: &[u8], settings: &Settings) -> Result<InstanceChange, String> {
+/// Parses a registration on the host with the address `own`. `Err` names the service, the key and the remedy.
+pub(super) fn service(body: &[u8], kept: KeptChecks, own: IpAddr) -> Result<InstanceChange, String> {
     let mut keys = Keys::parse(body)?;
-    let (name, address): (String, String) = (keys.take("Name")?, keys.take("Address")?);
+    let (id, mut request) = instance(&mut keys)?;
+    let named = |why: String| match &*request.name {
+        [] => why,
+        name => format!("{why} (service {})", escape::line(name)),
+    };
+    let objects = keys.objects("Check", "Checks").map_err(named)?;
+    keys.finish(&["locality"]).map_err(named)?;
+    if objects.len() > CHECKS_PER_INSTANCE {
+        return Err(named(format!("'Checks' has too many entries: the limit is {CHECKS_PER_INSTANCE}")));
+    }
+    let numbers = usize::from(objects.len() > 1)..;
+    let checks = objects.into_iter().zip(numbers).map(|(keys, number)| {
+        check(keys, Some(CheckIdentity { number, ..CheckIdentity::default() }.id_for(&id)))
+    });
+    let checks = checks.collect::<Result<_, _>>().map_err(named)?;
+    if request
+        .address
+        .to_string()
+        .parse()
+        .is_ok_and(|ip: IpAddr| ip.is_unspecified() || ip.is_loopback() && !own.is_loopback())
+    {
+        request.address = "".into();
+    }
+    registration::parse(&request, Source::Registration, own)
+        .map_err(|error| named(format!("'{}' {}", consul_key(&error.key), error.reason)))?;
+    Ok(InstanceChange::Register(Box::new(request), checks, kept))
+}
+
+/// Takes all of a service but its checks. Returns it with the ID that its client uses.
+pub(super) fn instance(keys: &mut Keys) -> Result<(String, Register), String> {
+    let (name, port): (String, u64) = (keys.take("Name")?, keys.take("Port")?);
     let id = keys.take::<Option<String>>("ID")?.unwrap_or_else(|| name.clone());
     let mut request = Register {
         name: name.into(),
-        id: tags::native_id(&id).into(),
-        port: keys.take("Port")?,
-        address: if is_own_name(&address, settings) { Text::default() } else { address.into() },
-        tags: tags::join(&keys.take::<Vec<_>>("Tags")?, &keys.take("Meta")?)?,
+        id: native_id(&id).into(),
+        port,
+        portless: port == 0,
+        address: keys.take::<String>("Address")?.trim_matches(['[', ']']).into(),
+        tags: tags::join(&keys.take::<Vec<_>>("Tags")?, &keys.take("Meta")?),
         check: "none".into(),
         ..Register::default()
     };
     if request.id != *id {
-        request.tags.insert(tags::ID.into(), id.as_str().into());
+        request.tags.insert(ID_TAG.into(), id.as_str().into());
     }
-    if keys.take::<BTreeMap<String, u64>>("Weights")?.values().any(|weight| *weight > 1) {
-        return Err("'Weights' is not supported: all instances have the weight 1".to_owned());
+    let (addresses, weights): (TaggedAddresses, Weights) =
+        (keys.take("TaggedAddresses")?, keys.take("Weights")?);
+    for (tag, value, is_set) in [
+        (tags::ADDRESSES, json!(addresses), !addresses.is_empty()),
+        (tags::WEIGHTS, json!(weights), weights != Weights::default() && weights.passing > 0),
+        // Only `catalog/register` could override tags.
+        (tags::TAG_OVERRIDE, Value::Bool(true), keys.take("EnableTagOverride")?),
+    ] {
+        request.tags.extend(is_set.then(|| (tag.into(), value.to_string().into())));
     }
-    let mut checks: Vec<Value> = keys.take("Checks")?;
-    checks.extend(keys.take::<Option<Value>>("Check")?);
-    checks.retain(|check| !is_zero(check));
-    // Only `catalog/register` could override tags.
-    keys.finish(&["enabletagoverride", "token"])?;
-    let terms = match checks.pop() {
-        Some(_) if !checks.is_empty() => {
-            return Err("an instance has one check: keep the one that matters most".to_owned());
-        }
-        Some(only) => check(Keys::new(only)?, &id, &mut request, settings)?,
-        None => Terms::default(),
-    };
-    registration::parse(&request, Source::Registration, settings.node.addr.ip())
-        .map_err(|error| format!("'{}' {}", consul_key(&error.key), error.reason))?;
-    Ok(InstanceChange::Register(Box::new(request), terms))
+    Ok((id, request))
 }
 
 /// What the client has called a key of `villein register`.
@@ -145,128 +106,134 @@ fn consul_key(key: &str) -> &str {
         "port" => "Port",
         "address" => "Address",
         "tags" => "Tags",
-        "check" => "HTTP",
-        "every" => "Interval",
-        "timeout" => "Timeout",
-        "headers" => "Header",
         other => other,
     }
 }
 
-/// Adds a check to a registration.
-fn check(mut keys: Keys, id: &str, request: &mut Register, settings: &Settings) -> Result<Terms, String> {
-    let check_id = keys.take::<Option<String>>("CheckID")?.or(keys.take("ID")?);
-    if check_id
-        .as_ref()
-        .is_some_and(|id| id == "serfHealth" || id.starts_with("_node_") || id.starts_with("_service_"))
-    {
+/// Parses the body of `agent/check/register`.
+pub(super) fn added_check(body: &[u8]) -> Result<InstanceChange, String> {
+    let mut keys = Keys::parse(body)?;
+    let instance = keys.take::<Option<String>>("ServiceID")?.map(|id| native_id(&id));
+    Ok(InstanceChange::AddCheck(instance, ConsulCheck { is_added: true, ..check(keys, None)? }.into()))
+}
+
+/// Without a default, its ID is its name.
+fn check(mut keys: Keys, default_id: Option<String>) -> Result<ConsulCheck, String> {
+    let name: Option<String> = keys.take("Name")?;
+    let id = keys.take::<Option<String>>("CheckID")?.or(keys.take("ID")?).or(default_id).or(name.clone());
+    let id = id.ok_or("'Name' is missing")?;
+    if id == "serfHealth" || id.starts_with("_node_") || id.starts_with("_service_") {
         return Err("'CheckID' is that of a built-in check: choose another one".to_owned());
     }
-    request.tags.extend(check_id.as_deref().map(|id| (tags::CHECK_ID.into(), id.into())));
-    let remove_after =
-        keys.duration("DeregisterCriticalServiceAfter")?.map(|time| time.max(CONSUL_REMOVE_AFTER));
-    let initial = keys.take::<Option<String>>("Status")?.map(|name| heartbeat_of(&name, "")).transpose()?;
-    let text = |time: Option<Duration>| time.map(|time| gotext::duration(time).into()).unwrap_or_default();
-    (request.every, request.timeout) = (text(keys.duration("Interval")?), text(keys.duration("Timeout")?));
-    request.failures = keys.take::<u64>("FailuresBeforeCritical")?.max(1);
-    request.successes = keys.take("SuccessBeforePassing")?;
-    let (http, tcp): (Option<String>, Option<String>) = (keys.take("HTTP")?, keys.take("TCP")?);
-    let mut ttl_check = None;
-    match (keys.duration("TTL")?, http, tcp) {
-        (Some(ttl), None, None) if ttl < INSTANCE_PAUSE => return Err("'TTL' must be at least 1s".to_owned()),
-        (Some(ttl), None, None) => {
-            ttl_check = Some(TtlCheck {
-                id: check_id.unwrap_or_else(|| format!("service:{id}")),
-                ttl,
-                last: initial,
-            });
-        }
-        (None, Some(url), None) => {
-            request.check =
-                format!("/{}", own_path("HTTP", &url, request, settings)?.trim_start_matches('/')).into();
-            let headers: BTreeMap<String, Vec<String>> = keys.take("Header")?;
-            request.headers =
-                headers.into_iter().map(|(name, values)| (name.into(), values.join(", ").into())).collect();
-            if keys
-                .take::<Option<String>>("Method")?
-                .is_some_and(|method| !method.eq_ignore_ascii_case("GET"))
-            {
-                return Err("'Method' must be GET".to_owned());
-            }
-        }
-        (None, None, Some(address)) => {
-            own_path("TCP", &format!("tcp://{address}"), request, settings)?;
-            request.check = "tcp".into();
-        }
-        (None, None, None) => {
-            return keys
-                .finish(&HARMLESS)
-                .and(Err("the check needs one of 'HTTP', 'TCP' and 'TTL'".to_owned()));
-        }
-        _ => return Err("a check has only one of 'HTTP', 'TCP' and 'TTL'".to_owned()),
-    }
+    let status = keys.take::<Option<String>>("Status")?.map(|name| parse_status(&name)).transpose()?;
+    let (notes, remove_after) = (keys.take("Notes")?, keys.duration("DeregisterCriticalServiceAfter")?);
+    let (ttl, probe) = (keys.duration("TTL")?, probe(&mut keys)?);
     keys.finish(&HARMLESS)?;
-    Ok(Terms { ttl_check, remove_after })
-}
-
-/// The path of a URL that leads to the instance itself.
-fn own_path(key: &str, url: &str, request: &Register, settings: &Settings) -> Result<String, String> {
-    let port = u16::try_from(request.port).unwrap_or(0);
-    let is_own = |host: &str| {
-        let is_here = |ip: IpAddr| ip.is_loopback() || ip.is_unspecified() || ip == settings.node.addr.ip();
-        request.address == *host
-            || is_own_name(host, settings)
-            || host == "localhost"
-            || host.parse().is_ok_and(is_here)
+    let kind = match (ttl, probe.url.is_empty()) {
+        (Some(ttl), true) => Kind::Ttl(ttl),
+        (None, false) => Kind::Probe(probe.into()),
+        _ => return Err(ONE_KIND.to_owned()),
     };
-    match Method::of_service(url.as_bytes(), port) {
-        Ok(Method::Http(url, _) | Method::Tcp(url)) if url.port == port && is_own(&url.host) => Ok(url.path),
-        _ => Err(format!(
-            "'{key}' must lead to the instance's own address and its port {port}, without TLS: use a TTL check, or put the service in a configuration file"
-        )),
+    let check = ConsulCheck {
+        name: name.unwrap_or_default(),
+        notes,
+        status: status.map(|status| with_reason(status, "")),
+        remove_after: remove_after.map(|time| time.max(CONSUL_REMOVE_AFTER)),
+        ..ConsulCheck::new(id, kind)
+    };
+    if json!(check).to_string().len() > CONSUL_CHECK_BYTES {
+        return Err(format!(
+            "the check is longer than {} KiB: shorten its notes or headers",
+            CONSUL_CHECK_BYTES >> 10
+        ));
     }
+    Ok(check)
 }
 
-fn is_own_name(host: &str, settings: &Settings) -> bool {
-    host.is_empty()
-        || host.eq_ignore_ascii_case(&settings.host_name)
-        || host.as_bytes().eq_ignore_ascii_case(&settings.node.name)
+const ONE_KIND: &str = "the check needs exactly one of 'HTTP', 'TCP' and 'TTL'";
+
+/// Takes the keys of an HTTP or TCP check. The URL is empty if it is neither.
+pub(super) fn probe(keys: &mut Keys) -> Result<ProbeSpec, String> {
+    let (method, mut headers): (String, BTreeMap<String, Vec<String>>) =
+        (keys.take("Method")?, keys.take("Header")?);
+    let is_head = method.eq_ignore_ascii_case("HEAD");
+    let url = match (keys.take::<Option<String>>("HTTP")?, keys.take::<Option<String>>("TCP")?) {
+        (Some(_), Some(_)) => return Err(ONE_KIND.to_owned()),
+        (Some(_), None) if !(is_head || method.is_empty() || method.eq_ignore_ascii_case("GET")) => {
+            return Err(
+                "'Method' must be GET or HEAD: for another one, use curl in a configuration file".to_owned()
+            );
+        }
+        (Some(url), None) => without_credentials(url, &mut headers),
+        (None, address) => {
+            headers.clear();
+            address.map(|address| format!("tcp://{address}")).unwrap_or_default()
+        }
+    };
+    // A check always closes its connection.
+    headers.retain(|name, _| !name.eq_ignore_ascii_case("Connection"));
+    Ok(ProbeSpec {
+        url,
+        every: keys.duration("Interval")?.unwrap_or(INSTANCE_CHECK_EVERY).max(INSTANCE_PAUSE),
+        timeout: keys.duration("Timeout")?.unwrap_or(CONSUL_CHECK_TIMEOUT).max(CHECK_PAUSE),
+        failures: keys.take::<u32>("FailuresBeforeCritical")?.max(1),
+        successes: keys.take::<u32>("SuccessBeforePassing")?.max(1),
+        headers: headers.into_iter().map(|(name, values)| (name, values.join(", "))).collect(),
+        is_head,
+        follows_redirects: !keys.take::<bool>("DisableRedirects")?,
+        tcp_uses_tls: keys.take("TCPUseTLS")?,
+        tls_skip_verify: keys.take("TLSSkipVerify")?,
+        tls_server_name: keys.take("TLSServerName")?,
+    })
+}
+
+/// Moves `USER:PASSWORD@` into a header.
+fn without_credentials(url: String, headers: &mut BTreeMap<String, Vec<String>>) -> String {
+    let (scheme, rest) = url.split_once("://").unwrap_or_default();
+    let Some(at) = rest.split(['/', '?', '#']).next().and_then(|authority| authority.rfind('@')) else {
+        return url;
+    };
+    let credentials = STANDARD.encode(&*decoded(&rest[..at], false));
+    headers.entry("Authorization".to_owned()).or_insert_with(|| vec![format!("Basic {credentials}")]);
+    format!("{scheme}://{}", &rest[at + 1..])
 }
 
 /// The heartbeat of `agent/check/pass` and its like, or without a `status` that in the body of `agent/check/update`.
-pub(super) fn heartbeat(status: Option<Status>, note: &str, body: &[u8]) -> Result<Heartbeat, String> {
-    if let Some(status) = status {
-        return Ok(with_output(status, note));
-    }
-    let mut keys = Keys::parse(body)?;
-    heartbeat_of(&keys.take::<String>("Status")?, &keys.take::<String>("Output")?)
+pub(super) fn heartbeat(status: Option<Status>, note: String, body: &[u8]) -> Result<CheckChange, String> {
+    let (status, output) = if let Some(status) = status {
+        (status, note)
+    } else {
+        let mut keys = Keys::parse(body)?;
+        (parse_status(&keys.take::<String>("Status")?)?, keys.take("Output")?)
+    };
+    let output = &output[..output.floor_char_boundary(HEARTBEAT_OUTPUT)];
+    Ok(CheckChange::Heartbeat(with_reason(status, output), output.to_owned()))
 }
 
-fn heartbeat_of(name: &str, output: &str) -> Result<Heartbeat, String> {
-    Ok(with_output(status(name).ok_or("'Status' must be passing, warning or critical")?, output))
+fn parse_status(name: &str) -> Result<Status, &'static str> {
+    status(name).ok_or("'Status' must be passing, warning or critical")
 }
 
-fn with_output(status: Status, output: &str) -> Heartbeat {
+fn with_reason(status: Status, output: &str) -> Heartbeat {
     match status {
         Status::Passing => Heartbeat::Passing,
         Status::Warning => Heartbeat::Warning,
         Status::Critical if output.is_empty() => Heartbeat::Critical("it reports a failure".to_owned()),
-        Status::Critical => Heartbeat::Critical(
-            escape::line(&output.as_bytes()[..output.floor_char_boundary(HEARTBEAT_OUTPUT)]).into_owned(),
-        ),
+        Status::Critical => Heartbeat::Critical(escape::line(output.as_bytes()).into_owned()),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::entry::registration::to_json;
-    use crate::cx::testing::config;
+    use crate::config::entry::check::Method;
+    use crate::config::entry::registration_json::to_json;
     use proptest::prelude::*;
 
-    fn registration(keys: &str) -> Result<(Register, Terms), String> {
-        match parse(format!(r#"{{"Name": "web", "port": 80{keys}}}"#).as_bytes(), &Settings::new(config()))? {
-            InstanceChange::Register(request, terms) => Ok((*request, terms)),
+    fn registration(keys: &str) -> Result<(Register, Vec<ConsulCheck>), String> {
+        let body = format!(r#"{{"Name": "web", "port": 80{keys}}}"#);
+        match service(body.as_bytes(), KeptChecks::All, [10, 0, 0, 1].into())? {
+            InstanceChange::Register(request, checks, _) => Ok((*request, checks)),
             other => panic!("{other:?}"),
         }
     }
@@ -275,20 +242,23 @@ mod tests {
     fn registration_keys_are_honoured_or_reported() {
         for (keys, expected) in [
             (
-                r#", "Check": null, "Checks": null, "Proxy": {"MeshGateway": {}}, "Weights": {"Passing": 1}"#,
-                r#""check":"none"}"#,
+                r#", "Check": null, "Checks": [{}], "Proxy": {"MeshGateway": {}}, "Weights": {"Passing": 1}"#,
+                r#"80,"check":"none"} []"#,
             ),
+            (r#", "Address": "127.0.0.1", "Namespace": "default""#, r#"80,"check":"none"} []"#),
             (r#", "Tags": ["a", "b=c"], "meta": {"k": "v"}"#, r#""tags":{"a":"","b":"c","meta.k":"v"}"#),
             (r#", "ID": "pg/n1""#, r#""tags":{"consul.id":"pg/n1"}"#),
-            (r#", "checks": [{"ttl": "30s"}]"#, r#"id: "service:web", ttl: 30s, last: None"#),
+            (r#", "checks": [{"ttl": "30s"}]"#, r#"id: "service:web", name"#),
             (
-                r#", "Check": {"TTL": 5000000000, "Status": "passing", "CheckID": "x"}"#,
-                r#"id: "x", ttl: 5s, last: Some(Passing)"#,
+                r#", "Check": {"TTL": "9s"}, "Checks": [{"TTL": "8s"}]"#,
+                r#""service:web:2", name: "", notes: "", kind: Ttl(8s)"#,
             ),
+            (r#", "Check": {"TTL": 5000000000, "Status": "passing"}"#, "Ttl(5s), status: Some(Passing)"),
             (
-                r#", "check": {"http": "http://localhost:80/up?a", "interval": "2s"}"#,
-                r#""check":"/up?a","every":"2s","failures":1"#,
+                r#", "check": {"http": "http://localhost/", "interval": "1ms"}"#,
+                "every: 1s, timeout: 10s, failures: 1",
             ),
+            (r#", "check": {"http": "http://a:b%40@localhost/@"}"#, r#"{"Authorization": "Basic YTpiQA=="}"#),
             (
                 r#", "check": {"tcp": "n:80", "deregister_critical_service_after": "1s"}"#,
                 "remove_after: Some(60s)",
@@ -297,41 +267,34 @@ mod tests {
                 r#", "Check": {"Args": ["true"], "Interval": "1s"}"#,
                 "'Args' is not supported: script checks are refused",
             ),
+            (r#", "Check": {"GRPC": ":80"}"#, "'GRPC' is not supported: use a TCP check"),
+            (r#", "Check": {"HTTP": "http://localhost/", "Method": "POST"}"#, "'Method' must be GET or HEAD"),
+            (r#", "Check": {"HTTP": "http://localhost/", "Body": "a"}"#, "'Body' is not supported"),
             (
-                r#", "Check": {"HTTP": "http://localhost:81/"}"#,
-                "'HTTP' must lead to the instance's own address",
+                r#", "Check": {"Header": {"A": "secret"}}"#,
+                "'Header': invalid type or value, expected a sequence (service web)",
             ),
-            (r#", "Check": {"HTTP": "https://localhost:80/"}"#, "'HTTP' must lead"),
-            (r#", "Check": {"TCP": "10.9.9.9:80"}"#, "'TCP' must lead"),
-            (r#", "Check": {"HTTP": "http://localhost/", "Method": "POST"}"#, "'Method' must be GET"),
             (r#", "Check": {"TTL": "soon"}"#, "'TTL' is not a duration"),
-            (r#", "Check": {"TTL": "9s"}, "Checks": [{"TTL": "9s"}]"#, "an instance has one check"),
-            (r#", "Weights": {"Passing": 5}"#, "'Weights' is not supported"),
             (r#", "Connect": {"Native": true}"#, "no service mesh"),
             (r#", "Connect": {"SidecarService": {}}"#, "no service mesh"),
-            (r#", "Check": {"HTTP": "", "Interval": "1s"}"#, "the check needs one of"),
-            (r#", "Check": {"TCP": ":80", "Interval": "1ms"}"#, "'Interval' must be at least 1s"),
-            (r#", "Tags": "a""#, "'Tags': invalid type"),
+            (r#", "Check": {"HTTP": "", "Interval": "1s"}"#, "the check needs exactly one of"),
             (r#", "Adress": "x""#, "'Adress' is not supported"),
         ] {
             let outcome = registration(keys)
-                .map_or_else(|why| why, |(request, terms)| format!("{} {terms:?}", to_json(&request)));
+                .map_or_else(|why| why, |(request, checks)| format!("{} {checks:?}", to_json(&request)));
             assert!(outcome.contains(expected), "{keys}: {outcome}");
         }
     }
 
     proptest! {
         #[test]
-        fn checks_cannot_run_commands_or_target_other_instances(
-            key in "HTTP|TCP|Args|Script|TTL",
+        fn checks_cannot_run_commands(
+            key in "HTTP|TCP|Args|Script",
             value in "(http://|tcp://|sh )?(localhost|10.0.0.9)?(:80|:81)?[a-z0-9:/@.#? ]{0,6}",
         ) {
-            let own = IpAddr::from([127, 0, 0, 1]);
-            let rule = registration(&format!(r#", "Check": {{"{key}": "{value}"}}"#)).ok()
-                .and_then(|(request, _)| registration::parse(&request, Source::Registration, own).ok());
-            match rule.map(|(rule, _)| rule.check.method) {
-                Some(Method::Http(url, _) | Method::Tcp(url)) => prop_assert_eq!((&*url.host, url.port), ("", 80)),
-                method => prop_assert!(matches!(method, None | Some(Method::Nothing))),
+            let checks = registration(&format!(r#", "Check": {{"{key}": "{value}"}}"#)).unwrap_or_default().1;
+            for rule in checks.iter().filter_map(|check| registration::consul_check(check, None).ok()) {
+                prop_assert!(matches!(rule.method, Method::Http(..) | Method::Tcp(_)) && rule.options.is_untrusted);
             }
         }
     }

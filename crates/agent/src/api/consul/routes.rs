@@ -1,9 +1,8 @@
 //! What a request means: its route, the permission that it needs, and what is refused.
 
 use super::catalog::{Read, Resource};
-use super::json::Status;
 use super::local::{self, Local};
-use super::{done, params, refuse, register, tags};
+use super::{Sources, done, params, refuse, register};
 use crate::api::access::Need;
 use crate::api::http::access;
 use crate::api::http::request::{Method, Request};
@@ -11,9 +10,11 @@ use crate::api::http::response::Response;
 use crate::config::entry::service::Source;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
-use crate::cx::request::{self, InstanceChange, RequestId};
+use crate::cx::request::{self, CheckChange, InstanceChange, KeptChecks, RequestId};
 use crate::model::drain::INSTANCE_MARK;
 use crate::model::service::ServiceName;
+use crate::model::service::check_state::Status;
+use crate::model::service::endpoint::native_id;
 use crate::ops::View;
 use crate::ops::discovery::index::Topic;
 use crate::ops::discovery::readers::{Client, Subscription};
@@ -52,6 +53,8 @@ enum Route {
     Local(Local),
     Register,
     Deregister(String),
+    RegisterCheck,
+    DeregisterCheck(String),
     /// Of the instance with this ID, or of the host.
     Maintenance(Option<String>),
     /// Of the check with this ID. Without a status, the body has it.
@@ -71,6 +74,7 @@ fn route(path: &[&str]) -> Option<(Route, &'static [&'static str])> {
         }
         ["catalog", "nodes"] => (Cluster(Resource::Nodes), &["node-meta", "near"]),
         ["catalog", "node", name] => (Cluster(Resource::Node(name.into())), &[]),
+        ["catalog", "node-services", name] => (Cluster(Resource::NodeServices(name.into())), &[]),
         ["catalog", "datacenters"] => (Route::Local(Local::Datacenters), &[]),
         ["health", "service", name] => {
             (Cluster(Resource::ServiceHealth(service(name))), &["passing", "tag", "node-meta", "near"])
@@ -84,11 +88,18 @@ fn route(path: &[&str]) -> Option<(Route, &'static [&'static str])> {
         ["status", "leader"] => (Route::Local(Local::Leader), &[]),
         ["status", "peers"] => (Route::Local(Local::Peers), &[]),
         ["agent", "self"] => (Route::Local(Local::Agent), &[]),
-        ["agent", "members"] => (Route::Local(Local::Members), &["segment"]),
+        ["agent", "members"] => (Route::Local(Local::Members), &["wan"]),
         ["agent", "services"] => (Route::Local(Local::Services), &[]),
         ["agent", "checks"] => (Route::Local(Local::Checks), &[]),
         ["agent", "maintenance"] => (Route::Maintenance(None), &["enable", "reason"]),
-        // An instance has one check, which a registration always replaces.
+        ["agent", "health", "service", "id", _, ..] => {
+            (Route::Local(Local::HealthById(path[4..].join("/"))), &["format"])
+        }
+        ["agent", "health", "service", "name", name] => {
+            (Route::Local(Local::HealthByName(name.to_owned())), &["format"])
+        }
+        ["agent", "check", "register"] => (Route::RegisterCheck, &[]),
+        ["agent", "check", "deregister", _, ..] => (Route::DeregisterCheck(path[3..].join("/")), &[]),
         ["agent", "service", "register"] => (Route::Register, &["replace-existing-checks"]),
         ["agent", "service", "deregister", _, ..] => (Route::Deregister(path[3..].join("/")), &[]),
         ["agent", "service", "maintenance", _, ..] => {
@@ -121,9 +132,6 @@ fn unsupported(path: &[&str]) -> Option<&'static str> {
         }
         ["catalog", "register" | "deregister"] => {
             "each host owns its instances: use /v1/agent/service/register there, with an Address for an external service"
-        }
-        ["agent", "check", "register" | "deregister", ..] => {
-            "a check belongs to its instance: put it in the registration, or in the agent's 'checks' for the whole host"
         }
         ["event", ..] => {
             "Villein has events of its own: use 'villein event', or POST /v1/events/NAME at http_addr"
@@ -158,11 +166,11 @@ pub(super) fn choose_token(request: &mut Request) {
 
 /// Finds out what a request asks for, and whether the client may. `Err` is a refusal.
 pub(super) fn next(
-    request: &Request,
+    request: &mut Request,
     body: &[u8],
     (client, peer): (RequestId, SocketAddr),
-    view: View<'_>,
-    cx: &mut Cx<'_>,
+    from: &Sources<'_>,
+    cx: &Cx<'_>,
 ) -> Result<Next, Response> {
     let parts: Vec<String> = request.path.iter().map(Text::to_string).collect();
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
@@ -174,43 +182,71 @@ pub(super) fn next(
         }
         None => refuse(404, "no such endpoint in Villein's Consul API"),
     })?;
-    let settings = cx.settings;
-    let permit = |need| {
-        access::check_consul(request, peer, need, settings)
-            .map_err(|why| refuse(403, &format!("Permission denied: {why}")))
-    };
     let is_read = matches!(route, Route::Cluster(_) | Route::Local(_));
-    permit(if is_read { Need::Read } else { Need::Register })?;
+    permit(if is_read { Need::Read } else { Need::Register }, request, peer, cx)?;
     check_method(is_read, request.method)?;
     params::check(request, parameters, cx)?;
+    follow(route, request, body, (client, peer), from, cx)
+}
+
+fn permit(need: Need, request: &Request, peer: SocketAddr, cx: &Cx<'_>) -> Result<(), Response> {
+    access::check_consul(request, peer, need, cx.settings)
+        .map_err(|why| refuse(403, &format!("Permission denied: {why}")))
+}
+
+fn follow(
+    route: Route,
+    request: &Request,
+    body: &[u8],
+    (client, peer): (RequestId, SocketAddr),
+    from: &Sources<'_>,
+    cx: &Cx<'_>,
+) -> Result<Next, Response> {
+    let (view, full_access) = (from.view, || permit(Need::Change, request, peer, cx));
     let change = |change| Next::Change(Effect::ChangeInstance(client, change));
+    let change_check =
+        |id, how| change(InstanceChange::Check { id, change: how, has_full_access: full_access().is_ok() });
     let invalid = |why: String| refuse(400, &why);
     Ok(match route {
         Route::Cluster(resource) => Next::Read(query(resource, request, peer, cx)?),
         Route::Local(what) => {
-            Next::Answer(local::respond(&what, request.parameter("pretty").is_some(), view, cx)?)
+            let is_wan = request.parameter("wan").is_some_and(|value| !value.is_empty());
+            let what = if is_wan { Local::WanMembers } else { what };
+            // That an instance is missing or unhealthy is an answer, and no refusal.
+            Next::Answer(local::respond(&what, request, from, cx).unwrap_or_else(|response| response))
         }
-        Route::Register => change(register::parse(body, cx.settings).map_err(invalid)?),
-        Route::Heartbeat(check, status) => {
+        Route::Register => {
+            let replaces = params::flag(request, "replace-existing-checks")? == Some(true);
+            let kept = if replaces { KeptChecks::None } else { KeptChecks::All };
+            change(register::service(body, kept, cx.settings.node.addr.ip()).map_err(invalid)?)
+        }
+        Route::RegisterCheck => match register::added_check(body).map_err(invalid)? {
+            InstanceChange::AddCheck(None, _) if full_access().is_err() => {
+                return Err(refuse(
+                    403,
+                    "Permission denied: a check without a ServiceID takes the whole host out of service, so it needs rpc_auth or the Unix socket",
+                ));
+            }
+            added => change(added),
+        },
+        Route::DeregisterCheck(id) => change_check(id, CheckChange::Remove),
+        Route::Heartbeat(id, status) => {
             let note = request.parameter("note").map(Text::to_string).unwrap_or_default();
-            change(InstanceChange::Heartbeat(
-                check,
-                register::heartbeat(status, &note, body).map_err(invalid)?,
-            ))
+            change_check(id, register::heartbeat(status, note, body).map_err(invalid)?)
         }
         // As in Consul, removing what is not there succeeds.
         Route::Deregister(id) if source(&id, view)?.is_none() => Next::Answer(done()),
-        Route::Deregister(id) => change(InstanceChange::Deregister(tags::native_id(&id).into())),
+        Route::Deregister(id) => change(InstanceChange::Deregister(native_id(&id).into())),
         Route::Maintenance(id) => {
             let off = !params::flag(request, "enable")?
                 .ok_or_else(|| refuse(400, "add enable=true or enable=false"))?;
             let found =
                 id.as_ref().map(|id| source(id, view)?.ok_or_else(|| local::unknown(id))).transpose()?;
-            if !found.is_some_and(Source::is_registration) {
-                permit(Need::Change)?;
+            if found != Some(&Source::Registration) {
+                full_access()?;
             }
             let body = id.map_or(AnyRequest::Drain(Drain { off, seconds: 0 }), |id| {
-                let name = format!("{INSTANCE_MARK}{}", tags::native_id(&id)).into();
+                let name = format!("{INSTANCE_MARK}{}", native_id(&id)).into();
                 AnyRequest::DrainService(DrainService { name, off, seconds: 0 })
             });
             Next::Change(Effect::Request(Box::new(request::Request { id: client, may_change: false, body })))
@@ -230,7 +266,7 @@ fn check_method(is_read: bool, method: Method) -> Result<(), Response> {
 /// Where the instance with this ID comes from, if this host has it.
 fn source<'a>(id: &str, view: View<'a>) -> Result<Option<&'a Source>, Response> {
     let (mut all, id) =
-        (view.features.health.report().instances().ok_or_else(local::starting)?, tags::native_id(id));
+        (view.features.health.report().instances().ok_or_else(local::starting)?, native_id(id));
     Ok(all.find(|(endpoint, _)| endpoint.id == id).map(|(_, source)| source))
 }
 
@@ -238,10 +274,7 @@ fn query(resource: Resource, request: &Request, peer: SocketAddr, cx: &Cx<'_>) -
     let ((index, wait), topic) = (params::blocking(request)?, resource.topic());
     let subscription = resource.shows_drains().then(|| Subscription {
         topic: topic.clone(),
-        client: Client {
-            address: peer.ip().to_canonical(),
-            user_agent: escape::line(request.user_agent.as_bytes()).into_owned(),
-        },
+        client: client(request, peer),
         shape: params::shape(request),
         is_watch: index.is_some() || request.parameter("wait").is_some(),
     });
@@ -251,4 +284,22 @@ fn query(resource: Resource, request: &Request, peer: SocketAddr, cx: &Cx<'_>) -
         is_pretty: request.parameter("pretty").is_some(),
     };
     Ok(Query { read, topic, index, wait, has_body: request.wants_body(), subscription })
+}
+
+pub(super) fn client(request: &Request, peer: SocketAddr) -> Client {
+    Client {
+        address: peer.ip().to_canonical(),
+        user_agent: escape::line(request.user_agent.as_bytes()).into_owned(),
+    }
+}
+
+/// The path of a request without its keys and IDs, which may be secret.
+pub(super) fn describe(request: &Request) -> String {
+    let parts: Vec<String> = request.path.iter().take(4).map(Text::to_string).collect();
+    let length = match parts.get(1).map(String::as_str) {
+        Some("kv" | "query") => 2,
+        Some("agent") => 4,
+        _ => 3,
+    };
+    format!("/{}", parts[..length.min(parts.len())].join("/"))
 }

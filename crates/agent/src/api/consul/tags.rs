@@ -2,9 +2,10 @@
 //!
 //! Invariant: a registration reads back as it was sent, except for the order of its tags.
 
-use crate::limits::INSTANCE_ID;
-use crate::model::service::endpoint::{Endpoint, WARNING_TAG, is_id};
+use crate::model::service::consul_check::{CHECK_ID_TAG, ID_TAG};
+use crate::model::service::endpoint::Endpoint;
 use crate::model::tags::is_reserved;
+use serde::de::DeserializeOwned;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use villein_core::member::Tags;
@@ -14,21 +15,17 @@ const META: &str = "meta.";
 
 /// Tags that begin with this are not shown.
 const PRIVATE: &str = "consul.";
-/// The ID that the client has chosen, if an instance cannot have it.
-pub(super) const ID: &str = "consul.id";
-/// The ID of the check, if it is not the default.
-pub(super) const CHECK_ID: &str = "consul.check";
+/// Precedes a tag of Consul whose name has another meaning here.
+const ESCAPED: &str = "consul.tag.";
 
-/// The ID of the instance that a client calls by this one. IDs appear in generated files, so few characters are allowed.
-pub(super) fn native_id(id: &str) -> String {
-    if is_id(id.as_bytes()) {
-        return id.to_owned();
-    }
-    let plain = id
-        .chars()
-        .take(INSTANCE_ID - 9)
-        .map(|char| if char.is_ascii_alphanumeric() || char == '-' { char } else { '_' });
-    format!("{}-{:08x}", plain.collect::<String>(), crc32fast::hash(id.as_bytes()))
+/// Tags that hold the JSON of keys which are only echoed.
+pub(super) const ADDRESSES: &str = "consul.addresses";
+pub(super) const WEIGHTS: &str = "consul.weights";
+pub(super) const TAG_OVERRIDE: &str = "consul.tag_override";
+
+pub(super) fn echoed<T: DeserializeOwned + Default>(endpoint: &Endpoint, tag: &str) -> T {
+    let json = endpoint.service.tags.get(tag.as_bytes());
+    json.and_then(|json| serde_json::from_slice(json).ok()).unwrap_or_default()
 }
 
 /// The ID by which clients know an instance.
@@ -36,7 +33,7 @@ pub(super) fn id(endpoint: &Endpoint) -> Cow<'_, str> {
     endpoint
         .service
         .tags
-        .get(ID.as_bytes())
+        .get(ID_TAG.as_bytes())
         .map_or(Cow::Borrowed(&*endpoint.id), |id| String::from_utf8_lossy(id))
 }
 
@@ -44,20 +41,18 @@ pub(super) fn check_id(endpoint: &Endpoint) -> String {
     endpoint
         .service
         .tags
-        .get(CHECK_ID.as_bytes())
+        .get(CHECK_ID_TAG.as_bytes())
         .map_or_else(|| format!("service:{}", id(endpoint)), Text::to_string)
-}
-
-pub(super) fn has_warning(endpoint: &Endpoint) -> bool {
-    endpoint.service.tags.contains_key(WARNING_TAG.as_bytes())
 }
 
 /// Consul's tags: `NAME=VALUE`, or `NAME` if the value is empty.
 pub(super) fn list(tags: &Tags) -> Vec<String> {
-    let shown = tags.iter().filter(|(name, _)| !is_special(name));
-    shown
-        .map(|(name, value)| if value.is_empty() { name.to_string() } else { format!("{name}={value}") })
-        .collect()
+    let shown = |(name, value): (&Text, &Text)| match name.strip_prefix(ESCAPED.as_bytes()) {
+        Some(tag) => Some(String::from_utf8_lossy(tag).into_owned()),
+        None if is_special(name) => None,
+        None => Some(if value.is_empty() { name.to_string() } else { format!("{name}={value}") }),
+    };
+    tags.iter().filter_map(shown).collect()
 }
 
 fn is_special(name: &[u8]) -> bool {
@@ -71,17 +66,16 @@ pub(super) fn meta(tags: &Tags) -> BTreeMap<String, String> {
     tags.iter().filter(|(name, _)| name.starts_with(META.as_bytes())).filter_map(pair).collect()
 }
 
-/// The inverse of [`list`] and [`meta`]. `Err` names a tag that cannot be kept.
-pub(super) fn join(list: &[String], meta: &BTreeMap<String, String>) -> Result<Tags, String> {
+/// The inverse of [`list`] and [`meta`].
+pub(super) fn join(list: &[String], meta: &BTreeMap<String, String>) -> Tags {
     let mut tags: Tags =
         meta.iter().map(|(name, value)| (format!("{META}{name}").into(), value.as_str().into())).collect();
     // A bare name must find its place free.
     let (bare, pairs): (Vec<_>, Vec<_>) = list.iter().partition(|tag| !tag.contains('='));
     for tag in bare.into_iter().chain(pairs) {
-        if is_special(tag.as_bytes()) {
-            return Err(format!(
-                "the tag '{tag}' begins with '{META}' or '{PRIVATE}', which are reserved: rename it"
-            ));
+        if is_special(tag.as_bytes()) || tag == "port" || is_reserved(tag.as_bytes()) {
+            tags.insert(format!("{ESCAPED}{tag}").into(), Text::default());
+            continue;
         }
         let is_free = |name: &str, value: &str| {
             name != "port"
@@ -92,22 +86,23 @@ pub(super) fn join(list: &[String], meta: &BTreeMap<String, String>) -> Result<T
         let (name, value) = pair.unwrap_or((tag, ""));
         tags.insert(name.into(), value.into());
     }
-    Ok(tags)
+    tags
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::service::endpoint::{is_id, native_id};
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
     proptest! {
         #[test]
         fn a_registration_reads_back_as_it_was_sent(
-            sent in prop::collection::vec("(port=|villein_out=)?[ab=]{0,4}", 0..8),
+            sent in prop::collection::vec("(port|villein_out|meta[.]|consul[.]tag[.])?[ab=]{0,4}", 0..8),
             metadata in prop::collection::btree_map("[ab]{1,2}", "[ab=]{0,2}", 0..3),
         ) {
-            let tags = join(&sent, &metadata).expect("none is reserved");
+            let tags = join(&sent, &metadata);
             prop_assert_eq!(list(&tags).len(), BTreeSet::from_iter(&sent).len());
             prop_assert_eq!(BTreeSet::from_iter(list(&tags)), BTreeSet::from_iter(sent));
             prop_assert_eq!(meta(&tags), metadata);

@@ -1,7 +1,9 @@
 //! Permissions of HTTP clients.
 //!
 //! On the Unix socket, the file mode controls access. Over TCP, loopback clients may read as long as no token is configured;
-//! all other reads, and all writes, need a token. Any web site can make a browser send requests to this machine. So the
+//! all other reads, and all writes, need a token, except what `http_register_loopback` allows.
+//!
+//! Any web site can make a browser send requests to this machine. So the
 //! `Host` header must name this host, and cross-origin requests are refused.
 
 use super::request::Request;
@@ -41,7 +43,8 @@ pub(crate) fn check(
         return Ok(());
     }
     check_origin(request, settings).map_err(|why| refuse(403, &why))?;
-    authorize(request, peer, need, settings).map_err(|(status, why)| refuse(status, why))
+    authorize(request, peer, need, settings)
+        .map_err(|(status, why)| refuse(status, &with_loopback_hint(why, peer, need == Need::Register)))
 }
 
 /// Checks a request of the Consul API. `Err` is the reason.
@@ -60,14 +63,26 @@ pub(crate) fn check_consul(
     if !tokens(settings).any(|token| knows(request, token)) {
         check_origin(request, settings)?;
     }
+    if need == Need::Read && may_register_freely(peer, settings) {
+        return Ok(());
+    }
     authorize(request, peer, need, settings).map_err(|(status, why)| {
-        if status == 401 {
+        let why = if status == 401 {
             "a valid token is required: set CONSUL_HTTP_TOKEN, or send the header X-Consul-Token"
         } else {
             why
-        }
-        .to_owned()
+        };
+        with_loopback_hint(why, peer, need == Need::Read || need == Need::Register)
     })
+}
+
+fn may_register_freely(peer: SocketAddr, settings: &Settings) -> bool {
+    settings.dynamic.http_register_loopback && peer.ip().to_canonical().is_loopback()
+}
+
+fn with_loopback_hint(why: &str, peer: SocketAddr, would_help: bool) -> String {
+    let is_hinted = would_help && peer.ip().to_canonical().is_loopback();
+    [why, if is_hinted { "; or set http_register_loopback to trust all local users" } else { "" }].concat()
 }
 
 /// Refuses what a web site may have made a browser send.
@@ -103,7 +118,9 @@ fn authorize(
         Need::Nothing => Ok(()),
         Need::Read if is_free || may_change || knows(&settings.http_read_token) => Ok(()),
         Need::Change | Need::Register | Need::Keys if may_change => Ok(()),
-        Need::Register if knows(&settings.http_register_token) => Ok(()),
+        Need::Register if knows(&settings.http_register_token) || may_register_freely(peer, settings) => {
+            Ok(())
+        }
         _ if knows(&settings.http_register_token) => Err((403, "this token only registers instances")),
         Need::Register if settings.rpc_auth.is_empty() && settings.http_register_token.is_empty() => {
             Err((403, "registering needs the Unix socket or a token: set http_register_token"))
@@ -137,9 +154,7 @@ fn is_own(name: &str, settings: &Settings) -> bool {
     let is = |own: &str| name.eq_ignore_ascii_case(own);
     name.parse::<IpAddr>().is_ok()
         || is("localhost")
-        || is(&settings.host_name)
-        || is(settings.host_name.split('.').next().unwrap_or_default())
-        || is(&settings.node.name.to_string())
+        || settings.is_own_name(name)
         || settings.http_hosts.iter().any(|own| is(own.trim_end_matches('.')))
         || full_names(settings).any(|own| is(&own))
 }

@@ -5,6 +5,7 @@
 //! connection, and a bounded amount.
 
 pub(super) mod access;
+mod chunks;
 mod event_log;
 mod member_list;
 mod metrics;
@@ -235,6 +236,7 @@ impl Http {
             Outcome::Unregistered(error, why) => {
                 let status = match error {
                     RegisterError::Invalid => 400,
+                    RegisterError::Denied => 403,
                     RegisterError::Unknown => 404,
                     RegisterError::Conflict | RegisterError::Full => 409,
                     RegisterError::NotStored => 507,

@@ -41,6 +41,8 @@ pub(crate) struct Request {
     pub(crate) last_event: Option<String>,
     /// Length of the body.
     pub(crate) length: usize,
+    /// Whether the body comes in chunks instead.
+    pub(crate) is_chunked: bool,
     /// Whether the client waits for a permission to send the body.
     pub(crate) asks_first: bool,
     /// Whether the connection ends with the answer.
@@ -88,6 +90,7 @@ impl Request {
             accept: String::new(),
             last_event: None,
             length: 0,
+            is_chunked: false,
             asks_first: false,
             is_last: !is_1_1,
             takes_chunks: is_1_1,
@@ -109,11 +112,13 @@ impl Request {
                         value().split(',').any(|option| option.trim().eq_ignore_ascii_case("close"));
                 }
                 "expect" => request.asks_first = is_1_1 && value().eq_ignore_ascii_case("100-continue"),
+                "transfer-encoding"
+                    if is_1_1 && !request.is_chunked && value().eq_ignore_ascii_case("chunked") =>
+                {
+                    request.is_chunked = true;
+                }
                 "transfer-encoding" => {
-                    return Err(refuse(
-                        411,
-                        "chunked request bodies are not supported: send a Content-Length",
-                    ));
+                    return Err(refuse(411, "send a Content-Length, or a chunked body with HTTP/1.1"));
                 }
                 "content-length" => {
                     // Two lengths would let a proxy and this agent see different requests.
@@ -125,13 +130,20 @@ impl Request {
                 _ => {}
             }
         }
-        if request.length > HTTP_BODY {
-            return Err(refuse(413, &format!("the request body exceeds {HTTP_BODY} bytes")));
+        request.validated(has_length)
+    }
+
+    fn validated(self, has_length: bool) -> Result<Request, Refusal> {
+        if self.length > HTTP_BODY {
+            return Err(super::chunks::too_long());
         }
-        if is_1_1 && request.host.is_none() {
+        if has_length && self.is_chunked {
+            return Err(refuse(400, "a chunked body must not have a Content-Length"));
+        }
+        if self.takes_chunks && self.host.is_none() {
             return Err(refuse(400, "HTTP/1.1 needs a Host header: send 'Host: localhost'"));
         }
-        Ok(request)
+        Ok(self)
     }
 
     pub(crate) fn wants_body(&self) -> bool {
@@ -179,7 +191,7 @@ fn target(target: &str) -> (Vec<Text>, Vec<(Text, Text)>) {
 }
 
 /// Decodes `%XX`, and `+` in a query. Anything else stays as it is.
-fn decoded(text: &str, is_query: bool) -> Text {
+pub(crate) fn decoded(text: &str, is_query: bool) -> Text {
     let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -233,7 +245,7 @@ mod tests {
             ("POST / HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n", 400),
             ("POST / HTTP/1.1\r\nContent-Length: -1\r\n\r\n", 400),
             ("POST / HTTP/1.1\r\nContent-Length: 99999999\r\n\r\n", 413),
-            ("POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", 411),
+            ("POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\nContent-Length: 1\r\n\r\n", 400),
         ] {
             assert_eq!(Request::read(text.as_bytes()).map_err(|why| why.status), Err(status), "{text}");
         }

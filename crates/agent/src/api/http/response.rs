@@ -100,6 +100,7 @@ fn head(status: u16, kind: &str, headers: &[&str], is_last: bool, out: &mut Vec<
         409 => "Conflict",
         411 => "Length Required",
         413 => "Content Too Large",
+        429 => "Too Many Requests",
         431 => "Request Header Fields Too Large",
         500 => "Internal Server Error",
         501 => "Not Implemented",

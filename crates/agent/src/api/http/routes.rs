@@ -7,7 +7,7 @@ use super::response::{JSON, Response, refuse};
 use super::services::Selection;
 use super::{access, metrics};
 use crate::api::access::Need;
-use crate::config::entry::registration::from_json;
+use crate::config::entry::registration_json::from_json;
 use crate::cx::Cx;
 use crate::model::filter::Filter;
 use crate::model::host::Host;

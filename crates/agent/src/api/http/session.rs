@@ -3,6 +3,7 @@
 //! Invariant: a slow client uses a bounded amount of memory, and its stream is closed at that bound.
 
 use super::access;
+use super::chunks::Chunks;
 use super::query::PendingQuery;
 use super::request::Request;
 use super::response::{LAST_CHUNK, Response, piece};
@@ -16,12 +17,16 @@ use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
+type Body = Vec<u8>;
+
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) conn: u64,
     pub(crate) peer: SocketAddr,
     /// Bytes of requests that are not handled yet.
     input: Vec<u8>,
+    /// The body of the first of them so far, if it is chunked.
+    chunks: Chunks,
     pub(crate) doing: Activity,
     wrong_tokens: u8,
     /// Whether the connection ends with the present answer.
@@ -65,7 +70,7 @@ pub(crate) enum Activity {
 #[derive(Debug)]
 pub(crate) enum Incoming {
     /// A request with its body.
-    Request(Box<Request>, Vec<u8>),
+    Request(Box<Request>, Body),
     /// Bytes that are no valid request. The connection ends with this answer.
     Refused(Response),
     /// No complete request, or the previous one is not answered yet.
@@ -80,6 +85,7 @@ impl Session {
             conn,
             peer,
             input: Vec::new(),
+            chunks: Chunks::default(),
             doing: Activity::Reading,
             wrong_tokens: 0,
             ahead: Vec::new(),
@@ -122,7 +128,7 @@ impl Session {
             return Incoming::Nothing;
         }
         let incomplete = if self.is_last { Incoming::End } else { Incoming::Nothing };
-        let (request, head) = match Request::read(&self.input) {
+        let (request, body) = match self.read_request() {
             Ok(Some(read)) => read,
             Ok(None) => return incomplete,
             Err(refusal) => {
@@ -130,20 +136,35 @@ impl Session {
                 return Incoming::Refused(refusal);
             }
         };
-        let end = head + request.length;
-        if self.input.len() < end {
+        let Some(body) = body else {
             if request.asks_first && !self.is_permitted && !self.is_last {
                 self.is_permitted = true;
                 self.write(b"HTTP/1.1 100 Continue\r\n\r\n", cx);
             }
             return incomplete;
-        }
-        let body = self.input.drain(..end).skip(head).collect();
+        };
         self.is_permitted = false;
         self.began_at = (!self.input.is_empty()).then_some(cx.clock.now);
         self.is_last |= request.is_last;
         self.in_chunks = request.takes_chunks;
         Incoming::Request(Box::new(request), body)
+    }
+
+    /// The next request once its head is complete. With its body, it is taken out of the input.
+    fn read_request(&mut self) -> Result<Option<(Request, Option<Body>)>, Response> {
+        let Some((request, head)) = Request::read(&self.input)? else { return Ok(None) };
+        let end = head + request.length;
+        let body = if request.is_chunked {
+            let used = self.chunks.feed(&self.input[head..])?;
+            self.input.drain(head..head + used);
+            self.chunks.take()
+        } else {
+            self.input.get(head..end).map(<[u8]>::to_vec)
+        };
+        if body.is_some() {
+            self.input.drain(..end);
+        }
+        Ok(Some((request, body)))
     }
 
     /// Counts a wrong token. After a few, the connection ends.

@@ -205,7 +205,8 @@ impl Session {
                 .map(|(duty, host)| Leader { duty: duty.clone(), node: host.name })
                 .collect(),
             members: cx.member_cache.records(cx.node).to_vec(),
-            instances: instances::listed(cx.lists, services),
+            instances: instances::listed(cx.lists, services, true),
+            unroutable: instances::listed(cx.lists, services, false),
             unaware: unaware(cx),
             incomplete: incomplete.into(),
         };

@@ -102,10 +102,10 @@ pub enum Test {
 impl Test {
     /// Parses the `check` of a service on this port. `Err` says what is wrong with it.
     pub fn of_service(check: &[u8], port: u16) -> Result<Test, String> {
-        let (request, url) = match Method::of_service(check, port)? {
+        let (request, url) = match Method::of_service(check, port)?.without_tls()? {
             Method::Command(line) => return Ok(Test::Command(line)),
             Method::Listens(port) => return Ok(Test::Listens(port)),
-            Method::Accepts(_) | Method::Nothing => {
+            Method::Accepts(_) | Method::Nothing | Method::Reported(_) => {
                 unreachable!("only registrations and containers have these")
             }
             Method::Tcp(url) => (String::new(), url),

@@ -149,6 +149,7 @@ impl Value {
             Slot::Checks(checks) => Value::records(checks)?,
             Slot::Duties(duties) => Value::records(duties)?,
             Slot::Services(services) => Value::records(services)?,
+            Slot::ServiceChecks(checks) => Value::records(checks)?,
         })
     }
 
@@ -182,6 +183,7 @@ impl Value {
             (Slot::Checks(place), Value::Records(records)) => return put_records(place, records),
             (Slot::Duties(place), Value::Records(records)) => return put_records(place, records),
             (Slot::Services(place), Value::Records(records)) => return put_records(place, records),
+            (Slot::ServiceChecks(place), Value::Records(records)) => return put_records(place, records),
             _ => return false,
         }
         true

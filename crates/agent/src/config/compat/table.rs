@@ -101,6 +101,12 @@ pub(super) fn convert<'a, A, B: From<&'a A>>(list: &'a [A]) -> Vec<B> {
 
 /// Declares a frozen record with the rows before `since`.
 macro_rules! frozen {
+    // A later record has no frozen form. It is always recorded whole.
+    ($(#[doc = $about:literal])+ $record:ident: $($rows:tt)*) => {
+        impl Extended for raw::$record {
+            const FROZEN_KEYS: usize = <raw::$record as raw::Record>::KEYS.len();
+        }
+    };
     ($(#[doc = $about:literal])+ $record:ident, frozen as $frozen:ident { $($group:literal: { $(
         $(#[doc = $help:literal])+
         $field:ident: $kind:ident { $($columns:tt)* } $(checked by $check:path)?,

@@ -7,6 +7,8 @@ use super::http_check::HttpCheck;
 use crate::config::diagnostic::Diagnostic;
 use crate::config::raw::RawCheck;
 use crate::limits::CHECK_PAUSE;
+use crate::model::service::check_state::CheckIdentity;
+use crate::model::service::consul_check::Heartbeat;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -27,11 +29,14 @@ pub enum Method {
     Accepts(u16),
     /// Always passes, and never runs.
     Nothing,
+    /// Never runs: a client reports its results. This is the last one.
+    Reported(Option<Heartbeat>),
 }
 
 /// The parts of the URL of a check.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Url {
+    pub(crate) is_tls: bool,
     /// Host and port as they were written.
     pub(crate) authority: String,
     /// Name or address; empty for the address of this host.
@@ -51,10 +56,11 @@ impl Method {
         let Some((scheme, rest)) = url else {
             return Ok(if text.is_empty() { Method::Listens(port) } else { Method::Command(check.into()) });
         };
-        let is_http = scheme.eq_ignore_ascii_case("http");
+        let is_tls = scheme.eq_ignore_ascii_case("https");
+        let is_http = is_tls || scheme.eq_ignore_ascii_case("http");
         if !is_http && !scheme.eq_ignore_ascii_case("tcp") {
             return Err(format!(
-                "does not support {scheme}: write http://…, tcp://…, or a command such as \"curl -fsS URL\""
+                "does not support {scheme}: write http://…, https://…, tcp://…, or a command such as \"curl -fsS URL\""
             ));
         }
         if !rest.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -73,19 +79,47 @@ impl Method {
         if !is_http && path.len() > 1 {
             return Err("has a path, which tcp:// does not support: remove it, or use http://".to_owned());
         }
-        let (host, port) = host_and_port(authority, if is_http && !authority.is_empty() { 80 } else { port })
-            .ok_or_else(|| format!("has no valid host and port: write \"{scheme}://:{port}{path}\""))?;
-        let url = Url { authority: authority.to_owned(), host: host.to_owned(), port, path: path.to_owned() };
+        let usual = if is_tls { 443 } else { 80 };
+        let (host, port) =
+            host_and_port(authority, if is_http && !authority.is_empty() { usual } else { port })
+                .ok_or_else(|| format!("has no valid host and port: write \"{scheme}://:{port}{path}\""))?;
+        let url = Url {
+            is_tls,
+            authority: authority.to_owned(),
+            host: host.to_owned(),
+            port,
+            path: path.to_owned(),
+        };
         Ok(if is_http { Method::Http(url, HttpCheck::default()) } else { Method::Tcp(url) })
     }
 
     /// Parses a check of a duty, which has no default port.
     pub(crate) fn of_duty(check: &[u8]) -> Result<Method, String> {
-        match (Method::of_service(check, 80)?, Method::of_service(check, 0)) {
+        match (Method::of_service(check, 80)?.without_tls()?, Method::of_service(check, 0)) {
             (Method::Listens(_), _) => Ok(Method::Command(check.into())),
             (_, Err(_)) => Err("has no port: add one, as in \"tcp://:80\"".to_owned()),
             (method, Ok(_)) => Ok(method),
         }
+    }
+
+    /// For those who run their probes without the agent.
+    pub(crate) fn without_tls(self) -> Result<Method, String> {
+        match self {
+            Method::Http(Url { is_tls: true, .. }, _) => {
+                Err("does not support https: write http://…, tcp://…, or a command such as \"curl -fsS URL\""
+                    .to_owned())
+            }
+            method => Ok(method),
+        }
+    }
+
+    /// Whether the agent has anything to run.
+    pub(crate) fn runs(&self) -> bool {
+        !matches!(self, Method::Nothing | Method::Reported(_))
+    }
+
+    pub(crate) fn url_mut(&mut self) -> Option<&mut Url> {
+        if let Method::Http(url, _) | Method::Tcp(url) = self { Some(url) } else { None }
     }
 
     /// Evaluates the output of a probe on the host with the address `own`. `Err` is one line.
@@ -103,7 +137,11 @@ impl Method {
                     None => Err(format!("nothing is listening on port {port}")),
                 }
             }
-            Method::Command(_) | Method::Tcp(_) | Method::Accepts(_) | Method::Nothing => Ok(()),
+            Method::Command(_)
+            | Method::Tcp(_)
+            | Method::Accepts(_)
+            | Method::Nothing
+            | Method::Reported(_) => Ok(()),
         }
     }
 }
@@ -111,7 +149,7 @@ impl Method {
 impl Url {
     /// The instance's own address at this port.
     pub(crate) fn own(port: u16) -> Url {
-        Url { authority: String::new(), host: String::new(), port, path: String::new() }
+        Url { is_tls: false, authority: String::new(), host: String::new(), port, path: String::new() }
     }
 
     /// The name or address to connect to.
@@ -129,7 +167,7 @@ pub(crate) fn listeners(output: &[u8], port: u16) -> Vec<IpAddr> {
     String::from_utf8_lossy(output).lines().filter_map(address).collect()
 }
 
-fn host_and_port(authority: &str, usual: u16) -> Option<(&str, u16)> {
+pub(super) fn host_and_port(authority: &str, usual: u16) -> Option<(&str, u16)> {
     let (host, rest) = match authority.strip_prefix('[') {
         Some(rest) => rest.split_once(']')?,
         None => authority.split_at(authority.find(':').unwrap_or(authority.len())),
@@ -181,8 +219,11 @@ impl CheckTarget {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct CheckRule {
     pub(crate) target: CheckTarget,
+    /// Its own name, or the label of its instance.
     pub(crate) name: String,
+    pub(crate) identity: CheckIdentity,
     pub(crate) method: Method,
+    pub(crate) options: ProbeOptions,
     pub(crate) every: Duration,
     pub(crate) timeout: Duration,
     pub(crate) failures: u32,
@@ -191,6 +232,23 @@ pub(crate) struct CheckRule {
     pub(crate) address: Option<IpAddr>,
     /// Whether failures do not count for a moment after it begins.
     pub(crate) warms_up: bool,
+    /// Whether it counts as passing before its first result.
+    pub(crate) passes_initially: bool,
+}
+
+/// What an HTTP or TCP check does beyond a plain `GET` or connection.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct ProbeOptions {
+    pub(crate) tls_skip_verify: bool,
+    pub(crate) tls_server_name: Option<String>,
+    pub(crate) is_head: bool,
+    pub(crate) follows_redirects: bool,
+    /// Whether status 429 is a warning.
+    pub(crate) warns_when_busy: bool,
+    /// Whether a client has chosen the target, so that it must not be link-local.
+    pub(crate) is_untrusted: bool,
+    /// Whether the address of this host is tried if the target accepts no connection.
+    pub(crate) falls_back: bool,
 }
 
 impl CheckRule {
@@ -223,6 +281,9 @@ impl CheckRule {
             successes,
             address: None,
             warms_up: false,
+            passes_initially: false,
+            identity: CheckIdentity::default(),
+            options: ProbeOptions::default(),
         })
     }
 }
@@ -250,7 +311,7 @@ mod tests {
             ("http:///up", "fd00::1 81 GET /up HTTP/1.1|Host: [fd00::1]:81|"),
             ("tcp://localhost", "localhost 81 "),
             ("tcp://:82", "fd00::1 82 "),
-            ("https://x/", "Err(\"does not support https"),
+            ("https://x/", "x 443 GET / HTTP/1.1|Host: x|"),
             ("http://x/a b", "Err(\"has a space"),
             ("http://x/\r\nHost: y", "Err(\"has a space"),
             ("http://a:b@x/", "Err(\"has credentials"),

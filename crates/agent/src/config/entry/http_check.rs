@@ -2,7 +2,7 @@
 //!
 //! Invariants: no configured text can add a line to the request. No error shows the value of a header, which may be a token.
 
-use super::check::Url;
+use super::check::{Method, Url, host_and_port};
 use crate::config::diagnostic::Diagnostic;
 use crate::io::http_response::status;
 use crate::text::escape;
@@ -41,11 +41,7 @@ impl HttpCheck {
 
     /// The request for a URL, on the host with the address `own`.
     pub fn request(&self, url: &Url, own: IpAddr) -> String {
-        let host = if url.host.is_empty() {
-            SocketAddr::new(own, url.port).to_string()
-        } else {
-            url.authority.clone()
-        };
+        let host = authority(url, own);
         let defaults =
             [("Host", &*host), ("User-Agent", "villein"), ("Accept", "*/*"), ("Connection", "close")];
         let configured = || self.headers.iter().map(|(name, value)| (&**name, &**value));
@@ -56,6 +52,44 @@ impl HttpCheck {
         let mut request = format!("GET {slash}{} HTTP/1.1\r\n", url.path);
         request.extend(defaults.chain(configured()).flat_map(|(name, value)| [name, ": ", value, "\r\n"]));
         request + "\r\n"
+    }
+
+    /// The host, without its port, that the request asks the server for.
+    pub(crate) fn virtual_host(&self, url: &Url, own: IpAddr) -> String {
+        let configured = self.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("host"));
+        let authority = configured.map_or_else(|| authority(url, own), |(_, value)| value.clone());
+        host_and_port(&authority, url.port).map_or(&*authority, |(host, _)| host).to_owned()
+    }
+
+    /// Where a redirect leads. It connects to the same host as `from`, whatever the server says. `Err` is one line.
+    pub fn redirect(&self, from: &Url, location: &str, own: IpAddr) -> Result<Url, &'static str> {
+        let scheme = if from.is_tls { "https" } else { "http" };
+        let (origin, path) = (format!("{scheme}://{}", authority(from, own)), from.path.split('?').next());
+        let path = path.unwrap_or_default();
+        let has_scheme = location.split(['/', '?', '#']).next().is_some_and(|first| first.contains(':'));
+        let absolute = match location.as_bytes() {
+            _ if has_scheme => location.to_owned(),
+            [b'/', b'/', ..] => format!("{scheme}:{location}"),
+            [b'/', ..] => format!("{origin}{location}"),
+            [b'?', ..] => format!("{origin}{path}{location}"),
+            _ => {
+                let mut directory = parent(path);
+                let mut rest = location.trim_start_matches("./");
+                while let Some(below) = rest.strip_prefix("../") {
+                    (directory, rest) = (parent(directory), below);
+                }
+                format!("{origin}{directory}/{rest}")
+            }
+        };
+        let Ok(Method::Http(to, _)) = Method::of_service(absolute.as_bytes(), 0) else {
+            return Err("it redirects to an invalid URL");
+        };
+        let same =
+            [from.host(own), self.virtual_host(from, own), HttpCheck::default().virtual_host(from, own)];
+        if !same.iter().any(|host| host.eq_ignore_ascii_case(&to.host)) {
+            return Err("it redirects to another host, which checks do not follow");
+        }
+        Ok(Url { host: from.host.clone(), ..to })
     }
 
     /// Evaluates the status line of a response. `Err` is one line.
@@ -83,6 +117,19 @@ impl fmt::Debug for HttpCheck {
         let names: Vec<&String> = self.headers.iter().map(|(name, _)| name).collect();
         f.debug_struct("HttpCheck").field("headers", &names).field("statuses", &self.statuses).finish()
     }
+}
+
+/// Host and port as the URL has them, or those of the instance if it names no host.
+fn authority(url: &Url, own: IpAddr) -> String {
+    match (url.authority.is_empty() || url.authority.starts_with(':'), &*url.host) {
+        (true, "") => SocketAddr::new(own, url.port).to_string(),
+        (true, name) => format!("{name}:{}", url.port),
+        (false, _) => url.authority.clone(),
+    }
+}
+
+fn parent(path: &str) -> &str {
+    path.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 
 fn header((name, value): &(Text, Text)) -> Result<(String, String), String> {
@@ -130,7 +177,7 @@ mod tests {
             Ok(rules) => rules,
             Err(why) => return why,
         };
-        let Method::Http(url, http) = &rules[0].check.method else { panic!("it is an HTTP check") };
+        let Method::Http(url, http) = &rules[0].checks[0].method else { panic!("it is an HTTP check") };
         let mut reader = ResponseReader::default();
         reader.feed(response.replace('|', "\r\n").as_bytes());
         let result = reader.finish().map_err(str::to_owned).and_then(|line| http.judge(&line));
@@ -186,7 +233,40 @@ mod tests {
         }
     }
 
+    fn redirect(location: &str) -> Result<Url, &'static str> {
+        let Ok(Method::Http(url, http)) = Method::of_service(b"http://app:81/a/b/c?q", 1) else {
+            unreachable!()
+        };
+        http.redirect(&url, location, [10, 0, 0, 1].into())
+    }
+
+    #[test]
+    fn redirect_is_resolved_against_the_request() {
+        for (location, expected) in [
+            ("/x?u=http://y", "false 81 /x?u=http://y"),
+            ("x", "false 81 /a/b/x"),
+            ("./../x", "false 81 /a/x"),
+            ("?r", "false 81 /a/b/c?r"),
+            ("//APP:82/x#y", "false 82 /x"),
+            ("https://app/", "true 443 /"),
+            ("http://other:81/", "it redirects to another host, which checks do not follow"),
+            ("tcp://app:22", "it redirects to an invalid URL"),
+            ("/a b", "it redirects to an invalid URL"),
+        ] {
+            let shown = |url: Url| format!("{} {} {}", url.is_tls, url.port, url.path);
+            assert_eq!(redirect(location).map_or_else(str::to_owned, shown), expected, "{location}");
+        }
+    }
+
     proptest! {
+        #[test]
+        fn redirect_never_changes_the_host(location in "(https?:)?(//)?(app|b)?[a-z0-9:/@.#?\\r\\n ]{0,12}") {
+            if let Ok(url) = redirect(&location) {
+                prop_assert_eq!(&url.host, "app");
+                prop_assert_eq!(HttpCheck::default().request(&url, [10, 0, 0, 1].into()).lines().count(), 6);
+            }
+        }
+
         #[test]
         fn no_text_adds_a_line_to_the_request(
             rest in "[a-z:/?#\\[\\]@ \r\n0-9é]{0,8}",

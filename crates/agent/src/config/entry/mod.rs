@@ -10,6 +10,7 @@ pub(crate) mod handler;
 pub(crate) mod http_check;
 pub(crate) mod join;
 pub(crate) mod registration;
+pub(crate) mod registration_json;
 pub(crate) mod service;
 
 use super::diagnostic::Diagnostic;

@@ -1,92 +1,220 @@
 //! Parses an instance that a client has registered, or that the labels of a container describe.
 //!
-//! Neither is trusted as a configuration file is. Invariant: the check of such an instance runs no command, and connects only
-//! to the instance's own address and port.
+//! Neither is trusted as a configuration file is. Invariant: the checks of such an instance run no command. Those of a
+//! container connect only to its own port, and those of a registration to any port of the instance or of this host.
 
-use super::check::{Method, Url};
+use super::check::{CheckRule, CheckTarget, Method, ProbeOptions};
+use super::http_check::HttpCheck;
 use super::service::{self, ServiceRule, Source};
+use crate::config::Settings;
 use crate::config::diagnostic::Diagnostic;
-use crate::config::raw::RawService;
+use crate::config::raw::{RawService, RawServiceCheck};
+use crate::io::is_link_local;
 use crate::limits::{INSTANCE_CHECK_EVERY, INSTANCE_CHECK_TIMEOUT, INSTANCE_PAUSE};
-use crate::text::escape;
-use crate::text::suggest::nearest;
-use serde_json::{Map, Value};
-use std::collections::BTreeMap;
-use std::net::IpAddr;
+use crate::model::service::check_state::CheckIdentity;
+use crate::model::service::consul_check::{ConsulCheck, Heartbeat, Kind, ProbeSpec};
+use crate::model::service::endpoint::{Endpoint, native_id};
+use std::net::{IpAddr, Ipv4Addr};
 use villein_core::gotext::{duration_remedy, parse_duration};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::internal::Register;
+use villein_rpc::internal::{Register, RegisterCheck};
 
-/// The rule for an instance on the host with the address `own`, and its TTL. `Err` names the key and the remedy.
+/// Begins the name of a host check that a client has registered.
+pub(crate) const REGISTERED_CHECK: &str = "consul:";
+
+/// The rule for an instance on the host with the address `own`, and its TTL. `Err` names the key and the remedy. The checks
+/// of a registration must be [confined](confine) next.
 pub(crate) fn parse(
     request: &Register,
     source: Source,
     own: IpAddr,
 ) -> Result<(ServiceRule, Option<Duration>), Diagnostic> {
-    let given = |text: &Text| Some(text.clone()).filter(|text| !text.is_empty());
-    let count = |count: u64| (count > 0).then(|| i64::try_from(count).unwrap_or(i64::MAX));
-    let pairs = |map: &BTreeMap<Text, Text>| map.clone().into_iter().collect();
-    let nanos = |time: Duration| Some(time.as_nanos() as i64);
-    let path = check_path(&request.check)?;
     let spec = RawService {
         name: given(&request.name),
         port: count(request.port),
-        tags: pairs(&request.tags),
-        check: path.map(|path| [b"http://", path].concat().into()),
-        every_ns: nanos(duration("every", &request.every, INSTANCE_PAUSE)?.unwrap_or(INSTANCE_CHECK_EVERY)),
-        timeout_ns: nanos(
+        portless: Some(request.portless),
+        tags: request.tags.clone().into_iter().collect(),
+        check: check_url(&request.check)?,
+        checks: request.checks.iter().map(further_check).collect::<Result<_, _>>()?,
+        every_ns: Some(nanos(
+            duration("every", &request.every, INSTANCE_PAUSE)?.unwrap_or(INSTANCE_CHECK_EVERY),
+        )),
+        timeout_ns: Some(nanos(
             duration("timeout", &request.timeout, Duration::ZERO)?.unwrap_or(INSTANCE_CHECK_TIMEOUT),
-        ),
+        )),
         failures: count(request.failures),
         id: given(&request.id),
         address: given(&request.address),
         successes: count(request.successes),
-        headers: pairs(&request.headers),
+        headers: request.headers.clone().into_iter().collect(),
         statuses: given(&request.statuses),
+        tls_skip_verify: Some(request.tls_skip_verify),
         ..RawService::default()
     };
-    let mut rule = service::parse(&spec)?;
+    let mut rule = service::parse_any(&spec)?;
     rule.endpoint.address.take_if(|address| *address == own);
-    if rule
-        .endpoint
-        .address
-        .is_some_and(|address| is_local(address) && !(address.is_loopback() && own.is_loopback()))
-    {
+    // These mean something else on each host.
+    let is_local =
+        |ip: IpAddr| is_link_local(ip) || ip == Ipv4Addr::BROADCAST || ip.is_loopback() && !own.is_loopback();
+    if rule.endpoint.address.is_some_and(is_local) {
         return Err(Diagnostic::fatal(
             "address",
             "cannot be reached from other hosts: use an address of the network",
         ));
     }
-    let port = rule.endpoint.service.port;
+    let (port, is_container) = (rule.endpoint.service.port, source != Source::Registration);
     match &*request.check {
-        b"none" => rule.check.method = Method::Nothing,
-        b"tcp" | b"tcp://" => rule.check.method = Method::Tcp(Url::own(port)),
-        b"" if source != Source::Registration => rule.check.method = Method::Accepts(port),
+        b"none" if request.checks.is_empty() => rule.checks[0].method = Method::Nothing,
+        b"" if is_container => rule.checks[0].method = Method::Accepts(port),
         _ => {}
     }
-    (rule.source, rule.check.warms_up) = (source, true);
+    for check in &mut rule.checks {
+        (check.warms_up, check.options.is_untrusted) = (true, true);
+        if is_container && check.method.url_mut().is_some_and(|url| !url.authority.is_empty()) {
+            return Err(Diagnostic::fatal(
+                "check",
+                "must be an HTTP path such as /health, or tcp, or none: a container cannot name another address or port",
+            ));
+        }
+    }
+    rule.source = source;
     Ok((rule, duration("ttl", &request.ttl, INSTANCE_PAUSE)?))
 }
 
-/// The path of an HTTP check; `None` for the other kinds.
-fn check_path(check: &[u8]) -> Result<Option<&[u8]>, Diagnostic> {
-    match check.strip_prefix(b"http://").filter(|rest| rest.starts_with(b"/")).unwrap_or(check) {
-        b"" | b"none" | b"tcp" | b"tcp://" => Ok(None),
-        path if path.starts_with(b"/") => Ok(Some(path)),
+fn further_check(check: &RegisterCheck) -> Result<RawServiceCheck, Diagnostic> {
+    Ok(RawServiceCheck {
+        name: given(&check.name),
+        check: check_url(&check.check)?,
+        every_ns: duration("every", &check.every, INSTANCE_PAUSE)?.map(nanos),
+        timeout_ns: duration("timeout", &check.timeout, Duration::ZERO)?.map(nanos),
+        failures: count(check.failures),
+        successes: count(check.successes),
+        headers: check.headers.clone().into_iter().collect(),
+        statuses: given(&check.statuses),
+        tls_skip_verify: check.tls_skip_verify.then_some(true),
+        ..RawServiceCheck::default()
+    })
+}
+
+/// A check as a configuration file would have it. It is never a command.
+fn check_url(check: &[u8]) -> Result<Option<Text>, Diagnostic> {
+    let is_url = ["http://", "https://", "tcp://"].iter().any(|scheme| check.starts_with(scheme.as_bytes()));
+    match check {
+        b"" | b"none" => Ok(None),
+        b"tcp" => Ok(Some("tcp://".into())),
+        [b'/', ..] => Ok(Some([b"http://", check].concat().into())),
+        _ if is_url => Ok(Some(check.into())),
         _ => Err(Diagnostic::fatal(
             "check",
-            "must be an HTTP path such as /health, or tcp, or none: only a configuration file can name a command or another address",
+            "must be an HTTP path such as /health, a URL, tcp, or none: only a configuration file can name a command",
         )),
     }
 }
 
-/// Loopback and link-local addresses mean something else on each host, such as a cloud's metadata service.
-fn is_local(address: IpAddr) -> bool {
-    match address {
-        IpAddr::V4(v4) => v4.is_loopback() || v4.is_link_local() || v4.is_broadcast(),
-        IpAddr::V6(v6) => v6.is_loopback() || v6.is_unicast_link_local(),
+/// The rule for a check from the Consul API, of this instance or else of the host. It must be [confined](confine) next.
+pub(crate) fn consul_check(
+    check: &ConsulCheck,
+    instance: Option<&Endpoint>,
+) -> Result<CheckRule, Diagnostic> {
+    let name = format!("{REGISTERED_CHECK}{}", native_id(&check.id));
+    let mut rule = match &check.kind {
+        Kind::Ttl(_) => {
+            CheckRule::new(CheckTarget::Host, name, Method::Reported(check.status.clone()), [None; 4])?
+        }
+        Kind::Probe(probe) => consul_probe(name, probe)?,
+    };
+    let ConsulCheck { id, name, notes, status, .. } = check.clone();
+    rule.identity = CheckIdentity { id, number: 0, name, notes };
+    (rule.warms_up, rule.passes_initially) =
+        (true, rule.method.runs() && matches!(status, Some(Heartbeat::Passing | Heartbeat::Warning)));
+    Ok(match instance {
+        Some(endpoint) => rule.of_instance(endpoint),
+        None => rule,
+    })
+}
+
+fn consul_probe(name: String, probe: &ProbeSpec) -> Result<CheckRule, Diagnostic> {
+    let method = match Method::of_service(probe.url.as_bytes(), 0) {
+        Ok(Method::Http(url, _)) => {
+            let headers: Vec<_> =
+                probe.headers.iter().map(|(name, value)| ((&**name).into(), (&**value).into())).collect();
+            Method::Http(url, HttpCheck::new(&headers, Some(&"200-299,429".into()))?)
+        }
+        Ok(Method::Tcp(mut url)) => {
+            url.is_tls = probe.tcp_uses_tls;
+            Method::Tcp(url)
+        }
+        _ => {
+            return Err(Diagnostic::fatal(
+                "check",
+                "has no valid target: write http://HOST:PORT/PATH for HTTP, or HOST:PORT for TCP",
+            ));
+        }
+    };
+    let timing = [nanos(probe.every), nanos(probe.timeout), probe.failures.into(), probe.successes.into()];
+    let options = ProbeOptions {
+        tls_skip_verify: probe.tls_skip_verify,
+        tls_server_name: Some(probe.tls_server_name.clone()).filter(|name| !name.is_empty()),
+        is_head: probe.is_head,
+        follows_redirects: probe.follows_redirects,
+        warns_when_busy: true,
+        is_untrusted: true,
+        falls_back: false,
+    };
+    Ok(CheckRule { options, ..CheckRule::new(CheckTarget::Host, name, method, timing.map(Some))? })
+}
+
+/// Resolves the names of this host in the target of a registered check. `Err` says why the target is not allowed. A check
+/// without an instance comes from a client with full access, and may name any host.
+pub(crate) fn confine(
+    rule: &mut CheckRule,
+    instance: Option<&Endpoint>,
+    settings: &Settings,
+) -> Result<(), String> {
+    let (own, Some(url)) = (settings.node.addr.ip(), rule.method.url_mut()) else { return Ok(()) };
+    let ip = url.host.parse::<IpAddr>().ok().map(|ip| ip.to_canonical());
+    let is_instance = |one: &Endpoint| match ip {
+        Some(_) => one.address == ip,
+        None => one
+            .host_name
+            .as_ref()
+            .is_some_and(|name| name.eq_ignore_ascii_case(url.host.trim_end_matches('.'))),
+    };
+    if ip.is_some_and(is_link_local) || url.host.contains('%') {
+        return Err("a registered check cannot probe a link-local address".to_owned());
     }
+    if url.host.eq_ignore_ascii_case("localhost")
+        || ip.is_some_and(|ip| ip.is_loopback() || ip.is_unspecified())
+    {
+        // Release 0.4 probed the announced address instead, so an instance may listen only there.
+        rule.options.falls_back =
+            instance.is_some_and(|one| one.is_port_of_host() && one.service.port == url.port);
+    } else if !url.host.is_empty() && settings.is_own_name(&url.host) || ip == Some(own) {
+        // Debian's hosts file gives these names a loopback address. An empty host also follows a change of the address.
+        (url.host, rule.address) = (String::new(), None);
+    } else if !(url.host.is_empty()
+        || instance.is_none_or(is_instance)
+        || ip.is_some_and(|ip| settings.aliases.addresses.contains(&ip)))
+    {
+        return Err(format!(
+            "a check leads to {}, which is neither the instance's address nor this host: use one of those, a TTL check, or a configuration file",
+            url.host
+        ));
+    }
+    Ok(())
+}
+
+fn given(text: &Text) -> Option<Text> {
+    Some(text.clone()).filter(|text| !text.is_empty())
+}
+
+fn count(count: u64) -> Option<i64> {
+    (count > 0).then(|| i64::try_from(count).unwrap_or(i64::MAX))
+}
+
+fn nanos(time: Duration) -> i64 {
+    i64::try_from(time.as_nanos()).unwrap_or(i64::MAX)
 }
 
 fn duration(key: &str, text: &Text, least: Duration) -> Result<Option<Duration>, Diagnostic> {
@@ -102,100 +230,10 @@ fn duration(key: &str, text: &Text, least: Duration) -> Result<Option<Duration>,
     })
 }
 
-/// The place of one key's value.
-pub(crate) enum Field<'a> {
-    Text(&'a mut Text),
-    Number(&'a mut u64),
-    Map(&'a mut BTreeMap<Text, Text>),
-}
-
-/// The keys of a registration in JSON, which are those of `services` in a configuration file.
-pub(crate) fn fields(request: &mut Register) -> [(&'static str, Field<'_>); 13] {
-    let Register {
-        name,
-        id,
-        port,
-        address,
-        tags,
-        check,
-        every,
-        timeout,
-        failures,
-        successes,
-        headers,
-        statuses,
-        ttl,
-    } = request;
-    [
-        ("name", Field::Text(name)),
-        ("id", Field::Text(id)),
-        ("port", Field::Number(port)),
-        ("address", Field::Text(address)),
-        ("tags", Field::Map(tags)),
-        ("check", Field::Text(check)),
-        ("every", Field::Text(every)),
-        ("timeout", Field::Text(timeout)),
-        ("failures", Field::Number(failures)),
-        ("successes", Field::Number(successes)),
-        ("headers", Field::Map(headers)),
-        ("statuses", Field::Text(statuses)),
-        ("ttl", Field::Text(ttl)),
-    ]
-}
-
-/// Reads a registration from JSON. `Err` is one line that names the key.
-pub(crate) fn from_json(value: &Value) -> Result<Register, String> {
-    let object =
-        value.as_object().ok_or("expected a JSON object such as {\"name\": \"web\", \"port\": 8080}")?;
-    let mut request = Register::default();
-    let mut fields = fields(&mut request);
-    let keys = fields.each_ref().map(|(key, _)| *key);
-    for (key, value) in object.iter().filter(|(_, value)| !value.is_null()) {
-        let Some((_, field)) = fields.iter_mut().find(|(known, _)| known == key) else {
-            let remedy = nearest(key, &keys).map_or_else(
-                || format!("the keys are {}", keys.join(", ")),
-                |meant| format!("did you mean '{meant}'?"),
-            );
-            return Err(format!("unknown key '{}'; {remedy}", escape::line(key.as_bytes())));
-        };
-        let wrong = |kind: &str| format!("'{key}' must be {kind}");
-        match field {
-            Field::Text(place) => **place = value.as_str().ok_or_else(|| wrong("a string"))?.into(),
-            Field::Number(place) => {
-                **place = value.as_u64().ok_or_else(|| wrong("a positive whole number"))?;
-            }
-            Field::Map(place) => {
-                let pair =
-                    |(name, value): (&String, &Value)| Some((name.as_str().into(), value.as_str()?.into()));
-                let pairs = value.as_object().and_then(|map| map.iter().map(pair).collect());
-                **place =
-                    pairs.ok_or_else(|| wrong("an object of strings, such as {\"version\": \"1.4\"}"))?;
-            }
-        }
-    }
-    Ok(request)
-}
-
-/// The inverse of [`from_json`].
-pub(crate) fn to_json(request: &Register) -> Value {
-    let mut request = request.clone();
-    let entry = |(key, field): (&str, Field<'_>)| {
-        let value: Value = match field {
-            Field::Text(text) if !text.is_empty() => text.to_string().into(),
-            Field::Number(number) if *number > 0 => (*number).into(),
-            Field::Map(map) if !map.is_empty() => {
-                map.iter().map(|(name, value)| (name.to_string(), Value::from(value.to_string()))).collect()
-            }
-            _ => return None,
-        };
-        Some((key.to_owned(), value))
-    };
-    fields(&mut request).into_iter().filter_map(entry).collect::<Map<String, Value>>().into()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::entry::registration_json::{from_json, to_json};
     use proptest::prelude::*;
 
     const OWN: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
@@ -205,7 +243,12 @@ mod tests {
             serde_json::from_str(&format!(r#"{{"name": "web", "port": 80{keys}}}"#)).expect("it is JSON");
         match from_json(&json).map(|request| parse(&request, Source::Registration, OWN)) {
             Ok(Ok((rule, ttl))) => {
-                format!("{} {:?} {ttl:?} {:?}", rule.check.name, rule.endpoint.address, rule.check.method)
+                format!(
+                    "{} {:?} {ttl:?} {:?}",
+                    rule.endpoint.label(),
+                    rule.endpoint.address,
+                    rule.checks[0].method
+                )
             }
             Ok(Err(error)) => format!("'{}' {}", error.key, error.reason),
             Err(why) => why,
@@ -220,12 +263,14 @@ mod tests {
             (r#", "address": "10.0.0.9""#, "web Some(10.0.0.9) None Tcp("),
             (r#", "address": "10.0.0.1", "check": "/up""#, "web None None Http("),
             (r#", "check": "curl x""#, "'check' must be an HTTP path"),
-            (r#", "check": "http://10.0.0.9/up""#, "'check' must be an HTTP path"),
-            (r#", "check": "http://:22/""#, "'check' must be an HTTP path"),
+            (r#", "checks": [{"check": "sh"}]"#, "'check' must be an HTTP path"),
+            (r#", "checks": [{"name": "a"}]"#, "'checks[0].check' is missing"),
+            (r#", "checks": [{"check": "tcp://:81"}]"#, "web None None Tcp("),
+            (r#", "portless": true"#, "'portless' contradicts"),
             (r#", "check": "/a\r\nb""#, "'check' "),
             (r#", "address": "169.254.0.1""#, "'address' cannot be reached"),
             (r#", "address": "::ffff:127.0.0.1""#, "'address' cannot be reached"),
-            (r#", "address": "db.example""#, "'address' is not the IP address"),
+            (r#", "address": "10.0.0.256""#, "'address' is not the IP address"),
             (r#", "id": "a b""#, "'id' is not a valid ID"),
             (r#", "ttl": "30""#, "'ttl' is not a duration"),
             (r#", "every": "1ms""#, "'every' must be at least 1s"),
@@ -238,13 +283,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_check_runs_a_command_or_leaves_its_instance(check in "(http://|tcp://|/|none|sh )?[a-z0-9:/@.#? ]{0,12}") {
-            let request = Register { name: "web".into(), port: 80, check: check.into(), ..Register::default() };
+        fn no_check_runs_a_command_or_leaves_its_host(check in "(http://|tcp://|/|none|sh )?[a-z0-9:/@.#? ]{0,12}") {
+            let checks = vec![RegisterCheck { check: check.as_str().into(), ..RegisterCheck::default() }];
+            let request = Register { name: "web".into(), port: 80, check: check.into(), checks, ..Register::default() };
             prop_assert_eq!(from_json(&to_json(&request)), Ok(request.clone()));
-            match parse(&request, Source::Registration, OWN).map(|(rule, _)| rule.check.method) {
-                Ok(Method::Http(url, _) | Method::Tcp(url)) => prop_assert_eq!((&*url.host, url.port), ("", 80)),
-                Ok(method) => prop_assert!(matches!(method, Method::Listens(80) | Method::Nothing)),
-                Err(error) => prop_assert_eq!(error.key, "check"),
+            let Ok((rule, _)) = parse(&request, Source::Registration, OWN) else { return Ok(()) };
+            for mut check in rule.checks {
+                let is_allowed = confine(&mut check, Some(&rule.endpoint), &Settings::of_json("{}")).is_ok();
+                let url = check.method.url_mut().expect("a further check has a URL");
+                prop_assert!(!is_allowed || url.host.is_empty(), "{}", url.host);
             }
         }
     }

@@ -39,10 +39,16 @@ pub fn is_check(key: &str) -> bool {
 
 /// The warnings about all checks, each with its key.
 pub(super) fn lint(file: &RawConfig) -> Vec<(String, Flaw)> {
-    let services = file.services.iter().enumerate().filter_map(|(at, spec)| {
-        let (text, port) = (spec.check.as_ref()?, u16::try_from(spec.port?).ok()?);
-        // What cannot be parsed has an error already.
-        Method::of_service(text, port).is_ok().then(|| (format!("services[{at}].check"), text, Some(port)))
+    let services = file.services.iter().enumerate().flat_map(|(at, spec)| {
+        let further =
+            spec.checks.iter().enumerate().map(|(at, one)| (format!("checks[{at}].check"), &one.check));
+        [("check".to_owned(), &spec.check)].into_iter().chain(further).filter_map(move |(key, text)| {
+            let (text, port) = (text.as_ref()?, u16::try_from(spec.port?).ok()?);
+            // What cannot be parsed has an error already.
+            Method::of_service(text, port)
+                .is_ok()
+                .then(|| (format!("services[{at}].{key}"), text, Some(port)))
+        })
     });
     let checks = file.checks.iter().enumerate();
     let checks =
@@ -74,7 +80,7 @@ pub fn flaw(text: &str, port: Option<u16>) -> Option<Flaw> {
             let is_valid = match Method::of_service(meant.as_bytes(), port.unwrap_or(1)) {
                 Ok(Method::Command(_)) => Line::read(&meant).flaw.is_none(),
                 Ok(Method::Http(..) | Method::Tcp(_)) => port.is_some(),
-                Ok(Method::Listens(_) | Method::Accepts(_) | Method::Nothing) | Err(_) => false,
+                _ => false,
             };
             return Some(Flaw::new(
                 reason,
@@ -119,7 +125,9 @@ fn mistake(text: &str, port: Option<u16>) -> Option<Mistake> {
     }
     match (Method::of_service(text.as_bytes(), port.unwrap_or(1)), port) {
         (Ok(Method::Command(_)), _) => of_command(text),
-        (Ok(Method::Http(url, _)), Some(port)) => of_url("http", &url, port),
+        (Ok(Method::Http(url, _)), Some(port)) => {
+            of_url(if url.is_tls { "https" } else { "http" }, &url, port)
+        }
         (Ok(Method::Tcp(url)), Some(port)) => of_url("tcp", &url, port),
         (Ok(Method::Tcp(url)), None) => {
             let command = format!("nc -z {} {}", quoted(&url.host([127, 0, 0, 1].into())), url.port);
@@ -130,13 +138,6 @@ fn mistake(text: &str, port: Option<u16>) -> Option<Mistake> {
             found(
                 "never passes, because only services and duties support URL checks",
                 format!("curl -fsS {}", quoted(&url)),
-            )
-        }
-        (Err(_), Some(_)) if is_word && text.starts_with("https://") => {
-            // The parser refuses this itself, but the correction of another mistake may lead here.
-            found(
-                "needs curl, because built-in checks do not support TLS",
-                format!("curl -fsS {}", quoted(text)),
             )
         }
         _ => None,
@@ -172,10 +173,10 @@ fn of_url(scheme: &str, url: &Url, port: u16) -> Option<Mistake> {
     } else if has_variable(path) {
         ("has a variable that is not expanded: write the literal value".to_owned(), String::new())
     } else if !has_port && url.port != port {
-        // Port 443 would expect TLS.
-        let meant = if port == 443 { url.port } else { port };
+        // The default port of the other scheme would expect that.
+        let meant = if [80, 443].contains(&port) { url.port } else { port };
         (
-            format!("checks port 80, but the service has port {port}"),
+            format!("checks port {}, but the service has port {port}", url.port),
             format!("{scheme}://{authority}:{meant}{path}"),
         )
     } else {
@@ -351,7 +352,7 @@ mod tests {
             (SERVICE, "http://localhost;8080/", "never passes", "http://:8080/"),
             (SERVICE, "http://localhost:80800/up", "has no valid host", "http://:8080/up"),
             (SERVICE, "<http://localhost/>", "angle brackets", "http://localhost:8080/"),
-            (SERVICE, "<https://a/>", "angle brackets", "curl -fsS https://a/"),
+            (SERVICE, "<https://a/>", "angle brackets", "https://a:8080/"),
             (SERVICE, "CMD curl -f http://a/ || exit 1", "Docker", "curl -f http://a/ || exit 1"),
             (SERVICE, "localhost:8080/up", "without a scheme", "http://localhost:8080/up"),
             (SERVICE, "127.0.0.1:8080", "without a scheme", "tcp://127.0.0.1:8080"),
@@ -375,7 +376,7 @@ mod tests {
                 r#""check": {"http": "http://localhost:8080/up", "interval": "5s"}"#,
                 r#""check": "http://localhost:8080/up", "every": "5s""#,
             ),
-            (entry, r#""check": {"HTTP": "https://a/"}"#, r#""check": "curl -fsS https://a/""#),
+            (entry, r#""check": {"HTTP": "https://a:8080/"}"#, r#""check": "https://a:8080/""#),
             (
                 entry,
                 r#""check": {"tcp": "localhost:8080", "timeout": "1s"}"#,

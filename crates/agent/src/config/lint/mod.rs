@@ -250,9 +250,10 @@ fn tilde(path: &str) -> Option<Flaw> {
     (path.starts_with('~') && path.contains('/')).then(|| Flaw::new(reason(), "write the full path"))
 }
 
-/// A key without its indices: `checks.command` for `checks[2].command`.
+/// A key without its indices: `checks.command` for `checks[2].command`. One of several checks of a service has the keys of
+/// the service's own.
 pub(crate) fn general(key: &str) -> String {
-    key.split(['[', ']']).step_by(2).collect()
+    key.split(['[', ']']).step_by(2).collect::<String>().replace("services.checks.", "services.")
 }
 
 /// Visits each setting with its whole key, also those within lists of objects.
@@ -269,6 +270,7 @@ fn walk(record: &mut impl Record, prefix: &str, visit: &mut impl FnMut(&str, Slo
             Slot::Checks(checks) => walk_list(checks, &key, visit),
             Slot::Duties(duties) => walk_list(duties, &key, visit),
             Slot::Services(services) => walk_list(services, &key, visit),
+            Slot::ServiceChecks(checks) => walk_list(checks, &key, visit),
             slot => visit(&key, slot),
         }
     }

@@ -6,7 +6,7 @@
 use crate::config::entry::check::Method;
 use crate::config::lint::name::{listed, names};
 use crate::config::lint::{Kind, address, check, command, general};
-use crate::config::raw::{RawCheck, RawDuty, RawFile, RawService, Record, Slot};
+use crate::config::raw::{RawCheck, RawDuty, RawFile, RawService, RawServiceCheck, Record, Slot};
 use crate::text::json::{Entry, Json};
 
 /// Remedy for the value of a setting.
@@ -29,6 +29,7 @@ pub(crate) fn of(key: &str, slot: &Slot<'_>, value: &Json) -> Option<String> {
             return Some(format!("{} in a list", of_object(key, value)));
         }
         Slot::Services(_) => records::<RawService>(value, "check")?,
+        Slot::ServiceChecks(_) => records::<RawServiceCheck>(value, "check")?,
         Slot::Secret(_) | Slot::Number(_) | Slot::Positive(_) => return None,
     };
     Some(format!("write {meant}"))
@@ -114,10 +115,7 @@ fn of_consul_check(entries: &[Entry]) -> String {
     let value = |key: &str| {
         entries.iter().find(|entry| entry.key.eq_ignore_ascii_case(key.as_bytes())).map(|entry| &entry.value)
     };
-    let of_url = |url: String| {
-        if url.starts_with("https") { format!("curl -fsS {}", command::quoted(&url)) } else { url }
-    };
-    let check = (value("http").and_then(word).map(of_url))
+    let check = (value("http").and_then(word))
         .or_else(|| Some(format!("tcp://{}", word(value("tcp")?)?)))
         .or_else(|| Some(command_line(&words(value("args")?)?)));
     let Some(check) = check else {

@@ -35,7 +35,9 @@ const OTHER_WORDS: &[(&str, &str, &[&str], &str)] = &[
     ("checks", "failures", &["retries", "fall"], ""),
     ("", "services", &["service"], "Consul"),
     ("services", "tags", &["meta"], "Consul"),
-    ("services", "check", &["checks", "command", "http", "tcp", "url", "health"], ""),
+    ("services", "check", &["command", "http", "tcp", "url", "health"], ""),
+    ("services.checks", "check", &["command", "args", "http", "tcp", "url"], ""),
+    ("services.checks", "every", &["interval"], ""),
     ("services", "every", &["interval"], ""),
     ("services", "failures", &["retries", "fall"], ""),
     ("services", "successes", &["rise", "success_before_passing"], ""),
@@ -92,6 +94,7 @@ mod tests {
             let text = match object {
                 "" => format!(r#"{{"{key}": null}}"#),
                 "exec" => format!(r#"{{"exec": {{"{key}": null}}}}"#),
+                "services.checks" => format!(r#"{{"services": [{{"checks": [{{"{key}": null}}]}}]}}"#),
                 list => format!(r#"{{"{list}": [{{"{key}": null}}]}}"#),
             };
             !decode(text.as_bytes()).is_err_and(|why| why.in_file("f").contains("invalid keys"))

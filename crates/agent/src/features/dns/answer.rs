@@ -179,6 +179,9 @@ impl Zone {
 fn add_entry(asked: u16, entry: &Entry, index: &Index, turn: Turn, answer: &mut Answer<'_>) {
     let fits = match asked {
         kind::SRV => add_services(entry, index, turn, answer),
+        _ if !entry.external.is_empty() => index.hosts(entry.external, turn).take(1).all(|host| {
+            answer.record(Section::Answer, (Name::Asked, kind::CNAME, TTL), |answer| answer.put(&host.label))
+        }),
         kind::TXT => add_tags(&entry.tags, answer),
         _ => addresses(asked, entry, index, turn)
             .take(DNS_RECORDS)
@@ -202,7 +205,11 @@ fn add_services(entry: &Entry, index: &Index, turn: Turn, answer: &mut Answer<'_
         answer.record(Section::Answer, (Name::Asked, kind::SRV, TTL), |answer| {
             // Priority and weight. They are equal, so that clients share their work between all hosts.
             answer.numbers([1, 1, host.port.expect("only hosts with a port have SRV records")]);
-            answer.whole_name(Some(&host.label));
+            if host.ip.is_some() {
+                answer.whole_name(Some(&host.label));
+            } else {
+                answer.put(&host.label);
+            }
         })
     });
     for host in index.hosts(entry.targets, turn) {
@@ -217,8 +224,13 @@ fn add_services(entry: &Entry, index: &Index, turn: Turn, answer: &mut Answer<'_
 /// Adds the address of a host. Returns whether there was room.
 fn add_address(section: Section, owner: Name<'_>, host: &Host, answer: &mut Answer<'_>) -> bool {
     match host.ip {
-        IpAddr::V4(ip) => answer.record(section, (owner, kind::A, TTL), |answer| answer.put(&ip.octets())),
-        IpAddr::V6(ip) => answer.record(section, (owner, kind::AAAA, TTL), |answer| answer.put(&ip.octets())),
+        None => true,
+        Some(IpAddr::V4(ip)) => {
+            answer.record(section, (owner, kind::A, TTL), |answer| answer.put(&ip.octets()))
+        }
+        Some(IpAddr::V6(ip)) => {
+            answer.record(section, (owner, kind::AAAA, TTL), |answer| answer.put(&ip.octets()))
+        }
     }
 }
 

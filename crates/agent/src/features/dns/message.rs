@@ -15,6 +15,7 @@ use crate::model::domain::LABEL;
 pub(super) mod kind {
     pub(in crate::features::dns) const A: u16 = 1;
     pub(in crate::features::dns) const NS: u16 = 2;
+    pub(in crate::features::dns) const CNAME: u16 = 5;
     pub(in crate::features::dns) const SOA: u16 = 6;
     pub(in crate::features::dns) const PTR: u16 = 12;
     pub(in crate::features::dns) const TXT: u16 = 16;

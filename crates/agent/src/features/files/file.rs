@@ -11,7 +11,7 @@ use crate::limits::LEFT_OUT_NAMED;
 use crate::model::host::{Distances, Host};
 use crate::model::records::of_member;
 use crate::model::service::{ServiceName, Services};
-use crate::render::duties::render_with_leaders;
+use crate::render::extras::Extras;
 use crate::render::selector::{Chosen, choose};
 use crate::render::template::Template;
 use crate::render::{Contents, Form, hosts, keep_last, prometheus};
@@ -119,7 +119,16 @@ impl GeneratedFile {
                 member.status != Status::Left.name() || departed::may_return(&member.name, node)
             });
         }
-        let mut contents = self.render(&form, &mut chosen, now, cx)?;
+        let leaders = (cx.leaders.live(node))
+            .map(|(duty, member)| (duty.to_string(), Host { member: of_member(&member), rtt_ms: None }));
+        let extras = Extras::new(
+            leaders.collect(),
+            &self.rule.choice,
+            &form,
+            &cx.member_cache.records(node),
+            cx.services,
+        );
+        let mut contents = self.render(&form, &mut chosen, &extras, now, cx)?;
         if matches!(form, Form::Prometheus { .. }) && cx.clock.now < self.lost.until {
             let mut lost = self.lost.names.clone();
             let back = cx.node.members().filter(|member| member.status != Status::Failed);
@@ -137,6 +146,7 @@ impl GeneratedFile {
         self.made = Some(fingerprint(&contents.bytes));
         if matches!(form, Form::Template(_)) {
             let hosts = chosen.members.iter().chain(chosen.services.iter().map(|(_, host)| host));
+            let hosts = hosts.chain(extras.instances.iter().map(|one| &one.host));
             self.loaded.on_made(hosts.map(|host| host.member.name.clone()).collect());
         }
         Ok(contents.bytes)
@@ -147,6 +157,7 @@ impl GeneratedFile {
         &mut self,
         form: &Form,
         chosen: &mut Chosen,
+        extras: &Extras,
         now: Option<&[u8]>,
         cx: &mut Cx<'_>,
     ) -> Result<Contents, String> {
@@ -159,12 +170,9 @@ impl GeneratedFile {
         kept.values_mut().flatten().for_each(|host| host.rtt_ms = Host::distance(&host.member.name, node));
         let services = chosen.services.iter_mut().map(|(_, host)| host);
         self.distances.steady(chosen.members.iter_mut().chain(services).chain(kept.values_mut().flatten()));
-        let leaders: Vec<_> = (cx.leaders.live(node))
-            .map(|(duty, member)| (duty.to_string(), Host { member: of_member(&member), rtt_ms: None }))
-            .collect();
-        let without = (!kept.is_empty()).then(|| render_with_leaders(form, chosen, &leaders, &me, now));
+        let without = (!kept.is_empty()).then(|| extras.render(form, chosen, &me, now));
         keep_last::add(choice, chosen, &kept);
-        let contents = render_with_leaders(form, chosen, &leaders, &me, now)?;
+        let contents = extras.render(form, chosen, &me, now)?;
         // A service that the template does not show is no problem of this file.
         if without.is_some_and(|without| without.is_ok_and(|without| without.bytes == contents.bytes)) {
             kept.clear();
@@ -296,7 +304,7 @@ impl GeneratedFile {
     /// Whether the file routes traffic, and this member may be among its targets, now or still.
     pub(super) fn routes_to(&self, member: &Member, services: &Services) -> bool {
         let has_services = services.provider(&member.name).is_some();
-        let may_ask = self.template.as_ref().is_none_or(|template| template.text.contains("services"));
+        let may_ask = self.template.as_ref().is_none_or(Template::may_list_services);
         matches!(self.rule.source, Source::Template(_))
             && (has_services && may_ask
                 || !self.rule.choice.records(&of_member(member), services).is_empty()
@@ -306,7 +314,7 @@ impl GeneratedFile {
     /// Whether the contents may depend on this service.
     pub(super) fn may_show(&self, service: &[u8]) -> bool {
         self.rule.choice.service().is_none_or(|own| ServiceName(own).is(service))
-            || self.template.as_ref().is_none_or(|template| template.text.contains("services"))
+            || self.template.as_ref().is_none_or(Template::may_list_services)
     }
 
     /// Whether the file is right for this state of the member table.

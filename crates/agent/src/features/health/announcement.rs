@@ -6,32 +6,26 @@ use super::Health;
 use super::report::Excess;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
-use crate::model::service::endpoint::{Endpoint, host_limit};
+use crate::model::service::endpoint::{Endpoint, WARNING_TAG, host_limit};
 use crate::model::service::{SERVICES, Service};
 use crate::model::tags::{self, Fitted, TAGS_TOO_LONG_REMEDY, TagChange, UNAVAILABLE_TAG};
-use villein_core::internal::catalog::{List, Size};
+use villein_core::internal::catalog::{Instance, List, Size};
 use villein_core::member::Tags;
 use villein_core::note::Level;
 
 impl Health {
     /// Publishes the instances that the tag cannot carry, and logs those for which there is no room anywhere.
     pub(super) fn publish_list(&mut self, cx: &mut Cx<'_>) {
+        self.publish_checks(cx);
         let (tags, protocol) = (cx.node.local_member().tags, cx.settings.node.protocol);
         let mut in_tag = self.services.for_tag();
         let wanted: Vec<Service> = in_tag.iter().map(|one| one.service.clone()).collect();
         in_tag.truncate(self.fitted(&tags, protocol).services);
         let room = cx.settings.catalog_room;
-        let (mut listed, mut size, mut left_out) = (Vec::new(), Size::default(), Vec::new());
-        // The tag has no place for an ID.
-        let needs_list = |one: &Endpoint| one.id != one.service.name || !in_tag.contains(one);
-        for endpoint in self.services.announced().filter(needs_list) {
-            let instance = endpoint.listed();
-            if (size + Size::of(&instance)).fits(room) {
-                size = size + Size::of(&instance);
-                listed.push(instance);
-            } else {
-                left_out.push(endpoint.label());
-            }
+        let (mut listed, mut left_out) = self.fit_list(&in_tag, room, true);
+        if !left_out.is_empty() {
+            // Details of health must never cost an instance its place.
+            (listed, left_out) = self.fit_list(&in_tag, room, false);
         }
         if left_out.is_empty() {
             self.excess = None;
@@ -54,6 +48,43 @@ impl Health {
         if let Some(list) = list.filter(|list| self.list.as_ref() != Some(list)) {
             self.list = Some(list.clone());
             cx.emit(Effect::PublishInstances(list));
+        }
+    }
+
+    /// The entries of the list, and the labels of the instances for which it has no room.
+    fn fit_list(&self, in_tag: &[Endpoint], room: Size, with_details: bool) -> (Vec<Instance>, Vec<String>) {
+        let (mut listed, mut size, mut left_out) = (Vec::new(), Size::default(), Vec::new());
+        // The tag has no place for an ID or a failure.
+        let needs_list = |one: &Endpoint| {
+            one.id != one.service.name || with_details && one.failure.is_some() || !in_tag.contains(one)
+        };
+        for mut endpoint in self.services.announced().filter(needs_list) {
+            if !with_details {
+                endpoint.failure = None;
+                endpoint.service.tags.remove(WARNING_TAG.as_bytes());
+            }
+            let instance = endpoint.listed();
+            if (size + Size::of(&instance)).fits(room) {
+                size = size + Size::of(&instance);
+                listed.push(instance);
+            } else {
+                left_out.push(endpoint.label());
+            }
+        }
+        (listed, left_out)
+    }
+
+    /// Passes on the states of single checks if one has changed. Only the Consul API has a use for them.
+    fn publish_checks(&mut self, cx: &mut Cx<'_>) {
+        if !cx.settings.answers_consul {
+            return;
+        }
+        let states: Vec<_> = self.report().check_states().collect();
+        if states.len() != self.check_states.len()
+            || states.iter().zip(&self.check_states).any(|(new, old)| !new.is_like(old))
+        {
+            self.check_states.clone_from(&states);
+            cx.emit(Effect::CheckStates(states));
         }
     }
 

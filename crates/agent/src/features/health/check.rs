@@ -7,10 +7,14 @@
 use super::listeners::Listeners;
 use super::probe::Run;
 use crate::config::entry::check::{CheckRule, CheckTarget, Method};
+use crate::config::entry::service::ReportedState;
 use crate::cx::Cx;
 use crate::cx::child::{Command, log_unredacted};
-use crate::io::{ChildId, ChildStatus, Clock};
+use crate::io::{ChildId, ChildStatus, Clock, http_response};
 use crate::limits::{CHECK_AWAITED, CHECK_FLAPPING, INSTANCE_WARM_UP, INSTANCE_WARM_UP_PAUSE};
+use crate::model::service::check_state::{CheckState, Status};
+use crate::model::service::consul_check::Heartbeat;
+use crate::model::service::endpoint::Endpoint;
 use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::time::Instant;
@@ -38,6 +42,10 @@ pub(super) struct Check {
     warm_until: Instant,
     /// Whether it does not run, because Docker or the instance itself has reported its result.
     pub(super) is_held: bool,
+    /// Whether its last response said that the server is overloaded.
+    is_busy: bool,
+    /// Whether its instance has other checks, so that messages must name it.
+    pub(super) has_siblings: bool,
     pub(super) last: Option<CheckResult>,
 }
 
@@ -88,13 +96,19 @@ impl Check {
             is_inherited: false,
             warm_until: Instant::ORIGIN,
             is_held: false,
+            is_busy: false,
+            has_siblings: false,
             last: None,
         }
     }
 
     /// A check of an agent that starts. `was_failing` is the stored result, if that still holds.
     pub(super) fn restored(rule: CheckRule, was_failing: Option<bool>, now: Instant) -> Check {
-        let was_failing = if rule.method == Method::Nothing { Some(false) } else { was_failing };
+        let was_failing = if rule.method.runs() {
+            was_failing.or(rule.passes_initially.then_some(false))
+        } else {
+            Some(false)
+        };
         let (has_succeeded, is_failing) = (was_failing == Some(false), was_failing == Some(true));
         let (is_pending, is_inherited) = (was_failing.is_none(), has_succeeded);
         let warm_until = if rule.warms_up { now + INSTANCE_WARM_UP } else { Instant::ORIGIN };
@@ -104,15 +118,71 @@ impl Check {
     /// Begins anew, for an instance of which nothing is known.
     pub(super) fn restart(&mut self, abandoned: &mut Vec<Command>, now: Instant) {
         self.abandon(abandoned);
-        *self = Check::restored(self.rule.clone(), None, now);
+        *self = Check { has_siblings: self.has_siblings, ..Check::restored(self.rule.clone(), None, now) };
+    }
+
+    /// Lets its last heartbeat, or what Docker says of its `container`, override its runs.
+    pub(super) fn follow_reports(
+        &mut self,
+        container: Option<&ReportedState>,
+        abandoned: &mut Vec<Command>,
+        cx: &mut Cx<'_>,
+    ) {
+        match (&self.rule.method, container) {
+            (Method::Reported(Some(Heartbeat::Critical(why))), _)
+            | (_, Some(ReportedState::Unhealthy(why))) => {
+                self.hold(Some(why.clone()), abandoned, cx);
+            }
+            (Method::Reported(None), _) | (_, Some(ReportedState::Starting)) => {
+                self.hold(None, abandoned, cx);
+            }
+            _ if self.is_held => self.restart(abandoned, cx.clock.now),
+            _ => {}
+        }
+    }
+
+    pub(super) fn status(&self) -> Status {
+        match self.rule.method {
+            _ if self.is_failing || self.is_pending => Status::Critical,
+            Method::Reported(Some(Heartbeat::Warning)) => Status::Warning,
+            _ if self.is_busy => Status::Warning,
+            _ => Status::Passing,
+        }
+    }
+
+    /// Its state for the Consul API; `None` if it only stands for the absence of a check.
+    pub(super) fn state(&self, instance: Option<&Endpoint>) -> Option<CheckState> {
+        let kind = match self.rule.method {
+            Method::Nothing if !self.is_held => return None,
+            Method::Nothing => "docker",
+            Method::Reported(_) => "ttl",
+            Method::Command(_) => "script",
+            Method::Http(..) => "http",
+            Method::Tcp(_) | Method::Listens(_) | Method::Accepts(_) => "tcp",
+        };
+        let output = match self.last.as_ref().map(|last| &last.outcome) {
+            Some(CheckOutcome::Failing { why, .. }) => why,
+            _ if self.status() == Status::Critical => CheckState::PENDING,
+            _ if self.is_busy => "429 Too Many Requests",
+            _ => "",
+        };
+        let (service, instance) =
+            instance.map(|one| (one.service.name.clone(), one.id.clone())).unwrap_or_default();
+        let (identity, status) = (self.rule.identity.clone(), self.status());
+        Some(CheckState { service, instance, identity, kind, status, output: output.to_owned() })
+    }
+
+    /// Begins a reason in a message about its instance.
+    pub(super) fn prefix(&self) -> String {
+        if self.has_siblings { format!("{}: ", self.rule.identity.caption()) } else { String::new() }
     }
 
     /// Stops running until the next [`restart`](Check::restart). It fails for this reason, or has no result.
-    pub(super) fn hold(&mut self, failure: Option<&String>, abandoned: &mut Vec<Command>, cx: &mut Cx<'_>) {
+    fn hold(&mut self, failure: Option<String>, abandoned: &mut Vec<Command>, cx: &mut Cx<'_>) {
         self.abandon(abandoned);
         let was_failing = std::mem::replace(&mut self.is_failing, failure.is_some());
         (self.is_held, self.is_pending) = (true, failure.is_none());
-        let result = failure.cloned().map(Err);
+        let result = failure.map(Err);
         if let Some(result) = result.as_ref().filter(|_| !was_failing) {
             self.log(result, cx);
         }
@@ -126,7 +196,7 @@ impl Check {
     }
 
     fn may_start(&self) -> bool {
-        !self.is_held && self.rule.method != Method::Nothing
+        !self.is_held && self.rule.method.runs()
     }
 
     /// Applies the rule of a reloaded configuration. If it differs, the present state holds until its first result.
@@ -135,7 +205,7 @@ impl Check {
             self.abandon(abandoned);
             self.rule = rule;
             self.forget_runs(now);
-            if self.rule.method == Method::Nothing {
+            if !self.rule.method.runs() {
                 self.restart(abandoned, now);
             }
         }
@@ -152,7 +222,7 @@ impl Check {
     /// Discards earlier results, and waits for a success.
     pub(super) fn reset(&mut self, now: Instant) {
         self.forget_runs(now);
-        self.is_pending = self.rule.method != Method::Nothing || self.is_held && self.is_pending;
+        self.is_pending = self.rule.method.runs() || self.is_held && self.is_pending;
         self.is_outdated = self.running.is_some();
     }
 
@@ -200,10 +270,15 @@ impl Check {
         output: &[u8],
         cx: &mut Cx<'_>,
     ) -> bool {
-        let Some(running) = self.running.take_if(|running| running.id() == id) else { return false };
-        let was_failing = self.is_failing;
-        let has_changed =
-            self.end(running.result(&self.rule.method, status, output, cx.settings.node.addr.ip()), cx);
+        let Some(running) = self.running.as_mut().filter(|running| running.id() == id) else { return false };
+        let result = match running.follow_redirect(&self.rule, output, cx) {
+            Ok(true) => return false,
+            Ok(false) => running.result(&self.rule.method, status, output, cx.settings.node.addr.ip()),
+            Err(why) => Err(why),
+        };
+        let (was_failing, was_busy) = (self.is_failing, self.is_busy);
+        self.is_busy = self.rule.options.warns_when_busy && http_response::status(output) == Some(429);
+        let has_changed = self.end(result, cx) || self.is_busy != was_busy;
         if self.is_failing && !was_failing {
             let subject = format!("{} {}", self.rule.target.word(), self.rule.name);
             log_unredacted(&escape::line(subject.as_bytes()), status, output, cx);
@@ -269,8 +344,12 @@ impl Check {
             (self.rule.target.word(), if self.rule.target == CheckTarget::Host { "this host" } else { "it" });
         let name = escape::line(self.rule.name.as_bytes());
         let (level, text) = match result {
-            Err(why) => {
-                (Level::Warn, format!("{kind} '{name}' is failing, so {who} is out of service: {why}"))
+            Err(why) => (
+                Level::Warn,
+                format!("{kind} '{name}' is failing, so {who} is out of service: {}{why}", self.prefix()),
+            ),
+            Ok(()) if self.has_siblings => {
+                (Level::Info, format!("{} of {kind} '{name}' is passing again", self.rule.identity.caption()))
             }
             Ok(()) => (Level::Info, format!("{kind} '{name}' is passing again")),
         };

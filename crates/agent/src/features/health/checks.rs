@@ -1,9 +1,10 @@
-//! Checks of this host (`checks` in the configuration): commands that say whether it can serve.
+//! Checks of this host (`checks` in the configuration, and those that clients have registered), which say whether it can serve.
 //!
 //! After a boot, and after the end of a drain, a host is out of service until each check has passed.
 
 use super::check::Check;
-use crate::config::entry::check::CheckRule;
+use crate::config::entry::check::{CheckRule, CheckTarget, Method};
+use crate::config::entry::registration::REGISTERED_CHECK;
 use crate::cx::Cx;
 use crate::cx::child::Command;
 use villein_core::time::Instant;
@@ -20,7 +21,17 @@ impl Checks {
             let was_failing = failing.map(|failing| failing.contains(&rule.name));
             Check::restored(rule, was_failing, now)
         };
-        Checks(rules.iter().cloned().map(restored).collect())
+        let mut all: Vec<Check> = rules.iter().cloned().map(restored).collect();
+        // A registered check must keep failing until its definition has been read.
+        for name in failing.into_iter().flatten().filter(|name| name.starts_with(REGISTERED_CHECK)) {
+            let mut rule = CheckRule::new(CheckTarget::Host, name.clone(), Method::Reported(None), [None; 4])
+                .expect("the defaults are valid");
+            rule.identity.id.clone_from(name);
+            let mut check = Check::new(rule, now);
+            check.is_failing = true;
+            all.push(check);
+        }
+        Checks(all)
     }
 
     /// Whether each check has a result that counts.
@@ -28,13 +39,30 @@ impl Checks {
         !self.0.iter().any(|check| check.is_pending)
     }
 
-    /// Applies the checks of the configuration.
-    pub(super) fn reload(&mut self, abandoned: &mut Vec<Command>, cx: &Cx<'_>) {
+    /// The checks that clients have registered. Only they have an ID.
+    pub(super) fn registered(&self) -> impl Iterator<Item = &Check> {
+        self.0.iter().filter(|check| !check.rule.identity.id.is_empty())
+    }
+
+    /// Applies the checks of the configuration, and the `registered` ones if they have changed. A new one of these
+    /// begins as passing if it `has_passed` for the previous agent.
+    pub(super) fn update(
+        &mut self,
+        registered: Option<&[CheckRule]>,
+        has_passed: bool,
+        abandoned: &mut Vec<Command>,
+        cx: &mut Cx<'_>,
+    ) {
+        let known: Vec<CheckRule> = self.registered().map(|check| check.rule.clone()).collect();
         let (mut before, now) = (std::mem::take(&mut self.0), cx.clock.now);
-        for rule in &cx.settings.dynamic.checks {
-            let old = before.iter().position(|check| check.rule.name == rule.name);
-            let mut check = old.map_or_else(|| Check::new(rule.clone(), now), |at| before.remove(at));
+        for rule in cx.settings.dynamic.checks.iter().chain(registered.unwrap_or(&known)) {
+            let mut check = match before.iter().position(|check| check.rule.name == rule.name) {
+                Some(at) => before.remove(at),
+                None if rule.identity.id.is_empty() => Check::new(rule.clone(), now),
+                None => Check::restored(rule.clone(), has_passed.then_some(false), now),
+            };
             check.reload(rule.clone(), abandoned, now);
+            check.follow_reports(None, abandoned, cx);
             self.0.push(check);
         }
         for mut removed in before {

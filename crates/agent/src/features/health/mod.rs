@@ -11,6 +11,7 @@ mod backup;
 mod check;
 mod checks;
 mod drains;
+mod instance;
 mod listeners;
 mod probe;
 mod report;
@@ -31,6 +32,7 @@ use self::saved::{SavedDrain, SavedHealth, SavedService};
 use self::services::Services;
 use self::timer::Now;
 use crate::config::Settings;
+use crate::config::entry::check::CheckRule;
 use crate::config::entry::service::ServiceRule;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RequestId, Response};
@@ -38,6 +40,7 @@ use crate::cx::{Cx, child};
 use crate::io::{ChildId, ChildStatus, Clock, FileContents, FileId};
 use crate::limits::{HEALTH_PUBLISH_RETRY, INSTANCE_CHECKS};
 use crate::model::drain::{Drain, INSTANCE_MARK, Removal};
+use crate::model::service::check_state::CheckState;
 use crate::model::service::{self, SERVICES, State};
 use crate::model::tags::{self, TagChange, UNAVAILABLE_TAG};
 use crate::text::escape;
@@ -61,10 +64,14 @@ pub(crate) struct Health {
     /// Whether the agent ends with no next one in sight. Its results would be of any age then, so they are not stored.
     stops_for_good: bool,
     checks: Checks,
+    /// Whether the stored results of host checks hold, until the registered ones have been read.
+    has_stored_results: bool,
     services: Services,
     listeners: Listeners,
     /// The instances that were last given to the catalog.
     list: Option<List>,
+    /// The states of single checks that were last passed on.
+    check_states: Vec<CheckState>,
     /// Services for which there is no room.
     excess: Option<Excess>,
     /// Whether checks run: the agent has started, and does not leave.
@@ -101,6 +108,8 @@ pub(crate) enum Input<'a> {
     DrainService(RequestId, &'a Text, Option<Drain>),
     /// These are the registrations and containers of this host now.
     Discovered(&'a [ServiceRule]),
+    /// These are the checks of the host that clients have registered now.
+    HostChecks(&'a [CheckRule]),
     /// A client takes the host out of service until the next boot.
     HostShutsDown(RequestId),
     /// The agent is about to end, and not for a restart.
@@ -149,10 +158,11 @@ impl Health {
                 self.publish_list(cx);
             }
             Input::Reload => {
-                self.checks.reload(&mut self.abandoned, cx);
+                self.checks.update(None, false, &mut self.abandoned, cx);
                 self.update_services(None, cx);
             }
             Input::Discovered(rules) => self.update_services(Some(rules), cx),
+            Input::HostChecks(rules) => self.update_host_checks(rules, cx),
             Input::Removed(removal) => {
                 self.services.drains.on_removed(removal);
                 self.persist(cx);
@@ -226,6 +236,14 @@ impl Health {
         self.checks.0.iter_mut().chain(self.services.checks_mut())
     }
 
+    fn update_host_checks(&mut self, registered: &[CheckRule], cx: &mut Cx<'_>) {
+        let has_passed = std::mem::take(&mut self.has_stored_results);
+        if self.checks.registered().map(|check| &check.rule).ne(registered) {
+            self.checks.update(Some(registered), has_passed, &mut self.abandoned, cx);
+            self.publish(cx);
+        }
+    }
+
     fn update_services(&mut self, discovered: Option<&[ServiceRule]>, cx: &mut Cx<'_>) {
         self.services.update(discovered, &mut self.abandoned, cx);
         self.listeners.watch(self.services.ports());
@@ -244,6 +262,7 @@ impl Health {
             return;
         }
         let failing = (saved.boot.as_ref() == Some(boot)).then_some(&saved.failing_checks[..]);
+        self.has_stored_results = failing.is_some();
         self.checks = Checks::restored(&cx.settings.dynamic.checks, failing, cx.clock.now);
         self.services = Services::restored(&cx.settings.dynamic.services, &saved, Some(boot), cx.clock.now);
         self.persist(cx);

@@ -1,12 +1,14 @@
 //! One run of a health check: a command or a probe, with its timeout.
 
 use super::listeners::Listeners;
-use crate::config::entry::check::{CheckRule, Method};
+use crate::config::entry::check::{CheckRule, Method, ProbeOptions, Url};
+use crate::config::entry::http_check::HttpCheck;
 use crate::cx::Cx;
 use crate::cx::child::Command;
 use crate::cx::ids::ChildOwner;
-use crate::io::Probe;
-use crate::io::{ChildId, ChildStatus};
+use crate::io::http_response;
+use crate::io::{ChildId, ChildStatus, Probe, UrlProbe};
+use crate::limits::CHECK_REDIRECTS;
 use crate::text::escape;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::gotext;
@@ -16,40 +18,64 @@ use villein_core::time::{Duration, Instant};
 #[derive(Debug)]
 pub(super) enum Run {
     Command(Command),
-    Probe { id: ChildId, until: Instant, longest: Duration },
+    Probe {
+        id: ChildId,
+        until: Instant,
+        longest: Duration,
+        /// The number of redirects so far, and where the last one has led.
+        redirected: Option<(u8, Box<Url>)>,
+    },
 }
 
 impl Run {
     pub(super) fn start(rule: &CheckRule, listeners: &mut Listeners, cx: &mut Cx<'_>) -> Run {
-        let (own, longest) = (rule.address.unwrap_or(cx.settings.node.addr.ip()), rule.timeout);
-        let until = cx.clock.now + longest;
-        let probe = match &rule.method {
+        let id = match &rule.method {
+            Method::Nothing | Method::Reported(_) => unreachable!("such a check never starts"),
+            Method::Command(line) => {
+                return Run::Command(Command::start(ChildOwner::Health, line, rule.timeout, cx));
+            }
+            Method::Tcp(url) => connect(rule, url, None, rule.timeout, cx),
+            Method::Http(url, http) => connect(rule, url, Some(http), rule.timeout, cx),
             Method::Accepts(port) => {
                 let id = cx.ids.new_child(ChildOwner::Health);
-                cx.out.probe_accepts(id, SocketAddr::new(own, *port), longest);
-                return Run::Probe { id, until, longest };
+                cx.out.probe_accepts(id, SocketAddr::new(address(rule, cx), *port), rule.timeout);
+                id
             }
-            Method::Nothing => unreachable!("such a check never starts"),
-            Method::Command(line) => {
-                return Run::Command(Command::start(ChildOwner::Health, line, longest, cx));
-            }
-            Method::Tcp(url) => {
-                Probe::Connect { host: url.host(own), port: url.port, request: String::new(), longest }
-            }
-            Method::Http(url, http) => Probe::Connect {
-                host: url.host(own),
-                port: url.port,
-                request: http.request(url, own),
-                longest,
-            },
-            Method::Listens(port) => match listeners.query(cx) {
-                Some(id) => return Run::Probe { id, until, longest },
-                None => Probe::Listeners { port: *port },
-            },
+            Method::Listens(port) => listeners.query(cx).unwrap_or_else(|| {
+                let id = cx.ids.new_child(ChildOwner::Health);
+                cx.out.probe(id, Probe::Listeners { port: *port });
+                id
+            }),
         };
-        let id = cx.ids.new_child(ChildOwner::Health);
-        cx.out.probe(id, probe);
-        Run::Probe { id, until, longest }
+        Run::Probe { id, until: cx.clock.now + rule.timeout, longest: rule.timeout, redirected: None }
+    }
+
+    /// Goes on with the next request if `output` is a redirect to follow, and returns whether it has. `Err` ends the run.
+    pub(super) fn follow_redirect(
+        &mut self,
+        rule: &CheckRule,
+        output: &[u8],
+        cx: &mut Cx<'_>,
+    ) -> Result<bool, String> {
+        let (Run::Probe { id, until, redirected, .. }, Method::Http(first, http)) = (self, &rule.method)
+        else {
+            return Ok(false);
+        };
+        let output = String::from_utf8_lossy(output);
+        let Some((_, location)) = output.split_once('\n').filter(|(line, _)| {
+            rule.options.follows_redirects
+                && matches!(http_response::status(line.as_bytes()), Some(301..=303 | 307 | 308))
+        }) else {
+            return Ok(false);
+        };
+        let (count, from) = redirected.as_ref().map_or((0, first), |(count, url)| (*count, url));
+        if count == CHECK_REDIRECTS {
+            return Err(format!("it redirects more than {CHECK_REDIRECTS} times"));
+        }
+        let to = http.redirect(from, location, address(rule, cx))?;
+        *id = connect(rule, &to, Some(http), until.since(cx.clock.now), cx);
+        *redirected = Some((count + 1, to.into()));
+        Ok(true)
     }
 
     /// The result of a run that has ended, on the host that advertises the address `own`.
@@ -89,4 +115,44 @@ impl Run {
                 .then(|| Err(format!("timed out after {}", gotext::duration(*longest)))),
         }
     }
+}
+
+/// What a URL without a host means.
+fn address(rule: &CheckRule, cx: &Cx<'_>) -> IpAddr {
+    rule.address.unwrap_or(cx.settings.node.addr.ip())
+}
+
+/// Starts a TCP or HTTP probe.
+fn connect(
+    rule: &CheckRule,
+    url: &Url,
+    http: Option<&HttpCheck>,
+    longest: Duration,
+    cx: &mut Cx<'_>,
+) -> ChildId {
+    let (id, own, options) = (cx.ids.new_child(ChildOwner::Health), address(rule, cx), &rule.options);
+    let (host, port) = (url.host(own), url.port);
+    let mut request = http.map(|http| http.request(url, own)).unwrap_or_default();
+    // Drivers of all releases can do this much. The address of an instance is never link-local.
+    let plain =
+        ProbeOptions { is_untrusted: options.is_untrusted && url.host.is_empty(), ..ProbeOptions::default() };
+    if !url.is_tls && *options == plain {
+        cx.out.probe(id, Probe::Connect { host, port, request, longest });
+        return id;
+    }
+    if options.is_head {
+        request = request.replacen("GET", "HEAD", 1);
+    }
+    let virtual_host = || http.cloned().unwrap_or_default().virtual_host(url, own);
+    let probe = UrlProbe {
+        hosts: [host].into_iter().chain(options.falls_back.then(|| own.to_string())).collect(),
+        port,
+        tls_name: url.is_tls.then(|| options.tls_server_name.clone().unwrap_or_else(virtual_host)),
+        tls_skip_verify: options.tls_skip_verify,
+        request,
+        avoids_link_local: options.is_untrusted,
+        longest,
+    };
+    cx.out.probe_url(id, probe);
+    id
 }

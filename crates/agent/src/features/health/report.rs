@@ -10,6 +10,7 @@ use crate::limits::CLOCK_STEP;
 use crate::model::drain::{Drain, SHUTTING_DOWN};
 use crate::model::problem::listed;
 use crate::model::service::State;
+use crate::model::service::check_state::CheckState;
 use crate::model::service::endpoint::Endpoint;
 use std::fmt;
 use std::net::IpAddr;
@@ -45,10 +46,12 @@ pub(crate) enum Blocker<'a> {
 }
 
 /// A check that is expected to pass.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ExpectedCheck<'a> {
     pub(crate) target: CheckTarget,
     pub(crate) name: &'a str,
+    /// Names the check at the beginning of a reason, if its instance has several.
+    pub(crate) prefix: String,
     pub(crate) last: &'a CheckResult,
     pub(crate) is_flapping: bool,
     /// Whether the result is what Docker says of a container.
@@ -111,9 +114,14 @@ impl<'a> Report<'a> {
         self.0.checks.0.iter().filter_map(|check| Some((&*check.rule.name, check.last.as_ref()?)))
     }
 
-    /// The same for the checks of services.
+    /// The same for the worst check of each instance.
     pub(crate) fn services(self) -> impl Iterator<Item = (&'a str, &'a CheckResult)> {
-        self.0.services.checks().filter_map(|check| Some((&*check.rule.name, check.last.as_ref()?)))
+        self.0.services.worst_checks().filter_map(|check| Some((&*check.rule.name, check.last.as_ref()?)))
+    }
+
+    /// The checks of all instances, and those of the host that clients have registered.
+    pub(crate) fn check_states(self) -> impl Iterator<Item = CheckState> {
+        self.0.checks.registered().filter_map(|check| check.state(None)).chain(self.0.services.check_states())
     }
 
     /// Whether the host is out of service on purpose, so that its services may well be stopped.
@@ -124,7 +132,7 @@ impl<'a> Report<'a> {
     /// The checks with a result, except those of what is drained, shuts down, or may fail.
     pub(crate) fn expected_checks(self) -> impl Iterator<Item = ExpectedCheck<'a>> {
         let services = self.0.services.undrained().filter(|(_, rule)| !rule.may_fail);
-        let services = services.map(|(check, rule)| (check, !rule.source.is_registration()));
+        let services = services.map(|(check, rule)| (check, rule.source != Source::Registration));
         let all = self
             .0
             .checks
@@ -138,6 +146,7 @@ impl<'a> Report<'a> {
             Some(ExpectedCheck {
                 target,
                 name,
+                prefix: check.prefix(),
                 last: check.last.as_ref()?,
                 is_flapping,
                 is_held: check.is_held && may_be_container,

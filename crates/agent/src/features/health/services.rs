@@ -1,20 +1,21 @@
 //! The instances of this host, with their checks and drains: those of the configuration first, then the discovered ones.
 //!
-//! An instance is out of service until its check has passed: after a boot, when it is new, and after a drain.
+//! An instance is out of service until its checks have passed: after a boot, when it is new, and after a drain.
 
 use super::check::Check;
 use super::drains::{Drains, Expiry, covers};
-use super::saved::{SavedHealth, SavedResult, SavedService};
+use super::instance::{LocalService, run_of};
+use super::saved::{SavedHealth, SavedService};
 use super::timer::Now;
-use crate::config::entry::service::{ReportedState, ServiceRule, Source, for_tag};
+use crate::config::entry::service::{ServiceRule, Source, for_tag};
 use crate::cx::Cx;
 use crate::cx::child::Command;
 use crate::model::drain::{Drain, INSTANCE_MARK};
 use crate::model::problem::listed;
+use crate::model::service::State;
+use crate::model::service::check_state::CheckState;
 use crate::model::service::endpoint::Endpoint;
-use crate::model::service::{Service, State};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use villein_core::gotext::quote;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -28,14 +29,6 @@ pub(super) struct Services {
     unclaimed: Option<Vec<SavedService>>,
 }
 
-#[derive(Debug)]
-struct LocalService {
-    rule: ServiceRule,
-    check: Check,
-    /// Whether the end of a drain waits for it: it was not failing when the drain began.
-    is_expected: bool,
-}
-
 impl Services {
     /// Creates the services of an agent that starts. Stored results of checks count only in the same `boot`.
     pub(super) fn restored(
@@ -46,7 +39,8 @@ impl Services {
     ) -> Services {
         let all =
             rules.iter().map(|rule| LocalService::new(rule.clone(), &saved.services, boot, now)).collect();
-        let is_unclaimed = |saved: &&SavedService| !rules.iter().any(|rule| rule.check.name == saved.name);
+        let is_unclaimed =
+            |saved: &&SavedService| !rules.iter().any(|rule| rule.endpoint.label() == saved.name);
         let unclaimed = saved
             .services
             .iter()
@@ -64,16 +58,7 @@ impl Services {
 
     /// Drains and results of checks, for the next agent.
     pub(super) fn saved(&self, boot: &str) -> Vec<SavedService> {
-        let saved = |LocalService { rule, check, .. }: &LocalService| {
-            let port = rule.endpoint.service.port;
-            let result = || SavedResult { is_failing: check.is_failing, port, boot: boot.to_owned() };
-            SavedService {
-                name: rule.check.name.clone(),
-                drain: None,
-                result: (!check.is_pending).then(result),
-            }
-        };
-        let mut all: Vec<SavedService> = self.all.iter().map(saved).collect();
+        let mut all: Vec<SavedService> = self.all.iter().map(|local| local.saved(boot)).collect();
         all.extend(self.unclaimed.iter().flatten().cloned());
         self.drains.save(&mut all);
         all
@@ -93,17 +78,17 @@ impl Services {
         let stored = self.unclaimed.take_if(|_| discovered.is_some()).unwrap_or_default();
         self.follow_renames(&others);
         let mut before: BTreeMap<String, LocalService> =
-            self.all.drain(..).map(|local| (local.rule.check.name.clone(), local)).collect();
+            self.all.drain(..).map(|local| (local.label().to_owned(), local)).collect();
         for rule in files.iter().cloned().chain(others) {
-            let mut local = match before.remove(&rule.check.name) {
+            let mut local = match before.remove(&rule.checks[0].name) {
                 Some(local) => local.changed(rule, abandoned, cx.clock.now),
                 None => LocalService::new(rule, &stored, boot, cx.clock.now),
             };
             local.follow_reports(abandoned, cx);
             self.all.push(local);
         }
-        for mut removed in before.into_values() {
-            removed.check.abandon(abandoned);
+        for mut removed in before.into_values().flat_map(|local| local.checks) {
+            removed.abandon(abandoned);
         }
         self.match_drains(cx);
     }
@@ -120,24 +105,34 @@ impl Services {
             let Some(new) = run_of(&local.rule).and_then(|run| running.get(&run)) else { continue };
             if new.endpoint.id != local.rule.endpoint.id {
                 local.rule.endpoint.id.clone_from(&new.endpoint.id);
-                local.rule.check.name.clone_from(&new.check.name);
-                local.check.rule.name.clone_from(&new.check.name);
+                local.checks.iter_mut().for_each(|check| check.rule.name = new.endpoint.label());
             }
         }
     }
 
     pub(super) fn checks(&self) -> impl Iterator<Item = &Check> {
-        self.all.iter().map(|local| &local.check)
+        self.all.iter().flat_map(|local| &local.checks)
     }
 
     pub(super) fn checks_mut(&mut self) -> impl Iterator<Item = &mut Check> {
-        self.all.iter_mut().map(|local| &mut local.check)
+        self.all.iter_mut().flat_map(|local| &mut local.checks)
     }
 
-    /// The instances that are not drained, each with its check.
+    /// The check that decides the health of each instance.
+    pub(super) fn worst_checks(&self) -> impl Iterator<Item = &Check> {
+        self.all.iter().map(LocalService::worst)
+    }
+
+    pub(super) fn check_states(&self) -> impl Iterator<Item = CheckState> {
+        self.all
+            .iter()
+            .flat_map(|local| local.checks.iter().filter_map(|check| check.state(Some(&local.rule.endpoint))))
+    }
+
+    /// The instances that are not drained, each with its worst check.
     pub(super) fn undrained(&self) -> impl Iterator<Item = (&Check, &ServiceRule)> {
         let undrained = self.all.iter().filter(|local| !self.drains.cover(&local.rule.endpoint));
-        undrained.map(|local| (&local.check, &local.rule))
+        undrained.map(|local| (local.worst(), &local.rule))
     }
 
     /// The ports on which sockets of this host must listen. A container's may be forwarded by the firewall.
@@ -167,8 +162,7 @@ impl Services {
     }
 
     fn announce(&self, local: &LocalService) -> Endpoint {
-        let Endpoint { id, address, service } = local.rule.endpoint.clone();
-        Endpoint { id, address, service: Service { state: self.state(local), ..service } }
+        local.announce(self.state(local))
     }
 
     fn state(&self, local: &LocalService) -> State {
@@ -185,7 +179,7 @@ impl Services {
     /// The name of a service, or the label of an instance.
     fn name_of<'a>(&'a self, target: &'a str) -> Option<&'a str> {
         if target.starts_with(INSTANCE_MARK) {
-            Some(&self.meant(target).next()?.rule.check.name)
+            Some(self.meant(target).next()?.label())
         } else {
             Some(target)
         }
@@ -214,7 +208,7 @@ impl Services {
         }
         for local in self.all.iter_mut().filter(|local| covers(&name, &local.rule.endpoint)) {
             if has_ended {
-                local.check.reset(cx.clock.now);
+                local.reset(cx.clock.now);
             } else if is_new && local.rule.source != Source::File {
                 local.is_expected = local.health() != State::Ill;
             }
@@ -245,7 +239,7 @@ impl Services {
         let (expired, next) = self.drains.expire(Now::of(cx));
         for (target, _) in &expired {
             for local in self.all.iter_mut().filter(|local| covers(target, &local.rule.endpoint)) {
-                local.check.reset(cx.clock.now);
+                local.reset(cx.clock.now);
             }
         }
         (expired, next)
@@ -259,7 +253,7 @@ impl Services {
         let is_served = target.is_empty() || meant().any(|local| self.state(local) == State::Well);
         let is_awaited =
             |local: &&LocalService| !is_served || local.is_expected && self.state(local) != State::Drained;
-        let states = meant().filter(is_awaited).map(|local| (&*local.rule.check.name, self.state(local)));
+        let states = meant().filter(is_awaited).map(|local| (local.label(), self.state(local)));
         states.filter(|(_, state)| *state != State::Well).collect()
     }
 
@@ -271,51 +265,5 @@ impl Services {
 
 /// Whether a socket of this host serves the instance.
 pub(super) fn has_own_socket(rule: &ServiceRule) -> bool {
-    rule.endpoint.address.is_none() && !matches!(rule.source, Source::Container { .. })
-}
-
-/// What identifies an instance of a container, whatever its name.
-fn run_of(rule: &ServiceRule) -> Option<(String, Option<IpAddr>, u16)> {
-    let Source::Container { run, .. } = &rule.source else { return None };
-    Some((format!("{run} {}", rule.endpoint.service.name), rule.endpoint.address, rule.endpoint.service.port))
-}
-
-impl LocalService {
-    fn new(rule: ServiceRule, stored: &[SavedService], boot: Option<&str>, now: Instant) -> LocalService {
-        let result =
-            stored.iter().find(|saved| saved.name == rule.check.name).and_then(|saved| saved.result.as_ref());
-        let result =
-            result.filter(|result| result.port == rule.endpoint.service.port && Some(&*result.boot) == boot);
-        let check = Check::restored(rule.check.clone(), result.map(|result| result.is_failing), now);
-        LocalService { is_expected: !check.is_failing, rule, check }
-    }
-
-    /// The same instance with another rule. At another place, or in another run of its container, it is new.
-    fn changed(mut self, rule: ServiceRule, abandoned: &mut Vec<Command>, now: Instant) -> LocalService {
-        let place = |rule: &ServiceRule| (rule.endpoint.address, rule.endpoint.service.port, run_of(rule));
-        self.check.reload(rule.check.clone(), abandoned, now);
-        if place(&self.rule) != place(&rule) {
-            self.check.restart(abandoned, now);
-            self.is_expected |= rule.source != Source::File;
-        }
-        LocalService { rule, ..self }
-    }
-
-    /// Lets what Docker or the instance itself reports override the check.
-    fn follow_reports(&mut self, abandoned: &mut Vec<Command>, cx: &mut Cx<'_>) {
-        match self.rule.source.reported() {
-            Some(ReportedState::Unhealthy(why)) => self.check.hold(Some(why), abandoned, cx),
-            Some(ReportedState::Starting) => self.check.hold(None, abandoned, cx),
-            _ if self.check.is_held => self.check.restart(abandoned, cx.clock.now),
-            _ => {}
-        }
-    }
-
-    fn health(&self) -> State {
-        match self.check {
-            Check { is_failing: true, .. } => State::Ill,
-            Check { is_pending: true, .. } => State::Unknown,
-            _ => State::Well,
-        }
-    }
+    rule.endpoint.is_port_of_host() && !matches!(rule.source, Source::Container { .. })
 }

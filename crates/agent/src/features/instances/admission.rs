@@ -7,10 +7,9 @@ use crate::config::entry::service::{ServiceRule, Source};
 use crate::cx::Cx;
 use crate::cx::request::RegisterError;
 use crate::model::service::ServiceName;
-use crate::model::service::endpoint::{cluster_limit, host_limit};
+use crate::model::service::endpoint::{Endpoint, cluster_limit, host_limit};
 use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use villein_core::internal::catalog::{Lists, Size};
 use villein_core::note::Level;
 
@@ -41,22 +40,26 @@ struct Taken {
     size: Size,
     /// The subject that has each ID, and each address of a service.
     ids: BTreeMap<String, String>,
-    places: BTreeMap<(ServiceName, SocketAddr), String>,
+    places: BTreeMap<(ServiceName, String), String>,
 }
 
 fn subject(rule: &ServiceRule) -> String {
     let kind = match rule.source {
         Source::File => "configured service",
-        Source::Registration | Source::Heartbeats(_) => "registration",
+        Source::Registration => "registration",
         Source::Container { .. } => "container",
     };
     format!("{kind} {}", rule.endpoint.id)
 }
 
-fn place(rule: &ServiceRule, cx: &Cx<'_>) -> (ServiceName, SocketAddr) {
-    let (address, service) =
-        (rule.endpoint.address.unwrap_or(cx.settings.node.addr.ip()), &rule.endpoint.service);
-    (ServiceName(service.name.clone()), SocketAddr::new(address, service.port))
+/// The service of an instance, and its address and port as messages show them.
+pub(super) fn place(endpoint: &Endpoint, cx: &Cx<'_>) -> (ServiceName, String) {
+    let at = match (endpoint.address_text(cx.settings.node.addr.ip()), endpoint.service.port) {
+        (address, 0) => address,
+        (address, port) if address.contains(':') => format!("[{address}]:{port}"),
+        (address, port) => format!("{address}:{port}"),
+    };
+    (ServiceName(endpoint.service.name.clone()), at)
 }
 
 impl Admission {
@@ -85,7 +88,7 @@ impl Admission {
         for candidate in candidates {
             let checked = candidate.and_then(|rule| {
                 let size = taken.size + Size::of(&rule.endpoint.listed());
-                let (id, place) = (&rule.endpoint.id, place(&rule, cx));
+                let (id, place) = (&rule.endpoint.id, place(&rule.endpoint, cx));
                 let (error, why) = if let Some(owner) = taken.ids.get(id) {
                     (RegisterError::Conflict, format!("the {owner} has the same ID: choose another one"))
                 } else if let Some(owner) = taken.places.get(&place) {
@@ -134,7 +137,7 @@ impl Admission {
 
     pub(super) fn log_changes(&self, before: &Admission, cx: &mut Cx<'_>) {
         let places = |admission: &Admission| -> BTreeSet<_> {
-            admission.admitted.iter().map(|rule| (subject(rule), place(rule, cx))).collect()
+            admission.admitted.iter().map(|rule| (subject(rule), place(&rule.endpoint, cx))).collect()
         };
         let (old, new) = (places(before), places(self));
         for (subject, (service, addr)) in old.difference(&new) {
@@ -159,6 +162,9 @@ impl Taken {
     fn add(&mut self, rule: &ServiceRule, cx: &Cx<'_>) {
         self.size = self.size + Size::of(&rule.endpoint.listed());
         self.ids.insert(rule.endpoint.id.clone(), subject(rule));
-        self.places.insert(place(rule, cx), subject(rule));
+        // Any number of workers can run on one host.
+        if rule.endpoint.service.port > 0 {
+            self.places.insert(place(&rule.endpoint, cx), subject(rule));
+        }
     }
 }

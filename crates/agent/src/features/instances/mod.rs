@@ -4,39 +4,43 @@
 //! announces them. Invariant: it says nothing until all sources have been read, so a restart never announces an empty list.
 
 mod admission;
+mod check;
 mod countdown;
 pub(crate) mod docker;
 mod registration;
+mod release_0_4;
+mod requests;
 mod saved;
 
 pub(crate) use self::admission::Rejection;
 
 use self::admission::{Admission, Candidate};
+use self::check::{Origin, TimedCheck};
 use self::countdown::Countdown;
 use self::docker::Docker;
-use self::registration::{Lapse, Registration};
-use self::saved::Saved;
-use crate::config::entry::service::Source;
+use self::registration::Registration;
+use self::saved::{Deadlines, Saved};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{InstanceChange, RegisterError, RequestId, Response};
 use crate::cx::state_file::{Outcome, StateFile, Version};
 use crate::io::{FileContents, FileId};
 use crate::limits::{DOCKER_START, TTL_RESTART_GRACE, TTL_STALL, TTL_STORE_PAUSE, TTL_TICK};
-use crate::model::drain::Removal;
-use crate::model::service::terms::{Heartbeat, Terms};
-use std::collections::BTreeMap;
-use villein_core::gotext::quote;
+use crate::model::service::check_state::{CheckState, Status};
+use std::collections::{BTreeMap, BTreeSet};
 use villein_core::note::Level;
-use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::Register;
 
 /// The instances feature.
 #[derive(Debug, Default)]
 pub(crate) struct Instances {
     phase: Phase,
     registrations: BTreeMap<String, Registration>,
+    /// The checks of the whole host that clients have registered.
+    host_checks: Vec<TimedCheck>,
+    /// The labels of the registrations that a reboot has dropped, until their services are registered again.
+    dropped: Vec<String>,
+    dropped_at: Instant,
     docker: Docker,
     admission: Admission,
     /// Whether a source has changed since the last admission.
@@ -87,6 +91,8 @@ pub(crate) enum Input<'a> {
     /// The process is about to exit.
     Close,
     Request(RequestId, InstanceChange),
+    /// These are the states of single checks now.
+    CheckStates(&'a [CheckState]),
     File(FileId, Result<Option<FileContents>, &'a str>),
     /// Bytes of the response of Docker with this number.
     DockerData(u64, &'a [u8]),
@@ -100,6 +106,17 @@ pub(crate) struct Report<'a> {
     /// Instances that are not announced.
     pub(crate) rejected: &'a [Rejection],
     pub(crate) docker: &'a Docker,
+    /// What a reboot has dropped, and nobody has registered since.
+    pub(crate) dropped: &'a [String],
+    pub(crate) dropped_at: Instant,
+    feature: &'a Instances,
+}
+
+impl<'a> Report<'a> {
+    /// The output of the last heartbeat of each TTL check, by its ID.
+    pub(crate) fn outputs(self) -> BTreeMap<&'a str, &'a str> {
+        self.feature.checks().filter_map(|check| Some((&*check.spec.id, check.output.as_deref()?))).collect()
+    }
 }
 
 impl Instances {
@@ -126,7 +143,7 @@ impl Instances {
             Input::HostShutsDown => {
                 self.phase = Phase::Ended;
                 if StateFile::Instances.exists(cx) {
-                    let rest = Saved { images: self.docker.saved_images(), ..Saved::default() }.encode("");
+                    let rest = self.saved(cx).after_reboot().encode("");
                     StateFile::Instances.write(rest, cx);
                 }
             }
@@ -136,6 +153,11 @@ impl Instances {
                 self.early.push((client, change));
             }
             Input::Request(client, change) => self.on_request(client, change, cx),
+            Input::CheckStates(states) => {
+                let critical = states.iter().filter(|state| state.status == Status::Critical);
+                let critical: BTreeSet<&String> = critical.map(|state| &state.identity.id).collect();
+                self.checks_mut().for_each(|check| check.is_critical = critical.contains(&check.spec.id));
+            }
             Input::File(id, result) => self.on_file(id, &result, cx),
             Input::DockerData(id, bytes) => self.docker.on_data(id, bytes, cx),
             Input::DockerEnd(id, error) => self.docker.on_end(id, error, cx),
@@ -152,7 +174,13 @@ impl Instances {
     }
 
     pub(crate) fn report(&self) -> Report<'_> {
-        Report { rejected: &self.admission.rejected, docker: &self.docker }
+        Report {
+            rejected: &self.admission.rejected,
+            docker: &self.docker,
+            dropped: &self.dropped,
+            dropped_at: self.dropped_at,
+            feature: self,
+        }
     }
 
     fn is_read(&self) -> bool {
@@ -176,16 +204,35 @@ impl Instances {
         }
         let saved = file.and_then(|file| Saved::decode(file, &cx.settings.process_env.boot));
         self.phase = Phase::Discovering { until: cx.clock.now + DOCKER_START, has_saved: saved.is_some() };
-        let Saved { registrations, containers, images, deadlines, has_left } = saved.unwrap_or_default();
-        let parsed = registrations
-            .into_iter()
-            .filter_map(|(request, terms)| Registration::parse(request, terms, cx).ok());
-        self.registrations = parsed.map(|one| (one.rule.endpoint.id.clone(), one)).collect();
-        let grace = if has_left { Duration::ZERO } else { TTL_RESTART_GRACE };
-        for (id, one) in &mut self.registrations {
-            let stored = deadlines.get(id).filter(|_| cx.uptime_origin().is_some());
-            one.restore(stored.copied().unwrap_or_default(), grace);
+        let Saved { registrations, host_checks, dropped, containers, images, deadlines, has_left } =
+            saved.unwrap_or_default();
+        for (request, checks) in registrations {
+            if let Ok(mut one) = Registration::parse(request, Origin::Accepted, cx)
+                && checks.into_iter().try_for_each(|check| one.add(check, Origin::Accepted, cx)).is_ok()
+            {
+                self.registrations.insert(one.endpoint().id.clone(), one);
+            }
         }
+        self.host_checks = host_checks
+            .into_iter()
+            .filter_map(|spec| TimedCheck::new(spec, None, Origin::Accepted, cx).ok())
+            .collect();
+        let grace = if has_left { Duration::ZERO } else { TTL_RESTART_GRACE };
+        let restore = |countdown: &mut Option<Countdown>, due: Option<&Duration>| {
+            if let Some(countdown) = countdown {
+                countdown.restore(due.copied().filter(|_| cx.uptime_origin().is_some()), grace);
+            }
+        };
+        self.registrations
+            .iter_mut()
+            .for_each(|(id, one)| restore(&mut one.expires, deadlines.registrations.get(id)));
+        self.checks_mut().for_each(|check| restore(&mut check.due, deadlines.checks.get(&check.spec.id)));
+        self.announce_host_checks(cx);
+        if !dropped.is_empty() {
+            let text = format!("the reboot has dropped these registrations: {}", dropped.join(", "));
+            cx.log(Level::Warn, "agent", &crate::text::escape::line(text.as_bytes()));
+        }
+        (self.dropped, self.dropped_at) = (dropped, cx.clock.now);
         self.docker.configure(cx);
         self.docker.restore(containers, images, cx.clock.now);
         self.advance(cx);
@@ -208,7 +255,19 @@ impl Instances {
     }
 
     fn countdowns(&mut self) -> impl Iterator<Item = &mut Countdown> {
-        self.registrations.values_mut().flat_map(Registration::countdowns)
+        let of_instances = self
+            .registrations
+            .values_mut()
+            .flat_map(|one| one.checks.iter_mut().flat_map(TimedCheck::countdowns).chain(&mut one.expires));
+        of_instances.chain(self.host_checks.iter_mut().flat_map(TimedCheck::countdowns))
+    }
+
+    fn checks(&self) -> impl Iterator<Item = &TimedCheck> {
+        self.registrations.values().flat_map(|one| &one.checks).chain(&self.host_checks)
+    }
+
+    fn checks_mut(&mut self) -> impl Iterator<Item = &mut TimedCheck> {
+        self.registrations.values_mut().flat_map(|one| &mut one.checks).chain(&mut self.host_checks)
     }
 
     /// Renewals may be waiting after a stall of the agent, so it does not count against any time limit.
@@ -222,10 +281,10 @@ impl Instances {
     }
 
     fn expire(&mut self, cx: &mut Cx<'_>) {
+        self.is_dirty |= self.checks_mut().fold(false, |any, check| check.on_tick(cx.uptime()) | any);
         self.registrations.retain(|id, one| {
-            let lapse = one.on_tick(cx);
-            self.is_dirty |= lapse.is_some();
-            let Some(Lapse::Over(why)) = lapse else { return true };
+            let Some(why) = one.lapse(cx.uptime()) else { return true };
+            self.is_dirty = true;
             cx.log(Level::Warn, "agent", &format!("instance '{id}' {why}"));
             false
         });
@@ -260,7 +319,7 @@ impl Instances {
     }
 
     fn candidates(&self, cx: &Cx<'_>) -> Vec<Candidate> {
-        let registered = self.registrations.values().map(|one| Ok(one.rule.clone()));
+        let registered = self.registrations.values().map(|one| Ok(one.rule()));
         registered.chain(self.docker.instances(cx.settings.node.addr.ip())).collect()
     }
 
@@ -269,17 +328,17 @@ impl Instances {
         if admission.admitted != self.admission.admitted {
             cx.emit(Effect::Discovered(admission.admitted.clone()));
         }
+        if !self.host_checks.is_empty() {
+            self.announce_host_checks(cx);
+        }
         (self.admission, self.is_unsaved) = (admission, true);
     }
 
     fn on_request(&mut self, client: RequestId, change: InstanceChange, cx: &mut Cx<'_>) {
-        let result = match change {
-            _ if self.phase != Phase::Running => {
-                Err((RegisterError::Invalid, "this agent does not accept registrations now".to_owned()))
-            }
-            InstanceChange::Register(request, terms) => self.register(*request, terms, cx),
-            InstanceChange::Heartbeat(check, heartbeat) => self.heartbeat(&check, heartbeat, cx),
-            InstanceChange::Deregister(id) => self.deregister(&id, cx),
+        let result = if self.phase == Phase::Running {
+            self.apply(change, cx)
+        } else {
+            Err((RegisterError::Invalid, "this agent does not accept registrations now".to_owned()))
         };
         match result {
             Ok(()) => {
@@ -296,91 +355,9 @@ impl Instances {
         }
     }
 
-    fn register(
-        &mut self,
-        request: Register,
-        terms: Terms,
-        cx: &mut Cx<'_>,
-    ) -> Result<(), (RegisterError, String)> {
-        let mut new = Registration::parse(request, terms, cx).map_err(|why| (RegisterError::Invalid, why))?;
-        let id = new.rule.endpoint.id.clone();
-        if let Some(check) = &new.terms.ttl_check
-            && let Some((other, _)) =
-                self.registrations.iter().find(|(other, one)| **other != id && one.has_check(&check.id))
-        {
-            return Err((
-                RegisterError::Conflict,
-                format!("the check of the instance '{other}' has the same ID: choose another one"),
-            ));
-        }
-        if let Some(known) = self.registrations.get_mut(&id) {
-            new.inherit(known, cx.uptime());
-            if self.admission.admitted.contains(&new.rule)
-                && (&known.request, &known.terms) == (&new.request, &new.terms)
-            {
-                *known = new;
-                return Ok(());
-            }
-        }
-        if self.registrations.is_empty() && StateFile::Instances.path(cx.settings).is_none() {
-            cx.log(
-                Level::Warn,
-                "agent",
-                "registrations will not survive a restart: set snapshot_path or run_dir",
-            );
-        }
-        let rule = new.rule.clone();
-        let before = self.registrations.insert(id.clone(), new);
-        let admission = self.admission.next(self.candidates(cx), cx);
-        if let Some(refusal) = admission.refusal(&rule, &self.admission) {
-            self.registrations.remove(&id);
-            self.registrations.extend(before.map(|before| (id, before)));
-            return Err(refusal);
-        }
-        self.adopt(admission, cx);
-        Ok(())
-    }
-
-    fn heartbeat(
-        &mut self,
-        check: &str,
-        heartbeat: Heartbeat,
-        cx: &mut Cx<'_>,
-    ) -> Result<(), (RegisterError, String)> {
-        // Some clients look for these words, and then register again.
-        let unknown = || {
-            (
-                RegisterError::Unknown,
-                format!(
-                    "Unknown check ID {}: register the instance with a TTL check",
-                    quote(check.as_bytes())
-                ),
-            )
-        };
-        let one = self.registrations.values_mut().find(|one| one.has_check(check)).ok_or_else(unknown)?;
-        if one.on_heartbeat(heartbeat, cx.uptime()) {
-            self.adopt(self.admission.next(self.candidates(cx), cx), cx);
-        }
-        Ok(())
-    }
-
-    fn deregister(&mut self, id: &Text, cx: &mut Cx<'_>) -> Result<(), (RegisterError, String)> {
-        if self.registrations.remove(&id.to_string()).is_some() {
-            self.adopt(self.admission.next(self.candidates(cx), cx), cx);
-            cx.emit(Effect::Removed(Removal::Registration(id.to_string())));
-            return Ok(());
-        }
-        let mut others = cx.settings.dynamic.services.iter().chain(&self.admission.admitted);
-        Err(match others.find(|rule| *id == *rule.endpoint.id).map(|rule| &rule.source) {
-            Some(Source::File) => (
-                RegisterError::Conflict,
-                format!("{} is in the configuration: remove it there, and reload", quote(id)),
-            ),
-            Some(_) => (RegisterError::Conflict, format!("{} is a container: stop or drain it", quote(id))),
-            None => {
-                (RegisterError::Unknown, format!("this host has no registration with the ID {}", quote(id)))
-            }
-        })
+    fn announce_host_checks(&mut self, cx: &mut Cx<'_>) {
+        cx.emit(Effect::HostChecks(self.host_checks.iter().map(|check| check.rule.clone()).collect()));
+        self.is_unsaved = true;
     }
 
     /// Writes the file if it lacks a change.
@@ -396,25 +373,38 @@ impl Instances {
             return;
         }
         (self.is_unsaved, self.is_renewed, self.next_write) = (false, false, cx.clock.now + TTL_STORE_PAUSE);
-        if self.registrations.is_empty() && cx.settings.dynamic.docker.is_none() {
+        if self.registrations.is_empty()
+            && self.host_checks.is_empty()
+            && cx.settings.dynamic.docker.is_none()
+        {
             return StateFile::Instances.remove(cx);
         }
-        let registrations = self
-            .registrations
-            .values()
-            .map(|one| (one.request.clone(), one.saved_terms(self.stops_for_good)))
-            .collect();
-        let timed = self.registrations.iter().filter(|_| cx.uptime_origin().is_some());
-        let deadlines: BTreeMap<_, _> =
-            timed.filter_map(|(id, one)| Some((id.clone(), one.deadlines()?))).collect();
-        let saved = Saved {
-            registrations,
+        StateFile::Instances.write(self.saved(cx).encode(&cx.settings.process_env.boot), cx);
+    }
+
+    fn saved(&self, cx: &Cx<'_>) -> Saved {
+        let specs =
+            |checks: &[TimedCheck]| checks.iter().map(|check| check.saved(self.stops_for_good)).collect();
+        let due = |id: &String, countdown: Option<Countdown>| {
+            cx.uptime_origin().and(Some((id.clone(), countdown?.due)))
+        };
+        let deadlines = Deadlines {
+            registrations: self.registrations.iter().filter_map(|(id, one)| due(id, one.expires)).collect(),
+            checks: self.checks().filter_map(|check| due(&check.spec.id, check.due)).collect(),
+        };
+        Saved {
+            registrations: self
+                .registrations
+                .values()
+                .map(|one| (one.request.clone(), specs(&one.checks)))
+                .collect(),
+            host_checks: specs(&self.host_checks),
+            dropped: Vec::new(),
             containers: self.docker.saved(),
             images: self.docker.saved_images(),
             has_left: self.stops_for_good && !deadlines.is_empty(),
             deadlines,
-        };
-        StateFile::Instances.write(saved.encode(&cx.settings.process_env.boot), cx);
+        }
     }
 
     fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {

@@ -1,12 +1,13 @@
 //! `SNAPSHOT.instances`: the registrations and containers of this host, for the next agent in the same boot.
 //!
-//! The file is JSON: `{"format": 1, "boot": ID, "registrations": [...], "containers": {...}, "images": {...},
-//! "terms": {...}, "deadlines": {...}, "has_left": true}`.
-//! Unknown keys are ignored.
+//! The file is a [`File`] as JSON. Unknown keys are ignored.
 
 use super::docker::{SavedContainer, SavedImages};
-use crate::config::entry::registration::{from_json, to_json};
-use crate::model::service::terms::Terms;
+use super::release_0_4::{self, Terms};
+use crate::config::entry::registration::REGISTERED_CHECK;
+use crate::config::entry::registration_json::{from_json, to_json};
+use crate::model::service::consul_check::ConsulCheck;
+use crate::model::service::endpoint::{label, native_id};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -17,22 +18,32 @@ const FORMAT: u32 = 1;
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Saved {
-    pub(super) registrations: Vec<(Register, Terms)>,
+    pub(super) registrations: Vec<(Register, Vec<ConsulCheck>)>,
+    pub(super) host_checks: Vec<ConsulCheck>,
+    /// The labels of what a reboot has dropped.
+    pub(super) dropped: Vec<String>,
     /// By the ID that Docker has given them.
     pub(super) containers: BTreeMap<String, SavedContainer>,
     /// These count in later boots too.
     pub(super) images: SavedImages,
-    /// By the ID of their registration. Release 0.4 stores none.
-    pub(super) deadlines: BTreeMap<String, Deadlines>,
+    /// Release 0.4 stores none.
+    pub(super) deadlines: Deadlines,
     /// Whether the agent has ended, and not for a restart.
     pub(super) has_left: bool,
 }
 
-/// The uptimes of the host at which the TTLs of a registration expire.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+/// The uptimes of the host at which TTLs expire, by ID.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Deadlines {
-    pub(super) registration: Option<Duration>,
-    pub(super) check: Option<Duration>,
+    pub(super) registrations: BTreeMap<String, Duration>,
+    pub(super) checks: BTreeMap<String, Duration>,
+}
+
+impl Deadlines {
+    pub(super) fn is_empty(&self) -> bool {
+        self.registrations.is_empty() && self.checks.is_empty()
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -46,16 +57,33 @@ struct File {
     /// By the ID of their registration.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     terms: BTreeMap<String, Terms>,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    deadlines: BTreeMap<String, Deadlines>,
+    #[serde(default, skip_serializing_if = "Deadlines::is_empty")]
+    deadlines: Deadlines,
+    /// The registrations with checks from the Consul API. They override their copies for release 0.4 above.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    checked: Vec<(Value, Vec<ConsulCheck>)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    host_checks: Vec<ConsulCheck>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    dropped: Vec<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_left: bool,
 }
 
 impl Saved {
     pub(super) fn encode(self, boot: &str) -> Vec<u8> {
-        let registrations = self.registrations.iter().map(|(request, _)| to_json(request)).collect();
-        let terms = self.registrations.into_iter().filter(|(_, terms)| *terms != Terms::default());
+        let (mut registrations, mut terms, mut checked) = (Vec::new(), BTreeMap::new(), Vec::new());
+        for (request, checks) in self.registrations {
+            if checks.is_empty() {
+                registrations.push(to_json(&request));
+                continue;
+            }
+            if let Some((old, its_terms)) = release_0_4::downgrade(&request, &checks) {
+                registrations.push(to_json(&old));
+                terms.insert(old.id.to_string(), its_terms);
+            }
+            checked.push((to_json(&request), checks));
+        }
         let file = File {
             format: FORMAT,
             boot: boot.to_owned(),
@@ -64,9 +92,23 @@ impl Saved {
             images: self.images,
             deadlines: self.deadlines,
             has_left: self.has_left,
-            terms: terms.map(|(request, terms)| (request.id.to_string(), terms)).collect(),
+            terms,
+            checked,
+            host_checks: self.host_checks,
+            dropped: self.dropped,
         };
         serde_json::to_vec(&file).expect("keys are strings")
+    }
+
+    /// What is left of it in the next boot.
+    pub(super) fn after_reboot(mut self) -> Saved {
+        self.dropped.extend(
+            self.registrations.iter().map(|(request, _)| label(&request.name.to_string(), &id(request))),
+        );
+        self.dropped.extend(
+            self.host_checks.iter().map(|check| format!("{REGISTERED_CHECK}{}", native_id(&check.id))),
+        );
+        Saved { images: self.images, dropped: self.dropped, ..Saved::default() }
     }
 
     /// Whether the file proves that the host has booted since it was written.
@@ -77,21 +119,26 @@ impl Saved {
     /// `None` if the file is damaged. One from another boot has no instances.
     pub(super) fn decode(bytes: &[u8], boot: &str) -> Option<Saved> {
         let file = serde_json::from_slice::<File>(bytes).ok().filter(|file| file.format == FORMAT)?;
-        if file.boot != boot {
-            return Some(Saved { images: file.images, ..Saved::default() });
-        }
-        let with_terms = |request: Register| {
+        let plain = file.registrations.iter().filter_map(|value| from_json(value).ok()).map(|request| {
             let terms = file.terms.get(&request.id.to_string()).cloned().unwrap_or_default();
-            (request, terms)
-        };
-        let registrations =
-            file.registrations.iter().filter_map(|value| from_json(value).ok()).map(with_terms).collect();
-        Some(Saved {
-            registrations,
+            release_0_4::upgrade(request, terms)
+        });
+        let checked =
+            file.checked.into_iter().filter_map(|(value, checks)| Some((from_json(&value).ok()?, checks)));
+        let by_id: BTreeMap<_, _> = plain.chain(checked).map(|one| (id(&one.0), one)).collect();
+        let saved = Saved {
+            registrations: by_id.into_values().collect(),
+            host_checks: file.host_checks,
+            dropped: file.dropped,
             containers: file.containers,
             images: file.images,
             deadlines: file.deadlines,
             has_left: file.has_left,
-        })
+        };
+        Some(if file.boot == boot { saved } else { saved.after_reboot() })
     }
+}
+
+fn id(request: &Register) -> String {
+    if request.id.is_empty() { &request.name } else { &request.id }.to_string()
 }

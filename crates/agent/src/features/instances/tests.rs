@@ -2,13 +2,16 @@
 
 use super::*;
 use crate::config::Settings;
-use crate::config::entry::service::{ReportedState, ServiceRule};
+use crate::config::entry::check::Method;
+use crate::config::entry::service::ServiceRule;
+use crate::cx::request::{CheckChange, KeptChecks};
 use crate::cx::state_file::StateFiles;
 use crate::cx::testing::{CLIENT, TestCx};
 use crate::io::{Action, FileOp};
-use crate::model::service::terms::TtlCheck;
+use crate::model::service::consul_check::{ConsulCheck, Heartbeat, Kind};
 use villein_core::internal::catalog::{List, Lists};
 use villein_core::time::Duration;
+use villein_rpc::internal::Register;
 
 /// The feature with a disk.
 pub(super) struct Host {
@@ -82,17 +85,20 @@ impl Host {
     /// A host with TTLs of 20 s: on the registration `a`, and on the check of `b`.
     fn with_ttls() -> Host {
         let mut host = Host::start_at(Some(Duration::from_secs(100)), "{}", "1", None);
-        let check = TtlCheck { id: "b".to_owned(), ttl: Duration::from_secs(20), last: None };
+        let check = ConsulCheck::new("b".to_owned(), Kind::Ttl(Duration::from_secs(20)));
         let request = Register { name: "b".into(), id: "b".into(), port: 81, ..Register::default() };
-        let terms = Terms { ttl_check: Some(check), remove_after: None };
-        assert_eq!(host.ask(InstanceChange::Register(request.into(), terms)), Ok(()));
+        assert_eq!(host.ask(InstanceChange::Register(request.into(), vec![check], KeptChecks::All)), Ok(()));
         host.renew();
         host
     }
 
     fn renew(&mut self) {
         assert_eq!(self.register("a", 80, |request| request.ttl = "20s".into()), Ok(()));
-        assert_eq!(self.ask(InstanceChange::Heartbeat("b".to_owned(), Heartbeat::Passing)), Ok(()));
+        let change = CheckChange::Heartbeat(Heartbeat::Passing, String::new());
+        assert_eq!(
+            self.ask(InstanceChange::Check { id: "b".to_owned(), change, has_full_access: false }),
+            Ok(())
+        );
     }
 
     /// The next agent, which starts after this time.
@@ -110,8 +116,10 @@ impl Host {
         let mut seconds = [0; 2];
         for _ in 0..60 {
             for rule in self.discovered.iter().flatten() {
-                seconds[0] += u32::from(rule.source == Source::Registration);
-                seconds[1] += u32::from(rule.source == Source::Heartbeats(ReportedState::Running));
+                seconds[0] += u32::from(rule.endpoint.id == "a");
+                seconds[1] += u32::from(
+                    rule.checks.iter().any(|one| one.method == Method::Reported(Some(Heartbeat::Passing))),
+                );
             }
             self.run(1);
         }
@@ -136,7 +144,7 @@ impl Host {
     ) -> Result<(), RegisterError> {
         let mut request = Register { name: "web".into(), id: id.into(), port, ..Register::default() };
         change(&mut request);
-        self.ask(InstanceChange::Register(request.into(), Terms::default()))
+        self.ask(InstanceChange::Register(request.into(), Vec::new(), KeptChecks::Added))
     }
 
     fn ids(&self) -> String {
@@ -166,6 +174,10 @@ fn a_registration_survives_a_restart_and_ends_with_the_boot() {
     assert_eq!(Host::start("{}", "2", host.file.clone()).ids(), "");
     host.give(Input::HostShutsDown);
     assert_eq!(Host::start("{}", "1", host.file.clone()).ids(), "", "a soft reboot keeps the boot ID");
+    let mut next = Host::start("{}", "2", host.file);
+    assert_eq!(next.feature.report().dropped, ["web:a"]);
+    assert_eq!(next.register("b", 80, |_| {}), Ok(()));
+    assert_eq!(next.feature.report().dropped, [""; 0]);
 }
 
 #[test]
@@ -187,14 +199,14 @@ fn ttl_with_unknown_uptime_renews_without_a_write_and_resets_after_a_restart() {
 }
 
 #[test]
-fn a_registration_never_replaces_another_instance() {
+fn registration_replaces_only_another_registration() {
     let mut host = Host::start(r#"{"services": [{"name": "web", "port": 80}]}"#, "1", None);
     assert_eq!(host.register("", 81, |_| {}), Err(RegisterError::Conflict));
     assert_eq!(host.register("a", 80, |_| {}), Err(RegisterError::Conflict));
     assert_eq!(host.register("b", 81, |_| {}), Ok(()));
-    assert_eq!(host.register("a", 81, |_| {}), Err(RegisterError::Conflict));
+    assert_eq!(host.register("c", 82, |_| {}), Ok(()));
     assert_eq!(host.register("a", 82, |_| {}), Ok(()));
-    assert_eq!(host.register("a", 81, |_| {}), Err(RegisterError::Conflict));
+    assert_eq!(host.register("web", 81, |_| {}), Err(RegisterError::Conflict), "b is put back");
     assert_eq!(host.register("a", 0, |_| {}), Err(RegisterError::Invalid));
     assert_eq!(host.ask(InstanceChange::Deregister("web".into())), Err(RegisterError::Conflict));
     assert_eq!(host.ask(InstanceChange::Deregister("c".into())), Err(RegisterError::Unknown));

@@ -65,20 +65,20 @@ impl<'a> Change<'a> {
 
     /// The events for the removed instances.
     pub(crate) fn gone(&self) -> impl Iterator<Item = Instance<'a>> {
-        self.removed.iter().map(|old| old.gone())
+        self.removed.iter().filter(|old| old.is_routable()).map(|old| old.gone())
     }
 
     /// What listeners are told: first the instances that are gone, then those with a new health or new tags of their own.
     pub(crate) fn events(&self) -> impl Iterator<Item = Instance<'a>> {
         let visible = self.changed.iter().filter(|(old, new)| {
-            old.is_none_or(|old| old.health != new.health || old.definition() != new.definition())
+            new.is_routable() && old.is_none_or(|old| old.health != new.health || !old.is_defined_as(*new))
         });
         self.gone().chain(visible.map(|(_, new)| *new))
     }
 }
 
 fn sorted(host: Option<&Provider>) -> Vec<Instance<'_>> {
-    let mut all: Vec<_> = host.into_iter().flat_map(Provider::instances).collect();
+    let mut all: Vec<_> = host.into_iter().flat_map(Provider::all_instances).collect();
     all.sort_by_key(|one| key(*one));
     all
 }

@@ -1,13 +1,19 @@
 //! An instance as its host announces it, and its entry in the catalog.
+//!
+//! Release 0.4 skips an entry with port 0, and drops reserved tags. So whatever it cannot represent travels in those two ways
+//! (catalog.md 1).
 
+use super::check_state::Status;
+use super::tag::has_plain_labels;
 use super::{Service, ServiceName, State, is_name};
-use crate::limits::INSTANCE_ID;
-use crate::model::tags::is_reserved;
+use crate::limits::{HOST_NAME, INSTANCE_ID};
+use crate::model::tags::{INSTANCE_TAG, UNAVAILABLE_TAG, is_reserved};
 use std::net::IpAddr;
 use villein_core::internal::catalog::{self, Definition, Lists, Size};
+use villein_core::member::Tags;
 use villein_core::text::Text;
 
-/// Tag of a healthy instance whose TTL check has reported a warning.
+/// Tag of a healthy instance whose check has reported a warning.
 pub(crate) const WARNING_TAG: &str = "consul.warning";
 
 /// An instance as its host announces it.
@@ -17,14 +23,38 @@ pub struct Endpoint {
     pub id: String,
     /// Its own address; `None` for that of its host.
     pub address: Option<IpAddr>,
-    /// Name, port, tags and state.
+    /// The name of an external host, in place of an address.
+    pub host_name: Option<String>,
+    /// Name, port, tags and state. The port is 0 if it has none.
     pub service: Service,
+    /// Why its checks do not pass, where the state does not say it: it is drained, or has several checks.
+    pub failure: Option<String>,
+}
+
+/// Whether an external host can have this name. A last label of digits is a mistyped address.
+pub(crate) fn is_host_name(name: &str) -> bool {
+    let last = name.rsplit('.').next().unwrap_or_default();
+    name.len() <= HOST_NAME
+        && has_plain_labels(name.as_bytes())
+        && !last.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Whether an instance can have this ID. Names of containers can.
 pub fn is_id(id: &[u8]) -> bool {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.".contains(byte);
     id.len() <= INSTANCE_ID && id.first().is_some_and(|first| *first != b'.') && id.iter().all(is_plain)
+}
+
+/// The ID of the instance that a client of Consul calls by this one. IDs appear in generated files, so few characters are allowed.
+pub(crate) fn native_id(id: &str) -> String {
+    if is_id(id.as_bytes()) {
+        return id.to_owned();
+    }
+    let plain = id
+        .chars()
+        .take(INSTANCE_ID - 9)
+        .map(|char| if char.is_ascii_alphanumeric() || char == '-' { char } else { '_' });
+    format!("{}-{:08x}", plain.collect::<String>(), crc32fast::hash(id.as_bytes()))
 }
 
 /// What one host may announce, for messages.
@@ -50,7 +80,17 @@ pub fn service_of(label: &str) -> &str {
 /// The service of an entry of the catalog; `None` if the entry is invalid. Any member can send anything.
 pub(super) fn valid_service(listed: &catalog::Instance) -> Option<&str> {
     let name = listed.definition.service();
-    str::from_utf8(name).ok().filter(|_| is_id(&listed.id) && is_name(name) && listed.port > 0)
+    let has_target = listed.port > 0 || target(&listed.definition.tags()).is_some();
+    str::from_utf8(name).ok().filter(|_| is_id(&listed.id) && is_name(name) && has_target)
+}
+
+/// The host name and the real port of an entry with port 0.
+fn target(tags: &Tags) -> Option<(Option<String>, u16)> {
+    let (name, port) = str::from_utf8(tags.get(INSTANCE_TAG.as_bytes())?).ok()?.split_once(':')?;
+    match (name, port.parse().ok()?) {
+        ("", 0) => Some((None, 0)),
+        (name, port) => is_host_name(name).then(|| (Some(name.to_owned()), port)),
+    }
 }
 
 /// Whether this is Traefik's tag for a port. It travels empty if it names the instance's own, so that replicas on random ports
@@ -63,28 +103,61 @@ impl Endpoint {
     /// Reads an entry of the catalog; `None` if it is invalid.
     pub fn read(listed: &catalog::Instance) -> Option<Endpoint> {
         let (name, mut tags) = (valid_service(listed)?.to_owned(), listed.definition.tags());
+        let (host_name, port) = if listed.port == 0 { target(&tags)? } else { (None, listed.port) };
+        let failure = tags.get(UNAVAILABLE_TAG.as_bytes()).map(Text::to_string);
         tags.retain(|name, _| !is_reserved(name));
         for (_, value) in tags.iter_mut().filter(|(name, value)| is_port_tag(name) && value.is_empty()) {
-            *value = listed.port.to_string().into();
+            *value = port.to_string().into();
         }
-        let service = Service { name, port: listed.port, tags, state: State::of_sign(listed.state) };
-        Some(Endpoint { id: listed.id.to_string(), address: listed.address, service })
+        let service = Service { name, port, tags, state: State::of_sign(listed.state) };
+        Some(Endpoint { id: listed.id.to_string(), address: listed.address, host_name, service, failure })
     }
 
     /// Its entry in the catalog.
     pub fn listed(&self) -> catalog::Instance {
-        let Endpoint { id, address, service } = self;
+        let Endpoint { id, address, host_name, service, failure } = self;
         let (mut tags, port) = (service.tags.clone(), service.port.to_string());
         for (_, value) in tags.iter_mut().filter(|(name, value)| is_port_tag(name) && **value == *port) {
             *value = Text::default();
+        }
+        tags.extend(failure.as_deref().map(|why| (UNAVAILABLE_TAG.into(), why.into())));
+        if !self.is_routable() {
+            let name = host_name.as_deref().unwrap_or_default();
+            tags.insert(INSTANCE_TAG.into(), format!("{name}:{port}").into());
         }
         catalog::Instance {
             id: id.as_str().into(),
             definition: Definition::new(service.name.as_bytes(), &tags),
             address: *address,
-            port: service.port,
+            port: if self.is_routable() { service.port } else { 0 },
             state: service.state.sign(),
         }
+    }
+
+    /// Whether it has an IP address and a port. Only DNS, the Consul API and `all_instances` in templates show the others.
+    pub fn is_routable(&self) -> bool {
+        self.service.port > 0 && self.host_name.is_none()
+    }
+
+    /// Whether it is a port at the address of its host.
+    pub(crate) fn is_port_of_host(&self) -> bool {
+        self.is_routable() && self.address.is_none()
+    }
+
+    /// What its checks add up to, also during a drain, and the reason if they do not pass.
+    pub(crate) fn verdict(&self) -> (Status, &str) {
+        match (&self.failure, self.service.state) {
+            (Some(why), _) => (Status::Critical, why),
+            (None, State::Ill) => (Status::Critical, "the check fails"),
+            (None, State::Unknown) => (Status::Critical, "the check has not passed yet"),
+            _ if self.service.tags.contains_key(WARNING_TAG.as_bytes()) => (Status::Warning, ""),
+            _ => (Status::Passing, ""),
+        }
+    }
+
+    /// The name or address to which clients connect, given the address of its host.
+    pub(crate) fn address_text(&self, host: IpAddr) -> String {
+        self.host_name.clone().unwrap_or_else(|| self.address.unwrap_or(host).to_string())
     }
 
     /// See [`label`].
@@ -95,7 +168,7 @@ impl Endpoint {
 
 impl From<Service> for Endpoint {
     fn from(service: Service) -> Endpoint {
-        Endpoint { id: service.name.clone(), address: None, service }
+        Endpoint { id: service.name.clone(), address: None, host_name: None, service, failure: None }
     }
 }
 
@@ -119,7 +192,11 @@ pub(crate) mod tests {
         let parts: Vec<&str> = text[1..].splitn(4, ':').collect();
         let (name, state) = (parts[0].to_owned(), State::of_sign(text.as_bytes()[0]));
         let service = Service { name, port: parts[2].parse().unwrap(), tags: Tags::new(), state };
-        Endpoint { id: parts[1].to_owned(), address: parts.get(3).map(|ip| ip.parse().unwrap()), service }
+        Endpoint {
+            id: parts[1].to_owned(),
+            address: parts.get(3).map(|ip| ip.parse().unwrap()),
+            ..service.into()
+        }
     }
 
     /// The lists of hosts, each with its endpoints separated by spaces.

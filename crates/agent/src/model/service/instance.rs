@@ -55,6 +55,32 @@ impl<'a> Instance<'a> {
         SocketAddr::new(ip.to_canonical(), self.entry.port)
     }
 
+    /// See [`Endpoint::is_routable`]. If it is not, its [`addr`](Instance::addr) has port 0.
+    pub fn is_routable(self) -> bool {
+        self.entry.port > 0
+    }
+
+    /// Whether the tag of its host has it, which all releases read.
+    pub(crate) fn is_in_tag(self) -> bool {
+        let is_same =
+            |tagged: &super::Service| self.service().is(&tagged.name) && tagged.port == self.entry.port;
+        self.entry.address.is_none() && super::of(&self.host().tags).iter().any(is_same)
+    }
+
+    /// Whether releases before 0.5 skip it.
+    pub(crate) fn needs_release_0_5(self) -> bool {
+        !self.is_routable() || self.service.contains(['_', '.'])
+    }
+
+    /// Whether both are announced alike, apart from their health.
+    pub(crate) fn is_defined_as(self, other: Instance<'_>) -> bool {
+        let defined = |one: Instance<'_>| {
+            let Endpoint { host_name, service, .. } = one.endpoint();
+            (host_name, service.name, service.port, service.tags)
+        };
+        self.definition() == other.definition() || defined(self) == defined(other)
+    }
+
     /// Whether both have the service and the address by which handlers know an instance. Scripts compare the spelling.
     pub fn is_at(self, other: Instance<'_>) -> bool {
         self.service == other.service && self.addr() == other.addr()

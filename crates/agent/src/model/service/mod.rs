@@ -4,13 +4,14 @@
 //! instances travel in the catalog. A [`Provider`] joins the two for one host, and [`Services`] has all hosts.
 
 pub(crate) mod changes;
+pub(crate) mod check_state;
+pub(crate) mod consul_check;
 pub(crate) mod endpoint;
 mod health;
 mod instance;
 mod name;
 pub(crate) mod provider;
 mod tag;
-pub(crate) mod terms;
 mod view;
 
 pub use self::health::Health;

@@ -38,18 +38,22 @@ impl Provider {
         Provider { member: self.member.clone(), health: self.health, tagged, list: None }
     }
 
-    /// Its instances. A host that has left has none.
+    /// Its routable instances. A host that has left has none.
     pub fn instances(&self) -> impl Iterator<Item = Instance<'_>> {
-        self.announced().take_while(|_| self.health != Health::Gone)
+        self.all_instances().filter(|one| one.is_routable())
     }
 
-    /// Its instances of one service.
-    pub(crate) fn of<'a>(&'a self, service: &[u8]) -> impl Iterator<Item = Instance<'a>> {
-        self.instances().filter(move |one| one.service().is(service))
+    /// The same, with those that have no port, or a name as their address.
+    pub fn all_instances(&self) -> impl Iterator<Item = Instance<'_>> {
+        self.entries().take_while(|_| self.health != Health::Gone)
     }
 
-    /// The instances that it has announced last, even if it has left since.
+    /// The routable instances that it has announced last, even if it has left since.
     pub(crate) fn announced(&self) -> impl Iterator<Item = Instance<'_>> {
+        self.entries().filter(|one| one.is_routable())
+    }
+
+    fn entries(&self) -> impl Iterator<Item = Instance<'_>> {
         let listed = self.list.iter().flat_map(|list| list.instances());
         self.tagged.iter().chain(listed).filter_map(|entry| Instance::new(self, entry))
     }
@@ -122,7 +126,7 @@ pub(crate) mod tests {
             ("!web:a:81", "web healthy, web:a unhealthy"),
             ("!web:a:80:10.0.0.9", "web healthy, web:a unhealthy"),
             ("!db:a:80", "web healthy, db:a unhealthy"),
-            ("+w_b:a:1 +web:a/b:2 +web:c:0 *web:d:3", "web healthy, web:d starting"),
+            ("+w/b:a:1 +web:a/b:2 +web:c:0 *web:d:3", "web healthy, web:d starting"),
         ] {
             assert_eq!(shown(provider("+web:80", listed).instances()), expected);
         }

@@ -4,6 +4,8 @@
 //! tag list are percent-encoded (`%3A`). Invariant: the length does not depend on the states.
 
 use super::ServiceName;
+use crate::limits::INSTANCE_ID;
+use crate::model::domain::is_label;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -13,13 +15,10 @@ use villein_core::text::Text;
 /// Name of the tag.
 pub const SERVICES: &str = "villein_services";
 
-/// Longest name: a label in DNS.
-const NAME: usize = 63;
-
 /// A service, as its host tells it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
-    /// Name: letters, digits and `-`.
+    /// Name: see [`is_name`].
     pub name: String,
     /// Port at the address of its host.
     pub port: u16,
@@ -65,9 +64,15 @@ impl State {
     }
 }
 
-/// Whether a service can have this name.
+/// Whether a service can have this name: DNS labels of letters, digits, `-` and `_`, with dots between them.
 pub fn is_name(name: &[u8]) -> bool {
-    (1..=NAME).contains(&name.len()) && name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'-')
+    // The name is also the default ID.
+    name.len() <= INSTANCE_ID && has_plain_labels(name)
+}
+
+pub(super) fn has_plain_labels(name: &[u8]) -> bool {
+    name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(byte))
+        && name.split(|byte| *byte == b'.').all(is_label)
 }
 
 /// Makes the value of the tag.

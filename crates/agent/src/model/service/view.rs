@@ -52,12 +52,12 @@ impl Services {
         self.0.values()
     }
 
-    /// The instances of one host.
+    /// The routable instances of one host.
     pub fn on<'a>(&'a self, name: &[u8]) -> impl Iterator<Item = Instance<'a>> + use<'a> {
         self.provider(name).into_iter().flat_map(|provider| provider.instances())
     }
 
-    /// All instances, sorted by host.
+    /// All routable instances, sorted by host.
     pub fn all(&self) -> impl Iterator<Item = Instance<'_>> {
         self.providers().flat_map(|provider| provider.instances())
     }

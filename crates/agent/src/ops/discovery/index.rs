@@ -1,16 +1,22 @@
 //! The index of the last change of each resource that clients can watch.
 //!
-//! Indexes are local to this agent. They count on from the time of day in microseconds, so they grow across restarts.
+//! Indexes are local to this agent. They count on from the time of day, so they grow across restarts.
 //! Invariant: the index of a [`Topic`] changes whenever its content does, and that of a service at no other time.
 
+use super::entries::Entries;
 use crate::cx::Cx;
 use crate::limits::{INDEX_EMPTY_SERVICES, INDEX_PAUSE_PER_MEMBER};
 use crate::model::service::changes::Change;
+use crate::model::service::check_state::CheckState;
 use crate::model::service::{Instance, Provider, ServiceName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+
+/// Indexes per second, and the last second that counts. They stay below 10^14, because Lua prints only 14 digits.
+const PER_SECOND: u64 = 10_000;
+const LAST_SECOND: u64 = 9_000_000_000;
 
 /// A resource with an index of its own.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -35,7 +41,7 @@ impl Topic {
 pub(crate) struct Index {
     /// The highest index so far; 0 until it is [activated](Index::activate).
     last: u64,
-    /// Microseconds that stand in for the fraction of the second, so that two runs within one second differ.
+    /// Stands in for the fraction of the second, so that two runs within one second differ.
     offset: u64,
     /// The index of every topic that is not in `indexes`.
     floor: u64,
@@ -45,6 +51,7 @@ pub(crate) struct Index {
     /// The earliest time at which watchers are woken again.
     next_wake: Instant,
     changed: Changed,
+    pub(crate) entries: Entries,
 }
 
 /// The topics whose watchers have to look again.
@@ -58,12 +65,14 @@ impl Index {
     pub(super) fn new(seed: [u8; 32]) -> Index {
         Index {
             last: 0,
-            offset: 1 + u64::from(u32::from_le_bytes([seed[0], seed[1], seed[2], seed[3]])) % 900_000,
+            offset: 1 + u64::from(u32::from_le_bytes([seed[0], seed[1], seed[2], seed[3]]))
+                % (PER_SECOND * 9 / 10),
             floor: 0,
             indexes: BTreeMap::new(),
             hosts: BTreeMap::new(),
             next_wake: Instant::ORIGIN,
             changed: Changed::default(),
+            entries: Entries::default(),
         }
     }
 
@@ -95,7 +104,7 @@ impl Index {
     /// Begins to follow changes. An agent without clients does not pay for that.
     pub(crate) fn activate(&mut self, cx: &Cx<'_>) {
         if self.last == 0 {
-            for one in cx.services.all() {
+            for one in cx.services.providers().flat_map(|host| host.all_instances()) {
                 self.hosts
                     .entry(Topic::service(one.service().0))
                     .or_default()
@@ -103,6 +112,7 @@ impl Index {
             }
             let topics = self.hosts.keys().cloned().chain([Topic::Nodes, Topic::Catalog, Topic::All]);
             self.advance(topics.collect(), cx.clock.unix_seconds);
+            self.entries.first = self.last;
         }
     }
 
@@ -111,7 +121,7 @@ impl Index {
             return;
         }
         let offered: BTreeSet<_> =
-            change.now.into_iter().flat_map(Provider::instances).map(Instance::service).collect();
+            change.now.into_iter().flat_map(Provider::all_instances).map(Instance::service).collect();
         let differing = change.removed.iter().chain(change.changed.iter().map(|(_, new)| new));
         let mut services: BTreeSet<_> = differing.map(|one| one.service()).collect();
         let mut topics = BTreeSet::new();
@@ -119,10 +129,7 @@ impl Index {
             services.extend(&offered);
             topics.extend([Topic::Nodes, Topic::Catalog]);
         } else if !change.removed.is_empty()
-            || change
-                .changed
-                .iter()
-                .any(|(old, new)| old.is_none_or(|old| old.definition() != new.definition()))
+            || change.changed.iter().any(|(old, new)| old.is_none_or(|old| !old.is_defined_as(*new)))
         {
             topics.insert(Topic::Catalog);
         }
@@ -142,12 +149,22 @@ impl Index {
         if !topics.is_empty() {
             topics.insert(Topic::All);
             self.advance(topics, unix_seconds);
+            self.entries.on_change(change, self.last);
         }
+    }
+
+    /// Takes the states of this host's single checks.
+    pub(crate) fn on_checks(&mut self, states: Vec<CheckState>, unix_seconds: i64) {
+        if self.last > 0 {
+            let services = self.entries.differing(&states).into_iter().filter(|name| !name.is_empty());
+            self.advance(services.map(Topic::service).chain([Topic::All]).collect(), unix_seconds);
+        }
+        self.entries.on_checks(states, self.last);
     }
 
     /// Gives these topics a new index.
     fn advance(&mut self, topics: BTreeSet<Topic>, unix_seconds: i64) {
-        let today = u64::try_from(unix_seconds).unwrap_or(0).saturating_mul(1_000_000);
+        let today = u64::try_from(unix_seconds).unwrap_or(0).min(LAST_SECOND) * PER_SECOND;
         self.last = (self.last + 1).max(today.saturating_add(self.offset));
         self.indexes.extend(topics.iter().map(|topic| (topic.clone(), self.last)));
         if self.floor == 0 || self.indexes.len() > self.hosts.len() + INDEX_EMPTY_SERVICES {

@@ -2,6 +2,7 @@
 //!
 //! The Consul API serves from it, and the drain barrier waits for its readers. It does nothing until the first request.
 
+pub(crate) mod entries;
 mod file;
 pub(crate) mod index;
 pub(crate) mod readers;

@@ -19,7 +19,7 @@ const ADDRESS_REMEDY: &str =
 
 /// The problems of the host whose services clients reach at `own`.
 pub(super) fn problems(health: Report<'_>, own: IpAddr, now: Instant) -> Vec<Problem> {
-    let mut all: Vec<Problem> = health.expected_checks().filter_map(|check| of_check(check, now)).collect();
+    let mut all: Vec<Problem> = health.expected_checks().filter_map(|check| of_check(&check, now)).collect();
     all.extend(health.listening_elsewhere(own).map(|(name, port, addresses)| {
         let shown = |ip: IpAddr| Text::from(SocketAddr::new(ip, port).to_string());
         let addresses: Vec<Text> = addresses.into_iter().map(shown).collect();
@@ -34,7 +34,7 @@ pub(super) fn problems(health: Report<'_>, own: IpAddr, now: Instant) -> Vec<Pro
     all
 }
 
-fn of_check(check: ExpectedCheck<'_>, now: Instant) -> Option<Problem> {
+fn of_check(check: &ExpectedCheck<'_>, now: Instant) -> Option<Problem> {
     let (kind, remedy) = match check.target {
         CheckTarget::Host => {
             (kind::CHECK, "fix what it checks; the host returns to service when the check passes")
@@ -48,14 +48,15 @@ fn of_check(check: ExpectedCheck<'_>, now: Instant) -> Option<Problem> {
     };
     let failing = |since: Instant, why: &str| {
         Problem::new(Severity::Warning, kind, "failing", remedy)
-            .because(why)
+            .because(&format!("{}{why}", check.prefix))
             .aged(Age::For(now.since(since).as_secs()))
     };
     let problem = match &check.last.outcome {
         CheckOutcome::Failing { since, why } => failing(*since, why),
         _ if check.is_flapping => {
             let (onsets, runs) = CHECK_FLAPPING;
-            let why = format!("started failing at least {onsets} times in its last {runs} runs");
+            let why =
+                format!("{}started failing at least {onsets} times in its last {runs} runs", check.prefix);
             Problem::new(Severity::Warning, kind, "flapping", FLAPPING_REMEDY).because(&why)
         }
         CheckOutcome::Recovering { successes, limit, since: Some(since) } => {

@@ -1,15 +1,17 @@
 //! The problems with containers, registrations and the catalog.
 
 use crate::cx::Cx;
+use crate::cx::refusals::Refusal;
 use crate::features::instances::Report;
 use crate::features::instances::docker::Note;
+use crate::limits::DROPPED_MEMORY;
 use crate::model::problem::{Age, Problem, Severity, kind, listed};
-use crate::model::service::ServiceName;
 use crate::model::service::endpoint::cluster_limit;
+use crate::model::service::{Instance, ServiceName};
 use crate::text::escape;
-use std::collections::BTreeMap;
-use villein_core::internal::has_catalog;
-use villein_core::member::{Member, Status};
+use std::collections::{BTreeMap, BTreeSet};
+use villein_core::internal::{has_catalog, tracks_leaders};
+use villein_core::member::{Member, Status, Versions};
 use villein_core::text::Text;
 
 /// The problems of this host.
@@ -41,6 +43,7 @@ pub(super) fn problems(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
         };
         problem.of(format!("container {}", line(name)))
     }));
+    all.extend(of_clients(report, cx));
     let dropped: Vec<Text> = cx.lists.dropped().cloned().collect();
     all.extend((!dropped.is_empty()).then(|| {
         let what = format!("the catalog is full, and lacks the instances of {}", listed(&dropped));
@@ -51,33 +54,61 @@ pub(super) fn problems(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all
 }
 
+/// Notes about what clients may not have noticed. Anybody can cause a refusal, so none of them is a warning.
+fn of_clients(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
+    let (note, now) =
+        (|what: String, remedy| Problem::new(Severity::Info, kind::SETTINGS, what, remedy), cx.clock.now);
+    let refused = cx.faults.refusals.recent(now).map(|Refusal { client, route, why, count, last }| {
+        let times = if *count == 1 { String::new() } else { format!(" {count} times, last") };
+        let problem = note(format!("refused {route} from {client}{times}"), "");
+        problem.of("the Consul API").because(why).aged(Age::Ago(now.since(*last).as_secs()))
+    });
+    let labels: Vec<Text> =
+        report.dropped.iter().map(|label| escape::line(label.as_bytes()).as_ref().into()).collect();
+    let dropped = (!labels.is_empty() && now.since(report.dropped_at) < DROPPED_MEMORY).then(|| {
+        let remedy = "register them at each boot, or put them under 'services' in the configuration";
+        note(format!("the last reboot has dropped the registrations {}", listed(&labels)), remedy)
+    });
+    refused.chain(dropped).collect()
+}
+
 /// The live members that do not see what is only in the catalog.
 pub(crate) fn unaware(cx: &Cx<'_>) -> Vec<Text> {
-    let (node, is_shared) = (cx.node, has_catalog(cx.node.local_member().versions));
+    lacking(has_catalog, cx)
+}
+
+/// The live members with which this one does not share an ability.
+fn lacking(ability: fn(Versions) -> bool, cx: &Cx<'_>) -> Vec<Text> {
+    let (node, is_shared) = (cx.node, ability(cx.node.local_member().versions));
     // The snapshot does not say which agent a member runs.
     let is_met = |name: &[u8]| name != node.name() && !node.awaits(name) && node.absence(name).is_none();
-    let is_unaware = |member: &Member| !(is_shared && has_catalog(member.versions));
+    let is_unaware = |member: &Member| !(is_shared && ability(member.versions));
     let members = node
         .members()
         .filter(|member| member.status == Status::Alive && is_unaware(member) && is_met(&member.name));
     members.map(|member| member.name).collect()
 }
 
-/// A note about such members, if they miss anything. Many of them use no service, so it is not a warning.
-pub(super) fn of_unaware(cx: &Cx<'_>) -> Option<Problem> {
-    let mut services: Vec<&[u8]> =
-        cx.lists.iter().flat_map(|(_, list)| list.instances()).map(|one| one.definition.service()).collect();
-    let hosts = Some(&services)
-        .filter(|all| !all.is_empty())
-        .map(|_| unaware(cx))
-        .filter(|hosts| !hosts.is_empty())?;
-    services.sort_unstable();
-    services.dedup();
-    let services: Vec<Text> = services.into_iter().map(|name| escape::line(name).as_ref().into()).collect();
-    let what = format!("cannot see all instances of {}", listed(&services));
-    let problem =
-        Problem::new(Severity::Info, kind::SETTINGS, what, "upgrade the hosts that route to these services");
-    Some(problem.because("that needs Villein 0.4 or later, without -dialect=serf").of(listed(&hosts)))
+/// Notes about the members that miss instances. Many of them use no service, so they are not warnings.
+pub(super) fn of_unaware(cx: &Cx<'_>) -> Vec<Problem> {
+    let note = |release, ability, is_missed: fn(&Instance<'_>) -> bool| {
+        let hosts = Some(lacking(ability, cx)).filter(|hosts| !hosts.is_empty())?;
+        let missed = cx.services.providers().flat_map(|host| host.all_instances()).filter(is_missed);
+        let services: BTreeSet<&str> = missed.map(|one| one.service().0).collect();
+        let services: Vec<Text> = services.into_iter().map(Text::from).collect();
+        let what = format!("cannot see all instances of {}", listed(&services));
+        let problem = Problem::new(
+            Severity::Info,
+            kind::SETTINGS,
+            what,
+            "upgrade the hosts that route to these services",
+        );
+        let why = format!("that needs Villein {release} or later, without -dialect=serf");
+        (!services.is_empty()).then(|| problem.because(&why).of(listed(&hosts)))
+    };
+    let old = note("0.4", has_catalog as fn(_) -> _, |one| !one.needs_release_0_5() && !one.is_in_tag());
+    // Release 0.5 has brought both.
+    old.into_iter().chain(note("0.5", tracks_leaders, |one| one.needs_release_0_5())).collect()
 }
 
 /// A note for each service that hosts spell differently. Releases before 0.5, and scripts, may take them for two.

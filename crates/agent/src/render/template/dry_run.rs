@@ -2,10 +2,11 @@
 //!
 //! Invariant: nothing is reported as an error if it could work with the real members.
 
-use super::{KEYS, Scope, Template, VARIABLES, member, values};
+use super::{KEYS, List, Scope, Template, VARIABLES, member, values};
 use crate::limits::TEMPLATE_STEPS;
 use crate::model::host::Host;
 use crate::render::record::set_identity;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use villein_template::value::{Enumerator, Object};
 use villein_template::{Cause, Fault, Value};
@@ -28,10 +29,10 @@ pub fn review(template: &Template) -> Result<Vec<String>, String> {
     if let Some(fault) = compiled.undefined(&VARIABLES) {
         return Err(template.describe(&fault));
     }
-    let mut remarks = template.warnings(&compiled);
+    let mut remarks = template.warnings(&compiled, &BTreeSet::new());
     // The entry may name a service, and then its members are instances.
     let (me, both) = (made_up(1, false), vec![made_up(1, true), made_up(2, true)]);
-    let members = both.iter().map(|host| (None, host.clone())).collect();
+    let members = both.iter().map(|host| (List::Members, host.clone())).collect();
     match compiled.fill(&values(members, &Scope { me, unknown: both, ..Scope::default() }), TEMPLATE_STEPS) {
         Ok(filled) => remarks.extend(filled.remarks.iter().map(|text| template.warning(text))),
         Err(fault) => match fault.cause {

@@ -10,9 +10,10 @@ pub use self::dry_run::{rehearse, review};
 pub use villein_template::shell_word;
 
 use super::Contents;
+use super::extras::{AnyInstance, Extras};
 use super::record::{identity, is_identity};
 use crate::model::host::Host;
-use crate::model::service::{self, SERVICES, ServiceName};
+use crate::model::service::{self, Health, SERVICES, ServiceName};
 use crate::text::suggest::nearest;
 use crate::text::{encoding, escape};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +21,10 @@ use std::path::Path;
 use villein_template::{Cause, Fault, Value, context};
 
 /// Variables of a template.
-const VARIABLES: [&str; 6] = ["members", "services", "all_services", "leaders", "self", "ansible_managed"];
+const VARIABLES: [&str; 7] =
+    ["members", "services", "all_services", ALL_INSTANCES, "leaders", "self", "ansible_managed"];
+
+pub(super) const ALL_INSTANCES: &str = "all_instances";
 
 /// Keys of a member.
 const KEYS: [&str; 6] = ["name", "addr", "port", "tags", "status", "rtt_ms"];
@@ -47,6 +51,11 @@ impl Template {
         }
     }
 
+    /// Whether it may list any service.
+    pub(crate) fn may_list_services(&self) -> bool {
+        self.text.contains("services") || self.text.contains(ALL_INSTANCES)
+    }
+
     /// Whether nothing is left of the text. After a crash a file may hold only zeros.
     fn is_empty(&self) -> bool {
         self.text.chars().all(|character| character.is_whitespace() || character == '\0')
@@ -61,19 +70,20 @@ impl Template {
         villein_template::Template::compile(&self.text).map_err(|fault| self.describe(&fault))
     }
 
-    /// Warnings about the text that hold for any members.
-    fn warnings(&self, compiled: &villein_template::Template) -> Vec<String> {
+    /// Warnings about the text that hold for any members with these services.
+    fn warnings(&self, compiled: &villein_template::Template, offered: &BTreeSet<&str>) -> Vec<String> {
         let unknown = compiled.unknown().into_iter().map(|fault| self.describe(&fault));
-        let names = compiled.keys_of("services").chain(compiled.keys_of("all_services"));
-        let impossible = names.filter(|(name, _)| !service::is_name(name.as_bytes())).map(|(name, line)| {
-            let meant = name.replace('_', "-");
-            let remedy = if service::is_name(meant.as_bytes()) {
-                format!("write services['{meant}']")
-            } else {
-                "service names contain only letters, digits and '-'".to_owned()
+        let names = ["services", "all_services", ALL_INSTANCES]
+            .into_iter()
+            .flat_map(|variable| compiled.keys_of(variable));
+        let is_offered = |name: &str| offered.iter().any(|known| ServiceName(known).is(name));
+        let impossible = names.filter_map(|(name, line)| {
+            let why = match name.replace('_', "-") {
+                _ if !service::is_name(name.as_bytes()) => "is always an empty list, because no service can have this name: use only letters, digits, '-', '_' and '.'".to_owned(),
+                meant if meant != name && is_offered(&meant) && !is_offered(name) => format!("is an empty list: write services['{meant}']"),
+                _ => return None,
             };
-            let why = format!("is always an empty list, because no service can have this name: {remedy}");
-            self.describe(&Fault { cause: Cause::Text, line, part: name.to_owned(), why })
+            Some(self.describe(&Fault { cause: Cause::Text, line, part: name.to_owned(), why }))
         });
         compiled.remarks().iter().map(|text| self.warning(text)).chain(unknown).chain(impossible).collect()
     }
@@ -133,8 +143,24 @@ fn member(host: &Host, tags: &Value) -> Value {
     context! { name => unique, addr, port, tags, status, rtt_ms, host => name, id }
 }
 
-/// A host as a template sees it, in the list of this service or else in `members`.
-type Seen<'a> = (Option<&'a str>, Value);
+/// An entry of `all_instances`.
+fn with_health(instance: &Value, addr: &str, port: u16, health: Health) -> Value {
+    let [name, tags, status, host, id] =
+        ["name", "tags", "status", "host", "id"].map(|key| instance.get_attr(key).unwrap_or_default());
+    let (port, healthy, health) = ((port > 0).then_some(port), health.gets_traffic(), health.word());
+    context! { name, addr, port, tags, status, host, id, healthy, health }
+}
+
+/// One list of a template.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum List<'a> {
+    Members,
+    Service(&'a str),
+    AllInstances(&'a str),
+}
+
+/// A host as a template sees it, in this list.
+type Seen<'a> = (List<'a>, Value);
 
 /// What a template sees whichever hosts it gets.
 #[derive(Default)]
@@ -151,25 +177,35 @@ struct Scope<'a> {
 /// The variables of a template.
 fn values(hosts: Vec<Seen<'_>>, scope: &Scope<'_>) -> Value {
     let (mut members, mut services) = (Vec::new(), BTreeMap::<String, Vec<Value>>::new());
-    for (service, host) in hosts {
-        service.map_or(&mut members, |name| services.entry(name.to_owned()).or_default()).push(host);
+    let mut instances = BTreeMap::<String, Vec<Value>>::new();
+    for (list, host) in hosts {
+        match list {
+            List::Members => members.push(host),
+            List::Service(name) => services.entry(name.to_owned()).or_default().push(host),
+            List::AllInstances(name) => instances.entry(name.to_owned()).or_default().push(host),
+        }
     }
+    let unknown = scope.unknown.iter().zip([Health::Healthy, Health::Drained]);
+    let all_instances = villein_template::lists(
+        instances,
+        unknown.map(|(one, health)| with_health(one, "192.0.2.1", 80, health)).collect(),
+    );
     let mut all: BTreeMap<_, _> = scope.offered.iter().map(|&name| (name.to_owned(), Vec::new())).collect();
     all.extend(services.clone());
     let [services, all_services, leaders] = [services, all, scope.leaders.clone()]
         .map(|known| villein_template::lists(known, scope.unknown.clone()));
-    context! { members => Value::from(members), services, all_services, leaders, self => scope.me, ansible_managed => "Ansible managed" }
+    context! { members => Value::from(members), services, all_services, all_instances, leaders, self => scope.me, ansible_managed => "Ansible managed" }
 }
 
 pub(super) fn render(template: &Template, members: &[Host], me: &Host) -> Result<Contents, String> {
-    render_with(template, (members, &[]), &[], me)
+    render_with(template, (members, &[]), &Extras::default(), me)
 }
 
 /// Renders a template, without hosts that are out of service, could inject a line, or cause an error.
 pub(super) fn render_with(
     template: &Template,
     (members, services): (&[Host], &[(String, Host)]),
-    leaders: &[(String, Host)],
+    extras: &Extras,
     me: &Host,
 ) -> Result<Contents, String> {
     let mut compiled = template.compile()?;
@@ -180,18 +216,25 @@ pub(super) fn render_with(
     let mut scope =
         Scope { me: seen(me), offered: lists.keys().map(|name| name.0).collect(), ..Scope::default() };
     for (duty, host) in
-        leaders.iter().filter(|(_, host)| !host.has_control_characters() && host.ip().is_some())
+        extras.leaders.iter().filter(|(_, host)| !host.has_control_characters() && host.ip().is_some())
     {
         scope.leaders.entry(escape::line(duty.as_bytes()).into_owned()).or_default().push(seen(host));
     }
-    let services = lists.iter().flat_map(|(name, hosts)| hosts.iter().map(|host| (Some(name.0), *host)));
-    let (odd, kept): (Vec<_>, Vec<_>) = (members.iter().map(|host| (None, host)).chain(services))
-        .filter(|(_, host)| host.takes_work())
-        .partition(|(_, host)| host.has_control_characters() || host.ip().is_none());
-    let all: Vec<Seen<'_>> = kept.iter().map(|(service, host)| (*service, seen(host))).collect();
+    let services =
+        lists.iter().flat_map(|(name, hosts)| hosts.iter().map(|host| (List::Service(name.0), *host)));
+    let in_service = members
+        .iter()
+        .map(|host| (List::Members, host))
+        .chain(services)
+        .filter(|(_, host)| host.takes_work());
+    let (odd, kept): (Vec<_>, Vec<_>) = (in_service.map(|(list, host)| ((list, host), seen(host))))
+        .chain(all_instances(&extras.instances))
+        .partition(|((_, host), _)| host.has_control_characters() || host.ip().is_none());
+    let (kept, all): (Vec<_>, Vec<Seen<'_>>) =
+        kept.into_iter().map(|(entry, value)| (entry, (entry.0, value))).unzip();
     let (filled, failed) =
         blame::fill(&mut compiled, &all, &scope).map_err(|fault| template.describe(&fault))?;
-    let mut lengths = BTreeMap::<Option<&str>, usize>::new();
+    let mut lengths = BTreeMap::<List<'_>, usize>::new();
     for (list, _) in &all {
         *lengths.entry(*list).or_default() += 1;
     }
@@ -203,28 +246,47 @@ pub(super) fn render_with(
             return Err(template.describe(fault));
         }
     }
-    let about = |(service, host): (Option<&str>, &Host), why: &str| {
-        let service = service.map(|name| format!(" (service {name})")).unwrap_or_default();
-        let id = identity(&host.member.tags).filter(|(service, id)| service != id);
-        let id = id.map(|(_, id)| format!(":{}", escape::line(id.as_bytes()))).unwrap_or_default();
-        format!("'{}{id}'{service} {why}", escape::line(&host.member.name))
-    };
-    let odd =
-        odd.iter().map(|host| about(*host, "has no address, or a control character in its name or a tag"));
+    let odd = odd
+        .iter()
+        .map(|(entry, _)| about(*entry, "has no address, or a control character in its name or a tag"));
     let blamed = failed.iter().map(|(place, fault)| {
         about(kept[*place], &format!("causes a template error at {}", template.describe(fault)))
     });
     Ok(Contents {
-        members: lengths.get(&None).copied().unwrap_or(0),
+        members: lengths.get(&List::Members).copied().unwrap_or(0),
         left_out: odd.chain(blamed).collect(),
         remarks: filled
             .remarks
             .iter()
             .map(|text| template.warning(text))
-            .chain(template.warnings(&compiled))
+            .chain(template.warnings(&compiled, &scope.offered))
             .collect(),
         bytes: filled.text.into_bytes(),
     })
+}
+
+/// The entries of `all_instances`, with one spelling for each service.
+fn all_instances(all: &[AnyInstance]) -> impl Iterator<Item = ((List<'_>, &Host), Value)> {
+    let mut lists = BTreeMap::<_, Vec<&AnyInstance>>::new();
+    for one in all {
+        ServiceName(one.service.as_str()).entry(&mut lists).push(one);
+    }
+    lists.into_iter().flat_map(|(name, all)| {
+        all.into_iter().map(move |AnyInstance { host, address, health, .. }| {
+            ((List::AllInstances(name.0), host), with_health(&seen(host), address, host.member.port, *health))
+        })
+    })
+}
+
+/// Says why a host is left out of a list.
+fn about((list, host): (List<'_>, &Host), why: &str) -> String {
+    let service = match list {
+        List::Members => String::new(),
+        List::Service(name) | List::AllInstances(name) => format!(" (service {name})"),
+    };
+    let id = identity(&host.member.tags).filter(|(service, id)| service != id);
+    let id = id.map(|(_, id)| format!(":{}", escape::line(id.as_bytes()))).unwrap_or_default();
+    format!("'{}{id}'{service} {why}", escape::line(&host.member.name))
 }
 
 #[cfg(test)]
@@ -371,9 +433,22 @@ mod tests {
     }
 
     #[test]
+    fn an_underscore_is_a_mistake_if_only_the_name_with_a_hyphen_exists() {
+        let template = template("{{ services.a_b | length }}");
+        let compiled = template.compile().expect("it is valid");
+        for (offered, count) in [(&["a-b"][..], 1), (&["a-b", "a_b"], 0), (&[], 0)] {
+            assert_eq!(
+                template.warnings(&compiled, &offered.iter().copied().collect()).len(),
+                count,
+                "{offered:?}"
+            );
+        }
+    }
+
+    #[test]
     fn a_review_warns_of_lists_that_are_always_empty() {
         for (text, expected) in [
-            ("{{ services.node_exporter | length }}", "write services['node-exporter']"),
+            ("{{ services['node exporter'] | length }}", "no service can have this name"),
             ("{{ services.web | map(attribute='address') | join }}", "'address', which no item has"),
         ] {
             let remarks = review(&template(text)).expect("it may work");

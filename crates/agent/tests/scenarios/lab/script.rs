@@ -195,6 +195,11 @@ impl Machine {
                 };
                 Message::Exited(id, ChildStatus::Exited(status), output.into())
             }
+            Action::ProbeUrl { id, probe } => {
+                let (status, output) =
+                    self.ports.get(&probe.port).map_or((1, "connection refused"), |found| (0, *found));
+                Message::Exited(id, ChildStatus::Exited(status), output.into())
+            }
             Action::ListListeners { id, ports } => {
                 let open = self.ports.iter().filter(|(port, _)| ports.contains(port));
                 let sockets = open

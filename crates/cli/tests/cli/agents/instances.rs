@@ -28,7 +28,7 @@ fn refused_registration_has_a_reason_and_no_effect(runtime: Runtime) {
         ("register -service=web -port=81", "the configured service web has the same ID"),
         ("register -service=web -id=twin -port=80", "offers web at 127.55.3.2:80 already"),
         ("register -service=db -port=81 -check=true", "must be an HTTP path"),
-        ("register -service=db -port=81 -check=http://127.55.3.1:7380/", "must be an HTTP path"),
+        ("register -service=db -port=81 -check=http://192.0.2.77:7380/", "this host"),
         ("register -service=db -port=70000", "between 1 and 65535"),
         ("deregister web", "is in the configuration"),
         ("deregister db", "no registration"),

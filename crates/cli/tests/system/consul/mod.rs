@@ -1,9 +1,11 @@
 //! Unmodified clients of Consul's API work with Villein, and real Consul gives the same answers.
 
+mod checks;
 mod command_line;
 mod comparison;
 mod prometheus;
 mod python;
+mod registrants;
 mod rollout;
 mod traefik;
 

@@ -9,6 +9,7 @@ use std::process::Command;
 on_every_runtime! {
     instances_spread_both_ways_with_0_4,
     instances_survive_a_downgrade_to_0_4_and_an_upgrade,
+    release_0_4_skips_only_what_it_cannot_represent,
 }
 
 /// Replaces the agent of a host with one of `program`, on smol: an earlier release may be built without glommio.
@@ -87,4 +88,20 @@ fn instances_survive_a_downgrade_to_0_4_and_an_upgrade(runtime: Runtime) {
     for host in [&new, &old] {
         host.sees("n2=well n=drained o2=well o=drained");
     }
+}
+
+fn release_0_4_skips_only_what_it_cannot_represent(runtime: Runtime) {
+    let Some(program) = released("VILLEIN_RELEASED_0_4") else { return };
+    let [mut new, old] = hosts(runtime, &program, "127.55.42");
+    succeeds(&new, &format!("join {}", old.ip));
+    succeeds(&new, "register -service=my_app -id=named -port=81 -check=none");
+    succeeds(&new, "register -service=db -id=external -port=82 -address=db.example -check=none");
+    succeeds(&new, "register -service=web -id=plain -port=83 -check=none");
+    old.sees("plain=well");
+    let status = succeeds(&new, "status");
+    assert!(status.contains("old") && status.contains("cannot see all instances of db, my_app"), "{status}");
+
+    downgrade(&mut new, &program);
+    succeeds(&new, "register -service=web -id=later -port=84 -check=none");
+    old.sees("later=well plain=well");
 }

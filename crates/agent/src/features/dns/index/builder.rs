@@ -9,6 +9,7 @@
 
 use super::{ADDRESS, DUTY, EMPTY, Host, Index, NODE, SERVICE};
 use crate::features::dns::name;
+use crate::model::service::endpoint::Endpoint;
 use crate::model::service::{Health, Instance, SERVICES, Services};
 use crate::model::tags::is_reserved;
 use std::collections::btree_map::Entry;
@@ -34,6 +35,8 @@ pub(super) struct Builder<'a> {
     services: &'a Services,
     /// Places of the hosts that are in service under each name of a tag or service, nearest first.
     groups: BTreeMap<Vec<u8>, Vec<u32>>,
+    /// The same for services with dots, by their number. `a.b.service` is the tag `a` of `b` before it is the service `a.b`.
+    dotted_groups: BTreeMap<usize, BTreeMap<Vec<u8>, Vec<u32>>>,
     /// The names of the instances with each definition. Replicas share one, and its tags are decoded once.
     defined: BTreeMap<&'a Definition, Vec<Vec<u8>>>,
     /// Place of the member that has each name of one label.
@@ -61,6 +64,7 @@ impl<'a> Builder<'a> {
             index,
             services,
             groups: BTreeMap::new(),
+            dotted_groups: BTreeMap::new(),
             defined: BTreeMap::new(),
             owners: BTreeMap::new(),
             led: BTreeMap::new(),
@@ -81,6 +85,11 @@ impl<'a> Builder<'a> {
         mut members: Vec<(Duration, Member)>,
         is_away: impl Fn(&[u8]) -> bool,
     ) -> Index {
+        let services = self.services;
+        let absent = members.iter().filter(|(_, member)| member.status != Status::Alive);
+        for host in absent.filter_map(|(_, member)| services.provider(&member.name)) {
+            host.all_instances().for_each(|one| self.add_instance(one, None));
+        }
         let alive = members.iter().filter(|(_, member)| member.status == Status::Alive);
         let taken: BTreeSet<IpAddr> = alive.map(|(_, member)| member.addr.ip()).collect();
         members.retain(|(_, member)| {
@@ -98,7 +107,10 @@ impl<'a> Builder<'a> {
             .map(|(place, (distance, member))| self.add_member(place, distance, member))
             .collect();
 
-        let Builder { mut index, groups, owners, duties, .. } = self;
+        let Builder { mut index, mut groups, dotted_groups, owners, duties, .. } = self;
+        for (name, group) in dotted_groups.into_values().flatten() {
+            groups.entry(name).or_insert(group);
+        }
         let mut aliases = Vec::new();
         for (name, group) in groups.iter().filter(|(_, group)| !group.is_empty()) {
             let entry = index.add_entry(group, Tags::new());
@@ -124,14 +136,16 @@ impl<'a> Builder<'a> {
 
     /// Adds the member at this place of the list, and its instances. Returns the place of its entry.
     fn add_member(&mut self, place: usize, distance: Duration, mut member: Member) -> usize {
-        let offered = self.services.on(&member.name).collect::<Vec<_>>();
+        let offered: Vec<_> =
+            self.services.provider(&member.name).into_iter().flat_map(|host| host.all_instances()).collect();
         member.tags.remove(SERVICES.as_bytes());
         let owns =
             |label: &&[u8]| name::of([*label]).is_some_and(|name| self.owners.get(&name) == Some(&place));
         let label = name::dotted(&member.name).next().filter(owns);
         let ip = member.addr.ip();
         let port = member.tags.get(PORT.as_bytes()).and_then(|port| port_of(port));
-        let host = self.add_host(Host { label: label.unwrap_or_default().into(), ip, port, distance });
+        let host =
+            self.add_host(Host { label: label.unwrap_or_default().into(), ip: Some(ip), port, distance });
         if label.is_some() {
             self.index.by_ip.entry(ip).or_default().push(host);
         }
@@ -150,13 +164,9 @@ impl<'a> Builder<'a> {
                 group.push(host);
             }
         }
-        for one in offered.iter().filter(|one| one.health.gets_traffic()) {
-            let own_ip = one.addr().ip();
-            if can_be_reached(own_ip) {
-                let label = label.filter(|_| own_ip == ip).unwrap_or_default().into();
-                let host = self.add_host(Host { label, ip: own_ip, port: Some(one.addr().port()), distance });
-                self.add_instance(*one, host);
-            }
+        for one in offered {
+            let host = host_of(one, label, distance).map(|host| self.add_host(host));
+            self.add_instance(one, host);
         }
         self.index.add_entry(&[host], member.tags)
     }
@@ -167,7 +177,7 @@ impl<'a> Builder<'a> {
         let (place, ip) = (self.index.hosts.len(), host.ip);
         let needs_label = host.port.is_some() && host.label.is_empty();
         self.index.hosts.push(host);
-        if needs_label {
+        if let Some(ip) = ip.filter(|_| needs_label) {
             let (label, name) = self.address_name(ip);
             self.index.hosts[place].label = label.as_bytes().into();
             if self.index.names.get(&name).is_none_or(|entry| *entry == EMPTY) {
@@ -192,20 +202,37 @@ impl<'a> Builder<'a> {
             .expect("there are more labels than members")
     }
 
-    /// Puts the host of an instance into the groups of its service.
-    fn add_instance(&mut self, instance: Instance<'a>, host: u32) {
+    /// Puts the host of an instance into the groups of its service. One that gets no traffic only holds its names.
+    fn add_instance(&mut self, instance: Instance<'a>, host: Option<u32>) {
         let definition = instance.definition();
         let names = &*self
             .defined
             .entry(definition)
             .or_insert_with(|| instance_names(definition.service(), &definition.tags()));
+        let groups = match instance.service().0.matches('.').count() {
+            0 => &mut self.groups,
+            dots => self.dotted_groups.entry(dots).or_default(),
+        };
         for name in names {
-            match self.groups.get_mut(name) {
-                Some(group) => group.push(host),
-                None => drop(self.groups.insert(name.clone(), vec![host])),
+            match groups.get_mut(name) {
+                Some(group) => group.extend(host),
+                None => drop(groups.insert(name.clone(), Vec::from_iter(host))),
             }
         }
     }
+}
+
+/// Where an instance gets traffic, if it does. `label` is that of its member.
+fn host_of(one: Instance<'_>, label: Option<&[u8]>, distance: Duration) -> Option<Host> {
+    let ip = Some(one.addr().ip()).filter(|ip| one.health.gets_traffic() && can_be_reached(*ip))?;
+    if !one.is_routable()
+        && let Endpoint { host_name: Some(external), service, .. } = one.endpoint()
+    {
+        let label = [name::of(name::dotted(external.as_bytes()))?, vec![0]].concat().into();
+        return Some(Host { label, ip: None, port: Some(service.port).filter(|port| *port > 0), distance });
+    }
+    let label = label.filter(|_| ip == one.host().addr.ip()).unwrap_or_default().into();
+    Some(Host { label, ip: Some(ip), port: one.is_routable().then(|| one.addr().port()), distance })
 }
 
 /// `NAME.service`, and `TAG.NAME.service` for the value of each tag, or for its name if it has no value. Each is there once.
@@ -213,10 +240,11 @@ fn instance_names(service: &[u8], tags: &Tags) -> Vec<Vec<u8>> {
     let named = tags
         .iter()
         .filter(|(tag, _)| !is_reserved(tag) && !UNNAMED.iter().any(|start| tag.starts_with(start)));
+    let base = || name::dotted(service).chain([SERVICE]);
     let tagged = named.filter_map(|(tag, value)| {
-        name::of(name::dotted(if value.is_empty() { tag } else { value }).chain([service, SERVICE]))
+        name::of(name::dotted(if value.is_empty() { tag } else { value }).chain(base()))
     });
-    let mut names: Vec<Vec<u8>> = tagged.chain(name::of([service, SERVICE])).collect();
+    let mut names: Vec<Vec<u8>> = tagged.chain(name::of(base())).collect();
     names.sort_unstable();
     names.dedup();
     names

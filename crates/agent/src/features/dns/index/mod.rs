@@ -35,9 +35,11 @@ const EMPTY: usize = 0;
 /// A live member, or an instance on one.
 #[derive(Debug)]
 pub(super) struct Host {
-    /// Name below the domain. Every host that an SRV or PTR record points to has one.
+    /// Name below the domain. Every host that an SRV or PTR record points to has one. For an external host, it is the
+    /// whole name, encoded with the root.
     pub(super) label: Box<[u8]>,
-    pub(super) ip: IpAddr,
+    /// `None` for an external host.
+    pub(super) ip: Option<IpAddr>,
     /// Port of its service, if it names one.
     pub(super) port: Option<u16>,
     distance: Duration,
@@ -56,6 +58,8 @@ pub(super) struct Records {
 pub(super) struct Entry {
     pub(super) v4: Records,
     pub(super) v6: Records,
+    /// The external hosts, unless there are addresses: a CNAME must be alone (RFC 2181 10.1).
+    pub(super) external: Records,
     pub(super) services: Records,
     /// The hosts that `services` point to, each once.
     pub(super) targets: Records,
@@ -152,15 +156,16 @@ impl Index {
         let host = |place: &u32| &hosts[*place as usize];
         let all = || group.iter().copied();
         let mut addresses = |is_v4: bool| {
-            let family = all().filter(|place| host(place).ip.is_ipv4() == is_v4);
+            let family = all().filter(|place| host(place).ip.is_some_and(|ip| ip.is_ipv4() == is_v4));
             Records::add(family.filter(|place| is_single || ips.insert(host(place).ip)), places, hosts)
         };
         let (v4, v6) = (addresses(true), addresses(false));
+        let external = Records::add(all().take_while(|_| v4.start == v6.end), places, hosts);
         let with_port = || all().filter(|place| host(place).port.is_some());
         let services = Records::add(with_port(), places, hosts);
         let targets = with_port().filter(|place| is_single || labels.insert(&host(place).label));
         let targets = Records::add(targets, places, hosts);
-        self.entries.push(Entry { v4, v6, services, targets, tags });
+        self.entries.push(Entry { v4, v6, external, services, targets, tags });
         self.entries.len() - 1
     }
 
@@ -195,6 +200,10 @@ impl Default for Index {
 }
 
 impl Records {
+    pub(super) fn is_empty(self) -> bool {
+        self.start == self.end
+    }
+
     fn add(group: impl Iterator<Item = u32>, places: &mut Vec<u32>, hosts: &[Host]) -> Records {
         let start = places.len();
         places.extend(group);

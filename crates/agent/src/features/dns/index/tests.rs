@@ -56,7 +56,12 @@ fn lookup(index: &Index, name: &str, kind: fn(&Entry) -> Records, show: fn(&Host
 
 /// The last part of each address of a name.
 fn addresses(index: &Index, name: &str) -> String {
-    lookup(index, name, |entry| entry.v4, |host| host.ip.to_string().replace("10.0.0.", ""))
+    lookup(
+        index,
+        name,
+        |entry| entry.v4,
+        |host| host.ip.expect("it is not external").to_string().replace("10.0.0.", ""),
+    )
 }
 
 fn services(index: &Index, name: &str) -> String {
@@ -69,6 +74,28 @@ fn check(index: &Index, ask: fn(&Index, &str) -> String, cases: &[(&str, &str)])
     for (name, wanted) in cases {
         assert_eq!(ask(index, name), *wanted, "{name}");
     }
+}
+
+#[test]
+fn tag_wins_over_a_dotted_name_even_while_unhealthy() {
+    let all = [
+        ("+web:a:1", &[("v1", "")][..]),
+        ("!web:b:2", &[("v2", "")]),
+        ("+v1.web:c:3", &[]),
+        ("+v2.web:d:4", &[]),
+        ("+v3.web:e:5", &[("x", "")]),
+    ];
+    let index = with_lists([member(b"h", 1, &[])], &list("h", &all), true);
+    check(
+        &index,
+        services,
+        &[
+            ("v1.web.service", "h:1"),
+            ("v2.web.service", "NXDOMAIN"),
+            ("v3.web.service", "h:5"),
+            ("x.v3.web.service", "h:5"),
+        ],
+    );
 }
 
 #[test]
@@ -224,7 +251,12 @@ fn srv_target_of_a_host_without_dns_name_is_its_address() {
         [("addr-0a000001", "1"), ("addr-0a000002-1", "2"), ("addr-0a000002", "4"), ("web.service", "1 2 3")];
     check(&index, addresses, &cases);
     assert_eq!(
-        lookup(&index, "web.service", |entry| entry.targets, |host| host.ip.to_string()),
+        lookup(
+            &index,
+            "web.service",
+            |entry| entry.targets,
+            |host| host.ip.expect("it is not external").to_string()
+        ),
         "10.0.0.1 10.0.0.2 10.0.0.3"
     );
 }

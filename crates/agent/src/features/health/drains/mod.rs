@@ -262,7 +262,7 @@ fn origin(rule: &ServiceRule) -> Origin {
     match rule.source {
         Source::File => Origin::File,
         Source::Container { identity, .. } => Origin::Container(identity),
-        Source::Registration | Source::Heartbeats(_) => Origin::Other,
+        Source::Registration => Origin::Other,
     }
 }
 

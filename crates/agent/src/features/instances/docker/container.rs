@@ -6,7 +6,8 @@
 
 use super::api::{Config, Details, Event};
 use super::labels::{Labels, is_reachable, label_of};
-use crate::config::entry::registration::{self, from_json, to_json};
+use crate::config::entry::registration;
+use crate::config::entry::registration_json::{from_json, to_json};
 use crate::config::entry::service::{ReportedState, Source};
 use crate::cx::request::RegisterError;
 use crate::features::instances::admission::{Candidate, Rejection};

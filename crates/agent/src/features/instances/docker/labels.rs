@@ -4,7 +4,7 @@
 //! in this order. Invariant: what it has inherited from its image does not count, unless the operator has said so.
 
 use super::api::{Binding, Config, Details};
-use crate::config::entry::registration::{Field, fields};
+use crate::config::entry::registration_json::{Field, fields};
 use crate::text::suggest::nearest;
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -159,7 +159,7 @@ impl Site {
                 .flat_map(|(name, value)| [format!(" {name}="), value.to_string()]);
             format!(
                 "{} {address}{} {state:?}{}",
-                rule.check.name,
+                rule.checks[0].name,
                 rule.endpoint.service.port,
                 tags.collect::<String>()
             )
@@ -274,7 +274,8 @@ fn labels_declare_instances_or_report_errors() {
         ),
         ("SERVICE_NAME=my_app", one, "my-app:a 9000"),
         ("SERVICE_NAME=worker", "", ""),
-        ("villein.service=my_app", one, "container a: the service name \"my_app\" is not"),
+        ("villein.service=my_app", one, "my_app:a 9000"),
+        ("villein.service=my/app", one, "container a: the service name \"my/app\" is not"),
         ("villein.service=web villein.port=9000", one, "container a: 9000 is a port of the host"),
         ("traefik.enable=true", "", ""),
         (
@@ -377,11 +378,11 @@ proptest! {
         use crate::config::entry::check::Method;
         let site = Site::new(ON, [running("a", &labelled.join(" "), "80=0.0.0.0:9000")], "");
         for rule in site.host.discovered.iter().flatten() {
-            let is_own = match &rule.check.method {
+            let is_own = match &rule.checks[0].method {
                 Method::Http(url, _) | Method::Tcp(url) => url.host.is_empty() && url.port == 9000,
                 method => matches!(method, Method::Accepts(9000) | Method::Nothing),
             };
-            prop_assert!(is_own && rule.check.address.is_none() && rule.endpoint.service.port == 9000, "{:?}", rule);
+            prop_assert!(is_own && rule.checks[0].address.is_none() && rule.endpoint.service.port == 9000, "{:?}", rule);
         }
     }
 

@@ -1,5 +1,7 @@
 //! The Consul API of agents in a simulated cluster: indexes, blocking queries, registrations, and drains that wait for readers.
 
+mod registration;
+
 use crate::lab::cluster::Cluster;
 use crate::lab::consul::{Client, Reply};
 use serde_json::{Value, json};
@@ -303,6 +305,7 @@ fn filters_select_instances_and_hosts() {
         ("health/service/web?near=s2", "/Node/Node", "s2 s1"),
         ("health/service/nothing", "/Node/Node", ""),
         ("catalog/service/db", "/Node", "s1 s2"),
+        ("catalog/service/db?passing&unknown=1&near=nobody", "/Node", "s1 s2"),
         ("catalog/service/web?tag=version=1", "/Node", "s1"),
         ("catalog/nodes", "/Node", "lb s1 s2"),
         ("catalog/nodes?node-meta=zone:z2", "/Node", "s2"),
@@ -333,10 +336,8 @@ fn a_refusal_names_the_alternative_and_changes_nothing() {
         ("PUT /v1/event/fire/deploy", "", 501, "villein event"),
         ("GET /v1/health/connect/web", "", 501, "/v1/health/service/NAME"),
         ("GET /v1/health/service/web?filter=Service.Port==80", "", 501, "passing, tag, node-meta"),
-        ("GET /v1/catalog/nodes?near=nobody", "", 400, "near=nobody"),
         ("GET /v1/health/service/web?ns=team", "", 501, "use tags"),
-        ("GET /v1/health/service/web?pasing", "", 400, "'pasing': this endpoint takes passing"),
-        ("GET /v1/catalog/service/web?passing", "", 400, "unknown parameter 'passing'"),
+        ("GET /v1/health/service/web?peer=east", "", 501, "no cluster peering"),
         ("GET /v1/health/service/web?passing=maybe", "", 400, "expected true or false"),
         ("GET /v1/health/service/web?dc=dc2", "", 400, "consul_datacenter"),
         ("GET /v1/health/service/web?index=-1", "", 400, "X-Consul-Index"),
@@ -435,7 +436,7 @@ fn registering_again_keeps_the_status_of_a_ttl_check() {
     put(cluster, S1, "/v1/agent/check/fail/service:app", "");
     register(cluster, S1, &json!({"TTL": "60s", "Status": "passing"}));
     assert_eq!(app_status(cluster), "critical");
-    register(cluster, S1, &Value::Null);
+    put(cluster, S1, "/v1/agent/check/deregister/service:app", "");
     assert_eq!(app_status(cluster), "passing");
     assert_eq!(try_put(cluster, S1, "/v1/agent/check/pass/service:app", "").status, 404);
 }

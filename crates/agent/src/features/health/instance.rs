@@ -1,0 +1,148 @@
+//! One instance of this host, and what its checks add up to.
+//!
+//! Invariant: it is healthy only while all of them pass.
+
+use super::check::{Check, CheckOutcome};
+use super::saved::{SavedResult, SavedService};
+use crate::config::entry::service::{ServiceRule, Source};
+use crate::cx::Cx;
+use crate::cx::child::Command;
+use crate::limits::INSTANCE_FAILURE;
+use crate::model::service::State;
+use crate::model::service::check_state::Status;
+use crate::model::service::endpoint::{Endpoint, WARNING_TAG};
+use std::net::IpAddr;
+use villein_core::time::Instant;
+
+#[derive(Debug)]
+pub(super) struct LocalService {
+    pub(super) rule: ServiceRule,
+    /// One for each check of the rule, so at least one.
+    pub(super) checks: Vec<Check>,
+    /// Whether the end of a drain waits for it: it was not failing when the drain began.
+    pub(super) is_expected: bool,
+}
+
+impl LocalService {
+    /// Only the verdict is stored. Each check has it until its own first result.
+    pub(super) fn new(
+        rule: ServiceRule,
+        stored: &[SavedService],
+        boot: Option<&str>,
+        now: Instant,
+    ) -> LocalService {
+        let result = stored
+            .iter()
+            .find(|saved| saved.name == rule.checks[0].name)
+            .and_then(|saved| saved.result.as_ref());
+        let result =
+            result.filter(|result| result.port == rule.endpoint.service.port && Some(&*result.boot) == boot);
+        let was_failing = result.map(|result| result.is_failing);
+        let mut checks: Vec<_> =
+            rule.checks.iter().map(|rule| Check::restored(rule.clone(), was_failing, now)).collect();
+        for check in &mut checks {
+            check.has_siblings = rule.checks.len() > 1;
+        }
+        LocalService { is_expected: !checks.iter().any(|check| check.is_failing), rule, checks }
+    }
+
+    /// The same instance with another rule. At another place, or in another run of its container, it is new.
+    pub(super) fn changed(
+        mut self,
+        rule: ServiceRule,
+        abandoned: &mut Vec<Command>,
+        now: Instant,
+    ) -> LocalService {
+        let place = |rule: &ServiceRule| {
+            let Endpoint { address, host_name, service, .. } = &rule.endpoint;
+            (*address, host_name.clone(), service.port, run_of(rule))
+        };
+        let has_moved = place(&self.rule) != place(&rule);
+        // A reload that adds a check must not take the service out on all hosts at once.
+        let inherited = self.verdict().filter(|_| rule.source == Source::File);
+        let mut before = std::mem::take(&mut self.checks);
+        for new in &rule.checks {
+            let old = before.iter().position(|check| check.rule.identity.key() == new.identity.key());
+            let mut check =
+                old.map_or_else(|| Check::restored(new.clone(), inherited, now), |at| before.remove(at));
+            check.has_siblings = rule.checks.len() > 1;
+            check.reload(new.clone(), abandoned, now);
+            if has_moved {
+                check.restart(abandoned, now);
+            }
+            self.checks.push(check);
+        }
+        for mut removed in before {
+            removed.abandon(abandoned);
+        }
+        self.is_expected |= has_moved && rule.source != Source::File;
+        LocalService { rule, ..self }
+    }
+
+    pub(super) fn follow_reports(&mut self, abandoned: &mut Vec<Command>, cx: &mut Cx<'_>) {
+        let container =
+            if let Source::Container { state, .. } = &self.rule.source { Some(state) } else { None };
+        for check in &mut self.checks {
+            check.follow_reports(container, abandoned, cx);
+        }
+    }
+
+    pub(super) fn reset(&mut self, now: Instant) {
+        self.checks.iter_mut().for_each(|check| check.reset(now));
+    }
+
+    pub(super) fn label(&self) -> &str {
+        &self.checks[0].rule.name
+    }
+
+    /// The check that decides its health, or else the one that is closest to failing.
+    pub(super) fn worst(&self) -> &Check {
+        let rank = |check: &&Check| {
+            let has_failed = check.last.as_ref().map(|last| last.outcome != CheckOutcome::Passing);
+            (check.is_failing, check.status(), check.is_flapping(), has_failed)
+        };
+        self.checks.iter().rev().max_by_key(rank).expect("an instance has a check")
+    }
+
+    pub(super) fn health(&self) -> State {
+        match self.worst() {
+            Check { is_failing: true, .. } => State::Ill,
+            Check { is_pending: true, .. } => State::Unknown,
+            _ => State::Well,
+        }
+    }
+
+    /// Whether it fails; `None` while that is not known.
+    fn verdict(&self) -> Option<bool> {
+        Some(self.worst()).filter(|check| !check.is_pending).map(|check| check.is_failing)
+    }
+
+    pub(super) fn saved(&self, boot: &str) -> SavedService {
+        let port = self.rule.endpoint.service.port;
+        let result = self.verdict().map(|is_failing| SavedResult { is_failing, port, boot: boot.to_owned() });
+        SavedService { name: self.label().to_owned(), drain: None, result }
+    }
+
+    /// What other hosts are to see of it.
+    pub(super) fn announce(&self, state: State) -> Endpoint {
+        let (mut endpoint, worst) = (self.rule.endpoint.clone(), self.worst());
+        endpoint.service.state = state;
+        match worst.status() {
+            Status::Warning => drop(endpoint.service.tags.insert(WARNING_TAG.into(), "true".into())),
+            Status::Critical if state == State::Drained || worst.has_siblings && worst.is_failing => {
+                let which = if worst.has_siblings { &worst.rule.identity.caption() } else { "the check" };
+                let what = if worst.is_failing { "fails" } else { "has not passed yet" };
+                endpoint.failure =
+                    Some(format!("{} {what}", &which[..which.floor_char_boundary(INSTANCE_FAILURE)]));
+            }
+            Status::Passing | Status::Critical => {}
+        }
+        endpoint
+    }
+}
+
+/// What identifies an instance of a container, whatever its name.
+pub(super) fn run_of(rule: &ServiceRule) -> Option<(String, Option<IpAddr>, u16)> {
+    let Source::Container { run, .. } = &rule.source else { return None };
+    Some((format!("{run} {}", rule.endpoint.service.name), rule.endpoint.address, rule.endpoint.service.port))
+}

@@ -1,0 +1,73 @@
+//! The state of one check. Only its own host knows it; other hosts get the verdict of the whole instance.
+
+use serde::Serialize;
+
+/// The statuses of Consul, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Status {
+    Passing,
+    /// It counts as healthy everywhere but in the Consul API.
+    Warning,
+    /// It fails, or has not passed yet.
+    Critical,
+}
+
+/// How a check is known to clients.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct CheckIdentity {
+    /// Empty for the default, which follows from its instance and its number.
+    pub(crate) id: String,
+    /// Its position among several checks without an ID, from 1; otherwise 0.
+    pub(crate) number: usize,
+    pub(crate) name: String,
+    pub(crate) notes: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct CheckState {
+    /// The service and the ID of its instance; both are empty for a check of the host.
+    pub(crate) service: String,
+    pub(crate) instance: String,
+    pub(crate) identity: CheckIdentity,
+    /// Consul's word for its method.
+    pub(crate) kind: &'static str,
+    pub(crate) status: Status,
+    pub(crate) output: String,
+}
+
+impl CheckIdentity {
+    /// What tells it from the other checks of its instance.
+    pub(crate) fn key(&self) -> (&str, usize) {
+        (&self.id, self.number)
+    }
+
+    /// Its ID, if clients know its instance by this one.
+    pub(crate) fn id_for(&self, instance: &str) -> String {
+        match self.key() {
+            ("", 0) => format!("service:{instance}"),
+            ("", number) => format!("service:{instance}:{number}"),
+            (id, _) => id.to_owned(),
+        }
+    }
+
+    /// Names it in messages about its instance.
+    pub(crate) fn caption(&self) -> String {
+        match [&self.name, &self.id].into_iter().find(|text| !text.is_empty()) {
+            Some(text) => format!("check '{}'", crate::text::escape::line(text.as_bytes())),
+            None => format!("check {}", self.number.max(1)),
+        }
+    }
+}
+
+impl CheckState {
+    /// The output of a critical check that has no reason yet.
+    pub(crate) const PENDING: &str = "the check has not passed yet";
+
+    /// Whether both are equal but for the reason of a failure, which may differ with each run.
+    pub(crate) fn is_like(&self, other: &CheckState) -> bool {
+        (&self.service, &self.instance, &self.identity, self.kind, self.status)
+            == (&other.service, &other.instance, &other.identity, other.kind, other.status)
+            && (self.output == CheckState::PENDING) == (other.output == CheckState::PENDING)
+    }
+}

@@ -1,0 +1,74 @@
+//! A check that a client has registered through the Consul API. The state file has it as JSON, so fields keep their names.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use villein_core::time::Duration;
+
+/// Tag of an instance with the ID that its client has chosen, if an instance cannot have that.
+pub(crate) const ID_TAG: &str = "consul.id";
+
+/// Tag of an instance with the ID of its only check, if that is not the default.
+pub(crate) const CHECK_ID_TAG: &str = "consul.check";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ConsulCheck {
+    /// Unique on this host.
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) notes: String,
+    pub(crate) kind: Kind,
+    /// The status with which it begins. For a TTL check, it becomes the last result.
+    pub(crate) status: Option<Heartbeat>,
+    /// Time after which its instance is removed, if it stays critical.
+    pub(crate) remove_after: Option<Duration>,
+    /// Whether it came in a request of its own.
+    pub(crate) is_added: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Kind {
+    /// The instance reports the results itself. The check fails if none comes for this long.
+    Ttl(Duration),
+    Probe(Box<ProbeSpec>),
+}
+
+/// An HTTP or TCP check.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ProbeSpec {
+    /// Its scheme is `http`, `https` or `tcp`.
+    pub(crate) url: String,
+    pub(crate) every: Duration,
+    pub(crate) timeout: Duration,
+    pub(crate) failures: u32,
+    pub(crate) successes: u32,
+    pub(crate) headers: BTreeMap<String, String>,
+    pub(crate) is_head: bool,
+    pub(crate) follows_redirects: bool,
+    /// Whether a TCP check completes a TLS handshake.
+    pub(crate) tcp_uses_tls: bool,
+    pub(crate) tls_skip_verify: bool,
+    pub(crate) tls_server_name: String,
+}
+
+/// A result of a TTL check.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Heartbeat {
+    /// The check passes.
+    Passing,
+    /// The instance counts as healthy, and has the tag [`WARNING_TAG`](super::endpoint::WARNING_TAG).
+    Warning,
+    /// The check fails for this reason.
+    Critical(String),
+}
+
+impl ConsulCheck {
+    pub(crate) fn new(id: String, kind: Kind) -> ConsulCheck {
+        let (name, notes) = Default::default();
+        ConsulCheck { id, name, notes, kind, status: None, remove_after: None, is_added: false }
+    }
+
+    pub(crate) fn ttl(&self) -> Option<Duration> {
+        if let Kind::Ttl(ttl) = self.kind { Some(ttl) } else { None }
+    }
+}

@@ -1,0 +1,119 @@
+//! The index of the last change of each node, instance and check. Clients such as `consul watch` compare whole responses.
+//!
+//! Invariant: the index of an entry changes only with that entry. One that has never changed costs no memory.
+
+use crate::model::service::changes::Change;
+use crate::model::service::check_state::CheckState;
+use crate::model::service::{Instance, State};
+use crate::model::tags::{UNAVAILABLE_TAG, is_reserved};
+use std::collections::BTreeMap;
+use villein_core::text::Text;
+use xxhash_rust::xxh64::xxh64;
+
+#[derive(Debug, Default)]
+pub(crate) struct Entries {
+    /// The index of everything that has not changed since the first request.
+    pub(super) first: u64,
+    /// By host, and by the fingerprint of a [`Part`].
+    hosts: BTreeMap<Text, BTreeMap<u64, u64>>,
+    /// The checks of this host with their indexes, by the ID of their instance.
+    own: BTreeMap<String, Vec<(CheckState, u64)>>,
+}
+
+/// An entry that belongs to a host. Instances are named by their IDs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Part<'a> {
+    Node,
+    Liveness,
+    NodeMaintenance,
+    Instance(&'a str),
+    Verdict(&'a str),
+    Maintenance(&'a str),
+}
+
+impl Part<'_> {
+    fn key(self) -> u64 {
+        match self {
+            Part::Node => 0,
+            Part::Liveness => 1,
+            Part::NodeMaintenance => 2,
+            Part::Instance(id) => xxh64(id.as_bytes(), 0),
+            Part::Verdict(id) => xxh64(id.as_bytes(), 1),
+            Part::Maintenance(id) => xxh64(id.as_bytes(), 2),
+        }
+    }
+}
+
+impl Entries {
+    pub(crate) fn of(&self, host: &Text, part: Part<'_>) -> u64 {
+        self.hosts.get(host).and_then(|parts| parts.get(&part.key())).copied().unwrap_or(self.first)
+    }
+
+    /// The checks of an instance on this host, or with an empty ID those of the host, each with its index.
+    pub(crate) fn own_checks(&self, instance: &str) -> impl Iterator<Item = (&CheckState, u64)> + use<'_> {
+        self.own.get(instance).into_iter().flatten().map(|(state, index)| (state, self.first.max(*index)))
+    }
+
+    pub(super) fn on_change(&mut self, change: &Change<'_>, index: u64) {
+        let Some(now) = change.now.map(|host| &host.member) else {
+            return drop(self.hosts.remove(change.name));
+        };
+        let parts = self.hosts.entry(change.name.clone()).or_default();
+        for id in change.removed.iter().map(|old| old.id()) {
+            for part in [Part::Instance(id), Part::Verdict(id), Part::Maintenance(id)] {
+                parts.remove(&part.key());
+            }
+        }
+        let mut mark = |part: Part<'_>, differs: bool| parts.extend(differs.then(|| (part.key(), index)));
+        let (before, out) = (change.before.map(|host| &host.member), UNAVAILABLE_TAG.as_bytes());
+        mark(
+            Part::Node,
+            before.is_none_or(|old| {
+                let [old_tags, new_tags] =
+                    [old, now].map(|host| host.tags.iter().filter(|(name, _)| !is_reserved(name)));
+                old.addr.ip() != now.addr.ip() || old_tags.ne(new_tags)
+            }),
+        );
+        mark(Part::Liveness, before.is_none_or(|old| old.status != now.status));
+        mark(Part::NodeMaintenance, before.is_none_or(|old| old.tags.get(out) != now.tags.get(out)));
+        for (old, new) in &change.changed {
+            // A check shows the tags of its instance, so its index is at least that of the instance.
+            mark(Part::Instance(new.id()), old.is_none_or(|old| !old.is_defined_as(*new)));
+            let Some(old) =
+                old.filter(|old| old.state() != new.state() || old.definition() != new.definition())
+            else {
+                continue;
+            };
+            let is_drained = |one: Instance<'_>| one.state() == State::Drained;
+            mark(Part::Verdict(new.id()), old.endpoint().verdict() != new.endpoint().verdict());
+            mark(Part::Maintenance(new.id()), is_drained(*new) && !is_drained(old));
+        }
+    }
+
+    fn find(&self, state: &CheckState) -> Option<&(CheckState, u64)> {
+        self.own.get(&state.instance)?.iter().find(|(old, _)| old.is_like(state))
+    }
+
+    /// The services that have other checks now. The states of one instance follow each other.
+    pub(super) fn differing<'a>(&'a self, states: &'a [CheckState]) -> Vec<&'a str> {
+        let now: BTreeMap<_, _> = states
+            .chunk_by(|one, other| one.instance == other.instance)
+            .map(|all| (&all[0].instance, all))
+            .collect();
+        let is_kept = |old: &CheckState| {
+            now.get(&old.instance).is_some_and(|all| all.iter().any(|new| new.is_like(old)))
+        };
+        let gone = self.own.values().flatten().map(|(old, _)| old).filter(|old| !is_kept(old));
+        gone.chain(states.iter().filter(|new| self.find(new).is_none())).map(|one| &*one.service).collect()
+    }
+
+    pub(super) fn on_checks(&mut self, states: Vec<CheckState>, index: u64) {
+        let mut own = BTreeMap::<_, Vec<_>>::new();
+        for state in states {
+            own.entry(state.instance.clone())
+                .or_default()
+                .push(self.find(&state).cloned().unwrap_or((state, index)));
+        }
+        self.own = own;
+    }
+}

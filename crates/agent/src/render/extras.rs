@@ -1,0 +1,72 @@
+//! What templates get beyond the released [`Chosen`]: the leaders of duties, and instances in every state.
+
+use super::selector::{Choice, Chosen};
+use super::{Contents, Form, record, template};
+use crate::model::host::Host;
+use crate::model::service::{Health, Services};
+use villein_rpc::response::Member;
+
+/// The sources of the variables `leaders` and `all_instances`.
+#[derive(Debug, Default)]
+pub struct Extras {
+    /// Each with the name of its duty.
+    pub(super) leaders: Vec<(String, Host)>,
+    pub(crate) instances: Vec<AnyInstance>,
+}
+
+/// An instance in any state. Its port is 0 if it has none.
+#[derive(Debug)]
+pub(crate) struct AnyInstance {
+    pub(super) service: String,
+    pub(crate) host: Host,
+    /// An IP address or a name.
+    pub(super) address: String,
+    pub(super) health: Health,
+}
+
+impl Extras {
+    /// Adds the instances that the expressions match, if the form asks for them.
+    pub fn new(
+        leaders: Vec<(String, Host)>,
+        choice: &Choice,
+        form: &Form,
+        members: &[Member],
+        services: &Services,
+    ) -> Extras {
+        let is_wanted =
+            matches!(form, Form::Template(template) if template.text.contains(template::ALL_INSTANCES));
+        let mut instances = Vec::new();
+        for member in members.iter().take_while(|_| is_wanted) {
+            for one in services.provider(&member.name).into_iter().flat_map(|host| host.all_instances()) {
+                let endpoint = one.endpoint();
+                let host = Host { member: record::of(&endpoint, member), rtt_ms: None };
+                if choice.matches_when_alive(&host.member) {
+                    let address = endpoint.address_text(one.addr().ip());
+                    instances.push(AnyInstance {
+                        service: endpoint.service.name,
+                        host,
+                        address,
+                        health: one.health,
+                    });
+                }
+            }
+        }
+        Extras { leaders, instances }
+    }
+
+    /// Does what [`Form::render_chosen`] does, and a template gets these too.
+    pub fn render(
+        &self,
+        form: &Form,
+        chosen: &Chosen,
+        me: &Host,
+        now: Option<&[u8]>,
+    ) -> Result<Contents, String> {
+        match form {
+            Form::Template(template) => {
+                template::render_with(template, (&chosen.members, &chosen.services), self, me)
+            }
+            _ => form.render(&chosen.members, me, now),
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! `from-consul`: prints the services and checks of Consul's configuration as one of Villein's files.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::io::{self, Write};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use villein_agent::internal::api::{Translation, translate};
+use villein_agent::io::ConfigFile;
+use villein_host::internal::net::aliases;
+use villein_rpc::system::os_words;
+
+use super::{Failure, Outcome, warn};
+use crate::args::FromConsulArgs;
+
+pub(crate) fn run(args: &FromConsulArgs, out: &mut impl Write) -> Outcome {
+    if args.words.is_empty() {
+        return Err(Failure::Misuse(Some(
+            "from-consul takes Consul's files or directories, such as /etc/consul.d",
+        )));
+    }
+    let unreadable = |path: &Path, error| {
+        Failure::Remark(format!("Cannot read {}: {}", path.display(), os_words(&error)).into())
+    };
+    let mut files = Vec::new();
+    for given in args.words.iter().map(|word| Path::new(OsStr::from_bytes(word))) {
+        for path in expand(given).map_err(|error| unreadable(given, error))? {
+            let bytes = fs::read(&path).map_err(|error| unreadable(&path, error))?;
+            files.push(ConfigFile { path: path.display().to_string(), bytes });
+        }
+    }
+    if files.is_empty() {
+        return Err(Failure::Remark("There is no *.json file to translate.".into()));
+    }
+    let Translation { config, omitted, notes } = translate(&files, &aliases::find());
+    out.write_all(config.as_bytes())?;
+    for line in notes
+        .iter()
+        .map(|line| format!("Note: {line}"))
+        .chain(omitted.iter().map(|line| format!("Warning: {line}")))
+    {
+        warn(&line);
+    }
+    if omitted.is_empty() { Ok(()) } else { Err(Failure::AlreadyReported) }
+}
+
+/// The file itself, or those that Consul would read in a directory.
+fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let mut all = fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    all.retain(|path| path.extension().is_some_and(|end| end == "json" || end == "hcl") && !path.is_dir());
+    all.sort();
+    Ok(all)
+}

@@ -1,0 +1,105 @@
+//! The client side of TLS, for health checks.
+//!
+//! The certificate authorities are those of this host, or of `SSL_CERT_FILE` and `SSL_CERT_DIR`. They are read once, by the
+//! first check that needs them.
+
+use rustls::client::Resumption;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{
+    ClientConfig, ClientConnection, DigitallySignedStruct, Error, RootCertStore, SignatureScheme, StreamOwned,
+};
+use std::io::{Read, Write};
+use std::sync::{Arc, OnceLock};
+use villein_rpc::system::os_words;
+
+/// Completes a handshake with the server that has this name or address. `Err` is one line.
+pub(crate) fn connect<S: Read + Write>(
+    mut stream: S,
+    name: &str,
+    skip_verify: bool,
+) -> Result<impl Read + Write + use<S>, String> {
+    static CONFIGS: [OnceLock<Arc<ClientConfig>>; 2] = [const { OnceLock::new() }; 2];
+    let config = CONFIGS[usize::from(skip_verify)].get_or_init(|| config(skip_verify).into());
+    let name = ServerName::try_from(name.to_owned()).map_err(|_| "TLS: the server name is invalid")?;
+    let mut client = ClientConnection::new(config.clone(), name).map_err(|error| format!("TLS: {error}"))?;
+    client.complete_io(&mut stream).map_err(|error| {
+        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(Error::InvalidCertificate(_)) => {
+                format!("TLS: {error}; install its authority on this host, or set tls_skip_verify")
+            }
+            Some(Error::InvalidMessage(_)) => {
+                "TLS: the server speaks another protocol; try http://".to_owned()
+            }
+            _ => format!("TLS: {}", os_words(&error)),
+        }
+    })?;
+    Ok(StreamOwned::new(client, stream))
+}
+
+#[expect(
+    deprecated,
+    reason = "a check needs no post-quantum key exchange, and the provider that has one is a much larger build"
+)]
+fn provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
+fn config(skip_verify: bool) -> ClientConfig {
+    // The process's default provider belongs to the program that embeds the agent.
+    let builder = ClientConfig::builder_with_provider(provider().into())
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions");
+    let builder = if skip_verify {
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate))
+    } else {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        builder.with_root_certificates(roots)
+    };
+    let mut config = builder.with_no_client_auth();
+    // A resumed session would hide a certificate that has expired.
+    config.resumption = Resumption::disabled();
+    config
+}
+
+/// Accepts every server. A signature by an unknown key proves nothing, and verifying it would refuse the version 1
+/// certificates that many people have signed themselves.
+#[derive(Debug)]
+struct AnyCertificate;
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        provider().signature_verification_algorithms.supported_schemes()
+    }
+}
