@@ -118,6 +118,10 @@ pub mod cx {
 }
 
 pub mod features {
+    pub mod docker {
+        pub use crate::features::instances::docker::preview::*;
+    }
+
     pub mod duties {
         pub mod guard {
             pub use crate::features::duties::guard::*;
@@ -142,6 +146,7 @@ pub mod features {
 }
 
 pub mod io {
+    pub use crate::io::conn::CATALOG_PEER;
     pub use crate::io::http_response::ResponseReader;
     pub use crate::io::inner::{Action, Input};
     pub use crate::io::outbox::all_actions;
@@ -149,6 +154,10 @@ pub mod io {
 }
 
 pub mod model {
+    pub mod network {
+        pub use crate::model::network::*;
+    }
+
     pub mod leaders {
         pub use crate::model::leaders::rewrite;
     }

@@ -4,11 +4,13 @@
 //! used. Flag names are given to clap only here; `goflags` and `help` read them from the definition. A flag whose value
 //! must follow `=` is a boolean. The arguments of a command are a single list: commands count them.
 
+mod compose;
 mod hosts;
 mod instances;
 mod kinds;
 mod lock;
 
+pub(crate) use self::compose::ComposeArgs;
 pub use self::hosts::{DrainArgs, ExecArgs};
 pub(crate) use self::instances::{DeregisterArgs, FromConsulArgs, RegisterArgs};
 use self::kinds::Kinds;
@@ -67,7 +69,6 @@ macro_rules! commands {
 
 /// Any command with its flags and arguments.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "a process has one")]
 pub(crate) enum AnyInvocation {
     Released(Invocation),
     Added(Added),
@@ -100,6 +101,8 @@ pub(crate) fn command(name: &str) -> Option<Command> {
 commands! {
     /// The commands that were added after release 0.3.0, which froze [`Invocation`].
     pub(crate) enum Added {
+        /// Publish or roll out a Docker Compose project
+        Compose(ComposeArgs) = "compose",
         /// Remove a registered service instance
         Deregister(DeregisterArgs) = "deregister",
         /// Translate Consul's service files
@@ -198,6 +201,9 @@ pub struct AskArgs {
 /// Flags and arguments of `services`.
 #[derive(Args, Debug)]
 pub struct ServicesArgs {
+    /// Stop reporting a service that has vanished, because it was removed on purpose
+    #[arg(long, text = "NAME")]
+    pub(crate) dismiss: Option<Text>,
     /// Output format: text or json [default: text]
     #[arg(long, text = "FORMAT", default_value = "text")]
     pub format: Text,

@@ -235,14 +235,14 @@ impl Shell {
     ) -> Result<u8, Failure> {
         let invocation = match invocation {
             AnyInvocation::Released(invocation) => invocation,
-            AnyInvocation::Added(Added::Register(args)) => {
-                return commands::register::register(&args, out).map(|()| 0);
-            }
-            AnyInvocation::Added(Added::FromConsul(args)) => {
-                return commands::from_consul::run(&args, out).map(|()| 0);
-            }
-            AnyInvocation::Added(Added::Deregister(args)) => {
-                return commands::register::deregister(&args, out).map(|()| 0);
+            AnyInvocation::Added(added) => {
+                let outcome = match added {
+                    Added::Compose(args) => commands::compose::run(&args, out),
+                    Added::Deregister(args) => commands::register::deregister(&args, out),
+                    Added::FromConsul(args) => commands::from_consul::run(&args, out),
+                    Added::Register(args) => commands::register::register(&args, out),
+                };
+                return outcome.map(|()| 0);
             }
         };
         match invocation {

@@ -103,6 +103,19 @@ host's exec.allow permits it. 'exec' skips drained hosts unless -all is given.
   villein exec -node=web1 -- villein drain
   villein exec -node=web1 -all -- villein drain -off";
 
+/// Text of `compose -help` below its flags.
+pub(crate) const COMPOSE_NOTES: &str = "\
+publish writes compose.override.yaml, which publishes the routed ports of the
+labelled services on the cluster's address.
+
+rollout replaces the containers whose definition or image has changed, without
+losing a request. If the new ones do not become healthy, it removes them and
+exits with 1. After an interruption, run it again.
+
+Examples:
+  villein compose publish && docker compose up -d
+  docker compose pull && villein compose rollout";
+
 /// Text of `from-consul -help` below its flags.
 pub(crate) const FROM_CONSUL_NOTES: &str = "\
 Reads the services and checks in Consul's JSON files or directories, and prints

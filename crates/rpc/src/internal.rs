@@ -201,6 +201,12 @@ records! {
         pub status: Text = "Status",
     }
 
+    /// Body of `dismiss`.
+    pub struct Dismiss {
+        /// Name of the service.
+        pub service: Text = "Service",
+    }
+
     /// Body of `deregister`.
     pub struct Deregister {
         /// ID of a registered instance.

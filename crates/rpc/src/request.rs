@@ -201,6 +201,8 @@ requests! {
         Resolve(crate::internal::InstancesOf) = "resolve" => Body,
         /// `move-duty`: hand a duty to a standby, and wait until that host leads.
         MoveDuty(crate::internal::MoveDuty) = "move-duty" => Body,
+        /// `dismiss`: declare that a service has vanished on purpose.
+        Dismiss(crate::internal::Dismiss) = "dismiss" => Header,
     }
 }
 

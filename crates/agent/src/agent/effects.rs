@@ -34,6 +34,7 @@ impl Agent {
                 }
                 Effect::Removed(removal) => self.send(health::Input::Removed(&removal), out),
                 Effect::Discovered(rules) => self.send(health::Input::Discovered(&rules), out),
+                Effect::Retired(markers) => self.send(health::Input::Retired(&markers), out),
                 Effect::HostChecks(rules) => self.send(health::Input::HostChecks(&rules), out),
                 Effect::CheckStates(states) => {
                     self.send(instances::Input::CheckStates(&states), out);

@@ -4,7 +4,7 @@ use super::Agent;
 use crate::api::consul::CONSUL_CONN;
 use crate::api::rpc::stats;
 use crate::cx::effect::JoinPurpose;
-use crate::cx::request::{InstanceChange, KeptChecks, Request, RequestId, Response};
+use crate::cx::request::{InstanceChange as Change, KeptChecks, Request, RequestId, Response};
 use crate::features::{cluster, duties, exec, health, instances};
 use crate::io::{Conn, Outbox};
 use crate::model::drain::Drain;
@@ -16,6 +16,7 @@ impl Agent {
     pub(super) fn on_request(&mut self, Request { id, may_change, body }: Request, out: &mut Outbox) {
         let today = self.clock.unix_seconds;
         let drain = |off, seconds| drain(today, off, seconds);
+        let change = |change| instances::Input::Request(id, change);
         match body {
             Body::Join(join) => {
                 let (purpose, texts) = (JoinPurpose::Rpc(id), &join.existing);
@@ -27,17 +28,10 @@ impl Agent {
                 self.send(health::Input::DrainService(id, &body.name, drain(body.off, body.seconds)), out);
             }
             Body::Register(body) => {
-                self.send(
-                    instances::Input::Request(
-                        id,
-                        InstanceChange::Register(body.into(), Vec::new(), KeptChecks::Added),
-                    ),
-                    out,
-                );
+                self.send(change(Change::Register(body.into(), Vec::new(), KeptChecks::Added)), out);
             }
-            Body::Deregister(body) => {
-                self.send(instances::Input::Request(id, InstanceChange::Deregister(body.id)), out);
-            }
+            Body::Deregister(body) => self.send(change(Change::Deregister(body.id)), out),
+            Body::Dismiss(body) => self.send(change(Change::Dismiss(body.service)), out),
             Body::Retire => self.send(health::Input::HostShutsDown(id), out),
             Body::Heed(body) => {
                 self.ops.drain.begin(

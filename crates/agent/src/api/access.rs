@@ -61,6 +61,7 @@ impl Need {
             | Request::Lock(_)
             | Request::LockState(_)
             | Request::GuardReport(_)
+            | Request::Dismiss(_)
             | Request::Monitor(_) => Need::Change,
             Request::Register(_) | Request::Deregister(_) => Need::Register,
             Request::ListKeys

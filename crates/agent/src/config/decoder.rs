@@ -4,6 +4,7 @@
 //! wins, and `null` means unset. Values are never coerced, except that fractions are truncated. Decoding continues after an
 //! error, so that all errors are reported at once. Invariant: every file that Serf accepts is accepted.
 
+use super::entry::several::{joined, takes_several};
 use super::lint::suspicious::lint_source;
 use super::lint::{self, type_hints, unknown_key};
 use super::raw::{RawConfig, Record, Setting, Slot, all_settings};
@@ -285,8 +286,8 @@ impl Decoder {
         self.decoded.lines.insert(name.to_owned(), line);
         match (slot, value) {
             (Slot::Text(place), Json::Text(text)) => *place = Some(self.readable((line, name), text).into()),
-            (Slot::Text(place), Json::Bool(value)) if name == "docker" => {
-                *place = Some(value.to_string().into());
+            (Slot::Text(place), value @ (Json::Bool(_) | Json::List(_))) if takes_several(name, &value) => {
+                *place = Some(joined(&value).into());
             }
             (Slot::Secret(place), Json::Text(text)) => {
                 *place = Some(self.readable((line, name), text).into_bytes().into());

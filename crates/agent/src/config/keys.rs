@@ -135,7 +135,7 @@ macro_rules! table {
                     checks: Checks { reload: true },
                     /// Services on this host, each with a port and a health check
                     services: Services { reload: true },
-                    /// Address to listen on for DNS queries, HOST:PORT
+                    /// Address to listen on for DNS queries, HOST:PORT; separate several with commas, or write a list in a file
                     dns_addr: Text { flag: "-dns-addr=HOST:PORT" },
                     /// DNS domain for member and service names
                     dns_domain: Text { default: "cluster.internal" } checked by values::dns_domain,
@@ -195,8 +195,8 @@ macro_rules! table {
                     consul_datacenter: Text { default: "dc1" } checked by consul::datacenter,
                 }
                 "Service discovery": {
-                    /// Announce labelled containers: true, or the path of Docker's socket
-                    docker: Text { default: "false", reload: true } checked by docker::socket,
+                    /// Announce labelled containers: true, the path of Docker's or Podman's socket, tcp://HOST:PORT, or a list of these
+                    docker: Text { default: "false", reload: true } checked by docker::sockets,
                     /// Also count the labels and variables that a container inherits from its image
                     docker_image_labels: Flag { default: "false", reload: true },
                 }
@@ -205,6 +205,8 @@ macro_rules! table {
                 "Addresses": {
                     /// Let HTTP clients on loopback do without a token what the register token allows, as Consul does by default
                     http_register_loopback: Flag { default: "false", reload: true },
+                    /// Unix socket on which anyone may read Consul's catalog API, for a proxy in a container; it needs a directory of its own
+                    catalog_socket: Path { flag: "-catalog-socket=PATH" } checked by consul::catalog_socket,
                 }
             }
         }

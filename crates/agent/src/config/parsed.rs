@@ -162,7 +162,7 @@ impl Settings {
             http_read_token: file.http_read_token.clone().unwrap_or_default(),
             http_register_token: file.http_register_token.clone().unwrap_or_default(),
             http_hosts: values::strings(&file.http_hosts),
-            answers_consul: !file.consul_addr.is_empty(),
+            answers_consul: consul::catalog_socket(file)? || !file.consul_addr.is_empty(),
             consul_datacenter: consul::datacenter(file)?,
             // The host refuses an invalid domain before it opens the socket.
             dns_zone: values::dns_domain(file).unwrap_or_default().and_then(|zone| Domain::parse(&zone).ok()),

@@ -69,7 +69,7 @@ pub fn log_format_of_start(files: &[ConfigFile], flags: &RawConfig) -> LogFormat
 /// Runs the checks that come before all others at a start. `Err` is the message for the operator.
 pub fn check_first(file: &RawConfig) -> Result<(), String> {
     consul::datacenter(file)?;
-    docker::socket(file).map(drop)
+    docker::sockets(file).map(drop)
 }
 
 /// Event handlers.

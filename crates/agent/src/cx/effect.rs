@@ -46,6 +46,8 @@ pub(crate) enum Effect {
     HostChecks(Vec<CheckRule>),
     /// These are the states of single checks now.
     CheckStates(Vec<CheckState>),
+    /// These are the markers of the services that this host declares as removed on purpose.
+    Retired(Vec<villein_core::internal::catalog::Instance>),
     /// Instances that are gone were removed on purpose.
     Removed(Removal),
     /// These are this host's instances in the catalog now.

@@ -1,5 +1,5 @@
 //! Recent faults of the agent process that belong to no single feature: failed writes of its state, overload, and
-//! refused requests.
+//! problems of clients.
 //!
 //! A failed write counts until a later one succeeds. No fault counts for longer than [`FAULT_MEMORY`] after it was last seen.
 
@@ -35,7 +35,12 @@ pub(crate) enum Fault {
 pub(crate) struct Faults {
     last: BTreeMap<Key, (Instant, Fault)>,
     pub(crate) refusals: Refusals,
+    /// The readers of the previous agent's Consul API that have not come back, and since when they are awaited.
+    pub(crate) missing_readers: BTreeMap<ReaderKind, (String, Instant)>,
 }
+
+/// A `User-Agent` and the shape of its requests. A container may come back with another address.
+pub(crate) type ReaderKind = (String, u32);
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {

@@ -30,7 +30,6 @@ use self::telemetry::Telemetry;
 use crate::config::{LogFormat, Settings};
 use crate::cx::faults::Faults;
 use crate::cx::request::{RequestId, Response};
-use crate::io::conn::is_on_socket;
 use crate::io::{Clock, Outbox};
 use crate::limits::ORDINARY_INTERVAL;
 use crate::model::contact::StaleReason;
@@ -114,7 +113,8 @@ impl Cx<'_> {
     /// last one.
     pub(crate) fn count_wrong_token(&mut self, peer: SocketAddr) {
         if let Some(total) = self.counters.tokens.add_within(ORDINARY_INTERVAL, self.clock.now, 1) {
-            let from = if is_on_socket(peer) { "the Unix socket".to_owned() } else { peer.to_string() };
+            let from =
+                if peer.ip().is_unspecified() { "the Unix socket".to_owned() } else { peer.to_string() };
             let text = format!("Invalid token from {from} ({total} so far)");
             self.log(Level::Warn, "agent.ipc", &text);
         }

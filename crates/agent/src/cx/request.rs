@@ -56,6 +56,8 @@ pub(crate) enum Response {
 pub(crate) enum InstanceChange {
     Register(Box<Register>, Vec<ConsulCheck>, KeptChecks),
     Deregister(Text),
+    /// Declares that this service has vanished on purpose.
+    Dismiss(Text),
     /// Adds a check to the registration with this ID, or else to the host.
     AddCheck(Option<String>, Box<ConsulCheck>),
     /// Changes the check with this ID. One of the host needs `has_full_access`.

@@ -96,5 +96,9 @@ pub enum ConnOp<'a> {
 
 /// Whether this is the address that every client on a Unix socket has. No packet comes from such an address.
 pub(crate) fn is_on_socket(peer: SocketAddr) -> bool {
-    peer.ip().is_unspecified()
+    peer.ip().is_unspecified() && peer != CATALOG_PEER
 }
+
+/// The address of a client on `catalog_socket`. It has none of the rights that the other Unix sockets give.
+pub const CATALOG_PEER: SocketAddr =
+    SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED), 1);

@@ -349,7 +349,7 @@ enum_table! {
         UnixRequest {
             /// Identifies the response. No number is used twice.
             id: u64,
-            /// Path of the socket.
+            /// Path of the socket, or `tcp://HOST:PORT`.
             socket: &'a [u8],
             /// The bytes to send.
             request: &'a str,

@@ -46,6 +46,9 @@ pub(crate) const READER_RECENT: Duration = Duration::from_mins(2);
 /// Time after a start in which the readers of the previous agent are expected back.
 pub(crate) const READER_RETURN: Duration = Duration::from_secs(30);
 
+/// The time after a start in which `status` names a reader that has not returned. Clients back off for up to a minute.
+pub(crate) const READER_MISSING: std::ops::Range<Duration> = Duration::from_mins(1)..Duration::from_hours(24);
+
 /// Time in which a client that has closed its connection may come back late.
 pub(crate) const READER_SLACK: Duration = Duration::from_secs(2);
 

@@ -50,6 +50,23 @@ pub(crate) const DOCKER_RETRY: Duration = Duration::from_secs(1);
 /// Time after which the containers are listed although no event has come. Docker drops events for a slow reader.
 pub(crate) const DOCKER_LISTING: Duration = Duration::from_secs(30);
 
+/// The same for Podman while it has an announced container. No event says that a stop has begun.
+pub(crate) const PODMAN_LISTING: Duration = Duration::from_secs(2);
+
+/// Interval of the checks of containers while Docker is away, and for how long. A check must fall into the moment between
+/// the end of one container and the start of another on its port.
+pub(crate) const UNVERIFIED_CHECK: (Duration, Duration) =
+    (Duration::from_millis(250), Duration::from_mins(2));
+
+/// So many automatic restarts of a container within this time are a crash loop. Docker pauses for up to a minute between two.
+pub(crate) const CRASH_LOOP: (usize, Duration) = (3, Duration::from_mins(10));
+
+/// Pause between two searches of the whole catalog, and what each instance in it adds to that.
+pub(crate) const CATALOG_SEARCH: (Duration, Duration) = (Duration::from_secs(2), Duration::from_micros(200));
+
+/// Services that one host can declare as removed on purpose, and for how long: a little longer than others miss them.
+pub(crate) const RETIRED: (usize, Duration) = (128, Duration::from_mins(11));
+
 /// Time after which a container that was told to stop and still runs counts again. Few wait longer for a stop.
 pub(crate) const DOCKER_STOPPING: Duration = Duration::from_mins(5);
 

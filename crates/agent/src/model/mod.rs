@@ -10,6 +10,7 @@ pub(crate) mod floating;
 pub(crate) mod host;
 pub(crate) mod leaders;
 pub(crate) mod moment;
+pub(crate) mod network;
 pub(crate) mod outages;
 pub(crate) mod peer;
 pub(crate) mod problem;

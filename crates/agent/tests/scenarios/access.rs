@@ -17,6 +17,7 @@ use villein_rpc::{Objects, ResponseHeader};
 const HOST: &str = "127.0.0.1:40000";
 const OTHER_HOST: &str = "10.0.0.9:40000";
 const SOCKET: &str = "0.0.0.0:0";
+const CATALOG_SOCKET: &str = "0.0.0.0:1";
 
 /// Users of the host.
 const MEMBER: u32 = 1001;
@@ -233,6 +234,10 @@ fn consul_permissions_match_the_table() {
         (only_registrar(), OTHER_HOST, "", [false, false, false]),
         (only_registrar(), OTHER_HOST, "registrar", [true, true, false]),
         (all_tokens(), SOCKET, "", [true, true, true]),
+        (json!({"http_register_loopback": true}), CATALOG_SOCKET, "", [true, false, false]),
+        (all_tokens(), CATALOG_SOCKET, "", [true, false, false]),
+        (all_tokens(), CATALOG_SOCKET, "reader", [true, false, false]),
+        (all_tokens(), CATALOG_SOCKET, "registrar", [true, true, false]),
         (all_tokens(), HOST, "", [false, false, false]),
         (all_tokens(), HOST, "wrong", [false, false, false]),
         (all_tokens(), OTHER_HOST, "reader", [true, false, false]),

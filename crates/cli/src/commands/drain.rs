@@ -153,6 +153,13 @@ fn warn_of_duties(args: &DrainArgs) {
     }
 }
 
+/// Performs one order for another command, and prints only warnings.
+pub(super) fn quietly(client: &mut Client, order: Order) -> Outcome {
+    let agent = Agent { host: "this host".to_owned(), has_notes: true };
+    drain_one(client, order, &agent, &mut std::io::sink())?
+        .map_or(Ok(()), |why| Err(Failure::Message(why.into())))
+}
+
 /// Performs one order on the agent's host. Returns the error message if the change was made but not confirmed.
 fn drain_one(
     client: &mut Client,

@@ -23,6 +23,7 @@ use crate::args::{RpcArgs, split_tag};
 use crate::terminal::Terminal;
 
 mod catalog;
+pub(crate) mod compose;
 pub(crate) mod doctor;
 pub(crate) mod drain;
 pub(crate) mod duties;

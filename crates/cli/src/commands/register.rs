@@ -69,10 +69,11 @@ pub(crate) fn deregister(args: &DeregisterArgs, out: &mut impl Write) -> Outcome
     Ok(writeln!(out, "Deregistered instance {}.", escape::line(id))?)
 }
 
-fn perform(rpc: &RpcArgs, request: &AnyRequest, context: &'static str) -> Outcome {
+pub(super) fn perform(rpc: &RpcArgs, request: &AnyRequest, context: &'static str) -> Outcome {
     perform_any(&mut connect(rpc)?, request).map_err(|error| match error {
         RpcError::Refused(why) if why == refusal::UNSUPPORTED_COMMAND => Failure::Message(
-            format!("{context}: the running agent is older than 0.4. Upgrade and restart it.").into(),
+            format!("{context}: the running agent is too old for this command. Upgrade and restart it.")
+                .into(),
         ),
         error => failed(context)(error),
     })

@@ -6,9 +6,10 @@ use villein_agent::internal::model::service::{Health, Instance, ServiceName};
 use villein_agent::internal::render::instances::{self, Reasons};
 use villein_agent::internal::text::escape;
 use villein_agent::internal::text::suggest::nearest;
+use villein_rpc::internal::{AnyRequest, Dismiss};
 
 use super::catalog::Catalog;
-use super::{Failure, Format, Outcome, connect, failed, members, output_format, warn};
+use super::{Failure, Format, Outcome, connect, failed, members, output_format, register, warn};
 use crate::args::ServicesArgs;
 use crate::terminal::{Colour, Terminal};
 
@@ -17,6 +18,14 @@ const NAMED: usize = 4;
 
 pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
+    if let Some(name) = &args.dismiss {
+        for service in [name].into_iter().chain(&args.words) {
+            let request = AnyRequest::Dismiss(Dismiss { service: service.clone() });
+            register::perform(&args.rpc, &request, "Error dismissing the service")?;
+            writeln!(out, "Dismissed the service {}.", escape::line(service))?;
+        }
+        return Ok(());
+    }
     let mut client = connect(&args.rpc)?;
     let Catalog { services, incomplete, .. } =
         Catalog::fetch(&mut client, &[]).map_err(failed("Error retrieving members"))?;

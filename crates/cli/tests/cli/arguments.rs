@@ -11,8 +11,9 @@ const MARK: &str = "MarkMark";
 /// Nobody listens here.
 const UNUSED_ADDRESS: &str = "127.47.255.254:7373";
 
-const COMMANDS: [&str; 30] = [
+const COMMANDS: [&str; 31] = [
     "agent",
+    "compose",
     "deregister",
     "doctor",
     "drain",

@@ -16,11 +16,13 @@
 //! A bridge that only connects the containers or virtual machines of this host has the same address on every host, and is
 //! chosen only if the default route or the way to a seed leads through it.
 
+pub(crate) use villein_agent::internal::model::network::is_private;
+
 use crate::net::interface::{InterfaceAddr, is_link_local};
 use crate::net::routes::floating_default_metrics;
 use nix::libc::{AF_INET, AF_INET6};
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::path::Path;
 
 /// Directory in which the system describes its interfaces.
@@ -189,20 +191,6 @@ pub(crate) fn default_route_of(table: &str, ignored_metrics: &[u32]) -> Option<S
         .filter(|route| !ignored_metrics.contains(&route.0))
         .min_by_key(|route| route.0)
         .map(|(_, name)| name.to_owned())
-}
-
-/// Whether the address is in a special-purpose range that is forwarded between networks (agent.md 5.1).
-pub(crate) fn is_private(ip: IpAddr) -> bool {
-    match ip {
-        IpAddr::V4(v4) => {
-            let within = |net: [u8; 4], bits: u32| {
-                let shift = 32 - bits;
-                v4.to_bits() >> shift == Ipv4Addr::from(net).to_bits() >> shift
-            };
-            v4.is_private() || within([100, 64, 0, 0], 10) || within([198, 18, 0, 0], 15)
-        }
-        IpAddr::V6(v6) => v6.is_unique_local(),
-    }
 }
 
 #[cfg(test)]

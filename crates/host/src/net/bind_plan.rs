@@ -202,8 +202,8 @@ pub(crate) fn hindrances(file: &RawConfig) -> Vec<(&'static str, String)> {
     let advertise = file.advertise.as_ref().map(|text| advertised(text, bind.clone().unwrap_or(anywhere)));
     let rpc_addr = file.rpc_addr.as_ref().map_or_else(|| RPC_ADDR.to_owned(), Text::to_string);
     let rpc = can_listen(&rpc_addr);
-    let http = file.http_addr.iter().try_for_each(|text| can_listen(&text.to_string()));
-    let dns = file.dns_addr.as_ref().map_or(Ok(()), |text| can_listen(&text.to_string()));
+    let http = file.http_addr.iter().try_for_each(|text| listening_ip(&text.to_string()).map(drop));
+    let dns = file.dns_addresses().iter().try_for_each(|text| listening_ip(text).map(drop));
     let all_right = interface.as_ref().is_none_or(Result::is_ok)
         && advertise.as_ref().is_none_or(Result::is_ok)
         && bind.is_ok();
@@ -225,6 +225,7 @@ pub(crate) fn hindrances(file: &RawConfig) -> Vec<(&'static str, String)> {
         ("advertise", advertise.and_then(Result::err)),
         ("rpc_addr", rpc.err()),
         ("rpc_socket", file.rpc_socket.as_ref().and_then(|path| check_place(path).err())),
+        ("catalog_socket", file.catalog_socket.as_ref().and_then(|path| check_place(path).err())),
         ("http_addr", http.err()),
         ("dns_addr", dns.err()),
     ];
@@ -234,12 +235,16 @@ pub(crate) fn hindrances(file: &RawConfig) -> Vec<(&'static str, String)> {
 
 /// Checks that this machine has an address for clients. `Err` says why not.
 pub(crate) fn can_listen(text: &str) -> Result<(), String> {
+    listening_ip(text)?.map_or(Ok(()), is_here)
+}
+
+/// Checks an address for clients, except whether this machine has its IP address. Returns that, if it names one.
+pub(crate) fn listening_ip(text: &str) -> Result<Option<IpAddr>, String> {
     if let Some(path) = text.strip_prefix(UNIX) {
-        return check_place(Path::new(path));
+        return check_place(Path::new(path)).map(|()| None);
     }
     let (parsed, _, hosts) = bind::client_addrs(text)?;
-    let ip = hosts.first().filter(|_| !parsed.host.is_empty()).map(SocketAddr::ip);
-    ip.map_or(Ok(()), is_here)
+    Ok(hosts.first().filter(|_| !parsed.host.is_empty()).map(SocketAddr::ip))
 }
 
 /// Warning about an address at which other hosts will hardly reach this agent, with its key.

@@ -30,6 +30,8 @@ pub(crate) struct Datagrams {
     socket: UdpSocket,
     /// Asking addresses with the address that each asked, oldest first; `None` if all datagrams leave from one address.
     asked: Option<RefCell<VecDeque<(SocketAddr, IpAddr)>>>,
+    /// Askers without an answer, oldest first; `None` unless other sockets serve DNS too.
+    waiting: RefCell<Option<VecDeque<SocketAddr>>>,
     /// Number of times that a datagram is sent until it is.
     sends: usize,
 }
@@ -41,21 +43,44 @@ impl Datagrams {
             // A socket for IPv6 may also send to IPv4 addresses. Without these errors a crash is noticed a little later.
             let enabled = [setsockopt(&socket, Ipv4RecvErr, &true), setsockopt(&socket, Ipv6RecvErr, &true)];
             let sends = if enabled.iter().any(Result::is_ok) { SENDS } else { 1 };
-            return Ok(Datagrams { socket, asked: None, sends });
+            return Ok(Datagrams { socket, waiting: RefCell::default(), asked: None, sends });
         }
         if role != Socket::Dns || !ip.is_unspecified() {
-            return Ok(Datagrams { socket, asked: None, sends: 1 });
+            return Ok(Datagrams { socket, waiting: RefCell::default(), asked: None, sends: 1 });
         }
         if ip.is_ipv4() {
             setsockopt(&socket, Ipv4PacketInfo, &true)?;
         } else {
             setsockopt(&socket, Ipv6RecvPacketInfo, &true)?;
         }
-        Ok(Datagrams { socket, asked: Some(RefCell::default()), sends: 1 })
+        Ok(Datagrams { socket, waiting: RefCell::default(), asked: Some(RefCell::default()), sends: 1 })
+    }
+
+    /// Remembers from now on who asks, so that each answer can leave through the socket that got its query.
+    pub(crate) fn track_askers(&self) {
+        self.waiting.borrow_mut().get_or_insert_default();
+    }
+
+    /// Whether the next datagram for this address must leave through this socket.
+    pub(crate) fn claim(&self, to: SocketAddr) -> bool {
+        self.waiting.borrow_mut().as_mut().is_none_or(|waiting| {
+            waiting.iter().position(|from| *from == to).and_then(|at| waiting.remove(at)).is_some()
+        })
     }
 
     /// Reads a datagram. Returns its length and its sender.
     pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        let (length, from) = self.read(buffer)?;
+        if let Some(waiting) = &mut *self.waiting.borrow_mut() {
+            if waiting.len() >= limits::INBOX_QUESTIONS {
+                waiting.pop_front();
+            }
+            waiting.push_back(from);
+        }
+        Ok((length, from))
+    }
+
+    fn read(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         let Some(asked) = &self.asked else { return self.socket.recv_from(buffer) };
         let (mut space, mut slices) = (cmsg_space!(in6_pktinfo), [IoSliceMut::new(buffer)]);
         let socket = self.socket.as_raw_fd();

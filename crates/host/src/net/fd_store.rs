@@ -1,6 +1,6 @@
 //! The DNS sockets in systemd's file descriptor store (`sd_notify(3)`, `sd_listen_fds(3)`).
 //!
-//! systemd holds a copy of both sockets from the exit of one agent to the start of the next, so queries wait in the
+//! systemd holds a copy of the sockets from the exit of one agent to the start of the next, so queries wait in the
 //! kernel instead of being refused. It closes them when the service stops.
 //!
 //! Invariant: the store has only the sockets of the last agent that started. Every start empties it first, so a start
@@ -19,19 +19,23 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use villein_agent::io::Socket;
 
-/// Name of both sockets in the store. Later releases look for it too.
+/// Name of all sockets in the store. Later releases look for it too.
 const NAME: &str = "villein-dns";
 
 /// The sockets that the previous agent has stored. Those that are not reused are closed with this.
 #[derive(Debug)]
-pub(crate) struct Inherited(Vec<Raw>);
+pub(crate) struct Inherited {
+    sockets: Vec<Raw>,
+    /// Whether systemd may still hold copies of any.
+    was_stored: bool,
+}
 
 impl Inherited {
     /// Takes the sockets out of the store. Only the first call in a process finds any.
     pub(crate) fn take() -> Inherited {
         static IS_TAKEN: AtomicBool = AtomicBool::new(false);
         if IS_TAKEN.swap(true, Ordering::Relaxed) {
-            return Inherited(Vec::new());
+            return Inherited { sockets: Vec::new(), was_stored: false };
         }
         let passed = sd_notify::listen_fds_with_names().into_iter().flatten();
         #[expect(unsafe_code, reason = "a descriptor that systemd has passed is known by its number only")]
@@ -42,13 +46,25 @@ impl Inherited {
         if !sockets.is_empty() {
             send("FDSTOREREMOVE=1", &[]);
         }
-        Inherited(sockets)
+        Inherited { was_stored: !sockets.is_empty(), sockets }
+    }
+
+    /// Gives each address its sockets, and closes the others.
+    pub(crate) fn split(mut self, texts: impl IntoIterator<Item = String>) -> Vec<(String, Inherited)> {
+        let part = |text: String| {
+            let addr = if self.sockets.is_empty() { None } else { wanted(&text) };
+            let own = self
+                .sockets
+                .extract_if(.., |socket| socket.local_addr().is_ok_and(|found| found.as_socket() == addr));
+            (text, Inherited { sockets: own.collect(), was_stored: self.was_stored })
+        };
+        texts.into_iter().map(part).collect()
     }
 
     /// Does what [`bind::try_dns`] does, but reuses the sockets if they have this address.
     pub(crate) fn listen(self, text: &str) -> Result<(Listeners, String), BindError> {
         let (attempts, pause) = limits::STORE_RELEASE;
-        let attempts = if self.0.is_empty() { 0 } else { attempts };
+        let attempts = if self.was_stored { attempts } else { 0 };
         if let Some(listeners) = wanted(text).and_then(|addr| self.at(addr)) {
             return Ok((listeners, text.to_owned()));
         }
@@ -65,12 +81,12 @@ impl Inherited {
     /// Both sockets, if they are bound to this address.
     fn at(mut self, addr: SocketAddr) -> Option<Listeners> {
         let mut take = |kind: Type| {
-            let place = self.0.iter().position(|socket| {
+            let place = self.sockets.iter().position(|socket| {
                 socket.r#type().is_ok_and(|found| found == kind)
                     && socket.local_addr().is_ok_and(|found| found.as_socket() == Some(addr))
             })?;
             // Old versions of systemd clear the flag when they pass a descriptor.
-            Some(self.0.swap_remove(place)).filter(|socket| socket.set_nonblocking(true).is_ok())
+            Some(self.sockets.swap_remove(place)).filter(|socket| socket.set_nonblocking(true).is_ok())
         };
         let (udp, tcp) = (UdpSocket::from(take(Type::DGRAM)?), TcpListener::from(take(Type::STREAM)?));
         Some(Listeners { udp, tcp, port: addr.port() })
@@ -107,7 +123,7 @@ mod tests {
     /// New sockets as if they were inherited, and their port.
     fn inherited(text: &str) -> (Inherited, u16) {
         let (Listeners { udp, tcp, port }, _) = bind::dns(text).expect("there is a free port");
-        (Inherited(vec![tcp.into(), udp.into()]), port)
+        (Inherited { sockets: vec![tcp.into(), udp.into()], was_stored: true }, port)
     }
 
     #[test]
@@ -136,7 +152,7 @@ mod tests {
     #[test]
     fn single_socket_is_not_reused() {
         let (mut sockets, port) = inherited("127.0.0.1:0");
-        sockets.0.pop();
+        sockets.sockets.pop();
         assert!(sockets.at(([127, 0, 0, 1], port).into()).is_none());
     }
 }

@@ -10,9 +10,10 @@ use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
+use villein_agent::internal::io::CATALOG_PEER;
 use villein_rpc::system::os_words;
 
 /// Mark before the path of a Unix socket.
@@ -39,6 +40,8 @@ pub struct SocketFile {
     path: PathBuf,
     /// Device and number of the file.
     identity: Option<(u64, u64)>,
+    /// The address that its clients get, which tells the agent their rights.
+    peer: SocketAddr,
 }
 
 impl Drop for SocketFile {
@@ -60,9 +63,9 @@ impl Listener {
     pub fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         match self {
             Listener::Tcp(listener) => listener.accept(),
-            Listener::Unix(listener, _) => {
+            Listener::Unix(listener, file) => {
                 let (stream, _) = listener.accept()?;
-                Ok((OwnedFd::from(stream).into(), SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0))))
+                Ok((OwnedFd::from(stream).into(), file.peer))
             }
         }
     }
@@ -70,6 +73,15 @@ impl Listener {
     /// Listens on a Unix socket, which its owner and the group [`GROUP`] may use. A file that a dead agent has left is
     /// replaced. `Err` says why that cannot be.
     pub fn unix(path: &Path) -> Result<Listener, String> {
+        Listener::bind_unix(path, 0o660, (Ipv4Addr::UNSPECIFIED, 0).into())
+    }
+
+    /// Listens on `catalog_socket`. A proxy may run as any user, so only its directory restricts it.
+    pub(crate) fn catalog(path: &Path) -> Result<Listener, String> {
+        Listener::bind_unix(path, 0o666, CATALOG_PEER)
+    }
+
+    fn bind_unix(path: &Path, mode: u32, peer: SocketAddr) -> Result<Listener, String> {
         let failed =
             |what: &str, error: &io::Error| format!("{what} {}: {}", path.display(), os_words(error));
         check_place(path)?;
@@ -88,7 +100,9 @@ impl Listener {
         let bound = UnixListener::bind(path);
         umask(before);
         let listener = bound.map_err(|error| failed("listen on", &error))?;
-        let file = SocketFile { path: path.to_owned(), identity: identity(path) };
+        let file = SocketFile { path: path.to_owned(), identity: identity(path), peer };
+        fs::set_permissions(path, fs::Permissions::from_mode(mode))
+            .map_err(|error| failed("chmod", &error))?;
         listener.set_nonblocking(true).map_err(|error| failed("listen on", &error))?;
         if let Some(gid) = crate::os::accounts::group_named(GROUP) {
             // Only root, or a member of the group, can do that. Otherwise the socket is for the agent's own group.

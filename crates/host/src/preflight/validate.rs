@@ -104,8 +104,9 @@ pub fn diagnose(file: &RawConfig, is_here: bool) -> Diagnostics {
         .extend(bind_plan::hindrances(file).into_iter().map(|(key, reason)| Diagnostic::fatal(key, reason)));
     found.refuse(
         "consul_addr",
-        file.consul_addr.iter().try_for_each(|text| bind_plan::can_listen(&text.to_string())),
+        file.consul_addr.iter().try_for_each(|text| bind_plan::listening_ip(&text.to_string()).map(drop)),
     );
+    found.settings.extend(missing_addresses(file));
     if let Ok(Some(_)) = check::syslog(file) {
         found.refuse("enable_syslog", sinks::syslog_available());
     }
@@ -262,11 +263,7 @@ fn unusable_peers(file: &RawConfig) -> Vec<Diagnostic> {
 
 /// Finds addresses of the agent itself that no machine can have.
 fn addresses(file: &RawConfig) -> Vec<Diagnostic> {
-    let given = [
-        ("bind", &file.bind, false),
-        ("advertise", &file.advertise, false),
-        ("dns_addr", &file.dns_addr, true),
-    ];
+    let given = [("bind", &file.bind, false), ("advertise", &file.advertise, false)];
     let rpc = file.rpc_addr.iter().map(|text| ("rpc_addr".to_owned(), text));
     let for_clients = rpc.chain(http_addresses(file)).filter_map(|(key, text)| {
         let text = text.to_string();
@@ -280,7 +277,24 @@ fn addresses(file: &RawConfig) -> Vec<Diagnostic> {
         .rpc_socket
         .iter()
         .filter_map(|path| Some(Diagnostic::fatal("rpc_socket", check_place(path).err()?)));
-    malformed(given).chain(for_clients).chain(socket).collect()
+    let dns = file
+        .dns_addresses()
+        .into_iter()
+        .filter_map(|text| Some(Diagnostic::fatal("dns_addr", check_address(&text, true).err()?)));
+    malformed(given).chain(dns).chain(for_clients).chain(socket).collect()
+}
+
+/// Warns of addresses that may appear later, as that of Docker's bridge does.
+fn missing_addresses(file: &RawConfig) -> impl Iterator<Item = Diagnostic> {
+    let dns = file.dns_addresses().into_iter().map(|text| ("dns_addr".to_owned(), text));
+    http_addresses(file).map(|(key, text)| (key, text.to_string())).chain(dns).filter_map(|(key, text)| {
+        let why = bind_plan::listening_ip(&text).ok().and(bind_plan::can_listen(&text).err())?;
+        Some(Diagnostic::new(
+            Severity::Warning,
+            key,
+            format!("{why}; the agent will listen there once it exists"),
+        ))
+    })
 }
 
 /// The elements of `http_addr` and `consul_addr`, each with its key.
@@ -301,7 +315,7 @@ fn clashes(file: &RawConfig) -> Vec<Diagnostic> {
     ];
     let socket = file.rpc_socket.iter().map(|path| format!("{UNIX}{}", path.display()));
     given.extend(socket.map(|text| ("rpc_socket".to_owned(), text)));
-    given.extend(file.dns_addr.iter().map(|text| ("dns_addr".to_owned(), text.to_string())));
+    given.extend(file.dns_addresses().into_iter().map(|text| ("dns_addr".to_owned(), text)));
     given.extend(http_addresses(file).map(|(key, text)| (key, text.to_string())));
     let usual = |key: &str| if key == "bind" { 7946 } else { 0 };
     let place = |(key, text): &(String, String)| {

@@ -24,7 +24,7 @@ pub(super) struct Opened {
     http: Vec<Clients>,
     consul: Vec<Clients>,
     /// Sockets for resolvers, and their address as it is shown.
-    dns: Option<(Listeners, String)>,
+    dns: Vec<(Listeners, String)>,
     pub(super) gossip: Listeners,
     pub(super) multicast: multicast::Opened,
     taken: Vec<Taken>,
@@ -37,7 +37,7 @@ impl Opened {
             sockets.answer_rpc(listener);
         }
         sockets.answer_http(self.http.into_iter().map(|clients| clients.listener).collect());
-        if let Some((listeners, _)) = self.dns {
+        for (listeners, _) in self.dns {
             sockets.answer_dns(listeners);
         }
         (sockets, Extra { consul: self.consul, taken: self.taken })
@@ -50,7 +50,7 @@ impl Opened {
             let page = format!("HTTP API and web UI listening on http://{host}{shown}/");
             shown.strip_prefix(UNIX).map_or(page, |path| format!("HTTP API listening on the socket {path}"))
         });
-        let dns = self.dns.as_ref().zip(dns_domain);
+        let dns = self.dns.iter().filter_map(|opened| Some((opened, dns_domain?)));
         let dns =
             dns.map(|((_, shown), domain)| format!("DNS for {domain} listening on {shown} (UDP and TCP)"));
         let consul =
@@ -59,7 +59,7 @@ impl Opened {
     }
 }
 
-/// Sockets that [`Sockets`] has no place for, and addresses that were in use.
+/// Sockets that [`Sockets`] has no place for, and addresses that were in use or missing.
 pub(super) struct Extra {
     consul: Vec<Clients>,
     taken: Vec<Taken>,
@@ -88,16 +88,25 @@ pub(super) fn open(
         Listener::unix(path).map_err(|why| format!("Error starting RPC listener: {why} (see rpc_socket)"))
     });
     let rpc_socket = rpc_socket.transpose()?;
-    let (mut dns, mut taken) = (None, Vec::new());
+    let (mut dns, mut taken) = (Vec::new(), Vec::new());
     let http = open_all(&file.http_addr, (Optional::Http, "HTTP", "http_addr"), &mut taken)?;
-    let consul =
+    let mut consul =
         open_all(&file.consul_addr, (Optional::Consul, "the Consul API", "consul_addr"), &mut taken)?;
-    if !file.consul_addr.is_empty() {
+    if let Some(path) = &file.catalog_socket {
+        let listener = Listener::catalog(path)
+            .map_err(|why| format!("Cannot serve the catalog: {why} (see catalog_socket)"))?;
+        consul.push(Clients {
+            listener,
+            shown: format!("{UNIX}{} (read-only)", path.display()),
+            is_local: true,
+        });
+    }
+    if !file.consul_addr.is_empty() || !consul.is_empty() {
         machine::allow_more_open_files(limits::CONSUL_CONNECTIONS);
     }
-    if let Some(text) = file.dns_addr.as_ref().map(Text::to_string) {
+    for (text, inherited) in inherited.split(file.dns_addresses()) {
         match inherited.listen(&text) {
-            Ok(opened) => dns = Some(opened),
+            Ok(opened) => dns.push(opened),
             Err(why) => taken.push(Taken::of(Optional::Dns, &text, why)?),
         }
     }

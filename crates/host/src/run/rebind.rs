@@ -1,4 +1,4 @@
-//! Sockets that are bound after the start: HTTP and DNS ports that were in use, and gossip ports at a new private
+//! Sockets that are bound after the start: HTTP and DNS addresses that were in use or missing, and gossip ports at a new private
 //! address.
 //!
 //! A thread opens them and passes them to the driver. Invariant: the agent is notified only after the driver has the
@@ -31,7 +31,7 @@ pub(crate) enum Optional {
     Dns,
 }
 
-/// An address for such a protocol that another program has.
+/// An address for such a protocol that another program has, or that this host does not have yet.
 #[derive(Debug)]
 pub(crate) struct Taken {
     pub(crate) port: Optional,
@@ -41,10 +41,12 @@ pub(crate) struct Taken {
 }
 
 impl Taken {
-    /// `Err` is the message of any error but a port in use, because such an error would not go away by itself.
+    /// `Err` is the message of any other error, because that would not go away by itself.
     pub(crate) fn of(port: Optional, addr: &str, error: BindError) -> Result<Taken, String> {
         match error.kind {
-            Some(io::ErrorKind::AddrInUse) => Ok(Taken { port, addr: addr.to_owned(), why: error.message }),
+            Some(io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable) => {
+                Ok(Taken { port, addr: addr.to_owned(), why: error.message })
+            }
             _ => Err(error.message),
         }
     }

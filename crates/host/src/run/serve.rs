@@ -287,7 +287,8 @@ impl<L: EventLoop> Net for Network<L> {
                 .for_each(Membership::renew);
         }
         let mut ways = self.udp.iter().filter_map(|(route, udp)| Some((route.takes(socket, to)?, udp)));
-        let (to, udp) = ways.next().ok_or(io::ErrorKind::AddrNotAvailable)?;
+        let claimed = ways.clone().find(|(to, udp)| udp.claim(*to));
+        let (to, udp) = claimed.or_else(|| ways.next()).ok_or(io::ErrorKind::AddrNotAvailable)?;
         udp.send(bytes, to)
     }
 
@@ -325,6 +326,10 @@ impl<L: EventLoop> Net for Network<L> {
             let task = executor.spawn(read_datagrams::<L>(role, socket.clone(), watch, self.inbox.clone()));
             self.readers.push(Reader { task, descriptor, is_for_gossip: role == Socket::Gossip });
             self.udp.push((route, socket));
+        }
+        let dns = self.udp.iter().filter(|(route, _)| route.is_for(Socket::Dns));
+        if dns.clone().count() > 1 {
+            dns.for_each(|(_, socket)| socket.track_askers());
         }
         for (port, listener) in tcp {
             let most = match port {

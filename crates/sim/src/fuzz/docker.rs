@@ -34,6 +34,8 @@ const PAUSES: [u64; 4] = [0, 0, 2, 31];
 
 const OK: &[u8] = b"HTTP/1.0 200 OK\r\n\r\n";
 
+const PING: &str = "GET /_ping ";
+
 /// An agent with `"docker": true`, and the Docker that it talks to.
 struct Site {
     agent: IsolatedAgent,
@@ -88,7 +90,9 @@ impl Site {
 
     fn find(&self, is_stream: bool) -> Option<u64> {
         let mut requests = self.agent.unix_requests.iter();
-        requests.find(|(_, request)| request.starts_with("GET /events?") == is_stream).map(|(id, _)| *id)
+        requests
+            .find(|(_, request)| (request.contains("/events?") || request.starts_with(PING)) == is_stream)
+            .map(|(id, _)| *id)
     }
 
     fn request(&self) -> Option<u64> {
@@ -96,6 +100,8 @@ impl Site {
     }
 
     fn open_stream(&mut self) {
+        let ping = self.find(true).filter(|id| self.agent.unix_requests[id].starts_with(PING));
+        self.send(ping, b"HTTP/1.0 200 OK\r\nApi-Version: 1.45\r\n\r\n", true);
         let open = self.find(true);
         if std::mem::replace(&mut self.stream, open) != open {
             self.send(open, OK, false);
@@ -135,7 +141,8 @@ impl Site {
     fn check(&self) {
         assert_eq!((self.agent.spawned, self.agent.exit), (0, None));
         assert!(self.agent.unix_requests.len() <= 2, "{:?}", self.agent.unix_requests);
-        for listed in self.agent.announced() {
+        // The others are the markers of stopped services.
+        for listed in self.agent.announced().iter().filter(|one| !one.id.starts_with(b"~")) {
             assert_eq!(Endpoint::read(listed).map(|endpoint| endpoint.listed()).as_ref(), Some(listed));
             let is_local = match listed.address.map(|address| address.to_canonical()) {
                 Some(IpAddr::V4(ip)) => ip.is_loopback() || ip.is_link_local() || ip.is_unspecified(),

@@ -149,7 +149,7 @@ pub(super) fn unknown(id: &str) -> Response {
 fn agent(own: &Member, context: Context<'_>, cx: &Cx<'_>) -> Value {
     let stats = json!({
         "build": {"version": VERSION, "villein": env!("CARGO_PKG_VERSION")},
-        "consul": {"acl": "disabled", "server": "false"},
+        "consul": {"acl": "disabled", "server": "false", "leader_addr": cx.settings.advertised()},
         "serf_lan": {"members": cx.node.members().count().to_string()},
     });
     json!({

@@ -128,6 +128,9 @@ impl Consul {
     /// Answers a query, unless its client has the present state and wants to wait for the next one.
     fn read(&mut self, conn: u64, query: Query, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
         let Discovery { index, readers, .. } = &mut *from.discovery;
+        if let Some(subscription) = &query.subscription {
+            subscription.on_seen(cx);
+        }
         let is_known = cx.stale_services().is_none();
         if is_known {
             index.activate(cx);

@@ -11,7 +11,7 @@ use super::response::{Refusal, refuse};
 use crate::api::access::Need;
 use crate::api::rpc::equal_in_constant_time;
 use crate::config::Settings;
-use crate::io::conn::is_on_socket;
+use crate::io::conn::{CATALOG_PEER, is_on_socket};
 use std::net::{IpAddr, SocketAddr};
 use villein_core::text::Secret;
 
@@ -57,10 +57,14 @@ pub(crate) fn check_consul(
     need: Need,
     settings: &Settings,
 ) -> Result<(), String> {
-    if is_on_socket(peer) || need == Need::Read && knows(request, &settings.http_register_token) {
+    let may_read = peer == CATALOG_PEER || knows(request, &settings.http_register_token);
+    if is_on_socket(peer) || need == Need::Read && may_read {
         return Ok(());
     }
     if !tokens(settings).any(|token| knows(request, token)) {
+        if peer == CATALOG_PEER {
+            return Err("without a token, catalog_socket only reads the catalog".to_owned());
+        }
         check_origin(request, settings)?;
     }
     if need == Need::Read && may_register_freely(peer, settings) {

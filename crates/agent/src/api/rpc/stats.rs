@@ -100,7 +100,7 @@ pub(crate) fn of_agent(with_commands: bool, view: View<'_>, cx: &Cx<'_>) -> Stat
 fn catalog(view: View<'_>, cx: &Cx<'_>) -> TextMap {
     let (all, own) =
         (cx.lists.total(), cx.lists.get(cx.node.name()).map(|own| own.size()).unwrap_or_default());
-    let docker = match view.features.instances.report().docker.failure() {
+    let docker = match view.features.instances.report().docker.failures().next().map(|(_, failure)| failure) {
         _ if cx.settings.dynamic.docker.is_none() => "off",
         Some(_) => "unreachable",
         None => "connected",

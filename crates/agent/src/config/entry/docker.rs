@@ -1,7 +1,7 @@
 //! Parses the settings for Docker.
 
+use super::check::host_and_port;
 use crate::config::raw::RawConfig;
-use std::path::PathBuf;
 
 /// Where Docker listens unless it is told otherwise.
 const SOCKET: &str = "/var/run/docker.sock";
@@ -9,7 +9,8 @@ const SOCKET: &str = "/var/run/docker.sock";
 /// How containers are announced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DockerRule {
-    pub(crate) socket: PathBuf,
+    /// Each is a path, or `tcp://HOST:PORT`. There is at least one.
+    pub(crate) sockets: Vec<String>,
     /// Whether labels count that a container has from its image.
     pub(crate) trusts_images: bool,
 }
@@ -18,23 +19,41 @@ impl DockerRule {
     /// `None` if Docker is off. `Err` is the message for the operator.
     pub(crate) fn parse(file: &RawConfig) -> Result<Option<DockerRule>, String> {
         let trusts_images = file.docker_image_labels == Some(true);
-        Ok(socket(file)?.map(|socket| DockerRule { socket, trusts_images }))
+        Ok(Some(DockerRule { sockets: sockets(file)?, trusts_images })
+            .filter(|rule| !rule.sockets.is_empty()))
     }
 }
 
-/// The socket that the key `docker` names.
-pub(crate) fn socket(file: &RawConfig) -> Result<Option<PathBuf>, String> {
-    let text = file.docker.as_ref().map(ToString::to_string).unwrap_or_default();
-    // `DOCKER_HOST` has a scheme.
-    match text.strip_prefix("unix://").or_else(|| text.strip_prefix("unix:")).unwrap_or(&text) {
-        "" | "false" => Ok(None),
-        "true" => Ok(Some(SOCKET.into())),
-        path if path.starts_with('/') => Ok(Some(path.into())),
-        _ => Err(format!(
-            "Invalid docker setting {}: write true, or the absolute path of a Unix socket such as \"{SOCKET}\"",
-            villein_core::gotext::quote(text.as_bytes())
-        )),
+/// The sockets that the key `docker` names.
+pub(crate) fn sockets(file: &RawConfig) -> Result<Vec<String>, String> {
+    let mut all = Vec::<String>::new();
+    for text in file.docker.as_ref().map(ToString::to_string).unwrap_or_default().split(',') {
+        // `DOCKER_HOST` has a scheme.
+        let socket = match text.strip_prefix("unix://").or_else(|| text.strip_prefix("unix:")).unwrap_or(text)
+        {
+            "" | "false" => continue,
+            "true" => SOCKET,
+            path if path.starts_with('/') => path,
+            url if url.strip_prefix("tcp://").and_then(|rest| host_and_port(rest, 0)).is_some() => url,
+            // The comma was part of a path.
+            _ if let Some(path) =
+                all.last_mut().filter(|last| last.starts_with('/') && !text.contains("://")) =>
+            {
+                path.extend([",", text]);
+                continue;
+            }
+            _ => {
+                return Err(format!(
+                    "Invalid docker setting {}: write true, the absolute path of a Unix socket such as \"{SOCKET}\", or tcp://HOST:PORT",
+                    villein_core::gotext::quote(text.as_bytes())
+                ));
+            }
+        };
+        if !all.iter().any(|known| known == socket) {
+            all.push(socket.to_owned());
+        }
     }
+    Ok(all)
 }
 
 #[cfg(test)]
@@ -43,18 +62,18 @@ mod tests {
     use crate::config::decoder::decode;
 
     #[test]
-    fn docker_is_a_boolean_or_a_path() {
+    fn docker_takes_a_switch_a_socket_or_a_list() {
         for (value, expected) in [
-            ("true", Ok(Some(SOCKET))),
-            ("false", Ok(None)),
-            (r#""/run/user/1000/docker.sock""#, Ok(Some("/run/user/1000/docker.sock"))),
-            (r#""unix:///run/podman/podman.sock""#, Ok(Some("/run/podman/podman.sock"))),
-            (r#""tcp://10.0.0.1:2375""#, Err(())),
-            (r#""yes""#, Err(())),
+            ("true", Some(SOCKET)),
+            ("false", Some("")),
+            (r#""unix:///a,b""#, Some("/a,b")),
+            (r#"["/a", "tcp://[::1]:2375", "unix:/a"]"#, Some("/a tcp://[::1]:2375")),
+            (r#"["/a", "tcp://host"]"#, None),
+            (r#""docker.sock""#, None),
         ] {
-            let decoded = decode(format!(r#"{{"docker": {value}}}"#).as_bytes()).expect("its type is right");
-            let found = socket(&decoded.file).map_err(drop);
-            assert_eq!(found, expected.map(|path| path.map(PathBuf::from)), "{value}");
+            let file =
+                decode(format!(r#"{{"docker": {value}}}"#).as_bytes()).expect("the type is right").file;
+            assert_eq!(sockets(&file).ok().map(|all| all.join(" ")).as_deref(), expected, "{value}");
         }
     }
 }

@@ -12,6 +12,7 @@ pub(crate) mod join;
 pub(crate) mod registration;
 pub(crate) mod registration_json;
 pub(crate) mod service;
+pub(crate) mod several;
 
 use super::diagnostic::Diagnostic;
 use std::collections::BTreeSet;

@@ -38,7 +38,19 @@ pub(crate) enum Source {
         /// Differs for each start of the container.
         run: String,
         state: ReportedState,
+        /// Whether Docker has confirmed its ports since it was last away.
+        is_verified: bool,
+        /// For a further port that Traefik routes to: the container's first instance, whose drains cover it too.
+        main: Option<Box<Endpoint>>,
     },
+}
+
+impl ServiceRule {
+    /// The instances whose drains take this one out of service.
+    pub(crate) fn drained_with(&self) -> impl Iterator<Item = &Endpoint> {
+        let main = if let Source::Container { main, .. } = &self.source { main.as_deref() } else { None };
+        [&self.endpoint].into_iter().chain(main)
+    }
 }
 
 /// What Docker says of a container. Its checks decide only while it is running.

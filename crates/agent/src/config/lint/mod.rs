@@ -77,7 +77,7 @@ impl Kind {
             "files.tags" => Kind::TagChoice,
             "tags" | "role" | "services.tags" => Kind::Tag,
             "files.path" | "files.template" | "tags_file" | "keyring_file" | "snapshot_path" => Kind::Path,
-            "events_file" | "rpc_socket" | "run_dir" | "record" => Kind::Path,
+            "events_file" | "rpc_socket" | "catalog_socket" | "run_dir" | "record" => Kind::Path,
             _ => return None,
         })
     }
@@ -127,6 +127,9 @@ pub fn values(file: &RawConfig) -> Vec<Value> {
             Slot::Text(Some(text))
                 if matches!(&*general(key), "services.check" | "duties.check" | "duties.leader_check")
                     && !matches!(Method::of_service(text, 1), Ok(Method::Command(_))) => {}
+            Slot::Text(Some(text)) if key == "dns_addr" => {
+                text.split(|byte| *byte == b',').for_each(|one| add(key.to_owned(), one));
+            }
             Slot::Text(Some(text)) => add(key.to_owned(), text),
             Slot::Path(Some(path)) => add(key.to_owned(), path.as_os_str().as_encoded_bytes()),
             Slot::Texts(texts) => (0..).zip(texts).for_each(|(at, text)| add(format!("{key}[{at}]"), text)),
@@ -171,7 +174,7 @@ pub fn lint(file: &RawConfig) -> Vec<Diagnostic> {
                 lint_invisible_ends(key, "it", token.reveal()).map(warning)
             }
             (
-                "files.path" | "files.template" | "events_file" | "rpc_socket" | "run_dir",
+                "files.path" | "files.template" | "events_file" | "rpc_socket" | "catalog_socket" | "run_dir",
                 Slot::Path(Some(path)),
             ) => lint_invisible_ends(key, "it", path.as_os_str().as_encoded_bytes()).map(warning),
             _ => None,

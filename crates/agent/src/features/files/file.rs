@@ -311,6 +311,10 @@ impl GeneratedFile {
                 || self.loaded.may_have(member))
     }
 
+    pub(super) fn names_service(&self, service: &str) -> bool {
+        self.template.as_ref().is_some_and(|template| template.names_service(service))
+    }
+
     /// Whether the contents may depend on this service.
     pub(super) fn may_show(&self, service: &[u8]) -> bool {
         self.rule.choice.service().is_none_or(|own| ServiceName(own).is(service))

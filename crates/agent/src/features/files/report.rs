@@ -67,6 +67,11 @@ pub(crate) enum Blocker<'a> {
 }
 
 impl<'a> Report<'a> {
+    /// Whether a template looks this service up by its name.
+    pub(crate) fn names_service(self, service: &str) -> bool {
+        self.0.groups.files().any(|file| file.names_service(service))
+    }
+
     pub(crate) fn has_files(self) -> bool {
         self.0.has_files()
     }

@@ -7,7 +7,7 @@ use super::report::Excess;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::model::service::endpoint::{Endpoint, WARNING_TAG, host_limit};
-use crate::model::service::{SERVICES, Service};
+use crate::model::service::{SERVICES, Service, ServiceName};
 use crate::model::tags::{self, Fitted, TAGS_TOO_LONG_REMEDY, TagChange, UNAVAILABLE_TAG};
 use villein_core::internal::catalog::{Instance, List, Size};
 use villein_core::member::Tags;
@@ -51,6 +51,11 @@ impl Health {
         }
     }
 
+    pub(super) fn publish_retired(&mut self, markers: &[Instance], cx: &mut Cx<'_>) {
+        self.retired = markers.to_vec();
+        self.publish_list(cx);
+    }
+
     /// The entries of the list, and the labels of the instances for which it has no room.
     fn fit_list(&self, in_tag: &[Endpoint], room: Size, with_details: bool) -> (Vec<Instance>, Vec<String>) {
         let (mut listed, mut size, mut left_out) = (Vec::new(), Size::default(), Vec::new());
@@ -69,6 +74,15 @@ impl Health {
                 listed.push(instance);
             } else {
                 left_out.push(endpoint.label());
+            }
+        }
+        for marker in &self.retired {
+            let is_offered = listed
+                .iter()
+                .any(|one| ServiceName(one.definition.service()).is(marker.definition.service()));
+            if !is_offered && (size + Size::of(marker)).fits(room) {
+                size = size + Size::of(marker);
+                listed.push(marker.clone());
             }
         }
         (listed, left_out)

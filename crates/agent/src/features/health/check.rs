@@ -11,7 +11,9 @@ use crate::config::entry::service::ReportedState;
 use crate::cx::Cx;
 use crate::cx::child::{Command, log_unredacted};
 use crate::io::{ChildId, ChildStatus, Clock, http_response};
-use crate::limits::{CHECK_AWAITED, CHECK_FLAPPING, INSTANCE_WARM_UP, INSTANCE_WARM_UP_PAUSE};
+use crate::limits::{
+    CHECK_AWAITED, CHECK_FLAPPING, INSTANCE_WARM_UP, INSTANCE_WARM_UP_PAUSE, UNVERIFIED_CHECK,
+};
 use crate::model::service::check_state::{CheckState, Status};
 use crate::model::service::consul_check::Heartbeat;
 use crate::model::service::endpoint::Endpoint;
@@ -44,6 +46,8 @@ pub(super) struct Check {
     pub(super) is_held: bool,
     /// Whether its last response said that the server is overloaded.
     is_busy: bool,
+    /// Since when another container may have taken its port unnoticed. One failure is final then, and no success counts.
+    unverified_since: Option<Instant>,
     /// Whether its instance has other checks, so that messages must name it.
     pub(super) has_siblings: bool,
     pub(super) last: Option<CheckResult>,
@@ -97,6 +101,7 @@ impl Check {
             warm_until: Instant::ORIGIN,
             is_held: false,
             is_busy: false,
+            unverified_since: None,
             has_siblings: false,
             last: None,
         }
@@ -138,6 +143,12 @@ impl Check {
             }
             _ if self.is_held => self.restart(abandoned, cx.clock.now),
             _ => {}
+        }
+    }
+
+    pub(super) fn set_unverified(&mut self, is_unverified: bool, now: Instant) {
+        if is_unverified != self.unverified_since.is_some() {
+            (self.unverified_since, self.next) = (is_unverified.then_some(now), now);
         }
     }
 
@@ -196,7 +207,11 @@ impl Check {
     }
 
     fn may_start(&self) -> bool {
-        !self.is_held && self.rule.method.runs()
+        !self.is_held && !self.awaits_docker() && self.rule.method.runs()
+    }
+
+    fn awaits_docker(&self) -> bool {
+        self.unverified_since.is_some() && (self.is_failing || self.is_pending)
     }
 
     /// Applies the rule of a reloaded configuration. If it differs, the present state holds until its first result.
@@ -252,7 +267,9 @@ impl Check {
             self.next = self.next.min(cx.clock.now + CHECK_AWAITED);
         }
         if may_run && self.may_start() && !was_running && self.next <= cx.clock.now {
-            self.next = cx.clock.now + self.rule.every;
+            let (pause, time) = UNVERIFIED_CHECK;
+            let is_watchful = self.unverified_since.is_some_and(|since| cx.clock.now.since(since) < time);
+            self.next = cx.clock.now + if is_watchful { pause } else { self.rule.every };
             self.running = Some(Run::start(&self.rule, listeners, cx));
         }
         has_changed
@@ -289,7 +306,7 @@ impl Check {
     /// Takes the result of a run. Returns whether that puts the host or service in or out of service.
     fn end(&mut self, result: Result<(), String>, cx: &mut Cx<'_>) -> bool {
         self.running = None;
-        if std::mem::take(&mut self.is_outdated) {
+        if std::mem::take(&mut self.is_outdated) || self.awaits_docker() {
             self.next = cx.clock.now;
             return false;
         }
@@ -306,7 +323,8 @@ impl Check {
             }
         } else {
             (self.failures, self.successes, self.is_pending) = (self.failures.saturating_add(1), 0, false);
-            self.is_failing |= !self.has_succeeded || self.failures >= self.rule.failures;
+            self.is_failing |=
+                !self.has_succeeded || self.unverified_since.is_some() || self.failures >= self.rule.failures;
         }
         self.is_inherited &= result.is_err() && !self.is_failing;
         if self.is_inherited {

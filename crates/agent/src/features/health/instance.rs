@@ -82,8 +82,10 @@ impl LocalService {
     pub(super) fn follow_reports(&mut self, abandoned: &mut Vec<Command>, cx: &mut Cx<'_>) {
         let container =
             if let Source::Container { state, .. } = &self.rule.source { Some(state) } else { None };
+        let is_unverified = matches!(self.rule.source, Source::Container { is_verified: false, .. });
         for check in &mut self.checks {
             check.follow_reports(container, abandoned, cx);
+            check.set_unverified(is_unverified, cx.clock.now);
         }
     }
 

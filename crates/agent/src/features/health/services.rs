@@ -131,7 +131,7 @@ impl Services {
 
     /// The instances that are not drained, each with its worst check.
     pub(super) fn undrained(&self) -> impl Iterator<Item = (&Check, &ServiceRule)> {
-        let undrained = self.all.iter().filter(|local| !self.drains.cover(&local.rule.endpoint));
+        let undrained = self.all.iter().filter(|local| !self.drains.cover(&local.rule));
         undrained.map(|local| (local.worst(), &local.rule))
     }
 
@@ -166,7 +166,7 @@ impl Services {
     }
 
     fn state(&self, local: &LocalService) -> State {
-        if self.drains.cover(&local.rule.endpoint) { State::Drained } else { local.health() }
+        if self.drains.cover(&local.rule) { State::Drained } else { local.health() }
     }
 
     /// The drained services and instances with the start of their drains, where that is known.
@@ -191,7 +191,7 @@ impl Services {
     }
 
     fn meant<'a>(&'a self, target: &str) -> impl Iterator<Item = &'a LocalService> {
-        self.all.iter().filter(move |local| covers(target, &local.rule.endpoint))
+        self.all.iter().filter(move |local| covers(target, &local.rule))
     }
 
     /// Drains a service or an instance, or ends its drain. `Err` says that there is none.
@@ -206,7 +206,7 @@ impl Services {
             Some(drain) => self.drains.set(&name, drain, Now::of(cx)),
             None => self.drains.end(&name),
         }
-        for local in self.all.iter_mut().filter(|local| covers(&name, &local.rule.endpoint)) {
+        for local in self.all.iter_mut().filter(|local| covers(&name, &local.rule)) {
             if has_ended {
                 local.reset(cx.clock.now);
             } else if is_new && local.rule.source != Source::File {
@@ -230,7 +230,7 @@ impl Services {
 
     pub(super) fn on_host_drained(&mut self) {
         for local in &mut self.all {
-            local.is_expected = self.drains.cover(&local.rule.endpoint) || local.health() != State::Ill;
+            local.is_expected = self.drains.cover(&local.rule) || local.health() != State::Ill;
         }
     }
 
@@ -238,7 +238,7 @@ impl Services {
     pub(super) fn expire_drains(&mut self, cx: &Cx<'_>) -> (Vec<(String, Expiry)>, Option<Duration>) {
         let (expired, next) = self.drains.expire(Now::of(cx));
         for (target, _) in &expired {
-            for local in self.all.iter_mut().filter(|local| covers(target, &local.rule.endpoint)) {
+            for local in self.all.iter_mut().filter(|local| covers(target, &local.rule)) {
                 local.reset(cx.clock.now);
             }
         }
@@ -248,8 +248,7 @@ impl Services {
     /// The instances that the end of a drain still waits for, with their states. An empty target means the host. A service
     /// needs one healthy instance, and all that did not fail before.
     pub(super) fn unhealthy(&self, target: &str) -> Vec<(&str, State)> {
-        let meant =
-            || self.all.iter().filter(|local| target.is_empty() || covers(target, &local.rule.endpoint));
+        let meant = || self.all.iter().filter(|local| target.is_empty() || covers(target, &local.rule));
         let is_served = target.is_empty() || meant().any(|local| self.state(local) == State::Well);
         let is_awaited =
             |local: &&LocalService| !is_served || local.is_expected && self.state(local) != State::Drained;

@@ -9,6 +9,7 @@ use crate::config::{CheckSpec, Config};
 use crate::cx::effect::Effect;
 use crate::cx::request::Response;
 use crate::cx::testing::{CLIENT, TestCx, config};
+use crate::internal::io::{Action, all_actions};
 use crate::io::ChildStatus;
 use crate::model::drain::{Drain, INSTANCE_MARK};
 use crate::model::service::State;
@@ -112,8 +113,13 @@ fn health_and_drain_follow_a_renamed_container() {
     let container = |id: &str, port: u64| {
         let request =
             Register { name: "web".into(), id: id.into(), port, check: "none".into(), ..Register::default() };
-        let source =
-            Source::Container { identity: (port, 0), run: port.to_string(), state: ReportedState::Running };
+        let source = Source::Container {
+            identity: (port, 0),
+            run: port.to_string(),
+            state: ReportedState::Running,
+            is_verified: true,
+            main: None,
+        };
         registration::parse(&request, source, [127, 0, 0, 1].into()).expect("it is valid").0
     };
     let (mut health, mut test) = start(config(), "");
@@ -123,4 +129,37 @@ fn health_and_drain_follow_a_renamed_container() {
     health.handle(Input::Discovered(&[container("a", 2), container("a.old", 1)]), &mut test.cx());
     let states: Vec<_> = health.services.announced().map(|one| (one.id, one.service.state)).collect();
     assert_eq!(states, [("a".to_owned(), State::Well), ("a.old".to_owned(), State::Drained)]);
+}
+
+#[test]
+fn while_docker_is_away_a_check_only_takes_a_container_out() {
+    let request = Register { name: "web".into(), port: 80, check: "tcp".into(), ..Register::default() };
+    let (mut health, mut test) = start(config(), "");
+    let steps = [
+        (true, 0, State::Well),
+        (false, 0, State::Well),
+        (false, 1, State::Ill),
+        (false, 0, State::Ill),
+        (true, 0, State::Well),
+    ];
+    for (is_verified, status, expected) in steps {
+        let source = Source::Container {
+            identity: (1, 0),
+            run: String::new(),
+            state: ReportedState::Running,
+            is_verified,
+            main: None,
+        };
+        let (rule, _) = registration::parse(&request, source, [127, 0, 0, 1].into()).expect("it is valid");
+        health.handle(Input::Discovered(&[rule]), &mut test.cx());
+        health.handle(Input::Tick, &mut test.cx());
+        let probes = all_actions(&test.out).filter_map(|action| match action {
+            Action::Probe { id, .. } | Action::ProbeUrl { id, .. } => Some(id),
+            _ => None,
+        });
+        let id = probes.last().expect("the check has started");
+        health.handle(Input::Child(id, &ChildStatus::Exited(status), b""), &mut test.cx());
+        assert_eq!(health.services.announced().next().map(|one| one.service.state), Some(expected));
+        test.advance(EVERY);
+    }
 }

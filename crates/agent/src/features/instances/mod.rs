@@ -10,6 +10,7 @@ pub(crate) mod docker;
 mod registration;
 mod release_0_4;
 mod requests;
+mod retired;
 mod saved;
 
 pub(crate) use self::admission::Rejection;
@@ -19,6 +20,7 @@ use self::check::{Origin, TimedCheck};
 use self::countdown::Countdown;
 use self::docker::Docker;
 use self::registration::Registration;
+use self::retired::Retired;
 use self::saved::{Deadlines, Saved};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
@@ -27,6 +29,7 @@ use crate::cx::state_file::{Outcome, StateFile, Version};
 use crate::io::{FileContents, FileId};
 use crate::limits::{DOCKER_START, TTL_RESTART_GRACE, TTL_STALL, TTL_STORE_PAUSE, TTL_TICK};
 use crate::model::service::check_state::{CheckState, Status};
+use crate::model::service::retirement::Retirement;
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
@@ -42,6 +45,7 @@ pub(crate) struct Instances {
     dropped: Vec<String>,
     dropped_at: Instant,
     docker: Docker,
+    retired: Retired,
     admission: Admission,
     /// Whether a source has changed since the last admission.
     is_dirty: bool,
@@ -170,7 +174,7 @@ impl Instances {
             Phase::Running => self.next_tick.map(|(at, _)| at),
             Phase::New | Phase::Reading | Phase::Ended => return None,
         };
-        [own, self.docker.deadline()].into_iter().flatten().min()
+        [own, self.docker.deadline(), self.retired.deadline()].into_iter().flatten().min()
     }
 
     pub(crate) fn report(&self) -> Report<'_> {
@@ -204,8 +208,17 @@ impl Instances {
         }
         let saved = file.and_then(|file| Saved::decode(file, &cx.settings.process_env.boot));
         self.phase = Phase::Discovering { until: cx.clock.now + DOCKER_START, has_saved: saved.is_some() };
-        let Saved { registrations, host_checks, dropped, containers, images, deadlines, has_left } =
-            saved.unwrap_or_default();
+        let Saved {
+            registrations,
+            retired,
+            resolved,
+            host_checks,
+            dropped,
+            containers,
+            images,
+            deadlines,
+            has_left,
+        } = saved.unwrap_or_default();
         for (request, checks) in registrations {
             if let Ok(mut one) = Registration::parse(request, Origin::Accepted, cx)
                 && checks.into_iter().try_for_each(|check| one.add(check, Origin::Accepted, cx)).is_ok()
@@ -234,7 +247,8 @@ impl Instances {
         }
         (self.dropped, self.dropped_at) = (dropped, cx.clock.now);
         self.docker.configure(cx);
-        self.docker.restore(containers, images, cx.clock.now);
+        self.docker.restore(containers, &images, resolved, cx.clock.now);
+        self.retired.restore(retired, cx);
         self.advance(cx);
     }
 
@@ -243,6 +257,7 @@ impl Instances {
             return;
         }
         self.docker.on_tick(cx);
+        self.is_unsaved |= self.retired.on_tick(cx);
         if self.phase == Phase::Running {
             self.expire(cx);
         }
@@ -292,11 +307,13 @@ impl Instances {
 
     /// Passes on what has changed, and stores it.
     fn advance(&mut self, cx: &mut Cx<'_>) {
+        self.is_dirty |= self.docker.take_changed(cx);
+        // Before the instances go, so that both changes travel together.
+        for service in self.docker.take_retired() {
+            self.retired.add(&service, Retirement::Stopped, cx);
+        }
         if let Phase::Discovering { until, has_saved } = self.phase {
-            if !self.docker.is_read()
-                && cx.clock.now < until
-                && !(has_saved && self.docker.failure().is_some())
-            {
+            if self.docker.is_awaited(has_saved) && cx.clock.now < until {
                 return;
             }
             self.phase = Phase::Running;
@@ -309,10 +326,10 @@ impl Instances {
                 self.on_request(client, change, cx);
             }
         }
-        if std::mem::take(&mut self.is_dirty) | self.docker.take_changed() || self.admission.awaits_room() {
+        if std::mem::take(&mut self.is_dirty) || self.admission.awaits_room() {
             self.adopt(self.admission.next(self.candidates(cx), cx), cx);
         }
-        for removal in self.docker.removed.drain(..) {
+        for removal in self.docker.take_removed() {
             cx.emit(Effect::Removed(removal));
         }
         self.store(cx);
@@ -375,6 +392,7 @@ impl Instances {
         (self.is_unsaved, self.is_renewed, self.next_write) = (false, false, cx.clock.now + TTL_STORE_PAUSE);
         if self.registrations.is_empty()
             && self.host_checks.is_empty()
+            && self.retired.all.is_empty()
             && cx.settings.dynamic.docker.is_none()
         {
             return StateFile::Instances.remove(cx);
@@ -400,6 +418,8 @@ impl Instances {
                 .collect(),
             host_checks: specs(&self.host_checks),
             dropped: Vec::new(),
+            retired: self.retired.all.clone(),
+            resolved: self.docker.resolved.clone(),
             containers: self.docker.saved(),
             images: self.docker.saved_images(),
             has_left: self.stops_for_good && !deadlines.is_empty(),

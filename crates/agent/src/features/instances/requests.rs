@@ -13,9 +13,10 @@ use crate::cx::request::{CheckChange, InstanceChange, KeptChecks, RegisterError}
 use crate::cx::state_file::StateFile;
 use crate::limits::CHECKS_PER_INSTANCE;
 use crate::model::drain::Removal;
-use crate::model::service::ServiceName;
 use crate::model::service::consul_check::{ConsulCheck, Heartbeat};
 use crate::model::service::endpoint::service_of;
+use crate::model::service::retirement::Retirement;
+use crate::model::service::{Health, ServiceName, is_name};
 use villein_core::gotext::quote;
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -32,6 +33,7 @@ impl Instances {
                 self.put(new, cx)
             }
             InstanceChange::Deregister(id) => self.deregister(&id, cx),
+            InstanceChange::Dismiss(service) => self.dismiss(&service, cx),
             InstanceChange::AddCheck(Some(id), check) => {
                 let mut new = self.registrations.get(&id).cloned().ok_or_else(|| {
                     let why = format!("this host has no registration with the ID '{id}': register it first. A container or a configured service has its checks in its own definition");
@@ -172,6 +174,26 @@ impl Instances {
             )),
             None => Ok(()),
         }
+    }
+
+    fn dismiss(&mut self, service: &Text, cx: &mut Cx<'_>) -> Outcome {
+        if !is_name(service) {
+            return Err(invalid(format!("no service can have the name {}", quote(service))));
+        }
+        if let Some(one) = cx.services.all().find(|one| one.service().is(service)) {
+            let remedy = if one.health == Health::Failed {
+                "remove that host with 'villein force-leave'"
+            } else {
+                "remove it there"
+            };
+            return Err((
+                RegisterError::Conflict,
+                format!("{service} still has an instance on {}: {remedy} first", quote(&one.host().name)),
+            ));
+        }
+        self.retired.add(&service.to_string(), Retirement::Dismissed, cx);
+        self.is_unsaved = true;
+        Ok(())
     }
 
     fn deregister(&mut self, id: &Text, cx: &mut Cx<'_>) -> Outcome {

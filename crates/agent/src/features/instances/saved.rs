@@ -4,13 +4,14 @@
 
 use super::docker::{SavedContainer, SavedImages};
 use super::release_0_4::{self, Terms};
+use super::retired::Declarations;
 use crate::config::entry::registration::REGISTERED_CHECK;
 use crate::config::entry::registration_json::{from_json, to_json};
 use crate::model::service::consul_check::ConsulCheck;
 use crate::model::service::endpoint::{label, native_id};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use villein_core::time::Duration;
 use villein_rpc::internal::Register;
 
@@ -22,6 +23,9 @@ pub(super) struct Saved {
     pub(super) host_checks: Vec<ConsulCheck>,
     /// The labels of what a reboot has dropped.
     pub(super) dropped: Vec<String>,
+    pub(super) retired: Declarations,
+    /// The references with `@docker` that were rewritten.
+    pub(super) resolved: BTreeSet<String>,
     /// By the ID that Docker has given them.
     pub(super) containers: BTreeMap<String, SavedContainer>,
     /// These count in later boots too.
@@ -66,6 +70,10 @@ struct File {
     host_checks: Vec<ConsulCheck>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     dropped: Vec<String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    retired: Declarations,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    resolved: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_left: bool,
 }
@@ -95,6 +103,8 @@ impl Saved {
             terms,
             checked,
             host_checks: self.host_checks,
+            retired: self.retired,
+            resolved: self.resolved,
             dropped: self.dropped,
         };
         serde_json::to_vec(&file).expect("keys are strings")
@@ -130,6 +140,8 @@ impl Saved {
             registrations: by_id.into_values().collect(),
             host_checks: file.host_checks,
             dropped: file.dropped,
+            retired: file.retired,
+            resolved: file.resolved,
             containers: file.containers,
             images: file.images,
             deadlines: file.deadlines,

@@ -11,6 +11,7 @@ mod health;
 mod instance;
 mod name;
 pub(crate) mod provider;
+pub(crate) mod retirement;
 mod tag;
 mod view;
 

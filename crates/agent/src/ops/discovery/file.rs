@@ -2,7 +2,7 @@
 //!
 //! A missing or damaged file counts as empty.
 
-use super::readers::Readers;
+use super::readers::{Readers, Subscription};
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::io::{FileContents, FileId};
@@ -31,7 +31,14 @@ impl ReadersFile {
     ) {
         let Some(Outcome::Read(file)) = StateFile::Readers.on_file(id, result, cx) else { return };
         (self.is_reading, self.is_read) = (false, true);
-        if let Some(saved) = file.and_then(|file| postcard::from_bytes(file.strip_prefix(MAGIC)?).ok()) {
+        if let Some(saved) =
+            file.and_then(|file| postcard::from_bytes::<Vec<Subscription>>(file.strip_prefix(MAGIC)?).ok())
+        {
+            let missing = &mut cx.faults.missing_readers;
+            missing.extend(saved.iter().map(|one| (one.kind(), (one.client.to_string(), cx.clock.now))));
+            for back in readers.expected(cx.clock.now) {
+                back.on_seen(cx);
+            }
             readers.restore(saved, cx.clock.now);
         }
     }

@@ -4,6 +4,8 @@
 //! for as long as it is likely to ask again. Invariant: a client that has gone is forgotten within [`READER_RECENT`].
 
 use super::index::{Index, Topic};
+use crate::cx::Cx;
+use crate::cx::faults::ReaderKind;
 use crate::limits::{DRAIN_READERS, READER_RECENT, READER_RETURN, READER_SLACK, READERS};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -197,6 +199,22 @@ impl Readers {
             subscription.is_watch && reader.is_open(&self.open) && now.since(reader.at) < READER_RECENT
         });
         recent.map(|(subscription, _)| &subscription.client).chain(self.followers.values()).cloned().collect()
+    }
+}
+
+impl Subscription {
+    pub(super) fn kind(&self) -> ReaderKind {
+        (self.client.user_agent.clone(), self.shape)
+    }
+
+    /// Notes that its client is no longer missing, whatever else that has read before.
+    pub(crate) fn on_seen(&self, cx: &mut Cx<'_>) {
+        let missing = &mut cx.faults.missing_readers;
+        if !missing.is_empty()
+            && let Some((client, _)) = missing.remove(&self.kind())
+        {
+            missing.retain(|_, (other, _)| *other != client);
+        }
     }
 }
 

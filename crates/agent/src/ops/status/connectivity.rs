@@ -12,7 +12,7 @@ pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     if let Some((what, remedy)) = isolation(view, cx) {
         found.push(Problem::new(Severity::Critical, kind::CONTACT, what, remedy));
     }
-    let remedy = "stop the process that is using the port, or configure another address";
+    let remedy = "stop the process that is using the port, bring the address up, or configure another one";
     found.extend(
         view.local
             .bind_errors

@@ -1,10 +1,10 @@
 //! The problems with containers, registrations and the catalog.
 
+use super::containers::of_container;
 use crate::cx::Cx;
 use crate::cx::refusals::Refusal;
 use crate::features::instances::Report;
-use crate::features::instances::docker::Note;
-use crate::limits::DROPPED_MEMORY;
+use crate::limits::{DROPPED_MEMORY, READER_MISSING};
 use crate::model::problem::{Age, Problem, Severity, kind, listed};
 use crate::model::service::endpoint::cluster_limit;
 use crate::model::service::{Instance, ServiceName};
@@ -23,26 +23,13 @@ pub(super) fn problems(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
         let problem = Problem::new(Severity::Warning, kind::SETTINGS, "is not announced", "");
         problem.of(line(&rejection.subject)).because(&line(&rejection.why))
     }));
-    all.extend(report.docker.failure().map(|(since, why)| {
-        let remedy = "start Docker, and let the agent's user open its socket; until then, checks decide";
+    all.extend(report.docker.failures().map(|(name, (since, why))| {
+        let remedy = "start it, and let the agent's user open its socket; until then, checks can only take its containers out";
         let problem = Problem::new(Severity::Warning, kind::SETTINGS, "not answering", remedy);
-        problem.of("Docker").because(why).aged(Age::For(cx.clock.now.since(*since).as_secs()))
+        problem.of(name).because(why).aged(Age::For(cx.clock.now.since(*since).as_secs()))
     }));
-    all.extend(report.docker.notes().map(|(name, note)| {
-        let problem = |what, remedy| Problem::new(Severity::Info, kind::SETTINGS, what, remedy);
-        let problem = match note {
-            Note::Inherited(labels) => problem(
-                "has labels of its image that do not count",
-                "if you trust them, add the label villein.inherit=true",
-            )
-            .because(&line(&labels.join(", "))),
-            Note::Unpublished => problem(
-                "is not announced, because it publishes no port",
-                "for a Traefik on another host, run it with -P",
-            ),
-        };
-        problem.of(format!("container {}", line(name)))
-    }));
+    all.extend(report.docker.notes(cx).map(|(name, note)| of_container(&line(name), &note, cx)));
+    all.extend(of_readers(cx));
     all.extend(of_clients(report, cx));
     let dropped: Vec<Text> = cx.lists.dropped().cloned().collect();
     all.extend((!dropped.is_empty()).then(|| {
@@ -52,6 +39,24 @@ pub(super) fn problems(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
         problem.because(&format!("the limit is {}", cluster_limit()))
     }));
     all
+}
+
+/// A load balancer that has lost the agent keeps its old routes, and no drain waits for it.
+fn of_readers(cx: &Cx<'_>) -> Option<Problem> {
+    let missing = cx
+        .faults
+        .missing_readers
+        .values()
+        .filter(|(_, since)| READER_MISSING.contains(&cx.clock.now.since(*since)));
+    let clients: BTreeSet<Text> = missing.map(|(client, _)| client.as_str().into()).collect();
+    let remedy = "restart that client; a container must mount the directory of catalog_socket. If it is gone for good, restart the agent";
+    (!clients.is_empty()).then(|| {
+        let what = format!(
+            "has lost a reader since the agent started: {} may still use old routes",
+            listed(&Vec::from_iter(clients))
+        );
+        Problem::new(Severity::Warning, kind::SETTINGS, what, remedy).of("the Consul API")
+    })
 }
 
 /// Notes about what clients may not have noticed. Anybody can cause a refusal, so none of them is a warning.

@@ -10,6 +10,7 @@
 mod checks;
 mod cluster;
 mod connectivity;
+mod containers;
 pub(crate) mod departures;
 pub(crate) mod details;
 mod duties;

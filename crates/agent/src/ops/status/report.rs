@@ -22,7 +22,8 @@ impl HostReport {
     /// The report of this host.
     pub(crate) fn new(has_details: bool, view: View<'_>, cx: &Cx<'_>) -> HostReport {
         let mut findings = local::problems(view, cx);
-        if cx.settings.dynamic.files.iter().any(|rule| rule.choice.service().is_some()) {
+        let has_departures = view.departures.services(cx.clock.now).next().is_some();
+        if cx.settings.dynamic.files.iter().any(|rule| has_departures || rule.choice.service().is_some()) {
             findings.extend(Services::new(view, cx).of_own_files());
         }
         // An agent that has just started finds its cluster within moments.

@@ -1,11 +1,14 @@
 //! Judges each service as a whole: it is unavailable while it has no healthy instance, for whatever reason.
 //!
-//! A service counts while a member offers it, for a while after its last instance has gone, and while a generated file names
-//! it. Only the host of that file knows of it, so that host reports it. Invariant: a service makes at most one problem here.
+//! A service counts while a member offers it, for a while after its last instance has gone (unless that was on purpose), and
+//! while a generated file names it.
+//!
+//! Only the host of that file knows of it, so that host reports it. Invariant: a service makes at most one problem here.
 
 use super::outages::ReportedOutages;
 use crate::cx::Cx;
 use crate::model::problem::{Age, Placed, Problem, Severity, kind, listed};
+use crate::model::service::retirement::Retirement;
 use crate::model::service::{Health, Instance, ServiceName, endpoint};
 use crate::ops::View;
 use crate::text::suggest::nearest;
@@ -55,8 +58,16 @@ impl<'a> Services<'a> {
         for name in cx.settings.dynamic.files.iter().filter_map(|rule| rule.choice.service()) {
             all.entry(ServiceName(name.to_string())).or_default().wanted_by = vec![cx.node.name().into()];
         }
-        let mut services = Services(all);
-        services.add_departed(view.departures.services(cx.clock.now));
+        let (mut services, retired) = (Services(all), retired(cx));
+        for (name, age) in view.departures.services(cx.clock.now) {
+            match retired.get(&ServiceName(name)) {
+                None => services.add_departed(name, age),
+                Some(Retirement::Stopped) if view.features.files.report().names_service(name) => {
+                    services.entry(name).wanted_by = vec![cx.node.name().into()];
+                }
+                Some(_) => {}
+            }
+        }
         services
     }
 
@@ -65,14 +76,17 @@ impl<'a> Services<'a> {
         for name in outages.failed(cx).flat_map(|(host, _)| &host.services) {
             self.entry(name).reported_failed += 1;
         }
-        self.add_departed(outages.departed(cx.clock.now));
+        let retired = retired(cx);
+        for (name, age) in
+            outages.departed(cx.clock.now).filter(|(name, _)| !retired.contains_key(&ServiceName(*name)))
+        {
+            self.add_departed(name, age);
+        }
     }
 
-    fn add_departed<'n>(&mut self, departed: impl Iterator<Item = (&'n str, Duration)>) {
-        for (name, age) in departed {
-            let gone_for = self.entry(name).gone_for.get_or_insert(u64::MAX);
-            *gone_for = age.as_secs().min(*gone_for);
-        }
+    fn add_departed(&mut self, name: &str, age: Duration) {
+        let gone_for = self.entry(name).gone_for.get_or_insert(u64::MAX);
+        *gone_for = age.as_secs().min(*gone_for);
     }
 
     fn entry(&mut self, name: &str) -> &mut Service<'a> {
@@ -141,9 +155,10 @@ impl<'a> Services<'a> {
         }
         if service.wanted_by.is_empty() {
             let age = service.gone_for.map_or(Age::Unknown, Age::Ago);
-            let remedy =
-                "start an instance; if the service was removed on purpose, this clears after 10 minutes";
-            return problem("no instance", remedy)
+            let remedy = format!(
+                "start an instance; if the service was removed on purpose, run 'villein services -dismiss {name}'"
+            );
+            return problem("no instance", &remedy)
                 .because(&format!("the last one disappeared{}", age.describe()));
         }
         let offered: Vec<&str> = self
@@ -154,7 +169,19 @@ impl<'a> Services<'a> {
             .collect();
         let meant =
             nearest(name, &offered).map(|other| format!("; did you mean '{other}'?")).unwrap_or_default();
-        problem("no instance", "start an instance, or correct \"service\" in that entry of \"files\"")
-            .because(&format!("a generated file on {} needs it{meant}", listed(&service.wanted_by)))
+        problem(
+            "no instance",
+            "start an instance, or correct \"service\" in that entry of \"files\", or its template",
+        )
+        .because(&format!("a generated file on {} needs it{meant}", listed(&service.wanted_by)))
     }
+}
+
+/// The services that some host has declared as removed on purpose.
+fn retired<'a>(cx: &Cx<'a>) -> BTreeMap<ServiceName<&'a str>, Retirement> {
+    let mut all = BTreeMap::new();
+    for (name, kind) in cx.lists.iter().flat_map(|(_, list)| list.instances()).filter_map(Retirement::read) {
+        all.entry(ServiceName(name)).and_modify(|known| *known = kind.max(*known)).or_insert(kind);
+    }
+    all
 }

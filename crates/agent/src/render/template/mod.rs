@@ -26,6 +26,9 @@ const VARIABLES: [&str; 7] =
 
 pub(super) const ALL_INSTANCES: &str = "all_instances";
 
+/// The variables that have a list for each service.
+const SERVICE_LISTS: [&str; 3] = ["services", "all_services", ALL_INSTANCES];
+
 /// Keys of a member.
 const KEYS: [&str; 6] = ["name", "addr", "port", "tags", "status", "rtt_ms"];
 
@@ -56,6 +59,16 @@ impl Template {
         self.text.contains("services") || self.text.contains(ALL_INSTANCES)
     }
 
+    /// Whether it looks this service up by its name.
+    pub(crate) fn names_service(&self, service: &str) -> bool {
+        self.compile().is_ok_and(|compiled| {
+            SERVICE_LISTS
+                .iter()
+                .flat_map(|variable| compiled.keys_of(variable))
+                .any(|(name, _)| ServiceName(name).is(service))
+        })
+    }
+
     /// Whether nothing is left of the text. After a crash a file may hold only zeros.
     fn is_empty(&self) -> bool {
         self.text.chars().all(|character| character.is_whitespace() || character == '\0')
@@ -73,9 +86,7 @@ impl Template {
     /// Warnings about the text that hold for any members with these services.
     fn warnings(&self, compiled: &villein_template::Template, offered: &BTreeSet<&str>) -> Vec<String> {
         let unknown = compiled.unknown().into_iter().map(|fault| self.describe(&fault));
-        let names = ["services", "all_services", ALL_INSTANCES]
-            .into_iter()
-            .flat_map(|variable| compiled.keys_of(variable));
+        let names = SERVICE_LISTS.into_iter().flat_map(|variable| compiled.keys_of(variable));
         let is_offered = |name: &str| offered.iter().any(|known| ServiceName(known).is(name));
         let impossible = names.filter_map(|(name, line)| {
             let why = match name.replace('_', "-") {

@@ -656,6 +656,21 @@ fn a_drain_waits_for_a_poller_of_the_previous_agent() {
 }
 
 #[test]
+fn status_names_a_reader_until_it_has_returned_after_a_restart() {
+    let cluster = &mut site();
+    Client::connect(cluster, LB, NEAR, "Host: localhost").get(cluster, WEB);
+    cluster.pass(SECOND * 6);
+    let lb = restart(cluster, LB, Duration::ZERO);
+    for (conn, is_missing) in [(8, true), (9, false)] {
+        cluster.pass(SECOND * 70);
+        cluster.browse(lb, conn, NEAR, b"GET /v1/status HTTP/1.0\r\n\r\n");
+        cluster.pass(SECOND * 3);
+        assert_eq!(cluster.page(lb, conn).contains("has lost a reader"), is_missing);
+        Client::connect(cluster, lb, NEAR, "Host: localhost").get(cluster, WEB);
+    }
+}
+
+#[test]
 fn a_drain_waits_for_no_client_that_has_gone_or_reads_something_else() {
     let clients: [fn(&mut Cluster); 5] = [
         |cluster| drop(get(cluster, LB, WEB)),

@@ -17,7 +17,7 @@ fn lookup(server: &str) -> Vec<Ipv4Addr> {
     const RECORD: usize = 16;
     let (socket, mut answer) = (UdpSocket::bind("127.0.0.1:0").expect("a port is free"), [0; 512]);
     socket.set_read_timeout(Some(PATIENCE)).expect("a timeout can be set");
-    socket.send_to(QUERY, server).expect("loopback accepts it");
+    socket.connect(server).and_then(|()| socket.send(QUERY)).expect("loopback accepts it");
     let length = received(|| socket.recv(&mut answer)).expect("the agent answers");
     let count = u16::from_be_bytes([answer[6], answer[7]]);
     let records = answer[QUERY.len()..length].chunks(RECORD).take(count.into());
@@ -29,15 +29,20 @@ fn lookup(server: &str) -> Vec<Ipv4Addr> {
 
 fn drain_removes_a_service_from_dns_and_survives_a_restart(runtime: Runtime) {
     let (dns, [one, two]) = ("127.56.1.1:7353", [1, 2].map(|last| Ipv4Addr::new(127, 56, 1, last)));
+    let second = "127.56.1.3:7353";
     let services = json!([{"name": "web", "port": 80, "check": "true"}]);
-    let web1 =
-        Host::new("web1", &one.to_string(), runtime, |_| json!({"services": services, "dns_addr": dns}));
+    let web1 = Host::new(
+        "web1",
+        &one.to_string(),
+        runtime,
+        |_| json!({"services": services, "dns_addr": [dns, second]}),
+    );
     let mut web2 = Host::new("web2", &two.to_string(), runtime, |_| json!({"services": services}));
     succeeds(&web2, &format!("join {one}"));
     for host in [&web1, &web2] {
         host.sees("web=well web=well");
     }
-    assert_eq!(lookup(dns), [one, two]);
+    assert_eq!([dns, second].map(lookup), [[one, two]; 2]);
 
     // The command returns when the other host has applied the drain.
     succeeds(&web2, "drain");

@@ -1,11 +1,12 @@
-//! Registrations of service instances that are refused.
+//! Registrations of service instances that are refused, and services that have vanished.
 
 use crate::support::host::{Host, succeeds, villein};
-use crate::support::{Runtime, TempDir};
+use crate::support::{Runtime, TempDir, first};
 use serde_json::{Value, json};
 
 agent_tests! {
     refused_registration_has_a_reason_and_no_effect,
+    vanished_service_is_dismissed_for_all_hosts,
 }
 
 /// A host on which instances are registered, and one that sees them through the cluster.
@@ -39,4 +40,17 @@ fn refused_registration_has_a_reason_and_no_effect(runtime: Runtime) {
     let (status, body) = owner.http("PUT /v1/instances/db", r#"{"name": "db", "prot": 81}"#);
     assert!(status == 400 && body.contains("did you mean 'port'?"), "{status} {body}");
     other.sees("web=well");
+}
+
+fn vanished_service_is_dismissed_for_all_hosts(runtime: Runtime) {
+    let (owner, other) = pair(runtime, 77, json!({}), |_| json!({}));
+    succeeds(&owner, "register -service=db -port=81 -check=none");
+    other.sees("db=well");
+    assert!(villein(&other, "services -dismiss=db").stdout.contains("still has an instance"));
+    succeeds(&owner, "deregister db");
+    other.sees("");
+    let status = || villein(&owner, "status");
+    first("the service is missed", status, |printed| printed.stdout.contains("no instance"));
+    succeeds(&other, "services -dismiss=db");
+    first("it is dismissed", status, |printed| printed.status == Some(0));
 }

@@ -71,7 +71,7 @@ impl Client {
         Client { answers, is_done, thread: Some(thread) }
     }
 
-    fn answers(&self) -> Vec<Result<String, String>> {
+    pub(super) fn answers(&self) -> Vec<Result<String, String>> {
         self.answers.lock().expect("no holder panics").clone()
     }
 

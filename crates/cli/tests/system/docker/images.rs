@@ -6,7 +6,7 @@ use crate::harness::{available, exists};
 use crate::support::{TempDir, run};
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{PoisonError, RwLockReadGuard};
 
@@ -27,7 +27,7 @@ while :; do sleep 1000 & wait $!; done
 "#;
 
 /// The answer takes a moment, so that a client always has a request in flight and still costs little.
-const PAGE: &str = "sleep 0.05; printf 'Content-Type: text/plain\\r\\n\\r\\n%s' $HOSTNAME";
+const PAGE: &str = "sleep 0.05; printf 'Content-Type: text/plain\\r\\n\\r\\n%s' ${NAME:-$HOSTNAME}";
 
 pub(crate) fn can_run() -> bool {
     let busybox = Path::new("/bin/busybox").exists() && exists("tar");
@@ -51,7 +51,7 @@ impl Images {
             fs::create_dir_all(dir.path(directory)).expect("the directory is writable");
         }
         fs::copy("/bin/busybox", dir.path("root/bin/busybox")).expect("there is room");
-        for program in ["sh", "httpd", "sleep", "pidof", "rm", "touch", "test"] {
+        for program in ["sh", "httpd", "sleep", "pidof", "rm", "touch", "test", "wget"] {
             symlink("busybox", dir.path("root/bin").join(program)).expect("the directory is writable");
         }
         dir.script("root/bin/server", SERVER);
@@ -73,10 +73,37 @@ impl Images {
 
     /// Makes an image with these labels, and returns its name.
     pub(crate) fn import(&mut self, tag: &str, labels: &[&str]) -> String {
-        let (image, owner) = (format!("{}:{tag}", self.name), self.label());
+        let changes: Vec<String> = labels.iter().map(|label| format!("LABEL {label}")).collect();
+        self.import_with(tag, &changes, &[])
+    }
+
+    /// Makes an image that runs a program of this machine.
+    pub(super) fn import_program(&mut self, tag: &str, program: &str) -> String {
+        let libraries = run(Command::new("ldd").arg(program)).stdout;
+        let files: Vec<&str> =
+            libraries.split_whitespace().filter(|word| word.starts_with('/')).chain([program]).collect();
+        self.import_with(
+            tag,
+            &[format!(r#"ENTRYPOINT ["{program}"]"#), "STOPSIGNAL SIGINT".to_owned()],
+            &files,
+        )
+    }
+
+    /// The directory with the files of the plain image.
+    pub(super) fn root(&self) -> PathBuf {
+        self.dir.path("root")
+    }
+
+    /// Makes an image with these lines of a Dockerfile. It has these `files` of this machine, or else the web server.
+    pub(super) fn import_with(&mut self, tag: &str, changes: &[String], files: &[&str]) -> String {
+        let (image, owner) = (format!("{}:{tag}", self.name), format!("LABEL {}", self.label()));
         let mut import = Command::new("sh");
-        import.args(["-c", r#"tar -C "$0" -c . | docker import "$@""#]).arg(self.dir.path("root"));
-        import.args(labels.iter().chain([&&*owner]).map(|label| format!("--change=LABEL {label}")));
+        import
+            .args(["-c", r#"tar -C "$0" -c ${FILES:+--dereference} ${FILES:-.} | docker import "$@""#])
+            .arg(self.root());
+        import
+            .env("FILES", files.join(" "))
+            .args(changes.iter().chain([&owner]).map(|change| format!("--change={change}")));
         let made = run(import.args([r#"--change=CMD ["/bin/server"]"#, "-", &image]));
         assert_eq!(made.status, Some(0), "{}", made.stderr);
         self.all.push(image.clone());

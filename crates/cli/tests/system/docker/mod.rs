@@ -1,8 +1,10 @@
 //! Containers of a real Docker announce themselves, and a real HAProxy on another host follows them.
 
 mod agent_image;
+mod compose;
 pub(crate) mod haproxy;
 pub(crate) mod images;
+mod podman;
 pub(crate) mod relay;
 mod site;
 

@@ -12,7 +12,6 @@ use crate::config::entry::service::{ServiceRule, Source};
 use crate::limits::{ABSENT_DRAIN, ABSENT_DRAINS};
 use crate::model::drain::{Drain, INSTANCE_MARK, Removal};
 use crate::model::service::ServiceName;
-use crate::model::service::endpoint::Endpoint;
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::time::Duration;
 
@@ -44,10 +43,9 @@ pub(super) enum Expiry {
 }
 
 /// Whether a target means this instance.
-pub(super) fn covers(target: &str, endpoint: &Endpoint) -> bool {
-    target
-        .strip_prefix(INSTANCE_MARK)
-        .map_or(ServiceName(target).is(&endpoint.service.name), |id| id == endpoint.id)
+pub(super) fn covers(target: &str, rule: &ServiceRule) -> bool {
+    let id = target.strip_prefix(INSTANCE_MARK);
+    rule.drained_with().any(|one| id.map_or(ServiceName(target).is(&one.service.name), |id| id == one.id))
 }
 
 impl Drains {
@@ -118,8 +116,8 @@ impl Drains {
         }
     }
 
-    pub(super) fn cover(&self, endpoint: &Endpoint) -> bool {
-        self.instances.contains_key(&endpoint.id) || self.has(&endpoint.service.name)
+    pub(super) fn cover(&self, rule: &ServiceRule) -> bool {
+        rule.drained_with().any(|one| self.instances.contains_key(&one.id) || self.has(&one.service.name))
     }
 
     /// Begins or changes a drain. [`follow`](Drains::follow) must come next.

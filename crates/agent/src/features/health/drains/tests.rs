@@ -97,8 +97,13 @@ fn registered(service: &str, id: &str) -> ServiceRule {
 }
 
 fn container(id: &str, number: u64) -> ServiceRule {
-    let source =
-        Source::Container { identity: (number, 0), run: number.to_string(), state: ReportedState::Running };
+    let source = Source::Container {
+        is_verified: true,
+        main: None,
+        identity: (number, 0),
+        run: number.to_string(),
+        state: ReportedState::Running,
+    };
     ServiceRule { source, ..registered("web", id) }
 }
 

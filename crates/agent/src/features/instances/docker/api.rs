@@ -1,7 +1,7 @@
 //! The requests to Docker's Engine API, and the parts of its responses that are read.
 //!
-//! Requests are HTTP/1.0, so a body ends with its connection and has no chunks. Paths have no version. Docker
-//! deprecates that, but each daemon refuses the versions that it finds too old, and these fields are the same since API 1.24.
+//! Requests are HTTP/1.0, so a body ends with its connection and has no chunks. Paths have the version that the daemon
+//! names, because each refuses those that it finds too old. These fields are the same since API 1.24.
 
 use crate::io::http_response::status;
 use crate::text::escape;
@@ -10,28 +10,59 @@ use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 
 /// The events that can change an instance. The `exec` events of each `HEALTHCHECK` are not among them.
-const EVENTS: [&str; 9] =
-    ["start", "kill", "die", "stop", "destroy", "pause", "unpause", "rename", "health_status"];
+const EVENTS: [&str; 10] =
+    ["start", "kill", "die", "stop", "destroy", "remove", "pause", "unpause", "rename", "health_status"];
 
 /// What is asked of Docker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Query {
+    Ping,
     Events,
     List,
     Container(String),
     Image(String),
+    /// Podman's own inspection, which says whether a container was stopped.
+    Libpod(String),
+}
+
+/// What the answer to a ping says of the daemon.
+#[derive(Debug, Default)]
+pub(super) struct Daemon {
+    /// Such as `/v1.45`; empty if it names no version.
+    prefix: String,
+    /// The major version of Podman, or 0 if that is unknown; `None` for Docker.
+    pub(super) podman: Option<u8>,
+}
+
+impl Daemon {
+    pub(super) fn read(response: &[u8]) -> Daemon {
+        let text = String::from_utf8_lossy(response).to_ascii_lowercase();
+        let version = |name: &str| {
+            let mut parts = text.lines().find_map(|line| line.strip_prefix(name))?.trim().split('.');
+            Some((parts.next()?.parse::<u8>().ok()?, parts.next()?.parse::<u16>().ok()?))
+        };
+        let podman = version("libpod-api-version:").map(|(major, _)| major);
+        Daemon {
+            prefix: version("api-version:")
+                .map(|(major, minor)| format!("/v{major}.{minor}"))
+                .unwrap_or_default(),
+            podman: podman.or(["libpod", "podman"].iter().any(|name| text.contains(name)).then_some(0)),
+        }
+    }
 }
 
 impl Query {
-    pub(super) fn request(&self) -> String {
+    pub(super) fn request(&self, Daemon { prefix, .. }: &Daemon) -> String {
         let path = match self {
+            Query::Ping => "/_ping".to_owned(),
+            Query::Libpod(id) => format!("/v4.0.0/libpod/containers/{}/json", encoded(id)),
             Query::Events => {
                 let filters = serde_json::json!({"type": ["container"], "event": EVENTS}).to_string();
-                format!("/events?filters={}", encoded(&filters))
+                format!("{prefix}/events?filters={}", encoded(&filters))
             }
-            Query::List => "/containers/json?all=1".to_owned(),
-            Query::Container(id) => format!("/containers/{}/json", encoded(id)),
-            Query::Image(id) => format!("/images/{}/json", encoded(id)),
+            Query::List => format!("{prefix}/containers/json?all=1"),
+            Query::Container(id) => format!("{prefix}/containers/{}/json", encoded(id)),
+            Query::Image(id) => format!("{prefix}/images/{}/json", encoded(id)),
         };
         format!("GET {path} HTTP/1.0\r\nHost: docker\r\nUser-Agent: villein\r\n\r\n")
     }
@@ -110,6 +141,7 @@ objects! {
     Details {
         name: String = "Name",
         image: String = "Image",
+        restarts: u64 = "RestartCount",
         state: State = "State",
         config: Config = "Config",
         host_config: HostConfig = "HostConfig",
@@ -121,6 +153,7 @@ objects! {
         is_oom_killed: bool = "OOMKilled",
         started_at: String = "StartedAt",
         health: Health = "Health",
+        is_stopped_by_user: bool = "StoppedByUser",
     }
     Health {
         status: String = "Status",
@@ -129,9 +162,11 @@ objects! {
         labels: BTreeMap<String, String> = "Labels",
         env: Vec<String> = "Env",
         stop_signal: String = "StopSignal",
+        exposed: BTreeMap<String, Option<BTreeMap<String, String>>> = "ExposedPorts",
     }
     HostConfig {
         network_mode: String = "NetworkMode",
+        is_auto_removed: bool = "AutoRemove",
     }
     Network {
         ports: BTreeMap<String, Option<Vec<Binding>>> = "Ports",
@@ -139,6 +174,10 @@ objects! {
     Binding {
         ip: String = "HostIp",
         port: String = "HostPort",
+    }
+    /// `GET /libpod/containers/ID/json`.
+    LibpodDetails {
+        state: State = "State",
     }
     /// `GET /images/ID/json`.
     Image {
@@ -155,10 +194,16 @@ objects! {
     }
     Attributes {
         signal: String = "signal",
+        exit_code: String = "exitCode",
     }
 }
 
 impl Summary {
+    /// Whether Podman is stopping it. Its versions say that in different fields.
+    pub(super) fn is_stopping(&self) -> bool {
+        [&self.state, &self.status].iter().any(|text| text.eq_ignore_ascii_case("stopping"))
+    }
+
     /// What changes with anything that matters. The status also says for how long a container has been up, and the order
     /// of the ports is random.
     pub(super) fn signature(&self) -> String {

@@ -4,18 +4,24 @@
 //! ones, until it starts or is removed. Docker's state does not tell the two apart, so the events do, and the exit status
 //! where they were missed.
 
-use super::api::{Config, Details, Event};
-use super::labels::{Labels, is_reachable, label_of};
+use super::api::{Config, Details, Event, State};
+use super::labels::{Labels, Plan, Remark, label_of};
+use super::ports::Ports;
+use super::traefik;
 use crate::config::entry::registration;
 use crate::config::entry::registration_json::{from_json, to_json};
 use crate::config::entry::service::{ReportedState, Source};
+use crate::cx::Cx;
 use crate::cx::request::RegisterError;
 use crate::features::instances::admission::{Candidate, Rejection};
-use crate::limits::{DOCKER_LISTING, DOCKER_STOPPING};
+use crate::limits::{CRASH_LOOP, DOCKER_LISTING, DOCKER_STOPPING};
 use crate::model::drain::fingerprint;
+use crate::model::network::is_public;
+use crate::model::service::is_name;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::net::IpAddr;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
 use villein_core::time::Instant;
 use villein_rpc::internal::Register;
 
@@ -29,13 +35,19 @@ const SIGRTMAX: u8 = 64;
 const SIGNALS: &str = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP TSTP \
                        TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS";
 
-/// Why a running container is not announced, although nothing is wrong with it.
-#[derive(Debug)]
+/// What the operator should know about a container, short of an error that rejects it.
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Note {
     /// These labels come from its image.
     Inherited(Vec<String>),
-    /// It has Traefik's labels and no published port, as is usual behind a Traefik on the same host.
+    /// It has another tool's labels and no published port, as is usual behind a proxy on the same host.
     Unpublished,
+    /// The same, and it cannot publish one.
+    SharesNetwork,
+    Label(Remark),
+    /// An announced port is open at this address.
+    Public(SocketAddr),
+    CrashLoop,
 }
 
 /// A container whose inspection fails.
@@ -55,11 +67,26 @@ pub(super) struct Container {
     run: String,
     /// Its instances, as of when it last ran.
     requests: Vec<Register>,
+    /// So many of the last of them are further ports of the first.
+    further_ports: usize,
+    /// The addresses on which they are published, unless those may be public.
+    bindings: Vec<SocketAddr>,
+    /// The services that it retires when it is stopped.
+    services: Vec<String>,
+    /// Docker's count of its automatic restarts, and the times of the last few.
+    restarts: Option<u64>,
+    restarted_at: Vec<Instant>,
+    /// Whether Docker removes it even after a crash.
+    is_auto_removed: bool,
+    /// Whether this run has ended without an error.
+    has_succeeded: bool,
+    /// Whether it has been inspected since Docker was last away.
+    pub(super) is_verified: bool,
     state: ReportedState,
     has_crashed: bool,
     /// Why it is not announced.
     error: Option<String>,
-    pub(super) note: Option<Note>,
+    notes: Vec<Note>,
     pub(super) unreadable: Option<Unreadable>,
     stop_signal: u8,
     /// Whether Docker has been told to stop this run.
@@ -79,17 +106,25 @@ pub(in crate::features::instances) struct SavedContainer {
     state: ReportedState,
     has_crashed: bool,
     is_stopped: bool,
+    #[serde(default)]
+    further_ports: usize,
+    /// That of its daemon. Release 0.4 has only one.
+    #[serde(default)]
+    pub(super) socket: String,
 }
 
 impl Container {
     pub(super) fn restored(saved: SavedContainer, now: Instant) -> Container {
-        let SavedContainer { name, run, instances, state, has_crashed, is_stopped } = saved;
-        let requests = instances.iter().filter_map(|value| from_json(value).ok()).collect();
+        let SavedContainer { name, run, instances, state, has_crashed, is_stopped, further_ports, .. } =
+            saved;
+        let requests: Vec<Register> = instances.iter().filter_map(|value| from_json(value).ok()).collect();
         let signaled_until = is_stopped.then(|| now + DOCKER_STOPPING);
         Container {
             name,
             run,
+            services: if is_stopped { Vec::new() } else { names(&requests) },
             requests,
+            further_ports,
             state,
             has_crashed,
             is_stopped,
@@ -98,7 +133,7 @@ impl Container {
         }
     }
 
-    pub(super) fn saved(&self) -> Option<SavedContainer> {
+    pub(super) fn saved(&self, socket: &str) -> Option<SavedContainer> {
         let Container { name, run, state, has_crashed, is_stopped, .. } = self;
         (!self.requests.is_empty()).then(|| SavedContainer {
             name: name.clone(),
@@ -107,6 +142,8 @@ impl Container {
             state: state.clone(),
             has_crashed: *has_crashed,
             is_stopped: *is_stopped,
+            further_ports: self.further_ports,
+            socket: socket.to_owned(),
         })
     }
 
@@ -119,6 +156,7 @@ impl Container {
                 (self.is_stopped, self.signaled_until, self.is_watched) = (false, None, true);
             }
             "stop" => self.is_stopped = true,
+            "die" => self.has_succeeded = event.actor.attributes.exit_code == "0",
             "kill" => {
                 let signal = signal_number(&event.actor.attributes.signal);
                 if [SIGTERM, SIGKILL, self.stop_signal].contains(&signal) && signal > 0 {
@@ -128,6 +166,21 @@ impl Container {
                 }
             }
             _ => {}
+        }
+    }
+
+    pub(super) fn on_stopping(&mut self, now: Instant) {
+        (self.is_stopped, self.signaled_until) = (true, Some(now + DOCKER_STOPPING));
+    }
+
+    /// Its services, once, if it has ended on purpose.
+    pub(super) fn take_retired(&mut self, is_removed: bool) -> Vec<String> {
+        let has_ended = self.has_succeeded && (is_removed || self.requests.is_empty());
+        let is_removed_by_hand = is_removed && (!self.is_auto_removed || self.signaled_until.is_some());
+        if self.is_stopped || has_ended || is_removed_by_hand {
+            std::mem::take(&mut self.services)
+        } else {
+            Vec::new()
         }
     }
 
@@ -154,7 +207,7 @@ impl Container {
 
     /// Takes the result of an inspection. `image` is the configuration of its image, unless that is trusted; `Err` if it
     /// cannot be known.
-    pub(super) fn on_details(&mut self, details: &Details, image: Result<Option<&Config>, ()>, own: IpAddr) {
+    pub(super) fn on_details(&mut self, details: &Details, image: Result<Option<&Config>, ()>, cx: &Cx<'_>) {
         let state = &details.state;
         if self.run != state.started_at && !self.run.is_empty() && !self.is_watched {
             (self.is_stopped, self.signaled_until) = (false, None);
@@ -166,44 +219,88 @@ impl Container {
         let (all, labels) =
             (Labels::of(&details.config, None), Labels::of(&details.config, image.unwrap_or_default()));
         let is_running = ["running", "paused"].contains(&&*state.status);
-        let inherited: Vec<String> = all.beyond(&labels).into_iter().map(str::to_owned).collect();
-        let is_local = labels.is_borrowed() && !is_reachable(details);
-        self.note = match () {
-            () if !is_running || !all.is_explicit() => None,
-            () if !inherited.is_empty() => Some(Note::Inherited(inherited)),
-            () => is_local.then_some(Note::Unpublished),
-        };
-        (self.error, self.unreadable) = (None, None);
-        if !labels.take_part() || is_running && is_local {
-            self.requests.clear();
-        } else if is_running {
-            self.has_crashed = false;
-            self.state = running_state(details);
-            let unknown = || {
-                "its image was removed, so its own labels cannot be told from inherited ones: recreate it"
-                    .to_owned()
-            };
-            let requests = image.map_err(|()| unknown()).and_then(|_| labels.instances(details, own));
-            self.error = requests.as_ref().err().cloned();
-            self.requests = requests.unwrap_or_default();
-        } else {
-            self.on_exited(details);
+        let ports = Ports { container: details, own: cx.settings.node.addr.ip() };
+        (self.error, self.unreadable, self.is_verified) = (None, None, true);
+        self.is_auto_removed = details.host_config.is_auto_removed;
+        self.notes = if is_running { notes(&all, &labels, &ports) } else { Vec::new() };
+        if !labels.take_part() || is_running && labels.is_borrowed() && !ports.is_reachable() {
+            return self.requests.clear();
         }
+        self.count_restarts(details.restarts, cx.clock.now);
+        if !is_running {
+            return self.on_exited(details);
+        }
+        (self.has_crashed, self.has_succeeded, self.state) = (false, false, running_state(details));
+        let unknown =
+            "its image was removed, so its own labels cannot be told from inherited ones: recreate it";
+        let plan = image
+            .map_err(|()| unknown.to_owned())
+            .and_then(|_| labels.plan(&ports).map_err(|error| error.why));
+        self.error = plan.as_ref().err().cloned();
+        let Plan { requests, further_ports, bindings, remarks } = plan.unwrap_or_default();
+        if !self.is_stopped {
+            self.services = names(&requests);
+        }
+        (self.requests, self.further_ports, self.bindings) = (requests, further_ports, bindings);
+        self.notes.extend(remarks.into_iter().map(Note::Label));
+    }
+
+    fn count_restarts(&mut self, restarts: u64, now: Instant) {
+        let new = self.restarts.replace(restarts).map_or(0, |known| restarts.saturating_sub(known));
+        self.restarted_at.splice(..0, (0..new).take(CRASH_LOOP.0).map(|_| now));
+        self.restarted_at.truncate(CRASH_LOOP.0);
+    }
+
+    /// `resolved` has the references with `@docker` that work.
+    pub(super) fn notes(&self, resolved: &BTreeSet<String>, cx: &Cx<'_>) -> Vec<Note> {
+        let mut notes = self.notes.clone();
+        if !self.is_announced() {
+            return notes;
+        }
+        notes.extend(
+            self.requests.iter().flat_map(|one| traefik::unresolved(&one.tags, resolved)).map(Note::Label),
+        );
+        let is_looping =
+            self.restarted_at.get(CRASH_LOOP.0 - 1).is_some_and(|at| cx.clock.now.since(*at) < CRASH_LOOP.1);
+        notes.extend(is_looping.then_some(Note::CrashLoop));
+        let public = |bound: &SocketAddr| {
+            let covered = cx
+                .settings
+                .aliases
+                .addresses
+                .iter()
+                .filter(|ip| bound.ip().is_unspecified() && ip.is_ipv4() == bound.is_ipv4());
+            Some(Note::Public(SocketAddr::new(
+                covered.copied().chain([bound.ip()]).find(|ip| is_public(*ip))?,
+                bound.port(),
+            )))
+        };
+        notes.extend(self.bindings.iter().filter(|_| !self.has_crashed).find_map(public));
+        notes
+    }
+
+    pub(super) fn is_announced(&self) -> bool {
+        !self.requests.is_empty() && !self.is_stopped
+    }
+
+    pub(super) fn requests(&self) -> &[Register] {
+        &self.requests
     }
 
     fn on_exited(&mut self, Details { state, .. }: &Details) {
         self.signaled_until = None;
-        let may_be_stopped =
-            !self.is_watched && [128 + SIGTERM, 128 + SIGKILL].map(i64::from).contains(&state.exit_code);
+        let may_be_stopped = !self.is_watched && state.may_be_stopped() || state.is_stopped_by_user;
         // `OOMKilled` is also set if another process in the container was the victim.
         let is_oom_killed = state.is_oom_killed && state.exit_code != 0;
         let has_failed = is_oom_killed || state.exit_code != 0 && !may_be_stopped;
-        self.has_crashed |= state.status == "restarting" || state.status == "exited" && has_failed;
+        self.has_crashed |=
+            state.status == "restarting" || ["exited", "stopped"].contains(&&*state.status) && has_failed;
         self.has_crashed &= !self.is_stopped && state.status != "removing";
         let why = match state.exit_code {
             _ if is_oom_killed => "the container ran out of memory".to_owned(),
             status => format!("the container exited with status {status}"),
         };
+        self.has_succeeded = !self.has_crashed && !has_failed;
         if !self.has_crashed {
             self.requests.clear();
         } else if self.requests.is_empty() {
@@ -214,7 +311,7 @@ impl Container {
 
     /// Whether it is worth an inspection although it does not run.
     pub(super) fn matters(&self) -> bool {
-        self.is_watched || !self.requests.is_empty() || self.error.is_some() || self.note.is_some()
+        self.is_watched || !self.requests.is_empty() || self.error.is_some() || !self.notes.is_empty()
     }
 
     pub(super) fn has_crashed(&self) -> bool {
@@ -232,11 +329,22 @@ impl Container {
             Some(_) => ReportedState::Unhealthy("the container was killed".to_owned()),
             None => self.state.clone(),
         };
+        let (mut first, own_services) = (None, self.requests.len().saturating_sub(self.further_ports));
         let parse = |(index, request): (usize, &Register)| {
             // The labels of a container never change, so neither does the order of its instances.
             let identity = (fingerprint(id), index);
-            let source = Source::Container { identity, run: self.run.clone(), state: state.clone() };
+            let (main, is_verified) = (first.clone().filter(|_| index >= own_services), self.is_verified);
+            let source = Source::Container {
+                identity,
+                run: self.run.clone(),
+                state: state.clone(),
+                is_verified,
+                main,
+            };
             let parsed = registration::parse(request, source, own);
+            if index == 0 && self.further_ports > 0 {
+                first = parsed.as_ref().ok().map(|(rule, _)| Box::new(rule.endpoint.clone()));
+            }
             parsed
                 .map(|(rule, _)| rule)
                 .map_err(|error| reject(format!("{} {}", label_of(&error.key, request), error.reason)))
@@ -250,6 +358,29 @@ impl Container {
             .chain(self.error.clone().or_else(unreadable).map(reject).map(Err));
         all.filter(|_| !self.is_stopped).collect()
     }
+}
+
+impl State {
+    /// Whether it has the exit status of a stop.
+    pub(super) fn may_be_stopped(&self) -> bool {
+        [128 + SIGTERM, 128 + SIGKILL].map(i64::from).contains(&self.exit_code)
+    }
+}
+
+fn names(requests: &[Register]) -> Vec<String> {
+    requests.iter().filter(|one| is_name(&one.name)).map(|one| one.name.to_string()).collect()
+}
+
+/// Why a running container may be meant to be announced and is not. `all` has the labels of its image too.
+fn notes(all: &Labels<'_>, labels: &Labels<'_>, ports: &Ports<'_>) -> Vec<Note> {
+    let inherited: Vec<String> = all.beyond(labels).into_iter().map(str::to_owned).collect();
+    let note = match () {
+        () if all.is_explicit() && !inherited.is_empty() => Some(Note::Inherited(inherited)),
+        () if !labels.is_meant(ports) || !labels.is_borrowed() || ports.is_reachable() => None,
+        () if ports.is_shared() => Some(Note::SharesNetwork),
+        () => Some(Note::Unpublished),
+    };
+    note.into_iter().chain(labels.unused().map(Note::Label)).collect()
 }
 
 fn running_state(Details { state, .. }: &Details) -> ReportedState {

@@ -1,38 +1,92 @@
 //! From the labels and the published ports of a container to its instances.
 //!
-//! A container takes part through `villein.service`, through registrator's `SERVICE_NAME`, or through `traefik.enable=true`,
+//! A container takes part through `villein.service` or `villein.services`, through registrator's `SERVICE_NAME`, or through `traefik.enable=true`,
 //! in this order. Invariant: what it has inherited from its image does not count, unless the operator has said so.
 
-use super::api::{Binding, Config, Details};
+use super::api::Config;
+use super::ports::{Obstacle, Port, Ports};
+use super::traefik::{self, ENABLE as TRAEFIK, Routes};
 use crate::config::entry::registration_json::{Field, fields};
+use crate::model::domain::LABEL;
+use crate::model::service::is_name;
 use crate::text::suggest::nearest;
-use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::SocketAddr;
 use villein_core::gotext::quote;
-use villein_core::text::Text;
+use villein_core::member::Tags;
 use villein_rpc::internal::Register;
 
 const SERVICE: &str = "villein.service";
-const PORT: &str = "villein.port";
+const SERVICES: &str = "villein.services.";
+pub(super) const PORT: &str = "villein.port";
 const IGNORE: &str = "villein.ignore";
 const INHERIT: &str = "villein.inherit";
-const TAG: &str = "villein.tag.";
-const HEADER: &str = "villein.check.header.";
-const TRAEFIK: &str = "traefik.enable";
-const TRAEFIK_PORT: &str = ".loadbalancer.server.port";
+const PUBLIC: &str = "villein.public";
 
-/// The labels that say whether and where a container is announced.
-const PLAIN: [&str; 4] = [SERVICE, PORT, IGNORE, INHERIT];
+/// The labels that do not ask for an announcement by themselves.
+const MODIFIERS: [&str; 3] = [IGNORE, INHERIT, PUBLIC];
+
+/// The variable of nginx-proxy.
+const VIRTUAL_HOST: &str = "VIRTUAL_HOST";
+
+/// These follow `villein.`, or `villein.services.NAME.`, as do the [`KEYS`].
+const TAG: &str = "tag.";
+const HEADER: &str = "check.header.";
 
 /// The labels that set a key of a registration.
 const KEYS: [(&str, &str); 6] = [
-    ("villein.check", "check"),
-    ("villein.check.every", "every"),
-    ("villein.check.timeout", "timeout"),
-    ("villein.check.failures", "failures"),
-    ("villein.check.successes", "successes"),
-    ("villein.check.statuses", "statuses"),
+    ("check", "check"),
+    ("check.every", "every"),
+    ("check.timeout", "timeout"),
+    ("check.failures", "failures"),
+    ("check.successes", "successes"),
+    ("check.statuses", "statuses"),
 ];
+
+/// The instances of a running container.
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    pub(super) requests: Vec<Register>,
+    /// So many of the last of them exist only because Traefik routes to their ports.
+    pub(super) further_ports: usize,
+    /// The addresses on which they are published, unless a label allows public ones.
+    pub(super) bindings: Vec<SocketAddr>,
+    pub(super) remarks: Vec<Remark>,
+}
+
+/// A label that does not do what it would on a single host.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Remark {
+    pub(super) label: String,
+    /// Continues the sentence "the label …, which".
+    pub(super) what: String,
+    pub(crate) remedy: &'static str,
+    /// Whether a route is broken.
+    pub(crate) is_warning: bool,
+    /// The port that the container would have to publish, if that is a remedy.
+    pub(super) lacks: Option<Port>,
+}
+
+impl Remark {
+    pub(super) fn warning(label: &str, what: impl Into<String>, remedy: &'static str) -> Remark {
+        Remark { label: label.to_owned(), what: what.into(), remedy, is_warning: true, lacks: None }
+    }
+
+    pub(super) fn note(label: &str, what: impl Into<String>, remedy: &'static str) -> Remark {
+        Remark { is_warning: false, ..Remark::warning(label, what, remedy) }
+    }
+}
+
+impl fmt::Display for Remark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let noun = if self.label == VIRTUAL_HOST { "variable" } else { "label" };
+        write!(f, "the {noun} {}, which {}", self.label, self.what)
+    }
+}
+
+/// An instance at a port inside its container.
+type Wanted = (Port, Register);
 
 /// The labels of a container, and its variables of registrator.
 #[derive(Debug, PartialEq, Eq)]
@@ -43,8 +97,9 @@ impl<'a> Labels<'a> {
     /// container's own labels say so.
     pub(super) fn of(container: &'a Config, image: Option<&Config>) -> Labels<'a> {
         let own = container.env.iter().filter(|line| image.is_none_or(|image| !image.env.contains(line)));
-        let variables =
-            own.filter_map(|line| line.split_once('=')).filter(|(name, _)| name.starts_with("SERVICE_"));
+        let variables = own
+            .filter_map(|line| line.split_once('='))
+            .filter(|(name, _)| name.starts_with("SERVICE_") || *name == VIRTUAL_HOST);
         let is_own =
             |name: &str| image.is_none_or(|image| image.labels.get(name) != container.labels.get(name));
         // Compose also puts its project and service on the images that it builds, but only a container has this one.
@@ -64,7 +119,7 @@ impl<'a> Labels<'a> {
         self.get(name).is_some_and(|value| ["true", "1"].iter().any(|word| value.eq_ignore_ascii_case(word)))
     }
 
-    fn with_prefix(&self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+    fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.0.iter().filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, *value)))
     }
 
@@ -79,9 +134,36 @@ impl<'a> Labels<'a> {
             && self.get("SERVICE_IGNORE").is_none_or(str::is_empty)
     }
 
+    /// `docker compose run` copies the labels of a service to a container that does not serve it.
+    fn is_ignored(&self) -> bool {
+        self.is_true(IGNORE) || self.is_true("com.docker.compose.oneoff")
+    }
+
+    /// Whether they ask for an announcement, and are not just the `SERVICE_NAME` of a worker.
+    pub(super) fn is_meant(&self, ports: &Ports<'_>) -> bool {
+        self.is_explicit()
+            || self.take_part() && (self.named_ports().next().is_some() || !ports.exposed(false).is_empty())
+    }
+
+    /// A label for a proxy that has no effect here.
+    pub(super) fn unused(&self) -> Option<Remark> {
+        let remedy = "add the label villein.service=NAME and route to that service, or villein.ignore=true";
+        self.0.keys().filter(|_| !self.is_ignored()).find_map(|name| match name.split(['.', '_']).next()? {
+            "traefik" if traefik::is_router(name) && self.get(TRAEFIK).is_none() => Some(Remark::note(
+                name,
+                "has no effect without traefik.enable=true",
+                "add that label, or traefik.enable=false",
+            )),
+            _ if self.take_part() => None,
+            "caddy" => Some(Remark::note(name, "only caddy-docker-proxy on this host reads", remedy)),
+            _ => (*name == VIRTUAL_HOST)
+                .then(|| Remark::note(name, "only nginx-proxy on this host reads", remedy)),
+        })
+    }
+
     /// Whether they ask for an announcement, even if they then turn out to be wrong.
     pub(super) fn take_part(&self) -> bool {
-        !self.is_true(IGNORE) && (self.is_explicit() || self.is_for_registrator())
+        !self.is_ignored() && (self.is_explicit() || self.is_for_registrator())
     }
 
     /// Whether they might, without an `ignore` that is inherited.
@@ -93,13 +175,14 @@ impl<'a> Labels<'a> {
 
     /// Whether they cannot be meant for something else, as a variable `SERVICE_NAME` can.
     pub(super) fn is_explicit(&self) -> bool {
-        !self.is_true(IGNORE)
-            && (self.with_prefix("villein.").any(|(name, _)| name != "ignore") || self.is_true(TRAEFIK))
+        !self.is_ignored()
+            && (self.with_prefix("villein.").any(|(name, _)| !["ignore", "public"].contains(&name))
+                || self.is_true(TRAEFIK))
     }
 
     /// Whether they were written for another tool. Such a container need not be meant for other hosts.
     pub(super) fn is_borrowed(&self) -> bool {
-        self.with_prefix("villein.").all(|(name, _)| ["ignore", "inherit"].contains(&name))
+        self.0.keys().all(|name| !name.starts_with("villein.") || MODIFIERS.contains(name))
     }
 
     /// The names of our labels that are here and not in `others`.
@@ -108,45 +191,101 @@ impl<'a> Labels<'a> {
         names.filter(|name| others.get(name).is_none()).collect()
     }
 
-    /// The instances of a running container on the host with the address `own`. `Err` has the reason and the remedy.
-    pub(super) fn instances(&self, container: &Details, own: IpAddr) -> Result<Vec<Register>, String> {
-        let (ports, id) = (Ports { container, own }, container.name.trim_start_matches('/'));
+    /// The instances of a running container.
+    pub(super) fn plan(&self, ports: &Ports<'_>) -> Result<Plan, Obstacle> {
+        let (id, is_routed) = (ports.container.name.trim_start_matches('/'), self.is_true(TRAEFIK));
         let mut common = Register { id: id.into(), ..Register::default() };
-        self.apply(&mut common)?;
-        if self.is_true(TRAEFIK) {
-            common.tags.extend(self.traefik_tags(&ports)?);
+        self.apply("villein.", &mut common)?;
+        let mut routes =
+            Routes::new(self.0.iter().filter(|_| is_routed).map(|(name, value)| (*name, *value)))?;
+        let chosen = self.get(PORT).map(|text| Port::parse(PORT, text)).transpose()?.or(routes.first_port());
+        let main = chosen.map_or_else(|| ports.only(self.get(SERVICE).is_none(), routes.is_udp()), Ok);
+        let named = |name: &str| Register { name: name.into(), ..common.clone() };
+        let mut wanted = match self.get(SERVICE) {
+            Some(name) => vec![(main.clone()?, named(name))],
+            None if !self.is_for_registrator() => Vec::new(),
+            // Many applications have a `SERVICE_NAME` of their own.
+            None if is_routed => {
+                let is_valid =
+                    |(port, one): &Wanted| is_name(&one.name) && ports.place(*port, one.clone()).is_ok();
+                self.of_registrator(&common, ports)
+                    .ok()
+                    .filter(|all| all.iter().all(is_valid))
+                    .unwrap_or_default()
+            }
+            None => self.of_registrator(&common, ports)?,
+        };
+        wanted.extend(self.further_services(&common)?);
+        if wanted.is_empty() && is_routed {
+            wanted.push((main.clone()?, named(&self.traefik_name(id))));
+        } else if wanted.is_empty() && !self.is_for_registrator() {
+            return Err(format!("the label {SERVICE} is missing: add {SERVICE}=NAME").into());
         }
-        let name = match self.get(SERVICE) {
-            Some(name) => name.to_owned(),
-            None if self.is_for_registrator() => return self.of_registrator(&common, &ports),
-            None if self.is_true(TRAEFIK) => self.traefik_name(id),
-            None => return Err(format!("the label {SERVICE} is missing: add {SERVICE}=NAME")),
-        };
-        let traefik_port =
-            || self.0.iter().find(|(name, _)| is_traefik_port(name)).map(|(name, port)| (*name, *port));
-        let port = match self
-            .get(PORT)
-            .map(|port| (PORT, port))
-            .or_else(|| traefik_port().filter(|_| self.is_true(TRAEFIK)))
-        {
-            Some((label, text)) => Port::parse(label, text)?,
-            None => ports.only(self.get(SERVICE).is_none())?,
-        };
-        Ok(vec![ports.place(port, Register { name: name.into(), ..common })?])
+        let own_services = wanted.len();
+        if is_routed {
+            let main = main.unwrap_or(wanted[0].0);
+            if chosen.is_none() && self.is_borrowed() {
+                routes.doubt_default(main, ports);
+            }
+            add_routes(&mut wanted, routes.split(main, ports)?, &common);
+        }
+        Ok(Plan {
+            further_ports: wanted.len() - own_services,
+            bindings: wanted
+                .iter()
+                .filter(|_| !self.is_true(PUBLIC))
+                .flat_map(|(port, _)| ports.bindings(*port))
+                .collect(),
+            requests: wanted
+                .into_iter()
+                .map(|(port, request)| ports.place(port, request))
+                .collect::<Result<_, _>>()?,
+            remarks: routes.remarks,
+        })
     }
 
-    /// Applies the labels for tags and the check.
-    fn apply(&self, request: &mut Register) -> Result<(), String> {
-        let pairs =
-            |prefix| self.with_prefix(prefix).map(|(name, value)| (name.into(), value.into())).collect();
-        (request.tags, request.headers) = (pairs(TAG), pairs(HEADER));
-        let is_plain =
-            |name: &str| name.starts_with("villein.") && !name.starts_with(TAG) && !name.starts_with(HEADER);
-        for (&label, &value) in self.0.iter().filter(|(name, _)| is_plain(name) && !PLAIN.contains(name)) {
-            let Some((_, key)) = KEYS.iter().find(|(known, _)| *known == label) else {
-                let known: Vec<&str> = KEYS.iter().map(|(label, _)| *label).chain(PLAIN).collect();
+    /// The instances of `villein.services.NAME.…`.
+    fn further_services(&self, common: &Register) -> Result<Vec<Wanted>, String> {
+        let names: BTreeSet<&str> =
+            self.with_prefix(SERVICES).filter_map(|(rest, _)| rest.split('.').next()).collect();
+        let instance = |name: &str| {
+            let (prefix, label) = (format!("{SERVICES}{name}."), format!("{SERVICES}{name}.port"));
+            let mut request = sibling(common, name.to_owned(), format!("{}-{name}", common.id));
+            self.apply(&prefix, &mut request)?;
+            let port = self.get(&label).ok_or_else(|| format!("the label {label} is missing: add it"))?;
+            Ok((Port::parse(&label, port)?, request))
+        };
+        names.into_iter().map(instance).collect()
+    }
+
+    /// Applies the labels for tags and the check that begin with `prefix`.
+    fn apply(&self, prefix: &str, request: &mut Register) -> Result<(), String> {
+        for (rest, value) in self.with_prefix(prefix) {
+            let label = &*format!("{prefix}{rest}");
+            if let Some(name) = rest.strip_prefix(TAG) {
+                request.tags.insert(name.into(), value.into());
+                continue;
+            } else if let Some(name) = rest.strip_prefix(HEADER) {
+                request.headers.insert(name.into(), value.into());
+                continue;
+            } else if rest == "port"
+                || rest.starts_with("services.")
+                || label == SERVICE
+                || MODIFIERS.contains(&label)
+            {
+                continue;
+            }
+            let Some((_, key)) = KEYS.iter().find(|(known, _)| *known == rest) else {
+                let own: Vec<String> = KEYS
+                    .iter()
+                    .map(|(rest, _)| *rest)
+                    .chain(["port"])
+                    .map(|rest| format!("{prefix}{rest}"))
+                    .collect();
+                let known: Vec<&str> =
+                    own.iter().map(String::as_str).chain([SERVICE]).chain(MODIFIERS).collect();
                 let remedy = nearest(label, &known).map_or_else(
-                    || format!("for a tag, write {TAG}KEY=VALUE"),
+                    || format!("for a tag, write {prefix}{TAG}KEY=VALUE"),
                     |meant| format!("did you mean {meant}?"),
                 );
                 return Err(format!("the label {label} is unknown; {remedy}"));
@@ -164,16 +303,16 @@ impl<'a> Labels<'a> {
     }
 
     /// One instance for each named port. A name for all ports gets the port appended if there are several.
-    fn of_registrator(&self, common: &Register, ports: &Ports<'_>) -> Result<Vec<Register>, String> {
+    fn of_registrator(&self, common: &Register, ports: &Ports<'_>) -> Result<Vec<Wanted>, Obstacle> {
         let mut names: BTreeMap<u16, String> =
             self.named_ports().map(|(port, name)| (port, name.to_owned())).collect();
         if let Some(name) = self.get("SERVICE_NAME") {
             let chosen = self.get(PORT).map(|text| Port::parse(PORT, text)).transpose()?;
-            let all = chosen.map_or_else(|| ports.published(), |port| vec![port.number]);
+            let mut all = chosen.map_or_else(|| ports.published(false), |port| vec![port]);
             if all.is_empty() && names.is_empty() {
-                ports.only(false)?;
+                all.push(ports.only(false, false)?);
             }
-            for port in &all {
+            for Port { number: port, .. } in &all {
                 names.entry(*port).or_insert_with(|| {
                     if all.len() > 1 { format!("{name}-{port}") } else { name.to_owned() }
                 });
@@ -207,9 +346,9 @@ impl<'a> Labels<'a> {
                 let (name, value) = tag.split_once('=').unwrap_or((tag, ""));
                 request.tags.entry(name.into()).or_insert_with(|| value.into());
             }
-            ports.place(Port { number, is_udp: false }, request)
+            Ok((Port { number, is_udp: false }, request))
         };
-        names.iter().map(instance).collect()
+        Ok(names.iter().map(instance).collect::<Result<_, _>>()?)
     }
 
     /// The name that Traefik's own provider gives the service, so that those of two projects stay apart.
@@ -219,29 +358,49 @@ impl<'a> Labels<'a> {
             .map_or_else(|| container.to_owned(), |(service, project)| format!("{service}-{project}"));
         name.replace(|character: char| !character.is_ascii_alphanumeric(), "-")
     }
+}
 
-    /// Traefik's labels. A proxy on another host must use the published port.
-    fn traefik_tags(&self, ports: &Ports<'_>) -> Result<Vec<(Text, Text)>, String> {
-        let tag = |(&name, &value): (&&str, &&str)| {
-            if !is_traefik_port(name) {
-                return Ok((name.into(), value.into()));
-            }
-            let port = Port::parse(name, value)?;
-            Ok((name.into(), ports.place(port, Register::default())?.port.to_string().into()))
-        };
-        self.0.iter().filter(|(name, _)| name.starts_with("traefik.")).map(tag).collect()
+/// Another instance of a container. It shares the tags and the timing of the check, but not its path.
+fn sibling(common: &Register, name: String, id: String) -> Register {
+    let Register { tags, every, timeout, failures, successes, .. } = common.clone();
+    let check = if common.check.contains(&b'/') { "".into() } else { common.check.clone() };
+    Register {
+        name: name.into(),
+        id: id.into(),
+        tags,
+        check,
+        every,
+        timeout,
+        failures,
+        successes,
+        ..Register::default()
     }
 }
 
-fn is_traefik_port(label: &str) -> bool {
-    label.starts_with("traefik.") && label.to_ascii_lowercase().ends_with(TRAEFIK_PORT)
+/// Gives Traefik's labels for each port to the instance at that port, which is added if there is none.
+fn add_routes(wanted: &mut Vec<Wanted>, routes: BTreeMap<Port, Tags>, common: &Register) {
+    for (port, tags) in routes {
+        let at = wanted.iter().position(|(known, _)| *known == port).unwrap_or_else(|| {
+            let suffix = port.to_string().trim_end_matches("/tcp").replace('/', "-");
+            let mut name = wanted[0].1.name.to_string();
+            name.truncate(name.floor_char_boundary(LABEL - 1 - suffix.len()));
+            wanted
+                .push((port, sibling(common, format!("{name}-{suffix}"), format!("{}-{suffix}", common.id))));
+            wanted.len() - 1
+        });
+        wanted[at].1.tags.extend(tags);
+    }
+    // Traefik would make up a router for the others, without any middleware.
+    for (_, request) in wanted {
+        request.tags.entry(TRAEFIK.into()).or_insert_with(|| "false".into());
+    }
 }
 
 /// The label that sets a key of a registration, for messages. A name may have several sources, so it is quoted instead.
 pub(super) fn label_of(key: &str, request: &Register) -> String {
-    let others = [(PORT, "port"), ("villein.tag", "tags"), ("villein.check.header", "headers")];
+    let others = [("port", "port"), ("tag", "tags"), ("check.header", "headers")];
     match KEYS.iter().chain(&others).find(|(_, known)| *known == key) {
-        Some((label, _)) => (*label).to_owned(),
+        Some((label, _)) => format!("villein.{label}"),
         None if key == "name" => format!("the service name {}", quote(&request.name)),
         None => format!("its {key}"),
     }
@@ -255,123 +414,7 @@ pub(super) fn relevant(mut image: Config) -> Config {
             .any(|prefix| name.starts_with(prefix))
     };
     image.labels.retain(|name, _| is_read(name));
+    image.exposed.clear();
     image.env.retain(is_read);
     image
-}
-
-/// Whether any port of a container can be reached from outside.
-pub(super) fn is_reachable(container: &Details) -> bool {
-    container.host_config.network_mode == "host"
-        || container.network.ports.values().flatten().flatten().next().is_some()
-}
-
-/// A port inside a container.
-#[derive(Clone, Copy)]
-struct Port {
-    number: u16,
-    is_udp: bool,
-}
-
-impl Port {
-    fn parse(label: &str, text: &str) -> Result<Port, String> {
-        let (number, protocol) = text.trim().split_once('/').unwrap_or((text.trim(), "tcp"));
-        let number = number.parse().ok().filter(|number| *number > 0 && ["tcp", "udp"].contains(&protocol));
-        let number = number
-            .ok_or_else(|| format!("the label {label} must be a port inside the container, such as 8080"))?;
-        Ok(Port { number, is_udp: protocol == "udp" || label.starts_with("traefik.udp.") })
-    }
-}
-
-struct Ports<'a> {
-    container: &'a Details,
-    own: IpAddr,
-}
-
-impl Ports<'_> {
-    fn is_on_host(&self) -> bool {
-        self.container.host_config.network_mode == "host"
-    }
-
-    /// The TCP ports inside the container that are published, in ascending order.
-    fn published(&self) -> Vec<u16> {
-        let bound = self
-            .container
-            .network
-            .ports
-            .iter()
-            .filter(|(_, bindings)| bindings.iter().flatten().next().is_some());
-        let mut ports: Vec<u16> =
-            bound.filter_map(|(port, _)| port.strip_suffix("/tcp")?.parse().ok()).collect();
-        ports.sort_unstable();
-        ports
-    }
-
-    /// The port inside the container that has this port of the host.
-    fn published_as(&self, outer: u16) -> Option<&str> {
-        let has_it = |bindings: &Option<Vec<Binding>>| {
-            bindings.iter().flatten().any(|one| one.port.parse() == Ok(outer))
-        };
-        let (inner, _) = self.container.network.ports.iter().find(|(_, bindings)| has_it(bindings))?;
-        Some(inner.trim_end_matches("/tcp"))
-    }
-
-    /// The port of a container that names none. Traefik takes the lowest one.
-    fn only(&self, takes_lowest: bool) -> Result<Port, String> {
-        match self.published()[..] {
-            [] if self.is_on_host() => Err(format!("it uses the host's network: add the label {PORT}=PORT")),
-            [] => Err("it publishes no TCP port: run it with -p PORT or -P".to_owned()),
-            [number, ref others @ ..] if others.is_empty() || takes_lowest => {
-                Ok(Port { number, is_udp: false })
-            }
-            ref all => {
-                let all: Vec<String> = all.iter().map(u16::to_string).collect();
-                Err(format!("it publishes the ports {}: choose one with the label {PORT}", all.join(", ")))
-            }
-        }
-    }
-
-    /// Fills in where other hosts reach a port.
-    fn place(&self, Port { number, is_udp }: Port, mut request: Register) -> Result<Register, String> {
-        // Nothing tells whether a UDP port is served, except a HEALTHCHECK.
-        if is_udp && request.check.is_empty() {
-            request.check = "none".into();
-        }
-        if self.is_on_host() {
-            return Ok(Register { port: number.into(), ..request });
-        }
-        let key = format!("{number}/{}", if is_udp { "udp" } else { "tcp" });
-        let parsed = |Binding { ip, port }: &Binding| {
-            let ip = if ip.is_empty() { self.own } else { ip.parse::<IpAddr>().ok()? };
-            let is_own = ip.is_unspecified() && ip.is_ipv4() == self.own.is_ipv4();
-            Some((if is_own { self.own } else { ip }, port.parse::<u16>().ok()?))
-        };
-        let bindings: Vec<_> = self
-            .container
-            .network
-            .ports
-            .get(&key)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .filter_map(parsed)
-            .collect();
-        let usable =
-            bindings.iter().filter(|(ip, _)| *ip == self.own || !ip.is_loopback() && !ip.is_unspecified());
-        match (usable.min_by_key(|(ip, port)| (*ip != self.own, *port)), bindings.first()) {
-            (Some((ip, port)), _) => {
-                let address = if *ip == self.own { Text::default() } else { ip.to_string().into() };
-                Ok(Register { address, port: (*port).into(), ..request })
-            }
-            (None, Some((ip, _))) => Err(format!(
-                "port {key} is published only on {ip}: publish it on {} or on all addresses",
-                self.own
-            )),
-            (None, None) => Err(match self.published_as(number) {
-                Some(inner) => {
-                    format!("{number} is a port of the host: name the port inside the container, {inner}")
-                }
-                None => format!("port {key} is not published: run the container with -p {key}"),
-            }),
-        }
-    }
 }

@@ -2,10 +2,12 @@
 
 use super::*;
 use crate::config::entry::service::Source;
+use crate::cx::effect::Effect;
 use crate::features::instances::Input;
 use crate::features::instances::tests::Host;
 use crate::io::inner::Action;
 use crate::io::outbox::all_actions;
+use crate::limits::DOCKER_LISTING;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -17,6 +19,8 @@ struct Site {
     containers: BTreeMap<String, Value>,
     image: Value,
     is_up: bool,
+    ping_header: &'static str,
+    is_stopped_by_user: bool,
     stream: Option<u64>,
     answered: u64,
 }
@@ -53,6 +57,8 @@ impl Site {
             containers,
             image,
             is_up: true,
+            ping_header: "",
+            is_stopped_by_user: false,
             stream: None,
             answered: 0,
         };
@@ -82,10 +88,20 @@ impl Site {
             let Some((id, path)) = open else { return };
             self.answered = id;
             let summary = |(id, one): (&String, &Value)| json!({"Id": id, "Names": [one["Name"]], "ImageID": "sha256:1", "State": one["State"]["Status"]});
-            let body = match path.split(['/', '?']).collect::<Vec<_>>()[1..] {
+            let body = match path.trim_start_matches("/v1.45").split(['/', '?']).collect::<Vec<_>>()[1..] {
                 _ if !self.is_up => {
                     self.host.give(Input::DockerEnd(id, Some("connection refused")));
                     continue;
+                }
+                ["_ping"] => {
+                    let response =
+                        format!("HTTP/1.0 200 OK\r\nApi-Version: 1.45\r\n{}\r\nOK", self.ping_header);
+                    self.host.give(Input::DockerData(id, response.as_bytes()));
+                    self.host.give(Input::DockerEnd(id, None));
+                    continue;
+                }
+                ["v4.0.0", "libpod", ..] => {
+                    Some(json!({"State": {"StoppedByUser": self.is_stopped_by_user}}))
                 }
                 ["events", _] => {
                     self.stream = Some(id);
@@ -129,7 +145,11 @@ impl Site {
                 }
                 "health" => container["State"]["Health"] = json!({"Status": value}),
                 "pause" => container["State"]["Status"] = json!("paused"),
-                "destroy" => drop(self.containers.remove("a")),
+                "stopping" => container["State"]["Status"] = json!("stopping"),
+                "by-user" => self.is_stopped_by_user = true,
+                "auto-remove" => container["HostConfig"] = json!({"AutoRemove": true}),
+                "restarts" => container["RestartCount"] = json!(value.parse::<u8>().unwrap()),
+                "destroy" | "remove" => drop(self.containers.remove("a")),
                 "down" | "up" => self.is_up = action == "up",
                 "agent" => self.restart_agent(value),
                 "wait" => self.pass(value.parse().unwrap()),
@@ -138,8 +158,8 @@ impl Site {
             if let Some(id) = self.stream.take_if(|_| !self.is_up) {
                 self.host.give(Input::DockerEnd(id, None));
             }
-            if let Some(id) = self.stream.filter(|_| !["agent", "wait"].contains(&action)) {
-                let event = json!({"Action": action, "Actor": {"ID": "a", "Attributes": {"signal": value}}});
+            if let Some(id) = self.stream.filter(|_| !["agent", "wait", "stopping"].contains(&action)) {
+                let event = json!({"Action": action, "Actor": {"ID": "a", "Attributes": {"signal": value, "exitCode": value}}});
                 self.host.give(Input::DockerData(id, format!("{event}\n").as_bytes()));
             }
             self.pass(u64::from(action == "up"));
@@ -226,9 +246,9 @@ fn an_agent_without_a_state_file_waits_a_moment_for_docker() {
     assert_eq!(site.host.discovered, None);
     site.pass(1);
     assert_eq!(site.host.discovered, Some(Vec::new()));
-    assert!(site.host.feature.report().docker.failure().is_some());
+    assert!(site.host.feature.report().docker.failures().next().is_some());
     assert_eq!(site.run("up"), "web:a 9000 Running");
-    assert!(site.host.feature.report().docker.failure().is_none());
+    assert!(site.host.feature.report().docker.failures().next().is_none());
 }
 
 #[test]
@@ -283,6 +303,20 @@ fn labels_declare_instances_or_report_errors() {
             "53/udp=0.0.0.0:9053",
             "a 9053",
         ),
+        ("traefik.enable=true SERVICE_NAME=My/App", one, "a 9000 Running traefik.enable=true"),
+        (
+            "traefik.enable=true SERVICE_NAME=x",
+            two,
+            "x-443:a-443 9443 Running traefik.enable=false; x-80:a-80 9000 Running traefik.enable=true",
+        ),
+        ("traefik.enable=true traefik.udp.routers.r.entrypoints=e", "53/udp=0.0.0.0:9053", "a 9053"),
+        ("villein.service=web com.docker.compose.oneoff=True", one, ""),
+        (
+            "villein.service=web villein.port=80 villein.services.tls.port=443 villein.services.tls.tag.k=v",
+            two,
+            "web:a 9000 Running; tls:a-tls 9443 Running k=v",
+        ),
+        ("villein.services.tls.check=/", two, "container a: the label villein.services.tls.port is missing"),
         ("traefik.enable=false", one, ""),
         ("traefik.enable=true", two, "a 9000 Running traefik.enable=true"),
         (
@@ -354,7 +388,7 @@ fn invalid_container_does_not_affect_others() {
     assert!(shown.starts_with("web:a 1 Running; web:d 4 Running; container "), "{shown}");
     assert!(shown.contains("container b: the configured service b has the same ID"), "{shown}");
     assert!(shown.contains("container c: Docker cannot inspect it"), "{shown}");
-    assert_eq!(site.host.feature.report().docker.failure(), None);
+    assert_eq!(site.host.feature.report().docker.failures().next(), None);
     assert_eq!(site.host.register("d", 9, |_| {}), Err(crate::cx::request::RegisterError::Conflict));
 }
 
@@ -366,7 +400,148 @@ fn a_crashed_container_yields_its_port() {
     assert_eq!(site.run("rename"), "web:b 9000 Running");
 }
 
+#[test]
+fn podman_stop_is_told_from_a_crash() {
+    for (version, steps, remains) in [
+        ("Libpod-Api-Version: 5.4.2\r\n", "stopping wait:2", false),
+        ("Libpod-Api-Version: 5.4.2\r\n", "by-user exit:1", false),
+        ("Libpod-Api-Version: 5.4.2\r\n", "exit:137", true),
+        ("Libpod-Api-Version: 4.3.1\r\n", "exit:137", false),
+        ("Libpod-Api-Version: 4.3.1\r\n", "exit:1", true),
+        ("Libpod-Api-Version: 4.3.1\r\n", "exit:1 remove", false),
+    ] {
+        let mut site = Site { ping_header: version, ..Site::web() };
+        assert_eq!(!site.run(&format!("agent:1 {steps}")).is_empty(), remains, "{version} {steps}");
+        let is_versioned = |action| matches!(action, Action::UnixRequest { request, .. } if request.starts_with("GET /v1.45/containers"));
+        assert!(all_actions(&site.host.test.out).any(is_versioned));
+    }
+}
+
+#[test]
+fn service_is_retired_only_if_its_container_has_ended_on_purpose() {
+    for (steps, is_retired) in [
+        ("kill:15", true),
+        ("exit:0", true),
+        ("exit:3", false),
+        ("exit:3 destroy", true),
+        ("kill:15 agent:1", true),
+        ("kill:15 exit:0 wait:700", false),
+        ("auto-remove exit:3 destroy", false),
+        ("auto-remove kill:9 destroy", true),
+    ] {
+        let mut site = Site::web();
+        site.run(steps);
+        let markers = site
+            .host
+            .test
+            .effects
+            .iter()
+            .rev()
+            .find_map(|effect| if let Effect::Retired(all) = effect { Some(all.len()) } else { None });
+        assert_eq!(markers == Some(1), is_retired, "{steps}");
+    }
+}
+
+fn notes(site: &mut Site) -> String {
+    let cx = site.host.test.cx();
+    format!("{:?}", site.host.feature.report().docker.notes(&cx).collect::<Vec<_>>())
+}
+
+#[test]
+fn crash_loop_is_reported_while_the_container_runs() {
+    let mut site = Site::web();
+    for (steps, is_reported) in [("restarts:1 restarts:2", false), ("restarts:3", true), ("wait:600", false)]
+    {
+        site.run(steps);
+        assert_eq!(notes(&mut site).contains("CrashLoop"), is_reported, "{steps}");
+    }
+}
+
+#[test]
+fn labels_that_cannot_work_are_named() {
+    let (private, open) = ("80=10.0.0.1:9000", "80=0.0.0.0:9000");
+    for (labelled, ports, expected) in [
+        ("villein.service=web", private, "[]"),
+        ("villein.service=web", open, "Public(11.0.0.1:9000)"),
+        ("villein.service=web villein.public=true", open, "[]"),
+        ("traefik.enable=true", "", "Unpublished"),
+        ("traefik.http.routers.r.rule=x", private, "has no effect without traefik.enable"),
+        ("traefik.http.routers.r.rule=x traefik.enable=false", private, "[]"),
+        ("caddy_0=a.test", private, "caddy-docker-proxy"),
+        (
+            "traefik.enable=true traefik.http.services.s.loadBalancer.server.url=http://app:80",
+            private,
+            "loadBalancer.server.url",
+        ),
+        (
+            "traefik.enable=true traefik.http.services.s.loadbalancer.server.url=http://app.example",
+            private,
+            "[]",
+        ),
+        (
+            "traefik.enable=true traefik.http.routers.r.middlewares=auth@docker",
+            private,
+            "refers to auth@docker",
+        ),
+    ] {
+        let mut site = Site::new(ON, [running("a", labelled, ports)], "");
+        site.host.test.settings.aliases.addresses = vec![[11, 0, 0, 1].into()];
+        assert!(notes(&mut site).contains(expected), "{labelled}: {}", notes(&mut site));
+    }
+}
+
+#[test]
+fn reference_to_another_container_stays_rewritten() {
+    let definer =
+        running("a", "traefik.enable=true traefik.http.middlewares.zip.compress=true", "80=0.0.0.0:1");
+    let user = running(
+        "b",
+        "traefik.enable=true traefik.http.routers.r.middlewares=zip@docker,x@docker,y@file",
+        "80=0.0.0.0:2",
+    );
+    let mut site = Site::new(ON, [definer, user], "");
+    for steps in ["", "destroy", "agent:1"] {
+        assert!(site.run(steps).ends_with("middlewares=zip,x@docker,y@file"), "{steps}");
+    }
+}
+
+#[test]
+fn each_routed_port_has_its_own_instance_and_routers() {
+    let labelled = "T.enable=true H.middlewares.m.compress=true H.routers.x.service=x@docker H.services.x.P=80 H.routers.y.service=y \
+                    H.services.y.P=81 H.services.z.P=82 T.tcp.routers.s.rule=r T.tcp.services.s.P=22";
+    let long = |text: &str| {
+        text.replace("H.", "T.http.").replace("T.", "traefik.").replace(".P=", ".loadbalancer.server.port=")
+    };
+    let site = Site::new(ON, [running("a", &long(labelled), "80=:1 81=:2 82=:3 22=:4")], "");
+    let expected = [
+        "a 1 Running T.enable=true H.middlewares.m.compress=true H.routers.x.service=x H.services.x.P=1 H.services.z.P=3",
+        "a-22 4 Running T.enable=true T.tcp.routers.s.rule=r T.tcp.services.s.P=4",
+        "a-81 2 Running T.enable=true H.middlewares.m.compress=true H.routers.y.service=y H.services.y.P=2",
+        "a-82 3 Running T.enable=false",
+    ];
+    assert_eq!(site.shown(), long(&expected.join("; ")));
+    assert!(site.host.discovered.iter().flatten().all(|rule| rule.drained_with().any(|one| one.id == "a")));
+}
+
 proptest! {
+    #[test]
+    fn split_loses_no_label_and_leaves_no_service_without_a_router(
+        labelled in prop::collection::vec(
+            "traefik[.](http|tcp)[.](routers[.][ab][.](rule=r|service=[abc])|services[.][ab][.]loadbalancer[.]server[.]port=8[012]|middlewares[.]a[.]x=y)",
+            0..7,
+        ),
+    ) {
+        let text = format!("traefik.enable=true {}", labelled.join(" "));
+        let site = Site::new(ON, [running("a", &text, "80=:80 81=:81 82=:82")], "");
+        for name in labelled.iter().filter_map(|label| label.split('=').next()) {
+            prop_assert!(site.shown().contains(name));
+        }
+        for instance in site.shown().split("; ").filter(|_| text.contains("http.routers")) {
+            prop_assert!(instance.contains("http.routers") || !instance.contains("http."), "{}", instance);
+            prop_assert!(instance.contains("enable=false") || instance.contains("http.") || instance.contains("tcp."), "{}", instance);
+        }
+    }
+
     #[test]
     fn no_label_runs_a_command_or_checks_another_port(
         labelled in prop::collection::vec(

@@ -1,0 +1,33 @@
+//! Keys that were released with one text as their value, and now also take a list. The text has commas between its elements.
+
+use crate::config::raw::RawConfig;
+use crate::text::json::Json;
+use std::collections::BTreeSet;
+
+/// Whether this key takes this value in place of a text.
+pub(crate) fn takes_several(key: &str, value: &Json) -> bool {
+    match (key, value) {
+        ("docker", Json::Bool(_)) | ("docker" | "dns_addr", Json::Text(_)) => true,
+        ("docker" | "dns_addr", Json::List(items)) => {
+            items.iter().all(|item| takes_several(key, &item.value))
+        }
+        _ => false,
+    }
+}
+
+pub(crate) fn joined(value: &Json) -> Vec<u8> {
+    match value {
+        Json::Bool(value) => value.to_string().into(),
+        Json::Text(text) => text.clone(),
+        Json::List(items) => items.iter().map(|item| joined(&item.value)).collect::<Vec<_>>().join(&b','),
+        _ => Vec::new(),
+    }
+}
+
+impl RawConfig {
+    /// The elements of `dns_addr`.
+    pub fn dns_addresses(&self) -> BTreeSet<String> {
+        let all = self.dns_addr.iter().flat_map(|text| text.split(|byte| *byte == b','));
+        all.map(|one| String::from_utf8_lossy(one).into_owned()).collect()
+    }
+}

@@ -1,0 +1,162 @@
+//! `compose publish`: writes an override file that publishes the routed ports on the cluster's address.
+//!
+//! Invariant: it replaces a file only if that is exactly what it could have written.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Write};
+use std::path::Path;
+
+use serde_json::json;
+use villein_agent::internal::features::docker::Preview;
+use villein_agent::internal::model::network::is_public;
+use villein_rpc::system::os_words;
+
+use super::project::{Project, main_file};
+use super::{Agent, NO_DOCKER, failure, report};
+use crate::args::ComposeArgs;
+use crate::commands::{Failure, Outcome, warn};
+
+/// Compose reads the first of these that exists.
+const OVERRIDES: [&str; 4] =
+    ["compose.override.yml", OVERRIDE, "docker-compose.override.yml", "docker-compose.override.yaml"];
+const OVERRIDE: &str = "compose.override.yaml";
+
+/// The file for a project that has an override file of its own.
+const SEPARATE: &str = "compose.villein.yaml";
+
+/// Later releases must recognise it.
+const HEADER: &str = "# Written by 'villein compose publish' for this host. Do not edit or commit it.\n";
+
+/// The entries of `ports`, by service.
+type Ports = BTreeMap<String, Vec<String>>;
+
+pub(super) fn run(args: &ComposeArgs, out: &mut impl Write) -> Outcome {
+    let project = Project::open(&args.dir)?;
+    let Agent { address, has_docker, .. } = Agent::connect(args)?;
+    if is_public(address) && !args.force {
+        return Err(failure(format!(
+            "The cluster's address {address} is public, and published ports bypass the host's firewall. Nothing was written.\n\
+             Bind the agent to a private network, or pass -force if an external firewall protects this host."
+        )));
+    }
+    let foreign = OVERRIDES.into_iter().find(|name| {
+        read(&project.dir.join(name)).is_none_or(|ports| *name != OVERRIDE && !ports.is_empty())
+    });
+    let file = if foreign.is_some() || project.dir.join(SEPARATE).exists() { SEPARATE } else { OVERRIDE };
+    let path = project.dir.join(file);
+    let before = read(&path).ok_or_else(|| {
+        failure(format!("{file} was not written by this command, or was edited: rename it."))
+    })?;
+    let ports = missing_ports(&project, &before, address, out)?;
+    if ports != before {
+        write(&path, &ports)
+            .map_err(|error| failure(format!("Cannot write {}: {}", path.display(), os_words(&error))))?;
+    }
+    if !has_docker {
+        warn(NO_DOCKER);
+    }
+    let services = project.definition()?.services;
+    let has = |name, mapping| {
+        services.get(name).is_some_and(|service| service.ports.iter().any(|port| port.is(mapping)))
+    };
+    if !ports.iter().all(|(name, all)| all.iter().all(|mapping| has(name, mapping))) {
+        let files: Vec<&str> = [main_file(&project.dir), foreign, Some(file)].into_iter().flatten().collect();
+        return Err(failure(format!(
+            "Wrote {file}, but Compose does not read it yet. Add it to COMPOSE_FILE in .env, as in:\n  COMPOSE_FILE={}",
+            files.join(":")
+        )));
+    }
+    match (ports == before, ports.is_empty()) {
+        (true, true) => writeln!(out, "There is no port to publish.")?,
+        (true, false) => writeln!(out, "{file} is up to date.")?,
+        (false, _) => writeln!(out, "Wrote {file}. To apply it, run 'docker compose up -d'.")?,
+    }
+    Ok(())
+}
+
+/// The ports that the user's own files lack. Reports on each labelled service.
+fn missing_ports(
+    project: &Project,
+    before: &Ports,
+    address: std::net::IpAddr,
+    out: &mut impl Write,
+) -> Result<Ports, Failure> {
+    let (mut definition, mut ports, mut has_labels) = (project.definition()?, Ports::new(), false);
+    for (name, service) in &mut definition.services {
+        service
+            .ports
+            .retain(|port| !before.get(name).is_some_and(|ours| ours.iter().any(|mapping| port.is(mapping))));
+    }
+    for name in definition.services.keys() {
+        let Preview { missing, services, obstacle, remarks } =
+            definition.preview(name, &project.image(&definition.image_of(name)), address);
+        let what = match (obstacle, services.join(", ")) {
+            (Some(why), _) => format!("cannot be announced: {why}"),
+            (None, services) if services.is_empty() => continue,
+            (None, services) if missing.is_empty() => format!("already reachable as {services}"),
+            (None, services) => format!("publishes {} as {services}", missing.join(", ")),
+        };
+        has_labels = true;
+        [what].into_iter().chain(remarks).try_for_each(|line| report(out, name, line))?;
+        ports.extend((!missing.is_empty()).then(|| (name.clone(), missing)));
+    }
+    if !has_labels {
+        warn("No service has the label traefik.enable=true or villein.service.");
+    }
+    Ok(ports)
+}
+
+/// JSON's strings and lists are valid YAML.
+fn render(ports: &Ports) -> String {
+    let lines: Vec<_> =
+        ports.iter().map(|(name, all)| format!("\n  {}:\n    ports: {}", json!(name), json!(all))).collect();
+    format!("{HEADER}services:{}\n", if lines.is_empty() { " {}".to_owned() } else { lines.concat() })
+}
+
+fn parse(text: &str) -> Option<Ports> {
+    let lines: Vec<&str> = text.lines().skip(2).collect();
+    let service = |[name, ports]: &[&str; 2]| {
+        serde_json::from_str(name.strip_suffix(':')?)
+            .ok()
+            .zip(serde_json::from_str(ports.split_once(':')?.1).ok())
+    };
+    lines.as_chunks().0.iter().map(service).collect::<Option<Ports>>().filter(|ports| render(ports) == text)
+}
+
+/// The ports in a file of ours, or none if there is no file. `None` means that the file is the user's.
+fn read(path: &Path) -> Option<Ports> {
+    match path.symlink_metadata() {
+        Ok(found) if found.is_file() => parse(&fs::read_to_string(path).ok()?),
+        other => other.is_err().then(Ports::new),
+    }
+}
+
+fn write(path: &Path, ports: &Ports) -> io::Result<()> {
+    let draft = path.with_extension(format!("{}.tmp", std::process::id()));
+    let mut file = fs::File::create_new(&draft)?;
+    let written = file
+        .write_all(render(ports).as_bytes())
+        .and_then(|()| file.sync_all())
+        .and_then(|()| fs::rename(&draft, path));
+    written.inspect_err(|_| drop(fs::remove_file(&draft)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::collection::{btree_map, vec};
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn own_file_is_recognised_until_a_line_is_added(
+            ports in btree_map("[a-c.:\"\n]{1,4}", vec("[0-9.:\\[\\]]{1,9}", 1..3), 0..4),
+            added in "[ #a-z:]{0,9}\n",
+        ) {
+            let text = render(&ports);
+            prop_assert_eq!(parse(&text), Some(ports));
+            prop_assert_eq!(parse(&format!("{added}{text}")).or(parse(&(text + &added))), None);
+        }
+    }
+}
