@@ -30,15 +30,17 @@ impl Oracle {
         if !world.env.plan.has_instances {
             return Ok(());
         }
+        let path = format!("{SNAPSHOT}.instances");
         for host in &world.hosts {
+            let stored = host.files.get(&path).and_then(|file| str::from_utf8(file).ok()).unwrap_or_default();
             self.drained_instances(world, host)?;
             // A shutdown has begun, and the agent has forgotten its containers.
-            if host.file(&format!("{SNAPSHOT}.instances")).contains(r#""boot":"""#) {
+            if stored.contains(r#""boot":"""#) {
                 self.announced.retain(|(owner, _)| *owner != host.id);
             }
             if world.working(host.id).is_some() {
                 let own = seen_by(host, host.id);
-                self.containers(host, &own, world.now)?;
+                self.containers(host, &own, stored, world.now)?;
                 self.own_drains(world, host, &own)?;
             }
         }
@@ -75,9 +77,14 @@ impl Oracle {
         Ok(())
     }
 
-    fn containers(&mut self, host: &SiteHost, own: &BTreeMap<u16, State>, now: Instant) -> Verdict {
+    fn containers(
+        &mut self,
+        host: &SiteHost,
+        own: &BTreeMap<u16, State>,
+        stored: &str,
+        now: Instant,
+    ) -> Verdict {
         let has_published = lists(&host.agent).version(name(host.id).as_bytes()) > 0;
-        let stored = host.file(&format!("{SNAPSHOT}.instances"));
         let watching = host.watches_docker_since();
 
         for container in host.docker.containers.values() {

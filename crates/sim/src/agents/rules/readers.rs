@@ -9,9 +9,10 @@ use std::collections::BTreeSet;
 
 impl Oracle {
     pub(super) fn readers(&mut self, world: &SiteWorld<'_>) -> Verdict {
-        for proxy in &world.hosts {
+        for proxy in world.hosts.iter().filter(|proxy| proxy.readers.iter().any(|reader| reader.is_bound)) {
+            let all: Vec<_> = world.hosts.iter().flat_map(|host| drained(world, host, proxy.id)).collect();
             for (at, reader) in proxy.readers.iter().enumerate().filter(|(_, reader)| reader.is_bound) {
-                for (host, port) in world.hosts.iter().flat_map(|host| drained(world, host, proxy.id)) {
+                for &(host, port) in &all {
                     let has_it = reader
                         .servers
                         .iter()
