@@ -82,6 +82,8 @@ pub(crate) struct Health {
     is_awaited: bool,
     /// The [`SavedHealth`] that was stored last, as text.
     stored: String,
+    /// What the tags file has as drained, until the start.
+    file_drains: Vec<Option<String>>,
     /// Number of changes of the tags that are being broadcast.
     publishing: usize,
     /// Commands of checks that a reload has changed or removed. Their results do not count, but their timeouts hold.
@@ -135,11 +137,9 @@ impl Health {
     pub(crate) fn new(settings: &mut Settings, restored: &Restored, now: Instant) -> Health {
         let [unavailable, services] = [UNAVAILABLE_TAG, SERVICES]
             .map(|name| settings.node.tags.remove(name.as_bytes()).filter(|_| settings.tags_file.is_some()));
-        let stored = if restored.drained.is_empty() {
-            from_tags(unavailable, &services.unwrap_or_default())
-        } else {
-            restored.drained.to_string()
-        };
+        let in_tags_file = from_tags(unavailable, &services.unwrap_or_default());
+        let file_drains = drained_names(&in_tags_file);
+        let stored = if restored.drained.is_empty() { in_tags_file } else { restored.drained.to_string() };
         let saved = SavedHealth::parse(&stored);
         let health = Health {
             drain: saved.drain,
@@ -147,6 +147,7 @@ impl Health {
             checks: Checks::restored(&settings.dynamic.checks, None, now),
             services: Services::restored(&settings.dynamic.services, &saved, None, now),
             stored,
+            file_drains,
             ..Health::default()
         };
         let fitted = health.fitted(&settings.node.tags, settings.node.protocol);
@@ -160,6 +161,7 @@ impl Health {
                 self.is_running = true;
                 self.listeners.watch(self.services.ports());
                 self.publish_list(cx);
+                self.correct_tags_file(cx);
             }
             Input::Reload => {
                 self.checks.update(None, false, &mut self.abandoned, cx);
@@ -277,6 +279,18 @@ impl Health {
             tags.retain(|name, _| !tags::is_reserved(name));
             tags.extend(change.set);
             cx.command(ReplyTo::Nobody, Command::SetTags(tags));
+        }
+    }
+
+    /// Rewrites a tags file that has a drain which is over. After a rollback, the snapshot may no longer contradict it.
+    fn correct_tags_file(&mut self, cx: &mut Cx<'_>) {
+        let is_drained = |name: &Option<String>| {
+            name.as_ref().map_or(self.drain.is_some(), |name| self.services.drains.has(name))
+        };
+        if !std::mem::take(&mut self.file_drains).iter().all(is_drained) {
+            let (change, _) = self.change(cx);
+            self.publishing += 1;
+            cx.emit(Effect::PublishHealth(ReplyTo::Health, change));
         }
     }
 
@@ -439,6 +453,12 @@ fn described(target: &str) -> String {
 
 fn is_published(change: &TagChange, tags: &Tags) -> bool {
     change.delete.iter().all(|name| tags.get(name) == change.set.get(name))
+}
+
+/// The services that are drained in the result of [`from_tags`]. `None` stands for the host.
+fn drained_names(text: &str) -> Vec<Option<String>> {
+    let SavedHealth { drain, services, .. } = SavedHealth::parse(text);
+    services.into_iter().map(|service| Some(service.name)).chain(drain.map(|_| None)).collect()
 }
 
 /// The text of a [`SavedHealth`] with the drains that a tags file shows. [`UNAVAILABLE_TAG`] has the same notation.
