@@ -88,7 +88,10 @@ impl Serf {
             }
             self.begin_at(state.event_ltime, cx.now);
         }
-        self.join_time.end();
+        // A node whose own address is among those to join also gets its own state.
+        if self.members.len() > 1 {
+            self.join_time.end();
+        }
         let times = std::mem::take(&mut state.status_ltimes);
         self.members.share(times.iter().map(|(name, _)| *name));
         let (absentees, testimony) = native::decode_trailer(rest);
