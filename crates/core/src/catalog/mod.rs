@@ -28,7 +28,7 @@ use self::peers::Peers;
 use self::repair::Repair;
 use self::returns::Returns;
 use crate::internal::earliest;
-use crate::limits::{CATALOG_EARLY, CATALOG_PAUSE};
+use crate::limits::{CATALOG_EARLY, CATALOG_PAUSE, CATALOG_VERSION_GAP};
 use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::Instant;
@@ -246,7 +246,8 @@ impl Catalog {
         };
         if !is_needless {
             let floor = if self.sent.is_none() { unix_seconds.saturating_mul(1000) } else { 0 };
-            self.lists.put(&self.own, (known.version + 1).max(floor.min(VERSION_MAX / 2)), list, Place::Own);
+            let next = if is_first && known.version > 0 { after_run(known) } else { known.version + 1 };
+            self.lists.put(&self.own, next.max(floor.min(VERSION_MAX / 2)), list, Place::Own);
             self.is_unsent = true;
         }
     }
@@ -307,7 +308,7 @@ impl Catalog {
         self.heard = self.heard.max(stamp);
         if self.is_published {
             let list = self.lists.get(owner).map(|list| (**list).clone()).unwrap_or_default();
-            self.lists.put(owner, stamp.version + 1, list, Place::Own);
+            self.lists.put(owner, after_run(stamp), list, Place::Own);
             (self.sent, self.is_unsent) = (None, true);
         }
     }
@@ -334,4 +335,9 @@ impl Catalog {
     fn datagram(&self, message: Message) -> Vec<u8> {
         encode(&Datagram { from: self.own.clone(), message })
     }
+}
+
+/// The version with which an owner follows a stamp of one of its earlier runs.
+fn after_run(stamp: Stamp) -> u64 {
+    stamp.version + if stamp.version < VERSION_MAX / 2 { CATALOG_VERSION_GAP } else { 1 }
 }

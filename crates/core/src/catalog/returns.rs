@@ -16,8 +16,8 @@ use std::net::SocketAddr;
 
 #[derive(Debug, Default)]
 pub(super) struct Returns {
-    /// The members that have failed or left.
-    gone: BTreeSet<Text>,
+    /// The members that have failed or left, with their last stamps.
+    gone: BTreeMap<Text, Stamp>,
     /// The live members whose lists are withheld.
     inquiries: BTreeMap<Text, Inquiry>,
     /// Those that have not answered a datagram, as release 0.4 never does. Their lists are fetched from them.
@@ -32,11 +32,19 @@ struct Inquiry {
     pause: Duration,
     give_up: Instant,
     is_unanswered: bool,
+    /// The member's stamp when it went. It must outrank that even if its list was dropped, because an absent member may have it.
+    former: Stamp,
 }
 
 impl Inquiry {
-    fn new(now: Instant) -> Inquiry {
-        Inquiry { due: now, pause: CATALOG_PAUSE, give_up: now + CATALOG_CONFIRM, is_unanswered: false }
+    fn new(now: Instant, former: Stamp) -> Inquiry {
+        Inquiry {
+            due: now,
+            pause: CATALOG_PAUSE,
+            give_up: now + CATALOG_CONFIRM,
+            is_unanswered: false,
+            former,
+        }
     }
 }
 
@@ -46,7 +54,7 @@ impl Catalog {
     pub fn reconfirm(&mut self, now: Instant, owner: &Text) {
         if *owner != self.own && self.peers.is_live(owner) {
             self.lists.withhold_too(owner);
-            self.returns.inquiries.insert(owner.clone(), Inquiry::new(now));
+            self.returns.inquiries.insert(owner.clone(), Inquiry::new(now, Stamp::default()));
             self.returns.due = Some(now);
         }
     }
@@ -54,7 +62,7 @@ impl Catalog {
     /// The members that have failed, and whose instances are still known. If one returns, the catalog must get
     /// [`Input::Members`](super::Input::Members) before anyone reads its lists.
     pub fn failed_owners(&self) -> impl Iterator<Item = &Text> {
-        self.returns.gone.iter().filter(|name| self.lists.get(name).is_some())
+        self.returns.gone.keys().filter(|name| self.lists.get(name).is_some())
     }
 
     /// Withholds the lists of those who have returned.
@@ -62,12 +70,18 @@ impl Catalog {
         let mut before = std::mem::take(&mut self.returns);
         let mut withheld = BTreeSet::new();
         for Peer { name, role, .. } in peers.iter().filter(|peer| peer.name != self.own) {
+            let former = before.gone.get(name).copied();
             if matches!(role, Role::Failed | Role::Left) {
-                self.returns.gone.insert(name.clone());
-            } else if before.gone.contains(name) || self.lists.is_withheld(name) {
+                self.returns
+                    .gone
+                    .insert(name.clone(), self.lists.stamp(name).max(former.unwrap_or_default()));
+            } else if former.is_some() || self.lists.is_withheld(name) {
                 withheld.insert(name.clone());
                 if *role == Role::Live {
-                    let inquiry = before.inquiries.remove(name).unwrap_or(Inquiry::new(self.now));
+                    let inquiry = before
+                        .inquiries
+                        .remove(name)
+                        .unwrap_or(Inquiry::new(self.now, former.unwrap_or_default()));
                     self.returns.inquiries.insert(name.clone(), inquiry);
                     self.returns.to_fetch.extend(before.to_fetch.take(name));
                     self.returns.due = Some(self.now);
@@ -95,7 +109,7 @@ impl Catalog {
                 self.release(&owner);
                 continue;
             }
-            let stamp = self.lists.stamp(&owner);
+            let stamp = self.lists.stamp(&owner).max(inquiry.former);
             inquiry.due = inquiry.give_up;
             if let Some(peer) = self.peers.get(&owner).filter(|_| stamp.version > 0) {
                 out.push(Action::Send { to: peer.addr, bytes: self.datagram(Message::Inquiry(stamp)) });
