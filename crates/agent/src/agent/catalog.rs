@@ -7,12 +7,14 @@ use crate::cx::ids::FanOutOwner;
 use crate::io::Outbox;
 use crate::limits::CATALOG_GLANCE;
 use crate::model::peer::PeerMessage;
+use crate::ops::catalog_file::WITHHELD;
 use std::collections::BTreeMap;
 use villein_core::command::Command;
-use villein_core::internal::catalog::{Action, Input, Peer, RequestId};
+use villein_core::internal::catalog::{Action, Input, List, Peer, RequestId};
 use villein_core::internal::{earliest, is_gone, membership};
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
+use villein_core::text::Text;
 use villein_core::time::Instant;
 
 /// First bytes of a datagram of the catalog. Those of leases are all zero, and those of `doctor` are random.
@@ -66,6 +68,18 @@ impl Agent {
                 }
             }
         });
+    }
+
+    /// Gives the catalog an entry of its file.
+    pub(super) fn restore_list(&mut self, owner: Text, version: u64, list: List, out: &mut Outbox) {
+        if version == WITHHELD {
+            // The catalog must know the member first.
+            self.drive_catalog(Input::Tick, out);
+            self.catalog.reconfirm(self.clock.now, &owner);
+            self.follow_lists(out);
+        } else {
+            self.drive_catalog(Input::Restore(owner, version, list), out);
+        }
     }
 
     pub(super) fn catalog_deadline(&self) -> Option<Instant> {

@@ -61,7 +61,7 @@ impl Agent {
                     cx
                 ));
                 for (owner, version, list) in lists {
-                    self.drive_catalog(catalog::Input::Restore(owner, version, list), out);
+                    self.restore_list(owner, version, list, out);
                 }
             }
             FileOwner::Readers => with_cx!(self, out, |cx| self.ops.discovery.on_file(id, &result, cx)),

@@ -21,6 +21,9 @@ use villein_rpc::response::Member;
 /// First bytes of the file. For each host, its name, its address, and the version and instances of its list follow in postcard.
 const MAGIC: &[u8] = b"villein catalog 1\n";
 
+/// Version of an entry which only says that the list of its host is withheld. It is invalid, so release 0.4 skips the entry.
+pub(crate) const WITHHELD: u64 = 0;
+
 #[derive(Debug, Default)]
 pub(crate) struct CatalogFile {
     is_reading: bool,
@@ -49,7 +52,13 @@ impl CatalogFile {
             Input::Tick if self.deadline().is_some_and(|at| at <= cx.clock.now) && !events.has_backlog() => {
                 self.write(events, cx);
             }
-            Input::Exit => self.write(events, cx),
+            Input::Exit => {
+                // Versions change, and lists are withheld, without any event.
+                if events.is_ready() && StateFile::Catalog.exists(cx) {
+                    self.due = Some(cx.clock.now);
+                }
+                self.write(events, cx);
+            }
             _ => {}
         }
     }
@@ -91,8 +100,15 @@ impl CatalogFile {
             let version = if cx.lists.get(name) == Some(list) { cx.lists.version(name) } else { 1 };
             Some((name, records::octets(host.member.addr.ip()), version, &**list))
         });
+        // Without these, the next agent would accept an outdated list from a member that has been absent.
+        let (own, empty) = (&cx.settings.node.name, List::default());
+        let versions = cx.lists.emptied().filter(|name| *name != own).chain([own]);
+        let versions =
+            versions.map(|name| (name, cx.lists.version(name))).filter(|(_, version)| *version > 0);
+        let marks = versions.chain(cx.lists.withheld().map(|name| (name, WITHHELD)));
+        let marks = marks.map(|(name, version)| (name, Vec::new(), version, &empty));
         let mut file = MAGIC.to_vec();
-        native::append(&hosts.collect::<Vec<_>>(), &mut file);
+        native::append(&hosts.chain(marks).collect::<Vec<_>>(), &mut file);
         self.next_write =
             cx.clock.now + Duration::from_millis(250) * (file.len() * 4 / CATALOG_WRITE_RATE) as u32;
         StateFile::Catalog.write(file, cx);

@@ -70,6 +70,17 @@ impl Lists {
         all.filter(|(_, list)| !list.instances().is_empty())
     }
 
+    /// The hosts whose lists are withheld, including those whose lists are not known yet.
+    pub fn withheld(&self) -> impl Iterator<Item = &Text> {
+        self.withheld.iter()
+    }
+
+    /// The hosts that have published an empty list.
+    pub fn emptied(&self) -> impl Iterator<Item = &Text> {
+        let is_empty = |entry: &Entry| entry.list.as_ref().is_some_and(|list| list.instances().is_empty());
+        self.entries.iter().filter(move |(_, entry)| is_empty(entry)).map(|(owner, _)| owner)
+    }
+
     /// The hosts for whose lists there was no room.
     pub fn dropped(&self) -> impl Iterator<Item = &Text> {
         self.entries.iter().filter(|(_, entry)| entry.list.is_none()).map(|(owner, _)| owner)

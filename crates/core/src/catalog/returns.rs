@@ -50,10 +50,13 @@ impl Inquiry {
 
 impl Catalog {
     /// Withholds the list of a member whose tags put it back in service. Tags can overtake the list that says which of its
-    /// instances have ended meanwhile.
+    /// instances have ended meanwhile. It is asked once it is live.
     pub fn reconfirm(&mut self, now: Instant, owner: &Text) {
-        if *owner != self.own && self.peers.is_live(owner) {
-            self.lists.withhold_too(owner);
+        if *owner == self.own || self.peers.get(owner).is_none_or(|peer| peer.role == Role::Failed) {
+            return;
+        }
+        self.lists.withhold_too(owner);
+        if self.peers.is_live(owner) {
             self.returns.inquiries.insert(owner.clone(), Inquiry::new(now, Stamp::default()));
             self.returns.due = Some(now);
         }
