@@ -68,6 +68,18 @@ impl Agent {
         provider
     }
 
+    /// Tells handlers when their events file no longer has to keep instances.
+    pub(super) fn settle_services(&mut self, out: &mut Outbox) {
+        if self.features.handlers.report().has_inherited_services() && self.ops.has_reported_services() {
+            self.send(handlers::Input::ServicesReported, out);
+        }
+        if self.features.handlers.report().has_unsaved_services()
+            && with_cx!(self, out, |cx| self.ops.has_saved_services(cx))
+        {
+            self.send(handlers::Input::ServicesSaved, out);
+        }
+    }
+
     /// Sends listeners the next `service-change` events.
     pub(super) fn report_services(&mut self, out: &mut Outbox) {
         if !self.ops.has_service_events() {

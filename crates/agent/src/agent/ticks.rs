@@ -57,6 +57,7 @@ impl Agent {
         self.tick_catalog(out);
         self.propagate(out);
         self.report_services(out);
+        self.settle_services(out);
         for &feature in Feature::ALL {
             if self.features.needs_tick(feature, now) {
                 with_cx!(self, out, |cx| self.features.tick(feature, cx));

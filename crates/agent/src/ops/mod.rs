@@ -28,6 +28,7 @@ use self::why::Why;
 use self::why::journal::Journal;
 use crate::config::Settings;
 use crate::cx::Cx;
+use crate::cx::state_file::StateFile;
 use crate::features::Features;
 use crate::io::Clock;
 use crate::model::service::changes::Change;
@@ -152,6 +153,21 @@ impl Ops {
     #[inline]
     pub(crate) fn has_service_events(&self) -> bool {
         self.service_events.has_backlog() && self.catch_up.is_read() && self.catalog_file.is_read()
+    }
+
+    /// Whether listeners have been told of every instance that there is.
+    pub(crate) fn has_reported_services(&self) -> bool {
+        self.service_events.is_ready() && !self.service_events.has_backlog()
+    }
+
+    /// Whether the state files have every instance of which listeners have been told.
+    pub(crate) fn has_saved_services(&self, cx: &Cx<'_>) -> bool {
+        let unsaved = &self.service_events.unsaved;
+        !unsaved.tags
+            && !unsaved.lists
+            && self.catalog_file.deadline().is_none()
+            && !StateFile::Members.is_behind(cx)
+            && !StateFile::Catalog.is_behind(cx)
     }
 
     /// When the first operation needs a tick at the latest.

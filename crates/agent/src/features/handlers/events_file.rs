@@ -11,7 +11,9 @@
 
 use crate::config::entry::handler::{Handler, HandlerSpec};
 use crate::features::handlers::script::Job;
+use crate::features::handlers::told::Told;
 use crate::io::{ChildId, Process, raw};
+use crate::model::service::changes::EVENT;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use villein_core::text::Text;
@@ -144,6 +146,8 @@ pub(crate) struct Kept {
     pub(crate) is_damaged: bool,
     /// Lamport time of the last event that the agent heard, if it has ended in order.
     pub(crate) heard: Option<u64>,
+    /// The instances in all `service-change` events, including those that no handler waits for.
+    pub(crate) told: Told,
 }
 
 impl Kept {
@@ -181,6 +185,9 @@ impl Kept {
             }
             Record::Event { number, lanes, interrupted, kind, values, stdin } => {
                 let Some(job) = Job::restored(kind, values, stdin) else { return };
+                if kind == EVENT {
+                    self.told.apply(stdin);
+                }
                 for lane in lanes {
                     let pending = Pending { job: job.clone(), interrupted, script: Script::NotStarted };
                     self.events.insert((number, lane), pending);

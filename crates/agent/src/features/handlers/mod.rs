@@ -5,6 +5,7 @@ mod invoke;
 mod report;
 mod responses;
 mod script;
+mod told;
 
 pub(crate) use self::invoke::Handlers;
 pub(crate) use self::report::{HandlerCounts, Report};
@@ -29,6 +30,10 @@ pub(crate) enum Input<'a> {
     Contact(Contact),
     /// These service instances have changed.
     Services(&'a [Instance<'a>]),
+    /// This agent has reported every instance that there is.
+    ServicesReported,
+    /// The state files have all instances that were reported.
+    ServicesSaved,
     /// The beginning of a script's output, which may be the response to a query.
     Output(ChildId, &'a [u8]),
     Child(ChildId, &'a ChildStatus, &'a Printed<'a>),
@@ -55,6 +60,8 @@ impl Handlers {
             Input::Event(event) => self.on_event(event, cx),
             Input::Contact(contact) => self.on_contact(contact, cx),
             Input::Services(changes) => self.on_services(changes, cx),
+            Input::ServicesReported => self.on_services_reported(cx),
+            Input::ServicesSaved => self.on_services_saved(cx),
             Input::Output(id, beginning) => self.on_output(id, beginning),
             Input::Child(id, status, output) => self.on_child((id, status), output.last, output.total, cx),
             Input::Responded { query, length, reply } => responses::on_reply(query, length, reply, cx),

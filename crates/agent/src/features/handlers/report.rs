@@ -15,6 +15,16 @@ impl<'a> Report<'a> {
         self.0.counts()
     }
 
+    /// Whether the previous agent has told handlers of instances that this one has not reported.
+    pub(crate) fn has_inherited_services(self) -> bool {
+        !self.0.inherited_services.is_empty()
+    }
+
+    /// Whether handlers know of instances that the state files may lack.
+    pub(crate) fn has_unsaved_services(self) -> bool {
+        !self.0.unsaved_services.is_empty()
+    }
+
     /// Start and program of the script that has run for the longest time.
     pub(crate) fn oldest_script(self) -> Option<(Instant, String)> {
         self.0.oldest_script().map(|(started, command)| (started, program_name(command)))

@@ -35,7 +35,7 @@ pub(super) fn instance_of(object: &Value) -> (Instance, String) {
 #[derive(Debug, Default)]
 pub(in crate::agents) struct Folded {
     /// Names of the members that are alive.
-    members: BTreeSet<String>,
+    pub(super) members: BTreeSet<String>,
     services: States,
     /// Instances whose `gone` a power failure may have cut from the queue of events, after an earlier event about them.
     doubtful: BTreeSet<Instance>,

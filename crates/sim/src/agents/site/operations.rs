@@ -224,8 +224,10 @@ impl SiteWorld<'_> {
         let is_behind = host.failing_until() > Instant::ORIGIN && self.now < host.failing_until() + REWRITE;
         let began = host.ending.map_or(self.now, |ending| ending.since);
         host.history.on_end(end, began..self.now, is_behind || end == End::Crash);
-        if has_lost_writes || is_behind {
+        if is_behind {
             host.handled = Folded::default();
+        } else if has_lost_writes {
+            host.handled.members.clear();
         }
         self.disconnect(id, |_| true);
     }

@@ -29,8 +29,10 @@ use crate::config::lint::command::program_name;
 use crate::cx::Cx;
 use crate::features::handlers::responses::{HandlerAnswers, HandlerOutput};
 use crate::features::handlers::script::Job;
+use crate::features::handlers::told::Told;
 use crate::io::{ChildId, ChildStatus};
 use crate::model::contact::Contact;
+use crate::model::service::{Health, Instance, changes};
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::member::Event;
 use villein_core::time::Instant;
@@ -49,6 +51,10 @@ pub(crate) struct Handlers {
     /// Fingerprints of the user events in the events file of a killed agent. Its snapshot is written later than that file,
     /// so the node may deliver them again.
     inherited: BTreeSet<u64>,
+    /// The instances in the previous agent's events file, until this one reports them.
+    pub(super) inherited_services: Told,
+    /// The instances that this agent has reported since the state files were last up to date.
+    pub(super) unsaved_services: Told,
     /// Time and end of the last run, by program, if that run has failed.
     pub(super) failures: BTreeMap<String, (Instant, String)>,
 }
@@ -65,6 +71,8 @@ impl Handlers {
             answers: HandlerAnswers::default(),
             events_file: EventsWriter::new(seed),
             inherited: BTreeSet::new(),
+            inherited_services: Told::default(),
+            unsaved_services: Told::default(),
             failures: BTreeMap::new(),
         }
     }
@@ -95,11 +103,30 @@ impl Handlers {
     }
 
     /// Gives changes of services to the handlers that name them.
-    pub(super) fn on_services(&mut self, changes: &[crate::model::service::Instance<'_>], cx: &mut Cx<'_>) {
+    pub(super) fn on_services(&mut self, events: &[Instance<'_>], cx: &mut Cx<'_>) {
         let wanted = self.queues_for(EventFilter::names_services);
         if !wanted.is_empty() {
-            self.begin(wanted, &Job::of_services(crate::model::service::changes::lines(changes)), cx);
+            let lines = changes::lines(events);
+            let replaced = self.inherited_services.take_replaced(&lines).lines(Health::Gone);
+            if self.events_file.is_open() {
+                self.unsaved_services.apply(&lines);
+            }
+            self.begin(wanted, &Job::of_services([replaced, lines].concat()), cx);
         }
+    }
+
+    /// Reports as gone the instances that only the previous agent has known.
+    pub(super) fn on_services_reported(&mut self, cx: &mut Cx<'_>) {
+        let lines = std::mem::take(&mut self.inherited_services).lines(Health::Gone);
+        let wanted = self.queues_for(EventFilter::names_services);
+        if !wanted.is_empty() && !lines.is_empty() {
+            self.begin(wanted, &Job::of_services(lines), cx);
+        }
+    }
+
+    pub(super) fn on_services_saved(&mut self, cx: &mut Cx<'_>) {
+        self.unsaved_services = Told::default();
+        self.advance(cx);
     }
 
     /// Places of the handlers with such a filter.
@@ -228,7 +255,8 @@ impl Handlers {
         while let Some(index) = self.next_lane() {
             self.start(index, cx);
         }
-        if self.runs.is_empty() && self.queues.iter().all(|lane| lane.first().is_none()) {
+        let keeps_services = !self.inherited_services.is_empty() || !self.unsaved_services.is_empty();
+        if !keeps_services && self.runs.is_empty() && self.queues.iter().all(|lane| lane.first().is_none()) {
             self.events_file.clear(cx);
         } else if self.events_file.is_due(cx.clock.now) {
             self.rewrite_events_file(cx);
