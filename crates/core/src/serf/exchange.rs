@@ -93,6 +93,9 @@ impl Serf {
             self.join_time.end();
         }
         let times = std::mem::take(&mut state.status_ltimes);
+        if is_of_before {
+            self.note_absent_members(times.iter().map(|(name, _)| *name));
+        }
         self.members.share(times.iter().map(|(name, _)| *name));
         let (absentees, testimony) = native::decode_trailer(rest);
         self.merge_absentees(&absentees, &testimony.restarting, state.ltime, cx);

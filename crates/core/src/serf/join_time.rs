@@ -91,6 +91,13 @@ impl Serf {
         }
     }
 
+    /// Remembers the members of a state that are down. They belong to this node's cluster, although it has not met them.
+    pub(super) fn note_absent_members<'n>(&mut self, names: impl Iterator<Item = &'n [u8]>) {
+        for name in names.filter(|name| self.members.get(name).is_none()) {
+            self.join_time.part(name);
+        }
+    }
+
     /// Whether the events in this state are from before this node's time.
     pub(super) fn is_of_before(&self, state: &SerfState<'_>, join: bool, now: Instant) -> bool {
         if self.join_time.replay || self.joining.wants_old() {
