@@ -14,6 +14,7 @@ use crate::note::Note;
 use crate::snapshot::Delivered;
 use crate::swim::{Extent, Swim};
 use crate::text::Text;
+use crate::time::{Instant, Moment};
 use crate::wire::message::{EventSums, Offer, SerfMessage, UserEvent, View};
 use std::ops::Range;
 
@@ -28,6 +29,8 @@ pub(super) struct Custom {
     coalesce: bool,
     /// The event is known from another node's state, and not from gossip yet.
     is_learnt: bool,
+    /// The event was fired no later than this.
+    pub(super) fired: Moment,
 }
 
 /// Meaning of an event for this node.
@@ -68,7 +71,14 @@ impl Custom {
     fn new(event: &UserEvent<'_>) -> Custom {
         let Offer { print, .. } = Offer::of(event);
         let (name, payload) = (event.name.into(), event.payload.map(Box::from));
-        Custom { name, payload, print, coalesce: event.coalesce, is_learnt: false }
+        Custom {
+            name,
+            payload,
+            print,
+            coalesce: event.coalesce,
+            is_learnt: false,
+            fired: Instant::NEVER.into(),
+        }
     }
 
     /// Number of the [part](EventSums::part) of the memory to which the event belongs.
@@ -153,6 +163,18 @@ impl Events {
         if let Some(event) = self.ring.heard_at(ltime).last_mut() {
             event.is_learnt = true;
         }
+    }
+
+    /// Records that a remembered event was fired no later than this.
+    pub(super) fn backdate(&mut self, Offer { ltime, print }: Offer, fired: Moment) {
+        for event in self.ring.heard_at(ltime).iter_mut().filter(|event| event.print == print) {
+            event.fired = event.fired.min(fired);
+        }
+    }
+
+    /// Whether events of this time are delivered if they come from a state.
+    pub(super) fn accepts(&self, ltime: u64) -> bool {
+        ltime >= self.began
     }
 
     /// Whether gossip now brings an event for the first time that is known from a state. Such an event is passed on
@@ -331,6 +353,9 @@ impl Serf {
             Ok(news) => news,
             Err(note) => return cx.note(note),
         };
+        if let Some(new) = self.events.ring.heard_at(event.ltime).last_mut() {
+            new.fired = cx.now.into();
+        }
         match source {
             Source::Message => self.spread_event(event, cx),
             Source::State => self.events.learn_last(event.ltime),

@@ -10,8 +10,8 @@ use crate::cx::Cx;
 use crate::limits;
 use crate::note::Note;
 use crate::swim::{Extent, Sums, group};
-use crate::time::Instant;
-use crate::wire::message::{EventSlot, JoinIntent, LeaveIntent, SerfMessage, SerfState, UserEvent};
+use crate::time::{Duration, Instant, Moment};
+use crate::wire::message::{EventSlot, JoinIntent, LeaveIntent, Offer, SerfMessage, SerfState, UserEvent};
 use crate::wire::native;
 use crate::wire::serf::{decode_with_rest, encode_serf};
 use std::collections::BTreeMap;
@@ -34,8 +34,11 @@ impl Serf {
             wanted().map(|(identity, entry)| (identity.name(), entry.status_ltime())).collect();
         let left = wanted().filter(|(_, entry)| entry.is_listed_as_left());
         let is_wanted = self.events.wanted_in(extent);
+        let mut ages = Vec::new();
         let slots = self.events.slots().filter_map(|slot| {
             let events = slot.items.iter().filter(|event| is_wanted(slot.ltime, event));
+            let last = events.clone().map(|event| event.fired).max().filter(|_| self.settings.knows_absences);
+            ages.extend(last.map(|fired| fired.until(now).as_secs() as u32));
             let events: Vec<_> =
                 events.map(|event| (event.name.as_bytes(), event.payload.as_deref())).collect();
             (!events.is_empty()).then_some(EventSlot { ltime: slot.ltime, events })
@@ -49,7 +52,7 @@ impl Serf {
             events: slots.collect(),
         };
         encode_serf(&SerfMessage::PushPull(state), out);
-        native::encode_trailer(&self.absentees(extent, now), &self.testimony(extent, now), out);
+        native::encode_trailer(&self.absentees(extent, now), &self.testimony(extent, now), &ages, out);
     }
 
     /// Merges a peer's state. Nothing of it is gossiped, because every node gets it by exchanges of its own.
@@ -97,21 +100,38 @@ impl Serf {
             self.note_absent_members(times.iter().map(|(name, _)| *name));
         }
         self.members.share(times.iter().map(|(name, _)| *name));
-        let (absentees, testimony) = native::decode_trailer(rest);
+        let (absentees, testimony, ages) = native::decode_trailer(rest);
         self.merge_absentees(&absentees, &testimony.restarting, state.ltime, cx);
         self.merge_intents(times, &state.left_members, cx);
         self.merge_failures(&testimony.failed, cx);
-        // They come in the order of the peer's ring, which may begin at any time.
-        state.events.sort_by_key(|slot| slot.ltime);
-        for EventSlot { ltime, events } in &state.events {
-            for &(name, payload) in events {
-                let event = UserEvent { ltime: *ltime, name, payload, coalesce: false };
-                self.on_user_event(&event, Source::State, cx);
-            }
-        }
+        self.merge_events(&state.events, &ages, cx);
         // The peer knows no other events from before this time.
         self.sequence.skip_to(state.event_ltime);
         self.deliver_ready(cx);
+    }
+
+    fn merge_events(&mut self, slots: &[EventSlot<'_>], ages: &[u32], cx: &mut Cx<'_>) {
+        let ages = ages
+            .iter()
+            .map(|age| Duration::from_secs((*age).into()))
+            .chain(std::iter::repeat(Duration::ZERO));
+        let mut slots: Vec<_> = slots.iter().zip(ages).collect();
+        // They come in the order of the peer's ring, which may begin at any time.
+        slots.sort_by_key(|(slot, _)| slot.ltime);
+        if let Some((old, _)) = slots.iter().rfind(|(_, age)| self.predates_node(*age, cx.now))
+            && self.events.accepts(old.ltime)
+        {
+            self.begin_at(old.ltime + 1, cx.now);
+        }
+        for (EventSlot { ltime, events }, age) in slots {
+            for &(name, payload) in events {
+                let event = UserEvent { ltime: *ltime, name, payload, coalesce: false };
+                self.on_user_event(&event, Source::State, cx);
+                if !age.is_zero() {
+                    self.events.backdate(Offer::of(&event), Moment::before(cx.now, age));
+                }
+            }
+        }
     }
 
     fn merge_intents<'s>(&mut self, mut joined: Vec<(&'s [u8], u64)>, left: &[&'s [u8]], cx: &mut Cx<'_>) {

@@ -5,7 +5,8 @@
 //! whichever of the two nodes began the join. Later states bring events that gossip has lost, or that were fired while
 //! this node was cut off. There is one exception: new nodes may find each other first, and an older cluster later. They
 //! recognize that cluster by its members, most of which they have never met, and by its event clock, which is ahead.
-//! The node that finds it tells the others.
+//! The node that finds it tells the others. That guess can fail, so states also carry the ages of their events, and a node
+//! that has started without a past skips those that are older than itself.
 //!
 //! The invariant: these rules never make a node with a past miss an event of its own cluster.
 
@@ -31,6 +32,8 @@ const FIRST_DAYS: Duration = Duration::from_secs(5);
 pub(super) struct JoinTime {
     /// Whether this node has never been in a cluster, as far as it knows.
     is_new: bool,
+    /// Whether that was so at its start.
+    was_new: bool,
     /// Whether the application wants old events too.
     replay: bool,
     /// Nodes that this one has recently met for the first time, with the times.
@@ -45,8 +48,10 @@ impl JoinTime {
     pub(super) fn new(replay: bool, Snapshot { restored, is_copy, former, .. }: &Snapshot) -> JoinTime {
         let knows_nobody =
             [&restored.alive, &restored.failed, &restored.away].iter().all(|all| all.is_empty());
+        let is_new = *is_copy || knows_nobody && former.is_empty() && restored.event_clock == 0;
         JoinTime {
-            is_new: *is_copy || knows_nobody && former.is_empty() && restored.event_clock == 0,
+            is_new,
+            was_new: is_new,
             replay,
             recently_met: VecDeque::new(),
             unshared: 0,
@@ -108,6 +113,14 @@ impl Serf {
             || (join
                 && (is_ahead || self.joining.ignores_old())
                 && self.is_mostly_recently_met(state, usize::MAX, now))
+    }
+
+    /// Whether an event of this age is from before this node existed, and is not wanted.
+    pub(super) fn predates_node(&self, age: Duration, now: Instant) -> bool {
+        self.join_time.was_new
+            && age > now.since(self.started)
+            && !self.join_time.replay
+            && !self.joining.wants_old()
     }
 
     /// Whether this state is as foreign to the companions of this node. If this node has learnt of its members from them,

@@ -96,20 +96,31 @@ pub(crate) struct FailureReport<'a> {
     pub(crate) restarting: Vec<Alive<'a>>,
 }
 
-/// Appends everything that follows a state. Release 0.3 reads the absent members and ignores the rest.
-pub(crate) fn encode_trailer(absentees: &Absentees<'_>, testimony: &FailureReport<'_>, out: &mut Vec<u8>) {
-    if *testimony == FailureReport::default() {
+/// Appends everything that follows a state. Release 0.3 reads the absent members and ignores the rest. `ages` has the
+/// seconds since the last event in each of the state's slots.
+pub(crate) fn encode_trailer(
+    absentees: &Absentees<'_>,
+    testimony: &FailureReport<'_>,
+    ages: &[u32],
+    out: &mut Vec<u8>,
+) {
+    let has_ages = ages.iter().any(|age| *age > 0);
+    if *testimony == FailureReport::default() && !has_ages {
         return encode_absentees(absentees, out);
     }
     out.push(VERSION);
     append(&(absentees, testimony), out);
+    if has_ages {
+        append(&ages, out);
+    }
 }
 
 /// Decodes the bytes behind a state. A part that is missing or malformed is empty.
-pub(crate) fn decode_trailer(rest: &[u8]) -> (Absentees<'_>, FailureReport<'_>) {
+pub(crate) fn decode_trailer(rest: &[u8]) -> (Absentees<'_>, FailureReport<'_>, Vec<u32>) {
     let first = rest.strip_prefix(&[VERSION]).and_then(|body| postcard::take_from_bytes(body).ok());
     let (absentees, rest) = first.unwrap_or_default();
-    (absentees, postcard::from_bytes(rest).unwrap_or_default())
+    let (testimony, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
+    (absentees, testimony, postcard::from_bytes(rest).unwrap_or_default())
 }
 
 /// Decodes a stream message after the version byte.
@@ -317,7 +328,7 @@ mod tests {
     fn failure_report_follows_the_list_that_earlier_releases_read() {
         let testimony = FailureReport { failed: vec![b"a"], restarting: Vec::new() };
         let mut bytes = Vec::new();
-        encode_trailer(&Absentees::default(), &testimony, &mut bytes);
+        encode_trailer(&Absentees::default(), &testimony, &[], &mut bytes);
         assert_eq!(bytes, [VERSION, 0, 1, 1, b'a', 0]);
         assert_eq!(postcard::from_bytes(&bytes[1..]), Ok(Absentees::default()));
         assert_eq!(decode_trailer(&bytes).1, testimony);
