@@ -28,6 +28,8 @@ pub(super) struct Sweep {
     contact: Option<Instant>,
     /// Whether the timer is set for a sweep before the periodic one.
     is_soon: bool,
+    /// Selects the member for an inquiry. All are asked in turn, because only one may remember a leave.
+    turn: Option<usize>,
 }
 
 impl Serf {
@@ -59,7 +61,9 @@ impl Serf {
     /// and the membership layer ignores gossip about nodes that it has not found.
     pub(super) fn on_inquiry_due(&mut self, swim: &mut Swim, cx: &mut Cx<'_>) {
         if self.awaited() > 0 && self.leaving.is_here() {
-            swim.compare_with_any(cx);
+            let turn = self.sweep.turn.get_or_insert_with(|| cx.rng.below(limits::NODES));
+            *turn += 1;
+            swim.compare_in_turn(*turn, cx);
             self.plan_inquiry(cx.now);
         }
     }

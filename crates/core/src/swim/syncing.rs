@@ -44,12 +44,15 @@ impl Swim {
         self.dial(with, Role::Comparing { groups }, cx.now + self.profile.tcp_timeout, cx);
     }
 
-    /// Compares knowledge with a random live node, if that one speaks the native dialect and exchanges are enabled.
-    pub(crate) fn compare_with_any(&mut self, cx: &mut Cx<'_>) {
-        if !self.profile.push_pull_interval.is_zero()
-            && let Some(Peer { addr, dialect: Dialect::Native }) = self.random_peer(cx)
-        {
-            self.compare_with(addr, cx);
+    /// Compares knowledge with the live node at this place among those of the native dialect, if exchanges are enabled.
+    pub(crate) fn compare_in_turn(&mut self, turn: usize, cx: &mut Cx<'_>) {
+        let others = self.table.iter().filter(|(_, entry)| {
+            entry.state == State::Alive && entry.identity.name() != self.name.as_bytes()
+        });
+        let peers = others.map(|(_, entry)| self.peer(&entry.identity));
+        let native: Vec<Peer> = peers.filter(|peer| peer.dialect == Dialect::Native).collect();
+        if !self.profile.push_pull_interval.is_zero() && !native.is_empty() {
+            self.compare_with(native[turn % native.len()].addr, cx);
         }
     }
 
