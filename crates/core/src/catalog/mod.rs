@@ -220,6 +220,7 @@ impl Catalog {
         self.follow_returns(&peers);
         let before = std::mem::replace(&mut self.peers, Peers::new(peers, &self.own));
         self.lists.follow(&self.peers, &self.own);
+        self.repair.doubts.retain(|owner, _| self.peers.is_live(owner));
         if self.peers.neighbour() != before.neighbour() && self.lists.owners() > 0 {
             self.follow_up();
         }

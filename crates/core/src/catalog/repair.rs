@@ -8,7 +8,7 @@ use super::message::{Delta, Digest, Message, Request, Response, Stamp, WantsRepl
 use super::{Action, Catalog, List, RequestId};
 use crate::limits::{
     CATALOG_COMPARE_PAUSE, CATALOG_DIGEST, CATALOG_FETCHES, CATALOG_FOLLOW_UP, CATALOG_PAGE,
-    CATALOG_REFORWARDED, CATALOG_SYNC, HOST_INSTANCE_BYTES, NODES,
+    CATALOG_REFORWARDED, CATALOG_SYNC, CATALOG_VERSION_GAP, HOST_INSTANCE_BYTES, NODES,
 };
 use crate::text::Text;
 use crate::time::Instant;
@@ -33,6 +33,8 @@ pub(super) struct Repair {
     open: BTreeMap<RequestId, Open>,
     /// Lists that a delta has announced, each with its stamp and a member that has it.
     wanted: BTreeMap<Text, (Stamp, Text)>,
+    /// Stamps of another run about which their owners were asked, each with the end of the wait.
+    pub(super) doubts: BTreeMap<Text, (Stamp, Instant)>,
     pub(super) is_synced: bool,
     /// Until the first comparison: the time to give up, and the other new catalogs that agree with this one.
     give_up: Option<Instant>,
@@ -243,7 +245,10 @@ impl Catalog {
         let Some(Open { peer, purpose }) = self.repair.open.remove(&id) else { return };
         match (purpose, bytes.and_then(|bytes| postcard::from_bytes(bytes).ok())) {
             (Purpose::Compare, Some(Response::Stamps { stamps, is_synced })) => {
-                let newer = stamps.into_iter().filter(|(owner, stamp)| self.is_news(owner, *stamp));
+                let newer = stamps.into_iter().filter(|(owner, stamp)| {
+                    self.is_news(owner, *stamp)
+                        && (*owner == peer || !self.asks_owner_first(owner, *stamp, out))
+                });
                 let owners = newer.map(|(owner, _)| owner).collect();
                 self.catch_up(peer, owners, is_synced, out);
             }
@@ -267,6 +272,29 @@ impl Catalog {
             _ => self.digest_soon(),
         }
         self.fetch_wanted(out);
+    }
+
+    /// Whether a list that a third member offers must wait for its owner's answer. A jump of the version means another run,
+    /// and that is an earlier one if the owner has lost its state while its clock was behind.
+    fn asks_owner_first(&mut self, owner: &Text, stamp: Stamp, out: &mut Vec<Action>) -> bool {
+        let known = self.lists.stamp(owner);
+        let is_doubtful = self.repair.is_synced
+            && self.peers.is_live(owner)
+            && known.version > 0
+            && known.hash != stamp.hash
+            && stamp.version - known.version > CATALOG_VERSION_GAP / 2;
+        let Some(to) = self.peers.get(owner).filter(|_| is_doubtful).map(|peer| peer.addr) else {
+            return false;
+        };
+        let asked = self.repair.doubts.get(owner).filter(|(doubted, _)| *doubted > known);
+        let until = asked.map_or(self.now + CATALOG_FOLLOW_UP, |(_, until)| *until);
+        if until <= self.now {
+            return false;
+        }
+        self.repair.doubts.insert(owner.clone(), (stamp, until));
+        out.push(Action::Send { to, bytes: self.datagram(Message::Inquiry(stamp)) });
+        self.digest_soon();
+        true
     }
 
     /// Stores the lists of a response, and optionally forwards those that are news. Returns whether any is.
