@@ -75,6 +75,7 @@ impl Repair {
 impl Catalog {
     /// Answers the request of another catalog; `None` if it is not one.
     pub fn answer(&self, request: &[u8]) -> Option<Vec<u8>> {
+        let mut unconfirmed = Vec::new();
         let response = match postcard::from_bytes(request).ok()? {
             Request::Compare(theirs) if (1..=NODES).contains(&theirs.len()) => {
                 let ours = self.lists.groups(theirs.len());
@@ -83,7 +84,9 @@ impl Catalog {
                     ours[at] != theirs[at]
                 };
                 let stamps = self.lists.stamps().filter(|(owner, _)| differs(owner));
-                let stamps = stamps.map(|(owner, stamp)| (owner.clone(), stamp)).collect();
+                let stamps: Vec<_> = stamps.map(|(owner, stamp)| (owner.clone(), stamp)).collect();
+                let owners = stamps.iter().map(|(owner, _)| owner);
+                unconfirmed.extend(owners.filter(|owner| self.needs_confirmation(owner)).cloned());
                 Response::Stamps { stamps, is_synced: self.repair.is_synced }
             }
             Request::Compare(_) => return None,
@@ -102,7 +105,8 @@ impl Catalog {
                 Response::Lists { lists, covered }
             }
         };
-        Some(encode(&response))
+        // Release 0.4 ignores what follows a response.
+        Some(if unconfirmed.is_empty() { encode(&response) } else { encode(&(response, unconfirmed)) })
     }
 
     /// Sends the digest that is due.
@@ -243,8 +247,13 @@ impl Catalog {
 
     pub(super) fn on_response(&mut self, id: RequestId, bytes: Option<&[u8]>, out: &mut Vec<Action>) {
         let Some(Open { peer, purpose }) = self.repair.open.remove(&id) else { return };
-        match (purpose, bytes.and_then(|bytes| postcard::from_bytes(bytes).ok())) {
+        let (response, trailer) =
+            bytes.and_then(|bytes| postcard::take_from_bytes::<Response>(bytes).ok()).unzip();
+        match (purpose, response) {
             (Purpose::Compare, Some(Response::Stamps { stamps, is_synced })) => {
+                self.on_unconfirmed(
+                    &postcard::from_bytes::<Vec<Text>>(trailer.unwrap_or_default()).unwrap_or_default(),
+                );
                 let newer = stamps.into_iter().filter(|(owner, stamp)| {
                     self.is_news(owner, *stamp)
                         && (*owner == peer || !self.asks_owner_first(owner, *stamp, out))
@@ -253,7 +262,9 @@ impl Catalog {
                 self.catch_up(peer, owners, is_synced, out);
             }
             (Purpose::CatchUp(mut owners, is_synced), Some(Response::Lists { lists, covered })) => {
-                let forwards = self.repair.is_synced && owners.len() <= CATALOG_REFORWARDED;
+                let forwards = self.repair.is_synced && owners.len() <= CATALOG_REFORWARDED
+ // A delta cannot say that its list needs a confirmation.
+ && !owners.iter().any(|owner| self.lists.is_withheld(owner));
                 // Others have probably missed the same deltas.
                 if self.store_fetched(&peer, lists, forwards, out) && self.repair.is_synced {
                     self.follow_up_at(self.now);

@@ -68,6 +68,20 @@ impl Catalog {
         self.returns.gone.keys().filter(|name| self.lists.get(name).is_some())
     }
 
+    /// Whether the list that this catalog has of a member may be from an earlier boot.
+    pub(super) fn needs_confirmation(&self, owner: &Text) -> bool {
+        self.returns.gone.contains_key(owner) || self.lists.is_withheld(owner)
+    }
+
+    /// Withholds the lists that a peer doubts, if this catalog may be too new to have seen their owners go.
+    pub(super) fn on_unconfirmed(&mut self, owners: &[Text]) {
+        for owner in owners {
+            if (self.is_syncing() || self.lists.stamp(owner).version == 0) && !self.lists.is_withheld(owner) {
+                self.reconfirm(self.now, owner);
+            }
+        }
+    }
+
     /// Withholds the lists of those who have returned.
     pub(super) fn follow_returns(&mut self, peers: &[Peer]) {
         let mut before = std::mem::take(&mut self.returns);
