@@ -126,7 +126,11 @@ impl Serf {
     /// Whether this state is as foreign to the companions of this node. If this node has learnt of its members from them,
     /// it is their own cluster, whose events they must not skip.
     pub(super) fn is_foreign_to_companions(&self, state: &SerfState<'_>, now: Instant) -> bool {
-        !self.join_time.is_new && self.is_mostly_recently_met(state, self.join_time.unshared, now)
+        // After a restart, this node no longer knows the members that have been down since before it joined.
+        let may_be_members = !self.join_time.was_new && state.status_ltimes.len() * 2 < self.members.len();
+        !may_be_members
+            && !self.join_time.is_new
+            && self.is_mostly_recently_met(state, self.join_time.unshared, now)
     }
 
     /// Whether most of the members that this state names are among the `last` that this node has just met.
