@@ -3,7 +3,7 @@
 //! Lease files and keys are never dropped: forgetting a vote is unsafe, and an image may hold the keys on purpose.
 
 use crate::config::Settings;
-use crate::features::health::NOT_DRAINED;
+use crate::features::health::without_drains;
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::internal::{Owner, Snapshot};
@@ -17,13 +17,9 @@ pub(super) fn claim(snapshot: &mut Snapshot, settings: &mut Settings, machine: u
         settings.start_join.is_empty() && settings.retry_join.is_empty() && settings.discover.is_none();
     let Some(Owner { name, addr, .. }) = snapshot.claim(claimant, needs_members) else { return };
     settings.is_state_copied = true;
-    let tags = if settings.tags_file.is_some() {
-        // The tags file may show the drain of the original.
-        snapshot.restored.drained = NOT_DRAINED.into();
-        "The tags file is unchanged. "
-    } else {
-        ""
-    };
+    // The tags file may show the drains of the original, and so may their backup if this agent dies before removing it.
+    snapshot.restored.drained = without_drains().into();
+    let tags = if settings.tags_file.is_some() { "The tags file is unchanged. " } else { "" };
     let members = if needs_members {
         "It joins the members in the snapshot, because the configuration names no other way to join"
     } else {

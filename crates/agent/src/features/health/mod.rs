@@ -21,14 +21,14 @@ mod timer;
 
 pub(crate) use self::check::{CheckOutcome, CheckResult};
 pub(crate) use self::report::{Blocker, Excess, ExpectedCheck, Report};
-pub(crate) use self::saved::NOT_DRAINED;
+pub(crate) use self::saved::without_drains;
 
 use self::backup::Backup;
 use self::check::Check;
 use self::checks::Checks;
 use self::drains::Expiry;
 use self::listeners::Listeners;
-use self::saved::{SavedDrain, SavedHealth, SavedService};
+use self::saved::{NOT_DRAINED, SavedDrain, SavedHealth, SavedService};
 use self::services::Services;
 use self::timer::Now;
 use crate::config::Settings;

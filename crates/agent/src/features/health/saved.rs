@@ -21,7 +21,7 @@ use std::fmt;
 use villein_core::time::Duration;
 
 /// A text that is not empty, and says nothing to any release.
-pub(crate) const NOT_DRAINED: &str = "not drained";
+pub(super) const NOT_DRAINED: &str = "not drained";
 
 /// A part that all releases before 0.5 drop.
 const CURRENT_MARK: &str = "drains complete";
@@ -194,6 +194,11 @@ impl fmt::Display for SavedHealth {
         parts.extend((self.author == Author::Current).then(|| CURRENT_MARK.to_owned()));
         f.write_str(&parts.join("; "))
     }
+}
+
+/// A text without drains that overrides both the tags file and the backup.
+pub(crate) fn without_drains() -> String {
+    format!("{NOT_DRAINED}; {CURRENT_MARK}")
 }
 
 fn drain_parts(saved: Option<SavedDrain>) -> impl Iterator<Item = String> {
