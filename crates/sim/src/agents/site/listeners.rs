@@ -57,7 +57,11 @@ pub(in crate::agents) struct Watcher {
 impl Folded {
     /// The members of an agent, with these instances.
     pub(in crate::agents) fn of(agent: &Agent, services: States) -> Folded {
-        let alive = agent.members().into_iter().filter(|member| member.status == "alive");
+        // A member that is leaving may stay after all. It goes only with an event.
+        let alive = agent
+            .members()
+            .into_iter()
+            .filter(|member| member.status == "alive" || member.status == "leaving");
         Folded {
             doubtful: BTreeSet::new(),
             members: alive.map(|member| member.name.to_string()).collect(),

@@ -75,7 +75,11 @@ impl<L> Host<L> {
             FileOp::Keep(new) | FileOp::Replace { new, .. } => {
                 self.files.insert(path.clone(), new.0.into()).and(None)
             }
-            FileOp::Remove => self.files.remove(path).and(None),
+            FileOp::Remove => {
+                // The agent no longer needs the write that was denied.
+                self.run.denied.take_if(|(denied, _)| denied == path);
+                self.files.remove(path).and(None)
+            }
             FileOp::Take => self.files.remove(path),
         };
         Ok(answer.map(|contents| FileContents(contents.into())))
