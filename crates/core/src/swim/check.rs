@@ -22,6 +22,8 @@ use crate::note::Note;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 use crate::wire::message::{Accusation, Message, Ping};
+use crate::wire::{Dialect, Peer};
+use std::collections::btree_map;
 use std::net::SocketAddr;
 
 /// Unanswered pings that a test takes. If a fifth of all packets is lost, a suspect that is there misses so many only
@@ -250,6 +252,28 @@ impl Swim {
         self.suspect(&Accusation { incarnation, node: identity.name(), from: &me }, cx);
         self.await_end(idx, cx);
         self.fail_unreachable_holder(idx, cx);
+    }
+
+    /// Answers the suspicion of a node that has been dead for a while with this node's own. The sender has missed the
+    /// failure, and would get no confirmation, because dead nodes are not tested.
+    ///
+    /// The answer is no *dead*, which would take a live node out after a partition. It is sent once in a probe interval,
+    /// so two nodes that both know of the failure do not keep answering each other.
+    pub(super) fn confirm_late_suspicion(&mut self, to: Peer, claim: &Accusation<'_>, cx: &mut Cx<'_>) {
+        let Some(idx) = self.table.find(claim.node) else { return };
+        let (known, interval) = (self.table.get(idx), self.profile.probe_interval);
+        let is_late = known.state == State::Dead
+            && known.incarnation >= claim.incarnation
+            && cx.now.since(known.changed) >= interval;
+        if !is_late || !self.checks_suspects() || to.dialect != Dialect::Native {
+            return;
+        }
+        self.confirmed.retain(|_, at| cx.now.since(*at) < interval);
+        if let btree_map::Entry::Vacant(entry) = self.confirmed.entry(idx) {
+            entry.insert(cx.now);
+            let own = Accusation { incarnation: claim.incarnation, node: claim.node, from: &self.name };
+            self.send(to, &Message::Suspect(own), cx);
+        }
     }
 
     /// Sets the timer of a suspicion whose end may have changed.

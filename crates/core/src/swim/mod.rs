@@ -219,6 +219,8 @@ pub(crate) struct Swim {
     contests: BTreeMap<MemberIdx, ConflictCheck>,
     /// Times at which nodes that are gone were last told that they count as gone.
     reminded: BTreeMap<MemberIdx, Instant>,
+    /// Times at which late suspicions of dead nodes were confirmed, within the last probe interval.
+    confirmed: BTreeMap<MemberIdx, Instant>,
     /// Order in which nodes get gossip.
     deck: Deck,
     awareness: Awareness,
@@ -266,6 +268,7 @@ impl Swim {
             suspicions: BTreeMap::new(),
             contests: BTreeMap::new(),
             reminded: BTreeMap::new(),
+            confirmed: BTreeMap::new(),
             deck: Deck::default(),
             awareness: Awareness::new(config.profile.awareness_max_multiplier),
             timers: Timers::new(),
@@ -317,7 +320,10 @@ impl Swim {
             Message::Ack(ack) => self.on_ack(from, ack, cx),
             Message::Nack(nack) => self.on_nack(from.addr, *nack, cx),
             Message::Alive(alive) => self.alive(alive, Origin::Peer, cx),
-            Message::Suspect(suspect) => self.suspect(suspect, cx),
+            Message::Suspect(suspect) => {
+                self.confirm_late_suspicion(from, suspect, cx);
+                self.suspect(suspect, cx);
+            }
             Message::Dead(dead) => self.dead(dead, None, cx),
             Message::Tell(body) => cx.out.event(Event::Told { from: from.addr, body: (*body).into() }),
             Message::User(_) | Message::Serf(_) => unreachable!("the node gives them to the layer above"),

@@ -26,6 +26,21 @@ fn unreachable_member_fails_after_the_tolerated_silence() {
 }
 
 #[test]
+fn member_that_missed_a_failure_gets_confirmations() {
+    let mut lab = Lab::cluster(6);
+    lab.unplug(0);
+    lab.pause(0);
+    lab.kill(5);
+    lab.run_for(Duration::from_secs(15));
+    lab.plug_in(0);
+    lab.resume(0);
+    lab.run_until("it suspects", Duration::from_secs(10), |lab| lab.noted(0, "Suspected") > 0);
+    // Without confirmations, the suspicion takes 24 s.
+    lab.run_until("it agrees", Duration::from_secs(8), |lab| all_report(lab, Status::Failed));
+    assert!(lab.noted(0, "SuspicionConfirmed") > 0);
+}
+
+#[test]
 fn member_refusing_all_packets_fails_after_a_second() {
     let mut lab = Lab::cluster(6);
     lab.refuses = true;
