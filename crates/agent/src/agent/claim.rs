@@ -19,7 +19,7 @@ pub(super) fn claim(snapshot: &mut Snapshot, settings: &mut Settings, machine: u
     settings.is_state_copied = true;
     // The tags file may show the drains of the original, and so may their backup if this agent dies before removing it.
     snapshot.restored.drained = without_drains().into();
-    let tags = if settings.tags_file.is_some() { "The tags file is unchanged. " } else { "" };
+    let tags = if settings.tags_file.is_some() { "It keeps the tags in the tags file. " } else { "" };
     let members = if needs_members {
         "It joins the members in the snapshot, because the configuration names no other way to join"
     } else {

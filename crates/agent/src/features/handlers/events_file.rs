@@ -10,8 +10,8 @@
 //! whatever the bytes are, an event is found once for each of its handlers, or not at all.
 
 use crate::config::entry::handler::{Handler, HandlerSpec};
+use crate::features::handlers::reported::Reported;
 use crate::features::handlers::script::Job;
-use crate::features::handlers::told::Told;
 use crate::io::{ChildId, Process, raw};
 use crate::model::service::changes::EVENT;
 use serde::{Deserialize, Serialize};
@@ -147,7 +147,7 @@ pub(crate) struct Kept {
     /// Lamport time of the last event that the agent heard, if it has ended in order.
     pub(crate) heard: Option<u64>,
     /// The instances in all `service-change` events, including those that no handler waits for.
-    pub(crate) told: Told,
+    pub(crate) reported: Reported,
 }
 
 impl Kept {
@@ -186,7 +186,7 @@ impl Kept {
             Record::Event { number, lanes, interrupted, kind, values, stdin } => {
                 let Some(job) = Job::restored(kind, values, stdin) else { return };
                 if kind == EVENT {
-                    self.told.apply(stdin);
+                    self.reported.apply(stdin);
                 }
                 for lane in lanes {
                     let pending = Pending { job: job.clone(), interrupted, script: Script::NotStarted };

@@ -3,9 +3,9 @@
 pub(crate) mod events_file;
 mod invoke;
 mod report;
+mod reported;
 mod responses;
 mod script;
-mod told;
 
 pub(crate) use self::invoke::Handlers;
 pub(crate) use self::report::{HandlerCounts, Report};

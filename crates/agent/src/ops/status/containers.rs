@@ -25,8 +25,8 @@ pub(super) fn of_container(name: &str, note: &Note, cx: &Cx<'_>) -> Problem {
             "is not announced, because it uses the network of another container".to_owned(),
             "move its labels to that container",
         ),
-        Note::Label(remark) => {
-            (if remark.is_warning { Warning } else { Info }, format!("has {remark}"), remark.remedy)
+        Note::Label(lint) => {
+            (if lint.is_warning { Warning } else { Info }, format!("has {lint}"), lint.remedy)
         }
         Note::Public(addr) => (
             Warning,

@@ -89,7 +89,7 @@ fn missing_ports(
             .retain(|port| !before.get(name).is_some_and(|ours| ours.iter().any(|mapping| port.is(mapping))));
     }
     for name in definition.services.keys() {
-        let Preview { missing, services, obstacle, remarks } =
+        let Preview { missing, services, obstacle, lints } =
             definition.preview(name, &project.image(&definition.image_of(name)), address);
         let what = match (obstacle, services.join(", ")) {
             (Some(why), _) => format!("cannot be announced: {why}"),
@@ -98,7 +98,7 @@ fn missing_ports(
             (None, services) => format!("publishes {} as {services}", missing.join(", ")),
         };
         has_labels = true;
-        [what].into_iter().chain(remarks).try_for_each(|line| report(out, name, line))?;
+        [what].into_iter().chain(lints).try_for_each(|line| report(out, name, line))?;
         ports.extend((!missing.is_empty()).then(|| (name.clone(), missing)));
     }
     if !has_labels {

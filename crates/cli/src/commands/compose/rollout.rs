@@ -60,7 +60,7 @@ pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) ->
     let mut rollout = Rollout { args, project, definition, agent, containers, out };
     let (mut plans, mut is_refused) = (Vec::new(), false);
     for name in names {
-        match rollout.judge(name, !named.is_empty())? {
+        match rollout.evaluate(name, !named.is_empty())? {
             Verdict::Apply(plan) => plans.push((name, plan)),
             Verdict::Skip(why) => report(&mut rollout.out, name, format!("skipped: {why}"))?,
             Verdict::Refuse(reasons) => {
@@ -83,7 +83,7 @@ pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) ->
 }
 
 impl<W: Write> Rollout<'_, W> {
-    fn judge(&mut self, name: &str, is_named: bool) -> Result<Verdict, Failure> {
+    fn evaluate(&mut self, name: &str, is_named: bool) -> Result<Verdict, Failure> {
         let own: Vec<Container> =
             self.containers.iter().filter(|one| one.service() == name).cloned().collect();
         let (service, is_announced) = (&self.definition.services[name], !self.instances(&own)?.is_empty());

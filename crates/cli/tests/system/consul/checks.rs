@@ -35,7 +35,7 @@ fn await_check(id: &str, expected: &str) {
 }
 
 #[test]
-fn https_check_verifies_the_certificate_unless_told_not_to() {
+fn https_check_verifies_the_certificate_by_default() {
     if !has("openssl", "version") {
         return;
     }

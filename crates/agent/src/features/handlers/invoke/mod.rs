@@ -27,9 +27,9 @@ use super::report::{Exit, HandlerCounts};
 use crate::config::entry::handler::{EventFilter, Handler};
 use crate::config::lint::command::program_name;
 use crate::cx::Cx;
+use crate::features::handlers::reported::Reported;
 use crate::features::handlers::responses::{HandlerAnswers, HandlerOutput};
 use crate::features::handlers::script::Job;
-use crate::features::handlers::told::Told;
 use crate::io::{ChildId, ChildStatus};
 use crate::model::contact::Contact;
 use crate::model::service::{Health, Instance, changes};
@@ -52,9 +52,9 @@ pub(crate) struct Handlers {
     /// so the node may deliver them again.
     inherited: BTreeSet<u64>,
     /// The instances in the previous agent's events file, until this one reports them.
-    pub(super) inherited_services: Told,
+    pub(super) inherited_services: Reported,
     /// The instances that this agent has reported since the state files were last up to date.
-    pub(super) unsaved_services: Told,
+    pub(super) unsaved_services: Reported,
     /// Time and end of the last run, by program, if that run has failed.
     pub(super) failures: BTreeMap<String, (Instant, String)>,
 }
@@ -71,8 +71,8 @@ impl Handlers {
             answers: HandlerAnswers::default(),
             events_file: EventsWriter::new(seed),
             inherited: BTreeSet::new(),
-            inherited_services: Told::default(),
-            unsaved_services: Told::default(),
+            inherited_services: Reported::default(),
+            unsaved_services: Reported::default(),
             failures: BTreeMap::new(),
         }
     }
@@ -125,7 +125,7 @@ impl Handlers {
     }
 
     pub(super) fn on_services_saved(&mut self, cx: &mut Cx<'_>) {
-        self.unsaved_services = Told::default();
+        self.unsaved_services = Reported::default();
         self.advance(cx);
     }
 

@@ -24,8 +24,8 @@ impl Handlers {
     /// Takes over what the events file says, and keeps events from now on. Scripts that still run are waited for. Then
     /// each handler gets the events that waited for it, before later ones.
     pub(in crate::features::handlers) fn restore(&mut self, file: &[u8], cx: &mut Cx<'_>) {
-        let Kept { handlers, events, is_damaged, heard, told } = Kept::parse(file);
-        self.inherited_services = told;
+        let Kept { handlers, events, is_damaged, heard, reported } = Kept::parse(file);
+        self.inherited_services = reported;
         let is_overtaken = heard.is_some_and(|heard| heard < last_event(cx));
         if is_damaged {
             let text = "the events file is corrupt: queued handler events may have been lost";
@@ -171,12 +171,12 @@ impl Handlers {
         for (id, run) in &self.runs {
             self.events_file.started(run.event.number, run.lane, *id, run.process.as_ref());
         }
-        for told in [&self.inherited_services, &self.unsaved_services] {
-            if !told.is_empty() {
+        for reported in [&self.inherited_services, &self.unsaved_services] {
+            if !reported.is_empty() {
                 // All releases read an event for no handler, and skip it.
                 self.events_file.event(
                     (0, 0),
-                    &Job::of_services(told.lines(Health::Starting)),
+                    &Job::of_services(reported.lines(Health::Starting)),
                     std::iter::empty(),
                 );
             }

@@ -5,7 +5,7 @@
 //! where they were missed.
 
 use super::api::{Config, Details, Event, State};
-use super::labels::{Labels, Plan, Remark, label_of};
+use super::labels::{Labels, Lint, Plan, label_of};
 use super::ports::Ports;
 use super::traefik;
 use crate::config::entry::registration;
@@ -44,7 +44,7 @@ pub(crate) enum Note {
     Unpublished,
     /// The same, and it cannot publish one.
     SharesNetwork,
-    Label(Remark),
+    Label(Lint),
     /// An announced port is open at this address.
     Public(SocketAddr),
     CrashLoop,
@@ -237,12 +237,12 @@ impl Container {
             .map_err(|()| unknown.to_owned())
             .and_then(|_| labels.plan(&ports).map_err(|error| error.why));
         self.error = plan.as_ref().err().cloned();
-        let Plan { requests, further_ports, bindings, remarks } = plan.unwrap_or_default();
+        let Plan { requests, further_ports, bindings, lints } = plan.unwrap_or_default();
         if !self.is_stopped {
             self.services = names(&requests);
         }
         (self.requests, self.further_ports, self.bindings) = (requests, further_ports, bindings);
-        self.notes.extend(remarks.into_iter().map(Note::Label));
+        self.notes.extend(lints.into_iter().map(Note::Label));
     }
 
     fn count_restarts(&mut self, restarts: u64, now: Instant) {

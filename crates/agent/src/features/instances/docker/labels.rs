@@ -52,12 +52,12 @@ pub(super) struct Plan {
     pub(super) further_ports: usize,
     /// The addresses on which they are published, unless a label allows public ones.
     pub(super) bindings: Vec<SocketAddr>,
-    pub(super) remarks: Vec<Remark>,
+    pub(super) lints: Vec<Lint>,
 }
 
 /// A label that does not do what it would on a single host.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Remark {
+pub(crate) struct Lint {
     pub(super) label: String,
     /// Continues the sentence "the label …, which".
     pub(super) what: String,
@@ -68,17 +68,17 @@ pub(crate) struct Remark {
     pub(super) lacks: Option<Port>,
 }
 
-impl Remark {
-    pub(super) fn warning(label: &str, what: impl Into<String>, remedy: &'static str) -> Remark {
-        Remark { label: label.to_owned(), what: what.into(), remedy, is_warning: true, lacks: None }
+impl Lint {
+    pub(super) fn warning(label: &str, what: impl Into<String>, remedy: &'static str) -> Lint {
+        Lint { label: label.to_owned(), what: what.into(), remedy, is_warning: true, lacks: None }
     }
 
-    pub(super) fn note(label: &str, what: impl Into<String>, remedy: &'static str) -> Remark {
-        Remark { is_warning: false, ..Remark::warning(label, what, remedy) }
+    pub(super) fn note(label: &str, what: impl Into<String>, remedy: &'static str) -> Lint {
+        Lint { is_warning: false, ..Lint::warning(label, what, remedy) }
     }
 }
 
-impl fmt::Display for Remark {
+impl fmt::Display for Lint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let noun = if self.label == VIRTUAL_HOST { "variable" } else { "label" };
         write!(f, "the {noun} {}, which {}", self.label, self.what)
@@ -146,18 +146,18 @@ impl<'a> Labels<'a> {
     }
 
     /// A label for a proxy that has no effect here.
-    pub(super) fn unused(&self) -> Option<Remark> {
+    pub(super) fn unused(&self) -> Option<Lint> {
         let remedy = "add the label villein.service=NAME and route to that service, or villein.ignore=true";
         self.0.keys().filter(|_| !self.is_ignored()).find_map(|name| match name.split(['.', '_']).next()? {
-            "traefik" if traefik::is_router(name) && self.get(TRAEFIK).is_none() => Some(Remark::note(
+            "traefik" if traefik::is_router(name) && self.get(TRAEFIK).is_none() => Some(Lint::note(
                 name,
                 "has no effect without traefik.enable=true",
                 "add that label, or traefik.enable=false",
             )),
             _ if self.take_part() => None,
-            "caddy" => Some(Remark::note(name, "only caddy-docker-proxy on this host reads", remedy)),
+            "caddy" => Some(Lint::note(name, "only caddy-docker-proxy on this host reads", remedy)),
             _ => (*name == VIRTUAL_HOST)
-                .then(|| Remark::note(name, "only nginx-proxy on this host reads", remedy)),
+                .then(|| Lint::note(name, "only nginx-proxy on this host reads", remedy)),
         })
     }
 
@@ -240,7 +240,7 @@ impl<'a> Labels<'a> {
                 .into_iter()
                 .map(|(port, request)| ports.place(port, request))
                 .collect::<Result<_, _>>()?,
-            remarks: routes.remarks,
+            lints: routes.lints,
         })
     }
 

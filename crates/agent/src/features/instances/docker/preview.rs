@@ -3,7 +3,7 @@
 //! Invariant: it uses the agent's own rules, so the two cannot disagree.
 
 use super::api::{Binding, Config, Details};
-use super::labels::{Labels, Plan, Remark, label_of};
+use super::labels::{Labels, Lint, Plan, label_of};
 use super::ports::Ports;
 use super::traefik::Key;
 use crate::config::entry::registration;
@@ -23,7 +23,7 @@ pub struct Preview {
     /// Why it cannot be announced even then, with the remedy.
     pub obstacle: Option<String>,
     /// Labels that will not work, each with the remedy.
-    pub remarks: Vec<String>,
+    pub lints: Vec<String>,
 }
 
 /// Takes a container in the form of Docker's inspection, the `Config` of its image, and the address of the host.
@@ -34,7 +34,7 @@ pub fn preview(container: &Value, image: &Value, own: IpAddr) -> Preview {
     for (name, value) in &image.labels {
         details.config.labels.entry(name.clone()).or_insert_with(|| value.clone());
     }
-    let sentence = |remark: &Remark| format!("it has {remark}: {}", remark.remedy);
+    let sentence = |lint: &Lint| format!("it has {lint}: {}", lint.remedy);
     let mut missing = Vec::new();
     loop {
         let (labels, ports) = (Labels::of(&details.config, Some(&image)), Ports { container: &details, own });
@@ -44,14 +44,14 @@ pub fn preview(container: &Value, image: &Value, own: IpAddr) -> Preview {
         let plan = labels.plan(&ports);
         let lacks = plan
             .as_ref()
-            .map_or_else(|error| error.lacks, |plan| plan.remarks.iter().find_map(|one| one.lacks));
+            .map_or_else(|error| error.lacks, |plan| plan.lints.iter().find_map(|one| one.lacks));
         let Some(port) = lacks else {
             return match plan.map_err(|error| error.why).and_then(|plan| validated(plan, own)) {
-                Ok(Plan { requests, remarks, .. }) => Preview {
+                Ok(Plan { requests, lints, .. }) => Preview {
                     missing,
                     services: requests.iter().map(|one| one.name.to_string()).collect(),
                     obstacle: None,
-                    remarks: remarks.iter().chain(&labels.unused()).map(sentence).collect(),
+                    lints: lints.iter().chain(&labels.unused()).map(sentence).collect(),
                 },
                 Err(why) => Preview { obstacle: Some(why), ..Preview::default() },
             };

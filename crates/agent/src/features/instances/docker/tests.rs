@@ -401,7 +401,7 @@ fn a_crashed_container_yields_its_port() {
 }
 
 #[test]
-fn podman_stop_is_told_from_a_crash() {
+fn podman_stop_is_no_crash() {
     for (version, steps, remains) in [
         ("Libpod-Api-Version: 5.4.2\r\n", "stopping wait:2", false),
         ("Libpod-Api-Version: 5.4.2\r\n", "by-user exit:1", false),

@@ -3,7 +3,7 @@
 //! That provider has one health for all tags of an instance, so each port gets the routers that lead to it. Invariant: no
 //! instance gets a service without its routers, because Traefik would make up a router without any middleware.
 
-use super::labels::Remark;
+use super::labels::Lint;
 use super::ports::{Obstacle, Port, Ports};
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::member::Tags;
@@ -32,7 +32,7 @@ pub(super) struct Routes<'a> {
     keys: Vec<(Key<'a>, &'a str)>,
     /// The services that name a port, by protocol and name, in the order of their labels.
     ports: Vec<((String, &'a str), Port)>,
-    pub(super) remarks: Vec<Remark>,
+    pub(super) lints: Vec<Lint>,
 }
 
 impl Key<'_> {
@@ -74,16 +74,16 @@ impl Key<'_> {
 impl<'a> Routes<'a> {
     pub(super) fn new(labels: impl Iterator<Item = (&'a str, &'a str)>) -> Result<Routes<'a>, String> {
         let labels: Vec<_> = labels.filter(|(name, _)| name.starts_with("traefik.")).collect();
-        let (mut keys, mut ports, mut remarks) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut keys, mut ports, mut lints) = (Vec::new(), Vec::new(), Vec::new());
         for &(label, value) in &labels {
-            remarks.extend(remark(label, value));
+            lints.extend(lint(label, value));
             let Some(key) = Key::read(label) else { continue };
             if key.option == PORT {
                 ports.push(((key.protocol.clone(), key.name), Port::parse(label, value)?));
             }
             keys.push((key, value));
         }
-        Ok(Routes { labels, keys, ports, remarks })
+        Ok(Routes { labels, keys, ports, lints })
     }
 
     pub(super) fn first_port(&self) -> Option<Port> {
@@ -104,7 +104,7 @@ impl<'a> Routes<'a> {
                 main.number, lowest.number
             );
             let remedy = "name the port in the label traefik.http.services.NAME.loadbalancer.server.port";
-            self.remarks.push(Remark { lacks: Some(lowest), ..Remark::warning(ENABLE, what, remedy) });
+            self.lints.push(Lint { lacks: Some(lowest), ..Lint::warning(ENABLE, what, remedy) });
         }
     }
 
@@ -136,7 +136,7 @@ impl<'a> Routes<'a> {
                 .map(|(_, name)| name.trim().trim_end_matches(DOCKER).trim_end_matches("@consulcatalog"));
             if named.is_none() && services.len() > 1 {
                 let what = "names none of the container's services";
-                self.remarks.push(Remark::warning(
+                self.lints.push(Lint::warning(
                     &format!("traefik.{object}"),
                     what,
                     "add the router's label 'service'",
@@ -200,9 +200,9 @@ pub(super) fn is_router(label: &str) -> bool {
 }
 
 /// What a label does differently for a Traefik on another host. The value may be secret.
-fn remark(label: &str, value: &str) -> Option<Remark> {
+fn lint(label: &str, value: &str) -> Option<Lint> {
     if ["traefik.frontend.rule", "traefik.port"].contains(&label) {
-        return Some(Remark::warning(
+        return Some(Lint::warning(
             label,
             "only Traefik 1 reads",
             "use traefik.http.routers and traefik.http.services",
@@ -215,14 +215,14 @@ fn remark(label: &str, value: &str) -> Option<Remark> {
     let unreachable = "names a host that only containers beside it can reach";
     match &*Key::read(label)?.option {
         "loadbalancer.server.url" if is_local => {
-            Some(Remark::warning(label, unreachable, "replace it with loadbalancer.server.port and .scheme"))
+            Some(Lint::warning(label, unreachable, "replace it with loadbalancer.server.port and .scheme"))
         }
-        "forwardauth.address" if is_local => Some(Remark::note(
+        "forwardauth.address" if is_local => Some(Lint::note(
             label,
             unreachable,
             "run that service beside each Traefik, or use its name in the cluster's DNS",
         )),
-        "loadbalancer.healthcheck.port" => Some(Remark::warning(
+        "loadbalancer.healthcheck.port" => Some(Lint::warning(
             label,
             "Traefik takes for a port of the host",
             "remove it, and use villein.check or a HEALTHCHECK",
@@ -268,13 +268,13 @@ pub(super) fn rewrite(tags: &mut Tags, resolved: &BTreeSet<String>) {
     }
 }
 
-pub(super) fn unresolved(tags: &Tags, resolved: &BTreeSet<String>) -> impl Iterator<Item = Remark> {
+pub(super) fn unresolved(tags: &Tags, resolved: &BTreeSet<String>) -> impl Iterator<Item = Lint> {
     references(tags).into_iter().filter(|(_, target)| !resolved.contains(target)).map(|(label, target)| {
         let what = format!(
             "refers to {}{DOCKER}, but no announced container defines that",
             target.rsplit('.').next().unwrap_or_default()
         );
-        Remark::warning(
+        Lint::warning(
             label,
             what,
             "publish a port of the container that defines it, or move it to Traefik's file provider",

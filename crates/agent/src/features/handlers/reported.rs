@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The names of services by host, address and port, all as in a handler's input.
 #[derive(Debug, Default)]
-pub(crate) struct Told(BTreeMap<[String; 3], BTreeSet<String>>);
+pub(crate) struct Reported(BTreeMap<[String; 3], BTreeSet<String>>);
 
-impl Told {
+impl Reported {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -28,14 +28,14 @@ impl Told {
     }
 
     /// Removes the instances that an event names. Also removes and returns those whose place another one has taken.
-    pub(super) fn take_replaced(&mut self, lines: &[u8]) -> Told {
+    pub(super) fn take_replaced(&mut self, lines: &[u8]) -> Reported {
         if self.is_empty() {
-            return Told::default();
+            return Reported::default();
         }
         for (place, service, _) in parse(lines) {
             self.remove(&place, service);
         }
-        Told(parse(lines).filter_map(|(place, ..)| self.0.remove_entry(&place)).collect())
+        Reported(parse(lines).filter_map(|(place, ..)| self.0.remove_entry(&place)).collect())
     }
 
     /// The input of an event that gives all instances this health.
