@@ -190,7 +190,7 @@ const CONSUL_ROUTES: [&[(&str, &str)]; 3] = [
         ("GET /v1/status/peers", ""),
     ],
     &[
-        ("PUT /v1/agent/service/register", r#"{"Name": "other", "Port": 91}"#),
+        ("PUT /v1/agent/service/register", r#"{"Name": "other", "Port": 91, "Check": {"TTL": "1m"}}"#),
         ("PUT /v1/agent/check/pass/service:app", ""),
         ("PUT /v1/agent/check/warn/service:app", ""),
         ("PUT /v1/agent/check/fail/service:app", ""),
