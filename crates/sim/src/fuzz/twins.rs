@@ -61,7 +61,7 @@ pub(super) fn settings(choice: u8) -> Config {
 }
 
 pub(super) struct Twins {
-    nodes: [Node; 2],
+    nodes: Vec<Node>,
     outs: [Outbox; 2],
     now: Instant,
     progress: Progress,
@@ -86,7 +86,7 @@ impl Twins {
         });
         let outs = [Outbox::new(), Outbox::new()];
         let mut twins = Twins {
-            nodes: [node(), node()],
+            nodes: vec![node(), node()],
             outs,
             now,
             progress: Progress::default(),
