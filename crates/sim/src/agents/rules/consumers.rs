@@ -34,10 +34,12 @@ impl Oracle {
     pub(super) fn consumers(&mut self, world: &SiteWorld<'_>) -> Verdict {
         for host in world.hosts.iter().filter(|host| host.role.has_apis) {
             let mut memory = self.consumers.remove(&host.id).unwrap_or_default();
-            let excluded = &world.env.truth.excluded;
-            memory
-                .dropped
-                .retain(|instance, at| *at > host.history.forgot_at && !excluded[instance].is_empty());
+            let truth = &world.env.truth;
+            memory.dropped.retain(|instance, at| {
+                *at > host.history.forgot_at
+                    && !truth.excluded[instance].is_empty()
+                    && truth.eligible_at.get(instance).is_none_or(|eligible| eligible <= at)
+            });
             let lists = host.consumers();
             if world.working(host.id).is_some() {
                 self.readiness(host, &lists, &memory, world.now)?;

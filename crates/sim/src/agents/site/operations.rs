@@ -41,6 +41,7 @@ impl SiteWorld<'_> {
         let Step { host: id, operation, .. } = step;
         self.trace(id, format_args!("OPERATION #{} {operation:.1?}", step.number));
         self.count(operation.kind().counter());
+        self.note_eligible(id);
         let (now, host) = (self.now, &mut self.hosts[id.index()]);
         match operation {
             Operation::Drain(scope, seconds) => self.drain(id, scope, Some(seconds), None),

@@ -46,6 +46,8 @@ pub(super) struct Truth {
     blackout: Range<Instant>,
     /// Why each instance must get no traffic now.
     pub(super) excluded: BTreeMap<Instance, Vec<Exclusion>>,
+    /// The last operation on its host before which nothing was wrong with each instance.
+    pub(super) eligible_at: BTreeMap<Instance, Instant>,
     /// Hosts on which a drain has succeeded, each with a member that was not asked, and whether the command has named it.
     pub(super) unasked: Vec<(HostId, HostId, bool)>,
     /// State files that could not be written, and whether `status` has named them.

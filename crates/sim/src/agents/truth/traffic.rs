@@ -8,6 +8,7 @@ use crate::agents::plan::{BATCH_SLOT, REPORTING, SLOTS, Scope, Service};
 use crate::agents::site::docker::State as Run;
 use crate::agents::site::machine::{CHECK_EVERY, CHECK_FAILURES, CHECK_TIMEOUTS};
 use crate::agents::site::{SiteHost, SiteWorld};
+use crate::network::HostId;
 use std::collections::BTreeMap;
 use villein_core::time::{Duration, Instant};
 
@@ -113,6 +114,19 @@ impl SiteWorld<'_> {
         }
         self.env.truth.excluded = excluded;
         self.update_batch();
+    }
+
+    /// Notes which instances of a host may get traffic now. One may return and end again between two steps of the rules.
+    pub(in crate::agents) fn note_eligible(&mut self, id: HostId) {
+        let host = &self.hosts[id.index()];
+        let ports: Vec<u16> = self.ports(host).collect();
+        for port in ports {
+            let mut causes = Vec::new();
+            self.causes(host, port, &mut causes);
+            if causes.is_empty() {
+                self.env.truth.eligible_at.insert((id, port), self.now);
+            }
+        }
     }
 
     fn update_batch(&mut self) {
