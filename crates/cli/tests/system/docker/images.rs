@@ -4,6 +4,7 @@ use crate::harness::booted::{docker, has_docker};
 use crate::harness::machine::DEFAULT_BRIDGE;
 use crate::harness::{available, exists};
 use crate::support::{TempDir, run};
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -79,14 +80,19 @@ impl Images {
 
     /// Makes an image that runs a program of this machine.
     pub(super) fn import_program(&mut self, tag: &str, program: &str) -> String {
-        let libraries = run(Command::new("ldd").arg(program)).stdout;
-        let files: Vec<&str> =
-            libraries.split_whitespace().filter(|word| word.starts_with('/')).chain([program]).collect();
-        self.import_with(
-            tag,
-            &[format!(r#"ENTRYPOINT ["{program}"]"#), "STOPSIGNAL SIGINT".to_owned()],
-            &files,
-        )
+        // A Go program may need the dynamic loader without any library, and `ldd` then lists nothing.
+        let libraries = run(Command::new("ldd").args([program, "/bin/sh"])).stdout;
+        let paths = libraries.split_whitespace().filter(|word| word.starts_with('/') && !word.ends_with(':'));
+        let files = Vec::from_iter(paths.chain([program]).collect::<BTreeSet<_>>());
+        let base = self.import_with(&format!("{tag}-base"), &[], &files);
+        // Docker 20.10 cannot set a stop signal in an import.
+        let file = format!("FROM {base}\nENTRYPOINT [\"{program}\"]\nSTOPSIGNAL SIGINT");
+        let image = format!("{}:{tag}", self.name);
+        let made =
+            run(Command::new("sh").args(["-c", r#"echo "$0" | docker build --tag="$1" -"#, &file, &image]));
+        assert_eq!(made.status, Some(0), "{}", made.stderr);
+        self.all.push(image.clone());
+        image
     }
 
     /// The directory with the files of the plain image.

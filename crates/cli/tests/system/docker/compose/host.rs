@@ -68,7 +68,7 @@ impl Host {
             ("image: shop:", &*format!("image: {images}:")),
             ("image: postgres:17", &format!("image: {images}:db")),
             ("image: traefik:v3.7", &format!("image: {images}:traefik")),
-            ("image: villein", &format!("image: {images}:villein")),
+            ("image: villein\n", &format!("image: {images}:villein\n")),
             ("Host(`shop.example.com`)", "PathPrefix(`/`)"),
             ("80:80", &format!("{}:80", front(number))),
             ("5432:5432", "5432:80"),
