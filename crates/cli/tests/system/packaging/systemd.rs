@@ -138,6 +138,29 @@ fn rpc_socket_is_open_to_the_group() {
 }
 
 #[test]
+fn mounted_catalog_socket_survives_a_stop() {
+    if !has_programs(&["curl"]) {
+        return;
+    }
+    let Some(host) = Host::boot("catalog") else { return };
+    host.configure(r#"{"bind": "127.0.0.1", "catalog_socket": "/run/villein-catalog/consul.sock"}"#);
+    // A proxy in a container may run as any user.
+    let read = "setpriv --reuid=1234 --regid=1234 --clear-groups \
+                curl -fsS --retry 5 --unix-socket /volume/consul.sock http://localhost/v1/catalog/services";
+    for is_hardened in [false, true] {
+        if is_hardened {
+            harden(&host, "");
+        }
+        expect(&host, 0, "systemctl start villein");
+        expect(&host, 0, "mkdir -p /volume && mount --bind -o ro /run/villein-catalog /volume");
+        expect(&host, 0, read);
+        expect(&host, 0, "systemctl stop villein && systemctl start villein");
+        expect(&host, 0, read);
+        expect(&host, 0, "systemctl stop villein && umount /volume && rm -r /run/villein-catalog");
+    }
+}
+
+#[test]
 fn hardened_unit_keeps_its_runtime_directory_visible() {
     let Some(host) = Host::boot("hardened") else { return };
     host.configure(&packaged("agent.json"));
