@@ -99,7 +99,10 @@ fn release_0_4_skips_only_what_it_cannot_represent(runtime: Runtime) {
     succeeds(&new, "register -service=web -id=plain -port=83 -check=none");
     old.sees("plain=well");
     let status = succeeds(&new, "status");
-    assert!(status.contains("old") && status.contains("cannot see all instances of db, my_app"), "{status}");
+    assert!(
+        status.contains("old") && status.contains("cannot see all instances of db and my_app"),
+        "{status}"
+    );
 
     downgrade(&mut new, &program);
     succeeds(&new, "register -service=web -id=later -port=84 -check=none");
