@@ -2,7 +2,7 @@
 
 use super::rest::expected;
 use super::{Oracle, Rule, SLACK, Verdict};
-use crate::agents::plan::{APP, BATCH_SLOT, Scope, name};
+use crate::agents::plan::{APP, BATCH_SLOT, Scope, Service, name};
 use crate::agents::site::docker::State as Run;
 use crate::agents::site::machine::SNAPSHOT;
 use crate::agents::site::{SiteHost, SiteWorld};
@@ -67,9 +67,16 @@ impl Oracle {
         let truth = &world.env.truth.instances;
         for (&port, &state) in own.iter().filter(|(port, _)| !host.docker.ended.contains_key(port)) {
             let mut targets = Target::covering(host, port);
-            let is_right = match state {
-                State::Drained => targets.any(|target| truth.may_be_drained(host, target)),
-                State::Well => targets.all(|target| truth.drain(host, target).is_none()),
+            // A configured service is in the list too while it is both drained and failing.
+            let configured = Service::ALL.into_iter().find(|service| service.port() == port);
+            let is_right = match (configured, state) {
+                (Some(service), _) => world.env.truth.allows(
+                    (host.id, Scope::Service(service)),
+                    state == State::Drained,
+                    world.now,
+                ),
+                (None, State::Drained) => targets.any(|target| truth.may_be_drained(host, target)),
+                (None, State::Well) => targets.all(|target| truth.drain(host, target).is_none()),
                 _ => true,
             };
             self.require(Rule::OutcomeIsTrue, is_right, || format!("{}:{port} is {state:?}", name(host.id)))?;
