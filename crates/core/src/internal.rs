@@ -79,6 +79,11 @@ pub fn tracks_leaders(versions: Versions) -> bool {
     versions.memberlist_max() >= Versions::LEADERS
 }
 
+/// Whether a member with these versions understands managed voters.
+pub fn knows_store(versions: Versions) -> bool {
+    tracks_leaders(versions)
+}
+
 /// A value that changes whenever [`Peer::all`](catalog::Peer::all) may.
 pub fn membership(node: &Node) -> (u64, usize, u64) {
     (node.changes(), node.awaited(), node.incarnations())
@@ -92,4 +97,9 @@ pub fn is_gone(node: &Node, name: &[u8]) -> bool {
 /// The replicated lists of service instances.
 pub mod catalog {
     pub use crate::catalog::*;
+}
+
+/// The voter list, and an agent's link to the replicated log.
+pub mod store {
+    pub use crate::store::*;
 }

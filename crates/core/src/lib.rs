@@ -89,6 +89,8 @@ pub mod rng;
 mod scale;
 mod serf;
 pub mod snapshot;
+#[doc(hidden)]
+mod store;
 mod swim;
 pub mod text;
 pub mod time;

@@ -93,6 +93,13 @@ impl VoterLists {
         Legacy { ended: now, granted, earlier, barred: runs_until.since(now), is_shared }
     }
 
+    /// Ends all announcements, because a managed list has replaced the static ones.
+    pub(super) fn retire(&mut self, now: Instant) {
+        self.settle(now);
+        self.received.clear();
+        (self.speak_at, self.is_shared) = (Instant::NEVER, true);
+    }
+
     /// Whether grants that this host gave under an earlier list may still run.
     pub(super) fn has_earlier(&self, now: Instant) -> bool {
         now < self.earlier

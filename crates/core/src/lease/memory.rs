@@ -37,7 +37,7 @@ pub struct Past<'a> {
 struct Head<'a> {
     boot: &'a [u8],
     own: &'a [u8],
-    /// Fingerprint of the voters and the lease time.
+    /// Fingerprint of the static list, or the replica ID.
     list: u64,
     /// Bound on the disk. Each life raises it, so a memory from before another life has a lower one.
     bound: u64,
@@ -59,12 +59,12 @@ impl Past<'_> {
 
     /// Knowledge of the last life about lists, and whether it had the same one.
     pub(super) fn legacy(&self, terms: &Terms, now: Instant) -> Option<(Legacy, bool)> {
-        self.open(now).map(|(head, legacy, _)| (legacy, head.list == terms.list))
+        self.open(now).map(|(head, legacy, _)| (legacy, head.list == terms.identity))
     }
 
     /// What the last life knew, if that counts.
     pub(super) fn votes(&self, terms: &Terms, now: Instant) -> Option<Votes> {
-        let head = Head { boot: self.boot, own: &terms.own, list: terms.list, bound: self.bound };
+        let head = Head { boot: self.boot, own: &terms.own, list: terms.identity, bound: self.bound };
         let (found, _, bytes) = self.open(now)?;
         if found != head || self.bound == 0 {
             return None;
@@ -83,7 +83,7 @@ pub(super) fn write(
 ) -> Option<Vec<u8>> {
     let bound = votes.as_ref().map_or(0, |(bound, _)| *bound);
     let mut bytes = FORM.to_vec();
-    native::append(&Head { boot, own: &terms.own, list: terms.list, bound }, &mut bytes);
+    native::append(&Head { boot, own: &terms.own, list: terms.identity, bound }, &mut bytes);
     native::append(&legacy, &mut bytes);
     let Some((_, mut votes)) = votes else { return Some(bytes) };
     let head = bytes.len();

@@ -12,8 +12,10 @@
 
 mod durable;
 mod lists;
+pub(crate) mod managed;
 mod memory;
 mod message;
+mod name;
 mod request;
 mod requester;
 mod voter;
@@ -27,10 +29,11 @@ use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 use lists::VoterLists;
+use name::Party;
 use requester::{Cx, Output, Requester};
 use std::collections::BTreeMap;
 use std::fmt;
-use voter::{Party, Voter};
+use voter::Voter;
 use xxhash_rust::xxh64::xxh64;
 
 pub use memory::Past;
@@ -45,6 +48,10 @@ const DRIFT: u32 = 10;
 /// Shortest and longest time for which a lease is granted.
 pub const TIMES: [Duration; 2] = [Duration::from_secs(1), Duration::from_hours(1)];
 
+/// A set of voters, with one bit for each place. A joint list has up to fourteen.
+type Mask = u16;
+const PLACES: usize = 2 * limits::LEASE_VOTERS;
+
 /// Settings that all agents must have alike, and the name of this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Terms {
@@ -53,6 +60,15 @@ pub struct Terms {
     voters: Vec<Text>,
     time: Duration,
     list: u64,
+    /// The fingerprint in the answers of each voter.
+    marks: Vec<u64>,
+    /// A quorum is a majority of both. They differ only in a joint list.
+    sides: [Mask; 2],
+    /// The place of this host, if it votes.
+    seat: Option<usize>,
+    /// What the next run must share for this one's grants to count: the static list, or the replica ID.
+    identity: u64,
+    is_managed: bool,
 }
 
 /// Why a list of voters is refused.
@@ -93,7 +109,9 @@ impl Terms {
             return Err(TermsError::Time(time));
         }
         let list = voters.iter().fold(time.as_nanos() as u64, |sum, name| xxh64(name, sum));
-        Ok(Terms { own, voters, time, list })
+        let (marks, sides) = (vec![list; voters.len()], [(1 << voters.len()) - 1; 2]);
+        let seat = voters.iter().position(|voter| *voter == own);
+        Ok(Terms { own, voters, time, list, marks, sides, seat, identity: list, is_managed: false })
     }
 
     /// Fingerprint of the voters and the lease time.
@@ -112,8 +130,12 @@ impl Terms {
         self.time * (100 - DRIFT) / 100
     }
 
-    fn majority(&self) -> usize {
-        self.voters.len() / 2 + 1
+    fn is_quorum(&self, voters: Mask) -> bool {
+        self.sides.iter().all(|side| (voters & side).count_ones() > side.count_ones() / 2)
+    }
+
+    fn all(&self) -> Mask {
+        self.sides[0] | self.sides[1]
     }
 
     /// Time after which a holder asks for more. A packet that is lost once does no harm.
@@ -227,22 +249,28 @@ pub struct Leases {
     requester: Requester,
     lists: VoterLists,
     /// Since when each voter has not answered, if it was asked.
-    silent: [Option<Instant>; limits::LEASE_VOTERS],
+    silent: [Option<Instant>; PLACES],
     /// Identifies the time for which this machine has been running.
     boot: Text,
+    /// The numbers on the disk at the start, for a host that becomes a voter later.
+    past: Past<'static>,
+    /// End of this host's grants under earlier managed lists.
+    earlier_until: Instant,
 }
 
 impl Leases {
     /// A machine that has just started, with what its earlier lives have left: a [`Past`], or only its `bound`.
     pub fn new<'a>(terms: Terms, seed: [u8; 32], past: impl Into<Past<'a>>, now: Instant) -> Leases {
         let past = &past.into();
-        let voter = terms.place(&terms.own).map(|_| Voter::new(&terms, past, now));
+        let voter = terms.seat.map(|_| Voter::new(&terms, past, now));
         let boot = past.boot.into();
         let (requester, lists) = (
             Requester::new(Rng::new(seed), past.floor()),
             VoterLists::new(now, &terms, past.legacy(&terms, now)),
         );
-        Leases { now, voter, requester, lists, silent: [None; limits::LEASE_VOTERS], boot, terms }
+        let past =
+            Past { bound: past.bound, clock: past.clock, longest: past.longest, boot: &[], memory: &[] };
+        Leases { now, voter, requester, lists, silent: [None; PLACES], boot, terms, past, earlier_until: now }
     }
 
     /// Promises and grants of this host, for [`Past::memory`]; nothing if it is no voter and none of its grants runs. It
@@ -273,7 +301,7 @@ impl Leases {
                     // The voter may have forgotten who waits.
                     self.requester.end_rests(&cx);
                 }
-                if self.voter.is_some() || self.terms.place(node).is_some() {
+                if !self.terms.is_managed && (self.voter.is_some() || self.terms.place(node).is_some()) {
                     let roll = self.lists.own(self.now, &self.terms, self.longest(), true);
                     out.push(Action::Send { to: node.into(), bytes: Message::Tells(roll).encode() });
                 }
@@ -300,6 +328,11 @@ impl Leases {
                 }
             }
         }
+        self.finish(output, answers, out);
+    }
+
+    /// Turns what the requester and the voter have decided into actions.
+    fn finish(&mut self, mut output: Output, mut answers: Vec<(Party, Answer)>, out: &mut Vec<Action>) {
         while self.talk_to_itself(&mut output, &mut answers) {}
         if let Some(roll) = self.lists.tick(self.now, &self.terms, self.longest()) {
             let (bytes, own) = (Message::Tells(roll).encode(), &self.terms.own);
@@ -322,8 +355,9 @@ impl Leases {
         }
         let asks =
             output.asks.into_iter().map(|(voter, run, ask)| ((self.terms.voters[voter].clone(), run), ask));
-        self.send(asks, out);
-        self.send(answers.into_iter().map(|(to, answer)| ((to.node, to.run), answer)), out);
+        Leases::send(self.terms.list, asks, out);
+        let mark = self.terms.seat.map_or(self.terms.list, |seat| self.terms.marks[seat]);
+        Leases::send(mark, answers.into_iter().map(|(to, answer)| ((to.node, to.run), answer)), out);
     }
 
     /// A message for all voters which says that this lease has ended. A guard that outlives this agent can send it.
@@ -346,7 +380,7 @@ impl Leases {
 
     /// Knowledge of this node as a voter, by name; `None` if it is none.
     pub fn known(&self) -> Option<impl Iterator<Item = Known<'_>>> {
-        self.voter.as_ref().map(Voter::known)
+        self.terms.seat.and(self.voter.as_ref()).map(Voter::known)
     }
 
     /// Voters that have been asked and have not answered, each with the time since then.
@@ -392,8 +426,11 @@ impl Leases {
                     self.lists.forget(self.now, from);
                 }
                 let party = Party { node: from.into(), run };
+                // A guard may hold a release that was sealed under an earlier generation.
+                let is_release = self.terms.is_managed
+                    && words.iter().all(|ask| matches!(ask.what, Request::Release { .. }));
                 match voter {
-                    Some(voter) if list == self.terms.list => {
+                    Some(voter) if list == self.terms.list && self.terms.seat.is_some() || is_release => {
                         for ask in words {
                             voter.hear(self.now, &party, ask, answers);
                         }
@@ -406,11 +443,16 @@ impl Leases {
                 }
             }
             (Some(Message::Answers(Letter { list, life: run, words })), _) => {
-                let Some(voter) = self.terms.place(from) else { return };
+                let mut seats = self.terms.voters.iter().zip(&self.terms.marks);
+                let seat = seats.position(|(name, mark)| **name == *from && *mark == list);
+                // A managed voter with another list is about to get this one, and is then asked again.
+                let Some(voter) = seat.or(self.terms.place(from).filter(|_| !self.terms.is_managed)) else {
+                    return;
+                };
                 self.silent[voter] = None;
                 let rival = self.lists.rival();
                 let mut cx = Cx { now: self.now, terms: &self.terms, output, rival };
-                if list == self.terms.list {
+                if seat.is_some() {
                     for answer in words {
                         self.requester.hear(voter, run, answer, &mut cx);
                     }
@@ -418,7 +460,7 @@ impl Leases {
                     self.requester.on_other_list(voter, &mut cx);
                 }
             }
-            (Some(Message::Tells(roll)), voter) => {
+            (Some(Message::Tells(roll)), voter) if !self.terms.is_managed => {
                 let (list, asks) = (roll.list, roll.asks);
                 self.lists.on_voter_list(self.now, from, roll, self.terms.list);
                 if asks && self.terms.place(from).is_some_and(|voter| self.silent[voter].is_some()) {
@@ -431,7 +473,7 @@ impl Leases {
                     out.push(Action::Send { to: from.into(), bytes: Message::Tells(roll).encode() });
                 }
             }
-            (None, _) => {}
+            (None | Some(Message::Tells(_)), _) => {}
         }
     }
 
@@ -439,7 +481,7 @@ impl Leases {
     /// whether there was something.
     fn talk_to_itself(&mut self, output: &mut Output, answers: &mut Vec<(Party, Answer)>) -> bool {
         self.tick(output, answers);
-        let Some((own, voter)) = self.terms.place(&self.terms.own).zip(self.voter.as_mut()) else {
+        let Some((own, voter)) = self.terms.seat.zip(self.voter.as_mut()) else {
             return false;
         };
         let asks: Vec<_> = output.asks.extract_if(.., |(voter, ..)| *voter == own).collect();
@@ -456,11 +498,15 @@ impl Leases {
     }
 
     /// Sends words, those for the same life of the same agent together.
-    fn send<W: message::Word>(&self, words: impl Iterator<Item = ((Text, u64), W)>, out: &mut Vec<Action>) {
+    fn send<W: message::Word>(
+        list: u64,
+        words: impl Iterator<Item = ((Text, u64), W)>,
+        out: &mut Vec<Action>,
+    ) {
         let mut letters = BTreeMap::<(Text, u64), Vec<W>>::new();
         words.for_each(|(to, word)| letters.entry(to).or_default().push(word));
         for ((to, run), words) in letters {
-            let packets = message::packets(self.terms.list, run, words);
+            let packets = message::packets(list, run, words);
             out.extend(packets.into_iter().map(|bytes| Action::Send { to: to.clone(), bytes }));
         }
     }

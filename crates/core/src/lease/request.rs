@@ -1,10 +1,9 @@
 //! A wish for a lease, and how far it has come: it waits, asks in one of two rounds, or holds the lease.
 
-use super::Terms;
 use super::message::{Ask, Request};
 use super::requester::Cx;
 use super::want::{Event, Receipt, Want, Why};
-use crate::limits;
+use super::{Mask, PLACES, Terms};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 
@@ -17,17 +16,17 @@ pub(super) struct Round {
     pub(super) ballot: u64,
     pub(super) start: Instant,
     /// Voters that agreed, one bit for each, and those that did not.
-    pub(super) yes: u8,
-    pub(super) no: u8,
+    pub(super) yes: Mask,
+    pub(super) no: Mask,
     /// Those of them that grant the time to end the work too.
-    pub(super) long: u8,
+    pub(super) long: Mask,
     /// Those that refused because somebody holds the lease, and because others come first.
-    pub(super) held: u8,
-    pub(super) turn: u8,
+    pub(super) held: Mask,
+    pub(super) turn: Mask,
     /// Those that let the host rest.
-    pub(super) rest: u8,
+    pub(super) rest: Mask,
     /// Voters that said meanwhile that a place is free.
-    pub(super) freed: u8,
+    pub(super) freed: Mask,
     pub(super) sends: u32,
     pub(super) resend_at: Instant,
 }
@@ -41,7 +40,7 @@ pub(super) enum State {
     /// Is far back in the queue, as the answers to this ballot say, and asks again at this time unless a voter wakes it.
     Resting { until: Instant, ballot: u64 },
     /// Collects promises, and which places are taken for each voter.
-    Preparing { round: Round, taken: [u64; limits::LEASE_VOTERS] },
+    Preparing { round: Round, taken: [u64; PLACES] },
     /// Collects grants.
     Proposing { round: Round, place: u8 },
     /// Holds the lease.
@@ -63,7 +62,7 @@ pub(super) struct Hold {
     pub(super) round: Round,
     pub(super) renew_at: Instant,
     /// Voters that know a host which takes the lease back.
-    pub(super) rivals: u8,
+    pub(super) rivals: Mask,
     pub(super) is_stopping: bool,
     pub(super) gives_way: bool,
     /// Whether it runs out and is not wanted any more.
@@ -94,12 +93,12 @@ impl Round {
     }
 
     pub(super) fn has_majority(&self, terms: &Terms) -> bool {
-        self.yes.count_ones() as usize >= terms.majority()
+        terms.is_quorum(self.yes)
     }
 
     /// Whether a majority grants the time to end the work too.
     pub(super) fn is_long(&self, terms: &Terms) -> bool {
-        self.long.count_ones() as usize >= terms.majority()
+        terms.is_quorum(self.long)
     }
 
     /// Whether a holder needs no further answers.
@@ -113,21 +112,21 @@ impl Round {
     }
 
     /// Takes note of a voter that agrees, and whether it grants the time to end the work too.
-    pub(super) fn agree(&mut self, voter: u8, is_long: bool) {
+    pub(super) fn agree(&mut self, voter: Mask, is_long: bool) {
         self.yes |= voter;
         self.no &= !voter;
         self.long |= if is_long { voter } else { 0 };
     }
 
     /// Takes note of a voter that does not agree.
-    pub(super) fn refuse(&mut self, voter: u8, why: &Why) {
+    pub(super) fn refuse(&mut self, voter: Mask, why: &Why) {
         self.no |= voter;
         self.held |= if matches!(why, Why::Held(_)) { voter } else { 0 };
         self.turn |= if *why == Why::Turn { voter } else { 0 };
     }
 
     /// Takes back what a voter has said, because it may agree now.
-    pub(super) fn reopen(&mut self, voter: u8) {
+    pub(super) fn reopen(&mut self, voter: Mask) {
         for bits in [&mut self.no, &mut self.held, &mut self.turn, &mut self.rest] {
             *bits &= !voter;
         }
@@ -136,19 +135,18 @@ impl Round {
     /// Whether a majority answers, and not because somebody holds the lease: each of a few hosts that ask at the same moment
     /// may be the first one at some voters.
     pub(super) fn is_open(&self, terms: &Terms) -> bool {
-        let majority = terms.majority();
-        let answer = (self.yes | self.held | self.turn).count_ones() as usize;
-        answer >= majority && (self.held.count_ones() as usize) < majority
+        terms.is_quorum(self.yes | self.held | self.turn)
+            && !terms.sides.iter().any(|side| (self.held & side).count_ones() > side.count_ones() / 2)
     }
 
     /// Whether too many voters have refused.
     pub(super) fn is_lost(&self, terms: &Terms) -> bool {
-        (self.yes.count_ones() as usize) + self.pending(terms) < terms.majority()
+        !terms.is_quorum(self.yes | self.pending(terms))
     }
 
     /// Voters that have not answered.
-    pub(super) fn pending(&self, terms: &Terms) -> usize {
-        terms.voters.len() - (self.yes | self.no).count_ones() as usize
+    pub(super) fn pending(&self, terms: &Terms) -> Mask {
+        terms.all() & !(self.yes | self.no)
     }
 
     /// Prepares to send the round once more; returns whether it was not sent often enough.

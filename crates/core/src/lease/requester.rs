@@ -4,10 +4,10 @@
 //! in one round. The invariant: the time of a lease is counted from before its round was sent, on this host's clock, and
 //! no answer that arrives after the end counts.
 
-use super::Terms;
 use super::message::{Answer, Ask, Reply, Request};
 use super::request::{Hold, LeaseRequest, Round, SENDS, State};
 use super::want::{Event, Grip, Receipt, Want, WantId, Why};
+use super::{Mask, PLACES, Terms};
 use crate::limits;
 use crate::rng::Rng;
 use crate::text::Text;
@@ -109,7 +109,7 @@ impl Requester {
             && (1..=limits::LEASE_PLACES).contains(&want.at_most)
             && want.ends_in <= limits::LEASE_ENDS_IN;
         match () {
-            () if cx.terms.voters.is_empty() => Some(Why::NoVoters),
+            () if cx.terms.voters.is_empty() && !cx.terms.is_managed => Some(Why::NoVoters),
             () if !is_valid => Some(Why::Invalid),
             () if self.requests.len() >= limits::LEASES_WANTED => Some(Why::TooMany),
             () => None,
@@ -152,6 +152,38 @@ impl Requester {
                 self.renew(id, cx);
             }
         }
+    }
+
+    /// Begins all rounds again under a new list, in which the voters have other places.
+    pub(super) fn restart(&mut self, cx: &mut Cx<'_>) {
+        let receipt = |Return { name, run, number, .. }| Receipt { name, number, life: run };
+        let mut ended: Vec<Receipt> = self.returns.drain(..).map(receipt).collect();
+        for request in self.requests.values_mut() {
+            if let State::Proposing { round, .. } = &request.state {
+                ended.push(Receipt { name: request.want.name.clone(), number: round.ballot, life: self.run });
+            }
+            if let State::Holding(hold) = &mut request.state {
+                hold.round = Round { sends: SENDS, ..Round::default() };
+                hold.renew_at = if hold.is_abandoned { Instant::NEVER } else { cx.now };
+            } else if request.is_asking() {
+                // The holder gets to the new voters first.
+                let until = cx.now + TRY + self.rng.duration_below(cx.terms.resend());
+                request.state = State::Waiting { until, is_patient: false };
+            }
+        }
+        for receipt in ended {
+            self.release(receipt, cx);
+        }
+    }
+
+    /// Uses no ballot below this one any more.
+    pub(super) fn raise(&mut self, floor: u64) {
+        self.top = self.top.max(floor);
+    }
+
+    /// The highest ballot so far, and the longest time that any wanted lease has to stop.
+    pub(super) fn extremes(&self) -> (u64, Duration) {
+        (self.top, self.requests.values().map(|request| request.want.ends_in).max().unwrap_or_default())
     }
 
     /// Sends the asks for more time again that have no majority yet.
@@ -294,7 +326,7 @@ impl Requester {
         let round = Round::new(self.ballot(), cx);
         let Some(request) = self.requests.get_mut(&id) else { return };
         (request.why, request.is_low) = (Why::Unreachable, false);
-        request.state = State::Preparing { round, taken: [0; limits::LEASE_VOTERS] };
+        request.state = State::Preparing { round, taken: [0; PLACES] };
         request.send(self.run, cx);
     }
 
@@ -355,10 +387,9 @@ impl Requester {
         self.top = self.top.max(next.saturating_sub(1).min(reach));
         let bit = 1 << voter;
         if what == Reply::Released {
-            let all = (1 << cx.terms.voters.len()) - 1;
             self.returns.retain_mut(|back| {
                 back.round.yes |= if (back.run, back.round.ballot) == (run, ballot) { bit } else { 0 };
-                u32::from(back.round.yes) != all
+                back.round.yes != cx.terms.all()
             });
             return;
         }
@@ -467,21 +498,20 @@ impl Requester {
     /// Goes on if the present round has a majority, or cannot get one any more.
     fn count(&mut self, id: WantId, cx: &mut Cx<'_>) {
         let Some(request) = self.requests.get_mut(&id) else { return };
-        let majority = cx.terms.majority();
         match &mut request.state {
             State::Preparing { round, taken } => {
-                let is_free =
-                    |voter: &usize, place: u8| round.yes >> voter & 1 & !(taken[*voter] >> place) as u8 == 1;
-                let votes = |place| (0..cx.terms.voters.len()).filter(|voter| is_free(voter, place)).count();
-                let best =
-                    (0..request.want.at_most).map(|place| (votes(place), std::cmp::Reverse(place))).max();
-                let Some((votes, std::cmp::Reverse(place))) = best else { return };
-                if votes >= majority {
+                let votes = |place: u8| {
+                    let free = |(voter, taken): (usize, &u64)| Mask::from(taken >> place & 1 == 0) << voter;
+                    round.yes & taken.iter().enumerate().map(free).sum::<Mask>()
+                };
+                let (places, pending) = (|| 0..request.want.at_most, round.pending(cx.terms));
+                let won = places().filter(|place| cx.terms.is_quorum(votes(*place)));
+                if let Some(place) = won.min_by_key(|place| votes(*place).count_zeros()) {
                     // The clock of the lease starts here, before anybody is asked for it.
                     let round = Round::new(round.ballot, cx);
                     request.state = State::Proposing { round, place };
                     request.send(self.run, cx);
-                } else if votes + round.pending(cx.terms) < majority {
+                } else if !places().any(|place| cx.terms.is_quorum(votes(place) | pending)) {
                     self.fail(id, cx);
                 }
             }
@@ -501,11 +531,13 @@ impl Requester {
                 if hold.is_abandoned {
                     return;
                 }
-                if !hold.gives_way && hold.rivals.count_ones() as usize >= majority {
+                if !hold.gives_way && cx.terms.is_quorum(hold.rivals) {
                     hold.gives_way = true;
                     cx.output.events.push((id, Event::GiveWay));
                 }
-                if request.is_low && hold.round.is_lost(cx.terms) {
+                // A new voter does not know the lease yet, and may be needed because an old one is dead.
+                let needs_voter = cx.terms.is_managed && !round.has_majority(cx.terms);
+                if request.is_low && (needs_voter || round.is_lost(cx.terms)) {
                     (request.is_low, hold.renew_at) = (false, cx.now);
                 }
             }

@@ -12,69 +12,12 @@ use super::Terms;
 use super::durable::{Durable, Reach};
 use super::memory::Past;
 use super::message::{Answer, Ask, Reply, Request};
+use super::name::{Grant, Lease, Party, TURN, Waiter};
 use crate::limits;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// Time in which a waiting host can take a free place before the next one may try too.
-const TURN: Duration = Duration::from_millis(500);
-
-/// Waiting hosts that do not rest, beside one for each place. They can die without delaying the next holder.
-const AWAKE: usize = 2;
-
-/// A host in one life of its agent.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct Party {
-    pub(super) node: Text,
-    pub(super) run: u64,
-}
-
-/// A place that is granted.
-#[derive(Clone, Debug, Hash, Serialize, Deserialize)]
-struct Grant {
-    to: Party,
-    of: u8,
-    place: u8,
-    number: u64,
-    ballot: u64,
-    since: Instant,
-    until: Instant,
-    /// Time of it that the holder needs to end its work.
-    ends_in: Duration,
-}
-
-/// A host that waits.
-#[derive(Clone, Debug, Hash, Serialize, Deserialize)]
-struct Waiter {
-    who: Party,
-    of: u8,
-    priority: i32,
-    takes_back: bool,
-    since: Instant,
-    /// Time at which this voter heard of it first.
-    came: Instant,
-    /// Time from which its silence counts: that of its last ask, or the end of its rest.
-    heard: Instant,
-    /// Whether it knows that it may take a free place.
-    is_woken: bool,
-}
-
-/// Knowledge of a voter about a name.
-#[derive(Clone, Debug, Hash, Serialize, Deserialize)]
-struct Lease {
-    /// Lowest ballot that is accepted.
-    next: u64,
-    promised: Option<(u64, Party)>,
-    grants: Vec<Grant>,
-    /// By priority, and then by the time for which they have waited.
-    waiting: Vec<Waiter>,
-    /// Beginning of the first host's turn, if a place is free.
-    turn: Instant,
-    /// The host that got a place last, and when.
-    last: Option<(Text, Instant)>,
-}
 
 /// Knowledge of a voter about a lease, for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,113 +62,10 @@ pub(super) struct Voter {
     is_new: bool,
     /// Whether another list of voters keeps it from granting anything new.
     pub(super) is_barred: bool,
+    /// Leases with a lower fencing token have ended with a recovery.
+    first_token: u64,
     /// Time at which something runs out, or an earlier one.
     due: Instant,
-}
-
-impl Waiter {
-    fn rank(&self) -> impl Ord + use<'_> {
-        (std::cmp::Reverse(self.priority), self.since, &self.who)
-    }
-}
-
-impl Lease {
-    fn new(next: u64, now: Instant) -> Lease {
-        Lease { next, promised: None, grants: Vec::new(), waiting: Vec::new(), turn: now, last: None }
-    }
-
-    /// Number of waiting hosts that may take a place now.
-    fn admitted(&self, now: Instant) -> usize {
-        match self.free() {
-            0 => 0,
-            free => free + (now.since(self.turn).as_nanos() / TURN.as_nanos()) as usize,
-        }
-    }
-
-    /// Number of free places. While nobody holds the name, the first one that waits decides how many there are.
-    fn free(&self) -> usize {
-        let held = self.grants.first().map(|grant| grant.of);
-        let of = held.or(self.waiting.first().map(|waiter| waiter.of)).unwrap_or(1);
-        (of as usize).saturating_sub(self.grants.len())
-    }
-
-    /// Begins the first host's turn.
-    fn begin_turn(&mut self, at: Instant) {
-        self.turn = at;
-        self.waiting.iter_mut().for_each(|waiter| waiter.is_woken = false);
-    }
-
-    /// Remembers that a host waits, and returns its place in the queue.
-    fn enlist(&mut self, waiter: Waiter) -> usize {
-        let who = waiter.who.node.clone();
-        let known = self.waiting.iter().position(|other| other.who.node == who);
-        let known = known.map(|place| self.waiting.remove(place));
-        let is_woken = known.as_ref().is_some_and(|known| known.is_woken);
-        // A host whose clock is slow seems to have come later each time that it asks. It must not lose its turn by that.
-        let called = known.as_ref().filter(|known| known.is_woken && known.who == waiter.who);
-        let since = called.map_or(waiter.since, |known| known.since.min(waiter.since));
-        // A wish that is much younger is another one.
-        let came =
-            known.filter(|known| waiter.since < known.since + TURN).map_or(waiter.came, |known| known.came);
-        if self.waiting.is_empty() {
-            self.turn = self.turn.max(waiter.heard);
-        }
-        if self.waiting.len() < limits::LEASE_WAITERS {
-            let waiter = Waiter { since, came, is_woken, ..waiter };
-            let place = self.waiting.partition_point(|other| other.rank() < waiter.rank());
-            self.waiting.insert(place, waiter);
-            return place;
-        }
-        self.waiting.len()
-    }
-
-    /// Number of waiting hosts that may not rest. While a place is free that is all, as soon as a turn has passed in vain.
-    fn awake(&self, now: Instant) -> usize {
-        let places = self.grants.first().map_or(self.free(), |grant| grant.of as usize);
-        if self.admitted(now) > self.free() { usize::MAX } else { places + AWAKE }
-    }
-
-    /// Whether this host has not just come, asked or been woken. Hosts that have waited equally long change places when they
-    /// ask, and would otherwise wake each other without a pause.
-    fn is_settled(&self, who: &Party, now: Instant) -> bool {
-        match self.waiting.iter().find(|waiter| waiter.who == *who) {
-            Some(waiter) => waiter.heard > now || waiter.heard + TURN <= now,
-            None => self.waiting.len() >= limits::LEASE_WAITERS,
-        }
-    }
-
-    /// Lets this host rest until then if it is far enough back in the queue, or has found no room in it.
-    fn let_rest(&mut self, who: &Party, now: Instant, until: Instant) -> bool {
-        let Some(place) = self.waiting.iter().position(|waiter| waiter.who == *who) else { return true };
-        let rests = place >= self.awake(now);
-        if rests {
-            self.waiting[place].heard = until;
-        }
-        rests
-    }
-
-    /// Time that this holder has been granted to end its work.
-    fn ends_in(&self, holder: &Party) -> Duration {
-        self.grants.iter().find(|grant| grant.to == *holder).map_or(Duration::ZERO, |grant| grant.ends_in)
-    }
-
-    fn taken(&self) -> u64 {
-        self.grants.iter().fold(0, |taken, grant| taken | 1 << grant.place)
-    }
-
-    /// Why a host cannot get a place, if that is so whatever its ballot.
-    fn refusal(&self, of: u8, place: Option<u8>) -> Option<Reply> {
-        let first = self.grants.first()?;
-        if first.of != of {
-            return Some(Reply::Size { of: first.of });
-        }
-        let by = match place {
-            Some(place) => self.grants.iter().find(|grant| grant.place == place)?,
-            None if self.grants.len() < of as usize => return None,
-            None => first,
-        };
-        Some(Reply::Held { by: by.to.node.clone() })
-    }
 }
 
 impl Votes {
@@ -272,6 +112,7 @@ impl Voter {
             deferred: Vec::new(),
             is_new,
             is_barred: false,
+            first_token: 0,
             due: Instant::ORIGIN,
             votes: known.unwrap_or_else(new),
         };
@@ -279,6 +120,31 @@ impl Voter {
         voter.bound.raise(now, floor.max(voter.votes.top).saturating_add(limits::BALLOTS_SAVED));
         voter.longest.raise(now, grant);
         voter
+    }
+
+    /// Continues under a managed list, and accepts no ballot below its floor. Returns the end of all earlier grants.
+    pub(super) fn enter(&mut self, now: Instant, terms: &Terms, floor: u64, first_token: u64) -> Instant {
+        (self.grant, self.silence, self.rest) =
+            (terms.grant(Duration::ZERO), terms.time * 3, terms.rest() * 5 / 4);
+        (self.votes.floor, self.votes.top) = (self.votes.floor.max(floor), self.votes.top.max(floor));
+        self.first_token = first_token;
+        self.deferred.clear();
+        for lease in self.votes.leases.values_mut() {
+            (lease.next, lease.promised) = (lease.next.max(floor), None);
+        }
+        self.is_saved(now, floor);
+        self.longest.raise(now, self.grant);
+        self.votes.end()
+    }
+
+    /// Whether it could grant a lease now.
+    pub(super) fn is_ready(&self, now: Instant) -> bool {
+        !self.abstains(now) && self.votes.top < self.bound.disk()
+    }
+
+    /// A ballot above all that it has accepted, also in earlier runs.
+    pub(super) fn next_ballot(&self) -> u64 {
+        self.votes.top.saturating_add(1)
     }
 
     /// Longest time for which it has granted something, or may do so at any time.
@@ -500,7 +366,7 @@ impl Voter {
     }
 
     fn propose(&mut self, now: Instant, lease: &mut Lease, grant: Grant, may_grant: bool) -> Option<Reply> {
-        if self.abstains(now) {
+        if self.abstains(now) || grant.number < self.first_token {
             return Some(Reply::Abstain);
         }
         let is_same = |known: &Grant| known.to == grant.to && known.number == grant.number;

@@ -1,0 +1,138 @@
+//! Leases under a list that the store decides (store.md 2).
+//!
+//! A new list applies at once: voters keep their grants and refuse other generations, and holders renew with the same token.
+//! Invariant: an answer counts for a seat only if it comes from the replica ID of that seat.
+
+use super::message::{LONGEST, Message};
+use super::requester::{Cx, Output};
+use super::voter::Voter;
+use super::{Action, Leases, Mask, Past, Terms};
+use crate::store::{Phase, ReplicaId, Seat, VoterList};
+use crate::text::Text;
+use crate::time::{Duration, Instant};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh64::xxh64;
+
+/// What a change of voters must know of a host's leases.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Standing {
+    /// Fingerprint of the list in use.
+    pub list: u64,
+    /// Whether the host is a voter under it.
+    pub votes: bool,
+    /// Whether it could grant a lease now, if it were asked.
+    pub is_ready: bool,
+    /// A ballot above all that it has used or accepted.
+    pub ballot: u64,
+    /// Time until its last grant under an earlier list ends.
+    pub earlier: Duration,
+    /// The longest grant that it has given or asked for.
+    pub longest: Duration,
+}
+
+impl Standing {
+    pub(crate) fn is_valid(&self) -> bool {
+        self.earlier.max(self.longest) <= LONGEST && self.ballot < 1 << 62
+    }
+}
+
+impl Terms {
+    fn managed(own: Text, list: &VoterList, id: Option<ReplicaId>) -> Terms {
+        let (seats, fingerprint) = (list.lease_voters(), list.fingerprint());
+        let side = |is_member: fn(&Seat) -> bool| {
+            seats
+                .clone()
+                .enumerate()
+                .fold(0, |side, (place, seat)| side | Mask::from(is_member(seat)) << place)
+        };
+        let new = side(|seat| seat.votes);
+        Terms {
+            voters: seats.clone().map(|seat| seat.name.clone()).collect(),
+            time: list.lease_time,
+            list: fingerprint,
+            marks: seats.clone().map(|seat| xxh64(&seat.id.to_le_bytes(), fingerprint)).collect(),
+            sides: [new, if list.phase == Phase::Joint { side(|seat| seat.is_outgoing) } else { new }],
+            seat: seats.clone().position(|seat| Some(seat.id) == id && seat.name == own),
+            identity: id.unwrap_or(0),
+            is_managed: true,
+            own,
+        }
+    }
+}
+
+/// Does what [`Leases::new`] does, under a list that is [in force](VoterList::is_in_force).
+pub fn resume_leases(
+    own: Text,
+    (list, id): (&VoterList, Option<ReplicaId>),
+    seed: [u8; 32],
+    past: Past<'_>,
+    now: Instant,
+) -> Leases {
+    let mut leases = Leases::new(Terms::managed(own, list, id), seed, past, now);
+    leases.enter(list, id, &past);
+    leases
+}
+
+/// Applies a list that is [in force](VoterList::is_in_force), or a new replica ID of this host.
+pub fn adopt(
+    leases: &mut Leases,
+    now: Instant,
+    (list, id): (&VoterList, Option<ReplicaId>),
+    out: &mut Vec<Action>,
+) {
+    let terms = Terms::managed(leases.terms.own.clone(), list, id);
+    if terms == leases.terms {
+        return;
+    }
+    (leases.now, leases.terms) = (leases.now.max(now), terms);
+    let past = leases.past;
+    leases.enter(list, id, &past);
+    let mut output = Output::default();
+    leases.requester.restart(&mut Cx {
+        now: leases.now,
+        terms: &leases.terms,
+        output: &mut output,
+        rival: None,
+    });
+    leases.finish(output, Vec::new(), out);
+}
+
+pub fn standing(leases: &Leases, now: Instant) -> Standing {
+    let (ballot, ends_in) = leases.requester.extremes();
+    let voter = leases.voter.as_ref();
+    Standing {
+        list: leases.terms.list,
+        votes: leases.terms.seat.is_some(),
+        is_ready: voter.is_some_and(|voter| voter.is_ready(now)) && !leases.lists.forbid(now),
+        ballot: voter.map_or(0, Voter::next_ballot).max(ballot.saturating_add(1)),
+        earlier: leases.earlier_until.since(now),
+        longest: leases.longest().max(leases.past.longest).max(leases.terms.grant(ends_in)).min(LONGEST),
+    }
+}
+
+/// Whether this host has a managed list, and the sender of this lease message has another one.
+pub fn uses_other_list(leases: &Leases, message: &[u8]) -> bool {
+    let terms = &leases.terms;
+    terms.is_managed
+        && Message::decode(message).is_some_and(|message| match message {
+            Message::Asks(letter) => letter.list != terms.list,
+            Message::Answers(letter) => letter.list != terms.list && letter.words.is_empty(),
+            Message::Tells(_) => true,
+        })
+}
+
+impl Leases {
+    fn enter(&mut self, list: &VoterList, id: Option<ReplicaId>, past: &Past<'_>) {
+        self.lists.retire(self.now);
+        self.silent.fill(None);
+        self.requester.raise(list.floor);
+        // A learner's abstention runs while it catches up.
+        if self.voter.is_none() && id.is_some() {
+            self.voter = Some(Voter::new(&self.terms, past, self.now));
+        }
+        if let Some(voter) = &mut self.voter {
+            voter.is_barred = self.lists.forbid(self.now);
+            self.earlier_until = voter.enter(self.now, &self.terms, list.floor, list.first_token);
+        }
+    }
+}

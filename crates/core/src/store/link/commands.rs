@@ -1,0 +1,202 @@
+//! The commands of operators: each repeats its messages until it has an outcome, or its time is over.
+//!
+//! `init` and `recover` first survey all members. A host reports that it runs one from before its first question on, so of
+//! two that overlap, at least one sees the other and refuses.
+
+use super::founding::{self, Recovery, Survey};
+use super::{Action, Cx, Link};
+use crate::store::{Body, Host, Presence, Progress, Refusal, Request, VoterList};
+use crate::text::Text;
+use crate::time::{Duration, Instant};
+
+/// Pause before a message is repeated.
+const REPEAT: Duration = Duration::from_millis(250);
+
+/// Members that a survey asks at once, the pause before the next ones, and how often it asks each.
+const BATCH: usize = 128;
+const BATCH_PAUSE: Duration = Duration::from_millis(20);
+const ROUNDS: u32 = 12;
+
+/// Time for an answer of the log's leader, which covers an election; for a change; and for a new log.
+const DESCRIBE: Duration = Duration::from_secs(2);
+const CHANGE: Duration = Duration::from_secs(8);
+const FOUND: Duration = Duration::from_secs(15);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Creates the store, with the consent of all these members. They include this one.
+    Init(Vec<Host>),
+    /// Begins a new epoch, if the operator has confirmed that all voters which do not answer are off.
+    Recover {
+        hosts: Vec<Host>,
+        confirmed: Option<Vec<Text>>,
+    },
+    Ask(Request),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The store, or the new epoch, exists. Its voters may still be changing.
+    Founded,
+    /// What a recovery would do. Nothing has changed.
+    Unconfirmed(Recovery),
+    /// The request is committed.
+    Answered(Progress),
+    Refused(Refusal),
+    /// The outcome is unknown.
+    TimedOut,
+}
+
+#[derive(Debug)]
+pub(super) struct Pending {
+    /// The driver's number.
+    id: u64,
+    stage: Stage,
+    send_at: Instant,
+    until: Instant,
+}
+
+#[derive(Debug)]
+enum Stage {
+    Surveying { purpose: Purpose, survey: Survey, unasked: Vec<Text>, round: u32 },
+    Founding { host: Text, run: u64, list: VoterList },
+    Asking(Request),
+}
+
+#[derive(Debug, PartialEq)]
+enum Purpose {
+    Init,
+    Recover(Option<Vec<Text>>),
+}
+
+impl Pending {
+    pub(super) fn deadline(&self) -> Instant {
+        self.send_at.min(self.until)
+    }
+}
+
+impl Link {
+    /// Whether an `init` or a recovery runs here.
+    pub(super) fn coordinates(&self) -> bool {
+        self.commands.values().any(|pending| !matches!(pending.stage, Stage::Asking(_)))
+    }
+
+    pub(super) fn begin_command(&mut self, id: u64, command: Command, cx: &mut Cx<'_>) {
+        let survey = |purpose, hosts: Vec<Host>| {
+            let survey = hosts.into_iter().map(|host| (host.name, (host.addr, None))).collect();
+            Ok((Stage::Surveying { purpose, survey, unasked: Vec::new(), round: 0 }, Instant::NEVER))
+        };
+        let begun = match (command, self.list()) {
+            (Command::Init(_), Some(_)) => return cx.out.push(Action::Done(id, Outcome::Founded)),
+            (_, None) if self.config.token_store.is_some() => Err(Refusal::Invited),
+            (Command::Recover { .. } | Command::Ask(_), None) => Err(Refusal::NoStore),
+            (Command::Ask(Request::Describe), _) => Ok((Stage::Asking(Request::Describe), cx.now + DESCRIBE)),
+            (Command::Ask(request), _) => Ok((Stage::Asking(request), cx.now + CHANGE)),
+            _ if self.is_founding() => Err(Refusal::Busy(self.config.name.clone())),
+            (Command::Init(hosts), _) => survey(Purpose::Init, hosts),
+            (Command::Recover { hosts, confirmed }, _) => survey(Purpose::Recover(confirmed), hosts),
+        };
+        match begun {
+            Ok((stage, until)) => {
+                _ = self.commands.insert(self.rng.u64(), Pending { id, stage, send_at: cx.now, until })
+            }
+            Err(refusal) => cx.out.push(Action::Done(id, Outcome::Refused(refusal))),
+        }
+    }
+
+    pub(super) fn on_surveyed(&mut self, number: u64, from: &Text, presence: Presence) {
+        if let Some(Pending { stage: Stage::Surveying { survey, .. }, .. }) = self.commands.get_mut(&number)
+            && let Some((_, answer)) = survey.get_mut(from)
+        {
+            *answer = Some(presence);
+        }
+    }
+
+    pub(super) fn on_response(&mut self, number: u64, result: Result<Progress, Refusal>, cx: &mut Cx<'_>) {
+        if let Some(pending) = self.commands.remove(&number) {
+            cx.out.push(Action::Done(pending.id, result.map_or_else(Outcome::Refused, Outcome::Answered)));
+        }
+    }
+
+    pub(super) fn advance_commands(&mut self, cx: &mut Cx<'_>) {
+        for (number, mut pending) in std::mem::take(&mut self.commands) {
+            match self.advance_command(number, &mut pending, cx) {
+                Ok(()) => _ = self.commands.insert(number, pending),
+                Err(outcome) => cx.out.push(Action::Done(pending.id, outcome)),
+            }
+        }
+    }
+
+    /// Returns `Err` once the command is over.
+    fn advance_command(
+        &mut self,
+        number: u64,
+        pending: &mut Pending,
+        cx: &mut Cx<'_>,
+    ) -> Result<(), Outcome> {
+        let epoch = self.stamp().map(|stamp| stamp.log.epoch);
+        let mut pause = REPEAT;
+        match &mut pending.stage {
+            Stage::Surveying { purpose: Purpose::Init, .. } if epoch.is_some() => {
+                return Err(Outcome::Founded);
+            }
+            Stage::Founding { list, .. } if epoch >= Some(list.stamp.log.epoch) => {
+                return Err(Outcome::Founded);
+            }
+            _ if pending.until <= cx.now => return Err(Outcome::TimedOut),
+            _ if pending.send_at > cx.now => return Ok(()),
+            Stage::Asking(request) => self.send_to_leader(&Body::Request(number, request.clone()), cx),
+            Stage::Founding { host, run, list } => self.send(host, Body::Found(*run, list.clone()), cx),
+            Stage::Surveying { purpose, survey, unasked, round } => {
+                if unasked.is_empty() {
+                    // The survey may have brought a newer list, with voters that are not among the members.
+                    for seat in self.list().iter().flat_map(|list| &list.seats) {
+                        survey.entry(seat.name.clone()).or_insert((seat.addr, None));
+                    }
+                    unasked.extend(
+                        survey
+                            .iter()
+                            .filter(|(_, (_, answer))| answer.is_none())
+                            .map(|(name, _)| name.clone()),
+                    );
+                    *round += 1;
+                }
+                if unasked.is_empty() || *round > ROUNDS {
+                    (pending.stage, pending.until) = (self.conclude(purpose, survey, cx)?, cx.now + FOUND);
+                    return self.advance_command(number, pending, cx);
+                }
+                for name in unasked.split_off(unasked.len().saturating_sub(BATCH)) {
+                    self.send(&name, Body::Survey(number), cx);
+                }
+                pause = if unasked.is_empty() { REPEAT } else { BATCH_PAUSE };
+            }
+        }
+        pending.send_at = cx.now + pause;
+        Ok(())
+    }
+
+    fn conclude(&mut self, purpose: &Purpose, survey: &Survey, cx: &Cx<'_>) -> Result<Stage, Outcome> {
+        let own = &self.config.name;
+        if let Some((name, _)) =
+            founding::answers(survey).find(|(name, presence)| presence.is_founding && *name != own)
+        {
+            return Err(Outcome::Refused(Refusal::Busy(name.clone())));
+        }
+        let (host, run) = founding::founder(survey, own).map_err(Outcome::Refused)?;
+        let list = match (purpose, &self.state.list) {
+            (Purpose::Recover(confirmed), Some(old)) => {
+                let (recovery, list) =
+                    founding::recover(old, survey, &host, cx.local.unix_seconds).map_err(Outcome::Refused)?;
+                if !confirmed
+                    .as_ref()
+                    .is_some_and(|names| recovery.lost.iter().all(|name| names.contains(name)))
+                {
+                    return Err(Outcome::Unconfirmed(recovery));
+                }
+                list
+            }
+            _ => founding::init(self.rng.u64(), self.config.lease_time, survey).map_err(Outcome::Refused)?,
+        };
+        Ok(Stage::Founding { host, run, list })
+    }
+}

@@ -1,0 +1,415 @@
+//! An agent's link to the store: it keeps the newest voter list and its own replica ID, and carries the replica's messages.
+//!
+//! It decides nothing about voters. `supervisor` runs the replica, and `commands` serves operators. A host without a replica
+//! has no timer. Invariant: the link reports an ID or confirms a list only once that is on its disk.
+
+mod commands;
+mod founding;
+mod supervisor;
+
+use self::commands::Pending;
+pub use self::commands::{Command, Outcome};
+pub use self::founding::Recovery;
+use self::supervisor::Supervisor;
+use super::{
+    Body, Envelope, Host, Notice, Open, Order, Poll, Presence, ReplicaId, Role, Seat, Stamp, Standing,
+    Status, Stored, VoterList, encode,
+};
+use crate::rng::Rng;
+use crate::text::Text;
+use crate::time::{Duration, Instant};
+use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
+
+/// Pauses before a voter sends its list to all members, after a start or a change. The last one repeats.
+const ANNOUNCEMENTS: [Duration; 3] =
+    [Duration::from_millis(50), Duration::from_secs(1), Duration::from_mins(1)];
+
+/// Time for which another store is reported after its last message. Two announcements may be lost.
+const FOREIGN: Duration = Duration::from_secs(190);
+
+/// Pause after a failed write.
+const SAVE_RETRY: Duration = Duration::from_secs(1);
+
+/// Longest wait of a leaving voter for its successor, and for a sign of the leader meanwhile.
+const HANDOVER: Duration = Duration::from_secs(20);
+const LEADER_SILENCE: Duration = Duration::from_secs(3);
+
+/// Longest wait of an exiting leader for the next one.
+const TRANSFER: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Debug)]
+pub struct Config {
+    pub name: Text,
+    pub may_vote: bool,
+    /// The store that this host's join token names.
+    pub token_store: Option<u64>,
+    pub static_voters: Vec<Text>,
+    pub lease_time: Duration,
+}
+
+/// What may change about this host between two inputs.
+#[derive(Clone, Copy, Debug)]
+pub struct Local {
+    pub addr: SocketAddr,
+    pub unix_seconds: i64,
+    pub is_ephemeral: bool,
+    pub is_drained: bool,
+    pub standing: Standing,
+}
+
+#[derive(Debug)]
+pub enum Input<'a> {
+    Tick,
+    Message(Envelope),
+    /// This member may have another list, or the first one.
+    Meet(&'a [u8]),
+    /// This member has joined or restarted.
+    Joined(&'a [u8]),
+    /// All members, including this one. The link needs them when it [leads](Link::leads), and after each change while it does.
+    Hosts(Vec<Host>),
+    /// Whether the last [`Action::Save`] has succeeded.
+    Saved(bool),
+    Notice(Notice),
+    /// The replica's process has ended, with this explanation. Comes once for each start.
+    ReplicaExited(&'a str),
+    /// A command, with a number that comes back in [`Action::Done`].
+    Command(u64, Command),
+    /// The agent wants to exit, and does so once it [may](Link::may_exit).
+    Depart {
+        for_good: bool,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    Send {
+        to: Text,
+        bytes: Vec<u8>,
+    },
+    /// Send this to all other members.
+    Broadcast(Vec<u8>),
+    /// Replace the file, atomically and durably.
+    Save(Vec<u8>),
+    /// [`Link::list`] or [`Link::id`] has changed, and the leases must [adopt](super::adopt) them.
+    Changed,
+    StartReplica(Open),
+    Order(Order),
+    /// Close the replica's pipe.
+    StopReplica,
+    Done(u64, Outcome),
+    Note(Note),
+}
+
+/// For the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Note {
+    ReplicaFailed(String),
+    SetAside(String),
+    /// This member belongs to another store.
+    Foreign(Text),
+    /// The agent exits although it still votes.
+    HandoverTimedOut,
+}
+
+#[derive(Debug)]
+pub struct Link {
+    config: Config,
+    rng: Rng,
+    run: u64,
+    /// What is in force, what is being written, and what is on the disk.
+    state: Stored,
+    saving: Option<Stored>,
+    saved: Stored,
+    save_at: Instant,
+    /// The file was damaged, so the host has had a store.
+    is_damaged: bool,
+    supervisor: Supervisor,
+    commands: BTreeMap<u64, Pending>,
+    /// The next announcement, and its place in [`ANNOUNCEMENTS`].
+    announcement: (Instant, usize),
+    foreign: Option<(Text, Instant)>,
+    departure: Option<Departure>,
+    /// Messages of this host to itself.
+    loopback: VecDeque<Body>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Departure {
+    for_good: bool,
+    since: Instant,
+    /// Until when a successor can be expected.
+    hope: Instant,
+    is_over: bool,
+}
+
+struct Cx<'a> {
+    now: Instant,
+    local: &'a Local,
+    out: &'a mut Vec<Action>,
+}
+
+impl Link {
+    /// Starts from the contents of the file, if it exists. One that another node has written counts as missing.
+    pub fn new(mut config: Config, seed: [u8; 32], file: Option<&[u8]>, now: Instant) -> Link {
+        config.static_voters.sort();
+        let decoded = file.and_then(Stored::decode);
+        let is_damaged = file.is_some() && decoded.is_none();
+        let state = decoded
+            .filter(|stored| stored.owner == config.name)
+            .unwrap_or_else(|| Stored { owner: config.name.clone(), ..Stored::default() });
+        let mut rng = Rng::new(seed);
+        Link {
+            config,
+            run: rng.u64(),
+            rng,
+            saved: state.clone(),
+            state,
+            saving: None,
+            save_at: now,
+            is_damaged,
+            supervisor: Supervisor::default(),
+            commands: BTreeMap::new(),
+            announcement: (now, 0),
+            foreign: None,
+            departure: None,
+            loopback: VecDeque::new(),
+        }
+    }
+
+    pub fn handle(&mut self, now: Instant, input: Input<'_>, local: &Local, out: &mut Vec<Action>) {
+        let cx = &mut Cx { now, local, out };
+        match input {
+            Input::Tick => {}
+            Input::Message(envelope) if envelope.from == self.config.name => {}
+            Input::Message(envelope) => self.on_envelope(envelope, cx),
+            Input::Joined(_) if self.seat().is_none() => {}
+            Input::Meet(name) | Input::Joined(name) => self.send(&name.into(), self.introduction(), cx),
+            Input::Hosts(hosts) => self.order(Order::Hosts(hosts), cx),
+            Input::Saved(true) => self.saved = self.saving.take().unwrap_or_else(|| self.saved.clone()),
+            Input::Saved(false) => (self.saving, self.save_at) = (None, now + SAVE_RETRY),
+            Input::Notice(notice) => self.on_notice(notice, cx),
+            Input::ReplicaExited(why) => self.supervisor.on_exit(why, cx),
+            Input::Command(id, command) => self.begin_command(id, command, cx),
+            Input::Depart { for_good } => self.depart(for_good, cx),
+        }
+        loop {
+            self.advance_commands(cx);
+            let Some(body) = self.loopback.pop_front() else { break };
+            self.on_body(self.config.name.clone(), self.stamp(), body, cx);
+        }
+        self.supervise(cx);
+        self.announce(cx);
+        self.advance_departure(cx);
+        if self.save_deadline().is_some_and(|due| due <= now) {
+            cx.out.push(Action::Save(self.saving.insert(self.state.clone()).encode()));
+        }
+    }
+
+    pub fn deadline(&self) -> Option<Instant> {
+        let own = [
+            self.save_deadline(),
+            self.supervisor_deadline(),
+            self.seat().map(|_| self.announcement.0),
+            self.exit_deadline(),
+        ];
+        own.into_iter().flatten().chain(self.commands.values().map(Pending::deadline)).min()
+    }
+
+    pub fn list(&self) -> Option<&VoterList> {
+        self.state.list.as_ref()
+    }
+
+    pub fn id(&self) -> Option<ReplicaId> {
+        self.state.id
+    }
+
+    /// Whether this host may use the static list of its configuration.
+    pub fn allows_static_list(&self) -> bool {
+        self.list().map_or(self.config.token_store.is_none() && !self.is_damaged, |list| !list.is_in_force())
+    }
+
+    /// Whether this host's replica leads the log.
+    pub fn leads(&self) -> bool {
+        self.replica().is_some_and(Status::leads)
+    }
+
+    /// A member that belongs to another store.
+    pub fn foreign(&self, now: Instant) -> Option<&Text> {
+        self.foreign.as_ref().filter(|(_, at)| now.since(*at) < FOREIGN).map(|(name, _)| name)
+    }
+
+    /// Whether a departure need not wait any longer.
+    pub fn may_exit(&self) -> bool {
+        self.departure.is_some_and(|departure| departure.is_over)
+    }
+
+    fn stamp(&self) -> Option<Stamp> {
+        self.list().map(|list| list.stamp)
+    }
+
+    fn seat(&self) -> Option<&Seat> {
+        self.list()?.seat(self.state.id?)
+    }
+
+    fn save_deadline(&self) -> Option<Instant> {
+        let key = |stored: &Stored| (stored.id, stored.list.as_ref().map(|list| list.stamp));
+        (self.saving.is_none() && key(&self.saved) != key(&self.state)).then_some(self.save_at)
+    }
+
+    fn introduction(&self) -> Body {
+        self.list().cloned().map_or(Body::Hello, Body::List)
+    }
+
+    fn seal(&self, body: Body) -> Vec<u8> {
+        encode(&Envelope { from: self.config.name.clone(), stamp: self.stamp(), body })
+    }
+
+    fn send(&mut self, to: &Text, body: Body, cx: &mut Cx<'_>) {
+        if *to == self.config.name {
+            self.loopback.push_back(body);
+        } else {
+            cx.out.push(Action::Send { to: to.clone(), bytes: self.seal(body) });
+        }
+    }
+
+    /// Sends a message to every replica, because any of them may lead by now.
+    fn send_to_leader(&mut self, body: &Body, cx: &mut Cx<'_>) {
+        let seats = self.list().into_iter().flat_map(|list| &list.seats);
+        for name in seats.map(|seat| seat.name.clone()).collect::<Vec<_>>() {
+            self.send(&name, body.clone(), cx);
+        }
+    }
+
+    fn on_envelope(&mut self, Envelope { from, stamp, body }: Envelope, cx: &mut Cx<'_>) {
+        let own = self.stamp();
+        let store = own.map(|own| own.log.store).or(self.config.token_store);
+        let is_list = matches!(body, Body::List(_));
+        if stamp.zip(store).is_some_and(|(theirs, store)| theirs.log.store != store) {
+            if self.foreign(cx.now).is_none() {
+                cx.out.push(Action::Note(Note::Foreign(from.clone())));
+            }
+            if is_list && own.is_some() {
+                self.send(&from, Body::Hello, cx);
+            }
+            self.foreign = Some((from, cx.now));
+            return;
+        }
+        self.foreign.take_if(|(name, _)| *name == from);
+        if stamp < own {
+            self.send(&from, self.introduction(), cx);
+        } else if stamp > own && !is_list {
+            self.send(&from, Body::Hello, cx);
+        }
+        self.on_body(from, stamp, body, cx);
+    }
+
+    fn on_body(&mut self, from: Text, stamp: Option<Stamp>, body: Body, cx: &mut Cx<'_>) {
+        let shared = stamp.filter(|theirs| self.stamp().is_some_and(|own| own.log == theirs.log));
+        match (body, shared) {
+            (Body::List(list), _) => self.accept(list, cx),
+            (Body::Survey(number), _) => self.send(&from, Body::Surveyed(number, self.presence(cx)), cx),
+            // An answer counts only once this host has the list that it refers to.
+            (Body::Surveyed(..) | Body::Response(..), _) if stamp > self.stamp() => {}
+            (Body::Surveyed(number, presence), _) => self.on_surveyed(number, &from, presence),
+            (Body::Found(run, list), _) if run == self.run => self.begin_founding(list, cx),
+            (Body::Hello | Body::Found(..), _) | (_, None) => {}
+            (Body::Log(bytes), _) => self.order(Order::Log(from, bytes), cx),
+            (Body::Poll(poll), _) => self.on_poll(&from, poll, cx),
+            (Body::Presence(presence), _) => self.order(Order::Presence(from, presence), cx),
+            (Body::Request(number, request), Some(stamp)) => {
+                self.order(Order::Request { from, number, stamp, request }, cx)
+            }
+            (Body::Response(number, result), _) => self.on_response(number, result, cx),
+        }
+    }
+
+    /// Applies a list if it is newer. A crash before it is stored does no harm, because the voter then abstains.
+    fn accept(&mut self, list: VoterList, cx: &mut Cx<'_>) {
+        match self.stamp() {
+            Some(own) if own.log.store != list.stamp.log.store || own >= list.stamp => return,
+            Some(_) => {}
+            None => self.state.since = cx.local.unix_seconds,
+        }
+        if Some(list.leader) == self.state.id {
+            self.announcement = (self.announcement.0.min(cx.now + ANNOUNCEMENTS[0]), 0);
+        }
+        self.state.list = Some(list);
+        cx.out.push(Action::Changed);
+    }
+
+    fn announce(&mut self, cx: &mut Cx<'_>) {
+        let (due, place) = self.announcement;
+        if due <= cx.now && self.seat().is_some() {
+            let next = (place + 1).min(ANNOUNCEMENTS.len() - 1);
+            self.announcement = (cx.now + ANNOUNCEMENTS[next], next);
+            cx.out.push(Action::Broadcast(self.seal(self.introduction())));
+        }
+    }
+
+    fn is_eligible(&self) -> bool {
+        self.config.may_vote && !self.departure.is_some_and(|departure| departure.for_good)
+    }
+
+    fn presence(&self, cx: &Cx<'_>) -> Presence {
+        let (standing, list) = (cx.local.standing, self.saved.list.as_ref());
+        let id = self.saved.id.filter(|_| self.saved.id == self.state.id);
+        let has_static_list = self.list().is_none() && !self.config.static_voters.is_empty();
+        Presence {
+            run: self.run,
+            id,
+            stored: list.map(|list| list.stamp),
+            confirms: list.map(VoterList::fingerprint).filter(|list| *list == standing.list),
+            replica: self.replica().filter(|status| Some(status.id) == id),
+            standing,
+            is_eligible: self.is_eligible(),
+            is_ephemeral: cx.local.is_ephemeral,
+            yields: cx.local.is_drained || self.departure.is_some(),
+            is_founding: self.is_founding(),
+            since: self.state.since,
+            static_list: has_static_list.then(|| (self.config.static_voters.clone(), self.config.lease_time)),
+        }
+    }
+
+    fn on_poll(&mut self, leader: &Text, poll: Poll, cx: &mut Cx<'_>) {
+        if poll.invites && self.is_eligible() {
+            self.supervisor.invite(cx.now);
+        }
+        if let Some(departure) = &mut self.departure {
+            departure.hope = if poll.keeps { cx.now } else { cx.now + LEADER_SILENCE };
+        }
+        self.send(leader, Body::Presence(self.presence(cx)), cx);
+    }
+
+    fn depart(&mut self, for_good: bool, cx: &mut Cx<'_>) {
+        self.departure =
+            Some(Departure { for_good, since: cx.now, hope: cx.now + LEADER_SILENCE, is_over: false });
+        if self.seat().is_some() {
+            self.send_to_leader(&Body::Presence(self.presence(cx)), cx);
+        }
+    }
+
+    /// When a departure stops waiting, as things stand.
+    fn exit_deadline(&self) -> Option<Instant> {
+        let Departure { for_good, since, hope, .. } =
+            self.departure.filter(|departure| !departure.is_over)?;
+        let hands_over = for_good && self.seat().is_some_and(Seat::is_needed);
+        let voters =
+            self.list().map_or(0, |list| list.seats.iter().filter(|seat| seat.role == Role::Voter).count());
+        // Its vote is needed until the next leader is elected.
+        let transfers =
+            voters > 1 && self.replica().is_some_and(|status| status.leads() || status.leader.is_none());
+        let handover = if hands_over { hope.min(since + HANDOVER) } else { since };
+        Some(handover.max(if transfers { since + TRANSFER } else { since }))
+    }
+
+    fn advance_departure(&mut self, cx: &mut Cx<'_>) {
+        if let Some(due) = self.exit_deadline().filter(|due| *due <= cx.now)
+            && let Some(departure) = &mut self.departure
+        {
+            departure.is_over = true;
+            cx.out
+                .extend((due == departure.since + HANDOVER).then_some(Action::Note(Note::HandoverTimedOut)));
+        }
+    }
+}

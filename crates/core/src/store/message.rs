@@ -1,0 +1,139 @@
+//! Messages between agents about the store (store.md 6).
+//!
+//! Each carries the stamp of its sender's list, so any contact shows who is behind. All may be lost, repeated or reordered.
+
+use super::list::{ReplicaId, Stamp, VoterList};
+use super::pipe::Status;
+use crate::lease::managed::Standing;
+use crate::limits;
+use crate::text::Text;
+use crate::time::Duration;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Envelope {
+    pub from: Text,
+    pub stamp: Option<Stamp>,
+    pub body: Body,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Body {
+    /// Only the stamp. A receiver with a newer list sends it.
+    Hello,
+    List(VoterList),
+    /// From one replica to another.
+    Log(Vec<u8>),
+    /// From the log's leader, which gets a `Presence`.
+    Poll(Poll),
+    Presence(Presence),
+    /// From the agent that runs `init` or `recover`, with the number of that command.
+    Survey(u64),
+    Surveyed(u64, Presence),
+    /// Has the agent with this run ID begin a new log with this list.
+    Found(u64, VoterList),
+    /// To the log's leader, with the number of the command.
+    Request(u64, Request),
+    Response(u64, Result<Progress, Refusal>),
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Poll {
+    /// The receiver is to run a replica.
+    pub invites: bool,
+    /// The receiver wants to give up its vote, but has no successor.
+    pub keeps: bool,
+}
+
+/// What an agent reports of itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Presence {
+    /// A random number that the agent draws when it starts.
+    pub run: u64,
+    /// The replica ID and the list that are on its disk.
+    pub id: Option<ReplicaId>,
+    pub stored: Option<Stamp>,
+    /// The fingerprint of that list, if its voter uses it too.
+    pub confirms: Option<u64>,
+    /// Set while that replica runs.
+    pub replica: Option<Status>,
+    pub standing: Standing,
+    pub is_eligible: bool,
+    /// The host is not expected back after a shutdown.
+    pub is_ephemeral: bool,
+    /// It is drained or about to exit, so it should not lead.
+    pub yields: bool,
+    /// It takes part in an `init` or a recovery.
+    pub is_founding: bool,
+    /// When it first knew of the store, in seconds since 1970.
+    pub since: i64,
+    /// Its static list, sorted, and its lease time, until it knows of a store.
+    pub static_list: Option<(Vec<Text>, Duration)>,
+}
+
+/// What an operator asks of the log's leader. Repeating one changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Request {
+    Describe,
+    /// Sets the voters, sorted by name. Without names the leader chooses three.
+    Pin(Vec<Text>),
+    /// Replaces a voter now.
+    Evict(Text),
+}
+
+/// What only the log's leader knows.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// The replicas that do not answer, and for how long.
+    pub silent: Vec<(ReplicaId, Duration)>,
+    pub step: Option<Step>,
+}
+
+/// What a change of voters waits for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Step {
+    /// These hosts, to catch up and end their abstention.
+    Preparing(Vec<Text>),
+    /// These old voters, to confirm the list.
+    Confirming(Vec<Text>),
+    /// Earlier grants, which end after this time.
+    Expiring(Duration),
+}
+
+/// Why a command has changed nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Refusal {
+    NoStore,
+    /// This host has a token of a store that it has not reached.
+    Invited,
+    /// This host cannot vote.
+    Ineligible(Text),
+    /// These hosts do not answer.
+    Unreachable(Vec<Text>),
+    /// These two hosts have different static lists.
+    ListsDiffer(Text, Text),
+    /// This host takes part in another `init` or recovery.
+    Busy(Text),
+    /// The replica to evict still answers.
+    Answers(Text),
+    /// There is nothing to recover.
+    HasQuorum,
+    /// The voters are not 1, 3, 5 or 7 different names.
+    Count,
+}
+
+impl Envelope {
+    /// Returns `None` for a message that is malformed or beyond the limits.
+    pub fn decode(bytes: &[u8]) -> Option<Envelope> {
+        let envelope: Envelope = postcard::from_bytes(bytes).ok()?;
+        let is_valid = match &envelope.body {
+            Body::List(list) => list.is_valid() && envelope.stamp == Some(list.stamp),
+            Body::Found(_, list) => list.is_valid(),
+            Body::Presence(presence) | Body::Surveyed(_, presence) => {
+                presence.standing.is_valid() && presence.id != Some(0)
+            }
+            _ => true,
+        };
+        (is_valid && envelope.from.len() <= limits::NAME).then_some(envelope)
+    }
+}

@@ -1,0 +1,27 @@
+//! What every agent knows of the replicated log: the voter list that it decides, and the way to its replicas.
+//!
+//! [`Link`] is a state machine beside the node. The replica itself is in the crate `villein-store`, and runs in a process of
+//! its own. `docs/protocol/store.md` specifies both.
+
+mod link;
+mod list;
+mod message;
+mod pipe;
+mod stored;
+
+#[cfg(test)]
+mod tests;
+
+pub use crate::lease::managed::{Standing, adopt, resume_leases, standing, uses_other_list};
+pub use link::{Action, Command, Config, Input, Link, Local, Note, Outcome, Recovery};
+pub use list::{LogId, Phase, ReplicaId, Role, SEATS, Seat, Stamp, VoterList};
+pub use message::{Body, Envelope, Poll, Presence, Progress, Refusal, Request, Step};
+pub use pipe::{Frames, Host, Notice, Open, Order, Status, frame};
+pub use stored::Stored;
+
+/// The postcard encoding of a value.
+pub fn encode(value: &impl serde::Serialize) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    crate::wire::native::append(value, &mut bytes);
+    bytes
+}

@@ -1,0 +1,111 @@
+//! What an agent and its replica exchange. Both are the same binary, so the format carries no promise.
+
+use super::encode;
+use super::list::{LogId, ReplicaId, Stamp, VoterList};
+use super::message::{Poll, Presence, Progress, Refusal, Request};
+use crate::text::Text;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+
+/// Bytes of a frame: the hosts of the largest cluster fit many times.
+const FRAME: usize = 64 << 20;
+
+/// The first frame to a replica. Files that do not match it are set aside.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Open {
+    pub name: Text,
+    pub id: Option<ReplicaId>,
+    /// The newest log that the agent knows.
+    pub log: Option<LogId>,
+    pub seed: [u8; 32],
+}
+
+/// A member that understands the store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Host {
+    pub name: Text,
+    pub addr: SocketAddr,
+    pub zone: Text,
+    pub is_alive: bool,
+}
+
+/// From an agent to its replica.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Order {
+    /// Begin a new log with this list, and keep what else the old one has.
+    Found(VoterList),
+    /// Remove the files and exit.
+    Discard,
+    /// A message of the replica on this host.
+    Log(Text, Vec<u8>),
+    Hosts(Vec<Host>),
+    Presence(Text, Presence),
+    /// It changes something only if `stamp` is current, so that a late copy cannot undo a later request.
+    Request {
+        from: Text,
+        number: u64,
+        stamp: Stamp,
+        request: Request,
+    },
+}
+
+/// From a replica to its agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Notice {
+    /// Comes first, and after each change. What it names is on the disk.
+    Status(Status),
+    List(VoterList),
+    Log(Text, Vec<u8>),
+    Poll(Text, Poll),
+    Response(Text, u64, Result<Progress, Refusal>),
+    /// The replica has set its files aside, for this reason.
+    SetAside(String),
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Status {
+    pub id: ReplicaId,
+    pub log: LogId,
+    /// Term and index of the last entry; zero without any.
+    pub position: (u64, u64),
+    pub leader: Option<ReplicaId>,
+}
+
+impl Status {
+    pub fn leads(self) -> bool {
+        self.leader == Some(self.id)
+    }
+}
+
+/// A value with its length before it.
+pub fn frame(value: &impl Serialize) -> Vec<u8> {
+    let body = encode(value);
+    [&(body.len() as u32).to_le_bytes()[..], &body].concat()
+}
+
+/// Splits a stream into frames.
+#[derive(Debug, Default)]
+pub struct Frames {
+    bytes: Vec<u8>,
+    taken: usize,
+}
+
+impl Frames {
+    pub fn push(&mut self, bytes: &[u8]) {
+        self.bytes.drain(..std::mem::take(&mut self.taken));
+        self.bytes.extend_from_slice(bytes);
+    }
+
+    /// The next value, once it is complete. After an error the stream is useless.
+    pub fn pop<T: DeserializeOwned>(&mut self) -> Result<Option<T>, &'static str> {
+        let Some((length, rest)) = self.bytes[self.taken..].split_first_chunk() else { return Ok(None) };
+        let length = u32::from_le_bytes(*length) as usize;
+        if length > FRAME {
+            return Err("a frame is too long");
+        }
+        let Some(body) = rest.get(..length) else { return Ok(None) };
+        self.taken += size_of::<u32>() + length;
+        postcard::from_bytes(body).map(Some).map_err(|_| "a frame is malformed")
+    }
+}

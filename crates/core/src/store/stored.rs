@@ -1,0 +1,34 @@
+//! The agent's own file about the store (store.md 5). With it, a voter grants leases even if its replica cannot start.
+
+use super::encode;
+use super::list::{ReplicaId, VoterList};
+use crate::text::Text;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh64::xxh64;
+
+const MAGIC: &[u8] = b"villein voter 1\n";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stored {
+    /// Name of the node that has written it.
+    pub owner: Text,
+    pub id: Option<ReplicaId>,
+    pub list: Option<VoterList>,
+    /// When the first list arrived, in seconds since 1970.
+    pub since: i64,
+}
+
+impl Stored {
+    pub fn encode(&self) -> Vec<u8> {
+        let body = encode(self);
+        [MAGIC, &xxh64(&body, 0).to_le_bytes(), &body].concat()
+    }
+
+    /// Returns `None` if the file is damaged.
+    pub fn decode(file: &[u8]) -> Option<Stored> {
+        let (sum, body) = file.strip_prefix(MAGIC)?.split_first_chunk()?;
+        let stored: Stored = postcard::from_bytes(body).ok()?;
+        (u64::from_le_bytes(*sum) == xxh64(body, 0) && stored.list.iter().all(VoterList::is_valid))
+            .then_some(stored)
+    }
+}
