@@ -1,0 +1,26 @@
+//! The replicated log of a Villein cluster, on TiKV's `raft`. This crate is a part of the `villein` binary, and has no
+//! stable interface.
+//!
+//! `Replica` is a pure machine. `log` and `wire` are what the engine stores and sends, `file` is the format on the disk, and
+//! `voters` is what the leader decides. `docs/protocol/store.md` specifies them.
+
+#[doc(hidden)]
+mod file;
+#[doc(hidden)]
+mod log;
+#[doc(hidden)]
+mod replica;
+#[doc(hidden)]
+mod state;
+mod voters;
+#[doc(hidden)]
+mod wire;
+
+/// What the other crates of this workspace use. It is outside the compatibility promise.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::file::{DiskOp, Header, Unreadable, read};
+    pub use crate::log::Log;
+    pub use crate::replica::{Action, Input, Replica};
+    pub use crate::wire::Packet;
+}

@@ -1,0 +1,125 @@
+//! The log in memory, which the engine reads.
+//!
+//! The snapshot for a follower is always the newest state, so it names every learner. Invariant: `entries` follow `base`
+//! without a gap, and the state is that of an index between the two ends.
+
+use crate::state::{Entry, State};
+use raft::eraftpb::{self, HardState, Snapshot};
+use raft::{GetEntriesContext, RaftState, Storage, StorageError};
+use serde::{Deserialize, Serialize};
+
+/// Entries in one message.
+const BATCH: u64 = 64;
+
+/// What a replica must remember beside its entries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Ballot {
+    pub(crate) term: u64,
+    pub(crate) vote: u64,
+    pub(crate) commit: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Log {
+    /// Term and index of the last entry that was dropped.
+    base: (u64, u64),
+    entries: Vec<Entry>,
+    pub(crate) ballot: Ballot,
+    /// `None` until a new replica gets its first snapshot.
+    pub(crate) state: Option<State>,
+}
+
+impl Log {
+    /// Replaces all entries by a snapshot.
+    pub(crate) fn install(&mut self, state: State) {
+        self.entries.clear();
+        self.ballot.term = self.ballot.term.max(state.term);
+        self.ballot.commit = state.index;
+        (self.base, self.state) = ((state.term, state.index), Some(state));
+    }
+
+    /// Adds entries, in place of those from their first index on.
+    pub(crate) fn append(&mut self, entries: Vec<Entry>) {
+        if let Some(first) = entries.first() {
+            self.entries.truncate((first.index - self.base.1 - 1) as usize);
+            self.entries.extend(entries);
+        }
+    }
+
+    /// Applies the entries up to this index.
+    pub(crate) fn apply(&mut self, index: u64) {
+        let Some(state) = &mut self.state else { return };
+        let unapplied = &self.entries[(state.index - self.base.1) as usize..];
+        for entry in unapplied.iter().take_while(|entry| entry.index <= index) {
+            state.apply(entry);
+        }
+    }
+
+    /// Drops the entries that are applied.
+    pub(crate) fn compact(&mut self) {
+        if let Some(state) = &self.state {
+            self.entries.drain(..(state.index - self.base.1) as usize);
+            self.base = (state.term, state.index);
+        }
+    }
+
+    /// The entries from this index on.
+    pub(crate) fn since(&self, index: u64) -> &[Entry] {
+        &self.entries[self.entries.partition_point(|entry| entry.index < index)..]
+    }
+
+    /// Term and index of the last entry.
+    pub fn position(&self) -> (u64, u64) {
+        self.entries.last().map_or(self.base, |entry| (entry.term, entry.index))
+    }
+
+    pub fn applied(&self) -> u64 {
+        self.state.as_ref().map_or(0, |state| state.index)
+    }
+}
+
+impl Storage for Log {
+    fn initial_state(&self) -> raft::Result<RaftState> {
+        let Ballot { term, vote, commit } = self.ballot;
+        let members = self.state.as_ref().map(State::members).unwrap_or_default();
+        Ok(RaftState::new(HardState { term, vote, commit, ..HardState::default() }, members))
+    }
+
+    fn entries(
+        &self,
+        low: u64,
+        high: u64,
+        max_size: impl Into<Option<u64>>,
+        _: GetEntriesContext,
+    ) -> raft::Result<Vec<eraftpb::Entry>> {
+        if low <= self.base.1 {
+            return Err(StorageError::Compacted.into());
+        }
+        let count = if max_size.into().is_some() { BATCH.min(high - low) } else { high - low };
+        Ok(self.since(low).iter().take(count as usize).map(Into::into).collect())
+    }
+
+    fn term(&self, index: u64) -> raft::Result<u64> {
+        match index.checked_sub(self.base.1) {
+            None => Err(StorageError::Compacted.into()),
+            Some(0) => Ok(self.base.0),
+            Some(_) => self
+                .since(index)
+                .first()
+                .map(|entry| entry.term)
+                .ok_or_else(|| StorageError::Unavailable.into()),
+        }
+    }
+
+    fn first_index(&self) -> raft::Result<u64> {
+        Ok(self.base.1 + 1)
+    }
+
+    fn last_index(&self) -> raft::Result<u64> {
+        Ok(self.position().1)
+    }
+
+    fn snapshot(&self, _request_index: u64, _to: u64) -> raft::Result<Snapshot> {
+        self.state.as_ref().map(Into::into).ok_or_else(|| StorageError::SnapshotTemporarilyUnavailable.into())
+    }
+}

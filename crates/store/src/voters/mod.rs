@@ -1,0 +1,269 @@
+//! What the log's leader decides: who should vote, and the next step to get there (store.md 1 and 2).
+//!
+//! Each step follows from the committed list and from what this leader has heard itself, so a new leader simply carries on.
+//! `selection` chooses the voters, `steps` changes the list, and `requests` answers operators.
+
+mod contacts;
+mod requests;
+mod selection;
+mod steps;
+
+use self::contacts::{Contacts, URGENT};
+use self::selection::{Candidate, select};
+use self::steps::Confirmations;
+use std::collections::BTreeMap;
+use villein_core::internal::store::{
+    Host, Notice, Phase, Poll, Presence, ReplicaId, Role, Seat, Step, VoterList,
+};
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+
+/// Silence after which a replica no longer counts towards a quorum, may be evicted, and is evicted.
+const DOWN: Duration = Duration::from_secs(1);
+const SILENT: Duration = Duration::from_secs(2);
+const AWAY: Duration = Duration::from_mins(10);
+
+/// Pause between two polls of a voter while nothing changes.
+const IDLE: Duration = Duration::from_secs(1);
+
+/// Pause between two transfers of the leadership. The log takes no entries during one.
+const TRANSFER_PAUSE: Duration = Duration::from_secs(2);
+
+pub(crate) type Hosts = BTreeMap<Text, Host>;
+
+/// What the replica knows, and where polls and responses go.
+pub(crate) struct View<'a> {
+    pub(crate) now: Instant,
+    pub(crate) own: ReplicaId,
+    pub(crate) list: &'a VoterList,
+    pub(crate) hosts: &'a Hosts,
+    /// The last index that each replica has stored.
+    pub(crate) matched: BTreeMap<ReplicaId, u64>,
+    pub(crate) is_disk_slow: bool,
+    /// Whether the log has no later list.
+    pub(crate) is_settled: bool,
+    pub(crate) notices: Vec<Notice>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Decision {
+    Propose(VoterList),
+    Transfer(ReplicaId),
+}
+
+/// The knowledge of one leader in one term.
+#[derive(Debug, Default)]
+pub(crate) struct Manager {
+    peers: BTreeMap<ReplicaId, Peer>,
+    contacts: Contacts,
+    confirmations: Confirmations,
+    /// What the change of voters waits for; `None` if they are as they should be.
+    step: Option<Step>,
+    transfer_at: Instant,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Peer {
+    /// A version of the list that has its seat.
+    seated: u64,
+    /// Its last answer, or when this leader began to wait for one.
+    heard: Instant,
+    has_answered: bool,
+}
+
+impl View<'_> {
+    fn zone(&self, host: &Text) -> &[u8] {
+        self.hosts.get(host).map_or(&[], |host| &host.zone)
+    }
+
+    fn propose(&self, change: impl FnOnce(&mut VoterList)) -> Option<Decision> {
+        let mut list = self.list.clone();
+        change(&mut list);
+        (list != *self.list).then_some(Decision::Propose(list))
+    }
+}
+
+impl Manager {
+    /// Comes before every other call with this view.
+    pub(crate) fn follow(&mut self, view: &View<'_>) {
+        self.peers.retain(|id, _| view.matched.contains_key(id));
+        for id in view.matched.keys() {
+            self.peers.entry(*id).or_insert(Peer {
+                seated: view.list.stamp.version,
+                heard: view.now,
+                has_answered: false,
+            });
+        }
+        self.on_answer(view.own, view.now);
+        self.confirmations.follow(view.list);
+    }
+
+    pub(crate) fn on_answer(&mut self, id: ReplicaId, now: Instant) {
+        if let Some(peer) = self.peers.get_mut(&id) {
+            (peer.heard, peer.has_answered) = (now, true);
+        }
+    }
+
+    pub(crate) fn on_presence(
+        &mut self,
+        host: &Text,
+        presence: Presence,
+        view: &mut View<'_>,
+    ) -> Option<Decision> {
+        self.confirmations.on_presence(host, &presence, view);
+        self.contacts.on_presence(host, presence).then(|| self.step(view))?
+    }
+
+    pub(crate) fn step(&mut self, view: &mut View<'_>) -> Option<Decision> {
+        let list = view.list;
+        self.contacts.expire(view);
+        let candidates = self.candidates(view);
+        let worth_asking = list
+            .seats
+            .iter()
+            .map(|seat| &seat.name)
+            .filter(|name| view.hosts.get(*name).is_some_and(|host| host.is_alive));
+        let worth_asking: Vec<&Text> = worth_asking.chain(useful_hosts(&candidates, view)).collect();
+        let is_surveying = self.contacts.survey(worth_asking.into_iter(), view) || view.hosts.is_empty();
+        let target =
+            if matches!(list.phase, Phase::Recovering(_)) { Vec::new() } else { select(list, candidates) };
+        self.poll(Some(&target[..]).filter(|_| !is_surveying), view);
+        if let Some(transfer) = self.yield_leadership(&target, view) {
+            return Some(transfer);
+        }
+        if !view.is_settled {
+            return None;
+        }
+        let change = match list.phase {
+            Phase::Joint | Phase::Recovering(_) => self.finish_change(view),
+            _ if is_surveying => {
+                self.step.get_or_insert(Step::Preparing(Vec::new()));
+                None
+            }
+            Phase::Stable | Phase::Adopting => self.begin_change(&target, view),
+        };
+        self.update_seats(view).or(change)
+    }
+
+    fn silence(&self, seat: &Seat, now: Instant) -> Duration {
+        self.peers.get(&seat.id).map_or(Duration::ZERO, |peer| now.since(peer.heard))
+    }
+
+    fn is_up(&self, seat: &Seat, now: Instant) -> bool {
+        self.peers.get(&seat.id).is_some_and(|peer| peer.has_answered && now.since(peer.heard) < DOWN)
+    }
+
+    /// The voters, and the learners and hosts that could become one.
+    fn candidates<'a>(&self, view: &View<'a>) -> Vec<Candidate<'a>> {
+        let (list, hosts, now) = (view.list, view.hosts, view.now);
+        let candidate = |name: &'a Text, seat: Option<&'a Seat>, presence: Option<&Presence>| Candidate {
+            name,
+            zone: hosts.get(name).map_or(&[], |host| &host.zone),
+            seat,
+            is_unfit: seat.is_some_and(|seat| seat.is_evicted)
+                || presence.is_some_and(|presence| !presence.is_eligible),
+            is_silent: seat.is_some_and(|seat| self.silence(seat, now) >= SILENT),
+            is_ephemeral: presence.is_some_and(|presence| presence.is_ephemeral),
+            since: presence.map(|presence| presence.since).filter(|since| *since != 0).unwrap_or(i64::MAX),
+        };
+        let counts = |one: &Candidate<'_>| {
+            one.votes() || !(one.is_unfit || one.is_silent || self.contacts.is_shunned(one.name, now))
+        };
+        let seats = list.seats.iter().filter(|seat| seat.role != Role::Survivor);
+        let seated: Vec<_> = seats
+            .map(|seat| candidate(&seat.name, Some(seat), self.contacts.of_seat(seat)))
+            .filter(counts)
+            .collect();
+        let unseated = self.contacts.names().filter_map(|name| {
+            let (host, presence) =
+                (hosts.get(name).filter(|host| host.is_alive)?, self.contacts.of_host(name)?);
+            let has_seat = presence.id.is_some_and(|id| list.seat(id).is_some())
+                || seated.iter().any(|one| one.name == name && !one.is_unfit);
+            (!has_seat).then(|| candidate(&host.name, None, Some(presence)))
+        });
+        unseated.filter(counts).chain(seated.iter().copied()).collect()
+    }
+
+    /// Polls the hosts with a seat, and invites the next voters once they are chosen.
+    fn poll(&mut self, target: Option<&[Candidate<'_>]>, view: &mut View<'_>) {
+        for candidate in target.into_iter().flatten().filter(|candidate| !candidate.votes()) {
+            self.contacts.poll(candidate.name, Poll { invites: true, keeps: false }, URGENT, view);
+        }
+        for seat in &view.list.seats {
+            let resigns = self.contacts.of_seat(seat).is_some_and(|presence| !presence.is_eligible);
+            let stays = |target: &[Candidate<'_>]| {
+                target.is_empty() || target.iter().any(|one| one.seat == Some(seat))
+            };
+            let pause = if resigns || self.step.is_some() { URGENT } else { IDLE };
+            self.contacts.poll(
+                &seat.name,
+                Poll { invites: false, keeps: resigns && target.is_some_and(stays) },
+                pause,
+                view,
+            );
+        }
+    }
+
+    /// Keeps the leader, the addresses and the evictions in the list true.
+    fn update_seats(&self, view: &View<'_>) -> Option<Decision> {
+        view.propose(|list| {
+            list.leader = view.own;
+            for seat in &mut list.seats {
+                let has_other_id =
+                    self.contacts.of_host(&seat.name).map(|presence| presence.id != Some(seat.id));
+                let patience = if has_other_id == Some(true) { SILENT } else { AWAY };
+                let is_up = self.is_up(seat, view.now);
+                seat.is_evicted = !is_up && (seat.is_evicted || self.silence(seat, view.now) >= patience);
+                if let Some(host) = view.hosts.get(&seat.name).filter(|host| host.is_alive && is_up) {
+                    seat.addr = host.addr;
+                }
+            }
+        })
+    }
+
+    fn yields(&self, seat: &Seat) -> Option<bool> {
+        self.contacts.of_seat(seat).map(|presence| presence.yields)
+    }
+
+    fn yield_leadership(&mut self, target: &[Candidate<'_>], view: &View<'_>) -> Option<Decision> {
+        let must_go = view.is_disk_slow || self.yields(view.list.seat(view.own)?) == Some(true);
+        let successor =
+            self.successor(target, view).filter(|seat| must_go && self.yields(seat) == Some(false))?;
+        self.transfer(successor, view.now)
+    }
+
+    /// The best next leader.
+    fn successor<'a>(&self, target: &[Candidate<'a>], view: &View<'_>) -> Option<&'a Seat> {
+        let is_able = |seat: &&Seat| {
+            seat.id != view.own
+                && seat.role == Role::Voter
+                && self.is_up(seat, view.now)
+                && view.matched.get(&seat.id) >= Some(&view.list.stamp.version)
+        };
+        target
+            .iter()
+            .filter_map(|one| one.seat)
+            .filter(is_able)
+            .min_by_key(|seat| (self.yields(seat) != Some(false), self.silence(seat, view.now)))
+    }
+
+    fn transfer(&mut self, to: &Seat, now: Instant) -> Option<Decision> {
+        (now >= self.transfer_at).then(|| {
+            self.transfer_at = now + TRANSFER_PAUSE;
+            Decision::Transfer(to.id)
+        })
+    }
+}
+
+/// The live hosts that could fill a vacancy, or spread the voters over more zones.
+fn useful_hosts<'a>(candidates: &[Candidate<'_>], view: &View<'a>) -> Vec<&'a Text> {
+    let voters: Vec<&[u8]> =
+        candidates.iter().filter(|one| one.votes() && !one.is_unfit).map(|one| view.zone(one.name)).collect();
+    let in_zone = |zone: &[u8]| voters.iter().filter(|other| **other == zone).count();
+    let most = voters.iter().map(|zone| in_zone(zone)).max().unwrap_or(0);
+    let is_useful = |host: &&Host| match &view.list.pins[..] {
+        [] => voters.len() < usize::from(view.list.size) || in_zone(&host.zone) + 1 < most,
+        pins => pins.contains(&host.name),
+    };
+    view.hosts.values().filter(|host| host.is_alive).filter(is_useful).map(|host| &host.name).collect()
+}
