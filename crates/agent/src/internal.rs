@@ -7,6 +7,7 @@ pub mod agent {
     pub use crate::agent::catalog::CATALOG_MARK;
     pub use crate::agent::new_extended;
     pub use crate::agent::{knows_instances, lists};
+    pub use crate::features::cluster::EXIT_RESTART;
 }
 
 pub mod api {
@@ -35,6 +36,10 @@ pub mod config {
 
     pub mod diagnostic {
         pub use crate::config::diagnostic::*;
+    }
+
+    pub mod enrollment {
+        pub use crate::config::enrollment::*;
     }
 
     pub mod entry {
@@ -154,6 +159,10 @@ pub mod io {
 }
 
 pub mod model {
+    pub mod join_token {
+        pub use crate::model::join_token::*;
+    }
+
     pub mod network {
         pub use crate::model::network::*;
     }

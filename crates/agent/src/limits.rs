@@ -4,6 +4,7 @@ mod consul;
 mod dns;
 mod http;
 mod instances;
+mod join_token;
 mod leaders;
 mod outages;
 
@@ -11,6 +12,7 @@ pub(crate) use self::consul::*;
 pub(crate) use self::dns::*;
 pub use self::http::*;
 pub(crate) use self::instances::*;
+pub(crate) use self::join_token::*;
 pub(crate) use self::leaders::*;
 pub(crate) use self::outages::*;
 

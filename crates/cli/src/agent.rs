@@ -7,10 +7,11 @@ pub(crate) mod refusal;
 mod runtime;
 
 use crate::flags::AgentArgs;
+use villein_agent::internal::agent::EXIT_RESTART;
 use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::config::setup::RawSources;
 use villein_host::internal::os_words;
-use villein_host::internal::start::start_agent;
+use villein_host::internal::start::{restart, start_agent};
 use villein_host::start::Console;
 
 /// Runs an agent with these arguments. `flags` has the values of all flags that are settings. Returns the exit status.
@@ -19,13 +20,23 @@ pub(crate) fn run(args: &AgentArgs, flags: &RawConfig) -> u8 {
     let mut console = Console::of(&args.flags);
     let started = args
         .sources()
-        .map(|sources| RawSources { paths: sources.paths, flags: flags.clone(), ..RawSources::default() })
+        .map(|sources| RawSources {
+            paths: sources.paths,
+            flags: flags.clone(),
+            is_binary: true,
+            ..RawSources::default()
+        })
         .and_then(|sources| start_agent(sources, &mut console, runtime::choose));
     match started {
-        Ok((event_loop, boot)) => event_loop.run(boot).unwrap_or_else(|error| {
-            console.say(&format!("Failed to start the Serf agent: {}", os_words(&error)));
+        Ok((event_loop, boot)) => {
+            let (verb, error) = match event_loop.run(boot) {
+                Ok(EXIT_RESTART) => ("restart", restart()),
+                Ok(status) => return status,
+                Err(error) => ("start", error),
+            };
+            console.say(&format!("Failed to {verb} the Serf agent: {}", os_words(&error)));
             1
-        }),
+        }
         Err(message) => {
             console.say(&message);
             refusal::status(args, flags, &message)

@@ -7,12 +7,15 @@
 mod compose;
 mod hosts;
 mod instances;
+mod join;
 mod kinds;
 mod lock;
 
 pub(crate) use self::compose::ComposeArgs;
 pub use self::hosts::{DrainArgs, ExecArgs};
 pub(crate) use self::instances::{DeregisterArgs, FromConsulArgs, RegisterArgs};
+pub use self::join::JoinArgs;
+pub(crate) use self::join::TokenArgs;
 use self::kinds::Kinds;
 pub use self::lock::LockArgs;
 
@@ -109,6 +112,8 @@ commands! {
         FromConsul(FromConsulArgs) = "from-consul",
         /// Register a service instance on this host
         Register(Box<RegisterArgs>) = "register",
+        /// Print a join token for new hosts
+        Token(TokenArgs) = "token",
     }
 }
 
@@ -270,18 +275,6 @@ pub struct InfoArgs {
     pub(crate) rpc: RpcArgs,
     #[arg(words = "")]
     ignored: Vec<Text>,
-}
-
-/// Flags and arguments of `join`.
-#[derive(Args, Debug)]
-pub struct JoinArgs {
-    /// Also deliver custom events that were sent before the join
-    #[arg(long, switch = false)]
-    pub replay: bool,
-    #[command(flatten)]
-    pub(crate) rpc: RpcArgs,
-    #[arg(words = "ADDRESS...")]
-    pub(crate) words: Vec<Text>,
 }
 
 /// Flags of `keys`.

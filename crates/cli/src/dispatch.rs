@@ -241,6 +241,7 @@ impl Shell {
                     Added::Deregister(args) => commands::register::deregister(&args, out),
                     Added::FromConsul(args) => commands::from_consul::run(&args, out),
                     Added::Register(args) => commands::register::register(&args, out),
+                    Added::Token(args) => commands::token::run(&args, out),
                 };
                 return outcome.map(|()| 0);
             }

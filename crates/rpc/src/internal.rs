@@ -12,6 +12,7 @@ use crate::session::Session;
 use crate::table::records;
 use crate::text::Text;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 /// Refusal of an agent that can ask nobody for a lease.
@@ -65,6 +66,24 @@ replies! {
     Instances(Instances),
     /// Reply to `move-duty`.
     Moved(Moved),
+    /// Reply to `token`.
+    Token(Token),
+}
+
+records! {
+    derive(Eq);
+
+    /// Body of `join-token`, and of the reply to `token`. Its `Debug` does not show the token.
+    pub struct Token {
+        /// The join token.
+        pub token: Text = "Token",
+    }
+}
+
+impl fmt::Debug for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Token").finish_non_exhaustive()
+    }
 }
 
 records! {

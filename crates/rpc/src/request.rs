@@ -203,6 +203,14 @@ requests! {
         MoveDuty(crate::internal::MoveDuty) = "move-duty" => Body,
         /// `dismiss`: declare that a service has vanished on purpose.
         Dismiss(crate::internal::Dismiss) = "dismiss" => Header,
+        /// `token`: a join token for the agent's cluster.
+        Token = "token" => Body,
+        /// `join-token`: store a join token, and restart if that is needed to use it.
+        JoinToken(crate::internal::Token) = "join-token" => Header,
+        /// `encrypt`: have a lone agent without encryption store this key and restart.
+        Encrypt(Key) = "encrypt" => Header,
+        /// `reset`: leave the cluster, discard its state and restart.
+        Reset = "reset" => Header,
     }
 }
 

@@ -30,6 +30,7 @@ use crate::io::{Clock, Outbox};
 use crate::model::leaders::Leaders;
 use crate::model::records;
 use crate::model::service::Services;
+use crate::model::voters::Voters;
 use crate::ops::{self, Ops};
 use std::collections::{BTreeMap, VecDeque};
 use villein_core::Node;
@@ -59,6 +60,7 @@ pub struct Agent {
     catalog: Catalog,
     services: Services,
     leaders: Leaders,
+    voters: Voters,
     member_cache: MemberCache,
     counters: Counters,
     faults: Faults,
@@ -112,6 +114,7 @@ macro_rules! with_cx {
             lists: $agent.catalog.lists(),
             knows_instances: $agent.knows_instances(),
             leaders: &$agent.leaders,
+            voters: &$agent.voters,
             member_cache: &mut $agent.member_cache,
             counters: &mut $agent.counters,
             faults: &mut $agent.faults,
@@ -177,6 +180,7 @@ impl Agent {
         if let Some(machine_id) = machine_id {
             claim::claim(&mut snapshot, &mut settings, machine_id);
         }
+        cluster::add_token_seeds(&mut settings, &snapshot.restored);
         let mut rng = Rng::new(seed);
         // Recordings depend on this order: a new seed goes at the end.
         let [node_seed, discovery, healing, events, doctor, leases, why, catalog_seed, index] =
@@ -196,6 +200,7 @@ impl Agent {
             catalog: Catalog::new(settings.node.name.clone(), catalog_seed),
             services: Services::default(),
             leaders: Leaders::default(),
+            voters: Voters::default(),
             member_cache: MemberCache::default(),
             counters: Counters::default(),
             faults: Faults::default(),
@@ -264,7 +269,9 @@ impl Agent {
             self.telemetry.flush(out);
         }
         if let Some(notifier) = &mut self.notifier {
-            let state = self.features.cluster.report().state;
+            let report = self.features.cluster.report();
+            // The service does not stop if its process restarts in place, so those steps are not reported.
+            let state = if report.restarts_in_place { LifecycleState::Stopping } else { report.state };
             notifier.poll(self.clock.now, self.is_tick, state, &self.node, out);
         }
     }

@@ -5,6 +5,7 @@ use crate::api::consul::CONSUL_CONN;
 use crate::api::rpc::stats;
 use crate::cx::effect::JoinPurpose;
 use crate::cx::request::{InstanceChange as Change, KeptChecks, Request, RequestId, Response};
+use crate::features::cluster::EnrollmentChange;
 use crate::features::{cluster, duties, exec, health, instances};
 use crate::io::{Conn, Outbox};
 use crate::model::drain::Drain;
@@ -17,12 +18,17 @@ impl Agent {
         let today = self.clock.unix_seconds;
         let drain = |off, seconds| drain(today, off, seconds);
         let change = |change| instances::Input::Request(id, change);
+        let enroll = |change| cluster::Input::Enroll(id, change);
         match body {
             Body::Join(join) => {
                 let (purpose, texts) = (JoinPurpose::Rpc(id), &join.existing);
                 self.send(cluster::Input::Join { purpose, texts, replay: join.replay }, out);
             }
             Body::Leave => self.send(cluster::Input::Leave(id), out),
+            Body::Token => self.send(cluster::Input::Token(id), out),
+            Body::JoinToken(body) => self.send(enroll(EnrollmentChange::Join(&body.token)), out),
+            Body::Encrypt(body) => self.send(enroll(EnrollmentChange::Encrypt(&body.key)), out),
+            Body::Reset => self.send(enroll(EnrollmentChange::Reset), out),
             Body::Drain(body) => self.send(health::Input::DrainHost(id, drain(body.off, body.seconds)), out),
             Body::DrainService(body) => {
                 self.send(health::Input::DrainService(id, &body.name, drain(body.off, body.seconds)), out);
@@ -34,12 +40,8 @@ impl Agent {
             Body::Dismiss(body) => self.send(change(Change::Dismiss(body.service)), out),
             Body::Retire => self.send(health::Input::HostShutsDown(id), out),
             Body::Heed(body) => {
-                self.ops.drain.begin(
-                    id,
-                    &AwaitDrain { unasked: false, ..body.into() },
-                    false,
-                    self.clock.now,
-                );
+                let body = AwaitDrain { unasked: false, ..body.into() };
+                self.ops.drain.begin(id, &body, false, self.clock.now);
             }
             Body::AwaitDrain(body) => self.ops.drain.begin(id, &body, true, self.clock.now),
             Body::Exec(body) => self.send(exec::Input::Request(id, body), out),

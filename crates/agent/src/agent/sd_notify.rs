@@ -6,7 +6,7 @@
 //! agent that cannot probe and gossip stops pinging it.
 
 use crate::config::ServiceManager;
-use crate::features::cluster::{EXIT_MISCONFIGURED, LifecycleState};
+use crate::features::cluster::{EXIT_MISCONFIGURED, EXIT_RESTART, LifecycleState};
 use crate::io::{Outbox, ServiceState};
 use crate::limits::{CLEARING_PATIENCE, EXIT_ALLOWANCE, STATUS_INTERVAL, WATCHDOG_INTERVAL_MIN};
 use villein_core::Node;
@@ -137,6 +137,10 @@ impl Notifier {
 
     /// Reports that the process ends with this status.
     pub(crate) fn end(&mut self, status: u8, out: &mut Outbox) {
+        // systemd kills a service that has reported a stop and keeps running.
+        if status == EXIT_RESTART {
+            return;
+        }
         self.stop(None, out);
         if status == EXIT_MISCONFIGURED {
             out.notify(vec![ServiceState::NameLost]);

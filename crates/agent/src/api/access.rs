@@ -68,6 +68,10 @@ impl Need {
             | Request::InstallKey(_)
             | Request::UseKey(_)
             | Request::RemoveKey(_)
+            | Request::Token
+            | Request::JoinToken(_)
+            | Request::Encrypt(_)
+            | Request::Reset
             // Whoever says that a holder has ended has another host begin.
             | Request::Ended(_)
             | Request::MoveDuty(_)

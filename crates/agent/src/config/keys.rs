@@ -208,6 +208,14 @@ macro_rules! table {
                     /// Unix socket on which anyone may read Consul's catalog API, for a proxy in a container; it needs a directory of its own
                     catalog_socket: Path { flag: "-catalog-socket=PATH" } checked by consul::catalog_socket,
                 }
+                "Joining": {
+                    /// File with a join token from 'villein token'; the agent takes the cluster's key, label and addresses from it. A stored keyring overrides its key
+                    join_token_file: Path { flag: "-join-token-file=PATH" },
+                }
+                "Failover": {
+                    /// Allow this host to be chosen as a voter after 'villein init'; a voter also needs a snapshot
+                    voter: Switch { default: "true" },
+                }
             }
         }
 

@@ -9,6 +9,7 @@
 pub(crate) mod compat;
 pub(crate) mod decoder;
 pub(crate) mod diagnostic;
+pub(crate) mod enrollment;
 pub(crate) mod entry;
 mod facts;
 #[doc(hidden)]

@@ -3,6 +3,7 @@
 //! Features, operations and client protocols read only these. A key that a reload changes has its field in [`Dynamic`],
 //! any other in [`Settings`]. Invariant: nothing in here needs further parsing or validation.
 
+use super::enrollment::Enrollment;
 use super::entry::check::{self, CheckRule};
 use super::entry::consul;
 use super::entry::docker::DockerRule;
@@ -78,6 +79,13 @@ pub(crate) struct Settings {
     pub(crate) discover: Option<Discover>,
     pub(crate) lease_voters: Vec<Text>,
     pub(crate) lease_time: Duration,
+    /// Whether this host may be chosen as a managed voter.
+    pub(crate) may_vote: bool,
+    /// ID of the store in this host's join token.
+    pub(crate) token_store: Option<u64>,
+    pub(crate) enrollment: Enrollment,
+    /// Whether the driver starts the agent again after `EXIT_RESTART`.
+    pub(crate) can_restart: bool,
 
     pub(crate) snapshot_path: Option<PathBuf>,
     /// Whether the state directory was copied from another host, so that what the last agent has left is not meant for this one.
@@ -174,6 +182,10 @@ impl Settings {
             replay_on_join: values::on(file.replay_on_join),
             lease_voters: file.lease_voters.clone(),
             lease_time,
+            may_vote: false,
+            token_store: None,
+            enrollment: Enrollment::default(),
+            can_restart: false,
             snapshot_path: file.snapshot_path.clone(),
             is_state_copied: false,
             uptime_ahead: None,

@@ -1,5 +1,6 @@
 //! Everything that an agent is created from: its parsed settings, and the sources that a reload reads again.
 
+use super::enrollment::{Enrollment, snapshot_path};
 use super::merge::{MergedSources, merge};
 use super::raw::RawConfig;
 use super::{HostFacts, LogFormat, Settings};
@@ -21,7 +22,14 @@ impl Setup {
     /// Parses the merged sources. `machine_id` is the fingerprint of the machine's ID, or 0 if it has none; without it, the
     /// agent takes any snapshot for its own. `Err` is the message for the operator.
     pub fn new(sources: RawSources, facts: HostFacts, machine_id: Option<u64>) -> Result<Setup, String> {
-        let settings = Settings::parse(&sources.merged, facts)?;
+        let RawSources { merged, enrollment, is_binary, .. } = &sources;
+        let settings = Settings {
+            may_vote: *is_binary && merged.voter != Some(false) && snapshot_path(merged).is_some(),
+            token_store: enrollment.cluster.as_ref().map(|cluster| cluster.store),
+            enrollment: enrollment.clone(),
+            can_restart: *is_binary,
+            ..Settings::parse(&enrollment.apply(merged), facts)?
+        };
         Ok(Setup { settings, sources, machine_id, is_restricted: false })
     }
 
@@ -47,6 +55,10 @@ pub struct RawSources {
     pub merged: RawConfig,
     /// As in [`MergedSources`]. It only orders the keys in a recording, and may be empty.
     pub entry_files: BTreeMap<String, usize>,
+    /// What `init` or a join token adds. It is not part of `merged`, which a reload compares with the files.
+    pub enrollment: Enrollment,
+    /// Whether the driver is the `villein` binary, which can restart itself and run a replica.
+    pub is_binary: bool,
 }
 
 impl RawSources {

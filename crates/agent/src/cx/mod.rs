@@ -36,6 +36,7 @@ use crate::model::contact::StaleReason;
 use crate::model::leaders::Leaders;
 use crate::model::peer::PeerMessage;
 use crate::model::service::Services;
+use crate::model::voters::Voters;
 use villein_core::internal::catalog::Lists;
 use villein_core::io::StreamId;
 
@@ -64,6 +65,8 @@ pub(crate) struct Cx<'a> {
     pub(crate) knows_instances: bool,
     /// The leaders of all duties.
     pub(crate) leaders: &'a Leaders,
+    /// The managed voters.
+    pub(crate) voters: &'a Voters,
 
     pub(crate) member_cache: &'a mut MemberCache,
     pub(crate) counters: &'a mut Counters,

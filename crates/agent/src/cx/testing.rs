@@ -17,6 +17,7 @@ use crate::config::{Config, Machine, Settings};
 use crate::io::{Action, ChildId, Clock, Conn, Outbox, Spawn};
 use crate::model::leaders::Leaders;
 use crate::model::service::Services;
+use crate::model::voters::Voters;
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
 use villein_core::Node;
@@ -40,6 +41,7 @@ pub(crate) struct TestCx {
     pub(crate) lists: Lists,
     services: Services,
     leaders: Leaders,
+    pub(crate) voters: Voters,
     node: Node,
     member_cache: MemberCache,
     faults: Faults,
@@ -72,6 +74,7 @@ impl TestCx {
             lists: Lists::default(),
             services: Services::default(),
             leaders: Leaders::default(),
+            voters: Voters::default(),
             member_cache: MemberCache::default(),
             faults: Faults::default(),
             state_files: StateFiles::default(),
@@ -93,6 +96,7 @@ impl TestCx {
             lists: &self.lists,
             knows_instances: true,
             leaders: &self.leaders,
+            voters: &self.voters,
             member_cache: &mut self.member_cache,
             counters: &mut self.counters,
             faults: &mut self.faults,

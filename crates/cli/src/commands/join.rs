@@ -3,13 +3,26 @@
 use std::io::Write;
 
 use villein_agent::internal::config::lint::address::{self, Purpose};
+use villein_agent::internal::model::join_token::JoinToken;
 use villein_agent::internal::text::escape;
 use villein_rpc::request::Join;
 
-use super::{Failure, Outcome, connect_as_serf, failed, warn};
+use super::{Failure, Outcome, connect_as_serf, enrollment, failed, warn};
 use crate::args::JoinArgs;
 
 pub(crate) fn run(args: &JoinArgs, out: &mut impl Write) -> Outcome {
+    let path = args.token_file.iter().map(|path| path.as_os_str().as_encoded_bytes());
+    if args.words.iter().map(|word| &word[..]).chain(path).any(JoinToken::is_like) {
+        return Err(Failure::Misuse(Some(
+            "A join token is secret: pass it on standard input, with -token-file=-.",
+        )));
+    }
+    if let Some(path) = &args.token_file {
+        if !args.words.is_empty() || args.replay {
+            return Err(Failure::Misuse(Some("-token-file cannot be combined with addresses or -replay.")));
+        }
+        return enrollment::join(&args.rpc, path, out);
+    }
     if args.words.is_empty() {
         return Err(Failure::Misuse(Some("At least one address to join must be specified.")));
     }

@@ -71,7 +71,8 @@ pub(super) fn run(client: &mut Client, ignores_failed: bool, out: &mut impl Writ
                 writeln!(
                     rotation.out,
                     "On hosts without a keyring file, put the new key in the configuration before the next restart. \
-                     Run 'villein keys -list' to see it."
+                     Run 'villein keys -list' to see it.\n\
+                     Earlier join tokens are now invalid. Run 'villein token' for a new one."
                 )?;
                 return Ok(());
             }

@@ -11,7 +11,7 @@ const MARK: &str = "MarkMark";
 /// Nobody listens here.
 const UNUSED_ADDRESS: &str = "127.47.255.254:7373";
 
-const COMMANDS: [&str; 31] = [
+const COMMANDS: [&str; 32] = [
     "agent",
     "compose",
     "deregister",
@@ -39,6 +39,7 @@ const COMMANDS: [&str; 31] = [
     "services",
     "status",
     "tags",
+    "token",
     "validate",
     "version",
     "wait",

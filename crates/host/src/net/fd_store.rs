@@ -44,9 +44,9 @@ impl Inherited {
         let own = |(number, _)| unsafe { Raw::from_raw_fd(number) };
         let sockets: Vec<Raw> = passed.filter(|(_, name)| name == NAME).map(own).collect();
         if !sockets.is_empty() {
-            send("FDSTOREREMOVE=1", &[]);
+            clear();
         }
-        Inherited { was_stored: !sockets.is_empty(), sockets }
+        Inherited { was_stored: !sockets.is_empty() || notify::has_restarted(), sockets }
     }
 
     /// Gives each address its sockets, and closes the others.
@@ -91,6 +91,11 @@ impl Inherited {
         let (udp, tcp) = (UdpSocket::from(take(Type::DGRAM)?), TcpListener::from(take(Type::STREAM)?));
         Some(Listeners { udp, tcp, port: addr.port() })
     }
+}
+
+/// Has systemd close its copies.
+pub(crate) fn clear() {
+    send("FDSTOREREMOVE=1", &[]);
 }
 
 /// Stores the DNS sockets among these, if there are any.

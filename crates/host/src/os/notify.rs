@@ -20,6 +20,7 @@ use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::process::Command;
 use std::time::Duration;
 use villein_agent::config;
 use villein_agent::io::ServiceState;
@@ -36,6 +37,9 @@ pub const VARIABLES: [&str; 4] = [SOCKET, JOURNAL, "WATCHDOG_PID", "WATCHDOG_USE
 
 /// Variables that describe the descriptors that this process was passed (`sd_listen_fds(3)`).
 const PASSED: [&str; 5] = ["LISTEN_PID", "LISTEN_PIDFDID", "LISTEN_FDS", "LISTEN_FDNAMES", "FDSTORE"];
+
+/// Variable that is set after a restart in place.
+const RESTARTED: &str = "VILLEIN_RESTARTED";
 
 /// Status text of a service that stopped because another member has its name.
 const NAME_LOST: &str = "another member has the same name: set a unique node_name and start the agent again";
@@ -75,7 +79,20 @@ impl ServiceManager {
 
 /// All variables that the service manager sets for this process only.
 pub(crate) fn private_variables() -> impl Iterator<Item = &'static str> {
-    VARIABLES.into_iter().chain(PASSED)
+    VARIABLES.into_iter().chain(PASSED).chain([RESTARTED])
+}
+
+/// Prepares the environment for a restart in place, which closes the descriptors that were passed.
+pub(crate) fn mark_restart(command: &mut Command) {
+    for variable in PASSED {
+        command.env_remove(variable);
+    }
+    command.env(RESTARTED, "1");
+}
+
+/// Whether an earlier agent has run in this process.
+pub(crate) fn has_restarted() -> bool {
+    std::env::var_os(RESTARTED).is_some()
 }
 
 /// Finds the service manager that started this process and wants notifications about it, from the environment.

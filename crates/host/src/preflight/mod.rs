@@ -1,5 +1,6 @@
 //! Checks of the configuration against this machine, before any port is opened. The start and `validate` share them.
 
+pub(crate) mod enrollment;
 pub(crate) mod lints;
 pub(crate) mod plan;
 mod runnable;

@@ -3,6 +3,7 @@
 //! It assigns each its severity. It also runs the checks of the start, so it finds everything that a start refuses.
 //! Invariant: no port is bound, no lock is taken, and no file is created or changed.
 
+use super::enrollment::{Resolved, stored};
 use super::plan::{check_events, check_settings, check_snapshot, keyring, prepare};
 use super::{lints, warnings};
 use crate::fs::files;
@@ -97,6 +98,7 @@ pub fn diagnose(file: &RawConfig, is_here: bool) -> Diagnostics {
         found.settings.extend(clashes(file));
         return found;
     }
+    let file = &found.check_enrollment(file);
     found.settings.extend(warnings::of_machine(file));
     found.settings.extend(clashes(file));
     found
@@ -142,6 +144,24 @@ pub fn diagnose(file: &RawConfig, is_here: bool) -> Diagnostics {
 impl Diagnostics {
     fn refuse(&mut self, key: &str, result: Result<(), String>) {
         self.settings.extend(result.err().map(|why| Diagnostic::fatal(key, why)));
+    }
+
+    /// Checks the join token, and returns the settings with what it adds.
+    fn check_enrollment(&mut self, file: &RawConfig) -> RawConfig {
+        let key = if file.join_token_file.is_some() { "join_token_file" } else { "snapshot_path" };
+        match stored(file).and_then(|stored| Resolved::new(file, stored)) {
+            Ok(resolved) => {
+                let settings = resolved.settings(file);
+                self.settings.extend(
+                    resolved.warnings.into_iter().map(|why| Diagnostic::new(Severity::Info, key, why)),
+                );
+                settings
+            }
+            Err(why) => {
+                self.refuse(key, Err(why));
+                file.clone()
+            }
+        }
     }
 
     /// Checks the settings alone, without the machine.

@@ -15,6 +15,7 @@ use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use villein_agent::internal::config::enrollment::may_have_store;
 use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::io::{ProcessEnv, Service};
 use villein_core::text::Text;
@@ -37,6 +38,7 @@ const CARRIERS: [&str; 5] = ["tini", "docker-init", "podman-init", "catatonit", 
 pub(crate) fn find(file: &RawConfig, name: &Text) -> (ProcessEnv, Option<String>) {
     let (run_files, warning) = match run_files(file, name) {
         Ok(files) => (files, None),
+        Err(_) if !needs_run_files(file) => (Text::default(), None),
         Err(why) => {
             let warning = format!("duties will fail over when this agent restarts: {why} (see run_dir)");
             (Text::default(), Some(warning))
@@ -53,10 +55,17 @@ pub(crate) fn find(file: &RawConfig, name: &Text) -> (ProcessEnv, Option<String>
     (surroundings, warning)
 }
 
-/// Beginning of the paths of this agent's files in the run directory; empty if it has none. Voters and duties need them,
-/// and registrations use a directory that was named if there is no snapshot.
+/// Voters and duties need run files, and registrations use a directory that was named if there is no snapshot.
+fn needs_run_files(file: &RawConfig) -> bool {
+    !file.lease_voters.is_empty()
+        || !file.duties.is_empty()
+        || (file.run_dir.is_some() && file.snapshot_path.is_none())
+}
+
+/// Beginning of the paths of this agent's files in the run directory; empty if it has none. With a store, an agent may
+/// become a voter or get duties while it runs.
 fn run_files(file: &RawConfig, name: &Text) -> Result<Text, String> {
-    if file.lease_voters.is_empty() && (file.run_dir.is_none() || file.snapshot_path.is_some()) {
+    if !needs_run_files(file) && !may_have_store(file) {
         return Ok(Text::default());
     }
     let dir = run_dir(file);

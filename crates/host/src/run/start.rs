@@ -26,7 +26,7 @@ use crate::preflight::{lints, warnings};
 use crate::run::address_watch::{self, Announced};
 use crate::run::boot::{self, Boot};
 use crate::run::listen::open;
-use crate::run::process_env;
+use crate::run::{enrollment, process_env, restart};
 use std::io::{self, Write};
 use std::net::IpAddr;
 use std::path::Path;
@@ -109,7 +109,7 @@ pub fn start<L>(
 
 /// This module is released, so what only the CLI needs is exported from `internal`.
 pub(crate) mod extended {
-    use super::{Boot, Chosen, Console, RawSources, Runtime, read, start_with};
+    use super::{Boot, Chosen, Console, RawSources, Runtime, SETUP_FAILED, read, start_with};
 
     /// Does what [`start`](super::start) does, with sources that have all keys.
     pub fn start_agent<L>(
@@ -118,8 +118,14 @@ pub(crate) mod extended {
         choose: impl FnOnce(Runtime) -> Chosen<L>,
     ) -> Result<(L, Boot), String> {
         let inherited = super::Inherited::take();
+        super::restart::reap_inherited();
         let (warnings, lints) = read(&mut sources, console)?;
-        match start_with(sources, [warnings, lints.clone()].concat(), inherited, console, choose) {
+        let enrolled =
+            super::enrollment::complete(&sources.merged).map_err(|why| format!("{SETUP_FAILED}: {why}"))?;
+        let file = enrolled.settings(&sources.merged);
+        sources.enrollment = enrolled.enrollment;
+        let warnings = [warnings, enrolled.warnings, lints.clone()].concat();
+        match start_with(sources, &file, warnings, inherited, console, choose) {
             Ok((event_loop, mut boot)) => {
                 super::fd_store::store(&boot.sockets);
                 boot.driver.add_warnings(lints);
@@ -132,15 +138,15 @@ pub(crate) mod extended {
     }
 }
 
-/// Goes on with a start whose files are read. `file_warnings` are the warnings about them.
+/// Goes on with a start whose files are read. `file_warnings` are the warnings about them, and `file` includes the enrollment.
 fn start_with<L>(
     sources: RawSources,
+    file: &RawConfig,
     file_warnings: Vec<String>,
     inherited: Inherited,
     console: &mut Console,
     choose: impl FnOnce(Runtime) -> Chosen<L>,
 ) -> Result<(L, Boot), String> {
-    let file = &sources.merged;
     let checked = check_settings(file, |line| console.say(line))?;
     console.say("Starting Serf agent...");
     let Prepared { host_name, node, keyring, keyring_is_new, lines } = prepare(file, &checked)?;

@@ -1,4 +1,4 @@
-//! Configuration files, the files of keys and tags, and the texts that configure event handlers.
+//! Configuration files, the files of keys, tags and join tokens, and the texts that configure event handlers.
 
 use super::isolated::{self, IsolatedAgent, machine};
 use super::twins;
@@ -6,6 +6,7 @@ use villein_agent::config::kept::{kept_keys, kept_tags};
 use villein_agent::config::{Config, File, Sources, settings};
 use villein_agent::internal::api::translate;
 use villein_agent::internal::config::decoder::{DecodeError, Problem, decode};
+use villein_agent::internal::config::enrollment::Enrollment;
 use villein_agent::internal::config::entry::handler::{EventFilter, Handler, HandlerSpec};
 use villein_agent::internal::config::lint;
 use villein_agent::internal::config::lint::command::{Line, quoted};
@@ -13,6 +14,7 @@ use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::config::values::{conflicts, keyring_text, problems};
 use villein_agent::internal::io::{Aliases, Input};
 use villein_agent::internal::model::floating::{Address, Route};
+use villein_agent::internal::model::join_token::JoinToken;
 use villein_agent::io::{ConfigFile, Signal};
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -20,6 +22,12 @@ use villein_core::time::Duration;
 /// Checks that each error in a configuration file is reported with a valid line number, and that an agent runs with
 /// the valid part.
 pub fn config(bytes: &[u8]) {
+    if let Ok(token) = JoinToken::decode(bytes) {
+        assert_eq!(JoinToken::decode(token.encode().as_bytes()), Ok(token));
+    }
+    if let Some(enrollment) = Enrollment::decode(bytes) {
+        assert_eq!(Enrollment::decode(enrollment.encode().as_bytes()), Some(enrollment));
+    }
     let lines = bytes.split(|byte| matches!(byte, b'\n' | b'\r')).count();
     let check = |problem: &Problem| {
         assert!(problem.line.is_none_or(|line| (1..=lines).contains(&line)), "{problem:?} of {lines} lines");

@@ -7,6 +7,7 @@
 use super::config::{Config, Sources};
 use super::table::Extended;
 use crate::config::HostFacts;
+use crate::config::enrollment::Enrollment;
 use crate::config::entry::handler::HandlerSpec;
 use crate::config::raw::{RawConfig, Record, Setting, Slot};
 use crate::config::setup::{RawSources, Setup};
@@ -18,6 +19,10 @@ use villein_core::text::{Secret, Text};
 
 /// [`HostFacts`] is frozen, so this fact is recorded as the last flag. No setting has such a name.
 const MACHINE_ID: &str = "machine ID";
+
+/// The same for these fields of [`RawSources`], which come before it if they are set.
+const IS_BINARY: &str = "is binary";
+const ENROLLMENT: &str = "stored enrollment";
 
 /// Sources and found facts of a configuration, in the form in which a recording holds them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -48,6 +53,10 @@ impl RawSources {
         let paths = self.paths.iter().map(|path| path.as_os_str().as_encoded_bytes().into());
         let [mut flags, merged] = [&self.flags, &self.merged]
             .map(|source| [Value::frozen(source), later_values(source, &self.entry_files)].concat());
+        if self.enrollment != Enrollment::default() {
+            flags.push((ENROLLMENT.to_owned(), Value::Text(self.enrollment.encode().into())));
+        }
+        flags.extend(self.is_binary.then(|| (IS_BINARY.to_owned(), Value::Flag(true))));
         flags.extend(machine_id.map(|id| (MACHINE_ID.to_owned(), Value::Number(id.cast_signed()))));
         RecordedConfig { paths: paths.collect(), flags, merged, found }
     }
@@ -60,7 +69,15 @@ impl Setup {
             Some((_, Value::Number(id))) => Some(id.cast_unsigned()),
             _ => None,
         };
+        let is_binary = recorded.flags.pop_if(|(key, _)| key == IS_BINARY).is_some();
+        let enrollment = match recorded.flags.pop_if(|(key, _)| key == ENROLLMENT) {
+            Some((_, Value::Text(text))) => Enrollment::decode(&text)
+                .ok_or("the recording has a join token that this build cannot read")?,
+            _ => Enrollment::default(),
+        };
         let sources = RawSources {
+            enrollment,
+            is_binary,
             paths: recorded.paths.into_iter().map(|text| OsString::from_vec(text.into()).into()).collect(),
             flags: Value::record(recorded.flags)?,
             merged: Value::record(recorded.merged)?,

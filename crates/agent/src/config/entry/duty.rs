@@ -4,6 +4,7 @@ use super::check::{CheckRule, CheckTarget, Method};
 use super::http_check::HttpCheck;
 use super::{Entries, Entry, entries};
 use crate::config::diagnostic::Diagnostic;
+use crate::config::enrollment::may_have_store;
 use crate::config::raw::{RawConfig, RawDuty, Record, Slot};
 use crate::config::values;
 use crate::limits::DUTY_ADDRESSES;
@@ -32,7 +33,8 @@ pub(crate) struct DutyRule {
     pub(crate) name: Text,
     /// Identifies this configuration of the duty, also to a guard that an earlier agent started.
     pub(crate) fingerprint: u64,
-    /// The same for the keys of [`WORK`] alone. It differs from every `fingerprint`.
+    /// The same for the keys of [`WORK`] alone, and without the voters, which may change while the duty runs. It differs
+    /// from every `fingerprint`.
     pub(crate) work: u64,
     pub(crate) group: AddressGroup,
     pub(crate) run: Option<Text>,
@@ -88,7 +90,7 @@ impl DutyRule {
         DutyRule {
             name: spec.name.clone().unwrap_or_default(),
             fingerprint: fingerprint(spec, scope, |_| true),
-            work: fingerprint(spec, scope, |key| WORK.contains(&key)) | 1 << 40,
+            work: fingerprint(spec, LeaseScope { voters: &[], ..scope }, |key| WORK.contains(&key)) | 1 << 40,
             group,
             run: given(&spec.run),
             start: given(&spec.start),
@@ -213,8 +215,9 @@ fn fingerprint(spec: &RawDuty, scope: LeaseScope<'_>, is_included: fn(&str) -> b
 
 /// Checks that duties have voters. The two may be set in different files, so this applies only to merged settings.
 pub(crate) fn need_voters(file: &RawConfig) -> Result<(), Diagnostic> {
-    if file.lease_voters.is_empty() && !file.duties.is_empty() {
-        let reason = "need voters: set lease_voters to the same 1, 3, 5 or 7 node names on every host";
+    if file.lease_voters.is_empty() && !file.duties.is_empty() && !may_have_store(file) {
+        let reason = "need voters: set snapshot_path and run 'villein init', or set lease_voters to the same \
+                      1, 3, 5 or 7 node names on every host";
         return Err(Diagnostic::fatal("duties", reason));
     }
     Ok(())
@@ -314,6 +317,23 @@ mod tests {
                 "{keys}: {found}"
             );
         }
+    }
+
+    #[test]
+    fn removed_voters_keep_the_work() {
+        let work = |voters: &[Text]| {
+            let scope = LeaseScope { node_name: &"a".into(), time: Duration::from_secs(5), voters };
+            rules(&file(r#""run": "x""#).duties, scope)[0].work
+        };
+        assert_eq!(work(&["a".into()]), work(&[]));
+    }
+
+    #[test]
+    fn duties_without_voters_need_a_snapshot_or_a_token() {
+        let bare = RawConfig { lease_voters: Vec::new(), ..file(r#""run": "x""#) };
+        assert!(need_voters(&bare).is_err_and(|error| error.reason.contains("villein init")));
+        assert!(need_voters(&RawConfig { snapshot_path: Some("s".into()), ..bare.clone() }).is_ok());
+        assert!(need_voters(&RawConfig { join_token_file: Some("t".into()), ..bare }).is_ok());
     }
 
     #[test]

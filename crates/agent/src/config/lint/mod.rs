@@ -77,7 +77,9 @@ impl Kind {
             "files.tags" => Kind::TagChoice,
             "tags" | "role" | "services.tags" => Kind::Tag,
             "files.path" | "files.template" | "tags_file" | "keyring_file" | "snapshot_path" => Kind::Path,
-            "events_file" | "rpc_socket" | "catalog_socket" | "run_dir" | "record" => Kind::Path,
+            "events_file" | "rpc_socket" | "catalog_socket" | "run_dir" | "record" | "join_token_file" => {
+                Kind::Path
+            }
             _ => return None,
         })
     }

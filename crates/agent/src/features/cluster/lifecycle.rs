@@ -24,6 +24,21 @@ use villein_core::time::{Duration, Instant};
 /// package's systemd unit names it, so that the service is not restarted.
 pub const EXIT_MISCONFIGURED: u8 = 78;
 
+/// Status with which an agent asks the binary to execute itself again: `EX_TEMPFAIL` of `sysexits.h`.
+pub const EXIT_RESTART: u8 = 75;
+
+/// Error for a client whose restart a shutdown has overtaken.
+const NOT_RESTARTED: &str = "the agent is stopping; the change is stored, and takes effect at its next start";
+
+/// What happens before a restart in place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Restart {
+    KeepDuties,
+    StopDuties,
+    /// The duties stop, and the node leaves its cluster.
+    Leave,
+}
+
 /// Log line for a shutdown that other nodes will take for a failure.
 const WITHOUT_LEAVE: &str = "Shutdown without a Leave";
 
@@ -88,11 +103,13 @@ pub(crate) struct Lifecycle {
     phase: Phase,
     /// Reloads whose files have not been read yet.
     pending_reloads: usize,
+    /// The client for which this agent restarts in place.
+    restart_for: Option<RequestId>,
 }
 
 impl Lifecycle {
     pub(crate) fn new() -> Lifecycle {
-        Lifecycle { phase: Phase::Starting, pending_reloads: 0 }
+        Lifecycle { phase: Phase::Starting, pending_reloads: 0, restart_for: None }
     }
 
     pub(crate) fn state(&self) -> LifecycleState {
@@ -168,6 +185,7 @@ impl Lifecycle {
     pub(crate) fn on_signal(&mut self, signal: Signal, cx: &mut Cx<'_>) {
         if !matches!(self.phase, Phase::Starting | Phase::Running) {
             if signal != Signal::Hangup {
+                self.cancel_restart(cx);
                 self.shut_down(1, false, cx);
             }
             return;
@@ -233,6 +251,33 @@ impl Lifecycle {
         self.depart(departure, leaves, None, cx);
     }
 
+    /// Ends this agent so that the next one runs in the same process.
+    pub(super) fn restart(&mut self, client: RequestId, restart: Restart, cx: &mut Cx<'_>) {
+        self.restart_for = Some(client);
+        if !matches!(self.phase, Phase::Running) {
+            return self.cancel_restart(cx);
+        }
+        let leaves = restart == Restart::Leave;
+        let (ending, text) = if leaves {
+            (Ending::Stop, "leaving the cluster, and restarting without its state")
+        } else {
+            (Ending::Restart, "restarting to use the cluster's encryption key")
+        };
+        cx.log(Level::Info, "agent", text);
+        cx.emit(Effect::Transition(Transition::Signaled));
+        self.depart(Departure { ending, spares_others: restart == Restart::KeepDuties }, leaves, None, cx);
+    }
+
+    pub(super) fn restarts_in_place(&self) -> bool {
+        self.restart_for.is_some()
+    }
+
+    fn cancel_restart(&mut self, cx: &mut Cx<'_>) {
+        if let Some(client) = self.restart_for.take() {
+            cx.respond(client, Response::Done(Err(NOT_RESTARTED.to_owned())));
+        }
+    }
+
     /// Begins the end.
     fn depart(&mut self, departure: Departure, leaves: bool, client: Option<RequestId>, cx: &mut Cx<'_>) {
         let outage = match departure.ending {
@@ -272,6 +317,7 @@ impl Lifecycle {
 
     /// Begins to end the agent for a client, or adds the client to those that wait for its end.
     pub(crate) fn on_leave_wanted(&mut self, client: RequestId, cx: &mut Cx<'_>) {
+        self.cancel_restart(cx);
         match &mut self.phase {
             Phase::Leaving { clients, .. } => clients.push(client),
             Phase::StoppingDuties { outage, leaves, clients } => {
@@ -297,7 +343,7 @@ impl Lifecycle {
             cx.log(Level::Info, "agent.ipc", "Graceful leave triggered");
         }
         cx.log(Level::Info, "agent", "requesting graceful leave from Serf");
-        let until = cx.clock.now + allowance(!clients.is_empty(), cx);
+        let until = cx.clock.now + allowance(!clients.is_empty() || self.restarts_in_place(), cx);
         self.phase = Phase::Leaving { until, clients };
         cx.command(ReplyTo::Leave, Command::Leave);
     }
@@ -382,6 +428,11 @@ impl Lifecycle {
     }
 
     fn shut_down(&mut self, status: u8, left: bool, cx: &mut Cx<'_>) {
+        if let Some(client) = self.restart_for.take() {
+            // The driver closes the listeners before it sends this, so the client's next connection reaches the next agent.
+            cx.respond(client, Response::Done(Ok(())));
+            return self.end(EXIT_RESTART, cx);
+        }
         cx.log.open_console(cx.out);
         cx.log(Level::Info, "agent", "requesting serf shutdown");
         if !left {

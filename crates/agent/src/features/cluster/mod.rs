@@ -5,6 +5,7 @@
 mod banner;
 mod connectivity;
 mod discovery;
+mod enrollment;
 mod join;
 mod lifecycle;
 mod persist;
@@ -13,9 +14,10 @@ mod seeds;
 mod send_failures;
 
 pub(crate) use self::banner::details as banner;
+pub(crate) use self::enrollment::{EnrollmentChange, add_token_seeds};
 pub(crate) use self::join::{JoinFailure, JoinFailureKind};
-pub use self::lifecycle::EXIT_MISCONFIGURED;
 pub(crate) use self::lifecycle::LifecycleState;
+pub use self::lifecycle::{EXIT_MISCONFIGURED, EXIT_RESTART};
 pub(crate) use self::runtime_tags::RuntimeTags;
 
 use self::connectivity::Connectivity;
@@ -73,6 +75,9 @@ pub(crate) enum Input<'a> {
     Child(ChildId, &'a Printed<'a>),
     /// A client asks the agent to leave.
     Leave(RequestId),
+    /// A client asks for a join token.
+    Token(RequestId),
+    Enroll(RequestId, EnrollmentChange<'a>),
     /// The duties of this host have stopped, or are left to the next agent.
     DutiesStopped,
     /// The members know that this agent will come back.
@@ -121,6 +126,8 @@ pub(crate) enum Input<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Report<'a> {
     pub(crate) state: LifecycleState,
+    /// Whether the agent is stopping, and the next one will run in the same process.
+    pub(crate) restarts_in_place: bool,
     /// Whether the agent runs and has tried to join, successfully or not.
     pub(crate) is_ready: bool,
     /// Why the member list may be wrong.
@@ -151,10 +158,12 @@ impl Cluster {
         now: Instant,
     ) -> Cluster {
         let discovery = |discover| Discovery::new(discover, &settings.node, discovery_seed, now);
+        let seeds: Vec<Text> =
+            settings.enrollment.seeds().map(Text::from).chain(restored.seeds.iter().cloned()).collect();
         Cluster {
             lifecycle: Lifecycle::new(),
             joins: Joins::default(),
-            seeds: Seeds::new(&restored.seeds, healing_seed),
+            seeds: Seeds::new(&seeds, healing_seed),
             discovery: settings.discover.as_ref().map(discovery),
             connectivity: Connectivity::new(settings, restored),
             send_failures: SendFailures::new(settings),
@@ -182,6 +191,8 @@ impl Cluster {
             Input::ConfigRead => self.lifecycle.on_config_read(cx),
             Input::Child(id, output) => self.lifecycle.on_program(id, output, cx),
             Input::Leave(client) => self.lifecycle.on_leave_wanted(client, cx),
+            Input::Token(client) => cx.respond(client, enrollment::token(cx)),
+            Input::Enroll(client, change) => self.enroll(client, change, cx),
             Input::DutiesStopped => self.lifecycle.on_duties_stopped(cx),
             Input::AbsenceAnnounced => self.lifecycle.on_announced(cx),
             Input::LeaveReply(reply) => self.lifecycle.on_left(reply, cx),
@@ -210,7 +221,11 @@ impl Cluster {
             Input::TagsChanged => self.runtime_tags.persist(cx),
             Input::ConfiguredTags(tags) => self.runtime_tags.on_reload(tags, cx),
             Input::KeyringChanged { token, keys } => self.persistence.save_keyring(token, keys, cx),
-            Input::Saved(id, result) => self.persistence.on_saved(id, result, cx),
+            Input::Saved(id, result) => {
+                if let Some((client, restart)) = self.persistence.on_saved(id, result, cx) {
+                    self.lifecycle.restart(client, restart, cx);
+                }
+            }
             Input::PersistNext => self.persistence.advance(cx),
         }
     }
@@ -231,6 +246,7 @@ impl Cluster {
     pub(crate) fn report(&self) -> Report<'_> {
         Report {
             state: self.lifecycle.state(),
+            restarts_in_place: self.lifecycle.restarts_in_place(),
             is_ready: self.connectivity.is_ready(),
             stale: self.connectivity.stale_reason(),
             incomplete: self.connectivity.incomplete_reason(),
@@ -241,6 +257,18 @@ impl Cluster {
             unadvertised_seed: self.joins.unadvertised_seed,
             lost_address: self.lost_address,
             is_tags_file_behind: self.persistence.is_behind(),
+        }
+    }
+
+    fn enroll(&mut self, client: RequestId, change: EnrollmentChange<'_>, cx: &mut Cx<'_>) {
+        let plan = if self.lifecycle.state() != LifecycleState::Running || self.persistence.is_enrolling() {
+            Err("the agent is starting or stopping: try again".to_owned())
+        } else {
+            enrollment::plan(change, cx)
+        };
+        match plan {
+            Ok(Some((path, plan))) => self.persistence.save_enrollment(client, path, plan, cx),
+            other => cx.respond(client, Response::Done(other.map(drop))),
         }
     }
 

@@ -1,14 +1,17 @@
-//! Files that the agent keeps up to date: tags and keys (agent.md 13 and 14).
+//! Files that the agent keeps up to date: tags and keys (agent.md 13 and 14), and the enrollment.
 //!
 //! A change takes effect only once it is written: a change of tags waits for its file, and so does the answer to a key
 //! query. Only the health tags change first and are written afterwards, so that a failing disk cannot keep a dead service
 //! in service. Each change starts from the result of the one before it, so that none is lost. Invariant: one file is written
 //! at a time, in the order of the changes.
 
+use super::enrollment::Plan;
+use super::lifecycle::Restart;
 use crate::config::kept::keys_text;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::faults::{FailedFile, Fault};
+use crate::cx::request::{RequestId, Response};
 use crate::io::SaveId;
 use crate::limits::{HEALTH_PUBLISH_RETRY, KEPT_CHANGES};
 use crate::model::tags::TagChange;
@@ -36,6 +39,7 @@ pub(crate) struct Persistence {
 
 #[derive(Debug)]
 enum Change {
+    Enrollment(RequestId, Plan),
     Tags(ReplyTo, TagChange),
     Keys { token: u64, keys: Vec<Key> },
 }
@@ -43,6 +47,7 @@ enum Change {
 /// Next step after a file is written.
 #[derive(Debug)]
 enum Saving {
+    Enrollment(RequestId, Restart),
     Tags(ReplyTo, TagChange),
     /// The tags that the node already has.
     PresentTags,
@@ -104,6 +109,16 @@ impl Persistence {
         self.advance(cx);
     }
 
+    pub(super) fn save_enrollment(&mut self, client: RequestId, path: PathBuf, plan: Plan, cx: &mut Cx<'_>) {
+        self.changes.push_back((path, Change::Enrollment(client, plan)));
+        self.advance(cx);
+    }
+
+    pub(super) fn is_enrolling(&self) -> bool {
+        matches!(self.saving, Some((_, Saving::Enrollment(..))))
+            || self.changes.iter().any(|(_, change)| matches!(change, Change::Enrollment(..)))
+    }
+
     /// Writes the file of the next change, unless one is being written. Tags that the node would not accept are refused
     /// before they are written.
     pub(crate) fn advance(&mut self, cx: &mut Cx<'_>) {
@@ -111,6 +126,9 @@ impl Persistence {
             && let Some((path, change)) = self.changes.pop_front()
         {
             match change {
+                Change::Enrollment(client, Plan { enrollment, restart }) => {
+                    self.save(path, &enrollment.encode(), Saving::Enrollment(client, restart), cx);
+                }
                 Change::Tags(reply_to, change) => {
                     let tags = change.applied_to(cx.node.local_member().tags);
                     match cx.node.check_tags(&tags) {
@@ -138,17 +156,28 @@ impl Persistence {
         cx.out.save(id, path, text.as_bytes());
     }
 
-    /// Handles the outcome of a write.
-    pub(crate) fn on_saved(&mut self, id: SaveId, result: Result<(), &str>, cx: &mut Cx<'_>) {
-        let Some((_, saved)) = self.saving.take_if(|(saving, _)| *saving == id) else { return };
+    /// Handles the outcome of a write. Returns the restart that a stored enrollment needs.
+    pub(super) fn on_saved(
+        &mut self,
+        id: SaveId,
+        result: Result<(), &str>,
+        cx: &mut Cx<'_>,
+    ) -> Option<(RequestId, Restart)> {
+        let (_, saved) = self.saving.take_if(|(saving, _)| *saving == id)?;
         // The next change starts from the result of this one, once the node has it.
         cx.emit(Effect::PersistNext);
         let file = if matches!(saved, Saving::Keys { .. }) { FailedFile::Keyring } else { FailedFile::Tags };
         match result {
+            // A failure changes nothing, and only concerns the client.
+            _ if matches!(saved, Saving::Enrollment(..)) => {}
             Ok(()) => cx.faults.on_written(file),
             Err(why) => cx.faults.record(Fault::WriteFailed(file, why.to_owned()), cx.clock.now),
         }
         match (saved, result) {
+            (Saving::Enrollment(client, restart), Ok(())) => return Some((client, restart)),
+            (Saving::Enrollment(client, _), Err(why)) => {
+                cx.respond(client, Response::Done(Err(why.to_owned())))
+            }
             (Saving::Tags(reply_to, change), Ok(())) => {
                 // The health tags may have changed during the write.
                 let tags = change.applied_to(cx.node.local_member().tags);
@@ -171,6 +200,7 @@ impl Persistence {
             }
             (Saving::Keys { token }, Err(why)) => keys_not_saved(token, why, cx),
         }
+        None
     }
 }
 

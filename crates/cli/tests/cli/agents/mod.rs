@@ -11,6 +11,7 @@ pub(crate) mod exec;
 mod handlers;
 pub(crate) mod input_files;
 pub(crate) mod instances;
+mod join_token;
 pub(crate) mod lifecycle;
 mod membership;
 pub(crate) mod query_responses;

@@ -64,7 +64,7 @@ pub(super) fn settled(line: &str, reference: &str, ours: &str) -> (String, Strin
 
 /// The synopses are ours, and so are some commands; the layout is checked.
 fn command_list(text: &str) -> String {
-    const VILLEIN_ONLY: [&str; 16] = [
+    const VILLEIN_ONLY: [&str; 17] = [
         "compose",
         "from-consul",
         "deregister",
@@ -78,6 +78,7 @@ fn command_list(text: &str) -> String {
         "replay",
         "services",
         "status",
+        "token",
         "validate",
         "wait",
         "why",

@@ -1,0 +1,111 @@
+//! The steps of `init`, `join -token-file` and `voters reset` for which the agent may restart itself (rpc.md 12).
+//!
+//! Invariant: no message contains a token or a key.
+
+use super::{Failure, Outcome, connect, connect_quietly, failed, keygen, token, warn};
+use crate::args::RpcArgs;
+use std::fs::File;
+use std::io::{self, BufRead, IsTerminal, Read, Write};
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+use villein_agent::internal::model::join_token::JoinToken;
+use villein_agent::internal::text::escape;
+use villein_host::internal::os_words;
+use villein_rpc::internal::{AnyRequest, Token, perform_any};
+use villein_rpc::request::{Join, Key, MemberFilter};
+use villein_rpc::response::refusal;
+use villein_rpc::{Client, RpcError};
+
+/// Longest wait for the next agent, which may itself wait for the network or for a replica.
+const RESTART_TIMEOUT: Duration = Duration::from_mins(1);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+const JOINING: &str = "Error joining the cluster";
+
+/// Gives a lone agent without encryption a new key, and connects to it after its restart. An agent with a key stays as it is.
+pub(super) fn ensure_key(rpc: &RpcArgs) -> Result<Client, Failure> {
+    change(rpc, &AnyRequest::Encrypt(Key { key: keygen::generate()?.into() }), "Error enabling encryption")
+}
+
+/// Has the agent leave its cluster and discard the cluster's state, and connects to it after its restart.
+pub(super) fn reset(rpc: &RpcArgs) -> Result<Client, Failure> {
+    change(rpc, &AnyRequest::Reset, "Error resetting this host")
+}
+
+/// Joins with the token in a file, and returns when the host is a member.
+pub(super) fn join(rpc: &RpcArgs, path: &Path, out: &mut impl Write) -> Outcome {
+    let text = read(path)
+        .map_err(|error| message(&format!("Error reading {}: {}", path.display(), os_words(&error))))?;
+    let token = JoinToken::decode(&text).map_err(|why| message(&format!("{JOINING}: {why}")))?;
+    let mut client = change(rpc, &AnyRequest::JoinToken(Token { token: token.encode().into() }), JOINING)?;
+    // The agent joins by itself, but only this request says why that fails.
+    let existing = token.cluster.addresses.iter().map(|addr| addr.to_string().into()).collect();
+    let joined = client.join(Join { existing, replay: false });
+    let listing = client.members_filtered(MemberFilter::default()).map_err(failed(JOINING))?;
+    let count = |status: &str| listing.members.iter().filter(|member| member.status == status).count();
+    let alive = count("alive");
+    if alive > 1 && (joined.is_ok() || listing.incomplete.is_empty()) {
+        return Ok(writeln!(out, "This host is a member of the cluster, which has {alive} live members.")?);
+    }
+    let why = match joined {
+        Ok(_) if count("failed") == 0 && token::fetch(&mut client).is_ok() => {
+            return Ok(writeln!(out, "This host is the only member of the cluster.")?);
+        }
+        Ok(_) => "no other member was found; check that this host's node_name is unique".to_owned(),
+        Err(RpcError::Refused(why)) => String::from_utf8_lossy(why.trim_ascii_end()).into_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(message(&format!(
+        "{JOINING}: {why}\n\
+         Check that the members are reachable. A key rotation invalidates join tokens: run 'villein token' on a member, and \
+         try again with the new token.\n\
+         The agent keeps trying. To stop that and discard the stored key, run 'villein voters reset'."
+    )))
+}
+
+/// Like [`failed`], with a remedy for an agent that does not know the request.
+pub(super) fn failure(what: &str, error: RpcError) -> Failure {
+    match error {
+        RpcError::Refused(why) if why == refusal::UNSUPPORTED_COMMAND => {
+            message(&format!("{what}: the agent is older than Villein 0.5: upgrade and restart it"))
+        }
+        error => failed(what)(error),
+    }
+}
+
+/// An agent that restarts replies after it has closed its listeners, so a new connection reaches the next one.
+fn change(rpc: &RpcArgs, request: &AnyRequest, what: &str) -> Result<Client, Failure> {
+    perform_any(&mut connect(rpc)?, request).map_err(|error| failure(what, error))?;
+    let until = Instant::now() + RESTART_TIMEOUT;
+    while Instant::now() < until {
+        // The TCP port may open before the Unix socket, and then lack a token that the socket does not need.
+        if let Some(mut client) = connect_quietly(rpc)
+            && client.stats().is_ok()
+        {
+            return Ok(client);
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+    Err(message(&format!(
+        "{what}: the agent has not come back from its restart. The change is stored: check the agent's log, and start it again."
+    )))
+}
+
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let (mut text, limit) = (Vec::new(), JoinToken::BYTES_MAX as u64 + 1);
+    if path.as_os_str() != "-" {
+        File::open(path)?.take(limit).read_to_end(&mut text)?;
+    } else if io::stdin().is_terminal() {
+        warn("Paste the join token, and press Enter:");
+        io::stdin().lock().take(limit).read_until(b'\n', &mut text)?;
+    } else {
+        io::stdin().take(limit).read_to_end(&mut text)?;
+    }
+    Ok(text)
+}
+
+fn message(text: &str) -> Failure {
+    Failure::Message(escape::block(text.as_bytes()).into_bytes())
+}

@@ -1,0 +1,118 @@
+//! Hosts that join with a token, and the restarts in place that this needs.
+
+use crate::support::host::{Host, succeeds, villein};
+use crate::support::{Printed, Program, Runtime, first, run};
+use serde_json::{Value, json};
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::process::Command;
+
+agent_tests! {
+    joined_host_keeps_its_process_and_rejoins_after_a_leave,
+    stale_token_is_replaced_by_a_fresh_one,
+    host_of_another_cluster_joins_only_after_a_reset,
+    configured_token_yields_to_the_stored_keyring,
+    invalid_token_changes_nothing,
+}
+
+fn host(runtime: Runtime, net: u8, number: u8, config: Value) -> Host {
+    Host::new(
+        &format!("token{net}-{number}"),
+        &runtime.here(&format!("127.68.{net}.{number}")),
+        runtime,
+        |_| config,
+    )
+}
+
+/// The first host of a cluster with a label, and its token.
+fn founder(runtime: Runtime, net: u8) -> (Host, String) {
+    let founder = host(runtime, net, 1, json!({"label": "blue"}));
+    let token = succeeds(&founder, "init");
+    (founder, token)
+}
+
+fn join(host: &Host, token: &str) -> Printed {
+    let script = r#"printf %s "$1" | "$0" join -token-file=- -rpc-addr="$2""#;
+    run(Command::new("sh").args(["-c", script, Program::Villein.path(), token, &host.agent.rpc]))
+}
+
+#[track_caller]
+fn assert_says(printed: &Printed, status: i32, text: &str) {
+    assert!(printed.status == Some(status) && printed.stdout.contains(text), "{printed:?}");
+}
+
+fn wait_for_pair(host: &Host) {
+    first("both hosts answer", || villein(host, "keys -list"), |printed| printed.stdout.contains("[2/2]"));
+}
+
+fn joined_host_keeps_its_process_and_rejoins_after_a_leave(runtime: Runtime) {
+    let (founder, token) = founder(runtime, 1);
+    assert_says(&join(&founder, &token), 0, "the only member");
+    let mut new = host(runtime, 1, 2, json!({}));
+    for _ in 0..2 {
+        assert_says(&join(&new, &token), 0, "2 live members");
+    }
+    assert!(!new.agent.has_ended());
+    new.agent.signal("HUP");
+    new.agent.wait_for("configuration read again");
+    let log = new.agent.output();
+    assert!(
+        log.matches("restarting to use").count() == 1 && !log.contains("to apply these settings"),
+        "{log}"
+    );
+    assert_eq!(fs::metadata(new.dir.path("keyring.json")).expect("it exists").mode() & 0o777, 0o600);
+    new.restart("INT");
+    wait_for_pair(&new);
+}
+
+fn stale_token_is_replaced_by_a_fresh_one(runtime: Runtime) {
+    let (founder, stale) = founder(runtime, 2);
+    assert_says(&villein(&founder, "keys -rotate"), 0, "join tokens are now invalid");
+    let new = host(runtime, 2, 2, json!({}));
+    assert_says(&join(&new, &stale), 1, "A key rotation invalidates join tokens");
+    assert_says(&join(&new, &succeeds(&founder, "token")), 0, "2 live members");
+    assert_says(&join(&new, &stale), 0, "2 live members");
+    assert_eq!(new.dir.read("keyring.json"), founder.dir.read("keyring.json"));
+}
+
+fn host_of_another_cluster_joins_only_after_a_reset(runtime: Runtime) {
+    let (_founder, token) = founder(runtime, 3);
+    let other = host(runtime, 3, 2, json!({}));
+    succeeds(&other, "init");
+    assert_says(&join(&other, &token), 1, "villein voters reset");
+    succeeds(&other, "voters reset -yes");
+    for file in ["keyring.json", "snapshot.join", "snapshot.voter", "snapshot.store"] {
+        assert!(!other.dir.path(file).exists(), "{file}");
+    }
+    assert_says(&join(&other, &token), 0, "2 live members");
+}
+
+fn configured_token_yields_to_the_stored_keyring(runtime: Runtime) {
+    let (founder, token) = founder(runtime, 4);
+    let (path, recording) = (founder.dir.path("token"), founder.dir.path("recording"));
+    fs::write(&path, token).expect("the directory is writable");
+    let mut new = host(runtime, 4, 2, json!({"join_token_file": path, "record": recording}));
+    wait_for_pair(&founder);
+    succeeds(&founder, "keys -rotate");
+    new.restart("INT");
+    wait_for_pair(&new);
+    succeeds(&new, &format!("replay {}.1", recording.display()));
+    succeeds(&new, "voters reset -yes");
+    new.agent.wait_for("is ignored, because this host was reset");
+    assert_eq!(succeeds(&new, "members").lines().count(), 1);
+}
+
+fn invalid_token_changes_nothing(runtime: Runtime) {
+    let lone = host(runtime, 5, 1, json!({}));
+    let printed = villein(&lone, "token");
+    assert!(
+        printed.status == Some(1) && printed.stdout.is_empty() && printed.stderr.contains("villein init"),
+        "{printed:?}"
+    );
+    for text in ["", "sekret", "villein-join-sekret"] {
+        let printed = join(&lone, text);
+        assert_says(&printed, 1, "run 'villein token' on a member");
+        assert!(!format!("{printed:?}").contains("sekret"));
+    }
+    assert!(!lone.dir.path("snapshot.join").exists());
+}

@@ -1,0 +1,100 @@
+//! Completes a pending change of the enrollment, before the agent reads any state.
+//!
+//! Invariant: files change only under the snapshot's lock, and a change stays pending until all its steps are durable. So the
+//! next start completes one that was interrupted.
+
+use crate::fs::files::{self, parent_dir, path_error};
+use crate::fs::snapshot::Snapshot;
+use crate::limits;
+use crate::preflight::enrollment::{Resolved, state_file, stored};
+use crate::preflight::plan::check_snapshot;
+use std::fs::{self, File, TryLockError};
+use std::path::Path;
+use std::{io, thread};
+use villein_agent::internal::config::enrollment::{
+    Discard, Enrollment, KeyringOrigin, keyring_path, snapshot_path,
+};
+use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::internal::config::values::{keyring, keyring_text};
+
+/// The records of a snapshot that describe this host, and not its cluster.
+const HOST_RECORDS: [&[u8]; 3] = [b"# owner: ", b"# drained: ", b"# own-tags: "];
+
+/// Returns the enrollment for this run. `Err` is the message for the operator.
+pub(super) fn complete(file: &RawConfig) -> Result<Resolved, String> {
+    let mut before = stored(file)?;
+    if let Some((discard, path)) = before.discard.take().zip(snapshot_path(file)) {
+        let (mut snapshot, known) = lock(path)?;
+        let lines = known.split_inclusive(|byte| *byte == b'\n');
+        let kept: Vec<_> =
+            lines.filter(|line| HOST_RECORDS.iter().any(|key| line.starts_with(key))).collect();
+        snapshot.replace(&kept.concat())?;
+        if discard == Discard::Cluster {
+            before = reset(file, path, &before)?;
+        }
+        save(file, &before)?;
+    }
+    let mut resolved = Resolved::new(file, before.clone())?;
+    if resolved.enrollment != before || before.new_key.is_some() {
+        let _lock = snapshot_path(file).map(lock).transpose()?;
+        save(file, &resolved.enrollment)?;
+        if let Some((key, path)) = resolved.new_key().zip(keyring_path(file)) {
+            files::save(&path, keyring_text(&keyring(Ok(key))?).as_bytes())?;
+            resolved.enrollment.new_key = None;
+            save(file, &resolved.enrollment)?;
+        }
+    }
+    Ok(resolved)
+}
+
+fn lock(path: &Path) -> Result<(Snapshot, Vec<u8>), String> {
+    let (snapshot, known) = Snapshot::open(path)?;
+    check_snapshot(path, &known).map(|()| (snapshot, known))
+}
+
+fn save(file: &RawConfig, enrollment: &Enrollment) -> Result<(), String> {
+    match state_file(file, Enrollment::EXTENSION) {
+        Some(path) if *enrollment == Enrollment::default() => remove(&path),
+        Some(path) => files::save(&path, enrollment.encode().as_bytes()),
+        None => Ok(()),
+    }
+}
+
+/// Removes the state of the cluster, and returns what remains of the enrollment. Lease files stay, because forgetting a vote is unsafe.
+fn reset(file: &RawConfig, snapshot: &Path, enrollment: &Enrollment) -> Result<Enrollment, String> {
+    remove_store(&snapshot.with_added_extension("store"))?;
+    for extension in ["voter", "catalog", "leaders", "departures"] {
+        remove(&snapshot.with_added_extension(extension))?;
+    }
+    let mut rest = Enrollment { token_hash: enrollment.token_hash, ..Enrollment::default() };
+    if matches!(enrollment.keyring, KeyringOrigin::Created | KeyringOrigin::Discarded) {
+        keyring_path(file).map_or(Ok(()), |path| remove(&path))?;
+        if file.keyring_file.is_some() || file.join_token_file.is_some() {
+            rest.keyring = KeyringOrigin::Discarded;
+        }
+    }
+    Ok(rest)
+}
+
+/// Removes the store once the previous agent's replica has released it.
+fn remove_store(path: &Path) -> Result<(), String> {
+    let dir = match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        opened => opened.map_err(|error| path_error("open", path, &error))?,
+    };
+    let (attempts, pause) = limits::REPLICA_EXIT;
+    for _ in 0..attempts {
+        if !matches!(dir.try_lock(), Err(TryLockError::WouldBlock)) {
+            return fs::remove_dir_all(path).map_err(|error| path_error("remove", path, &error));
+        }
+        thread::sleep(pause);
+    }
+    Err(format!("remove {}: a replica is still running; stop it, and start the agent again", path.display()))
+}
+
+fn remove(path: &Path) -> Result<(), String> {
+    files::remove(path)?;
+    // Some file systems cannot sync a directory.
+    let _ = File::open(parent_dir(path)).and_then(|dir| dir.sync_all());
+    Ok(())
+}
