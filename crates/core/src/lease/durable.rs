@@ -3,7 +3,7 @@
 use crate::time::{Duration, Instant};
 
 /// Pause after a write that failed. Each ask would start another one.
-const PAUSE: Duration = Duration::from_secs(1);
+pub(super) const PAUSE: Duration = Duration::from_secs(1);
 
 /// A number on the disk, and the one that is to take its place.
 #[derive(Clone, Debug, Hash)]

@@ -9,7 +9,7 @@
 //! start it abstains until everything that it may have granted before has run out, unless it remembers that.
 
 use super::Terms;
-use super::durable::{Durable, Reach};
+use super::durable::{Durable, PAUSE, Reach};
 use super::memory::Past;
 use super::message::{Answer, Ask, Reply, Request};
 use super::name::{Grant, Lease, Party, TURN, Waiter};
@@ -64,6 +64,8 @@ pub(super) struct Voter {
     pub(super) is_barred: bool,
     /// Leases with a lower fencing token have ended with a recovery.
     first_token: u64,
+    /// Whether it is under a managed list.
+    is_managed: bool,
     /// Time at which something runs out, or an earlier one.
     due: Instant,
 }
@@ -113,6 +115,7 @@ impl Voter {
             is_new,
             is_barred: false,
             first_token: 0,
+            is_managed: false,
             due: Instant::ORIGIN,
             votes: known.unwrap_or_else(new),
         };
@@ -127,14 +130,21 @@ impl Voter {
         (self.grant, self.silence, self.rest) =
             (terms.grant(Duration::ZERO), terms.time * 3, terms.rest() * 5 / 4);
         (self.votes.floor, self.votes.top) = (self.votes.floor.max(floor), self.votes.top.max(floor));
-        self.first_token = first_token;
+        (self.first_token, self.is_managed) = (first_token, true);
         self.deferred.clear();
         for lease in self.votes.leases.values_mut() {
             (lease.next, lease.promised) = (lease.next.max(floor), None);
         }
-        self.is_saved(now, floor);
+        self.keep_bound(now);
         self.longest.raise(now, self.grant);
         self.votes.end()
+    }
+
+    /// Raises the bound until it is on the disk. A learner gets no requests, which would do that.
+    fn keep_bound(&mut self, now: Instant) {
+        if self.is_managed && !self.is_saved(now, self.votes.top) {
+            self.due = self.due.min(now + PAUSE);
+        }
     }
 
     /// Whether it could grant a lease now.
@@ -182,6 +192,7 @@ impl Voter {
             return;
         }
         self.due = Instant::NEVER;
+        self.keep_bound(now);
         for name in self.votes.leases.keys().cloned().collect::<Vec<Text>>() {
             self.advance(now, &name, out);
         }
@@ -232,6 +243,7 @@ impl Voter {
     /// was restarted begins above the bound, and its leases have little time left.
     pub(super) fn on_saved(&mut self, now: Instant, bound: u64, out: &mut Vec<(Party, Answer)>) {
         self.bound.on_saved(now, bound);
+        self.keep_bound(now);
         for (from, ask) in std::mem::take(&mut self.deferred) {
             if ask.ballot < self.bound.disk() {
                 self.hear(now, &from, ask, out);
