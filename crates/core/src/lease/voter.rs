@@ -1,7 +1,9 @@
 //! A voter: it promises, grants and forgets, and knows who waits.
 //!
-//! The invariant on which everything rests: while a grant runs, nobody else gets its place, whatever the ballot. The
-//! rest is about who gets a free place: ballots and promises keep hosts from getting a few votes each, and waiting hosts
+//! The invariant on which everything rests: while a grant runs, nobody else gets its place, whatever the ballot. Under a
+//! managed list, a grant also ends when a later lease is renewed.
+//!
+//! The rest is about who gets a free place: ballots and promises keep hosts from getting a few votes each, and waiting hosts
 //! get their turn one after the other. Those far back in the queue rest until something changes, so that a voter's work follows
 //! the leases and not the number of hosts.
 //!
@@ -380,6 +382,12 @@ impl Voter {
     fn propose(&mut self, now: Instant, lease: &mut Lease, grant: Grant, may_grant: bool) -> Option<Reply> {
         if self.abstains(now) || grant.number < self.first_token {
             return Some(Reply::Abstain);
+        }
+        if self.is_managed && grant.ballot > grant.number {
+            // Only a holder renews, so earlier leases have ended. Their releases may have gone to other voters.
+            lease
+                .grants
+                .retain(|old| old.number >= grant.number || old.of == grant.of && old.place != grant.place);
         }
         let is_same = |known: &Grant| known.to == grant.to && known.number == grant.number;
         let known = lease.grants.iter().position(is_same);
