@@ -9,6 +9,7 @@ mod selection;
 mod steps;
 
 use self::contacts::{Contacts, URGENT};
+use self::requests::Served;
 use self::selection::{Candidate, select};
 use self::steps::Confirmations;
 use std::collections::BTreeMap;
@@ -57,6 +58,7 @@ pub(crate) struct Manager {
     peers: BTreeMap<ReplicaId, Peer>,
     contacts: Contacts,
     confirmations: Confirmations,
+    served: Served,
     /// What the change of voters waits for; `None` if they are as they should be.
     step: Option<Step>,
     transfer_at: Instant,
@@ -96,6 +98,7 @@ impl Manager {
         }
         self.on_answer(view.own, view.now);
         self.confirmations.follow(view.list);
+        self.served.follow(view);
     }
 
     pub(crate) fn on_answer(&mut self, id: ReplicaId, now: Instant) {

@@ -1,6 +1,7 @@
-//! The leader's answers to operators. A request is repeated until the committed list satisfies it, so nothing is remembered.
+//! The leader's answers to operators. A request is repeated until the committed list satisfies it.
 
 use super::{Decision, Manager, SILENT, View};
+use std::collections::VecDeque;
 use villein_core::internal::store::{
     Notice, Phase, Progress, Refusal, Request, Role, Seat, Stamp, VoterList,
 };
@@ -14,6 +15,27 @@ const ANSWERING: Duration = Duration::from_millis(200);
 /// `Ok(None)` if it is too early to tell.
 type Wanted = Result<Option<VoterList>, Refusal>;
 
+/// Committed requests that a leader remembers.
+const REMEMBERED: usize = 64;
+
+/// The requests that this leader has carried out. Two that contradict each other would otherwise take turns.
+#[derive(Debug, Default)]
+pub(super) struct Served {
+    proposed: Option<(u64, VoterList)>,
+    committed: VecDeque<u64>,
+}
+
+impl Served {
+    pub(super) fn follow(&mut self, view: &View<'_>) {
+        if let Some((number, list)) = self.proposed.take_if(|_| view.is_settled)
+            && *view.list == (VoterList { stamp: view.list.stamp, ..list })
+        {
+            self.committed.push_front(number);
+            self.committed.truncate(REMEMBERED);
+        }
+    }
+}
+
 impl Manager {
     pub(crate) fn on_request(
         &mut self,
@@ -23,6 +45,7 @@ impl Manager {
         view: &mut View<'_>,
     ) -> Option<Decision> {
         let wanted = match request {
+            _ if self.served.committed.contains(&number) => Ok(Some(view.list.clone())),
             _ if !view.is_settled || view.hosts.is_empty() => Ok(None),
             Request::Describe => Ok(Some(view.list.clone())),
             Request::Pin(names) => self.pin(names, view),
@@ -30,7 +53,8 @@ impl Manager {
         };
         let response = match wanted.transpose()? {
             Ok(list) if list != *view.list => {
-                return (stamp == list.stamp).then_some(Decision::Propose(list));
+                self.served.proposed = (stamp == list.stamp).then_some((number, list));
+                return self.served.proposed.clone().map(|(_, list)| Decision::Propose(list));
             }
             result => result.map(|_| self.progress(view)),
         };
