@@ -5,6 +5,7 @@
 
 use super::selection::Candidate;
 use super::{Decision, Manager, View};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use villein_core::internal::store::{Phase, Presence, Role, Seat, Step, VoterList};
 use villein_core::text::Text;
@@ -89,9 +90,12 @@ impl Manager {
             return switch_leases(view)
                 .filter(|_| list.phase == Phase::Adopting || list.lease_spare(is_up).is_some());
         }
-        // Adding a voter that is up, or removing one that is not, never costs the quorum.
-        misplaced
-            .sort_by_key(|(_, seat)| (is_chosen(seat) != is_up(seat), !is_chosen(seat), seat.id == view.own));
+        // Adding a voter that is up, or removing one that is not, never costs the quorum. One that has only just died
+        // still counts as up, but has been silent longest.
+        misplaced.sort_by_key(|(_, seat)| {
+            let silence = Reverse(self.silence(seat, view.now));
+            (is_chosen(seat) != is_up(seat), !is_chosen(seat), seat.id == view.own, silence)
+        });
         let (at, seat) = misplaced[0];
         if seat.id == view.own {
             return self.transfer(self.successor(target, view)?, view.now);

@@ -393,7 +393,8 @@ impl Link {
     fn exit_deadline(&self) -> Option<Instant> {
         let Departure { for_good, since, hope, .. } =
             self.departure.filter(|departure| !departure.is_over)?;
-        let hands_over = for_good && self.seat().is_some_and(Seat::is_needed);
+        // The promotion of a learner may be under way.
+        let hands_over = for_good && self.seat().is_some();
         let voters =
             self.list().map_or(0, |list| list.seats.iter().filter(|seat| seat.role == Role::Voter).count());
         // Its vote is needed until the next leader is elected.
