@@ -148,7 +148,8 @@ impl Manager {
             && presence
                 .stored
                 .is_some_and(|stamp| stamp.log == view.list.stamp.log && stamp.version >= peer.seated)
-            && presence.standing.is_ready
+            // An adoption changes no quorum, and a host that has lost its file votes only afterwards.
+&& (presence.standing.is_ready || view.list.phase == Phase::Adopting)
     }
 }
 

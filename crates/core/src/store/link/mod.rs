@@ -226,7 +226,10 @@ impl Link {
 
     /// Whether this host may use the static list of its configuration.
     pub fn allows_static_list(&self) -> bool {
-        self.list().map_or(self.config.token_store.is_none() && !self.is_damaged, |list| !list.is_in_force())
+        // A host that has lost its file may get an outdated list.
+        self.config.token_store.is_none()
+            && !self.is_damaged
+            && !self.list().is_some_and(VoterList::is_in_force)
     }
 
     /// Whether this host's replica leads the log.
