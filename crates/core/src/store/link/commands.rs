@@ -156,7 +156,7 @@ impl Link {
                     unasked.extend(
                         survey
                             .iter()
-                            .filter(|(_, (_, answer))| answer.is_none())
+                            .filter(|(_, (_, answer))| !answer.as_ref().is_some_and(founding::is_conclusive))
                             .map(|(name, _)| name.clone()),
                     );
                     *round += 1;

@@ -33,6 +33,11 @@ fn answer<'a>(survey: &'a Survey, name: &Text) -> Option<&'a Presence> {
     survey.get(name)?.1.as_ref()
 }
 
+/// Whether a host need not be asked again. A replica without a leader may be about to elect one.
+pub(super) fn is_conclusive(presence: &Presence) -> bool {
+    reach(presence).and(presence.replica).is_none_or(|status| status.leader.is_some())
+}
+
 /// How far a host's log reaches, if it has one.
 fn reach(presence: &Presence) -> Option<(LogId, (u64, u64))> {
     presence.replica.filter(|status| status.position.1 > 0).map(|status| (status.log, status.position))
@@ -112,8 +117,10 @@ pub(super) fn recover(
         .map(|seat| &seat.name)
         .chain(static_voters)
         .collect();
-    let has_log =
-        old.log_spare(|seat| holder(seat).is_some_and(|presence| presence.replica.is_some())).is_some();
+    let replica = |seat: &Seat| holder(seat).and_then(|presence| presence.replica);
+    // The replicas may not know that this list is committed, and still need the voters of the one before it.
+    let has_leader = old.seats.iter().filter_map(replica).any(|status| status.leader.is_some());
+    let has_log = has_leader && old.log_spare(|seat| replica(seat).is_some()).is_some();
     let (has_leases, earlier_wait) = match old.phase {
         Phase::Stable | Phase::Joint => {
             (old.lease_spare(|seat| holder(seat).is_some()).is_some(), Duration::ZERO)
