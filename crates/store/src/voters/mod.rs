@@ -156,6 +156,12 @@ impl Manager {
         self.peers.get(&seat.id).is_some_and(|peer| peer.has_answered && now.since(peer.heard) < DOWN)
     }
 
+    /// Whether an agent has stored a list with this seat.
+    fn has_stored(&self, seat: &Seat, presence: &Presence, view: &View<'_>) -> bool {
+        let known = presence.stored.zip(self.peers.get(&seat.id));
+        known.is_some_and(|(stamp, peer)| stamp.log == view.list.stamp.log && stamp.version >= peer.seated)
+    }
+
     /// The voters, and the learners and hosts that could become one.
     fn candidates<'a>(&self, view: &View<'a>) -> Vec<Candidate<'a>> {
         let (list, hosts, now) = (view.list, view.hosts, view.now);
@@ -212,9 +218,11 @@ impl Manager {
         view.propose(|list| {
             list.leader = view.own;
             for seat in &mut list.seats {
-                let has_other_id =
-                    self.contacts.of_host(&seat.name).map(|presence| presence.id != Some(seat.id));
-                let patience = if has_other_id == Some(true) { SILENT } else { AWAY };
+                // A late answer may be from before the replica existed.
+                let has_other_id = self.contacts.of_host(&seat.name).is_some_and(|presence| {
+                    presence.id != Some(seat.id) && self.has_stored(seat, presence, view)
+                });
+                let patience = if has_other_id { SILENT } else { AWAY };
                 let is_up = self.is_up(seat, view.now);
                 seat.is_evicted = !is_up && (seat.is_evicted || self.silence(seat, view.now) >= patience);
                 if let Some(host) = view.hosts.get(&seat.name).filter(|host| host.is_alive && is_up) {

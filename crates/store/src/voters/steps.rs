@@ -145,9 +145,7 @@ impl Manager {
         };
         self.is_up(seat, view.now)
             && view.matched.get(&seat.id) >= Some(&peer.seated)
-            && presence
-                .stored
-                .is_some_and(|stamp| stamp.log == view.list.stamp.log && stamp.version >= peer.seated)
+            && self.has_stored(seat, presence, view)
             // An adoption changes no quorum, and a host that has lost its file votes only afterwards.
 && (presence.standing.is_ready || view.list.phase == Phase::Adopting)
     }
