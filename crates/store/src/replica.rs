@@ -466,7 +466,7 @@ fn mismatch(open: &Open, header: &Header) -> Option<&'static str> {
         _ if header.owner != open.name => Some("it was copied from another host"),
         _ if Some(header.id) != open.id => Some("the agent does not know its ID"),
         Some(log) if log.store != header.log.store => Some("it belongs to another store"),
-        Some(log) if log > header.log => Some("the cluster was recovered without it"),
+        Some(log) if log.excludes(header.log) => Some("the cluster was recovered without it"),
         _ => None,
     }
 }

@@ -94,6 +94,14 @@ pub struct VoterList {
     pub pins: Vec<Text>,
 }
 
+impl LogId {
+    /// Whether an agent that knows this log must not run a replica of that one. The founder of a recovery that was
+    /// interrupted and repeated may still have the first attempt on its disk.
+    pub fn excludes(self, other: LogId) -> bool {
+        self.store != other.store || self != other && self.epoch >= other.epoch
+    }
+}
+
 impl Seat {
     pub fn new(name: Text, id: ReplicaId, addr: SocketAddr, role: Role) -> Seat {
         Seat { name, id, addr, role, votes: false, is_outgoing: false, is_evicted: false }

@@ -162,9 +162,7 @@ impl Link {
                 let (name, id) = (self.config.name.clone(), self.state.id);
                 cx.out.push(Action::StartReplica(Open { name, id, log, seed: self.rng.seed() }));
             }
-            Process::Running(status)
-                if log.is_some_and(|log| log.store != status.log.store || log > status.log) =>
-            {
+            Process::Running(status) if log.is_some_and(|log| log.excludes(status.log)) => {
                 // The next one sets the files aside.
                 self.supervisor.process = Process::Stopping;
                 cx.out.push(Action::StopReplica);
