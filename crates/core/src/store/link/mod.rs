@@ -311,7 +311,12 @@ impl Link {
         let shared = stamp.filter(|theirs| self.stamp().is_some_and(|own| own.log == theirs.log));
         match (body, shared) {
             (Body::List(list), _) => self.accept(list, cx),
-            (Body::Survey(number), _) => self.send(&from, Body::Surveyed(number, self.presence(cx)), cx),
+            (Body::Survey(number), _) => {
+                let mut presence = self.presence(cx);
+                // A join token proves that a store exists, so its host does not consent to an `init`.
+                presence.is_founding |= stamp.is_none() && self.config.token_store.is_some();
+                self.send(&from, Body::Surveyed(number, presence), cx);
+            }
             // An answer counts only once this host has the list that it refers to.
             (Body::Surveyed(..) | Body::Response(..), _) if stamp > self.stamp() => {}
             (Body::Surveyed(number, presence), _) => self.on_surveyed(number, &from, presence),
