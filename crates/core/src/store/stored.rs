@@ -28,7 +28,9 @@ impl Stored {
     pub fn decode(file: &[u8]) -> Option<Stored> {
         let (sum, body) = file.strip_prefix(MAGIC)?.split_first_chunk()?;
         let stored: Stored = postcard::from_bytes(body).ok()?;
-        (u64::from_le_bytes(*sum) == xxh64(body, 0) && stored.list.iter().all(VoterList::is_valid))
-            .then_some(stored)
+        (u64::from_le_bytes(*sum) == xxh64(body, 0)
+            && stored.id != Some(0)
+            && stored.list.iter().all(VoterList::is_valid))
+        .then_some(stored)
     }
 }
