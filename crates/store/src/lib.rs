@@ -24,3 +24,6 @@ pub mod internal {
     pub use crate::replica::{Action, Input, Replica};
     pub use crate::wire::Packet;
 }
+
+#[cfg(test)]
+mod tests;

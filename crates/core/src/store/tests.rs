@@ -1,1 +1,166 @@
+//! The decoders of the store. `cargo xtask sim store` tests the link.
 
+use villein_core::internal::store::{
+    Body, Envelope, Frames, LogId, Notice, Phase, Poll, Presence, Refusal, Request, Role, SEATS, Seat, Stamp,
+    Stored, VoterList, encode, frame,
+};
+use villein_core::rng::Rng;
+use villein_core::time::Duration;
+
+fn seat(id: u64) -> Seat {
+    Seat { votes: true, ..Seat::new("a".into(), id, ([192, 0, 2, 1], 7946).into(), Role::Voter) }
+}
+
+fn list() -> VoterList {
+    VoterList {
+        stamp: Stamp { log: LogId { store: 1, epoch: 2, nonce: 3 }, version: 4 },
+        generation: 5,
+        phase: Phase::Joint,
+        lease_time: Duration::from_secs(6),
+        floor: 8,
+        first_token: 7,
+        seats: vec![seat(9)],
+        leader: 9,
+        size: 3,
+        pins: vec!["b".into()],
+    }
+}
+
+fn random_list(rng: &mut Rng) -> VoterList {
+    let phases = [Phase::Stable, Phase::Joint, Phase::Adopting, Phase::Recovering(Duration::from_secs(9))];
+    let seats = (0..rng.below(8)).map(|_| seat(rng.u64())).collect();
+    VoterList { seats, phase: phases[rng.below(4)], floor: rng.u64() >> 8, ..list() }
+}
+
+fn random_bytes(rng: &mut Rng) -> Vec<u8> {
+    (0..rng.below(200)).map(|_| rng.u64() as u8).collect()
+}
+
+fn envelope(body: Body) -> Envelope {
+    Envelope { from: "a".into(), stamp: Some(list().stamp), body }
+}
+
+fn stored(list: VoterList) -> Stored {
+    Stored { owner: "a".into(), id: Some(9), list: Some(list), since: 10 }
+}
+
+fn random_envelopes(rng: &mut Rng) -> [Envelope; 10] {
+    let presence = Presence { run: rng.u64(), id: Some(rng.u64()), ..Presence::default() };
+    [
+        Body::Hello,
+        Body::List(random_list(rng)),
+        Body::Log(random_bytes(rng)),
+        Body::Poll(Poll::default()),
+        Body::Presence(presence.clone()),
+        Body::Survey(rng.u64()),
+        Body::Surveyed(rng.u64(), presence),
+        Body::Found(rng.u64(), random_list(rng)),
+        Body::Request(rng.u64(), Request::Evict(random_bytes(rng).into())),
+        Body::Response(rng.u64(), Err(Refusal::Count)),
+    ]
+    .map(envelope)
+}
+
+#[test]
+fn envelope_decodes_only_when_whole() {
+    let rng = &mut Rng::new([1; 32]);
+    for envelope in (0..10).flat_map(|_| random_envelopes(rng)) {
+        let bytes = encode(&envelope);
+        assert_eq!(Envelope::decode(&bytes), Some(envelope));
+        assert_eq!((0..bytes.len()).find_map(|end| Envelope::decode(&bytes[..end])), None);
+    }
+}
+
+#[test]
+fn mutated_envelope_is_rejected_or_valid() {
+    let rng = &mut Rng::new([2; 32]);
+    for _ in 0..500 {
+        for mut bytes in random_envelopes(rng).map(|envelope| encode(&envelope)) {
+            let at = rng.below(bytes.len());
+            bytes[at] = rng.u64() as u8;
+            let Some(decoded) = Envelope::decode(&bytes) else { continue };
+            if let Body::List(list) = &decoded.body {
+                assert!(list.is_valid() && decoded.stamp == Some(list.stamp), "{decoded:?}");
+            }
+            assert_eq!(Envelope::decode(&encode(&decoded)), Some(decoded));
+        }
+    }
+}
+
+#[test]
+fn list_beyond_limits_is_rejected() {
+    let learner = |id| Seat { votes: false, ..seat(id) };
+    for list in [
+        VoterList { seats: vec![seat(0)], ..list() },
+        VoterList { seats: vec![seat(1), seat(1)], ..list() },
+        VoterList { seats: vec![Seat { role: Role::Survivor, ..seat(0) }], ..list() },
+        VoterList { seats: (1..=8).map(seat).collect(), ..list() },
+        VoterList { seats: (1..).take(SEATS + 1).map(learner).collect(), ..list() },
+        VoterList { lease_time: Duration::ZERO, ..list() },
+        VoterList { phase: Phase::Recovering(Duration::MAX), ..list() },
+        VoterList { floor: u64::MAX, ..list() },
+        VoterList { size: 8, ..list() },
+    ] {
+        assert_eq!(Envelope::decode(&encode(&envelope(Body::List(list.clone())))), None);
+        assert_eq!(Envelope::decode(&encode(&envelope(Body::Found(1, list.clone())))), None);
+        assert_eq!(Stored::decode(&stored(list).encode()), None);
+    }
+}
+
+#[test]
+fn voter_file_with_any_damage_is_rejected() {
+    let rng = &mut Rng::new([3; 32]);
+    for _ in 0..20 {
+        let stored = stored(random_list(rng));
+        let file = stored.encode();
+        assert_eq!(Stored::decode(&file), Some(stored));
+        for at in 0..file.len() {
+            let mut flipped = file.clone();
+            flipped[at] ^= 1 << rng.below(8);
+            assert_eq!((Stored::decode(&flipped), Stored::decode(&file[..at])), (None, None));
+        }
+    }
+}
+
+#[test]
+fn voter_file_with_id_zero_is_rejected() {
+    assert_eq!(Stored::decode(&Stored { id: Some(0), ..stored(list()) }.encode()), None);
+}
+
+#[test]
+fn voter_file_matches_golden_bytes() {
+    let golden = include_bytes!("golden.voter");
+    assert_eq!(stored(list()).encode(), golden);
+    assert_eq!(Stored::decode(golden), Some(stored(list())));
+}
+
+#[test]
+fn log_excludes_other_attempts_at_its_epoch() {
+    let others = [(1, 2, 3), (1, 3, 0), (1, 2, 4), (1, 1, 9), (2, 3, 0)];
+    let excluded =
+        others.map(|(store, epoch, nonce)| list().stamp.log.excludes(LogId { store, epoch, nonce }));
+    assert_eq!(excluded, [false, false, true, true, true]);
+}
+
+#[test]
+fn frames_survive_any_split() {
+    let rng = &mut Rng::new([4; 32]);
+    for _ in 0..100 {
+        let sent: Vec<Notice> = (0..5).map(|_| Notice::Log("a".into(), random_bytes(rng))).collect();
+        let (mut frames, mut received) = (Frames::default(), Vec::<Notice>::new());
+        for piece in sent.iter().flat_map(frame).collect::<Vec<u8>>().chunks(1 + rng.below(300)) {
+            frames.push(piece);
+            received.extend(std::iter::from_fn(|| frames.pop().expect("the stream is valid")));
+        }
+        assert_eq!(received, sent);
+    }
+}
+
+#[test]
+fn invalid_frame_is_an_error() {
+    for (bytes, error) in [([255; 5], "a frame is too long"), ([1, 0, 0, 0, 99], "a frame is malformed")] {
+        let mut frames = Frames::default();
+        frames.push(&bytes);
+        assert_eq!(frames.pop::<Notice>(), Err(error));
+    }
+}

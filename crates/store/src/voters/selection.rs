@@ -67,3 +67,61 @@ pub(super) fn select<'a>(list: &VoterList, mut candidates: Vec<Candidate<'a>>) -
     }
     chosen
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{list, seat};
+
+    /// Each host is a letter, its zone, and flags: `+` votes, `!` is unfit, `?` is silent, `~` is ephemeral. The
+    /// first has known the store longest.
+    fn chosen(size: u8, pins: &str, hosts: &str) -> String {
+        let hosts: Vec<_> = hosts.split(' ').map(|host| (host, seat(&host[..1]))).collect();
+        let candidates: Vec<_> = hosts
+            .iter()
+            .zip(0..)
+            .map(|((host, seat), since)| Candidate {
+                name: &seat.name,
+                zone: &host.as_bytes()[1..2],
+                seat: host.contains('+').then_some(seat),
+                is_unfit: host.contains('!'),
+                is_silent: host.contains('?'),
+                is_ephemeral: host.contains('~'),
+                since,
+            })
+            .collect();
+        let seats = candidates.iter().filter_map(|one| one.seat.cloned()).collect();
+        let list =
+            VoterList { seats, size, pins: pins.as_bytes().chunks(1).map(Text::from).collect(), ..list() };
+        let mark = |one: &Candidate<'_>| format!("{}{}", one.name, if one.is_unfit { "!" } else { "" });
+        let mut names: Vec<String> = select(&list, candidates).iter().map(mark).collect();
+        names.sort();
+        names.concat()
+    }
+
+    #[test]
+    fn selection_follows_the_preferences() {
+        for (why, size, pins, hosts, expected) in [
+            ("two hosts have one voter", 3, "", "a1 b1+", "b"),
+            ("the longest members fill vacancies", 3, "", "d1 c1 b1 a1+", "acd"),
+            ("four hosts have three voters", 5, "", "a1+ b1 c1 d1", "abc"),
+            ("an adopted size is kept", 5, "", "a1+ b1 c1 d1 e1 f1", "abcde"),
+            ("voters stay", 3, "", "a1 b1+ c1+ d1+", "bcd"),
+            ("silence alone replaces no voter", 3, "", "a1+? b1+ c1+ d1", "abc"),
+            ("an unfit voter is replaced", 3, "", "a1+! b2+ c3+ d3~", "bcd"),
+            ("the number does not shrink", 3, "", "a1+! b1+! c1+", "a!b!c"),
+            ("unfit voters cause no growth", 3, "", "a1+! b1 c1", "b"),
+            ("a new zone gets a voter", 3, "", "a1+ b1+ c2+ d3", "acd"),
+            ("an equal spread changes nothing", 3, "", "a2 b1+ c1+ d2+", "bcd"),
+            ("ephemeral hosts come last", 3, "", "a1+ b1+ c2+~ d1", "abd"),
+            ("silent voters go first", 3, "", "a1+? b1+ c1+? d1+ e1+", "bde"),
+            ("a host has one vote", 3, "", "a1+! b1+! c1+ a1", "ab!c"),
+            ("pins override preferences", 3, "d", "a1+ b2+ c3+ d1~", "d"),
+            ("a missing pin changes nothing", 3, "ade", "a1+ b1+ c1+ d1", "abc"),
+            ("a pinned voter is not replaced", 3, "abc", "a1+! b1+ c1+ d1", "a!bc"),
+            ("a wiped pin is taken back", 3, "abc", "a1+! b1+ c1+ a1", "abc"),
+        ] {
+            assert_eq!(chosen(size, pins, hosts), expected, "{why}");
+        }
+    }
+}

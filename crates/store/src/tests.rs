@@ -1,0 +1,203 @@
+//! The formats of the file and of packets. `cargo xtask sim store` tests replicas together.
+
+use crate::file::{Cursor, DiskOp, Header, Unreadable, read};
+use crate::log::Log;
+use crate::replica::{Action, Input, Replica};
+use crate::state::{Command, Entry, State};
+use crate::wire::Packet;
+use raft::eraftpb::{Message, MessageType};
+use villein_core::internal::store::{LogId, Open, Order, Phase, Role, Seat, Stamp, VoterList, encode};
+use villein_core::rng::Rng;
+use villein_core::time::{Duration, Instant};
+
+const GOLDEN: &[u8] = include_bytes!("../tests/golden/log");
+
+pub(crate) fn seat(name: &str) -> Seat {
+    Seat { votes: true, ..Seat::new(name.into(), 9, ([192, 0, 2, 1], 7946).into(), Role::Voter) }
+}
+
+pub(crate) fn list() -> VoterList {
+    VoterList {
+        stamp: Stamp { log: LogId { store: 1, epoch: 2, nonce: 3 }, version: 4 },
+        generation: 5,
+        phase: Phase::Joint,
+        lease_time: Duration::from_secs(6),
+        floor: 8,
+        first_token: 7,
+        seats: vec![seat("a")],
+        leader: 9,
+        size: 3,
+        pins: vec!["b".into()],
+    }
+}
+
+fn header() -> Header {
+    Header { owner: "a".into(), id: 9, log: list().stamp.log }
+}
+
+fn state() -> State {
+    State { index: 4, term: 1, list: list() }
+}
+
+fn written(ops: Vec<DiskOp>) -> Vec<u8> {
+    ops.into_iter().flat_map(|op| if let DiskOp::Append(bytes) = op { bytes } else { Vec::new() }).collect()
+}
+
+fn random_entries(first: u64, term: u64, rng: &mut Rng) -> Vec<Entry> {
+    let count = rng.below(4);
+    let mut command = || {
+        if rng.below(2) == 0 {
+            Command::Nothing
+        } else {
+            Command::Configure(VoterList { floor: rng.u64() >> 8, ..list() })
+        }
+    };
+    (first..).take(count).map(|index| Entry { index, term, command: command() }).collect()
+}
+
+/// A file whose batches also overwrite entries, and its length and log after each record.
+fn random_file(rng: &mut Rng) -> (Vec<u8>, Vec<(usize, Log)>) {
+    let (mut cursor, mut log) = (Cursor::default(), Log::default());
+    log.install(state());
+    let mut file = written(cursor.rewrite(&header(), &log, rng.u64()));
+    let mut history = vec![(file.len(), log.clone())];
+    let between =
+        |log: &Log, rng: &mut Rng| log.applied() + rng.u64() % (log.position().1 - log.applied() + 1);
+    for term in 2..6 {
+        let first = between(&log, rng) + 1;
+        log.append(random_entries(first, term, rng));
+        (log.ballot.term, log.ballot.vote, log.ballot.commit) = (term, rng.u64(), between(&log, rng));
+        log.apply(log.ballot.commit);
+        file.extend(written(cursor.append(&log, first)));
+        history.push((file.len(), log.clone()));
+    }
+    (file, history)
+}
+
+#[test]
+fn torn_write_loses_only_its_batch() {
+    let rng = &mut Rng::new([1; 32]);
+    for _ in 0..5 {
+        let (file, history) = random_file(rng);
+        for ((start, before), (end, after)) in history.iter().zip(&history[1..]) {
+            for cut in *start..=*end {
+                let mut torn = [cut, *end, *end].map(|length| file[..length].to_vec());
+                torn[1][*start..cut].fill(0);
+                torn[2][cut..].fill_with(|| rng.u64() as u8);
+                for torn in torn {
+                    let log = if torn == file[..*end] { after } else { before };
+                    assert_eq!(read(&torn), Ok((header(), log.clone())));
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn flipped_bit_before_last_batch_is_damage() {
+    let rng = &mut Rng::new([2; 32]);
+    for _ in 0..10 {
+        let (file, history) = random_file(rng);
+        for at in 0..history[history.len() - 2].0 {
+            let mut flipped = file.clone();
+            flipped[at] ^= 1 << rng.below(8);
+            assert_eq!(read(&flipped), Err(Unreadable::Damaged), "{at}");
+        }
+    }
+}
+
+#[test]
+fn truncated_first_record_is_damage() {
+    let (file, history) = random_file(&mut Rng::new([3; 32]));
+    for end in 0..history[0].0 {
+        assert_eq!(read(&file[..end]), Err(Unreadable::Damaged));
+    }
+}
+
+#[test]
+fn log_file_matches_golden_bytes() {
+    let (mut cursor, mut log) = (Cursor::default(), Log::default());
+    log.install(state());
+    let first = written(cursor.rewrite(&header(), &log, 77));
+    let entry = |index, command| Entry { index, term: 2, command };
+    log.append(vec![entry(5, Command::Nothing), entry(6, Command::Configure(list()))]);
+    (log.ballot.term, log.ballot.vote) = (2, 9);
+    assert_eq!([first, written(cursor.append(&log, 5))].concat(), GOLDEN);
+    assert_eq!(read(GOLDEN), Ok((header(), log)));
+}
+
+fn message(msg_type: MessageType) -> Message {
+    Message { msg_type, from: 1, to: 9, term: 7, ..Message::default() }
+}
+
+fn packet(message: &Message) -> Vec<u8> {
+    encode(&Packet::of(message).expect("this kind is sent"))
+}
+
+fn random_messages(rng: &mut Rng) -> [Message; 4] {
+    let [index, commit, log_term, commit_term] = [(); 4].map(|()| rng.u64() >> (2 + rng.below(60)));
+    let entries = random_entries(index + 1, 7, rng).iter().map(Into::into).collect();
+    [
+        Message { log_term, index, entries, commit, ..message(MessageType::MsgAppend) },
+        Message { index, reject: true, reject_hint: commit, ..message(MessageType::MsgAppendResponse) },
+        Message { commit_term, context: vec![1, 2].into(), ..message(MessageType::MsgRequestVote) },
+        Message { snapshot: Some((&state()).into()).into(), ..message(MessageType::MsgSnapshot) },
+    ]
+}
+
+#[test]
+fn packet_decodes_only_when_whole() {
+    let rng = &mut Rng::new([4; 32]);
+    for message in (0..20).flat_map(|_| random_messages(rng)) {
+        let bytes = packet(&message);
+        assert_eq!(Packet::decode(&bytes).map(Packet::into_message), Some(message));
+        assert_eq!((0..bytes.len()).find_map(|end| Packet::decode(&bytes[..end])), None);
+    }
+}
+
+#[test]
+fn mutated_packet_is_rejected_or_converts() {
+    let rng = &mut Rng::new([5; 32]);
+    for _ in 0..1000 {
+        for mut bytes in random_messages(rng).map(|message| packet(&message)) {
+            let at = rng.below(bytes.len());
+            bytes[at] = rng.u64() as u8;
+            let decoded = Packet::decode(&bytes);
+            assert_eq!(decoded.clone().and_then(|packet| Packet::of(&packet.into_message())), decoded);
+        }
+    }
+}
+
+#[test]
+fn contradictory_packet_is_rejected() {
+    let append = |index, command| Message {
+        entries: vec![(&Entry { index, term: 1, command }).into()].into(),
+        ..message(MessageType::MsgAppend)
+    };
+    for message in [
+        message(MessageType::MsgSnapshot),
+        Message { term: 0, ..message(MessageType::MsgHeartbeat) },
+        Message { from: 9, ..message(MessageType::MsgHeartbeat) },
+        append(2, Command::Nothing),
+        append(1, Command::Configure(VoterList { seats: Vec::new(), ..list() })),
+    ] {
+        assert_eq!(Packet::decode(&packet(&message)), None);
+    }
+}
+
+#[test]
+fn replica_that_lost_its_last_batch_sets_log_aside() {
+    for (lost, sets_aside) in [(0, false), (1, true)] {
+        let open = Open { name: "a".into(), id: Some(9), log: Some(header().log), seed: [6; 32] };
+        let (now, out) = (Instant::ORIGIN, &mut Vec::new());
+        let mut replica =
+            Replica::open(&open, Some(&GOLDEN[..GOLDEN.len() - lost]), now, out).expect("it opens");
+        replica.handle(now, Input::Written, out);
+        let heartbeat = packet(&Message { commit: 6, ..message(MessageType::MsgHeartbeat) });
+        replica.handle(now, Input::Order(Order::Log("b".into(), heartbeat)), out);
+        assert_eq!(
+            matches!(out.last(), Some(Action::Exit(ops, Err(_))) if ops[0] == DiskOp::SetAside),
+            sets_aside
+        );
+    }
+}
