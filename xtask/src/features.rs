@@ -1,5 +1,5 @@
 //! Checks that `cargo test --workspace` reuses the third-party crates that `cargo build` has built, and that the crate
-//! `villein` brings no other runtime into a program.
+//! `villein` brings neither another runtime nor `raft` into a program.
 //!
 //! Cargo builds a crate with all features that the packages of one build ask for. If the tests, the simulator or a tool
 //! ask for one more than the binary does, cargo builds that crate again, and every crate that depends on it.
@@ -7,23 +7,23 @@
 use std::collections::BTreeSet;
 
 /// What `villein` must not depend on, with any feature: programs choose their executor, and our patches of glommio's
-/// dependencies do not reach them.
-const RUNTIMES: [&str; 2] = ["glommio", "tokio"];
+/// dependencies do not reach them. Nor do they ever hold a replica.
+const UNWANTED: [&str; 3] = ["glommio", "tokio", "raft"];
 
-/// Reports each third-party crate that is built twice, and each runtime that the library depends on.
+/// Reports each third-party crate that is built twice, and each unwanted one that the library depends on.
 pub(crate) fn check(problems: &mut Vec<String>) {
     let binary = crates(&["--package=villein-cli", "--edges=normal,build"]);
     let all = crates(&["--workspace", "--edges=normal,build,dev"]);
     let library = crates(&["--package=villein", "--all-features", "--edges=normal,build"]);
-    let found = || Ok([twice(&binary?, &all?), runtimes(&library?)].concat());
+    let found = || Ok([twice(&binary?, &all?), unwanted(&library?)].concat());
     problems.extend(found().unwrap_or_else(|error: String| vec![format!("Cargo.toml: {error}")]));
 }
 
-fn runtimes(library: &BTreeSet<String>) -> Vec<String> {
+fn unwanted(library: &BTreeSet<String>) -> Vec<String> {
     let is_used = |name: &&str| library.iter().any(|line| line.split(' ').next() == Some(*name));
     let problem =
         |name| format!("crates/villein/Cargo.toml: depends on {name}; see `cargo tree -p villein -i {name}`");
-    RUNTIMES.into_iter().filter(is_used).map(problem).collect()
+    UNWANTED.into_iter().filter(is_used).map(problem).collect()
 }
 
 /// For each of these, add the missing feature to the workspace's manifest.
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn runtime_dependency_is_found() {
-        let found = |edges| runtimes(&crates(&["--package=villein", edges]).expect("cargo lists the tree"));
+        let found = |edges| unwanted(&crates(&["--package=villein", edges]).expect("cargo lists the tree"));
         assert_eq!(found("--edges=normal,build"), Vec::<String>::new());
         // An example runs on tokio.
         let expected = "crates/villein/Cargo.toml: depends on tokio; see `cargo tree -p villein -i tokio`";

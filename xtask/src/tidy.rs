@@ -128,7 +128,7 @@ fn check(name: &str, text: &str, problems: &mut Vec<String>) {
             problems.push(format!("{name}:{start}: {function} has {length} lines, at most {FUNCTION_LINES}"));
         }
     }
-    if name.starts_with("crates/core/src") || name.starts_with("crates/agent/src") {
+    if ["crates/core/src", "crates/store/src", "crates/agent/src"].iter().any(|pure| name.starts_with(pure)) {
         find(IMPURE, name, code, problems);
     }
     if name.starts_with("crates/template/src") {
