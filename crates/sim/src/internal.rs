@@ -21,3 +21,9 @@ pub mod leases {
     pub use crate::leases::planted::PlantedBug;
     pub use crate::leases::world::violation_with;
 }
+
+/// Random worlds of managed voters.
+#[cfg(feature = "store")]
+pub mod store {
+    pub use crate::store::{ABOUT, run};
+}

@@ -52,6 +52,9 @@ pub mod scenarios;
 pub mod seed;
 #[doc(hidden)]
 pub mod statistics;
+#[cfg(feature = "store")]
+#[doc(hidden)]
+mod store;
 mod streams;
 #[doc(hidden)]
 pub mod swarm;

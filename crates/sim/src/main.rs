@@ -5,7 +5,7 @@ mod fuzzing;
 use clap::{CommandFactory, Parser};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use villein_sim::internal::agents;
+use villein_sim::internal::{agents, store};
 use villein_sim::scenarios::{self, ClusterArguments, Request, Scenario, Size};
 use villein_sim::seed::Seed;
 use villein_sim::{leases, pages, say, swarm};
@@ -14,7 +14,7 @@ use villein_sim::{leases, pages, say, swarm};
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask sim", disable_help_flag = true)]
 struct Arguments {
-    /// What to run: `swarm`, `leases`, `agents`, `all`, or scenario names
+    /// What to run: `swarm`, `leases`, `store`, `agents`, `all`, or scenario names
     what: Vec<String>,
     /// Any string, such as a commit hash; the same seed gives the same run
     #[arg(long, default_value = "1")]
@@ -39,6 +39,20 @@ struct Arguments {
     cluster: ClusterArguments,
 }
 
+/// The arguments of `store`, whose faults are not those of `swarm`.
+#[derive(Debug, Parser)]
+#[command(name = "cargo xtask sim store", disable_help_flag = true)]
+struct StoreArguments {
+    #[arg(long, default_value = "1")]
+    seed: String,
+    #[arg(long, default_value_t = 20)]
+    seeds: u64,
+    #[arg(long, value_delimiter = ',')]
+    without: Vec<String>,
+    #[arg(long)]
+    trace: bool,
+}
+
 const DIGESTS: &str = "crates/sim/tests/golden/digests.txt";
 
 fn list() -> String {
@@ -48,6 +62,7 @@ fn list() -> String {
     let checks = [
         ("swarm", swarm::ABOUT),
         ("leases", leases::ABOUT),
+        ("store", store::ABOUT),
         ("agents", agents::ABOUT),
         ("digests", "check that ten fixed seeds still produce the recorded runs"),
     ]
@@ -85,6 +100,12 @@ fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let result = match words.split_first() {
         Some((first, rest)) if first == "fuzz" => fuzzing::run(rest),
+        Some((first, _))
+            if first == "store"
+                && let Ok(arguments) = StoreArguments::try_parse_from(&words) =>
+        {
+            store::run(&Seed::new(&arguments.seed), arguments.seeds, &arguments.without, arguments.trace)
+        }
         _ => {
             pages::enlarge();
             run(&Arguments::parse())
@@ -115,6 +136,11 @@ fn run(arguments: &Arguments) -> Result<bool, String> {
         if name == "leases" {
             holds &= leases::run(&Seed::new(&arguments.seed), arguments.swarm.seeds, arguments.swarm.trace);
             continue;
+        }
+        if name == "store" {
+            return Err(
+                "`store` runs alone, followed only by --seed, --seeds, --without and --trace".to_owned()
+            );
         }
         if name == "agents" {
             let swarm::Campaign { seeds, trace, .. } = arguments.swarm;

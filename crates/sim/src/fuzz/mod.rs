@@ -22,6 +22,8 @@ mod rpc;
 mod seeds;
 mod services;
 mod snapshot;
+#[cfg(feature = "store")]
+mod store;
 mod streams;
 mod templates;
 mod twins;
@@ -41,6 +43,8 @@ pub use rpc::rpc;
 pub use seeds::{Seed, seeds};
 pub use services::services;
 pub use snapshot::snapshot;
+#[cfg(feature = "store")]
+pub use store::store;
 pub use streams::streams;
 pub use templates::templates;
 
@@ -53,6 +57,8 @@ pub type Target = (&'static str, fn(&[u8]));
 /// All targets but the canary.
 pub fn targets() -> impl Iterator<Item = Target> {
     let added: [Target; 2] = [("catalog", catalog), ("docker", docker)];
+    #[cfg(feature = "store")]
+    let added = added.into_iter().chain(std::iter::once::<Target>(("store", store)));
     TARGETS.into_iter().chain(added)
 }
 

@@ -61,6 +61,12 @@ pub fn seeds(crates: &Path) -> io::Result<Vec<Seed>> {
     seeds.extend(catalog::seeds().into_iter().map(|bytes| ("catalog", bytes)));
     seeds.extend(docker::seeds().into_iter().map(|bytes| ("docker", bytes)));
     seeds.extend(http::seeds().into_iter().map(|bytes| ("http", bytes)));
+    #[cfg(feature = "store")]
+    {
+        let voter_file = fs::read(crates.join("core/src/store/golden.voter"))?;
+        let log = fs::read(crates.join("store/tests/golden/log"))?;
+        seeds.extend(super::store::seeds(&voter_file, &log).into_iter().map(|bytes| ("store", bytes)));
+    }
     seeds.extend(of_registrations());
     for entry in fs::read_dir(crates.join("cli/tests/inputs"))? {
         let path = entry?.path();

@@ -1,0 +1,138 @@
+//! Target `store`: messages for a link, packets of the log, both files, and the replica's pipe.
+//!
+//! Packets are only decoded. The engine trusts its peers and asserts, which is why it has a process of its own.
+
+use super::{Progress, SEPARATOR, pieces};
+use villein_core::internal::store::{
+    Action, Body, Config, Envelope, Frames, Input, Link, Local, Open, Order, Poll, Presence, Standing,
+    Stored, encode, frame, resume_leases,
+};
+use villein_core::lease::Past;
+use villein_core::time::{Duration, Instant};
+use villein_store::internal::{self as log, DiskOp, Packet, Replica};
+use xxhash_rust::xxh64::xxh64;
+
+const MAGIC: &[u8] = b"villein voter 1\n";
+
+/// The first byte of each piece chooses its decoder, and the time that passes. The target adds the checksums.
+pub fn store(bytes: &[u8]) {
+    let config = Config {
+        name: "a".into(),
+        may_vote: true,
+        token_store: None,
+        static_voters: Vec::new(),
+        lease_time: Duration::from_secs(3),
+    };
+    let (mut now, mut progress) = (Instant::ORIGIN, Progress::default());
+    let mut link = Link::new(config.clone(), [1; 32], None, now);
+    let (mut frames, mut records) = (Frames::default(), Vec::new());
+    for (how, piece) in pieces(bytes) {
+        now = now + Duration::from_secs(u64::from(how >> 3));
+        match how & 7 {
+            0 => {
+                let file = [MAGIC, &xxh64(piece, 0).to_le_bytes(), piece].concat();
+                link = Link::new(config.clone(), [1; 32], Some(&file), now);
+                progress = Progress::default();
+            }
+            1 => records.push(piece),
+            2 => open(piece),
+            3 => {
+                let packet = Packet::decode(piece);
+                assert_eq!(packet.as_ref().and_then(|packet| Packet::decode(&encode(packet))), packet);
+            }
+            4 => {
+                frames.push(piece);
+                while let Ok(Some(_)) = frames.pop::<Order>() {}
+            }
+            _ => give(&mut link, now, Envelope::decode(piece).map_or(Input::Tick, Input::Message)),
+        }
+        while link.deadline().is_some_and(|due| due <= now) {
+            progress.on_tick(now);
+            give(&mut link, now, Input::Tick);
+        }
+    }
+    open(&seal(&records));
+}
+
+fn give(link: &mut Link, now: Instant, input: Input<'_>) {
+    let local = Local {
+        addr: ([192, 0, 2, 1], 7946).into(),
+        unix_seconds: 1,
+        is_ephemeral: false,
+        is_drained: false,
+        standing: Standing::default(),
+    };
+    let (before, mut out) = (link.list().map(|list| list.stamp), Vec::new());
+    link.handle(now, input, &local, &mut out);
+    if let Some(before) = before {
+        let after = link.list().expect("a list stays").stamp;
+        assert!(after >= before && after.log.store == before.log.store, "{after:?} follows {before:?}");
+    }
+    for action in out {
+        match (action, link.list()) {
+            (Action::Send { bytes, .. } | Action::Broadcast(bytes), _) => {
+                assert!(Envelope::decode(&bytes).is_some())
+            }
+            (Action::Save(file), list) => {
+                assert_eq!(Stored::decode(&file).expect("the file is valid").list.as_ref(), list);
+                give(link, now, Input::Saved(true));
+            }
+            (Action::Changed, Some(list)) if list.is_in_force() => {
+                let leases = resume_leases("a".into(), (list, link.id()), [2; 32], Past::default(), now);
+                assert_eq!(leases.terms().list(), list.fingerprint());
+            }
+            _ => {}
+        }
+    }
+}
+
+/// A log with these bodies, if its salt is 0 (store.md 5).
+fn seal(records: &[&[u8]]) -> Vec<u8> {
+    let (mut file, mut chain) = (Vec::new(), 0);
+    for body in records {
+        let length = (body.len() as u32).to_le_bytes();
+        let check = xxh64(&length, file.len() as u64) as u32;
+        chain = xxh64(body, chain);
+        file.extend([&length[..], &check.to_le_bytes(), &chain.to_le_bytes(), body].concat());
+    }
+    file
+}
+
+/// A replica starts from any log that can be read, and writes it again without a loss.
+fn open(file: &[u8]) {
+    let Ok((header, before)) = log::read(file) else { return };
+    let open = Open { name: header.owner.clone(), id: Some(header.id), log: Some(header.log), seed: [3; 32] };
+    let mut out = Vec::new();
+    Replica::open(&open, Some(file), Instant::ORIGIN, &mut out).expect("the format is known");
+    let [log::Action::Disk(ops)] = &out[..] else { panic!("{out:?}") };
+    let [DiskOp::Create, DiskOp::Append(copy), ..] = &ops[..] else { panic!("{ops:?}") };
+    let (copied, after) = log::read(copy).expect("the copy is valid");
+    assert_eq!((copied, after.position(), after.applied()), (header, before.position(), before.applied()));
+}
+
+/// Inputs for each decoder, from the golden voter file and the golden log.
+pub(super) fn seeds(voter_file: &[u8], log: &[u8]) -> Vec<Vec<u8>> {
+    let stored = Stored::decode(voter_file).expect("the golden file is valid");
+    let list = stored.list.clone().expect("it has a list");
+    let piece = |how: u8, bytes: &[u8]| [&[how], bytes].concat();
+    let bodies = [
+        Body::List(list.clone()),
+        Body::Poll(Poll { invites: true, keeps: false }),
+        Body::Survey(1),
+        Body::Presence(Presence::default()),
+        Body::Found(1, list.clone()),
+    ];
+    let messages =
+        bodies.map(|body| piece(13, &encode(&Envelope { from: "b".into(), stamp: Some(list.stamp), body })));
+    // Each record has a head of 16 bytes, and the salt follows the format.
+    let (first, batch) = log[16..].split_at(log[0].into());
+    vec![
+        messages.join(SEPARATOR),
+        [piece(0, &encode(&stored)), messages.join(SEPARATOR)].join(SEPARATOR),
+        [piece(1, &[&[1, 0], &first[2..]].concat()), piece(1, &batch[16..])].join(SEPARATOR),
+        piece(2, log),
+        // An append with the entries of that batch.
+        piece(3, &[&[0, 1, 9, 2, 1, 4, 4, 0, 0, 0], &batch[19..], &[0]].concat()),
+        piece(4, &frame(&Order::Found(list))),
+    ]
+}

@@ -1,0 +1,148 @@
+//! Many small worlds whose hosts run the production `Link`, `Leases` and `Replica`, while the voters change and much goes
+//! wrong. `rules` has what always holds, and `settling` what holds once the faults are over.
+
+/// Defines an enum with a list of its variants, so that a campaign can tell which never came up.
+macro_rules! listed {
+    ($(#[$doc:meta])* enum $name:ident { $($variant:ident,)* }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub(super) enum $name { $($variant,)* }
+
+        impl $name {
+            pub(super) const ALL: &[$name] = &[$($name::$variant,)*];
+        }
+    };
+}
+
+mod agent;
+mod disk;
+mod faults;
+mod holder;
+mod operator;
+mod replica;
+mod rules;
+mod settling;
+mod world;
+
+use crate::report::numbers::{count, seconds};
+use crate::seed::Seed;
+use crate::{progress, say};
+use faults::Fault;
+use rules::Check;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+use world::{Options, Outcome, simulate};
+
+/// Purpose, in one line.
+pub const ABOUT: &str = "check managed voters and their log in many small clusters with injected faults";
+
+/// Number of worlds from which on a campaign fails if a fault, a rule or a situation never came up.
+const WHOLE: u64 = 400;
+
+/// Runs a campaign of so many worlds without the named faults, and returns whether every rule held in every world.
+pub fn run(seed: &Seed, worlds: u64, without: &[String], is_traced: bool) -> Result<bool, String> {
+    let faults = without.iter().map(|name| parse(name)).collect::<Result<_, _>>()?;
+    let options = Options { without: faults, bug: None, is_traced };
+    let flag = if without.is_empty() { String::new() } else { format!(" --without={}", without.join(",")) };
+    let (next, outcomes) = (AtomicU64::new(0), Mutex::new(Vec::new()));
+    let bar = progress::bar("worlds", worlds);
+    let work = || {
+        while let Some(number) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|number| *number < worlds)
+        {
+            // A single world uses the seed itself, so that the printed command reproduces it.
+            let name = if worlds == 1 { seed.to_string() } else { format!("{seed}/{number}") };
+            let outcome = simulate(&Seed::new(&name), &options);
+            if let Some(broken) = &outcome.broken {
+                let again = format!("cargo xtask sim store --seeds 1 --seed '{name}'{flag} --trace");
+                bar.suspend(|| say::line(format_args!("{broken}\n    {again}")));
+            }
+            outcomes.lock().expect("no thread panics while holding it").push(outcome);
+            bar.inc(1);
+        }
+    };
+    let threads = thread::available_parallelism().map_or(1, usize::from).min(worlds as usize);
+    thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
+    bar.finish_and_clear();
+    let outcomes = outcomes.into_inner().expect("no thread panicked while holding it");
+    Ok(summarize(&outcomes, worlds >= WHOLE && without.is_empty()))
+}
+
+fn parse(name: &str) -> Result<Fault, String> {
+    let is_meant = |fault: &Fault| format!("{fault:?}").eq_ignore_ascii_case(&name.replace('-', ""));
+    Fault::ALL
+        .iter()
+        .copied()
+        .find(is_meant)
+        .ok_or_else(|| format!("unknown fault '{name}'; the faults are {:?}", Fault::ALL))
+}
+
+/// Prints the counts, and returns whether the campaign has passed.
+fn summarize(outcomes: &[Outcome], needs_coverage: bool) -> bool {
+    let mut missing = Vec::new();
+    let mut row = |name: String, times: u64| {
+        say::line(format_args!("  {:>9} {name}", count(times)));
+        missing.extend((needs_coverage && times == 0).then_some(name));
+    };
+    say::line("worlds per injected fault:");
+    for fault in Fault::ALL {
+        row(
+            format!("{fault:?}"),
+            outcomes.iter().filter(|world| world.struck.contains(fault)).count() as u64,
+        );
+    }
+    say::line("checks per rule, and situations reached:");
+    for check in Check::ALL {
+        row(format!("{check:?}"), outcomes.iter().map(|world| world.checked[*check as usize]).sum());
+    }
+    let failures = outcomes.iter().filter(|world| world.broken.is_some()).count();
+    let settled =
+        outcomes.iter().filter(|world| world.broken.is_none() && world.checked[Check::Settled as usize] > 0);
+    let cut_short = outcomes.len() - failures - settled.count();
+    say::line(format_args!(
+        "{cut_short} worlds ended early, without an eligible host or one that knew the last epoch"
+    ));
+    let verdict = match failures {
+        0 if missing.is_empty() => "every rule held".to_owned(),
+        0 => format!("never came up: {}", missing.join(", ")),
+        _ => format!("{failures} worlds broke a rule"),
+    };
+    say::line(format_args!(
+        "{} worlds, {} of virtual time, {} events, digest {:016x}\n{verdict}",
+        count(outcomes.len() as u64),
+        seconds(outcomes.iter().map(|world| world.time.as_secs_f64()).sum()),
+        count(outcomes.iter().map(|world| world.events).sum()),
+        outcomes.iter().fold(0, |digest, world| digest ^ world.digest),
+    ));
+    failures == 0 && missing.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::faults::PlantedBug;
+    use super::*;
+
+    #[test]
+    fn same_seed_gives_same_run() {
+        let run = |seed: &str| simulate(&Seed::new(seed), &Options::default());
+        let (one, other) = (run("a"), run("b"));
+        assert_ne!(one.digest, other.digest);
+        assert_eq!((one, other), (run("a"), run("b")));
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn planted_bugs_are_found() {
+        for (bug, rule) in [
+            (PlantedBug::AcknowledgeBeforeSync, "CommitDurable"),
+            (PlantedBug::RenameBeforeSync, "IdentityKept"),
+            (PlantedBug::KeepIdAfterWipe, "CommitKept"),
+            (PlantedBug::IgnoreEarlierGrants, "OneHolder"),
+        ] {
+            let options = Options { without: vec![Fault::Away], bug: Some(bug), is_traced: false };
+            let mut broken =
+                (0..1000).filter_map(|seed| simulate(&Seed::new(seed.to_string()), &options).broken);
+            assert!(broken.any(|what| what.contains(rule)), "{bug:?}");
+        }
+    }
+}
