@@ -84,7 +84,8 @@ impl Link {
 
     /// Whether this host may be about to publish a new log.
     pub(super) fn is_founding(&self) -> bool {
-        let is_unknown = self.state.id.is_some() && !matches!(self.supervisor.process, Process::Running(_));
+        let is_empty = matches!(self.supervisor.process, Process::Running(status) if status.position.1 == 0);
+        let is_unknown = self.state.id.is_some() && !is_empty;
         self.supervisor.founding.is_some() || self.coordinates() || is_unknown && self.list().is_none()
     }
 
@@ -180,7 +181,11 @@ impl Link {
         }
     }
 
-    fn order_founding(&mut self, Status { id, .. }: Status, cx: &mut Cx<'_>) {
+    fn order_founding(&mut self, Status { id, position, .. }: Status, cx: &mut Cx<'_>) {
+        // The last replica has begun a log before it died, and the list is about to arrive.
+        if position.1 > 0 && self.replica().is_none() {
+            return;
+        }
         if let Some(Founding { list, is_ordered: is_ordered @ false }) = &mut self.supervisor.founding
             && self.saved.id == Some(id)
         {
