@@ -436,7 +436,7 @@ fn voter_list_hash_ignores_order() {
     assert_eq!(new(&["a", "b"], TIME), Err(TermsError::Count(2)));
     assert_eq!(new(&["a", "b", "a"], TIME), Err(TermsError::Twice("a".into())));
     assert_eq!(new(&["a"], ms(1)), Err(TermsError::Time(ms(1))));
-    assert_eq!(new(&[], TIME).map(|terms| terms.majority()), Ok(1));
+    assert_eq!(new(&[], TIME).map(|terms| terms.is_quorum(terms.all())), Ok(false));
 }
 
 #[test]

@@ -98,7 +98,7 @@ impl Link {
         };
         match begun {
             Ok((stage, until)) => {
-                _ = self.commands.insert(self.rng.u64(), Pending { id, stage, send_at: cx.now, until })
+                _ = self.commands.insert(self.rng.u64(), Pending { id, stage, send_at: cx.now, until });
             }
             Err(refusal) => cx.out.push(Action::Done(id, Outcome::Refused(refusal))),
         }

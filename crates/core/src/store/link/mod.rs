@@ -326,7 +326,7 @@ impl Link {
             (Body::Poll(poll), _) => self.on_poll(&from, poll, cx),
             (Body::Presence(presence), _) => self.order(Order::Presence(from, presence), cx),
             (Body::Request(number, request), Some(stamp)) => {
-                self.order(Order::Request { from, number, stamp, request }, cx)
+                self.order(Order::Request { from, number, stamp, request }, cx);
             }
             (Body::Response(number, result), _) => self.on_response(number, result, cx),
         }

@@ -156,7 +156,7 @@ impl Link {
                         .as_ref()
                         .is_some_and(|(count, _)| *count > 2 || self.state.id.is_none()) =>
             {
-                self.retire(cx)
+                self.retire(cx);
             }
             Process::Stopped if self.start_deadline().is_some_and(|due| due <= cx.now) => {
                 (self.supervisor.process, self.supervisor.start_at) = (Process::Starting, cx.now);
