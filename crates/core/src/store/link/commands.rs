@@ -153,12 +153,7 @@ impl Link {
                     for seat in self.list().iter().flat_map(|list| &list.seats) {
                         survey.entry(seat.name.clone()).or_insert((seat.addr, None));
                     }
-                    unasked.extend(
-                        survey
-                            .iter()
-                            .filter(|(_, (_, answer))| !answer.as_ref().is_some_and(founding::is_conclusive))
-                            .map(|(name, _)| name.clone()),
-                    );
+                    *unasked = founding::inconclusive(survey);
                     *round += 1;
                 }
                 if unasked.is_empty() || *round > ROUNDS {

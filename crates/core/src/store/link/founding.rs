@@ -1,6 +1,6 @@
 //! Derives the first list of a log from the answers of all members (store.md 3 and 4). The founder adds its own seat.
 
-use crate::store::{LogId, Phase, Presence, Refusal, Role, SEATS, Seat, Stamp, VoterList};
+use crate::store::{LogId, Phase, Presence, Refusal, Role, SEATS, Seat, Stamp, Status, VoterList};
 use crate::text::Text;
 use crate::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,9 +33,12 @@ fn answer<'a>(survey: &'a Survey, name: &Text) -> Option<&'a Presence> {
     survey.get(name)?.1.as_ref()
 }
 
-/// Whether a host need not be asked again. A replica without a leader may be about to elect one.
-pub(super) fn is_conclusive(presence: &Presence) -> bool {
-    reach(presence).and(presence.replica).is_none_or(|status| status.leader.is_some())
+/// The hosts to ask again: those that have not answered, and all replicas until one of them leads.
+pub(super) fn inconclusive(survey: &Survey) -> Vec<Text> {
+    let has_leader = answers(survey).any(|(_, presence)| presence.replica.is_some_and(Status::leads));
+    let is_open =
+        |name: &&Text| answer(survey, name).is_none_or(|presence| !has_leader && reach(presence).is_some());
+    survey.keys().filter(is_open).cloned().collect()
 }
 
 /// How far a host's log reaches, if it has one.
@@ -119,7 +122,7 @@ pub(super) fn recover(
         .collect();
     let replica = |seat: &Seat| holder(seat).and_then(|presence| presence.replica);
     // The replicas may not know that this list is committed, and still need the voters of the one before it.
-    let has_leader = old.seats.iter().filter_map(replica).any(|status| status.leader.is_some());
+    let has_leader = old.seats.iter().filter_map(replica).any(Status::leads);
     let has_log = has_leader && old.log_spare(|seat| replica(seat).is_some()).is_some();
     let (has_leases, earlier_wait) = match old.phase {
         Phase::Stable | Phase::Joint => {
