@@ -37,6 +37,7 @@ const LOG_BYTES: usize = 16 << 20;
 const HELD: usize = 1024;
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "an input is handled at once, and most are orders")]
 pub enum Input {
     Tick,
     Order(Order),
@@ -233,7 +234,7 @@ impl Replica {
             Order::Discard => {}
             Order::Found(list) => self.found(list),
             Order::Hosts(hosts) => {
-                self.hosts = hosts.into_iter().map(|host| (host.name.clone(), host)).collect()
+                self.hosts = hosts.into_iter().map(|host| (host.name.clone(), host)).collect();
             }
             Order::Log(host, bytes) => {
                 if let Some(packet) = Packet::decode(&bytes) {
@@ -241,7 +242,7 @@ impl Replica {
                 }
             }
             Order::Presence(host, presence) => {
-                self.manage(now, out, |manager, view| manager.on_presence(&host, presence, view))
+                self.manage(now, out, |manager, view| manager.on_presence(&host, presence, view));
             }
             Order::Request { from, number, stamp, request } => {
                 self.manage(now, out, |manager, view| {
