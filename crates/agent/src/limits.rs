@@ -7,6 +7,7 @@ mod instances;
 mod join_token;
 mod leaders;
 mod outages;
+mod store;
 
 pub(crate) use self::consul::*;
 pub(crate) use self::dns::*;
@@ -15,6 +16,7 @@ pub(crate) use self::instances::*;
 pub(crate) use self::join_token::*;
 pub(crate) use self::leaders::*;
 pub(crate) use self::outages::*;
+pub(crate) use self::store::*;
 
 use villein_core::time::Duration;
 

@@ -10,6 +10,7 @@ mod instances;
 mod join;
 mod kinds;
 mod lock;
+mod voters;
 
 pub(crate) use self::compose::ComposeArgs;
 pub use self::hosts::{DrainArgs, ExecArgs};
@@ -18,6 +19,7 @@ pub use self::join::JoinArgs;
 pub(crate) use self::join::TokenArgs;
 use self::kinds::Kinds;
 pub use self::lock::LockArgs;
+pub(crate) use self::voters::{InitArgs, VotersArgs};
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{ArgMatches, Args, Command, FromArgMatches};
@@ -110,10 +112,14 @@ commands! {
         Deregister(DeregisterArgs) = "deregister",
         /// Translate Consul's service files
         FromConsul(FromConsulArgs) = "from-consul",
+        /// Set up the voters of a cluster, and print a join token
+        Init(InitArgs) = "init",
         /// Register a service instance on this host
         Register(Box<RegisterArgs>) = "register",
         /// Print a join token for new hosts
         Token(TokenArgs) = "token",
+        /// List, choose or recover the voters
+        Voters(VotersArgs) = "voters",
     }
 }
 

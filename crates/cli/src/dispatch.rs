@@ -54,6 +54,9 @@ pub fn run(line: &[OsString]) -> u8 {
         Some((first, words)) if first == villein_agent::internal::features::duties::guard::GUARD => {
             return commands::lock::guard(words);
         }
+        Some((first, words)) if first == villein_host::internal::replica::REPLICA => {
+            return crate::replica::run(words);
+        }
         Some((first, words)) if first == commands::lock::HOLD_ADDRESS => {
             return commands::lock::hold_address(words);
         }
@@ -240,6 +243,8 @@ impl Shell {
                     Added::Compose(args) => commands::compose::run(&args, out),
                     Added::Deregister(args) => commands::register::deregister(&args, out),
                     Added::FromConsul(args) => commands::from_consul::run(&args, out),
+                    Added::Init(args) => commands::voters::init(&args, out),
+                    Added::Voters(args) => commands::voters::run(&args, out),
                     Added::Register(args) => commands::register::register(&args, out),
                     Added::Token(args) => commands::token::run(&args, out),
                 };

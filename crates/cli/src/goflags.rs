@@ -12,7 +12,7 @@ use clap::{Arg, Command};
 use crate::mistyped::{self, TypographicFlag};
 
 /// Commands that Serf does not have and that also accept flags after their arguments.
-const MIXED: [&str; 2] = ["compose", "render"];
+const MIXED: [&str; 3] = ["compose", "render", "voters"];
 
 /// Command that also accepts flags after its first argument, up to the command that it runs.
 const LEADING: &str = "lock";

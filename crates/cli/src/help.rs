@@ -116,6 +116,24 @@ Examples:
   villein compose publish && docker compose up -d
   docker compose pull && villein compose rollout";
 
+/// Text of `init -help` below its flags.
+pub(crate) const INIT_NOTES: &str = "\
+Run it once, on any host. From then on the cluster keeps three voters for its
+duties and locks, and replaces those that it loses. It adopts lease_voters, and
+on a lone host it also turns encryption on.
+
+The token is as secret as the key. On each new host, give it to:
+  villein join -token-file=-";
+
+/// Text of `voters -help` below its flags.
+pub(crate) const VOTERS_NOTES: &str = "\
+Without an action, it lists the voters, and exits with 1 if they have no quorum.
+
+  set A,B,C  Pins 1, 3, 5 or 7 voters. No duty pauses or moves.
+  auto       Lets the cluster choose three again.
+  recover    Restores a quorum that is lost for good, after a confirmation.
+  reset      Makes this host leave and forget its cluster, after a confirmation.";
+
 /// Text of `from-consul -help` below its flags.
 pub(crate) const FROM_CONSUL_NOTES: &str = "\
 Reads the services and checks in Consul's JSON files or directories, and prints

@@ -27,6 +27,7 @@ mod interrupt;
 mod member_filter;
 mod mistyped;
 mod output;
+mod replica;
 mod terminal;
 
 pub use dispatch::run;

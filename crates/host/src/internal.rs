@@ -16,6 +16,10 @@ pub mod start {
     pub use crate::run::start::extended::start_agent;
 }
 
+pub mod replica {
+    pub use crate::children::replica::REPLICA;
+}
+
 pub mod fs {
     pub mod config_dir {
         pub use crate::fs::config_dir::*;

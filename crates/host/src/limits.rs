@@ -338,3 +338,6 @@ pub(crate) const PROBE_LINGER: Duration = Duration::from_millis(300);
 
 /// Attempts to lock a store that is to be removed, and the pause between them. Its replica exits after at most one more sync.
 pub(crate) const REPLICA_EXIT: (u32, Duration) = (400, Duration::from_millis(50));
+
+/// Frames that wait for the store's replica, beside those in its socket: the answers of the largest cluster to one poll.
+pub(crate) const REPLICA_BACKLOG: usize = 8192;

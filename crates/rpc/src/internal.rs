@@ -15,9 +15,21 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// Refusal of an agent that can ask nobody for a lease.
+/// Refusal of an agent that has no voters. Released clients compare the text.
 pub const NO_VOTERS: &str =
     "no voters are configured: set lease_voters to the names of 1, 3, 5 or 7 hosts, on all hosts";
+
+/// A refusal as people should read it.
+pub fn reworded(refusal: &[u8]) -> &[u8] {
+    if refusal == NO_VOTERS.as_bytes() {
+        b"no voters are configured: run 'villein init' on one host, or set lease_voters on all"
+    } else {
+        refusal
+    }
+}
+
+/// Refusal of an agent that has not read its voter list yet.
+pub const VOTERS_UNKNOWN: &str = "the agent is starting; try again";
 
 /// Beginning of the refusal for a client that may not make a request.
 pub const PERMISSION_DENIED: &str = "permission denied: ";
@@ -66,6 +78,10 @@ replies! {
     Instances(Instances),
     /// Reply to `move-duty`.
     Moved(Moved),
+    /// Reply to `voters`.
+    Voters(Voters),
+    /// Reply to `change-voters`.
+    VotersChanged(VotersChanged),
     /// Reply to `token`.
     Token(Token),
 }
@@ -133,6 +149,64 @@ records! {
         pub from: Text = "From",
         /// The new leader.
         pub to: Text = "To",
+    }
+
+    /// Body of the reply to `voters`.
+    pub struct Voters {
+        /// ID of the store; empty without one.
+        pub store: Text = "Store",
+        /// The store's leader; empty if none answers.
+        pub leader: Text = "Leader",
+        /// The voters and learners.
+        pub voters: Vec<VoterInfo> = "Voters",
+        /// The voters that an operator has chosen; empty if the leader chooses.
+        pub pinned: Vec<Text> = "Pinned",
+        /// How many more voters may fail, under both lists during a change; -1 without a quorum.
+        pub tolerates: i64 = "Tolerates",
+        /// What a change waits for; empty if there is none.
+        pub change: Text = "Change",
+        /// Time left of that wait; 0 if it is unknown.
+        pub seconds: u64 = "Seconds",
+    }
+
+    /// One voter or learner.
+    pub struct VoterInfo {
+        /// Name of the member.
+        pub node: Text = "Node",
+        /// ID of its replica; empty in a static list.
+        pub id: Text = "ID",
+        /// Its gossip address.
+        pub address: Text = "Address",
+        /// Its tag `zone`.
+        pub zone: Text = "Zone",
+        /// `voter`, `joining`, `leaving` or `learner`.
+        pub role: Text = "Role",
+        /// Empty if it is up.
+        pub why: Text = "Why",
+    }
+
+    /// Body of `change-voters`.
+    pub struct ChangeVoters {
+        /// `init`, `set`, `auto` or `recover`.
+        pub action: Text = "Action",
+        /// For `set`, the voters; for `recover`, those that are off.
+        pub names: Vec<Text> = "Names",
+        /// Without it, `recover` only says what it would do.
+        pub is_confirmed: bool = "Confirmed",
+    }
+
+    /// Body of the reply to `change-voters`.
+    pub struct VotersChanged {
+        /// Whether the request is committed. If not, nothing has changed.
+        pub is_done: bool = "Done",
+        /// For `init`: the lone agent needs an encryption key first.
+        pub needs_key: bool = "NeedsKey",
+        /// For `recover`: the voters that must be off.
+        pub lost: Vec<Text> = "Lost",
+        /// The host with the most advanced log; empty if none has one.
+        pub source: Text = "Source",
+        /// Time until leases are granted again.
+        pub seconds: u64 = "Seconds",
     }
 
     /// An instance in the catalog.
@@ -273,6 +347,11 @@ pub fn perform_any(client: &mut Client, request: &AnyRequest) -> Result<(), RpcE
 /// Moves a duty, and waits until the agent reports the outcome. Agents before release 0.5 refuse, and close the connection.
 pub fn move_duty(client: &mut Client, request: MoveDuty) -> Result<Moved, RpcError> {
     client.call(&AnyRequest::MoveDuty(request), None)
+}
+
+/// Changes the voters, and waits until the agent reports the outcome.
+pub fn change_voters(client: &mut Client, request: ChangeVoters) -> Result<VotersChanged, RpcError> {
+    client.call(&AnyRequest::ChangeVoters(request), None)
 }
 
 impl From<Reply> for AnyReply {

@@ -203,6 +203,10 @@ requests! {
         MoveDuty(crate::internal::MoveDuty) = "move-duty" => Body,
         /// `dismiss`: declare that a service has vanished on purpose.
         Dismiss(crate::internal::Dismiss) = "dismiss" => Header,
+        /// `voters`: the voters, and the progress of their change.
+        Voters = "voters" => Body,
+        /// `change-voters`: create the store, choose its voters, or recover its quorum.
+        ChangeVoters(crate::internal::ChangeVoters) = "change-voters" => Body,
         /// `token`: a join token for the agent's cluster.
         Token = "token" => Body,
         /// `join-token`: store a join token, and restart if that is needed to use it.

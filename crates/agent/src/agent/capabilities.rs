@@ -11,7 +11,7 @@ use villein_core::internal::catalog::Size;
 pub(crate) struct Capabilities {
     /// Whether the agent has a catalog, and so registrations and containers, with their state files.
     pub(crate) catalog: bool,
-    /// Whether it also replicates the leaders of duties. A recording of release 0.4 has no answers for that.
+    /// Whether it also replicates the leaders of duties, and can have a store. A recording of release 0.4 has no answers for that.
     pub(crate) leaders: bool,
     /// Whether the driver performs all actions, and not only the frozen ones.
     pub(crate) all_actions: bool,

@@ -5,7 +5,7 @@
 use super::Agent;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
 use crate::cx::state_file::StateFiles;
-use crate::features::{cluster, dns, duties, exec, handlers, health, instances};
+use crate::features::{cluster, dns, duties, exec, handlers, health, instances, store};
 use crate::io::Outbox;
 use crate::model::shutdown::Ending;
 use crate::ops;
@@ -48,6 +48,8 @@ impl Agent {
                     let unix_seconds = u64::try_from(self.clock.unix_seconds).unwrap_or(0);
                     self.drive_catalog(catalog::Input::Withdraw { unix_seconds }, out);
                 }
+                Effect::Voters(voters) => self.on_voters(*voters, out),
+                Effect::ForcedOut(name) => self.send(store::Input::ForcedOut(name), out),
                 Effect::PersistNext => self.send(cluster::Input::PersistNext, out),
                 Effect::Join { purpose, texts, replay } => {
                     self.send(cluster::Input::Join { purpose, texts: &texts, replay }, out);
@@ -82,7 +84,7 @@ impl Agent {
                 if let Some(notifier) = &mut self.notifier {
                     notifier.begin_reload(out);
                 }
-                out.read_config(self.reloader.paths().to_vec());
+                self.read_config(None, out);
             }
             Transition::Reloaded => {
                 if let Some(notifier) = &mut self.notifier {
@@ -101,6 +103,7 @@ impl Agent {
                 if departure.ending == Ending::Shutdown {
                     self.send(instances::Input::HostShutsDown, out);
                 }
+                self.send_to_store(store::Input::Depart(departure), out);
                 self.send(duties::Input::Depart(departure), out);
                 self.propagate_duties_stopped(out);
             }

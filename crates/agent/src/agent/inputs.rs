@@ -5,7 +5,7 @@ use crate::api::consul::CONSUL_CONN;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::faults::Fault;
-use crate::features::{cluster, dns, duties, handlers, health, instances};
+use crate::features::{cluster, dns, duties, handlers, health, instances, store};
 use crate::io::inner::Input;
 use crate::io::{Conn, ConnEvent, Outbox, Printed, Signal, Socket};
 use crate::ops;
@@ -54,10 +54,7 @@ impl Agent {
             Input::AddressBack => self.send(cluster::Input::AddressBack, out),
             Input::AddressLost { lost, now } => self.on_address_lost(lost, now, out),
             Input::StoreFailed { why } => self.drive_node(node_io::Input::StoreFailed { why }, out),
-            Input::ConfigRead(result) => {
-                self.on_config_read(result.as_deref().map_err(|why| *why), out);
-                self.send(cluster::Input::ConfigRead, out);
-            }
+            Input::ConfigRead(result) => self.on_config_read(result.as_deref().map_err(|why| *why), out),
             Input::SinkFailed { sink, why } => {
                 if let Some(text) = self.telemetry.on_failed(sink, why) {
                     self.log(Level::Warn, "agent", &text, out);
@@ -74,6 +71,8 @@ impl Agent {
             Input::Aliases(aliases) => self.settings.aliases = aliases,
             Input::UnixData { id, bytes } => self.send(instances::Input::DockerData(id, &bytes.0), out),
             Input::UnixEnd { id, error } => self.send(instances::Input::DockerEnd(id, error.as_deref()), out),
+            Input::ReplicaData(bytes) => self.send_to_store(store::Input::ReplicaData(&bytes.0), out),
+            Input::ReplicaExited(why) => self.send(store::Input::ReplicaExited(&why), out),
             Input::Unwritable(files) => self.ops.local.on_unwritable(files, self.clock.now),
         }
     }
@@ -90,6 +89,9 @@ impl Agent {
         self.ops.history.on_started(self.node.name(), self.clock.now);
         self.node.log_values(self.telemetry.has_sinks());
         self.send(cluster::Input::ProcessStarted, out);
+        if self.capabilities.leaders {
+            self.send(store::Input::ProcessStarted, out);
+        }
         self.send(duties::Input::ProcessStarted, out);
         self.drive_node(node_io::Input::Tick, out);
         self.send_to_ops(ops::Input::Restore, out);

@@ -20,10 +20,11 @@ use crate::cx::faults::Faults;
 use crate::cx::ids::Ids;
 use crate::cx::log::Log;
 use crate::cx::member_cache::MemberCache;
+use crate::cx::request::RequestId;
 use crate::cx::state_file::StateFiles;
 use crate::cx::telemetry::Telemetry;
 use crate::cx::throttle::Throttle;
-use crate::features::cluster::{self, LifecycleState};
+use crate::features::cluster::{self, EnrollmentChange, LifecycleState};
 use crate::features::{self, Features, Seeds};
 use crate::io::inner::Input;
 use crate::io::{Clock, Outbox};
@@ -88,6 +89,8 @@ pub struct Agent {
     shared: Shared,
     link: catalog::Link,
     reloader: Reloader,
+    /// For each read of the configuration that is under way: the request that waits for it, or `None` for a reload.
+    config_reads: VecDeque<Option<(RequestId, EnrollmentChange)>>,
     overflow: Throttle,
     notifier: Option<Notifier>,
     /// Set only in a replay.
@@ -158,6 +161,7 @@ mod routing;
 mod sd_notify;
 mod services;
 mod ticks;
+mod voters;
 
 impl Agent {
     /// Creates an agent that has not started, with the state restored from its snapshot. All of its randomness comes from
@@ -183,9 +187,9 @@ impl Agent {
         cluster::add_token_seeds(&mut settings, &snapshot.restored);
         let mut rng = Rng::new(seed);
         // Recordings depend on this order: a new seed goes at the end.
-        let [node_seed, discovery, healing, events, doctor, leases, why, catalog_seed, index] =
+        let [node_seed, discovery, healing, events, doctor, leases, why, catalog_seed, index, store] =
             std::array::from_fn(|_| rng.seed());
-        let seeds = Seeds { discovery, healing, events, leases };
+        let seeds = Seeds { discovery, healing, events, leases, store };
         let features = Features::new(&mut settings, &snapshot.restored, &seeds, now);
         let new_node = match capabilities {
             Capabilities { leaders: true, .. } => new_node_with_catalog,
@@ -200,7 +204,7 @@ impl Agent {
             catalog: Catalog::new(settings.node.name.clone(), catalog_seed),
             services: Services::default(),
             leaders: Leaders::default(),
-            voters: Voters::default(),
+            voters: Voters::configured(&settings, !capabilities.leaders),
             member_cache: MemberCache::default(),
             counters: Counters::default(),
             faults: Faults::default(),
@@ -222,6 +226,7 @@ impl Agent {
             shared: Shared::default(),
             link: catalog::Link::default(),
             reloader,
+            config_reads: VecDeque::new(),
             overflow: Throttle::default(),
             notifier,
             observer: None,

@@ -1,14 +1,14 @@
 //! The node inside the agent: its actions become those of the agent, and its events go to the parts that want them.
 
 use super::Agent;
-use crate::features::{cluster, duties, handlers};
+use crate::features::{cluster, duties, handlers, store};
 use crate::io::{Conn, ConnOp, Outbox, Socket};
 use crate::ops::service_events::Audience;
 use crate::text::escape;
 use std::collections::BTreeMap;
 use villein_core::internal::{has_unmerged_events, take_unmerged_events};
 use villein_core::io::{self as node_io, StreamId, StreamOp};
-use villein_core::member::{Event, Status};
+use villein_core::member::{Event, MemberEventKind, Status};
 use villein_core::note::Level;
 
 impl Agent {
@@ -143,6 +143,9 @@ impl Agent {
             // An old intent can make a member join as leaving, and no event says that it has been refuted.
             if member.status == Status::Leaving {
                 member.status = Status::Alive;
+            }
+            if kind == MemberEventKind::Join && self.voters.store().is_some() {
+                self.send(store::Input::Joined(&member.name), out);
             }
             with_cx!(self, out, |cx| self.rpc.watch_member(kind, &member, cx));
             self.ops.catch_up.on_changed(member);

@@ -2,7 +2,7 @@
 
 use super::Agent;
 use crate::cx::faults::{FailedFile, Fault};
-use crate::features::duties;
+use crate::features::{duties, store};
 use crate::io::Outbox;
 use crate::limits::STANDSTILL;
 use crate::ops::why::absence;
@@ -54,6 +54,7 @@ impl Agent {
             Note::MemberRestarted { name } => {
                 self.ops.history.on_restarted(name, self.clock.now);
                 self.send(duties::Input::MemberRestarted(name), out);
+                self.send(store::Input::Joined(name), out);
             }
             _ => {}
         }

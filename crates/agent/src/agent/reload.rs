@@ -1,16 +1,40 @@
-//! Applies a reloaded configuration.
+//! Reads the configuration again: to apply it, or to check it before the agent restarts itself.
 
 use super::Agent;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
-use crate::features::cluster;
+use crate::cx::request::{RequestId, Response};
+use crate::features::cluster::{self, EnrollmentChange};
 use crate::io::{ConfigFile, Outbox};
 use crate::ops;
 use crate::text::escape;
 use villein_core::note::Level;
 
 impl Agent {
-    /// Applies the configuration files that were reloaded after SIGHUP.
+    pub(super) fn read_config(&mut self, waiter: Option<(RequestId, EnrollmentChange)>, out: &mut Outbox) {
+        self.config_reads.push_back(waiter);
+        out.read_config(self.reloader.paths().to_vec());
+    }
+
     pub(super) fn on_config_read(&mut self, result: Result<&[ConfigFile], &str>, out: &mut Outbox) {
+        let Some((client, change)) = self.config_reads.pop_front().flatten() else {
+            self.reload(result, out);
+            return self.send(cluster::Input::ConfigRead, out);
+        };
+        match result
+            .map_err(str::to_owned)
+            .and_then(|files| self.reloader.check_restart(files, &self.settings))
+        {
+            Ok(()) => self.send(cluster::Input::Enroll(client, &change), out),
+            Err(why) => {
+                let why =
+                    format!("the agent has to restart for this, so correct its configuration first: {why}");
+                self.respond(client, Response::Done(Err(why)), out);
+            }
+        }
+    }
+
+    /// Applies the configuration files that were reloaded after SIGHUP.
+    fn reload(&mut self, result: Result<&[ConfigFile], &str>, out: &mut Outbox) {
         let tags = self.node.local_member().tags;
         let plan = result.map_err(str::to_owned);
         let plan = plan.and_then(|files| self.reloader.plan(files, &self.settings, &tags));

@@ -6,7 +6,7 @@ use crate::api::rpc::stats;
 use crate::cx::effect::JoinPurpose;
 use crate::cx::request::{InstanceChange as Change, KeptChecks, Request, RequestId, Response};
 use crate::features::cluster::EnrollmentChange;
-use crate::features::{cluster, duties, exec, health, instances};
+use crate::features::{cluster, duties, exec, health, instances, store};
 use crate::io::{Conn, Outbox};
 use crate::model::drain::Drain;
 use crate::ops::doctor::Examination;
@@ -18,7 +18,6 @@ impl Agent {
         let today = self.clock.unix_seconds;
         let drain = |off, seconds| drain(today, off, seconds);
         let change = |change| instances::Input::Request(id, change);
-        let enroll = |change| cluster::Input::Enroll(id, change);
         match body {
             Body::Join(join) => {
                 let (purpose, texts) = (JoinPurpose::Rpc(id), &join.existing);
@@ -26,9 +25,13 @@ impl Agent {
             }
             Body::Leave => self.send(cluster::Input::Leave(id), out),
             Body::Token => self.send(cluster::Input::Token(id), out),
-            Body::JoinToken(body) => self.send(enroll(EnrollmentChange::Join(&body.token)), out),
-            Body::Encrypt(body) => self.send(enroll(EnrollmentChange::Encrypt(&body.key)), out),
-            Body::Reset => self.send(enroll(EnrollmentChange::Reset), out),
+            Body::JoinToken(body) => {
+                self.read_config(Some((id, EnrollmentChange::Join(body.token.to_vec().into()))), out)
+            }
+            Body::Encrypt(body) => {
+                self.read_config(Some((id, EnrollmentChange::Encrypt(body.key.to_vec().into()))), out)
+            }
+            Body::Reset => self.read_config(Some((id, EnrollmentChange::Reset)), out),
             Body::Drain(body) => self.send(health::Input::DrainHost(id, drain(body.off, body.seconds)), out),
             Body::DrainService(body) => {
                 self.send(health::Input::DrainService(id, &body.name, drain(body.off, body.seconds)), out);
@@ -50,6 +53,8 @@ impl Agent {
             Body::LockState(body) => self.send(duties::Input::GuardState(id, body), out),
             Body::Ended(body) => self.send(duties::Input::ConfirmEnded(id, &body.name), out),
             Body::MoveDuty(body) => self.send(duties::Input::Move(id, body), out),
+            Body::Voters => self.send_to_store(store::Input::List(id), out),
+            Body::ChangeVoters(body) => self.send_to_store(store::Input::Change(id, body), out),
             Body::Duties => self.send(duties::Input::List(id), out),
             Body::Stop(body) => {
                 let stopped = RequestId { seq: body.stop, ..id };

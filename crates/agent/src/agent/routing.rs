@@ -7,7 +7,8 @@ use crate::cx::fanout::FanOut;
 use crate::cx::ids::{CallOwner, ChildOwner, FanOutOwner, FileOwner};
 use crate::cx::request::Response;
 use crate::features::duties::LEASE_MARK;
-use crate::features::{cluster, duties, exec, files, handlers, health, instances};
+use crate::features::store::STORE_MARK;
+use crate::features::{cluster, duties, exec, files, handlers, health, instances, store};
 use crate::io::{ChildId, ChildStatus, FileContents, FileId, Outbox, Printed};
 use crate::model::peer::PeerMessage;
 use crate::ops::status::StatusCollector;
@@ -49,6 +50,7 @@ impl Agent {
         match owner {
             FileOwner::Files => self.send(files::Input::File(id, result), out),
             FileOwner::Voter => self.send(duties::Input::VoterFile(id, &result), out),
+            FileOwner::Store => self.send(store::Input::File(&result), out),
             FileOwner::Guards => self.send(duties::Input::GuardFile(id, &result), out),
             FileOwner::Leaders => self.send(duties::Input::TermsFile(id, &result), out),
             FileOwner::Drains => self.send(health::Input::File(id, &result), out),
@@ -85,11 +87,14 @@ impl Agent {
             CallNews::Heard { body, .. } => Some(*self.ids.calls.entry(call).or_insert_with(|| callee(body))),
         };
         let Some(owner) = owner else { return };
+        if owner == CallOwner::Store {
+            return self.send_to_store(store::Input::Call(call, news), out);
+        }
         if owner == CallOwner::Catalog {
             return self.on_catalog_call(call, news, out);
         }
         with_cx!(self, out, |cx| match owner {
-            CallOwner::Catalog => {}
+            CallOwner::Catalog | CallOwner::Store => {}
             CallOwner::Duties => self.features.handle(duties::Input::Call(call, news), cx),
             CallOwner::Exec => self.features.handle(exec::Input::Call(call, news), cx),
             CallOwner::FanOut => self.fan_outs.on_call(call, news, cx),
@@ -103,7 +108,10 @@ impl Agent {
     /// Handles a datagram that another agent has sent to this one, outside of gossip.
     pub(super) fn on_peer_datagram(&mut self, from: SocketAddr, body: &[u8], out: &mut Outbox) {
         if let Some(message) = body.strip_prefix(&LEASE_MARK) {
-            return self.send(duties::Input::Datagram(from, message), out);
+            return self.on_lease_datagram(from, message, out);
+        }
+        if let Some(message) = body.strip_prefix(&STORE_MARK) {
+            return self.on_store_datagram(from, message, out);
         }
         if let Some(message) = body.strip_prefix(&CATALOG_MARK) {
             return self.drive_catalog(catalog::Input::Datagram(from, message), out);
@@ -155,6 +163,7 @@ impl Agent {
                 self.send(handlers::Input::Responded { query: &query, length, reply }, out);
             }
             ReplyTo::Exec(client) => self.send(exec::Input::Calling(client, reply), out),
+            ReplyTo::Store => self.send(store::Input::Calling(reply), out),
             ReplyTo::Farewell(want) => self.send(duties::Input::Sealed(want, reply), out),
             ReplyTo::Doctor(purpose) => self.ops.doctor.on_calling(purpose, reply),
             ReplyTo::FanOut(number, name) => {
@@ -181,6 +190,7 @@ fn callee(first_message: &[u8]) -> CallOwner {
         ) => CallOwner::Duties,
         Some(PeerMessage::AwaitDrain { .. }) => CallOwner::Drain,
         Some(PeerMessage::Catalog(_)) => CallOwner::Catalog,
+        Some(PeerMessage::Store(_)) => CallOwner::Store,
         Some(PeerMessage::Recall { .. }) => CallOwner::Why,
         Some(PeerMessage::Report { .. } | PeerMessage::ListOutages) => CallOwner::Status,
         // It hangs up on everything but a command.

@@ -39,6 +39,7 @@ impl Need {
             | Request::Stream(_)
             | Request::Doctor(_)
             | Request::Duties
+            | Request::Voters
             | Request::Instances(_)
             | Request::Resolve(_)
             | Request::Watch
@@ -75,6 +76,7 @@ impl Need {
             // Whoever says that a holder has ended has another host begin.
             | Request::Ended(_)
             | Request::MoveDuty(_)
+            | Request::ChangeVoters(_)
             | Request::Exec(_) => Need::Keys,
         }
     }

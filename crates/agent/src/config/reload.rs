@@ -86,6 +86,13 @@ impl Reloader {
         })
     }
 
+    /// Checks that the next agent would start with these files. `Err` is the message for the operator.
+    pub(crate) fn check_restart(&self, files: &[ConfigFile], current: &Settings) -> Result<(), String> {
+        let file = merge(files, &self.sources.flags)?.file;
+        current.reloaded(&file)?;
+        restart_errors(&file).next().map_or(Ok(()), Err)
+    }
+
     /// Plans the change of tags. Fails if the settings have tags besides a tags file, because only commands change that
     /// file.
     fn change_of_tags(&mut self, file: &RawConfig, current: &Tags) -> Result<Option<TagChange>, String> {

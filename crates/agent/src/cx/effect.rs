@@ -13,6 +13,7 @@ use crate::model::drain::Removal;
 use crate::model::service::check_state::CheckState;
 use crate::model::shutdown::Departure;
 use crate::model::tags::TagChange;
+use crate::model::voters::Voters;
 use villein_core::command::{Command, Reply};
 use villein_core::internal::catalog::List;
 use villein_core::io::StreamId;
@@ -54,6 +55,10 @@ pub(crate) enum Effect {
     PublishInstances(List),
     /// The instances that other hosts know of this one have ended with the previous boot.
     WithdrawInstances,
+    /// These are the voters now.
+    Voters(Box<Voters>),
+    /// An operator has removed this member, so its vote may go to another host.
+    ForcedOut(Text),
     /// Write the next queued change of the tags or the keyring.
     PersistNext,
     /// Resolve and contact these addresses.
@@ -118,6 +123,8 @@ pub(crate) enum ReplyTo {
     Doctor(DoctorCall),
     /// The fan-out with this number, which calls this member.
     FanOut(u64, Text),
+    /// The store, which calls another agent with a long message.
+    Store,
     /// The drain barrier, which calls this member.
     Drain { service: Text, member: Text },
 }
@@ -128,6 +135,7 @@ impl ReplyTo {
         match self {
             ReplyTo::Exec(_) => Some(CallOwner::Exec),
             ReplyTo::Doctor(_) => Some(CallOwner::Doctor),
+            ReplyTo::Store => Some(CallOwner::Store),
             ReplyTo::FanOut(..) => Some(CallOwner::FanOut),
             ReplyTo::Drain { .. } => Some(CallOwner::Drain),
             _ => None,

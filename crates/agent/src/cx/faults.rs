@@ -17,6 +17,7 @@ pub(crate) enum FailedFile {
     Tags,
     FencingTokens,
     LongestLease,
+    VoterList,
 }
 
 /// One fault.

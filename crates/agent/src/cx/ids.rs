@@ -33,6 +33,7 @@ pub(crate) enum FileOwner {
     Drains,
     Departures,
     Leaders,
+    Store,
 }
 
 /// Part that talks in calls.
@@ -43,6 +44,7 @@ pub(crate) enum CallOwner {
     Duties,
     Exec,
     Drain,
+    Store,
     Status,
     Why,
     Catalog,
@@ -110,6 +112,7 @@ impl FileOwner {
             FileOwner::Drains,
             FileOwner::Departures,
             FileOwner::Leaders,
+            FileOwner::Store,
         ];
         all.get((id.0 >> 56) as usize).copied()
     }

@@ -4,6 +4,7 @@
 //! [`Effect`]s stay inside the process; actions go to the [`Outbox`]. No part calls another one, so each borrows only
 //! itself, and the effects have one order.
 
+pub(crate) mod broadcast;
 pub(crate) mod child;
 pub(crate) mod counters;
 pub(crate) mod effect;

@@ -17,6 +17,7 @@ pub(crate) mod files;
 pub(crate) mod handlers;
 pub(crate) mod health;
 pub(crate) mod instances;
+pub(crate) mod store;
 
 use crate::config::Settings;
 use crate::cx::Cx;
@@ -111,6 +112,7 @@ features! {
     instances::Instances<'a>,
     health::Health<'a>,
     exec::Exec<'a>,
+    store::Store<'a>,
     duties::Duties<'a>,
     dns::Dns<'a>,
 }
@@ -122,6 +124,7 @@ pub(crate) struct Seeds {
     pub(crate) healing: [u8; 32],
     pub(crate) events: [u8; 32],
     pub(crate) leases: [u8; 32],
+    pub(crate) store: [u8; 32],
 }
 
 impl Features {
@@ -137,6 +140,7 @@ impl Features {
             health,
             instances: instances::Instances::default(),
             exec: exec::Exec::default(),
+            store: store::Store::new(seeds.store),
             duties: duties::Duties::new(seeds.leases),
             dns: dns::Dns::new(settings, now),
             has_input: [false; _],

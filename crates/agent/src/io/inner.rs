@@ -211,6 +211,10 @@ enum_table! {
         },
         /// The names and addresses of this host. Comes before `Started`, and again with each reload.
         Aliases(Aliases),
+        /// The next bytes from the store's replica.
+        ReplicaData(FileContents),
+        /// The replica has ended or could not start, for this reason. Comes exactly once per `StartReplica`.
+        ReplicaExited(String),
     }
 
     /// Action that the driver performs for the agent.
@@ -363,6 +367,12 @@ enum_table! {
             /// The probe.
             probe: &'a UrlProbe,
         },
+        /// Start the store's replica on this directory. No other one runs.
+        StartReplica(#[serde(serialize_with = "raw_path")] &'a Path),
+        /// Send it a frame.
+        WriteReplica(Contents<'a>),
+        /// End it.
+        StopReplica,
     }
 }
 

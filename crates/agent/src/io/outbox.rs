@@ -47,6 +47,8 @@ enum Entry {
     ListListeners(ChildId, Vec<u16>),
     CheckWritable(Vec<Vec<u8>>),
     UnixRequest(u64, Vec<u8>, String),
+    StartReplica(PathBuf),
+    WriteReplica(Vec<u8>),
     ProbeUrl(ChildId, Box<super::UrlProbe>),
 }
 
@@ -90,6 +92,8 @@ impl Outbox {
             Entry::ListListeners(id, ports) => Action::ListListeners { id: *id, ports },
             Entry::CheckWritable(paths) => Action::CheckWritable(paths),
             Entry::UnixRequest(id, socket, request) => Action::UnixRequest { id: *id, socket, request },
+            Entry::StartReplica(directory) => Action::StartReplica(directory),
+            Entry::WriteReplica(frame) => Action::WriteReplica(Contents(frame)),
             Entry::ProbeUrl(id, probe) => Action::ProbeUrl { id: *id, probe },
         }
     }
@@ -235,6 +239,18 @@ impl Outbox {
 
     pub(crate) fn unix_request(&mut self, id: u64, socket: Vec<u8>, request: String) {
         self.entries.push(Entry::UnixRequest(id, socket, request));
+    }
+
+    pub(crate) fn start_replica(&mut self, directory: PathBuf) {
+        self.entries.push(Entry::StartReplica(directory));
+    }
+
+    pub(crate) fn write_replica(&mut self, frame: Vec<u8>) {
+        self.entries.push(Entry::WriteReplica(frame));
+    }
+
+    pub(crate) fn stop_replica(&mut self) {
+        self.entries.push(Entry::Plain(Action::StopReplica));
     }
 
     pub(crate) fn unix_close(&mut self, id: u64) {

@@ -19,10 +19,11 @@ pub(crate) mod kind {
     pub(crate) const SERVICE: &str = "service";
     pub(crate) const SETTINGS: &str = "settings";
     pub(crate) const STUCK: &str = "stuck";
+    pub(crate) const VOTERS: &str = "voters";
     pub(crate) const WRITE: &str = "write";
     /// Faults that an agent finds on its own host and counts in a metric. A lost contact has a metric of its own.
-    pub(crate) const COUNTED: [&str; 12] =
-        [CHECK, CONFLICT, DUTY, FILE, HANDLER, KEY, OVERLOAD, PORT, SERVICE, SETTINGS, STUCK, WRITE];
+    pub(crate) const COUNTED: [&str; 13] =
+        [CHECK, CONFLICT, DUTY, FILE, HANDLER, KEY, OVERLOAD, PORT, SERVICE, SETTINGS, STUCK, VOTERS, WRITE];
 
     pub(crate) const CONTACT: &str = "contact";
     pub(crate) const CLOCK: &str = "clock";

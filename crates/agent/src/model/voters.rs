@@ -1,20 +1,146 @@
-//! The managed voters of this cluster, as far as this agent knows them.
+//! The voters of leases as this host knows them: those of the store's list, or else those of `lease_voters`.
 
+use crate::config::Settings;
+use std::net::SocketAddr;
+use villein_core::Node;
+use villein_core::internal::knows_store;
+use villein_core::internal::store::{Link, Phase, ReplicaId, Seat, VoterList};
+use villein_core::member::{Member, Status};
 use villein_core::text::Text;
+use villein_core::time::Duration;
 
 #[derive(Debug, Default)]
 pub(crate) struct Voters {
-    store: Option<u64>,
+    /// Whether the stored list has been read. Until then the other fields are those of the configuration.
+    pub(crate) are_known: bool,
+    pub(crate) lease_time: Duration,
     names: Vec<Text>,
+    /// The further voters of a joint list.
+    incoming: Vec<Text>,
+    list: Option<VoterList>,
+    id: Option<ReplicaId>,
 }
 
 impl Voters {
-    /// ID of the cluster's store; `None` before `villein init`.
-    pub(crate) fn store(&self) -> Option<u64> {
-        self.store
+    pub(crate) fn configured(settings: &Settings, are_known: bool) -> Voters {
+        Voters {
+            are_known,
+            lease_time: settings.lease_time,
+            names: settings.lease_voters.clone(),
+            ..Voters::default()
+        }
     }
 
+    pub(crate) fn of(link: &Link, settings: &Settings) -> Voters {
+        let mut voters =
+            Voters { list: link.list().cloned(), id: link.id(), ..Voters::configured(settings, true) };
+        if !link.allows_static_list() {
+            voters.names.clear();
+        }
+        if let Some(list) = link.list().filter(|list| list.is_in_force()) {
+            let is_present = |seat: &&Seat| seat.is_outgoing || list.phase != Phase::Joint;
+            let name = |seat: &Seat| seat.name.clone();
+            voters.names = list.lease_voters().filter(is_present).map(name).collect();
+            voters.names.sort();
+            voters.incoming =
+                list.lease_voters().map(name).filter(|name| !voters.names.contains(name)).collect();
+            voters.lease_time = list.lease_time;
+        }
+        voters
+    }
+
+    /// The ID of the cluster's store.
+    pub(crate) fn store(&self) -> Option<u64> {
+        self.list.as_ref().map(|list| list.stamp.log.store)
+    }
+
+    /// The store's list once it is in force, and this host's replica ID.
+    pub(crate) fn managed(&self) -> Option<(&VoterList, Option<ReplicaId>)> {
+        Some((self.list.as_ref().filter(|list| list.is_in_force())?, self.id))
+    }
+
+    /// Whether this host has a list. During a recovery it has no names.
+    pub(crate) fn exist(&self) -> bool {
+        !self.names.is_empty() || self.managed().is_some()
+    }
+
+    /// Whether it is certain that no lease can be asked for.
+    pub(crate) fn are_absent(&self) -> bool {
+        self.are_known && !self.exist()
+    }
+
+    /// The voters of which a majority knows every lease. While they change, these are the old ones.
     pub(crate) fn names(&self) -> &[Text] {
         &self.names
     }
+
+    /// All hosts that are asked for leases.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Text> {
+        self.names.iter().chain(&self.incoming)
+    }
+
+    pub(crate) fn includes(&self, name: &[u8]) -> bool {
+        self.all().any(|voter| **voter == *name)
+    }
+
+    /// The address of a voter in the store's list.
+    pub(crate) fn address(&self, name: &[u8]) -> Option<SocketAddr> {
+        self.list.as_ref()?.seats.iter().rfind(|seat| *seat.name == *name).map(|seat| seat.addr)
+    }
+
+    /// The last known leader of the store's log.
+    pub(crate) fn leader(&self) -> Option<&Text> {
+        let (list, _) = self.managed()?;
+        list.seat(list.leader).map(|seat| &seat.name)
+    }
+
+    /// How many more voters may fail, going by the member list; `None` without a quorum.
+    pub(crate) fn spare(&self, node: &Node) -> Option<usize> {
+        match self.managed() {
+            Some((list, _)) => list.lease_spare(|seat| !seat.is_evicted && is_alive(&seat.name, node)),
+            None => self
+                .names
+                .iter()
+                .filter(|name| is_alive(name, node))
+                .count()
+                .checked_sub(self.names.len() / 2 + 1),
+        }
+    }
+
+    /// The log line for the step from these earlier voters, if people care about it.
+    pub(crate) fn news(&self, earlier: &Voters) -> Option<String> {
+        let (list, _) = self.managed()?;
+        if earlier.managed().is_some_and(|(old, _)| old.fingerprint() == list.fingerprint()) {
+            return None;
+        }
+        let mut names: Vec<Text> =
+            list.seats.iter().filter(|seat| seat.votes).map(|seat| seat.name.clone()).collect();
+        names.sort();
+        let names = names.iter().map(Text::to_string).collect::<Vec<_>>().join(", ");
+        Some(match list.phase {
+            Phase::Recovering(_) => {
+                "an operator is recovering the quorum; the earlier voters no longer count".to_owned()
+            }
+            Phase::Joint => format!("voters are changing to {names}"),
+            Phase::Stable | Phase::Adopting => format!("voters: {names}"),
+        })
+    }
+}
+
+pub(crate) fn is_alive(name: &[u8], node: &Node) -> bool {
+    node.member(name).is_some_and(|member| member.status == Status::Alive)
+}
+
+/// Whether a member's agent is known to run, and not just expected back.
+pub(crate) fn is_present(member: &Member, node: &Node) -> bool {
+    member.status == Status::Alive && node.absence(&member.name).is_none() && !node.awaits(&member.name)
+}
+
+/// Whether a member's release has leases, but no managed voters.
+pub(crate) fn lacks_store(member: &Member) -> bool {
+    member.versions.take_calls() && !knows_store(member.versions)
+}
+
+pub(crate) fn zone(member: &Member) -> Text {
+    member.tags.get(&b"zone"[..]).cloned().unwrap_or_default()
 }

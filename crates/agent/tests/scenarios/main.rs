@@ -25,3 +25,4 @@ mod send_failures;
 mod service_view;
 mod services;
 mod status;
+mod voters;

@@ -14,6 +14,7 @@ use villein_agent::internal::text::escape;
 use villein_core::character;
 use villein_core::gotext::quote;
 use villein_core::text::Secret;
+use villein_rpc::internal::reworded;
 use villein_rpc::request::Query;
 use villein_rpc::response::{QueryAnswer, TextMap, refusal};
 use villein_rpc::{Client, ConnectError, QueryAnswers, RpcError, Text};
@@ -54,6 +55,7 @@ pub(crate) mod tags;
 pub(crate) mod token;
 pub(crate) mod validate;
 pub(crate) mod version;
+pub(crate) mod voters;
 pub(crate) mod wait;
 pub(crate) mod why;
 
@@ -217,7 +219,7 @@ fn failed(what: &str) -> impl FnOnce(RpcError) -> Failure {
 /// Text of an error. For a refusal these are the exact bytes from the agent.
 fn error_text(error: &RpcError) -> Vec<u8> {
     match error {
-        RpcError::Refused(words) => words.as_bytes().to_vec(),
+        RpcError::Refused(words) => reworded(words).to_vec(),
         other => other.to_string().into_bytes(),
     }
 }

@@ -11,7 +11,7 @@ const MARK: &str = "MarkMark";
 /// Nobody listens here.
 const UNUSED_ADDRESS: &str = "127.47.255.254:7373";
 
-const COMMANDS: [&str; 32] = [
+const COMMANDS: [&str; 34] = [
     "agent",
     "compose",
     "deregister",
@@ -23,6 +23,7 @@ const COMMANDS: [&str; 32] = [
     "force-leave",
     "from-consul",
     "info",
+    "init",
     "join",
     "keygen",
     "keys",
@@ -42,6 +43,7 @@ const COMMANDS: [&str; 32] = [
     "token",
     "validate",
     "version",
+    "voters",
     "wait",
     "why",
 ];

@@ -17,6 +17,12 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "The voters have lost quorum, so no duty can run."}
 
+      - alert: VilleinStoreNoLeader
+        expr: max(max_over_time(villein_store_leader[1m])) == 0 unless on () max(villein_quorum) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The store has no leader, so lost voters are not replaced. Run villein voters."}
+
       # A planned reboot does not fire this: after a clean shutdown, a host is not a target until its away_time expires.
       - alert: VilleinHostDown
         expr: max by (name) (up{job="villein"}) == 0

@@ -17,6 +17,7 @@ mod orphans;
 mod output;
 pub(crate) mod probe;
 pub(crate) mod program;
+pub(crate) mod replica;
 mod shell;
 
 use self::next::NextChild;

@@ -5,6 +5,7 @@ use super::console::Console;
 use super::users::Users;
 use super::writers::Writers;
 use crate::children::Children;
+use crate::children::replica::Replica;
 use crate::inbox::{Arrival, ConnArrival, Credit, Queued};
 use crate::net::aliases;
 use crate::net::resolve::Resolver;
@@ -22,6 +23,7 @@ pub(super) struct Machine {
     /// Connections that the agent may hear of and write to.
     pub(super) conns: BTreeMap<Conn, Reading>,
     pub(super) children: Children,
+    pub(super) replica: Option<Replica>,
     pub(super) resolver: Resolver,
     pub(super) users: Users,
     pub(super) unix: UnixRequests,
@@ -108,6 +110,9 @@ impl Machine {
                 self.answers.extend(self.unix.start(id, socket, request));
             }
             Action::UnixClose(id) => self.unix.close(id),
+            Action::StartReplica(directory) => self.start_replica(directory),
+            Action::WriteReplica(frame) => self.replica.iter().for_each(|replica| replica.write(frame.0)),
+            Action::StopReplica => self.replica = None,
             Action::CheckWritable(paths) => self.writers.check_writable(paths.to_vec()),
             Action::Keep(ref op) => self.answers.extend(self.writers.keep(op)),
             Action::Kill { id, how } => self.children.kill(id, how),
@@ -125,6 +130,13 @@ impl Machine {
             Action::Exit(status) => return Some(status),
         }
         None
+    }
+
+    fn start_replica(&mut self, directory: &std::path::Path) {
+        match self.children.start_replica(directory) {
+            Ok(replica) => self.replica = Some(replica),
+            Err(error) => self.answers.push(Input::ReplicaExited(os_words(&error))),
+        }
     }
 
     fn perform_on(&mut self, conn: Conn, op: ConnOp<'_>, net: &mut impl Net) {

@@ -139,6 +139,7 @@ impl Driver {
             answers: Answers::default(),
             conns: BTreeMap::new(),
             children,
+            replica: None,
             resolver: Resolver::new(sender.clone()),
             unix: UnixRequests::new(sender.clone()),
             users: Users::new(sender),

@@ -46,6 +46,7 @@ pub fn plan(steps: &[(u64, u32, Operation)]) -> Plan {
         roles,
         at_least: 0,
         has_duty: false,
+        store: None,
         has_instances,
         deploy_drains: false,
         steps,

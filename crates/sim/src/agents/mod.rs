@@ -50,6 +50,9 @@ pub struct Options {
     /// Run only the operations with these numbers, as printed in a failure report
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
     only: Option<Vec<usize>>,
+    /// Run `villein init` in each world
+    #[arg(long, value_name = "FATE", value_enum)]
+    store: Option<plan::Store>,
     /// Check only this rule
     #[arg(long, value_name = "RULE", value_enum)]
     rule: Option<Rule>,
@@ -80,6 +83,9 @@ impl Options {
             !self.omit.contains(&step.operation.kind())
                 && self.only.as_ref().is_none_or(|only| only.contains(&step.number))
         });
+        if let Some(store) = self.store {
+            plan = plan.with_store(store);
+        }
         Plan { only_rule: self.rule, ..plan }
     }
 }
@@ -166,7 +172,10 @@ fn campaign(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> boo
     thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
     bar.finish_and_clear();
     let tally = tally.into_inner().expect("no worker panics");
-    let is_full = worlds >= FULL_CAMPAIGN && options.omit.is_empty() && options.only.is_none();
+    let is_full = worlds >= FULL_CAMPAIGN
+        && options.omit.is_empty()
+        && options.store.is_none()
+        && options.only.is_none();
     tally.print(is_full)
 }
 
@@ -228,8 +237,9 @@ fn describe(plan: &Plan) -> String {
     let numbers: Vec<String> = plan.steps.iter().map(|step| step.number.to_string()).collect();
     let only = if numbers.is_empty() { "0".to_owned() } else { numbers.join(",") };
     let rule = plan.only_rule.map(|rule| format!(" --rule {rule:?}")).unwrap_or_default();
+    let store = plan.store.map(|store| format!(" --store {store:?}").to_lowercase()).unwrap_or_default();
     lines.push(format!(
-        "    cargo xtask sim agents --seeds 1 --seed '{}' --only {only}{rule} --trace",
+        "    cargo xtask sim agents --seeds 1 --seed '{}' --only {only}{rule}{store} --trace",
         plan.seed
     ));
     lines.join("\n")

@@ -40,6 +40,9 @@ pub struct Plan {
     /// `at_least` of the generated files.
     pub at_least: usize,
     pub has_duty: bool,
+    /// Set if the cluster is encrypted, and has had `villein init`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store: Option<Store>,
     /// Whether hosts have Docker, and load balancers a file for the service [`APP`].
     pub has_instances: bool,
     /// Whether the script of `exec` drains and restarts the web service. Otherwise it only takes time.
@@ -51,6 +54,15 @@ pub struct Plan {
     /// The only rule that is checked, so that no other one can hide it; `None` for all.
     #[serde(skip)]
     pub only_rule: Option<Rule>,
+}
+
+/// What becomes of the managed voters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+pub enum Store {
+    /// Any host may vote, and a lost quorum is recovered at the end
+    Managed,
+    /// Every voter dies for good before the first operation
+    Lost,
 }
 
 /// What a host is configured for.
@@ -334,6 +346,7 @@ impl Plan {
             roles,
             at_least,
             has_duty,
+            store: None,
             has_instances: false,
             deploy_drains: false,
             steps,
@@ -344,6 +357,20 @@ impl Plan {
         plan.draw_readers(proxies);
         plan.draw_extras(proxies);
         plan
+    }
+
+    /// The same plan in a cluster with managed voters.
+    pub(super) fn with_store(mut self, store: Store) -> Plan {
+        (self.store, self.has_duty) = (Some(store), true);
+        // A voter's disk that is restored under the same name is outside the guarantee.
+        self.steps.retain(|step| store == Store::Lost || step.operation.kind() != Kind::Restore);
+        if store == Store::Lost {
+            let host = HostId(self.roles.len() as u32);
+            self.roles.push(Role::default());
+            self.steps
+                .insert(0, Step { number: 0, at: FIRST_STEP, host, operation: Operation::Retire(false) });
+        }
+        self
     }
 
     /// Adds applications, and faults of the environment. Each comes shortly before another operation, on its host.

@@ -37,6 +37,7 @@ pub fn run(seed: &Seed, hosts: usize, servers: usize, is_traced: bool) -> Result
         roles,
         at_least: 0,
         has_duty: false,
+        store: None,
         has_instances: false,
         deploy_drains: true,
         steps: Vec::new(),

@@ -1,6 +1,6 @@
 //! The trial of one world: its operations, the recovery from them, and a last drain that must succeed.
 
-use super::plan::{FIRST_STEP, Operation, Plan, Scope, Step};
+use super::plan::{FIRST_STEP, Operation, Plan, Scope, Step, Store};
 use super::rules::{Oracle, Rule, Violation, readers, rest, status};
 use super::site::SiteWorld;
 use super::site::clients::DRAIN_TIMEOUT;
@@ -21,6 +21,9 @@ const RECOVERY: Duration = Duration::from_secs(330);
 
 /// Time for the last events to reach handlers and streams, and for `status` to answer.
 const DELIVERY: Duration = Duration::from_secs(90);
+
+/// Time for a new store, or a recovered one, to grant leases.
+const VOTER_CHANGE: Duration = Duration::from_secs(20);
 
 /// Time between the restarts of two agents.
 const RESTART: Duration = Duration::from_secs(4);
@@ -62,6 +65,13 @@ impl Run<'_> {
         self.wait(last.since(self.world.now) + LONGEST_FAULT, |_| false)?;
         // It may wait for a host that stays drained.
         self.world.interrupt_deployment();
+        if self.world.env.plan.store == Some(Store::Managed) {
+            // Each changes nothing, unless wipes have taken the quorum or the whole store.
+            for action in ["recover", "init"] {
+                self.world.change_voters(action);
+                self.wait(VOTER_CHANGE, |_| false)?;
+            }
+        }
         self.require(Rule::Converges, RECOVERY, rest::disagreement)?;
         self.require(Rule::ConsumersAgree, DELIVERY, rest::refusal)?;
         self.require(Rule::StreamsAddUp, DELIVERY, rest::streams)?;

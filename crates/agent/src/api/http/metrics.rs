@@ -16,6 +16,7 @@ use crate::ops::status::{flapping, local};
 use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use villein_core::internal::store::Link;
 use villein_core::limits::SERF_QUEUE;
 use villein_core::member::Status;
 use villein_core::metric::Metric;
@@ -113,6 +114,7 @@ pub(super) fn text(is_open: bool, view: View<'_>, cx: &Cx<'_>) -> Vec<u8> {
     of_faults(&mut page, &services, view, cx);
     of_services(&mut page, &services, cx);
     of_duties(&mut page, view, cx);
+    of_store(&mut page, view, cx);
     of_moves(&mut page, view, cx);
     if is_open {
         page.text.push_str("# EOF\n");
@@ -177,8 +179,8 @@ fn of_faults(page: &mut Page, services: &Services<'_>, view: View<'_>, cx: &Cx<'
         ),
         (
             "voters_missing",
-            "Configured voters that are not members, have left, or cannot vote.",
-            cx.settings.lease_voters.iter().filter(is_missing).count() as f64,
+            "Voters that are not members, have left, or cannot vote.",
+            cx.voters.names().iter().filter(is_missing).count() as f64,
         ),
         (
             "members_flapping",
@@ -225,7 +227,7 @@ fn of_services(page: &mut Page, services: &Services<'_>, cx: &Cx<'_>) {
 
 /// Writes which duties and locks this host holds.
 fn of_duties(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
-    if cx.settings.lease_voters.is_empty() {
+    if !cx.voters.exist() && cx.settings.dynamic.duties.is_empty() {
         return;
     }
     // A duty that this host cannot do is not absent, so that an alert sees when nobody has it.
@@ -263,9 +265,7 @@ fn of_duties(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     page.put("duty_stuck", "gauge", "1 if this host cannot stop the job of the duty or lock.", &stuck);
     page.put("duty_standby", "gauge", "1 if this host is a standby that could take over the duty.", &standby);
     page.put("duty_unable", "gauge", "1 if this host cannot run the duty and is not drained.", &unable);
-    let is_there = |voter: &&Text| cx.node.member(voter).is_some_and(|member| member.status == Status::Alive);
-    let voters = &cx.settings.lease_voters;
-    let has_quorum = voters.iter().filter(is_there).count() > voters.len() / 2;
+    let has_quorum = cx.voters.spare(cx.node).is_some();
     page.put(
         "quorum",
         "gauge",
@@ -274,10 +274,26 @@ fn of_duties(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     );
 }
 
+/// Writes the state of managed voters.
+fn of_store(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
+    let Some((list, id)) = cx.voters.managed() else { return };
+    let mut gauge = |name, help, value: f64| page.put(name, "gauge", help, &[("", value)]);
+    gauge("voters", "Number of voters.", cx.voters.names().len() as f64);
+    gauge(
+        "voter_failures_tolerated",
+        "Further voters that may fail without losing the quorum.",
+        cx.voters.spare(cx.node).unwrap_or(0) as f64,
+    );
+    if id.is_some_and(|id| list.seat(id).is_some()) {
+        let leads = view.features.store.report().link.is_some_and(Link::leads);
+        gauge("store_leader", "1 if this host leads the store, 0 if it has another replica.", leads.into());
+    }
+}
+
 /// Counts the moves of the duties that this host offers or votes on. With all duties on all agents, a large cluster would
 /// have too many series.
 fn of_moves(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
-    let (report, voters) = (view.features.duties.report(), &cx.settings.lease_voters);
+    let (report, voters) = (view.features.duties.report(), cx.voters.names());
     if voters.is_empty() {
         return;
     }

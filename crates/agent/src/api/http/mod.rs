@@ -230,7 +230,9 @@ impl Http {
                 }
                 _ => Response::new(JSON, status::json(&status).into_bytes()),
             },
-            Outcome::Body(AnyReply::Released(villein_rpc::Reply::Duties(duties))) => routes::duties(&duties),
+            Outcome::Body(AnyReply::Released(villein_rpc::Reply::Duties(duties))) => {
+                routes::duties(&duties, cx)
+            }
             Outcome::Body(AnyReply::Released(villein_rpc::Reply::Stats(stats))) => routes::info(stats),
             Outcome::Done(Ok(())) => Response::new(JSON, b"{}\n".to_vec()),
             Outcome::Unregistered(error, why) => {

@@ -145,7 +145,7 @@ pub(super) fn next(
         },
         ["v1", "targets"] => targets(request, cx),
         ["v1", "info"] => return forward(AnyRequest::Stats),
-        ["v1", "duties"] if cx.settings.lease_voters.is_empty() => Ok(duties(&Duties::default())),
+        ["v1", "duties"] if cx.voters.are_absent() => Ok(duties(&Duties::default(), cx)),
         ["v1", "duties"] => return forward(AnyRequest::Duties),
         ["v1", "coordinates"] => coordinates(cx),
         ["v1", "events"] => return stream(request),
@@ -285,8 +285,12 @@ fn services(name: Option<&str>, request: &Request, view: View<'_>, cx: &mut Cx<'
     }
 }
 
-pub(super) fn duties(duties: &Duties) -> Response {
-    Response::new(JSON, line(&crate::render::duties::json(duties)))
+pub(super) fn duties(duties: &Duties, cx: &Cx<'_>) -> Response {
+    let mut body = crate::render::duties::json(duties);
+    if let Some(leader) = cx.voters.leader() {
+        body["store_leader"] = leader.to_string().into();
+    }
+    Response::new(JSON, line(&body))
 }
 
 pub(super) fn info(stats: Stats) -> Response {

@@ -65,9 +65,7 @@ impl Session {
             }
             Request::ForceLeave(body) => self.force_leave(seq, &body, cx),
             Request::Tags(body) => self.tags(seq, body, cx),
-            Request::Lock(_) | Request::Duties | Request::MoveDuty(_)
-                if cx.settings.lease_voters.is_empty() =>
-            {
+            Request::Lock(_) | Request::Duties | Request::MoveDuty(_) if cx.voters.are_absent() => {
                 self.refuse(seq, NO_VOTERS, cx)
             }
 
@@ -235,6 +233,7 @@ impl Session {
     fn force_leave(&mut self, seq: u64, body: &request::ForceLeave, cx: &mut Cx<'_>) -> Outcome {
         let prune = if body.prune { " (prune)" } else { "" };
         cx.log(Level::Info, "agent", &format!("Force leaving node{prune}: {}", escape::line(&body.node)));
+        cx.emit(Effect::ForcedOut(body.node.clone()));
         let command = Command::ForceLeave { name: body.node.clone(), prune: body.prune };
         self.hand_over(seq, RequestKind::Plain, command, cx)
     }

@@ -14,18 +14,19 @@ use std::path::PathBuf;
 use villein_core::crypto::{Key, Keyring};
 use villein_core::member::Status;
 use villein_core::snapshot::Restored;
+use villein_core::text::Secret;
 use villein_rpc::internal::{AnyReply, Token};
 
 const OTHER_CLUSTER: &str =
     "this host belongs to another cluster: run 'villein voters reset' to leave it first";
 
 /// What a client asks for.
-#[derive(Clone, Copy)]
-pub(crate) enum EnrollmentChange<'a> {
+#[derive(Debug)]
+pub(crate) enum EnrollmentChange {
     /// Turn encryption on, with this key in base64.
-    Encrypt(&'a [u8]),
+    Encrypt(Secret),
     /// Join with this token.
-    Join(&'a [u8]),
+    Join(Secret),
     Reset,
 }
 
@@ -68,10 +69,12 @@ pub(super) fn token(cx: &Cx<'_>) -> Response {
 }
 
 /// Returns what to store, and where; `None` if the change is in force already. `Err` is the message for the operator.
-pub(super) fn plan(change: EnrollmentChange<'_>, cx: &Cx<'_>) -> Result<Option<(PathBuf, Plan)>, String> {
+pub(super) fn plan(change: &EnrollmentChange, cx: &Cx<'_>) -> Result<Option<(PathBuf, Plan)>, String> {
     let plan = match change {
-        EnrollmentChange::Encrypt(key) => encrypt(key, cx)?,
-        EnrollmentChange::Join(text) => join(JoinToken::decode(text).map_err(|why| why.to_string())?, cx)?,
+        EnrollmentChange::Encrypt(key) => encrypt(key.reveal(), cx)?,
+        EnrollmentChange::Join(text) => {
+            join(JoinToken::decode(text.reveal()).map_err(|why| why.to_string())?, cx)?
+        }
         EnrollmentChange::Reset => Some(reset(cx.settings)?),
     };
     let Some(plan) = plan else { return Ok(None) };

@@ -77,7 +77,7 @@ pub(crate) enum Input<'a> {
     Leave(RequestId),
     /// A client asks for a join token.
     Token(RequestId),
-    Enroll(RequestId, EnrollmentChange<'a>),
+    Enroll(RequestId, &'a EnrollmentChange),
     /// The duties of this host have stopped, or are left to the next agent.
     DutiesStopped,
     /// The members know that this agent will come back.
@@ -260,7 +260,7 @@ impl Cluster {
         }
     }
 
-    fn enroll(&mut self, client: RequestId, change: EnrollmentChange<'_>, cx: &mut Cx<'_>) {
+    fn enroll(&mut self, client: RequestId, change: &EnrollmentChange, cx: &mut Cx<'_>) {
         let plan = if self.lifecycle.state() != LifecycleState::Running || self.persistence.is_enrolling() {
             Err("the agent is starting or stopping: try again".to_owned())
         } else {

@@ -27,6 +27,9 @@ pub(crate) enum Input<'a> {
     ProcessStarted,
     /// The time by which `CLOCK_BOOTTIME` is ahead of the agent's clock.
     Boottime(Duration),
+    VotersChanged,
+    /// This agent has sent its list of managed voters.
+    Announced(&'a Text),
     /// Whether this host is in service, and so may run duties.
     InService(bool),
     /// A client asks for a lease.
@@ -71,11 +74,19 @@ pub(crate) enum Input<'a> {
 impl Duties {
     pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
         match input {
-            Input::Start if !cx.settings.lease_voters.is_empty() => self.supervisor.begin(cx),
-            Input::Start | Input::Stop => {}
+            Input::Start => {
+                self.awaits_voters = true;
+                self.begin_guards(cx);
+            }
+            Input::Stop => {}
+            Input::VotersChanged => self.on_voters(cx),
+            Input::Announced(voter) => self.on_announced(voter, cx),
             Input::Reload => self.reload(cx),
             Input::Tick => self.on_tick(cx),
-            Input::ProcessStarted => self.begin(cx),
+            Input::ProcessStarted => {
+                self.leaders.start(cx);
+                self.begin(cx);
+            }
             Input::Boottime(ahead) => self.on_clock(ahead, cx),
             Input::InService(is_in_service) => self.is_in_service = is_in_service,
             Input::Lock(client, lock) => self.lock(client, lock, cx),

@@ -44,9 +44,11 @@ impl Listing {
         let mut listing = Listing { offers: OfferTable::new(), voters: Vec::new() };
         add(&mut listing.offers, offers);
         let mut asked: Vec<(Member, PeerMessage<'_>)> = Vec::new();
-        for name in &cx.settings.lease_voters {
+        for name in cx.voters.names() {
             let known = match cx.node.member(name) {
-                _ if **name == *cx.node.name() => own.take().ok_or("it has just started".to_owned()),
+                _ if **name == *cx.node.name() => {
+                    own.take().ok_or(or_if_managed("it has just started", cx).to_owned())
+                }
                 None => Err("it is not a known member".to_owned()),
                 Some(member) if !member.versions.take_calls() => {
                     Err("it runs Serf or an older Villein, which does not support leases".to_owned())
@@ -78,13 +80,19 @@ impl Listing {
                     Some(PeerMessage::Reported(report)) => report.voter,
                     _ => return Err("its agent does not support leases".to_owned()),
                 };
-                let (known, offers) = told.ok_or("its own lease_voters does not list it as a voter")?;
+                let (known, offers) =
+                    told.ok_or(or_if_managed("its own lease_voters does not list it as a voter", cx))?;
                 add(&mut self.offers, offers);
                 Ok(known)
             });
         }
         merged(self.voters, &self.offers, cx)
     }
+}
+
+/// Why a host in the list does not vote: this reason, or the one that applies to a managed list.
+fn or_if_managed(why: &'static str, cx: &Cx<'_>) -> &'static str {
+    if cx.voters.managed().is_some() { "it has lost its state, and has not been taken back yet" } else { why }
 }
 
 /// Takes note of offers. The first word about a host counts, because this host knows itself best.

@@ -17,8 +17,10 @@ impl MissingVoters {
     /// Looks which voters are missing now, and warns if it is time.
     pub(super) fn poll(&mut self, cx: &mut Cx<'_>) {
         let (patience, pause) = VOTER_MISSING;
-        for voter in &cx.settings.lease_voters {
+        self.0.retain(|voter, _| cx.voters.names().contains(voter));
+        for voter in cx.voters.names() {
             let why = match cx.node.member(voter) {
+                None if cx.voters.managed().is_some() => "it is not a member".to_owned(),
                 None => "no member has that name; is it misspelled in lease_voters?".to_owned(),
                 Some(member) if member.status != Status::Alive => {
                     format!("its status is '{}'", member.status.name())

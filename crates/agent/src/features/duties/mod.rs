@@ -9,7 +9,6 @@
 //! Invariant: a lease is released only when its client confirms that nothing runs under it any more. If a client disconnects
 //! without doing so, the lease expires.
 
-mod broadcast;
 pub(crate) mod guard;
 mod guards;
 mod handover;
@@ -26,8 +25,8 @@ mod shutdown;
 mod storage;
 mod summary;
 pub(crate) mod supervisor;
+mod voters;
 
-use self::broadcast::Broadcast;
 use self::guards::Guards;
 use self::handover::Handovers;
 pub(crate) use self::input::Input;
@@ -42,7 +41,9 @@ use self::shutdown::Shutdown;
 use self::storage::{Found, News, Storage};
 pub(crate) use self::summary::Summary;
 use self::supervisor::Supervisor;
+pub(crate) use self::voters::stateless_voter_warning;
 use crate::cx::Cx;
+use crate::cx::broadcast::Broadcast;
 use crate::cx::effect::ReplyTo;
 use crate::cx::request::{RequestId, Response};
 use crate::io::Conn;
@@ -53,8 +54,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::io::StreamId;
-use villein_core::lease::{self, Grip, Leases, Past, Terms, Want, WantId};
-use villein_core::member::{CallNews, Member, MemberEventKind};
+use villein_core::lease::{self, Grip, Leases, Want, WantId};
+use villein_core::member::{CallNews, Member, MemberEventKind, Versions};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -71,8 +72,12 @@ const STOPS: &str = "the local agent is stopping";
 #[derive(Debug)]
 pub(crate) struct Duties {
     seed: [u8; 32],
-    /// `None` until the agent runs and its files have been read, and for ever if there are no voters.
+    /// `None` until the agent runs and its files have been read, and while there are no voters.
     leases: Option<Leases>,
+    /// Whether the voter's files have been asked for.
+    has_begun: bool,
+    /// Whether the agent runs, but starts no guards for want of voters.
+    awaits_voters: bool,
     /// What the files hold, until the machine starts with it.
     found: Option<Found>,
     /// Time by which the clock of leases, which also runs while the machine sleeps, is ahead of the agent's. `None` until it
@@ -121,6 +126,8 @@ impl Duties {
         Duties {
             seed,
             leases: None,
+            has_begun: false,
+            awaits_voters: false,
             found: None,
             ahead: None,
             next_want: 0,
@@ -147,46 +154,11 @@ impl Duties {
         Report(self)
     }
 
-    /// Begins to vote and to take requests. Guards of an earlier agent may be in a hurry, so this does not wait for the
-    /// cluster.
-    fn begin(&mut self, cx: &mut Cx<'_>) {
-        self.leaders.start(cx);
-        if cx.settings.lease_voters.is_empty() {
-            return;
-        }
-        if let Some((what, remedy)) = stateless_voter_warning(cx) {
-            cx.log(Level::Warn, "agent", &format!("{what}. Remedy: {remedy}"));
-        }
-        self.missing_voters.poll(cx);
-        if !self.storage.read(cx) {
-            self.found = Some(Found::default());
-        }
-        self.start(cx);
-    }
-
     /// Takes up the duties of the configuration after it was read.
     fn reload(&mut self, cx: &mut Cx<'_>) {
         self.supervisor.reload(cx);
         for name in self.guards.idle() {
             self.supervisor.renew(name, cx);
-        }
-    }
-
-    /// Starts the machine, once it is known what an earlier run has kept and how late it is. With another clock, the time in
-    /// which a voter abstains would be over at once.
-    fn start(&mut self, cx: &mut Cx<'_>) {
-        let Some(Found { bound, longest }) = self.found.take_if(|_| self.ahead.is_some()) else { return };
-        let (own, voters) = (cx.node.name().into(), cx.settings.lease_voters.clone());
-        let terms =
-            Terms::new(own, voters, cx.settings.lease_time).expect("the start has checked the voters");
-        let clock = u64::try_from(cx.clock.unix_seconds).unwrap_or(0).saturating_mul(1_000_000);
-        let memory = self.storage.take_memory();
-        let boot = cx.settings.process_env.boot.as_bytes();
-        let past = Past { bound, clock, longest, boot, memory: &memory };
-        self.leases = Some(Leases::new(terms, self.seed, past, self.now(cx)));
-        self.drive(lease::Input::Tick, cx);
-        for (ticket, lock) in std::mem::take(&mut self.early) {
-            self.lock(ticket, lock, cx);
         }
     }
 
@@ -203,7 +175,7 @@ impl Duties {
 
     /// Begins to ask for a lease for this client.
     fn lock(&mut self, ticket: RequestId, lock: Lock, cx: &mut Cx<'_>) {
-        if self.leases.is_none() && !cx.settings.lease_voters.is_empty() {
+        if self.leases.is_none() && !cx.voters.are_absent() {
             return self.early.push((ticket, lock));
         }
         let id = self.next_want;
@@ -239,7 +211,7 @@ impl Duties {
         if self.leases.is_some() {
             let input = match resume {
                 None => lease::Input::Want { id, want },
-                Some(lease) if !has_voters(&lease, cx) => {
+                Some(lease) if !voters::can_resume(&lease, cx) => {
                     let client = &self.clients[&id];
                     notify(
                         &mut self.states,
@@ -305,10 +277,18 @@ impl Duties {
 
     /// Gives the machine an input and carries out its actions.
     fn drive(&mut self, input: lease::Input<'_>, cx: &mut Cx<'_>) {
+        self.drive_with(|leases, now, out| leases.handle(now, input, out), cx);
+    }
+
+    fn drive_with(
+        &mut self,
+        step: impl FnOnce(&mut Leases, Instant, &mut Vec<lease::Action>),
+        cx: &mut Cx<'_>,
+    ) {
         let (now, ahead) = (self.now(cx), self.ahead.unwrap_or_default());
         let Some(leases) = &mut self.leases else { return };
         let (mut actions, mut saved) = (Vec::new(), Vec::new());
-        leases.handle(now, input, &mut actions);
+        step(leases, now, &mut actions);
         let silent = |(voter, since): (&Text, Instant)| {
             (voter.clone(), Instant::from_nanos(since.as_nanos().saturating_sub(ahead.as_nanos() as u64)))
         };
@@ -321,7 +301,9 @@ impl Duties {
                         cx.command(ReplyTo::Nobody, Command::Tell { to, body });
                     }
                 }
-                lease::Action::Spread(bytes) => self.broadcast.begin(&bytes, cx),
+                lease::Action::Spread(bytes) => {
+                    self.broadcast.begin(packed(cx.node.name(), &bytes), Versions::take_calls, cx)
+                }
                 lease::Action::Save(bound) => saved.extend(self.storage.save(bound, cx)),
                 lease::Action::SaveTime(time) => saved.extend(self.storage.save_time(time, cx)),
                 lease::Action::Event(id, event) => self.on_event(id, event, cx),
@@ -386,14 +368,14 @@ impl Duties {
     fn on_sealed(&mut self, id: WantId, reply: &Reply, cx: &mut Cx<'_>) {
         let (Reply::Sealed(packet), Some(client)) = (reply, self.clients.get(&id)) else { return };
         let Some(held) = &client.held else { return };
-        let others = cx.settings.lease_voters.iter().filter(|voter| ***voter != *cx.node.name());
+        let others = cx.voters.all().filter(|voter| ***voter != *cx.node.name());
         let parting = |to: SocketAddr| Parting { packet: packet.to_vec(), to: to.to_string().into() };
         let farewell = others.filter_map(|voter| self.routes.to(voter, cx)).map(parting).collect();
         let voter = |node: &Text| {
             let to = self.routes.to(node, cx).map(|to| to.to_string()).unwrap_or_default();
             Voter { node: node.clone(), to: to.into() }
         };
-        let voters = cx.settings.lease_voters.iter().map(voter).collect();
+        let voters = cx.voters.all().map(voter).collect();
         let clock = self.now(cx).as_nanos();
         let (boot, folder) =
             (cx.settings.process_env.boot.as_str().into(), cx.settings.process_env.run_files.clone());
@@ -513,19 +495,6 @@ impl Duties {
             Some(News::Saved(input)) => self.drive(input, cx),
         }
     }
-}
-
-/// Says so, with the remedy, if this host votes and keeps nothing on its disk.
-pub(crate) fn stateless_voter_warning(cx: &Cx<'_>) -> Option<(&'static str, &'static str)> {
-    let votes = cx.settings.lease_voters.iter().any(|voter| **voter == *cx.node.name());
-    let what = "this voter has no persistent state: after a restart it abstains, forgets ends_in, and derives fencing tokens from its clock";
-    (votes && cx.settings.snapshot_path.is_none()).then_some((what, "set snapshot_path"))
-}
-
-/// Whether a lease was granted by the voters of this agent's list.
-fn has_voters(lease: &Resume, cx: &Cx<'_>) -> bool {
-    let voters = &cx.settings.lease_voters;
-    lease.voters.len() == voters.len() && lease.voters.iter().all(|voter| voters.contains(&voter.node))
 }
 
 /// Record about a lease that cannot be had now. `waits` says whether it is still wanted.

@@ -34,7 +34,7 @@ struct PeerOffers {
 impl Offers {
     /// Tells the offers of this host once more, if there are any and this node is a voter.
     pub(super) fn repeat(&self, node: &[u8], cx: &mut Cx<'_>) {
-        if !self.own.is_empty() && cx.settings.lease_voters.iter().any(|voter| **voter == *node) {
+        if !self.own.is_empty() && cx.voters.includes(node) {
             self.send(node, cx);
         }
     }
@@ -126,7 +126,7 @@ impl Duties {
         let own: Vec<Offer> = names.into_iter().map(offer).collect();
         if own != self.offers.own {
             self.offers.own = own;
-            for voter in &cx.settings.lease_voters {
+            for voter in cx.voters.all() {
                 self.offers.send(voter, cx);
             }
         }

@@ -11,6 +11,7 @@ use villein_core::time::{Duration, Instant};
 /// The reason, with a remedy if the reader may be able to do something.
 pub(super) fn describe(why: &Why, silent: &BTreeMap<Text, Instant>, cx: &Cx<'_>) -> String {
     match why {
+        Why::Unreachable if cx.voters.names().is_empty() => "no quorum: it is being recovered".to_owned(),
         Why::Unreachable => format!("no quorum: {}", silent_voters(silent, cx)),
         Why::Turn => "other hosts are ahead in the queue".to_owned(),
         Why::Full => "the voters have reached their limit of leases".to_owned(),
@@ -34,7 +35,7 @@ pub(super) fn describe(why: &Why, silent: &BTreeMap<Text, Instant>, cx: &Cx<'_>)
             "the name must be 1 to 128 bytes long, and -at-most must be between 1 and 64".to_owned()
         }
         Why::NoVoters => {
-            "this cluster has no voters: set lease_voters to the names of 1, 3, 5 or 7 hosts, on all hosts"
+            "this cluster has no voters: run 'villein init' on one host, or set lease_voters on all"
                 .to_owned()
         }
     }
@@ -57,6 +58,6 @@ pub(super) fn silent_voters(voters: &BTreeMap<Text, Instant>, cx: &Cx<'_>) -> St
 
 /// Why a voter that has just started does not vote.
 pub(super) fn abstaining(cx: &Cx<'_>) -> String {
-    let seconds = (cx.settings.lease_time * 11 / 10).as_secs() + 1;
+    let seconds = (cx.voters.lease_time * 11 / 10).as_secs() + 1;
     format!("voters have just started, and abstain for their first {seconds} s")
 }

@@ -7,8 +7,10 @@ use crate::model::leaders::Table;
 use crate::model::peer::{KnownLeases, Offer, PeerMessage};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use villein_core::internal::store::{Standing, standing, uses_other_list};
 use villein_core::member::Member;
 use villein_core::text::Text;
+use villein_core::time::Instant;
 use villein_rpc::request::Ability;
 
 /// State of the duties feature.
@@ -100,6 +102,26 @@ impl<'a> Report<'a> {
             .guards
             .degraded()
             .filter(move |(duty, _)| matches!(self.leases().get(*duty), Some(LeaseState::Held(_))))
+    }
+
+    /// What a change of voters must know of this host.
+    pub(crate) fn standing(self, now: Instant) -> Standing {
+        self.0
+            .leases
+            .as_ref()
+            .map(|leases| standing(leases, now + self.0.ahead.unwrap_or_default()))
+            .unwrap_or_default()
+    }
+
+    /// The sender of a datagram about leases, if it does not use this host's managed list.
+    pub(crate) fn sender_with_other_list(self, datagram: &[u8]) -> Option<&[u8]> {
+        let PeerMessage::Lease { from, message } = PeerMessage::decode(datagram)? else { return None };
+        uses_other_list(self.0.leases.as_ref()?, message).then_some(from)
+    }
+
+    /// A voter of another static list, because of which this voter grants nothing new.
+    pub(crate) fn rival(self) -> Option<&'a Text> {
+        self.0.leases.as_ref().filter(|leases| leases.known().is_some())?.rival()
     }
 
     /// Names of the duties that may still run here.

@@ -28,7 +28,7 @@ impl Routes {
     pub(super) fn to(&self, name: &[u8], cx: &Cx<'_>) -> Option<SocketAddr> {
         match cx.node.member(name) {
             Some(member) => member.versions.take_calls().then(|| address(&member)),
-            None => self.0.get(name).copied(),
+            None => self.0.get(name).copied().or_else(|| cx.voters.address(name)),
         }
     }
 }

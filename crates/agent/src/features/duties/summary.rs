@@ -45,7 +45,8 @@ pub(super) fn merged(
     for (node, answer) in voters {
         let why = match answer {
             Err(why) => why,
-            Ok(known) if Some(known.list) != list => {
+            // Managed lists differ only for the moment in which a new one spreads.
+            Ok(known) if Some(known.list) != list && cx.voters.managed().is_none() => {
                 "it has a different voter list or lease time: lease_voters and lease_time must be the same on all hosts"
                     .to_owned()
             }

@@ -61,7 +61,11 @@ impl Settings {
             return;
         }
         self.next_look = Some(now + VOTER_UNKNOWN.1);
-        let unknown = cx.settings.lease_voters.iter().filter(|voter| cx.node.member(voter).is_none());
+        let unknown = cx
+            .settings
+            .lease_voters
+            .iter()
+            .filter(|voter| cx.voters.managed().is_none() && cx.node.member(voter).is_none());
         let names: Vec<String> = unknown.map(|voter| quote(voter)).collect();
         if !names.is_empty() {
             let names = names.join(", ");

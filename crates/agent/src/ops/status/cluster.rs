@@ -84,6 +84,7 @@ fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Pla
         _ => true,
     });
     found.extend(of_duties);
+    super::voters::complete(&mut found, &gathered.summary.duties.voters, cx);
     found.extend(duties::flapping(view, cx));
     found
 }

@@ -26,8 +26,7 @@ pub(super) fn problems(
     let own = || cx.node.name().into();
     if !duties.voters.is_empty() && votes + starting <= duties.voters.len() / 2 {
         let what = format!("lost: {votes} of {} voters available", duties.voters.len());
-        let remedy =
-            "start the agents of the voters, or repair the network to them; no duty runs without a quorum";
+        let remedy = super::voters::quorum_remedy(&duties.voters, cx);
         found.push((own(), Problem::new(Severity::Critical, kind::QUORUM, what, remedy).of("quorum")));
     }
     for (name, (hosts, why)) in without_standby {
@@ -38,7 +37,7 @@ pub(super) fn problems(
         found.extend(hosts.iter().map(|host| (host.clone(), problem.clone())));
     }
     for Duty { name, holders, why, stuck: hosts, .. } in &duties.leases {
-        if holders.is_empty() && !failing_over.contains(name) && !is_passing {
+        if holders.is_empty() && !failing_over.contains(name) && !is_passing && !duties.voters.is_empty() {
             let finding = Problem::new(
                 Severity::Critical,
                 kind::NO_HOLDER,
@@ -57,7 +56,12 @@ pub(super) fn problems(
             || cx.node.member(&voter.node).is_some_and(|member| member.status == Status::Failed)
     };
     for voter in duties.voters.iter().filter(|voter| !voter.votes && !is_starting(voter) && !is_told(voter)) {
-        let remedy = "run Villein on that host, or correct lease_voters; duties need a quorum of voters";
+        let remedy = match cx.voters.managed() {
+            Some(_) => {
+                "start its agent, or add a host that can take its vote; 'villein voters' shows the progress"
+            }
+            None => "run Villein on that host, or correct lease_voters; duties need a quorum of voters",
+        };
         let finding = Problem::new(Severity::Warning, kind::VOTER, "voter unavailable", remedy);
         found.push((voter.node.clone(), finding.because(&voter.why.to_string())));
     }

@@ -1,6 +1,6 @@
 //! The problems of this host, made from the reports of its features. Its metrics count them, and other agents ask for them.
 
-use super::{checks, connectivity, duties, instances};
+use super::{checks, connectivity, duties, instances, voters};
 use crate::cx::Cx;
 use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::state_file::Failure;
@@ -112,6 +112,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(connectivity::problems(view, cx));
     all.extend(of_keys(cx));
     all.extend(of_duties(view, cx));
+    all.extend(voters::of_host(view, cx));
     all.extend(duties::of_leader(view));
     all.extend(file_warnings(view));
     all.extend(slow_handler(view, now));
@@ -136,6 +137,7 @@ fn of_fault(fault: &Fault, age: Duration) -> Problem {
                 FailedFile::Snapshot => "the snapshot",
                 FailedFile::Tags => "the tags file",
                 FailedFile::FencingTokens => "the voter's fencing tokens",
+                FailedFile::VoterList => "the voter list",
                 FailedFile::LongestLease => "the voter's lease duration",
             };
             Problem::new(Severity::Warning, kind::WRITE, "not saved, last attempt", WRITE_REMEDY)
@@ -254,7 +256,7 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let mut all: Vec<Problem> =
         stateless_voter_warning(cx).map(|(what, remedy)| warning(what, remedy)).into_iter().collect();
     let is_old = |voter: &&Text| cx.node.member(voter).is_some_and(|member| !member.versions.can_heed());
-    let old: Vec<Text> = cx.settings.lease_voters.iter().filter(is_old).cloned().collect();
+    let old: Vec<Text> = cx.voters.all().filter(is_old).cloned().collect();
     if !old.is_empty() && cx.settings.dynamic.duties.iter().any(|duty| duty.ends_in_ns > 0) {
         let what = format!(
             "ends_in has no effect while the quorum depends on voters with an older release: {}",

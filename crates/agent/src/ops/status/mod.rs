@@ -23,6 +23,7 @@ mod outages;
 mod overview;
 mod report;
 pub(crate) mod services;
+mod voters;
 
 pub(crate) use self::cluster::{GONE_FOR_GOOD, flapping};
 pub use self::details::is_failure;
@@ -147,7 +148,7 @@ impl StatusCollector {
             asked.retain(|(voter, _)| is_there(voter, cx) && !voter.versions.can_heed());
             let mut others: Vec<_> = cx.node.members().filter(|member| can_report(member, cx)).collect();
             // The voters come first, because a large cluster may not be through in time.
-            others.sort_by_key(|member| !cx.settings.lease_voters.contains(&member.name));
+            others.sort_by_key(|member| !cx.voters.includes(&member.name));
             asked.extend(
                 others.into_iter().map(|member| (member, PeerMessage::Report { has_details: false })),
             );

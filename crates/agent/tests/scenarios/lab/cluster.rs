@@ -15,6 +15,7 @@ use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, Clock, ConfigFile, Conn, ConnEvent, ProcessEnv};
 use villein_agent::recording::{Build, End, Event, Header, Scribe};
 use villein_core::config::Config as NodeConfig;
+use villein_core::crypto::Key;
 use villein_core::internal::Snapshot;
 use villein_core::member::{Status, WireAddr};
 use villein_core::text::Text;
@@ -114,11 +115,14 @@ impl Cluster {
     /// Makes one more agent from this configuration file. It has the disk of its `predecessor`.
     pub(crate) fn add_configured(&mut self, number: u8, json: &Value, predecessor: Option<usize>) -> usize {
         let file = ConfigFile { path: "c.json".to_owned(), bytes: json.to_string().into() };
-        let mut sources = RawSources::default();
+        let mut sources = RawSources { is_binary: true, ..RawSources::default() };
         sources.read(&[file]).expect("it is valid");
         let addr = SocketAddr::from(([127, 0, 0, number], 7946));
         let mut facts = HostFacts::new(addr, machine());
         facts.tags = values::tags(&sources.merged).expect("they are valid");
+        facts.keyring = json["encrypt_key"]
+            .as_str()
+            .map(|key| values::keyring(Key::from_base64(key)).expect("it is a key"));
         let setup = Setup::new(sources, facts, None).expect("it is valid");
         let (disk, files) = predecessor
             .map(|at| (self.hosts[at].snapshot.clone(), self.hosts[at].files.clone()))

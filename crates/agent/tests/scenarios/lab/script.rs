@@ -122,6 +122,9 @@ impl Environment for Script {
             | Action::File { .. }
             | Action::Store(_)
             | Action::Keep(_)
+            | Action::StartReplica(_)
+            | Action::WriteReplica(_)
+            | Action::StopReplica
             | Action::Exit(_) => {
                 return world.perform(host, action);
             }

@@ -12,7 +12,7 @@ agent_tests! {
     stale_token_is_replaced_by_a_fresh_one,
     host_of_another_cluster_joins_only_after_a_reset,
     configured_token_yields_to_the_stored_keyring,
-    invalid_token_changes_nothing,
+    invalid_token_or_configuration_changes_nothing,
 }
 
 fn host(runtime: Runtime, net: u8, number: u8, config: Value) -> Host {
@@ -37,7 +37,7 @@ fn join(host: &Host, token: &str) -> Printed {
 }
 
 #[track_caller]
-fn assert_says(printed: &Printed, status: i32, text: &str) {
+fn assert_prints(printed: &Printed, status: i32, text: &str) {
     assert!(printed.status == Some(status) && printed.stdout.contains(text), "{printed:?}");
 }
 
@@ -47,10 +47,10 @@ fn wait_for_pair(host: &Host) {
 
 fn joined_host_keeps_its_process_and_rejoins_after_a_leave(runtime: Runtime) {
     let (founder, token) = founder(runtime, 1);
-    assert_says(&join(&founder, &token), 0, "the only member");
+    assert_prints(&join(&founder, &token), 0, "the only member");
     let mut new = host(runtime, 1, 2, json!({}));
     for _ in 0..2 {
-        assert_says(&join(&new, &token), 0, "2 live members");
+        assert_prints(&join(&new, &token), 0, "2 live members");
     }
     assert!(!new.agent.has_ended());
     new.agent.signal("HUP");
@@ -67,11 +67,11 @@ fn joined_host_keeps_its_process_and_rejoins_after_a_leave(runtime: Runtime) {
 
 fn stale_token_is_replaced_by_a_fresh_one(runtime: Runtime) {
     let (founder, stale) = founder(runtime, 2);
-    assert_says(&villein(&founder, "keys -rotate"), 0, "join tokens are now invalid");
+    assert_prints(&villein(&founder, "keys -rotate"), 0, "join tokens are now invalid");
     let new = host(runtime, 2, 2, json!({}));
-    assert_says(&join(&new, &stale), 1, "A key rotation invalidates join tokens");
-    assert_says(&join(&new, &succeeds(&founder, "token")), 0, "2 live members");
-    assert_says(&join(&new, &stale), 0, "2 live members");
+    assert_prints(&join(&new, &stale), 1, "A key rotation invalidates join tokens");
+    assert_prints(&join(&new, &succeeds(&founder, "token")), 0, "2 live members");
+    assert_prints(&join(&new, &stale), 0, "2 live members");
     assert_eq!(new.dir.read("keyring.json"), founder.dir.read("keyring.json"));
 }
 
@@ -79,12 +79,12 @@ fn host_of_another_cluster_joins_only_after_a_reset(runtime: Runtime) {
     let (_founder, token) = founder(runtime, 3);
     let other = host(runtime, 3, 2, json!({}));
     succeeds(&other, "init");
-    assert_says(&join(&other, &token), 1, "villein voters reset");
+    assert_prints(&join(&other, &token), 1, "villein voters reset");
     succeeds(&other, "voters reset -yes");
     for file in ["keyring.json", "snapshot.join", "snapshot.voter", "snapshot.store"] {
         assert!(!other.dir.path(file).exists(), "{file}");
     }
-    assert_says(&join(&other, &token), 0, "2 live members");
+    assert_prints(&join(&other, &token), 0, "2 live members");
 }
 
 fn configured_token_yields_to_the_stored_keyring(runtime: Runtime) {
@@ -102,7 +102,7 @@ fn configured_token_yields_to_the_stored_keyring(runtime: Runtime) {
     assert_eq!(succeeds(&new, "members").lines().count(), 1);
 }
 
-fn invalid_token_changes_nothing(runtime: Runtime) {
+fn invalid_token_or_configuration_changes_nothing(runtime: Runtime) {
     let lone = host(runtime, 5, 1, json!({}));
     let printed = villein(&lone, "token");
     assert!(
@@ -111,8 +111,10 @@ fn invalid_token_changes_nothing(runtime: Runtime) {
     );
     for text in ["", "sekret", "villein-join-sekret"] {
         let printed = join(&lone, text);
-        assert_says(&printed, 1, "run 'villein token' on a member");
+        assert_prints(&printed, 1, "run 'villein token' on a member");
         assert!(!format!("{printed:?}").contains("sekret"));
     }
+    fs::write(lone.dir.path("etc/2.json"), "{").expect("the directory is writable");
+    assert_prints(&villein(&lone, "init"), 1, "correct its configuration first");
     assert!(!lone.dir.path("snapshot.join").exists());
 }

@@ -18,4 +18,5 @@ pub(crate) mod query_responses;
 mod recordings;
 mod sd_notify;
 mod startup_transcripts;
+mod voters;
 mod why;

@@ -64,9 +64,11 @@ pub(super) fn settled(line: &str, reference: &str, ours: &str) -> (String, Strin
 
 /// The synopses are ours, and so are some commands; the layout is checked.
 fn command_list(text: &str) -> String {
-    const VILLEIN_ONLY: [&str; 17] = [
+    const VILLEIN_ONLY: [&str; 19] = [
         "compose",
         "from-consul",
+        "init",
+        "voters",
         "deregister",
         "register",
         "doctor",

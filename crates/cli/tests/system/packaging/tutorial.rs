@@ -97,10 +97,11 @@ fn expect_problem(site: &Site, reader: &mut Reader, severity: &str, host: &str) 
 /// Steps 1 to 3.
 fn form_cluster(site: &Site, reader: &mut Reader) {
     reader.run_up_to("villein keygen");
-    for placeholder in ["YOUR-KEY", "YOUR-TOKEN"] {
-        let secret = reader.run("villein keygen", 0);
-        reader.paste(placeholder, secret.trim());
-    }
+    let secret = reader.run("villein keygen", 0);
+    reader.paste("YOUR-TOKEN", secret.trim());
+    reader.run_up_to("villein init");
+    let token = reader.run("villein init", 0);
+    reader.paste("-token-file=-", &format!("-token-file=- <<EOF\n{token}EOF"));
     reader.run_up_to("villein members");
     site.until("mon", "villein wait -count=6 -timeout=5s");
     assert_eq!(reader.run("villein members", 0).matches(" alive").count(), 6);
@@ -149,6 +150,29 @@ fn deploy(site: &Site, reader: &mut Reader) {
     let tally = clients::fetching("the tutorial's deployment", page, || drop(reader.run("villein exec", 0)));
     assert_nothing_is_lost(&[tally]);
     wait_for_client(site, 2, &["web1", "web2", "web3"]);
+}
+
+/// Goes from three voters to five and back, and replaces each in turn, under a client of the floating address.
+fn change_voters(site: &Site) {
+    let lease = || site.on("mon", "villein duties address | grep -o 'lease [0-9]*'");
+    let (before, address) = (lease(), format!("{}100:80", site.subnet()).parse().expect("it is an address"));
+    let tally =
+        clients::fetching("changes of the voters", Page { address, path: "/health", body: "ok\n" }, || {
+            for voters in
+                ["lb1,lb2,mon,web1,web2", "lb1,lb2,mon", "lb2,mon,web1", "mon,web1,web2", "web1,web2,web3"]
+            {
+                let listed = site.on("mon", &format!("villein voters set {voters}"));
+                let names: Vec<&str> = listed
+                    .lines()
+                    .filter(|line| line.ends_with(" up"))
+                    .filter_map(|line| line.split(' ').next())
+                    .collect();
+                assert_eq!(names.join(","), voters, "{listed}");
+            }
+            site.on("mon", "villein voters auto");
+        });
+    assert_nothing_is_lost(&[tally]);
+    assert_eq!(lease(), before);
 }
 
 /// Step 8, up to the alert.
@@ -205,6 +229,7 @@ fn tutorial_builds_a_site_that_survives_failures() {
     add_load_balancers(site, &mut reader);
     stop_haproxy(site, &mut reader);
     deploy(site, &mut reader);
+    change_voters(site);
     leave_and_pull_plug(site, &mut reader);
     // The rest mostly waits for an alert, so other tests may run.
     drop(machine);

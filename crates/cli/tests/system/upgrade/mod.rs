@@ -14,3 +14,4 @@ mod services;
 mod stored_0_1;
 mod stored_0_3;
 mod stored_0_4;
+mod voters;

@@ -89,7 +89,8 @@ fn proxy(world: &SiteWorld<'_>, host: &SiteHost) -> Option<String> {
 fn duty(world: &SiteWorld<'_>) -> Option<String> {
     let able = || world.hosts[..VOTERS as usize].iter().filter(|host| !is_host_drained(&tags_of(host)));
     let leaders = world.hosts.iter().filter(|host| host.runs_duty()).count();
-    let wanted = usize::from(world.env.plan.has_duty && able().next().is_some());
+    let has_quorum = world.env.plan.store != Some(crate::agents::plan::Store::Lost);
+    let wanted = usize::from(world.env.plan.has_duty && has_quorum && able().next().is_some());
     let is_wrong = leaders != wanted || able().filter(|host| host.runs_duty()).count() != wanted;
     is_wrong.then(|| format!("the duty runs on {leaders} hosts, and {} are in service", able().count()))
 }

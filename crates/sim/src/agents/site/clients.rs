@@ -3,7 +3,7 @@
 use super::SiteWorld;
 use super::children::ChildKey;
 use super::docker::container_name;
-use crate::agents::plan::{APP, Scope, host_named};
+use crate::agents::plan::{APP, Scope, host_named, name};
 use crate::agents::planted::Fault;
 use crate::agents::truth::instances::{self, registered_port, service_at};
 use crate::agents::world::Message;
@@ -13,7 +13,7 @@ use villein_agent::internal::client::drain::{Answer, DrainClient, Order, Outcome
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, Conn, ConnEvent, ConnOp};
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::{AnyRequest, Deregister, Register};
+use villein_rpc::internal::{AnyRequest, ChangeVoters, Deregister, Register};
 use villein_rpc::request::{Handshake, StatusOf, TagChange, UserEvent, VERSION};
 use villein_rpc::response::{FromReply, Status};
 use villein_rpc::{Request, Response, Session, Text};
@@ -157,6 +157,15 @@ impl SiteWorld<'_> {
         self.post(host, Duration::ZERO, Message::Data(Conn::Rpc(conn), bytes));
         self.env.truth.instances.on_register(conn, (host, slot), ttl, self.now);
         self.env.clients.insert(conn, Client { host, session, command: Command::Register });
+    }
+
+    /// Runs `init` or `voters recover` on the first host. The rules see the result.
+    pub(in crate::agents) fn change_voters(&mut self, action: &str) {
+        let Some((conn, _)) = self.connect(HostId(0)) else { return };
+        let (names, mut bytes) = (self.hosts.iter().map(|host| name(host.id).into()).collect(), Vec::new());
+        AnyRequest::ChangeVoters(ChangeVoters { action: action.into(), names, is_confirmed: true })
+            .encode(HANDSHAKE + 1, &mut bytes);
+        self.post(HostId(0), Duration::ZERO, Message::Data(Conn::Rpc(conn), bytes));
     }
 
     pub(super) fn set_tag(&mut self, host: HostId, value: u8) {

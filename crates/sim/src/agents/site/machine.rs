@@ -8,7 +8,7 @@ use super::guards::Guard;
 use super::listeners::{Folded, Watcher};
 use super::operations::Ending;
 use super::readers::Reader;
-use crate::agents::plan::{APP, Plan, Role, Scope, Service, VOTERS, name};
+use crate::agents::plan::{APP, Plan, Role, Scope, Service, Store, VOTERS, name};
 use crate::agents::truth::history::History;
 use crate::disk::Disk;
 use crate::host::addr;
@@ -21,6 +21,7 @@ use villein_agent::config::{self, HostFacts};
 use villein_agent::internal::agent::new_extended;
 use villein_agent::internal::config::setup::{RawSources, Setup};
 use villein_agent::io::ConfigFile;
+use villein_core::crypto::{Key, Keyring};
 use villein_core::internal::Snapshot;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -42,6 +43,7 @@ pub(super) const DUTY: &str = "job";
 pub(in crate::agents) const SNAPSHOT: &str = "/var/lib/villein/snapshot";
 pub(super) const REGISTER_TOKEN: &str = "token-of-applications";
 pub(super) const RUN_FILES: &str = "/run/villein/agent";
+const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
 const TAGS_FILE: &str = "/var/lib/villein/tags";
 const TEMPLATE: (&str, &str) =
     ("/etc/villein/lb.j2", "{% for member in members %}{{ member.name }}\n{% endfor %}");
@@ -175,7 +177,9 @@ impl Machine {
         ]);
         set(role.has_listeners, "event_handlers", handlers);
         let is_voter = plan.has_duty && self.index < VOTERS;
-        set(is_voter, "lease_voters", voters().map(name).collect());
+        set(plan.store.is_some(), "encrypt_key", KEY.into());
+        set(plan.store == Some(Store::Lost), "voter", (self.index as usize + 1 == plan.roles.len()).into());
+        set(is_voter && plan.store.is_none(), "lease_voters", voters().map(name).collect());
         set(is_voter, "duties", json!([{"name": DUTY, "run": DUTY}]));
         ConfigFile { path: "/etc/villein/config.json".to_owned(), bytes: config.to_string().into_bytes() }
     }
@@ -189,11 +193,15 @@ impl Machine {
         now: Instant,
     ) -> Agent {
         let file = self.config_file(plan);
-        let mut sources = RawSources { paths: vec![file.path.clone().into()], ..RawSources::default() };
+        let mut sources =
+            RawSources { paths: vec![file.path.clone().into()], is_binary: true, ..RawSources::default() };
         sources.read(&[file]).expect("the configuration is valid");
         let machine =
             config::Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
         let mut facts = HostFacts::new(addr(HostId(self.index)), machine);
+        facts.keyring = plan
+            .store
+            .map(|_| Keyring::new(Key::from_base64(KEY).expect("it is a key"), []).expect("one key fits"));
         if let Some(bytes) = tags.filter(|_| self.role.has_tags_file) {
             let tags: BTreeMap<String, String> =
                 serde_json::from_slice(bytes).expect("the agent writes JSON");

@@ -57,6 +57,8 @@ pub(super) struct Site<'a> {
 pub(super) enum Event {
     Step(Step),
     Start(HostId),
+    /// The operator runs `villein init`.
+    Init,
     ChildEnds(HostId, ChildKey),
     /// The watcher of `/v1/events` connects to the run with this number.
     Watch(HostId, u64),
@@ -86,6 +88,7 @@ impl Environment for Site<'_> {
         match event {
             Event::Step(step) => world.operate(step),
             Event::Start(host) => world.start(host),
+            Event::Init => world.change_voters("init"),
             Event::ChildEnds(host, child) => world.finish_child(host, child),
             Event::Watch(host, run) => world.watch(host, run),
             Event::Read(host, run, at) => world.read(host, run, at),
@@ -190,6 +193,9 @@ impl<'a> SiteWorld<'a> {
             let host = &mut world.hosts[index];
             (host.exit, host.has_power) = (Some(0), false);
             world.plan(Duration::from_millis(20) * id.0, Event::Start(id));
+        }
+        if plan.store.is_some() {
+            world.plan(FIRST_STEP.since(world.now) / 2, Event::Init);
         }
         for step in &plan.steps {
             world.plan(step.at.since(world.now), Event::Step(*step));

@@ -5,6 +5,8 @@
 //!
 //! Invariant: an agent gets no input that was meant for an earlier one on its host.
 
+#[cfg(feature = "store")]
+mod replicas;
 mod storage;
 mod streams;
 
@@ -132,6 +134,8 @@ pub(super) struct Run {
     pub(super) denied: Option<(String, Instant)>,
     /// Whether a write to the events file has failed since it was last replaced.
     has_lost_events: bool,
+    #[cfg(feature = "store")]
+    replica: Option<replicas::Process>,
 }
 
 enum Event<E> {
@@ -144,6 +148,8 @@ enum Event<E> {
     },
     Segment(usize),
     Retransmit(usize),
+    #[cfg(feature = "store")]
+    Replica(HostId, replicas::Due),
     Environment(E),
 }
 
@@ -315,6 +321,8 @@ impl<E: Environment> World<E> {
             Event::Datagram { from, to, bytes } => self.on_datagram(from, to, bytes),
             Event::Segment(end) => self.on_segment(end),
             Event::Retransmit(end) => self.transmit(end),
+            #[cfg(feature = "store")]
+            Event::Replica(host, due) => self.on_replica_due(host, due),
             Event::Environment(event) => E::on_event(self, event),
         }
     }
@@ -399,6 +407,10 @@ impl<E: Environment> World<E> {
             Action::Keep(op) => self.keep(host, op),
             Action::Save { id, path, bytes } => self.begin_disk_job(host, DiskJob::save(id, path, bytes)),
             Action::File { id, path, op } => self.begin_disk_job(host, DiskJob::file(id, path, op)),
+            #[cfg(feature = "store")]
+            Action::StartReplica(_) | Action::WriteReplica(_) | Action::StopReplica => {
+                self.perform_on_replica(host, action)
+            }
             Action::Exit(status) => {
                 self.flush_disk_jobs(host);
                 self.end_agent(host, status);

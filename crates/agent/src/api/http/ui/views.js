@@ -163,7 +163,7 @@ function drawInstances(instances, { limit, shared = [], tagsOf = () => [] }) {
 // ---- Duties ----
 
 function drawDuties() {
-  const { duties, voters } = cluster.duties;
+  const { duties, voters, store_leader: storeLeader } = cluster.duties;
   $("duties-card").hidden = !voters.length;
   const sorted = duties.map((duty) => ({ ...duty, look: dutyLook(duty) })).sort(byTone);
   const prepare = (duty) => ({ ...duty, holders: duty.holders.map((holder) => ({ ...holder, seconds: duration(holder.seconds) })) });
@@ -176,16 +176,17 @@ function drawDuties() {
       [why, ...stuck.map((one) => `stuck on ${one.node}: ${one.why}`)].map((text) => text
         && make("small", "", untrusted(capitalize(text))))]);
   fillList($("duties"), sorted, create, { limit: 8, prepare, empty: "No duties are running or waiting." });
-  fill($("voters"), [voters], voterSummary);
+  fill($("voters"), [voters, storeLeader], voterSummary);
 }
 
-function voterSummary(voters) {
+function voterSummary(voters, leader) {
   const [voting, needed] = [voters.filter(({ votes }) => votes).length, Math.floor(voters.length / 2) + 1];
   const quorum = voting < needed ? look("critical", "No quorum") : look(voting < voters.length ? "warning" : "healthy", "Quorum");
   return [
     badge(quorum), make("span", "quiet", `${voting} of ${plural(voters.length, "voter")}, ${needed} needed`),
     make("span", "chips", voters.map(({ node, votes }) =>
       chip(hostUrl(node), node, votes ? look("healthy", "Voting") : look("warning", "Not voting")))),
+    ...(leader && voting >= needed ? [make("span", "quiet", untrusted(`managed by ${leader}`))] : []),
     ...voters.filter(({ votes }) => !votes).map(({ node, why }) => make("p", "quiet small", untrusted(`${node} is not voting: ${why}`))),
   ];
 }

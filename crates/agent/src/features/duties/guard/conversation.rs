@@ -107,7 +107,7 @@ impl Conversation {
                 }
                 // It would say the same again.
                 Response::Answer(error) if seq == self.lease && !error.is_empty() => {
-                    Input::Lease(LeaseRecord::Quit(error))
+                    Input::Lease(LeaseRecord::Quit(villein_rpc::internal::reworded(&error).into()))
                 }
                 Response::Answer(_) if seq == self.returned => Input::Returned,
                 // Records of an earlier lease may still be under way.

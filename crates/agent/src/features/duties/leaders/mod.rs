@@ -117,7 +117,7 @@ impl Replica {
         }
         self.unlogged.extend(new.into_iter().map(|id| (id, now + MOVE_SETTLE)));
         self.save_at.get_or_insert(now + MOVE_SETTLE);
-        self.expire_at.get_or_insert(now + cx.settings.lease_time);
+        self.expire_at.get_or_insert(now + cx.voters.lease_time);
         self.repair.on_change(now);
         true
     }

@@ -114,7 +114,7 @@ impl Duties {
 impl Replica {
     /// Gives the next guard the time to resume a lease whose guard has disconnected.
     pub(in crate::features::duties) fn await_resume(&mut self, cx: &Cx<'_>) {
-        self.expire_at = Some(cx.clock.now + cx.settings.lease_time);
+        self.expire_at = Some(cx.clock.now + cx.voters.lease_time);
     }
 
     /// Makes this the newest term of its slot, unless its lease already has that.

@@ -57,7 +57,7 @@ impl Repair {
 
     pub(super) fn on_tick(&mut self, table: &Table, cx: &mut Cx<'_>) {
         let (now, changes) = (cx.clock.now, Some(cx.node.changes()));
-        let expects_duties = !cx.settings.lease_voters.is_empty() || !table.terms().is_empty();
+        let expects_duties = cx.voters.exist() || !table.terms().is_empty();
         if expects_duties && matches!(self.exchange, Exchange::NotYet(tried) if tried != changes) {
             self.exchange = Exchange::NotYet(changes);
             if let Some(partner) = self.next_partner(cx) {

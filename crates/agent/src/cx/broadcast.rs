@@ -1,17 +1,16 @@
 //! Sends a message to all members in small batches, so that no buffer on the way overflows.
 
-use super::{address, packed};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::limits::{SPREAD_AT_ONCE, SPREAD_PAUSE};
 use std::net::SocketAddr;
 use villein_core::command::Command;
-use villein_core::member::Status;
+use villein_core::member::{Status, Versions};
 use villein_core::time::Instant;
 
 /// The last message to all, and those that have not got it yet.
 #[derive(Debug, Default)]
-pub(super) struct Broadcast {
+pub(crate) struct Broadcast {
     body: Box<[u8]>,
     left: Vec<SocketAddr>,
     next: Instant,
@@ -19,17 +18,17 @@ pub(super) struct Broadcast {
 
 impl Broadcast {
     /// Begins to tell all other members that understand it. An earlier message goes no further.
-    pub(super) fn begin(&mut self, message: &[u8], cx: &mut Cx<'_>) {
+    pub(crate) fn begin(&mut self, body: Box<[u8]>, understands: fn(Versions) -> bool, cx: &mut Cx<'_>) {
         let own = cx.node.name();
         let others = cx.node.members().filter(|member| {
-            member.versions.take_calls() && member.status != Status::Left && *member.name != *own
+            understands(member.versions) && member.status != Status::Left && *member.name != *own
         });
-        self.left = others.map(|member| address(&member)).collect();
-        (self.body, self.next) = (packed(own, message), cx.clock.now);
+        self.left = others.map(|member| member.socket_addr()).collect();
+        (self.body, self.next) = (body, cx.clock.now);
         self.on_tick(cx);
     }
 
-    pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
         if self.left.is_empty() || cx.clock.now < self.next {
             return;
         }
@@ -39,7 +38,7 @@ impl Broadcast {
         }
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         (!self.left.is_empty()).then_some(self.next)
     }
 }

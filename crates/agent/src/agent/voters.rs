@@ -1,0 +1,46 @@
+//! Connects the store, which decides the voters, with the duties, which use them.
+
+use super::Agent;
+use crate::features::{duties, store};
+use crate::io::Outbox;
+use crate::model::voters::Voters;
+use crate::text::escape;
+use std::net::SocketAddr;
+use villein_core::internal::store::{Body, Envelope};
+use villein_core::note::Level;
+
+impl Agent {
+    /// Gives the store an input, after what it must know of other features.
+    pub(super) fn send_to_store(&mut self, input: store::Input<'_>, out: &mut Outbox) {
+        let standing = self.features.duties.report().standing(self.clock.now);
+        let is_drained = self.features.health.report().drained_at().is_some();
+        self.send(store::Input::Local { standing, is_drained }, out);
+        self.send(input, out);
+    }
+
+    pub(super) fn on_voters(&mut self, voters: Voters, out: &mut Outbox) {
+        if let Some(news) = voters.news(&self.voters) {
+            self.log(Level::Info, "agent", &escape::line(news.as_bytes()), out);
+        }
+        self.voters = voters;
+        self.send(duties::Input::VotersChanged, out);
+    }
+
+    pub(super) fn on_store_datagram(&mut self, from: SocketAddr, bytes: &[u8], out: &mut Outbox) {
+        let Some(envelope) = Envelope::decode(bytes) else { return };
+        if let Body::List(_) = envelope.body {
+            self.send(duties::Input::Announced(&envelope.from), out);
+        }
+        self.send_to_store(store::Input::Message(from, envelope.into()), out);
+    }
+
+    pub(super) fn on_lease_datagram(&mut self, from: SocketAddr, bytes: &[u8], out: &mut Outbox) {
+        // The list goes out before the refusal, so that the sender does not give up.
+        if self.voters.managed().is_some()
+            && let Some(name) = self.features.duties.report().sender_with_other_list(bytes)
+        {
+            self.send(store::Input::OtherList(name, from), out);
+        }
+        self.send(duties::Input::Datagram(from, bytes), out);
+    }
+}

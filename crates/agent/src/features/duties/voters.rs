@@ -1,0 +1,97 @@
+//! Starts the lease machine once the voters and its files are known, and keeps it on the newest list.
+
+use super::Duties;
+use super::storage::Found;
+use crate::cx::Cx;
+use villein_core::internal::store::{adopt, resume_leases};
+use villein_core::lease::{self, Leases, Past, Terms};
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_rpc::request::Resume;
+
+impl Duties {
+    /// Begins to vote and to take requests, if there are voters. Guards of an earlier agent may be in a hurry, so this does
+    /// not wait for the cluster.
+    pub(super) fn begin(&mut self, cx: &mut Cx<'_>) {
+        if !cx.voters.exist() || std::mem::replace(&mut self.has_begun, true) {
+            return;
+        }
+        if let Some((what, remedy)) = stateless_voter_warning(cx) {
+            cx.log(Level::Warn, "agent", &format!("{what}. Remedy: {remedy}"));
+        }
+        self.missing_voters.poll(cx);
+        if !self.storage.read(cx) {
+            self.found = Some(Found::default());
+        }
+        self.start(cx);
+    }
+
+    /// Starts the guards, once the agent runs and has voters.
+    pub(super) fn begin_guards(&mut self, cx: &mut Cx<'_>) {
+        if cx.voters.exist() && self.shutdown.is_none() && std::mem::take(&mut self.awaits_voters) {
+            self.supervisor.begin(cx);
+        }
+    }
+
+    /// Starts the machine, once it is known what an earlier run has kept and how late it is. With another clock, the time in
+    /// which a voter abstains would be over at once.
+    pub(super) fn start(&mut self, cx: &mut Cx<'_>) {
+        let is_ready = self.ahead.is_some() && cx.voters.are_known && cx.voters.exist();
+        let Some(Found { bound, longest }) = self.found.take_if(|_| is_ready) else { return };
+        let clock = u64::try_from(cx.clock.unix_seconds).unwrap_or(0).saturating_mul(1_000_000);
+        let memory = self.storage.take_memory();
+        let boot = cx.settings.process_env.boot.as_bytes();
+        let (own, past, now) =
+            (cx.node.name().into(), Past { bound, clock, longest, boot, memory: &memory }, self.now(cx));
+        self.leases = Some(if let Some(managed) = cx.voters.managed() {
+            resume_leases(own, managed, self.seed, past, now)
+        } else {
+            let terms = Terms::new(own, cx.voters.names().to_vec(), cx.voters.lease_time);
+            Leases::new(terms.expect("the start has checked the voters"), self.seed, past, now)
+        });
+        self.drive(lease::Input::Tick, cx);
+        self.serve_early(cx);
+    }
+
+    fn serve_early(&mut self, cx: &mut Cx<'_>) {
+        for (ticket, lock) in std::mem::take(&mut self.early) {
+            self.lock(ticket, lock, cx);
+        }
+    }
+
+    pub(super) fn on_voters(&mut self, cx: &mut Cx<'_>) {
+        if let Some(managed) = cx.voters.managed() {
+            self.drive_with(|leases, now, out| adopt(leases, now, managed, out), cx);
+            for voter in cx.voters.all() {
+                self.offers.repeat(voter, cx);
+            }
+        }
+        self.begin(cx);
+        self.start(cx);
+        self.begin_guards(cx);
+        self.serve_early(cx);
+        self.missing_voters.poll(cx);
+    }
+
+    /// A voter sends its list once a minute, and when it has started and so has missed the last requests.
+    pub(super) fn on_announced(&mut self, voter: &Text, cx: &mut Cx<'_>) {
+        self.offers.repeat(voter, cx);
+        if self.silent_voters.contains_key(voter) && self.silent_voters.len() > cx.voters.names().len() / 2 {
+            self.extend(cx);
+        }
+    }
+}
+
+/// Says so, with the remedy, if this host votes and keeps nothing on its disk.
+pub(crate) fn stateless_voter_warning(cx: &Cx<'_>) -> Option<(&'static str, &'static str)> {
+    let what = "this voter has no persistent state: after a restart it abstains, forgets ends_in, and derives fencing tokens from its clock";
+    (cx.voters.includes(cx.node.name()) && cx.settings.snapshot_path.is_none())
+        .then_some((what, "set snapshot_path"))
+}
+
+/// Whether this agent's voters can continue a lease. Managed ones do so across generations.
+pub(super) fn can_resume(lease: &Resume, cx: &Cx<'_>) -> bool {
+    let voters = cx.voters.names();
+    cx.voters.managed().is_some()
+        || lease.voters.len() == voters.len() && lease.voters.iter().all(|voter| voters.contains(&voter.node))
+}

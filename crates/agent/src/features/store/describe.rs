@@ -1,0 +1,127 @@
+//! The voters as clients see them, and the link's refusals and notes as sentences.
+
+use crate::cx::Cx;
+use crate::model::problem::listed;
+use crate::model::voters::{is_alive, zone};
+use crate::text::escape;
+use crate::text::time::span;
+use villein_core::internal::store::{Link, Note, Phase, Progress, Refusal, Role, Seat, Step, VoterList};
+use villein_core::text::Text;
+use villein_rpc::internal::{VoterInfo, Voters};
+
+pub(super) fn names(names: &[Text]) -> String {
+    escape::line(listed(names).as_bytes()).into_owned()
+}
+
+pub(super) fn note(note: &Note) -> String {
+    match note {
+        Note::ReplicaFailed(why) => format!("the store's replica has failed, and will be restarted: {why}"),
+        Note::SetAside(why) => format!("the store's log was set aside as log.old, because {why}; this host does not vote until the others take it back"),
+        Note::Foreign(name) => format!("{} belongs to another store, so a duty can run twice; see 'villein status'", escape::line(name)),
+        Note::HandoverTimedOut => "leaving before another host has taken over this host's vote; see 'villein voters' on another host".to_owned(),
+    }
+}
+
+pub(super) fn refusal(refusal: &Refusal) -> String {
+    let name = |name: &Text| escape::line(name).into_owned();
+    match refusal {
+        Refusal::NoStore => "this cluster does not manage its voters yet. Run 'villein init' on one host".to_owned(),
+        Refusal::Invited => "this host has a join token, but has not heard from that cluster's voters. See 'villein members', \
+             or discard the token with 'villein voters reset'".to_owned(),
+        Refusal::Ineligible(host) => format!(
+            "{} cannot vote. A voter is a 'villein agent' with snapshot_path and without \"voter\": false, and is not leaving",
+            name(host)
+        ),
+        Refusal::Unreachable(hosts) => format!("no answer from {}. Run 'villein doctor', and check that Villein 0.5 or later runs there", names(hosts)),
+        Refusal::ListsDiffer(one, other) => {
+            format!("{} and {} differ in lease_voters or lease_time. Make them equal on all hosts first", name(one), name(other))
+        }
+        Refusal::Busy(host) => format!("an init or a recovery is in progress on {}. See 'villein voters', and try again", name(host)),
+        Refusal::Answers(host) => format!("{} still answers. Run 'villein leave' on it", name(host)),
+        Refusal::HasQuorum => "the voters have a quorum, so there is nothing to recover. To replace a dead voter, run 'villein force-leave NAME'".to_owned(),
+        Refusal::Count => "name 1, 3, 5 or 7 different hosts".to_owned(),
+    }
+}
+
+pub(super) fn timeout(link: &Link) -> String {
+    let why = link.replica_failure().map_or("the voters have not answered in time".to_owned(), |why| {
+        format!("this host's replica has failed ({why})")
+    });
+    format!("{why}, so the outcome is unknown. See 'villein voters' and 'villein status'")
+}
+
+/// `progress` is the leader's answer. Without one, the member list has to tell who is up.
+pub(super) fn voters(list: Option<&VoterList>, progress: Option<&Progress>, cx: &Cx<'_>) -> Voters {
+    let Some(list) = list else {
+        let voters = cx.voters.names().iter().map(|name| of_member(name, cx)).collect();
+        return Voters { voters, tolerates: tolerance(cx.voters.spare(cx.node)), ..Voters::default() };
+    };
+    let silence = |seat: &Seat| progress?.silent.iter().find(|(id, _)| *id == seat.id).map(|(_, time)| *time);
+    let is_up = |seat: &Seat| {
+        if progress.is_some() { silence(seat).is_none() } else { is_alive(&seat.name, cx.node) }
+    };
+    let voter = |seat: &Seat| {
+        let role = match (seat.votes, seat.is_outgoing) {
+            (true, false) if list.phase == Phase::Joint => "joining",
+            (true, _) => "voter",
+            (false, true) => "leaving",
+            (false, false) => "learner",
+        };
+        let member = of_member(&seat.name, cx);
+        let why = match silence(seat) {
+            _ if is_up(seat) => Text::default(),
+            Some(_) if seat.is_evicted => "awaits a successor".into(),
+            Some(time) => format!("no answer for {}", span(time)).into(),
+            None => member.why,
+        };
+        VoterInfo {
+            id: format!("{:016x}", seat.id).into(),
+            address: seat.addr.to_string().into(),
+            role: role.into(),
+            why,
+            ..member
+        }
+    };
+    let mut voters: Vec<VoterInfo> =
+        list.seats.iter().filter(|seat| seat.role != Role::Survivor).map(voter).collect();
+    voters.sort_by(|one, other| one.node.cmp(&other.node));
+    let spare = if list.is_in_force() { list.lease_spare(is_up) } else { cx.voters.spare(cx.node) };
+    let step = progress.and_then(|progress| progress.step.as_ref());
+    Voters {
+        store: format!("{:016x}", list.stamp.log.store).into(),
+        leader: progress.and(list.seat(list.leader)).map(|seat| seat.name.clone()).unwrap_or_default(),
+        voters,
+        pinned: if list.is_in_force() { list.pins.clone() } else { Vec::new() },
+        tolerates: tolerance(spare),
+        change: step.map(change).unwrap_or_default().into(),
+        seconds: if let Some(Step::Expiring(time)) = step { time.as_secs() + 1 } else { 0 },
+    }
+}
+
+fn tolerance(spare: Option<usize>) -> i64 {
+    spare.map_or(-1, |spare| spare as i64)
+}
+
+fn of_member(name: &Text, cx: &Cx<'_>) -> VoterInfo {
+    let member = cx.node.member(name);
+    let why = member
+        .as_ref()
+        .map_or("not a member", |member| if is_alive(name, cx.node) { "" } else { member.status.name() });
+    VoterInfo {
+        node: name.clone(),
+        id: Text::default(),
+        address: member.as_ref().map(|member| member.socket_addr().to_string()).unwrap_or_default().into(),
+        zone: member.as_ref().map(zone).unwrap_or_default(),
+        role: "voter".into(),
+        why: why.into(),
+    }
+}
+
+fn change(step: &Step) -> String {
+    match step {
+        Step::Preparing(hosts) if hosts.is_empty() => "choosing the voters".to_owned(),
+        Step::Preparing(hosts) => format!("waiting for {} to become ready", names(hosts)),
+        Step::Confirming(hosts) => format!("waiting for {} to confirm the new list", names(hosts)),
+        Step::Expiring(_) => "waiting for earlier grants to expire".to_owned(),
+    }
+}

@@ -1,0 +1,335 @@
+//! Managed voters: this host's part in the replicated log (store.md).
+//!
+//! [`Link`] decides. This feature gives it its file, its replica's process and the members. `transport` carries its messages,
+//! `requests` serves operators, and `describe` makes their sentences. Others read the result as `cx.voters`.
+//!
+//! Invariant: until the file is read, the voters are unknown, so a host with a store never votes under `lease_voters`.
+
+mod describe;
+mod requests;
+mod transport;
+
+use self::requests::Requests;
+pub(crate) use self::transport::STORE_MARK;
+use self::transport::Transport;
+use crate::cx::Cx;
+use crate::cx::effect::Effect;
+use crate::cx::faults::{FailedFile, Fault};
+use crate::cx::ids::FileOwner;
+use crate::cx::request::RequestId;
+use crate::io::{Contents, FileContents, FileId, FileOp};
+use crate::limits::{STORE_HOSTS_PAUSE, STORE_SEARCH};
+use crate::model::shutdown::{Departure, Ending};
+use crate::model::voters::{Voters, is_present, zone};
+use crate::text::escape;
+use std::net::SocketAddr;
+use villein_core::command::Reply;
+use villein_core::internal::store::{
+    self, Action, Config, Envelope, Frames, Host, Link, Local, Standing, frame,
+};
+use villein_core::internal::{earliest, knows_store};
+use villein_core::io::StreamId;
+use villein_core::member::{CallNews, Member, Status};
+use villein_core::note::Level;
+use villein_core::rng::Rng;
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+use villein_rpc::internal::ChangeVoters;
+
+/// Inputs of [`Store`].
+pub(crate) enum Input<'a> {
+    Start,
+    Reload,
+    Stop,
+    Tick,
+    /// The process has started. Voting does not wait for the start join.
+    ProcessStarted,
+    /// What other features know. It precedes each input that may need it.
+    Local {
+        standing: Standing,
+        is_drained: bool,
+    },
+    File(&'a Result<Option<FileContents>, &'a str>),
+    Message(SocketAddr, Box<Envelope>),
+    Call(StreamId, &'a CallNews),
+    Calling(&'a Reply),
+    /// The agent at this address uses another list for its leases.
+    OtherList(&'a [u8], SocketAddr),
+    /// A member has joined or restarted.
+    Joined(&'a Text),
+    ReplicaData(&'a [u8]),
+    ReplicaExited(&'a str),
+    List(RequestId),
+    Change(RequestId, ChangeVoters),
+    /// An operator has removed this member.
+    ForcedOut(Text),
+    Depart(Departure),
+}
+
+#[derive(Debug)]
+pub(crate) struct Store {
+    rng: Rng,
+    /// `None` until the file is read.
+    link: Option<Box<Link>>,
+    /// Set after a failed read: when to try again, and the error.
+    unreadable: Option<(Instant, String)>,
+    standing: Standing,
+    is_drained: bool,
+    transport: Transport,
+    frames: Frames,
+    requests: Requests,
+    /// The version of the members that the leading replica has, and the earliest time for the next one.
+    hosts: Option<(u64, Instant)>,
+    hosts_due: Option<Instant>,
+    /// When a host that lacks its first list asks a member for it, and the pause after that.
+    search: Option<(Instant, Duration)>,
+    is_departing: bool,
+}
+
+/// State of the store feature.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Report<'a> {
+    pub(crate) link: Option<&'a Link>,
+    /// Why the file cannot be read.
+    pub(crate) unreadable: Option<&'a str>,
+    /// Whether a shutdown waits for a successor.
+    pub(crate) delays_exit: bool,
+}
+
+impl Store {
+    pub(crate) fn new(seed: [u8; 32]) -> Store {
+        Store {
+            rng: Rng::new(seed),
+            link: None,
+            unreadable: None,
+            standing: Standing::default(),
+            is_drained: false,
+            transport: Transport::default(),
+            frames: Frames::default(),
+            requests: Requests::default(),
+            hosts: None,
+            hosts_due: None,
+            search: None,
+            is_departing: false,
+        }
+    }
+
+    pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Start | Input::Reload | Input::Stop => {}
+            Input::Tick => self.on_tick(cx),
+            Input::ProcessStarted => self.read(cx),
+            Input::Local { standing, is_drained } => {
+                (self.standing, self.is_drained) = (standing, is_drained)
+            }
+            Input::File(result) => self.on_file(result, cx),
+            // A store needs encryption, and a forged list would end the static one for good.
+            Input::Message(..) if cx.node.keyring().is_none() => {}
+            Input::Message(from, envelope) => {
+                self.transport.learn(&envelope.from, from);
+                self.drive(store::Input::Message(*envelope), cx);
+            }
+            Input::Call(call, news) => {
+                if let Some(envelope) = self.transport.on_call(call, news, cx) {
+                    self.drive(store::Input::Message(envelope), cx);
+                }
+            }
+            Input::Calling(reply) => self.transport.on_calling(reply),
+            Input::OtherList(name, from) => {
+                self.transport.learn(&name.into(), from);
+                self.drive(store::Input::Meet(name), cx);
+            }
+            Input::Joined(name) => self.drive(store::Input::Joined(name), cx),
+            Input::ReplicaData(bytes) => self.on_replica_data(bytes, cx),
+            Input::ReplicaExited(why) => {
+                self.drive(store::Input::ReplicaExited(&escape::line(why.as_bytes())), cx)
+            }
+            Input::List(client) => self.list(client, cx),
+            Input::Change(client, change) => self.change(client, change, cx),
+            Input::ForcedOut(name) => self.evict(name, cx),
+            Input::Depart(Departure { ending, .. }) => {
+                let for_good = ending == Ending::Stop || ending == Ending::Shutdown && is_ephemeral(cx);
+                self.is_departing = self.link.is_some();
+                self.drive(store::Input::Depart { for_good }, cx);
+            }
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        earliest([
+            self.link.as_deref().and_then(Link::deadline),
+            self.unreadable.as_ref().map(|(at, _)| *at).filter(|at| *at != Instant::NEVER),
+            self.transport.deadline(),
+            self.hosts_due,
+            self.search.map(|(at, _)| at),
+        ])
+    }
+
+    pub(crate) fn report(&self) -> Report<'_> {
+        let link = self.link.as_deref();
+        Report {
+            link,
+            unreadable: self.unreadable.as_ref().map(|(_, why)| why.as_str()),
+            delays_exit: self.is_departing && !link.is_some_and(Link::may_exit),
+        }
+    }
+
+    fn read(&mut self, cx: &mut Cx<'_>) {
+        if file(FileOp::Read, cx).is_none() {
+            self.open(None, cx);
+        }
+    }
+
+    fn open(&mut self, file: Option<&[u8]>, cx: &mut Cx<'_>) {
+        let config = Config {
+            name: cx.node.name().into(),
+            may_vote: cx.settings.may_vote,
+            token_store: cx.settings.token_store,
+            static_voters: cx.settings.lease_voters.clone(),
+            lease_time: cx.settings.lease_time,
+        };
+        let link = Link::new(config, self.rng.seed(), file, cx.clock.now);
+        cx.emit(Effect::Voters(Voters::of(&link, cx.settings).into()));
+        (self.link, self.unreadable) = (Some(link.into()), None);
+    }
+
+    fn on_file(&mut self, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
+        let why = result.as_ref().err().map(|why| escape::line(why.as_bytes()).into_owned());
+        match (why, &self.link) {
+            (None, None) => self.open(result.iter().flatten().next().map(|file| &file.0[..]), cx),
+            // Starting without the file would give up this voter's identity.
+            (Some(why), None) => {
+                if self.unreadable.is_none() {
+                    cx.log(Level::Err, "agent", &format!("cannot read the voter list, will retry: {why}"));
+                }
+                self.unreadable = Some((cx.clock.now + STORE_SEARCH[0], why));
+            }
+            (None, Some(_)) => {
+                cx.faults.on_written(FailedFile::VoterList);
+                self.drive(store::Input::Saved(true), cx);
+            }
+            (Some(why), Some(_)) => {
+                if !cx.faults.is_unwritten(FailedFile::VoterList) {
+                    cx.log(Level::Warn, "agent", &format!("cannot save the voter list, will retry: {why}"));
+                }
+                cx.faults.record(Fault::WriteFailed(FailedFile::VoterList, why), cx.clock.now);
+                self.drive(store::Input::Saved(false), cx);
+            }
+        }
+    }
+
+    fn on_replica_data(&mut self, bytes: &[u8], cx: &mut Cx<'_>) {
+        self.frames.push(bytes);
+        while let Some(frame) = self.frames.pop().transpose() {
+            let Ok(notice) = frame else { return cx.out.stop_replica() };
+            self.drive(store::Input::Notice(notice), cx);
+        }
+    }
+
+    fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        let now = cx.clock.now;
+        if let Some((at, _)) = self.unreadable.as_mut().filter(|(at, _)| *at <= now) {
+            *at = Instant::NEVER;
+            self.read(cx);
+        }
+        if self.link.as_deref().and_then(Link::deadline).is_some_and(|due| due <= now) {
+            self.drive(store::Input::Tick, cx);
+        }
+        self.send_hosts(cx);
+        self.search(cx);
+        self.transport.on_tick(cx);
+    }
+
+    /// Keeps a leading replica informed of the members.
+    fn send_hosts(&mut self, cx: &mut Cx<'_>) {
+        let (now, changes) = (cx.clock.now, cx.node.changes());
+        self.hosts_due = match self.hosts {
+            _ if !self.link.as_deref().is_some_and(Link::leads) => None,
+            Some((sent, next)) => (sent != changes).then_some(next),
+            None => Some(now),
+        };
+        if self.hosts_due.take_if(|due| *due <= now).is_some() {
+            self.hosts = Some((changes, now + STORE_HOSTS_PAUSE));
+            self.drive(store::Input::Hosts(hosts(cx)), cx);
+        }
+    }
+
+    /// Asks members for the first list, if this host needs one. The voters send it only once a minute, and when they notice
+    /// a new member.
+    fn search(&mut self, cx: &mut Cx<'_>) {
+        let has_use = cx.settings.lease_voters.is_empty() && !cx.settings.dynamic.duties.is_empty();
+        let lacks_list = self
+            .link
+            .as_ref()
+            .is_some_and(|link| link.list().is_none() && (has_use || !link.allows_static_list()));
+        self.search = (lacks_list && cx.node.others_live())
+            .then(|| self.search.unwrap_or((cx.clock.now, STORE_SEARCH[0])));
+        let Some((_, pause)) = self.search.filter(|(at, _)| *at <= cx.clock.now) else { return };
+        self.search = Some((cx.clock.now + pause, (pause * 2).min(STORE_SEARCH[1])));
+        let mut others = hosts(cx);
+        others.retain(|host| host.is_alive && *host.name != *cx.node.name());
+        if let Some(host) = others.get(self.rng.below(others.len().max(1))) {
+            self.drive(store::Input::Meet(&host.name), cx);
+        }
+    }
+
+    /// Gives the link an input, and carries out its actions.
+    fn drive(&mut self, input: store::Input<'_>, cx: &mut Cx<'_>) {
+        let Some(link) = &mut self.link else { return };
+        let local = Local {
+            addr: cx.settings.advertised(),
+            unix_seconds: cx.clock.unix_seconds,
+            is_ephemeral: is_ephemeral(cx),
+            is_drained: self.is_drained,
+            standing: self.standing,
+        };
+        let (mut actions, mut is_saved) = (Vec::new(), false);
+        link.handle(cx.clock.now, input, &local, &mut actions);
+        for action in actions {
+            match action {
+                Action::Send { to, bytes } => self.transport.send(&to, &bytes, link.list(), cx),
+                Action::Broadcast(bytes) => self.transport.broadcast(&bytes, cx),
+                Action::Save(bytes) => is_saved = file(FileOp::Keep(Contents(&bytes)), cx).is_none(),
+                Action::Changed => cx.emit(Effect::Voters(Voters::of(link, cx.settings).into())),
+                Action::StartReplica(open) => {
+                    (self.frames, self.hosts) = (Frames::default(), None);
+                    cx.out.start_replica(cx.settings.state_file("store").unwrap_or_default());
+                    cx.out.write_replica(frame(&open));
+                }
+                Action::Order(order) => cx.out.write_replica(frame(&order)),
+                Action::StopReplica => cx.out.stop_replica(),
+                Action::Done(number, outcome) => self.requests.finish(number, outcome, link, cx),
+                Action::Note(note) => cx.log(Level::Warn, "agent", &describe::note(&note)),
+            }
+        }
+        if is_saved {
+            self.drive(store::Input::Saved(true), cx);
+        }
+    }
+}
+
+/// Begins an operation on the link's file; `None` if the agent stores nothing.
+fn file(op: FileOp<'_>, cx: &mut Cx<'_>) -> Option<FileId> {
+    let path = cx.settings.state_file("voter")?;
+    let id = cx.ids.new_file(FileOwner::Store);
+    cx.out.file(id, path, op);
+    Some(id)
+}
+
+fn is_ephemeral(cx: &Cx<'_>) -> bool {
+    cx.settings.dynamic.away_time.is_zero()
+}
+
+/// The members that know of stores, and the voters, unless they have left for good.
+fn hosts(cx: &Cx<'_>) -> Vec<Host> {
+    let counts = |member: &Member| {
+        knows_store(member.versions) && member.status != Status::Left || cx.voters.includes(&member.name)
+    };
+    let host = |member: Member| Host {
+        addr: member.socket_addr(),
+        zone: zone(&member),
+        is_alive: is_present(&member, cx.node),
+        name: member.name,
+    };
+    cx.node.members().filter(counts).map(host).collect()
+}

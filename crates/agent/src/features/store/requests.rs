@@ -1,0 +1,173 @@
+//! The requests of `villein init` and `villein voters`. It checks what the member list can tell, and the link does the rest.
+
+use super::{Store, describe, hosts};
+use crate::cx::Cx;
+use crate::cx::request::{RequestId, Response};
+use crate::limits::STORE_REQUESTS;
+use crate::model::voters::{is_present, lacks_store};
+use crate::text::escape;
+use std::collections::BTreeMap;
+use villein_core::internal::store::{self, Command, Link, Outcome, Recovery, Refusal, Request};
+use villein_core::member::{Member, Status};
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_rpc::internal::{AnyReply, ChangeVoters, VotersChanged};
+
+/// Who waits for each command of the link.
+#[derive(Debug, Default)]
+pub(super) struct Requests {
+    last: u64,
+    waiting: BTreeMap<u64, Waiter>,
+}
+
+#[derive(Debug)]
+enum Waiter {
+    List(RequestId),
+    Change(RequestId),
+    Eviction(Text),
+}
+
+impl Requests {
+    pub(super) fn finish(&mut self, number: u64, outcome: Outcome, link: &Link, cx: &mut Cx<'_>) {
+        let Some(waiter) = self.waiting.remove(&number) else { return };
+        let result = match &outcome {
+            Outcome::Founded | Outcome::Answered(_) => {
+                Ok(VotersChanged { is_done: true, ..VotersChanged::default() })
+            }
+            Outcome::Unconfirmed(Recovery { lost, source, wait }) => Ok(VotersChanged {
+                lost: lost.clone(),
+                source: source.clone().unwrap_or_default(),
+                seconds: wait.as_secs() + 1,
+                ..VotersChanged::default()
+            }),
+            Outcome::Refused(refusal) => Err(describe::refusal(refusal)),
+            Outcome::TimedOut => Err(describe::timeout(link)),
+        };
+        match (waiter, result) {
+            (Waiter::List(client), _) => {
+                let progress = if let Outcome::Answered(progress) = &outcome { Some(progress) } else { None };
+                cx.respond(
+                    client,
+                    Response::Body(AnyReply::Voters(describe::voters(link.list(), progress, cx))),
+                );
+            }
+            (Waiter::Change(client), result) => respond(client, result, cx),
+            (Waiter::Eviction(_), Ok(_)) => {}
+            (Waiter::Eviction(name), Err(why)) => {
+                cx.log(
+                    Level::Warn,
+                    "agent",
+                    &format!("voter {} is not replaced: {why}", escape::line(&name)),
+                );
+            }
+        }
+    }
+}
+
+impl Store {
+    pub(super) fn list(&mut self, client: RequestId, cx: &mut Cx<'_>) {
+        // Every user may list, so lists leave room for changes.
+        match self.admit(STORE_REQUESTS / 2) {
+            Ok(()) => self.begin(Waiter::List(client), Command::Ask(Request::Describe), cx),
+            Err(why) => respond(client, Err(why), cx),
+        }
+    }
+
+    pub(super) fn change(
+        &mut self,
+        client: RequestId,
+        ChangeVoters { action, mut names, is_confirmed }: ChangeVoters,
+        cx: &mut Cx<'_>,
+    ) {
+        names.sort();
+        let command = self.admit(STORE_REQUESTS).and_then(|()| match &*action {
+            b"init" if cx.voters.store().is_some() => Ok(Command::Init(Vec::new())),
+            b"init" => check_init(cx).map(|()| Command::Init(hosts(cx))),
+            b"set" if names.is_empty() => Err(describe::refusal(&Refusal::Count)),
+            b"set" => check_members(&names, cx).map(|()| Command::Ask(Request::Pin(names))),
+            b"auto" => Ok(Command::Ask(Request::Pin(Vec::new()))),
+            b"recover" => Ok(Command::Recover { hosts: hosts(cx), confirmed: is_confirmed.then_some(names) }),
+            _ => Err("the action must be init, set, auto or recover".to_owned()),
+        });
+        match command {
+            Ok(Command::Init(_)) if cx.node.keyring().is_none() => {
+                respond(client, Ok(VotersChanged { needs_key: true, ..VotersChanged::default() }), cx);
+            }
+            Ok(command) => self.begin(Waiter::Change(client), command, cx),
+            Err(why) => respond(client, Err(why), cx),
+        }
+    }
+
+    pub(super) fn evict(&mut self, name: Text, cx: &mut Cx<'_>) {
+        if cx.voters.managed().is_some() && cx.voters.includes(&name) && self.admit(STORE_REQUESTS).is_ok() {
+            self.begin(Waiter::Eviction(name.clone()), Command::Ask(Request::Evict(name)), cx);
+        }
+    }
+
+    fn admit(&self, limit: usize) -> Result<(), String> {
+        match (&self.link, &self.unreadable) {
+            (_, Some((_, why))) => Err(format!("cannot read the voter list: {why}")),
+            (None, _) => Err(villein_rpc::internal::VOTERS_UNKNOWN.to_owned()),
+            _ if self.requests.waiting.len() >= limit => {
+                Err("too many requests wait for the voters; try again".to_owned())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn begin(&mut self, waiter: Waiter, command: Command, cx: &mut Cx<'_>) {
+        self.requests.last += 1;
+        self.requests.waiting.insert(self.requests.last, waiter);
+        self.drive(store::Input::Command(self.requests.last, command), cx);
+    }
+}
+
+fn respond(client: RequestId, result: Result<VotersChanged, String>, cx: &mut Cx<'_>) {
+    cx.respond(
+        client,
+        result.map_or_else(
+            |why| Response::Done(Err(why)),
+            |body| Response::Body(AnyReply::VotersChanged(body)),
+        ),
+    );
+}
+
+fn check_members(names: &[Text], cx: &Cx<'_>) -> Result<(), String> {
+    match names.iter().find(|name| cx.node.member(name).is_none() && !cx.voters.includes(name)) {
+        Some(name) => Err(format!("'{}' is not a member; see 'villein members'", escape::line(name))),
+        None => Ok(()),
+    }
+}
+
+/// A member that cannot be asked may have a store already, or grant leases under the static list afterwards.
+fn check_init(cx: &Cx<'_>) -> Result<(), String> {
+    let members: Vec<Member> = cx
+        .node
+        .members()
+        .filter(|member| member.status != Status::Left || cx.node.absence(&member.name).is_some())
+        .collect();
+    let names = |is_meant: fn(&Member, &Cx<'_>) -> bool| {
+        let names: Vec<Text> =
+            members.iter().filter(|member| is_meant(member, cx)).map(|member| member.name.clone()).collect();
+        (!names.is_empty()).then(|| describe::names(&names))
+    };
+    if let Some(absent) = names(|member, cx| !is_present(member, cx.node)) {
+        return Err(format!(
+            "these members are not alive: {absent}. Start their agents, or remove them with 'villein force-leave'"
+        ));
+    }
+    if let Some(old) = names(|member, _| lacks_store(member)) {
+        return Err(format!(
+            "these members run a release before 0.5, and would get no more leases: {old}. Upgrade them first"
+        ));
+    }
+    match members.len() {
+        1 if cx.stale.is_some() => Err("this host has join addresses that it has not reached, and their cluster may have voters already. \
+             Wait until it has joined, or remove them from its configuration".to_owned()),
+        1 if !cx.settings.may_vote => Err(describe::refusal(&Refusal::Ineligible(cx.node.name().into()))),
+        2.. if cx.node.keyring().is_none() => {
+            Err("the cluster is not encrypted. Give all hosts an encrypt_key from 'villein keygen' first".to_owned())
+        }
+        _ => Ok(()),
+    }
+}

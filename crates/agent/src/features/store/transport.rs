@@ -1,0 +1,94 @@
+//! Carries the link's messages: in a datagram if they fit, and otherwise each in a call.
+//!
+//! Any message may be dropped, because its sender repeats it. Invariant: at most [`STORE_CALLS`] calls are open, so the store
+//! never uses up those of other features.
+
+use crate::cx::Cx;
+use crate::cx::broadcast::Broadcast;
+use crate::cx::effect::ReplyTo;
+use crate::limits::{LEASE_WAYS, STORE_CALLS, STORE_DATAGRAM};
+use crate::model::peer::PeerMessage;
+use crate::model::voters::is_present;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use villein_core::command::{Command, Reply};
+use villein_core::internal::knows_store;
+use villein_core::internal::store::{Envelope, VoterList};
+use villein_core::io::StreamId;
+use villein_core::member::CallNews;
+use villein_core::text::Text;
+use villein_core::time::Instant;
+
+/// First bytes of a datagram about the store.
+pub(crate) const STORE_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 2];
+
+#[derive(Debug, Default)]
+pub(super) struct Transport {
+    /// Where the last datagram of each agent came from.
+    senders: BTreeMap<Text, SocketAddr>,
+    broadcast: Broadcast,
+    calls: usize,
+}
+
+impl Transport {
+    pub(super) fn learn(&mut self, name: &Text, addr: SocketAddr) {
+        if self.senders.len() >= LEASE_WAYS {
+            self.senders.clear();
+        }
+        self.senders.insert(name.clone(), addr);
+    }
+
+    pub(super) fn send(&mut self, name: &Text, bytes: &[u8], list: Option<&VoterList>, cx: &mut Cx<'_>) {
+        let Some(to) = self.address(name, list, cx) else { return };
+        if bytes.len() <= STORE_DATAGRAM {
+            cx.command(ReplyTo::Nobody, Command::Tell { to, body: marked(bytes) });
+        } else if self.calls < STORE_CALLS {
+            self.calls += 1;
+            cx.command(ReplyTo::Store, Command::Call { to, body: PeerMessage::Store(bytes).encode() });
+        }
+    }
+
+    /// Voters find each other before the member list has them, and go on after it has given them up.
+    fn address(&self, name: &Text, list: Option<&VoterList>, cx: &Cx<'_>) -> Option<SocketAddr> {
+        match cx.node.member(name) {
+            Some(member) if is_present(&member, cx.node) => {
+                knows_store(member.versions).then(|| member.socket_addr())
+            }
+            member => {
+                let seat = list.and_then(|list| list.seats.iter().rfind(|seat| seat.name == *name));
+                let known =
+                    member.filter(|member| knows_store(member.versions)).map(|member| member.socket_addr());
+                self.senders.get(name).copied().or(known).or(seat.map(|seat| seat.addr))
+            }
+        }
+    }
+
+    pub(super) fn broadcast(&mut self, bytes: &[u8], cx: &mut Cx<'_>) {
+        self.broadcast.begin(marked(bytes), knows_store, cx);
+    }
+
+    pub(super) fn on_calling(&mut self, reply: &Reply) {
+        self.calls -= usize::from(!matches!(reply, Reply::Calling { .. }));
+    }
+
+    /// Ends a call after its one message. Returns that message if another agent has called.
+    pub(super) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) -> Option<Envelope> {
+        self.calls = self.calls.saturating_sub(usize::from(call.is_dialed()));
+        let CallNews::Heard { body, is_sealed, .. } = news else { return None };
+        cx.hang_up(call);
+        let PeerMessage::Store(bytes) = PeerMessage::decode(body)? else { return None };
+        Envelope::decode(bytes).filter(|_| *is_sealed)
+    }
+
+    pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        self.broadcast.on_tick(cx);
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.broadcast.deadline()
+    }
+}
+
+fn marked(bytes: &[u8]) -> Box<[u8]> {
+    [&STORE_MARK, bytes].concat().into()
+}

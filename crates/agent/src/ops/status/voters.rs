@@ -1,0 +1,165 @@
+//! Problems of the voter list and of the store that decides it.
+
+use crate::cx::Cx;
+use crate::features::duties::Summary;
+use crate::limits::STORE_LEADERLESS;
+use crate::model::contact::StaleReason;
+use crate::model::problem::{Age, Placed, Problem, Severity, kind, listed};
+use crate::model::voters::{is_present, lacks_store};
+use crate::ops::View;
+use villein_core::gotext::duration;
+use villein_core::internal::store::{Link, Phase};
+use villein_core::text::Text;
+use villein_rpc::response::VoterState;
+
+/// Subjects of the problems that the cluster's view takes up.
+const STATIC_LIST: &str = "lease_voters";
+const STORE: &str = "the store";
+
+const RECOVER: &str = "if they are lost for good, run 'villein voters recover'";
+
+/// What this host can see by itself.
+pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
+    let problem = |severity, what: &str, remedy: &str| Problem::new(severity, kind::VOTERS, what, remedy);
+    let (report, has_duties) = (view.features.store.report(), !cx.settings.dynamic.duties.is_empty());
+    let mut all = report.link.map(|link| of_link(link, cx)).unwrap_or_default();
+    if let Some(why) = report.unreadable {
+        all.push(
+            problem(
+                Severity::Critical,
+                "cannot read the voter list",
+                "check the file's permissions, or delete it",
+            )
+            .because(why),
+        );
+    }
+    if let Some(rival) = view.features.duties.report().rival() {
+        let what = format!("conflicts with the list of {rival}, so this voter grants no new lease");
+        all.push(
+            problem(Severity::Warning, &what, "set the same lease_voters and lease_time on all hosts")
+                .of(STATIC_LIST),
+        );
+    }
+    if has_duties && cx.voters.are_absent() && cx.stale.is_none() {
+        all.push(problem(
+            Severity::Critical,
+            "duties cannot run without voters, which 'villein init' sets up",
+            "run it once, on any host; or join a cluster that has had it",
+        ));
+    }
+    if cx.voters.managed().is_some() && !cx.settings.lease_voters.is_empty() {
+        let what = "lease_voters is obsolete after 'villein init', and a wiped host would fall back to it";
+        all.push(problem(Severity::Warning, what, "remove it from the configuration, and restart the agent"));
+    }
+    if has_duties && cx.voters.lease_time != cx.settings.lease_time {
+        let remedy = format!("set lease_time to {}, and restart the agent", duration(cx.voters.lease_time));
+        all.push(problem(
+            Severity::Warning,
+            "lease_time differs from the one that 'villein init' has fixed",
+            &remedy,
+        ));
+    }
+    all
+}
+
+fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
+    let problem = |severity, what: &str, remedy: &str| Problem::new(severity, kind::VOTERS, what, remedy);
+    let mut all = Vec::new();
+    if let Some(why) = link.replica_failure() {
+        let remedy = "check free disk space and 'journalctl -u villein'; the agent restarts it";
+        all.push(problem(Severity::Warning, "the store's replica has failed", remedy).because(why));
+    }
+    if link.foreign(cx.clock.now).is_some() {
+        let store = cx.voters.store().or(cx.settings.token_store).unwrap_or(0);
+        let what =
+            format!("uses store {store:016x}, but other members use another one, so a duty can run twice");
+        let remedy = "on each host of the store to give up, run 'villein voters reset', and join with a token of the other";
+        all.push(problem(Severity::Critical, &what, remedy));
+    }
+    let leaderless = link
+        .leaderless_since()
+        .map(|since| cx.clock.now.since(since))
+        .filter(|time| *time >= STORE_LEADERLESS);
+    // An agent in a minority asks no voter, so it has to tell by itself.
+    let is_cut_off = cx.stale.is_some_and(StaleReason::is_fault)
+        && cx.voters.managed().is_some()
+        && cx.voters.spare(cx.node).is_none();
+    if link.list().is_some_and(|list| matches!(list.phase, Phase::Recovering(_))) {
+        let remedy =
+            "see 'villein voters'; if a host that it waits for is gone, run 'villein voters recover' again";
+        all.push(problem(
+            Severity::Critical,
+            "no duty runs until the recovery of the quorum is complete",
+            remedy,
+        ));
+    } else if leaderless.is_some() || is_cut_off {
+        let remedy =
+            format!("start the agents that 'villein voters' lists, or repair the network to them; {RECOVER}");
+        let age = leaderless.map_or(Age::Unknown, |time| Age::For(time.as_secs()));
+        all.push(problem(Severity::Critical, "has had no leader", &remedy).of(STORE).aged(age));
+    }
+    all
+}
+
+/// What to do about a quorum that is lost.
+pub(super) fn quorum_remedy(voters: &[VoterState], cx: &Cx<'_>) -> String {
+    let missing: Vec<Text> =
+        voters.iter().filter(|voter| !voter.votes).map(|voter| voter.node.clone()).collect();
+    let rest = if cx.voters.managed().is_some() { RECOVER } else { "no duty runs without a quorum" };
+    format!("start or repair the agents of {}, or the network to them; {rest}", listed(&missing))
+}
+
+/// Adds what only the reports of all hosts show, and removes what a lost quorum explains.
+pub(super) fn complete(found: &mut Vec<Placed>, voters: &[VoterState], cx: &Cx<'_>) {
+    let is_about = |problem: &Problem, subject| problem.kind == kind::VOTERS && problem.subject == subject;
+    let blocked: Vec<Text> = found
+        .iter()
+        .filter(|(_, problem)| is_about(problem, STATIC_LIST))
+        .map(|(host, _)| host.clone())
+        .collect();
+    let voting: Vec<&Text> = voters.iter().filter(|voter| voter.votes).map(|voter| &voter.node).collect();
+    if found.iter().any(|(_, problem)| problem.kind == kind::QUORUM) {
+        found.retain(|(_, problem)| !is_about(problem, STORE));
+    } else if voting.len() > voters.len() / 2
+        && voting.iter().filter(|name| !blocked.contains(name)).count() <= voters.len() / 2
+    {
+        let others: Vec<Text> = blocked.iter().filter(|name| !voting.contains(name)).cloned().collect();
+        // Voters of earlier releases report no conflict, and only the warnings of the others name them.
+        found.retain(|(_, problem)| others.is_empty() || !is_about(problem, STATIC_LIST));
+        let others = if others.is_empty() { "the other voters".to_owned() } else { listed(&others) };
+        let what = format!("blocked by another voter list on {others}: no duty can start or fail over");
+        let remedy =
+            format!("stop the agents of {others}, and set the same lease_voters and lease_time on all hosts");
+        found.push((
+            cx.node.name().into(),
+            Problem::new(Severity::Critical, kind::QUORUM, what, remedy).of("quorum"),
+        ));
+    }
+    if cx.voters.managed().is_some() {
+        let what = "gets no lease, because its release is older than the cluster's managed voters";
+        let problem =
+            Problem::new(Severity::Warning, kind::VOTERS, what, "upgrade it to Villein 0.5 or later");
+        let old = cx.node.members().filter(|member| lacks_store(member) && is_present(member, cx.node));
+        found.extend(old.map(|member| (member.name, problem.clone())));
+    }
+}
+
+/// The managed voters and their state.
+pub(super) fn summary(asked: Option<&Summary>, cx: &Cx<'_>) -> Option<(String, String)> {
+    let (list, _) = cx.voters.managed()?;
+    let mut spare = cx.voters.spare(cx.node);
+    // Their answers show a failure before the member list does.
+    if let Some(Summary { duties, starting_voters, .. }) = asked {
+        let up = duties.voters.iter().filter(|voter| voter.votes || starting_voters.contains(&voter.node));
+        spare = spare.min(up.count().checked_sub(duties.voters.len() / 2 + 1));
+    }
+    let names: Vec<String> = cx.voters.names().iter().map(Text::to_string).collect();
+    let leader = spare.and(cx.voters.leader()).map(|name| format!("{name} leads, ")).unwrap_or_default();
+    let tolerance = match spare {
+        None => "no quorum".to_owned(),
+        Some(0) => "none may fail".to_owned(),
+        Some(count) => format!("{count} may fail"),
+    };
+    let change = if list.phase == Phase::Joint { ", changing" } else { "" };
+    (!names.is_empty()).then(|| (names.join(", "), format!("({leader}{tolerance}{change})")))
+}

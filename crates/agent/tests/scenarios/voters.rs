@@ -1,0 +1,205 @@
+//! Managed voters among whole agents: what `init` refuses, and what operators see.
+
+use crate::lab::cluster::Cluster;
+use serde_json::{Value, json};
+use villein_agent::io::{Caller, Conn};
+use villein_core::time::Duration;
+use villein_rpc::framing::{Limits, Objects};
+use villein_rpc::internal::{AnyRequest, ChangeVoters, Voters, VotersChanged};
+use villein_rpc::request::StatusOf;
+use villein_rpc::response::{FromReply, ResponseHeader, Status};
+
+const CLIENT: u64 = 1;
+
+fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+/// Starts the agent `nNUMBER`, with these keys beside the usual ones. A key that is null is left out.
+fn start(cluster: &mut Cluster, number: u8, keys: &Value, predecessor: Option<usize>) -> usize {
+    let mut config = json!({"node_name": format!("n{number}"), "snapshot_path": "/s", "encrypt_key": "MDEyMzQ1Njc4OWFiY2RlZg=="});
+    let object = config.as_object_mut().expect("it is one");
+    object.extend(keys.as_object().expect("it is one").clone());
+    object.retain(|_, value| !value.is_null());
+    let at = cluster.add_configured(number, &config, predecessor);
+    cluster.begin(at);
+    cluster.client(at, CLIENT);
+    at
+}
+
+fn cluster(keys: &[Value]) -> Cluster {
+    let mut cluster = Cluster::default();
+    for (number, keys) in (1..).zip(keys) {
+        let at = start(&mut cluster, number, keys, None);
+        cluster.join(at, 0);
+    }
+    cluster.pass(seconds(6));
+    cluster
+}
+
+fn initialized(keys: &[Value]) -> Cluster {
+    let mut cluster = cluster(keys);
+    assert!(change(&mut cluster, 0, "init", &[]).expect("it is accepted").is_done);
+    cluster.pass(seconds(20));
+    cluster
+}
+
+fn ask_on<T: FromReply>(
+    cluster: &mut Cluster,
+    (at, conn): (usize, u64),
+    request: &AnyRequest,
+) -> Result<T, String> {
+    let (mut bytes, mut objects) = (Vec::new(), Objects::new(Limits::RESPONSE));
+    request.encode(1, &mut bytes);
+    cluster.client_sends(at, conn, &bytes);
+    while !cluster.hosts[at].written.contains_key(&Conn::Rpc(conn)) {
+        cluster.pass(seconds(1) / 10);
+    }
+    objects.push(&cluster.take(at, conn));
+    let header = ResponseHeader::from_reply(objects.next_object().unwrap().unwrap()).unwrap();
+    if header.error.is_empty() {
+        Ok(T::from_reply(objects.next_object().unwrap().unwrap()).unwrap())
+    } else {
+        Err(header.error.to_string())
+    }
+}
+
+fn change(cluster: &mut Cluster, at: usize, action: &str, names: &[&str]) -> Result<VotersChanged, String> {
+    let request = ChangeVoters {
+        action: action.into(),
+        names: names.iter().map(|name| (*name).into()).collect(),
+        is_confirmed: !names.is_empty(),
+    };
+    ask_on(cluster, (at, CLIENT), &AnyRequest::ChangeVoters(request))
+}
+
+/// The names of the voters, once no change is in progress.
+#[track_caller]
+fn voters(cluster: &mut Cluster, at: usize) -> String {
+    let all: Voters = ask_on(cluster, (at, CLIENT), &AnyRequest::Voters).expect("all may list");
+    assert!(all.change.is_empty() && !all.leader.is_empty(), "{all:?}");
+    all.voters.iter().map(|voter| voter.node.to_string()).collect::<Vec<_>>().join(" ")
+}
+
+fn problems(cluster: &mut Cluster, at: usize) -> String {
+    let status: Status =
+        ask_on(cluster, (at, CLIENT), &AnyRequest::Status(StatusOf::default())).expect("all may ask");
+    let lines: Vec<String> = status
+        .faults
+        .iter()
+        .map(|one| format!("{} {}: {} ({})", one.weight, one.subject, one.text, one.remedy))
+        .collect();
+    lines.join("\n")
+}
+
+fn kill(cluster: &mut Cluster, at: usize) {
+    let host = cluster.id(at);
+    cluster.end_agent(host, 137);
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "{text}");
+}
+
+#[test]
+fn init_refuses_an_unsafe_cluster_and_stores_nothing() {
+    let cases = [
+        ([json!({"encrypt_key": null}), json!({"encrypt_key": null})], "not encrypted"),
+        (
+            [json!({"lease_voters": ["n1"]}), json!({"lease_voters": ["n2"]})],
+            "n1 and n2 differ in lease_voters",
+        ),
+        (
+            [json!({"lease_voters": ["n2"]}), json!({"lease_voters": ["n2"], "voter": false})],
+            "n2 cannot vote",
+        ),
+        ([json!({"lease_voters": ["n9"]}), json!({})], "no answer from n9"),
+        ([json!({"voter": false}), json!({"snapshot_path": null})], "n1 cannot vote"),
+    ];
+    for (keys, expected) in cases {
+        let mut cluster = cluster(&keys);
+        assert_has(&change(&mut cluster, 0, "init", &[]).unwrap_err(), expected);
+        assert!(cluster.hosts.iter().all(|host| !host.files.contains_key("/s.voter")));
+    }
+}
+
+#[test]
+fn init_refuses_while_members_may_be_missing() {
+    let mut cluster = cluster(&vec![json!({}); 3]);
+    kill(&mut cluster, 2);
+    cluster.pass(seconds(10));
+    assert_has(&change(&mut cluster, 0, "init", &[]).unwrap_err(), "not alive: n3");
+    let lone = start(&mut cluster, 4, &json!({"retry_join": ["127.0.0.9"]}), None);
+    cluster.pass(seconds(60));
+    assert_has(&change(&mut cluster, lone, "init", &[]).unwrap_err(), "join addresses");
+}
+
+#[test]
+fn voters_spread_over_zones_and_skip_hosts_that_opt_out() {
+    let zone = |zone| json!({"tags": {"zone": zone}});
+    let mut cluster = initialized(&[
+        zone("a"),
+        zone("a"),
+        json!({"tags": {"zone": "d"}, "voter": false}),
+        zone("b"),
+        zone("c"),
+    ]);
+    assert_eq!(voters(&mut cluster, 1), "n1 n4 n5");
+    assert_eq!(problems(&mut cluster, 1), "");
+    assert_has(&change(&mut cluster, 1, "set", &["n1", "n2", "n3"]).unwrap_err(), "n3 cannot vote");
+    assert_has(&change(&mut cluster, 1, "set", &["n9"]).unwrap_err(), "'n9' is not a member");
+    assert_has(&change(&mut cluster, 1, "recover", &[]).unwrap_err(), "nothing to recover");
+    cluster.client_of(1, 2, Caller::User(1000));
+    let request = AnyRequest::ChangeVoters(ChangeVoters { action: "auto".into(), ..ChangeVoters::default() });
+    assert_has(&ask_on::<VotersChanged>(&mut cluster, (1, 2), &request).unwrap_err(), "permission denied");
+}
+
+#[test]
+fn seven_voters_with_long_names_use_calls() {
+    let names: Vec<String> = (1..=7).map(|number| format!("{number}{}", "n".repeat(120))).collect();
+    let mut cluster = initialized(
+        &names.iter().map(|name| json!({"node_name": name, "lease_voters": names})).collect::<Vec<_>>(),
+    );
+    assert_eq!(voters(&mut cluster, 3), names.join(" "));
+    assert_has(&problems(&mut cluster, 3), "lease_voters is obsolete");
+}
+
+#[test]
+fn lost_quorum_is_recovered_and_old_voters_return_as_new_ones() {
+    let mut cluster = initialized(&vec![json!({}); 3]);
+    kill(&mut cluster, 0);
+    kill(&mut cluster, 1);
+    cluster.pass(seconds(40));
+    assert_has(&problems(&mut cluster, 2), "villein voters recover");
+    let plan = change(&mut cluster, 2, "recover", &["n1"]).expect("the quorum is lost");
+    assert!(!plan.is_done && plan.lost == ["n1", "n2"] && plan.source == "n3", "{plan:?}");
+    assert!(change(&mut cluster, 2, "recover", &["n1", "n2"]).expect("it is confirmed").is_done);
+    cluster.pass(seconds(10));
+    assert_eq!(voters(&mut cluster, 2), "n3");
+    let back = [1, 2].map(|number| start(&mut cluster, number, &json!({}), Some(usize::from(number) - 1)));
+    cluster.pass(seconds(30));
+    assert_has(&cluster.log_since(back[0], 0), "the cluster was recovered without it");
+    assert_eq!(voters(&mut cluster, back[1]), "n1 n2 n3");
+}
+
+#[test]
+fn two_stores_that_meet_are_critical() {
+    let mut cluster = initialized(&[json!({})]);
+    let other = start(&mut cluster, 2, &json!({}), None);
+    change(&mut cluster, other, "init", &[]).expect("it is alone");
+    cluster.join(other, 0);
+    cluster.pass(seconds(10));
+    let problems = problems(&mut cluster, 0);
+    assert_has(&problems, "bad n1: uses store");
+    assert_has(&problems, "bad n2: uses store");
+}
+
+#[test]
+fn static_lists_that_block_each_other_name_the_hosts_to_fix() {
+    let (old, new) =
+        (json!({"lease_voters": ["n1", "n2", "n3"]}), json!({"lease_voters": ["n1", "n4", "n5"]}));
+    let mut cluster = cluster(&[new.clone(), old.clone(), old, new.clone(), new]);
+    cluster.pass(seconds(10));
+    assert_has(&problems(&mut cluster, 4), "bad quorum: blocked by another voter list on n2 and n3");
+}

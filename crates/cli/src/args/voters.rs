@@ -1,0 +1,31 @@
+//! Flags of `init` and `voters`.
+
+use clap::Args;
+use villein_core::text::Text;
+
+use super::{Kinds, RpcArgs};
+use crate::help;
+
+/// Flags of `init`.
+#[derive(Args, Debug)]
+#[command(after_help = help::INIT_NOTES)]
+pub(crate) struct InitArgs {
+    #[command(flatten)]
+    pub(crate) rpc: RpcArgs,
+}
+
+/// Flags and arguments of `voters`.
+#[derive(Args, Debug)]
+#[command(after_help = help::VOTERS_NOTES)]
+pub(crate) struct VotersArgs {
+    /// Output format: text or json [default: text]
+    #[arg(long, text = "FORMAT", default_value = "text")]
+    pub(crate) format: Text,
+    /// For recover and reset: do not ask for confirmation
+    #[arg(long, switch = false)]
+    pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) rpc: RpcArgs,
+    #[arg(words = "[set NAME,... | auto | recover | reset]")]
+    pub(crate) words: Vec<Text>,
+}

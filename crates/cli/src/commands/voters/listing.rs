@@ -1,0 +1,112 @@
+//! What `voters` prints.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use villein_agent::internal::text::escape;
+use villein_core::gotext::duration;
+use villein_rpc::Text;
+use villein_rpc::internal::{VoterInfo, Voters, VotersChanged};
+
+use crate::output::table;
+
+pub(super) fn names(names: &[Text]) -> String {
+    names.iter().map(|name| escape::line(name)).collect::<Vec<_>>().join(", ")
+}
+
+pub(super) fn text(all: &Voters) -> String {
+    if all.voters.is_empty() {
+        return "This cluster has no voters, so it cannot run duties or locks. Run 'villein init' on one host.\n".to_owned();
+    }
+    let has_zones = all.voters.iter().any(|voter| !voter.zone.is_empty());
+    let row = |VoterInfo { node, address, zone, role, why, .. }: &VoterInfo| {
+        let leads = *node == all.leader && why.is_empty();
+        let [node, address, zone, role, why] =
+            [node, address, zone, role, why].map(|text| escape::line(text).replace('|', "\\x7c"));
+        let zone = if has_zones { format!("{zone}|") } else { String::new() };
+        let state = if why.is_empty() { "up".to_owned() } else { format!("down: {why}") };
+        format!("{node}|{address}|{zone}{role}{}|{state}", if leads { ", leader" } else { "" }).into_bytes()
+    };
+    let mut lines =
+        vec![String::from_utf8_lossy(&table(&all.voters.iter().map(row).collect::<Vec<_>>())).into_owned()];
+    lines.push(match all.tolerates {
+        ..0 => "No quorum: no duty can run.".to_owned(),
+        0 => "The quorum tolerates no failure.".to_owned(),
+        1 => "The quorum tolerates 1 failure.".to_owned(),
+        count => format!("The quorum tolerates {count} failures."),
+    });
+    lines.extend(match () {
+        () if all.store.is_empty() => Some(
+            "These are the hosts in lease_voters. After 'villein init', the cluster replaces lost voters."
+                .to_owned(),
+        ),
+        () if all.leader.is_empty() => Some(
+            "No leader answers. If most voters are lost for good, run 'villein voters recover'.".to_owned(),
+        ),
+        () if !all.change.is_empty() => Some(progress(all)),
+        () if all.pinned.is_empty() && all.voters.len() == 1 => {
+            Some("There will be three voters once three hosts can vote.".to_owned())
+        }
+        () => None,
+    });
+    if !all.pinned.is_empty() {
+        lines.push(format!(
+            "Pinned to {}, so lost voters are not replaced. 'villein voters auto' undoes that.",
+            names(&all.pinned)
+        ));
+    }
+    lines.join("\n") + "\n"
+}
+
+pub(super) fn progress(Voters { change, seconds, .. }: &Voters) -> String {
+    let left = if *seconds == 0 {
+        String::new()
+    } else {
+        format!(" (at most {})", duration(Duration::from_secs(*seconds)))
+    };
+    format!("Changing: {}{left}.", escape::line(change))
+}
+
+pub(super) fn json(all: &Voters) -> Value {
+    let optional = |text: &Text| (!text.is_empty()).then(|| text.to_string());
+    let voter = |VoterInfo { node, id, address, zone, role, why }: &VoterInfo| {
+        json!({
+            "node": node.to_string(), "id": optional(id), "address": optional(address), "zone": optional(zone),
+            "role": role.to_string(), "up": why.is_empty(), "why": why.to_string(),
+        })
+    };
+    json!({
+        "store": optional(&all.store),
+        "leader": optional(&all.leader),
+        "quorum": all.tolerates >= 0,
+        "tolerates": all.tolerates.max(0),
+        "pinned": all.pinned.iter().map(Text::to_string).collect::<Value>(),
+        "change": optional(&all.change),
+        "seconds_left": (all.seconds > 0).then_some(all.seconds),
+        "voters": all.voters.iter().map(voter).collect::<Value>(),
+    })
+}
+
+/// What an operator must know before a recovery.
+pub(super) fn recovery(VotersChanged { lost, source, seconds, .. }: &VotersChanged) -> String {
+    let voters = match &lost[..] {
+        [] => "All voters answer, but too few of their replicas run.".to_owned(),
+        lost => format!(
+            "These voters are lost: {}\n\n\
+             Make sure that their machines are off, and wipe their state before they boot. Until they reach a recovered\n\
+             member, they can still grant leases, and a duty could run twice.",
+            names(lost)
+        ),
+    };
+    let log = match &**source {
+        [] => "No reachable host has a copy of the store, so it starts empty.".to_owned(),
+        source => format!(
+            "The store continues from the copy on {}, which may lack the last changes.",
+            escape::line(source)
+        ),
+    };
+    let wait = duration(Duration::from_secs(*seconds));
+    format!(
+        "{voters}\n\n{log}\nThe cluster then chooses its own voters. All leases end, and duties start again after about {wait}."
+    )
+}

@@ -1,0 +1,182 @@
+//! `init` and `voters`: create the store, and list, choose or recover its voters.
+//!
+//! A change is made by the cluster, and goes on if the command is interrupted. Progress and questions go to stderr, so that
+//! stdout has only the token or the list.
+
+mod listing;
+
+use std::io::{self, Write};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use villein_agent::internal::text::escape;
+use villein_rpc::internal::{
+    AnyRequest, ChangeVoters, VOTERS_UNKNOWN, Voters, VotersChanged, call, change_voters,
+};
+use villein_rpc::{Client, RpcError, Text};
+
+use super::{Failure, Format, Outcome, connect, enrollment, output_format, token, warn};
+use crate::args::{InitArgs, VotersArgs};
+
+const POLL: Duration = Duration::from_millis(200);
+
+/// Time for which a change may stay at one step, unless that step has a known end.
+const PATIENCE: Duration = Duration::from_mins(1);
+
+const RESET: &str = "This host will leave its cluster. It will discard its copy of the store, its join token, and the key that\n\
+    'villein init' or 'villein join' has stored. Its duties will stop.";
+
+pub(crate) fn init(args: &InitArgs, out: &mut impl Write) -> Outcome {
+    let mut client = connect(&args.rpc)?;
+    let request =
+        |client: &mut Client| change(client, "init", Vec::new(), false, "Error initializing the cluster");
+    let mut voters = fetch(&mut client)?;
+    if voters.store.is_empty() {
+        if request(&mut client)?.needs_key {
+            client = enrollment::ensure_key(&args.rpc)?;
+            warn("Created the cluster's encryption key.");
+            fetch(&mut client)?;
+            request(&mut client)?;
+        }
+        voters = settle(&mut client)?;
+    } else {
+        warn("This cluster is already initialized.");
+    }
+    let token = token::fetch(&mut client)?;
+    let names: Vec<Text> = voters.voters.into_iter().map(|voter| voter.node).collect();
+    warn(&format!("Voters: {}", listing::names(&names)));
+    warn(
+        "To add a host, run 'villein join -token-file=-' on it, and paste this token. It is as secret as the key.",
+    );
+    Ok(writeln!(out, "{token}")?)
+}
+
+pub(crate) fn run(args: &VotersArgs, out: &mut impl Write) -> Outcome {
+    let format = output_format(&args.format)?;
+    let (action, rest) =
+        args.words.split_first().map_or((&b"list"[..], &[][..]), |(action, rest)| (action, rest));
+    let names = rest.iter().flat_map(|word| word.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
+    let names: Vec<Text> = names.filter(|name| !name.is_empty()).map(Text::from).collect();
+    let misuse = match (action, names.len()) {
+        (b"set", 1 | 3 | 5 | 7) | (b"list" | b"auto" | b"recover" | b"reset", 0) => None,
+        (b"set", _) => Some("voters set takes 1, 3, 5 or 7 names, as in: villein voters set a,b,c"),
+        (b"list" | b"auto" | b"recover" | b"reset", _) => Some("Only voters set takes names."),
+        _ => Some("The action must be set, auto, recover or reset."),
+    };
+    if misuse.is_some() {
+        return Err(Failure::Misuse(misuse));
+    }
+    let mut client = connect(&args.rpc)?;
+    let voters = match action {
+        b"list" => fetch(&mut client)?,
+        b"reset" => {
+            confirm(RESET, "Reset this host?", args.yes)?;
+            enrollment::reset(&args.rpc)?;
+            return Ok(writeln!(
+                out,
+                "This host is alone now. Run 'villein join -token-file=-' or 'villein init'."
+            )?);
+        }
+        b"recover" => recover(&mut client, args.yes).and_then(|()| settle(&mut client))?,
+        _ => {
+            change(
+                &mut client,
+                if names.is_empty() { "auto" } else { "set" },
+                names,
+                false,
+                "Error changing the voters",
+            )?;
+            settle(&mut client)?
+        }
+    };
+    let text = match format {
+        Format::Text => listing::text(&voters),
+        Format::Json => format!("{:#}\n", listing::json(&voters)),
+    };
+    out.write_all(text.as_bytes())?;
+    let has_leader = voters.store.is_empty() || !voters.leader.is_empty();
+    if has_leader && voters.tolerates >= 0 { Ok(()) } else { Err(Failure::AlreadyReported) }
+}
+
+fn recover(client: &mut Client, is_confirmed: bool) -> Outcome {
+    const FAILED: &str = "Error recovering the quorum";
+    let plan = change(client, "recover", Vec::new(), false, FAILED)?;
+    confirm(&listing::recovery(&plan), "Recover the quorum?", is_confirmed)?;
+    if change(client, "recover", plan.lost, true, FAILED)?.is_done {
+        return Ok(());
+    }
+    Err(format!(
+        "{FAILED}: more voters have stopped answering, so nothing has changed. Run the command again."
+    )
+    .into_bytes()
+    .into())
+}
+
+fn confirm(consequences: &str, question: &str, is_confirmed: bool) -> Outcome {
+    warn(consequences);
+    let mut answer = String::new();
+    if !is_confirmed {
+        write!(io::stderr(), "\n{question} Type 'yes': ")?;
+        if io::stdin().read_line(&mut answer)? == 0 {
+            warn("");
+        }
+    }
+    if is_confirmed || answer.trim() == "yes" {
+        Ok(())
+    } else {
+        Err(b"Nothing has changed. Type 'yes', or pass -yes.".to_vec().into())
+    }
+}
+
+/// Waits until the voters are as they should be, and shows each step.
+fn settle(client: &mut Client) -> Result<Voters, Failure> {
+    let (mut shown, mut since) = (Text::default(), Instant::now());
+    loop {
+        let voters = fetch(client)?;
+        if voters.change.is_empty() && !voters.leader.is_empty() {
+            return Ok(voters);
+        }
+        if voters.change != shown && !voters.change.is_empty() {
+            warn(&listing::progress(&voters));
+            shown = voters.change;
+        }
+        if voters.seconds > 0 {
+            since = Instant::now();
+        } else if since.elapsed() > PATIENCE {
+            let why = if voters.leader.is_empty() {
+                "the store has no leader".into()
+            } else {
+                escape::line(&shown)
+            };
+            return Err(format!(
+                "The change is stored, but not complete: {why}. It continues; see 'villein status'."
+            )
+            .into_bytes()
+            .into());
+        }
+        thread::sleep(POLL);
+    }
+}
+
+fn fetch(client: &mut Client) -> Result<Voters, Failure> {
+    let began = Instant::now();
+    loop {
+        match call(client, &AnyRequest::Voters) {
+            Err(RpcError::Refused(why)) if why == VOTERS_UNKNOWN && began.elapsed() < POLL * 25 => {
+                thread::sleep(POLL)
+            }
+            result => return result.map_err(|error| enrollment::failure("Error querying the agent", error)),
+        }
+    }
+}
+
+fn change(
+    client: &mut Client,
+    action: &str,
+    names: Vec<Text>,
+    is_confirmed: bool,
+    what: &str,
+) -> Result<VotersChanged, Failure> {
+    change_voters(client, ChangeVoters { action: action.into(), names, is_confirmed })
+        .map_err(|error| enrollment::failure(what, error))
+}

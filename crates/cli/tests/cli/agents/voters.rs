@@ -1,0 +1,87 @@
+//! Managed voters among real agents, with their replicas as processes on real files.
+
+use crate::support::host::{Host, succeeds, villein};
+use crate::support::{Runtime, first};
+use serde_json::{Value, json};
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+
+agent_tests! {
+    voters_replace_a_leaver_and_take_back_a_damaged_replica,
+    recovery_needs_a_confirmation_and_raises_fencing_tokens,
+}
+
+/// A cluster whose voters are `NAME1` to `NAME3`.
+fn cluster(runtime: Runtime, net: u8, name: &str, count: u8) -> Vec<Host> {
+    let start = |number: u8, config: Value| {
+        Host::new(
+            &format!("{name}{number}"),
+            &runtime.here(&format!("127.69.{net}.{number}")),
+            runtime,
+            |_| config,
+        )
+    };
+    let mut hosts = vec![start(1, json!({"lease_time": "2s"}))];
+    let token = hosts[0].dir.path("token");
+    fs::write(&token, succeeds(&hosts[0], "init")).expect("the directory is writable");
+    hosts.extend((2..=3).map(|number| start(number, json!({"join_token_file": token}))));
+    settled(&hosts[0], &format!("{name}1 {name}2 {name}3"));
+    hosts.extend((4..=count).map(|number| start(number, json!({"join_token_file": token}))));
+    hosts
+}
+
+/// Waits until exactly these hosts vote and are up, and returns the listing.
+fn settled(host: &Host, names: &str) -> Value {
+    let parse = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_default();
+    let printed = first(
+        &format!("{names} vote"),
+        || villein(host, "voters -format=json"),
+        |printed| {
+            let listing = parse(&printed.stdout);
+            let voters = listing["voters"].as_array().into_iter().flatten();
+            let up = voters.map(|voter| voter["node"].as_str().filter(|_| voter["up"] == true));
+            listing["change"].is_null() && listing["leader"].is_string() && up.eq(names.split(' ').map(Some))
+        },
+    );
+    parse(&printed.stdout)
+}
+
+fn fencing_token(host: &Host) -> u64 {
+    succeeds(host, "lock job -- printenv VILLEIN_LEASE_NUMBER").trim().parse().expect("it is a number")
+}
+
+fn voters_replace_a_leaver_and_take_back_a_damaged_replica(runtime: Runtime) {
+    let mut hosts = cluster(runtime, 1, "seat", 4);
+    settled(&hosts[3], "seat1 seat2 seat3");
+    let token = fencing_token(&hosts[3]);
+    succeeds(&hosts[0], "leave");
+    let before = settled(&hosts[3], "seat2 seat3 seat4");
+
+    let store = hosts[1].dir.path("snapshot.store");
+    assert_eq!(fs::metadata(&store).expect("it exists").mode() & 0o777, 0o700);
+    fs::write(store.join("log"), "damaged").expect("the directory is writable");
+    hosts[1].restart("KILL");
+    hosts[1].agent.wait_for("set aside as log.old, because it is damaged");
+    hosts[1].agent.wait_for("voters are changing");
+    assert_ne!(settled(&hosts[3], "seat2 seat3 seat4")["voters"][0]["id"], before["voters"][0]["id"]);
+    assert!(fencing_token(&hosts[3]) > token);
+}
+
+fn recovery_needs_a_confirmation_and_raises_fencing_tokens(runtime: Runtime) {
+    let mut hosts = cluster(runtime, 2, "lost", 3);
+    let survivor = hosts.pop().expect("there are three");
+    let token = fencing_token(&survivor);
+    drop(hosts);
+    let unconfirmed = villein(&survivor, "voters recover");
+    assert!(
+        unconfirmed.status == Some(1) && unconfirmed.stderr.contains("lost: lost1, lost2"),
+        "{unconfirmed:?}"
+    );
+    first(
+        "there is no leader",
+        || villein(&survivor, "voters"),
+        |listed| listed.status == Some(1) && listed.stdout.contains("voters recover"),
+    );
+    assert!(succeeds(&survivor, "voters recover -yes").starts_with("lost3 "));
+    assert!(fencing_token(&survivor) > token + (1 << 45));
+}
