@@ -71,7 +71,7 @@ fn give(link: &mut Link, now: Instant, input: Input<'_>) {
     for action in out {
         match (action, link.list()) {
             (Action::Send { bytes, .. } | Action::Broadcast(bytes), _) => {
-                assert!(Envelope::decode(&bytes).is_some())
+                assert!(Envelope::decode(&bytes).is_some());
             }
             (Action::Save(file), list) => {
                 assert_eq!(Stored::decode(&file).expect("the file is valid").list.as_ref(), list);

@@ -116,7 +116,7 @@ impl World {
             Fault::Auto => self.ask(at, Request::Pin(Vec::new())),
             Fault::Drain => machine.is_drained ^= true,
             Fault::Leave | Fault::Restart => {
-                self.notify(at, now, AgentEvent::Depart { for_good: fault == Fault::Leave })
+                self.notify(at, now, AgentEvent::Depart { for_good: fault == Fault::Leave });
             }
             Fault::ForceLeave => {
                 let down = self.choose(|machine| machine.agent.is_none()).pop().unwrap_or(at);
@@ -205,6 +205,8 @@ impl World {
         !self.operator.has_dead_voter
             && !self.operator.has_pinned_one
             && self.oracle.newest().is_some_and(is_robust)
+// A list that only the leader knows does not replace the one before it.
+&& self.machines.iter().filter_map(|machine| machine.link()?.list()).all(is_robust)
     }
 
     fn partition(&mut self, fault: Fault, at: usize, until: Instant) {
@@ -256,7 +258,7 @@ impl World {
         let Machine { files, config, .. } = &mut self.machines[at];
         match (fault, &mut files.voter) {
             (Fault::WipeLog, _) if self.options.bug == Some(PlantedBug::KeepIdAfterWipe) => {
-                files.store.roll_back()
+                files.store.roll_back();
             }
             (Fault::WipeLog, _) => files.store = Directory::default(),
             (Fault::BitFlip, _) if is_log => files.store.flip_bit(&mut self.rng),
@@ -267,7 +269,7 @@ impl World {
             (Fault::WipeDisk, _) => (*files, config.static_voters) = (Files::default(), Vec::new()),
             _ => {
                 (files.voter, config.token_store) =
-                    (None, self.oracle.newest().map(|list| list.stamp.log.store))
+                    (None, self.oracle.newest().map(|list| list.stamp.log.store));
             }
         }
     }

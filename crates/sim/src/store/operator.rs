@@ -40,7 +40,7 @@ impl World {
             match self.machines[at].service {
                 Service::Planned => self.machines[at].config.token_store = Some(log.store),
                 Service::Fenced if phase == Phase::Stable && self.oracle.epoch == (log.epoch, true) => {
-                    self.oracle.count(Check::OldVoterReturns)
+                    self.oracle.count(Check::OldVoterReturns);
                 }
                 _ => continue,
             }

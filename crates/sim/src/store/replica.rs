@@ -139,7 +139,7 @@ impl World {
         match commit {
             None if self.options.bug == Some(PlantedBug::AcknowledgeBeforeSync) => ops.reverse(),
             Some(commit) if self.options.bug == Some(PlantedBug::RenameBeforeSync) => {
-                ops.swap(commit - 1, commit)
+                ops.swap(commit - 1, commit);
             }
             _ => {}
         }

@@ -132,7 +132,8 @@ impl World {
         }
         self.trace(at, || describe(list));
         let (oracle, log) = (&mut self.oracle, list.stamp.log);
-        let is_same = oracle.newest().is_none_or(|newest| newest.stamp.log.store == log.store);
+        let is_same = oracle.newest().is_none_or(|newest| newest.stamp.log.store == log.store)
+            && (log.epoch > 0 || oracle.lists.keys().next().is_none_or(|first| first.log == log));
         oracle.check(Check::OneStore, is_same, || describe(list));
         if let Some(last) = oracle.lists.values().rfind(|known| known.stamp.log == log).cloned() {
             oracle.check(Check::CommitKept, last.stamp < list.stamp, || describe(&last));
