@@ -101,12 +101,8 @@ pub(super) fn init(store: u64, lease_time: Duration, survey: &Survey) -> Result<
     })
 }
 
-pub(super) fn recover(
-    old: &VoterList,
-    survey: &Survey,
-    founder: &Text,
-    unix_seconds: i64,
-) -> Result<(Recovery, VoterList), Refusal> {
+/// The voters that are lost, and the wait of an unfinished recovery. Refuses if nothing needs to be recovered.
+fn assess<'a>(old: &'a VoterList, survey: &Survey) -> Result<(BTreeSet<&'a Text>, Duration), Refusal> {
     let holder = |seat: &Seat| {
         answer(survey, &seat.name)
             .filter(|presence| seat.role == Role::Survivor || presence.id == Some(seat.id))
@@ -137,6 +133,16 @@ pub(super) fn recover(
     if has_log && has_leases {
         return Err(Refusal::HasQuorum);
     }
+    Ok((lost, earlier_wait))
+}
+
+pub(super) fn recover(
+    old: &VoterList,
+    survey: &Survey,
+    founder: &Text,
+    unix_seconds: i64,
+) -> Result<(Recovery, VoterList), Refusal> {
+    let (lost, earlier_wait) = assess(old, survey)?;
     let longest = answers(survey)
         .map(|(_, presence)| presence.standing.longest)
         .fold(old.lease_time * 11 / 10, Duration::max);
