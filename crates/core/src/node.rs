@@ -498,6 +498,7 @@ impl Node {
                     Notice::StateWanted { stream, extent } => {
                         let mut user_state = Vec::new();
                         serf.encode_state(&extent, cx.now, &mut user_state);
+                        serf.note_sent_state(&user_state);
                         swim.send_state(stream, &user_state, &mut cx);
                     }
                     notice => serf.on_notice(notice, swim, &mut cx),

@@ -91,8 +91,7 @@ impl Serf {
             }
             self.begin_at(state.event_ltime, cx.now);
         }
-        // A node whose own address is among those to join also gets its own state.
-        if self.members.len() > 1 {
+        if !self.join_time.is_own_state(bytes) {
             self.join_time.end();
         }
         let times = std::mem::take(&mut state.status_ltimes);

@@ -27,6 +27,9 @@ use xxhash_rust::xxh64::xxh64;
 /// cluster before one of their states arrives.
 const FIRST_DAYS: Duration = Duration::from_secs(5);
 
+/// Different states that a new node may send before one of them comes back.
+const SENT_STATES: usize = 8;
+
 /// This node's knowledge of its own past.
 #[derive(Clone, Debug)]
 pub(super) struct JoinTime {
@@ -42,6 +45,8 @@ pub(super) struct JoinTime {
     unshared: usize,
     /// Fingerprints of the names of forgotten members. These members are not new when they come back.
     former: BTreeSet<u64>,
+    /// Fingerprints of the last states that this node has sent while it was new.
+    sent: VecDeque<u64>,
 }
 
 impl JoinTime {
@@ -55,6 +60,7 @@ impl JoinTime {
             replay,
             recently_met: VecDeque::new(),
             unshared: 0,
+            sent: VecDeque::new(),
             // If all others had left before a restart, they are still this node's cluster when they return.
             former: former.iter().filter(|_| !is_copy).map(|name| xxh64(name, 0)).collect(),
         }
@@ -63,6 +69,12 @@ impl JoinTime {
     /// Whether this node has never been in a cluster.
     pub(super) fn is_new(&self) -> bool {
         self.is_new
+    }
+
+    /// Whether a new node has got its own state, because its address is among those to join. Gossip may have brought it
+    /// members already, so the contents do not tell.
+    pub(super) fn is_own_state(&self, state: &[u8]) -> bool {
+        self.is_new && self.sent.contains(&xxh64(state, 0))
     }
 
     /// Records that this node has been in a cluster, with all nodes that it has met so far.
@@ -87,6 +99,13 @@ impl JoinTime {
 }
 
 impl Serf {
+    pub(crate) fn note_sent_state(&mut self, state: &[u8]) {
+        if self.join_time.is_new && !self.join_time.is_own_state(state) {
+            self.join_time.sent.truncate(SENT_STATES - 1);
+            self.join_time.sent.push_front(xxh64(state, 0));
+        }
+    }
+
     /// Handles a node that the membership layer has found, before it becomes a member: remembers it if it is new.
     pub(super) fn note_if_new(&mut self, node: &Identity, now: Instant) {
         let name = node.name();
