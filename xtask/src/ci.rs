@@ -26,12 +26,14 @@ const BUILD: &str = "(build)";
 
 /// Ten seeds whose runs must not have changed, 200 worlds with faults, 500 with leases, 500 with managed voters,
 /// 300 with whole agents, their planted bugs, a rolling deployment, and a thousand nodes that join at once.
-const SIMULATIONS: [&[&str]; 8] = [
+const SIMULATIONS: [&[&str]; 10] = [
     &["sim", "digests"],
     &["sim", "swarm", "--seeds=200"],
     &["sim", "leases", "--seeds=500"],
     &["sim", "store", "--seeds=500"],
     &["sim", "agents", "--seeds=300"],
+    &["sim", "agents", "--seeds=30", "--store=managed"],
+    &["sim", "agents", "--seeds=30", "--store=lost"],
     &["sim", "agents", "--planted"],
     &["sim", "agents", "--rollout=200", "--servers=20"],
     &["sim", "bootstrap"],

@@ -341,3 +341,6 @@ pub(crate) const REPLICA_EXIT: (u32, Duration) = (400, Duration::from_millis(50)
 
 /// Frames that wait for the store's replica, beside those in its socket: the answers of the largest cluster to one poll.
 pub(crate) const REPLICA_BACKLOG: usize = 8192;
+
+/// Silence after which that replica counts as hung. It reports every few seconds, also while its disk is slow.
+pub(crate) const REPLICA_SILENCE: Duration = Duration::from_secs(20);

@@ -24,6 +24,9 @@ const ELECTION: Range<usize> = 5..11;
 /// A pause of this process after which the leader forgets whom it has not heard.
 const STALL: Duration = Duration::from_secs(1);
 
+/// Pause between two reports of an unchanged status, by which the agent's host tells that this process still works.
+const KEEPALIVE: Duration = Duration::from_secs(5);
+
 /// Time of a write after which the leader looks for another one.
 const SLOW_DISK: Duration = Duration::from_secs(3);
 
@@ -67,6 +70,7 @@ pub struct Replica {
     next: Batch,
     /// What the agent knows; `None` until the header is on the disk.
     reported: Option<Status>,
+    report_at: Instant,
     /// Hosts of replicas that this one's list does not have yet.
     senders: BTreeMap<ReplicaId, Text>,
     snapshots: BTreeMap<ReplicaId, Instant>,
@@ -138,6 +142,7 @@ impl Replica {
             writing: Some((Batch { write: Write::All, ..Batch::default() }, now)),
             next: Batch::default(),
             reported: None,
+            report_at: now,
             senders: BTreeMap::new(),
             snapshots: BTreeMap::new(),
             hosts: Hosts::new(),
@@ -177,7 +182,8 @@ impl Replica {
             self.advance(now, out);
         }
         let status = self.status();
-        if self.reported.as_mut().is_some_and(|reported| std::mem::replace(reported, status) != status) {
+        if self.reported.is_some_and(|reported| reported != status || self.report_at <= now) {
+            (self.reported, self.report_at) = (Some(status), now + KEEPALIVE);
             out.push(Action::Notice(Notice::Status(status)));
         }
     }

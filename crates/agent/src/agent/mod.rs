@@ -204,7 +204,7 @@ impl Agent {
             catalog: Catalog::new(settings.node.name.clone(), catalog_seed),
             services: Services::default(),
             leaders: Leaders::default(),
-            voters: Voters::configured(&settings, !capabilities.leaders),
+            voters: Voters::configured(&settings.lease_voters, settings.lease_time, !capabilities.leaders),
             member_cache: MemberCache::default(),
             counters: Counters::default(),
             faults: Faults::default(),

@@ -26,10 +26,10 @@ impl Agent {
             Body::Leave => self.send(cluster::Input::Leave(id), out),
             Body::Token => self.send(cluster::Input::Token(id), out),
             Body::JoinToken(body) => {
-                self.read_config(Some((id, EnrollmentChange::Join(body.token.to_vec().into()))), out)
+                self.read_config(Some((id, EnrollmentChange::Join(body.token.to_vec().into()))), out);
             }
             Body::Encrypt(body) => {
-                self.read_config(Some((id, EnrollmentChange::Encrypt(body.key.to_vec().into()))), out)
+                self.read_config(Some((id, EnrollmentChange::Encrypt(body.key.to_vec().into()))), out);
             }
             Body::Reset => self.read_config(Some((id, EnrollmentChange::Reset)), out),
             Body::Drain(body) => self.send(health::Input::DrainHost(id, drain(body.off, body.seconds)), out),
@@ -75,16 +75,18 @@ impl Agent {
                 self.ops.status.on_doctor(request, &mut self.ops.doctor, view!(self), cx);
             }),
             Body::Why(body) => with_cx!(self, out, |cx| self.ops.why.begin(id, &body.node, view!(self), cx)),
-            Body::Stats => {
-                let mut stats = with_cx!(self, out, |cx| stats::of_agent(may_change, view!(self), cx));
-                if self.settings.answers_consul {
-                    stats.insert("consul".into(), self.consul.stats(&self.ops.discovery, self.clock.now));
-                }
-                self.respond(id, Response::Body(villein_rpc::Reply::Stats(stats).into()), out);
-            }
+            Body::Stats => self.respond_with_stats(id, may_change, out),
             // The protocols forward whatever they do not answer themselves.
             _ => self.respond(id, Response::Done(Err(refusal::UNSUPPORTED_COMMAND.to_owned())), out),
         }
+    }
+
+    fn respond_with_stats(&mut self, id: RequestId, may_change: bool, out: &mut Outbox) {
+        let mut stats = with_cx!(self, out, |cx| stats::of_agent(may_change, view!(self), cx));
+        if self.settings.answers_consul {
+            stats.insert("consul".into(), self.consul.stats(&self.ops.discovery, self.clock.now));
+        }
+        self.respond(id, Response::Body(villein_rpc::Reply::Stats(stats).into()), out);
     }
 
     pub(super) fn respond(&mut self, id: RequestId, response: Response, out: &mut Outbox) {

@@ -74,7 +74,7 @@ impl TestCx {
             lists: Lists::default(),
             services: Services::default(),
             leaders: Leaders::default(),
-            voters: Voters::configured(&settings, true),
+            voters: Voters::configured(&settings.lease_voters, settings.lease_time, true),
             member_cache: MemberCache::default(),
             faults: Faults::default(),
             state_files: StateFiles::default(),

@@ -1,6 +1,5 @@
 //! The voters of leases as this host knows them: those of the store's list, or else those of `lease_voters`.
 
-use crate::config::Settings;
 use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::internal::knows_store;
@@ -22,18 +21,17 @@ pub(crate) struct Voters {
 }
 
 impl Voters {
-    pub(crate) fn configured(settings: &Settings, are_known: bool) -> Voters {
-        Voters {
-            are_known,
-            lease_time: settings.lease_time,
-            names: settings.lease_voters.clone(),
-            ..Voters::default()
-        }
+    pub(crate) fn configured(names: &[Text], lease_time: Duration, are_known: bool) -> Voters {
+        Voters { are_known, lease_time, names: names.to_vec(), ..Voters::default() }
     }
 
-    pub(crate) fn of(link: &Link, settings: &Settings) -> Voters {
-        let mut voters =
-            Voters { list: link.list().cloned(), id: link.id(), ..Voters::configured(settings, true) };
+    /// The voters of a link, on a host with this static list.
+    pub(crate) fn of(link: &Link, names: &[Text], lease_time: Duration) -> Voters {
+        let mut voters = Voters {
+            list: link.list().cloned(),
+            id: link.id(),
+            ..Voters::configured(names, lease_time, true)
+        };
         if !link.allows_static_list() {
             voters.names.clear();
         }

@@ -53,7 +53,7 @@ pub enum Order {
 /// From a replica to its agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Notice {
-    /// Comes first, and after each change. What it names is on the disk.
+    /// Comes first, after each change, and every few seconds. What it names is on the disk.
     Status(Status),
     List(VoterList),
     Log(Text, Vec<u8>),

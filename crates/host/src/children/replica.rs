@@ -4,7 +4,7 @@
 //! start ends with exactly one [`Input::ReplicaExited`], after the process is gone.
 
 use super::{Children, Shared, wait_for_end};
-use crate::limits::REPLICA_BACKLOG;
+use crate::limits::{REPLICA_BACKLOG, REPLICA_SILENCE};
 use crate::os::notify;
 use crate::os::worker::thread_named;
 use nix::sys::signal::{Signal, kill};
@@ -51,6 +51,7 @@ impl Children {
     /// After an error, nothing is put into the inbox.
     pub(crate) fn start_replica(&self, directory: &Path) -> io::Result<Replica> {
         let (socket, theirs) = UnixStream::pair()?;
+        socket.set_read_timeout(Some(REPLICA_SILENCE))?;
         let (socket, (frames, queue)) = (Arc::new(socket), sync_channel::<Vec<u8>>(REPLICA_BACKLOG));
         let (writer, reader, shared, directory) =
             (socket.clone(), socket.clone(), self.shared.clone(), directory.to_owned());
@@ -77,7 +78,7 @@ fn run(directory: &Path, theirs: OwnedFd, mut socket: &UnixStream, shared: &Shar
     }
     let pid = shared.waited.start(move || Ok(Pid::from_raw(command.spawn()?.id().cast_signed())))?;
     let mut buffer = vec![0; 32 << 10];
-    loop {
+    let is_hung = loop {
         match socket.read(&mut buffer) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Ok(length @ 1..)
@@ -85,9 +86,9 @@ fn run(directory: &Path, theirs: OwnedFd, mut socket: &UnixStream, shared: &Shar
                     .inbox
                     .queue_blocking(Input::ReplicaData(FileContents(buffer[..length].to_vec())))
                     .is_ok() => {}
-            _ => break,
+            result => break result.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock),
         }
-    }
+    };
     let _ = kill(pid, Signal::SIGKILL);
     let status = wait_for_end(pid, None, &shared.waited);
     let mut printed = Vec::new();
@@ -95,6 +96,7 @@ fn run(directory: &Path, theirs: OwnedFd, mut socket: &UnixStream, shared: &Shar
     // A panic has its place in the first line, and its message in the second.
     let why = String::from_utf8_lossy(&printed).lines().take(2).collect::<Vec<_>>().join(" ");
     Ok(match status {
+        _ if is_hung => "it has stopped responding".to_owned(),
         ChildStatus::Signaled(signal) if why.is_empty() => format!("it was killed by signal {signal}"),
         _ if why.is_empty() => "it has exited".to_owned(),
         _ => why,

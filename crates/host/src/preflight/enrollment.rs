@@ -33,7 +33,7 @@ impl Resolved {
         let enrollment = &mut resolved.enrollment;
         match (enrollment.keyring, enrollment.new_key.is_some(), has_keyring) {
             (KeyringOrigin::Created, true, _) | (_, true, false) => {
-                enrollment.keyring = KeyringOrigin::Created
+                enrollment.keyring = KeyringOrigin::Created;
             }
             (_, true, true) => (enrollment.keyring, enrollment.new_key) = (KeyringOrigin::Found, None),
             (KeyringOrigin::Discarded, ..) if has_keyring || file.encrypt_key.is_some() => {

@@ -176,7 +176,7 @@ impl Persistence {
         match (saved, result) {
             (Saving::Enrollment(client, restart), Ok(())) => return Some((client, restart)),
             (Saving::Enrollment(client, _), Err(why)) => {
-                cx.respond(client, Response::Done(Err(why.to_owned())))
+                cx.respond(client, Response::Done(Err(why.to_owned())));
             }
             (Saving::Tags(reply_to, change), Ok(())) => {
                 // The health tags may have changed during the write.

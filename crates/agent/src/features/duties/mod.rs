@@ -302,7 +302,7 @@ impl Duties {
                     }
                 }
                 lease::Action::Spread(bytes) => {
-                    self.broadcast.begin(packed(cx.node.name(), &bytes), Versions::take_calls, cx)
+                    self.broadcast.begin(packed(cx.node.name(), &bytes), Versions::take_calls, cx);
                 }
                 lease::Action::Save(bound) => saved.extend(self.storage.save(bound, cx)),
                 lease::Action::SaveTime(time) => saved.extend(self.storage.save_time(time, cx)),

@@ -10,7 +10,9 @@ use villein_core::text::Text;
 use villein_rpc::internal::{VoterInfo, Voters};
 
 pub(super) fn names(names: &[Text]) -> String {
-    escape::line(listed(names).as_bytes()).into_owned()
+    let mut names = names.to_vec();
+    names.sort();
+    escape::line(listed(&names).as_bytes()).into_owned()
 }
 
 pub(super) fn note(note: &Note) -> String {
@@ -36,7 +38,7 @@ pub(super) fn refusal(refusal: &Refusal) -> String {
         Refusal::ListsDiffer(one, other) => {
             format!("{} and {} differ in lease_voters or lease_time. Make them equal on all hosts first", name(one), name(other))
         }
-        Refusal::Busy(host) => format!("an init or a recovery is in progress on {}. See 'villein voters', and try again", name(host)),
+        Refusal::Busy(host) => format!("{} runs an init or a recovery, or has the join token of an earlier store. See 'villein voters' there", name(host)),
         Refusal::Answers(host) => format!("{} still answers. Run 'villein leave' on it", name(host)),
         Refusal::HasQuorum => "the voters have a quorum, so there is nothing to recover. To replace a dead voter, run 'villein force-leave NAME'".to_owned(),
         Refusal::Count => "name 1, 3, 5 or 7 different hosts".to_owned(),

@@ -120,7 +120,7 @@ impl Store {
             Input::Tick => self.on_tick(cx),
             Input::ProcessStarted => self.read(cx),
             Input::Local { standing, is_drained } => {
-                (self.standing, self.is_drained) = (standing, is_drained)
+                (self.standing, self.is_drained) = (standing, is_drained);
             }
             Input::File(result) => self.on_file(result, cx),
             // A store needs encryption, and a forged list would end the static one for good.
@@ -142,7 +142,7 @@ impl Store {
             Input::Joined(name) => self.drive(store::Input::Joined(name), cx),
             Input::ReplicaData(bytes) => self.on_replica_data(bytes, cx),
             Input::ReplicaExited(why) => {
-                self.drive(store::Input::ReplicaExited(&escape::line(why.as_bytes())), cx)
+                self.drive(store::Input::ReplicaExited(&escape::line(why.as_bytes())), cx);
             }
             Input::List(client) => self.list(client, cx),
             Input::Change(client, change) => self.change(client, change, cx),
@@ -189,7 +189,7 @@ impl Store {
             lease_time: cx.settings.lease_time,
         };
         let link = Link::new(config, self.rng.seed(), file, cx.clock.now);
-        cx.emit(Effect::Voters(Voters::of(&link, cx.settings).into()));
+        publish(&link, cx);
         (self.link, self.unreadable) = (Some(link.into()), None);
     }
 
@@ -243,8 +243,10 @@ impl Store {
     /// Keeps a leading replica informed of the members.
     fn send_hosts(&mut self, cx: &mut Cx<'_>) {
         let (now, changes) = (cx.clock.now, cx.node.changes());
+        let leads = self.link.as_deref().is_some_and(Link::leads);
+        self.hosts = self.hosts.filter(|_| leads);
         self.hosts_due = match self.hosts {
-            _ if !self.link.as_deref().is_some_and(Link::leads) => None,
+            _ if !leads => None,
             Some((sent, next)) => (sent != changes).then_some(next),
             None => Some(now),
         };
@@ -290,7 +292,7 @@ impl Store {
                 Action::Send { to, bytes } => self.transport.send(&to, &bytes, link.list(), cx),
                 Action::Broadcast(bytes) => self.transport.broadcast(&bytes, cx),
                 Action::Save(bytes) => is_saved = file(FileOp::Keep(Contents(&bytes)), cx).is_none(),
-                Action::Changed => cx.emit(Effect::Voters(Voters::of(link, cx.settings).into())),
+                Action::Changed => publish(link, cx),
                 Action::StartReplica(open) => {
                     (self.frames, self.hosts) = (Frames::default(), None);
                     cx.out.start_replica(cx.settings.state_file("store").unwrap_or_default());
@@ -298,7 +300,7 @@ impl Store {
                 }
                 Action::Order(order) => cx.out.write_replica(frame(&order)),
                 Action::StopReplica => cx.out.stop_replica(),
-                Action::Done(number, outcome) => self.requests.finish(number, outcome, link, cx),
+                Action::Done(number, outcome) => self.requests.finish(number, &outcome, link, cx),
                 Action::Note(note) => cx.log(Level::Warn, "agent", &describe::note(&note)),
             }
         }
@@ -306,6 +308,10 @@ impl Store {
             self.drive(store::Input::Saved(true), cx);
         }
     }
+}
+
+fn publish(link: &Link, cx: &mut Cx<'_>) {
+    cx.emit(Effect::Voters(Voters::of(link, &cx.settings.lease_voters, cx.settings.lease_time).into()));
 }
 
 /// Begins an operation on the link's file; `None` if the agent stores nothing.

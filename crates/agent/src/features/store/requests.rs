@@ -28,9 +28,9 @@ enum Waiter {
 }
 
 impl Requests {
-    pub(super) fn finish(&mut self, number: u64, outcome: Outcome, link: &Link, cx: &mut Cx<'_>) {
+    pub(super) fn finish(&mut self, number: u64, outcome: &Outcome, link: &Link, cx: &mut Cx<'_>) {
         let Some(waiter) = self.waiting.remove(&number) else { return };
-        let result = match &outcome {
+        let result = match outcome {
             Outcome::Founded | Outcome::Answered(_) => {
                 Ok(VotersChanged { is_done: true, ..VotersChanged::default() })
             }
@@ -45,7 +45,7 @@ impl Requests {
         };
         match (waiter, result) {
             (Waiter::List(client), _) => {
-                let progress = if let Outcome::Answered(progress) = &outcome { Some(progress) } else { None };
+                let progress = if let Outcome::Answered(progress) = outcome { Some(progress) } else { None };
                 cx.respond(
                     client,
                     Response::Body(AnyReply::Voters(describe::voters(link.list(), progress, cx))),

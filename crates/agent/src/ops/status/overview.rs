@@ -78,13 +78,7 @@ pub(super) fn of_cluster(
         (title::OUT_OF_SERVICE, hosts.iter().flat_map(out).collect()),
         (title::SERVICES, services.0.iter().map(service_item).collect()),
         (title::DUTIES, gathered.map(held).unwrap_or_default()),
-        (
-            "Voters",
-            super::voters::summary(gathered.map(|gathered| &gathered.summary), cx)
-                .map(|(names, state)| item(names, state))
-                .into_iter()
-                .collect(),
-        ),
+        ("Voters", Vec::from_iter(super::voters::summary(gathered.map(|all| &all.summary), cx))),
         ("Not asked", gathered.map(|gathered| not_asked(&hosts, gathered, cx)).unwrap_or_default()),
         ("Releases", gathered.map(|gathered| releases(gathered, cx)).unwrap_or_default()),
         ("Notes", notes.collect()),

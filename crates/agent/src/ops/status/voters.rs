@@ -1,5 +1,6 @@
 //! Problems of the voter list and of the store that decides it.
 
+use super::overview::item;
 use crate::cx::Cx;
 use crate::features::duties::Summary;
 use crate::limits::STORE_LEADERLESS;
@@ -10,7 +11,7 @@ use crate::ops::View;
 use villein_core::gotext::duration;
 use villein_core::internal::store::{Link, Phase};
 use villein_core::text::Text;
-use villein_rpc::response::VoterState;
+use villein_rpc::response::{StatusItem, VoterState};
 
 /// Subjects of the problems that the cluster's view takes up.
 const STATIC_LIST: &str = "lease_voters";
@@ -145,7 +146,7 @@ pub(super) fn complete(found: &mut Vec<Placed>, voters: &[VoterState], cx: &Cx<'
 }
 
 /// The managed voters and their state.
-pub(super) fn summary(asked: Option<&Summary>, cx: &Cx<'_>) -> Option<(String, String)> {
+pub(super) fn summary(asked: Option<&Summary>, cx: &Cx<'_>) -> Option<StatusItem> {
     let (list, _) = cx.voters.managed()?;
     let mut spare = cx.voters.spare(cx.node);
     // Their answers show a failure before the member list does.
@@ -161,5 +162,5 @@ pub(super) fn summary(asked: Option<&Summary>, cx: &Cx<'_>) -> Option<(String, S
         Some(count) => format!("{count} may fail"),
     };
     let change = if list.phase == Phase::Joint { ", changing" } else { "" };
-    (!names.is_empty()).then(|| (names.join(", "), format!("({leader}{tolerance}{change})")))
+    (!names.is_empty()).then(|| item(names.join(", "), format!("({leader}{tolerance}{change})")))
 }

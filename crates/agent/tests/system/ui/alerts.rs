@@ -142,6 +142,11 @@ fn alerts_fire_in_the_moments_of_change() {
             web1("villein_faults", "fault=\"conflict\"", "1+0x20"),
             &[(5, &["AddressConflict"])],
         ),
+        case(
+            "a store without a leader",
+            web1("villein_store_leader", "zone=\"a\"", "1 0 0 1 1 0+0x20"),
+            &[(2, none), (6, &["StoreNoLeader"])],
+        ),
         case("a full queue", queue, &[(2, &["QueueFull"])]),
         case("no targets", vec![json!({"series": "other", "values": "1+0x20"})], &[(2, &["NoAgent"])]),
     ];

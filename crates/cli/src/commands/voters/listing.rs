@@ -41,7 +41,7 @@ pub(super) fn text(all: &Voters) -> String {
                 .to_owned(),
         ),
         () if all.leader.is_empty() => Some(
-            "No leader answers. If most voters are lost for good, run 'villein voters recover'.".to_owned(),
+            "No leader answers, so this only shows whose agent is alive. If most voters are lost for good, run 'villein voters recover'.".to_owned(),
         ),
         () if !all.change.is_empty() => Some(progress(all)),
         () if all.pinned.is_empty() && all.voters.len() == 1 => {

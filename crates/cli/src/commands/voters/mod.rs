@@ -163,7 +163,7 @@ fn fetch(client: &mut Client) -> Result<Voters, Failure> {
     loop {
         match call(client, &AnyRequest::Voters) {
             Err(RpcError::Refused(why)) if why == VOTERS_UNKNOWN && began.elapsed() < POLL * 25 => {
-                thread::sleep(POLL)
+                thread::sleep(POLL);
             }
             result => return result.map_err(|error| enrollment::failure("Error querying the agent", error)),
         }

@@ -43,6 +43,27 @@ fn new_node_skips_old_events_in_either_join_direction() {
 }
 
 #[test]
+fn wiped_node_that_joins_itself_first_makes_no_member_skip_an_event() {
+    let mut lab = Lab::cluster(5);
+    lab.kill(1);
+    let wiped = lab.add(config("node1", 1));
+    for other in [0, 2, 4] {
+        lab.cut(3, other);
+        lab.cut(wiped, other);
+    }
+    lab.event(2, "news", b"");
+    lab.start(3, Command::SetTags([("a".into(), "b".into())].into()));
+    lab.run_until("gossip brings a member", Duration::from_secs(1), |lab| {
+        lab.status(wiped, "node3") == Status::Alive
+    });
+    join(&mut lab, wiped, 1, true);
+    lab.heal();
+    join(&mut lab, wiped, 2, true);
+    lab.run_for(Duration::from_mins(1));
+    assert_eq!(event_names(&mut lab, 3), ["news"]);
+}
+
+#[test]
 fn replay_delivers_old_events() {
     for (replay, ignore_old) in [(true, true), (false, false)] {
         let mut lab = old_cluster(2, true);

@@ -409,7 +409,7 @@ impl<E: Environment> World<E> {
             Action::File { id, path, op } => self.begin_disk_job(host, DiskJob::file(id, path, op)),
             #[cfg(feature = "store")]
             Action::StartReplica(_) | Action::WriteReplica(_) | Action::StopReplica => {
-                self.perform_on_replica(host, action)
+                self.perform_on_replica(host, action);
             }
             Action::Exit(status) => {
                 self.flush_disk_jobs(host);

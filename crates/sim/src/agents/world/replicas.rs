@@ -91,7 +91,7 @@ impl<E: Environment> World<E> {
         for action in actions {
             match action {
                 store::Action::Notice(notice) => {
-                    self.post(id, Duration::ZERO, Input::ReplicaData(FileContents(frame(&notice))))
+                    self.post(id, Duration::ZERO, Input::ReplicaData(FileContents(frame(&notice))));
                 }
                 store::Action::Disk(ops) => {
                     let done = self.now + self.quick();
