@@ -12,6 +12,8 @@ use crate::help;
 pub(crate) struct InitArgs {
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
+    #[arg(words = "")]
+    ignored: Vec<Text>,
 }
 
 /// Flags and arguments of `voters`.
