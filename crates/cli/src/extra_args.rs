@@ -41,6 +41,13 @@ pub(crate) fn lint(
                 "leave takes no name: it is for the host of the agent. For another host, write force-leave {name}."
             ));
         }
+        "init" => {
+            return Err(
+                "init takes no arguments. To choose the voters, run 'villein voters set' afterwards."
+                    .to_owned(),
+            );
+        }
+        "token" => return Err("token takes no arguments: it prints a join token.".to_owned()),
         "agent" => configuration(words, line)?,
         "lock" => lease(typed, words)?,
         "tags" => tags(words, line)?,

@@ -284,7 +284,11 @@ impl SiteWorld<'_> {
                 self.hosts[host.index()].status = Some(status);
             }
             Command::FileStatus(path, until) if self.now < *until => {
-                let subject = if path.contains(".leases") { "the voter's" } else { &**path };
+                let subject = match path.rsplit('.').next() {
+                    Some("leases" | "longest") => "the voter's",
+                    Some("voter") => "the voter list",
+                    _ => &**path,
+                };
                 let is_named = decode::<Status>(body)
                     .faults
                     .iter()
