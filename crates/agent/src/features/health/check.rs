@@ -303,7 +303,7 @@ impl Check {
         has_changed
     }
 
-    /// Takes the result of a run. Returns whether that puts the host or service in or out of service.
+    /// Takes the result of a run. Returns whether the state has changed.
     fn end(&mut self, result: Result<(), String>, cx: &mut Cx<'_>) -> bool {
         self.running = None;
         if std::mem::take(&mut self.is_outdated) || self.awaits_docker() {
@@ -333,8 +333,10 @@ impl Check {
         if self.is_failing != was_failing {
             self.log(&result, cx);
         }
+        // A stored failure has no reason yet.
+        let is_explained = self.is_failing && self.last.is_none();
         self.last = Some(CheckResult { at: cx.clock, outcome: self.outcome(result, cx.clock.now) });
-        (self.is_failing, self.is_pending) != (was_failing, was_pending)
+        is_explained || (self.is_failing, self.is_pending) != (was_failing, was_pending)
     }
 
     /// What the latest result means, after it has been counted.

@@ -52,6 +52,11 @@ fn https_check_verifies_the_certificate_by_default() {
         )));
         assert_eq!(created.status, Some(0), "{created:?}");
         let _server = server(openssl("s_server -www -key key -cert cert -accept 127.0.0.1:443"));
+        wait_until(
+            "the server listens",
+            || std::net::TcpStream::connect("127.0.0.1:443").is_ok(),
+            String::new,
+        );
         let checks = json!([
             {"CheckID": "skip", "HTTP": "https://127.0.0.1/", "Interval": "1s", "TLSSkipVerify": true},
             {"CheckID": "name", "HTTP": "https://localhost/", "Interval": "1s"},
