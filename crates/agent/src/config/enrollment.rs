@@ -99,7 +99,7 @@ pub const LABEL_CONFLICT: &str = "the join token has another label than this hos
 
 /// Path of the snapshot; `None` if the agent keeps no state.
 pub fn snapshot_path(file: &RawConfig) -> Option<&Path> {
-    file.snapshot_path.as_deref().filter(|path| path.as_os_str() != "/dev/null")
+    file.snapshot_path.as_deref().filter(|path| path.as_os_str() != "/dev/null" && path.file_name().is_some())
 }
 
 /// Where an enrolled host keeps its keys.
