@@ -92,7 +92,7 @@ fn instances_survive_a_downgrade_to_0_4_and_an_upgrade(runtime: Runtime) {
 
 fn release_0_4_skips_only_what_it_cannot_represent(runtime: Runtime) {
     let Some(program) = released("VILLEIN_RELEASED_0_4") else { return };
-    let [mut new, old] = hosts(runtime, &program, "127.55.42");
+    let [mut new, old] = hosts(runtime, &program, "127.55.45");
     succeeds(&new, &format!("join {}", old.ip));
     succeeds(&new, "register -service=my_app -id=named -port=81 -check=none");
     succeeds(&new, "register -service=db -id=external -port=82 -address=db.example -check=none");

@@ -176,10 +176,10 @@ function drawDuties() {
       [why, ...stuck.map((one) => `stuck on ${one.node}: ${one.why}`)].map((text) => text
         && make("small", "", untrusted(capitalize(text))))]);
   fillList($("duties"), sorted, create, { limit: 8, prepare, empty: "No duties are running or waiting." });
-  fill($("voters"), [voters, storeLeader], voterSummary);
+  fill($("voters"), [{ voters, leader: storeLeader }], voterSummary);
 }
 
-function voterSummary(voters, leader) {
+function voterSummary({ voters, leader }) {
   const [voting, needed] = [voters.filter(({ votes }) => votes).length, Math.floor(voters.length / 2) + 1];
   const quorum = voting < needed ? look("critical", "No quorum") : look(voting < voters.length ? "warning" : "healthy", "Quorum");
   return [
