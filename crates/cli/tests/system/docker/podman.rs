@@ -4,7 +4,7 @@ use super::images::{Images, can_run};
 use super::relay::Relay;
 use crate::consul::{isolated, server};
 use crate::harness::has_programs;
-use crate::support::host::{Host, succeeds, villein};
+use crate::support::host::{Host, villein};
 use crate::support::{Runtime, Spawned, TempDir, first, run};
 use serde_json::json;
 use std::fs;
@@ -79,6 +79,6 @@ fn podman_start_stop_crash_and_removal() {
         status_has("status 3");
         podman.run("rm a");
         host.sees("");
-        succeeds(&host, "status");
+        status_has("Nothing is wrong");
     });
 }
