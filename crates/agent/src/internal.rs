@@ -163,6 +163,10 @@ pub mod model {
         pub use crate::model::join_token::*;
     }
 
+    pub mod kv {
+        pub use crate::model::kv::describe;
+    }
+
     pub mod network {
         pub use crate::model::network::*;
     }
@@ -259,6 +263,10 @@ pub mod render {
 }
 
 pub mod text {
+    pub mod encoding {
+        pub use crate::text::encoding::utf8;
+    }
+
     pub mod escape {
         pub use crate::text::escape::*;
     }

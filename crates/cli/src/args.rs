@@ -9,6 +9,7 @@ mod hosts;
 mod instances;
 mod join;
 mod kinds;
+mod kv;
 mod lock;
 mod voters;
 
@@ -18,6 +19,7 @@ pub(crate) use self::instances::{DeregisterArgs, FromConsulArgs, RegisterArgs};
 pub use self::join::JoinArgs;
 pub(crate) use self::join::TokenArgs;
 use self::kinds::Kinds;
+pub(crate) use self::kv::KvArgs;
 pub use self::lock::LockArgs;
 pub(crate) use self::voters::{InitArgs, VotersArgs};
 
@@ -114,6 +116,8 @@ commands! {
         FromConsul(FromConsulArgs) = "from-consul",
         /// Set up the voters of a cluster, and print a join token
         Init(InitArgs) = "init",
+        /// Read and write the key/value store
+        Kv(KvArgs) = "kv",
         /// Register a service instance on this host
         Register(Box<RegisterArgs>) = "register",
         /// Print a join token for new hosts

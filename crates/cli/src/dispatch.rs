@@ -244,6 +244,7 @@ impl Shell {
                     Added::Deregister(args) => commands::register::deregister(&args, out),
                     Added::FromConsul(args) => commands::from_consul::run(&args, out),
                     Added::Init(args) => commands::voters::init(&args, out),
+                    Added::Kv(args) => commands::kv::run(&args, out),
                     Added::Voters(args) => commands::voters::run(&args, out),
                     Added::Register(args) => commands::register::register(&args, out),
                     Added::Token(args) => commands::token::run(&args, out),

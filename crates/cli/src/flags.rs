@@ -89,6 +89,7 @@ fn flag(setting: &Setting, slot: &Slot<'_>) -> Option<Arg> {
         | Slot::Checks(_)
         | Slot::Services(_)
         | Slot::ServiceChecks(_)
+        | Slot::KvTokens(_)
         | Slot::Duties(_) => flag.value_parser(text::<Text>()).action(ArgAction::Append),
     };
     let flag = match value {
@@ -160,7 +161,12 @@ fn take(setting: &Setting, name: &str, slot: Slot<'_>, matches: &ArgMatches) -> 
         }
         Slot::Texts(place) => *place = all(matches, name),
         Slot::Handlers(place) => *place = all(matches, name).into_iter().map(HandlerSpec::Line).collect(),
-        Slot::Files(_) | Slot::Checks(_) | Slot::Services(_) | Slot::ServiceChecks(_) | Slot::Duties(_) => {
+        Slot::Files(_)
+        | Slot::Checks(_)
+        | Slot::Services(_)
+        | Slot::ServiceChecks(_)
+        | Slot::KvTokens(_)
+        | Slot::Duties(_) => {
             unreachable!("only files have lists of objects")
         }
     }

@@ -12,7 +12,7 @@ use clap::{Arg, Command};
 use crate::mistyped::{self, TypographicFlag};
 
 /// Commands that Serf does not have and that also accept flags after their arguments.
-const MIXED: [&str; 3] = ["compose", "render", "voters"];
+const MIXED: [&str; 4] = ["compose", "kv", "render", "voters"];
 
 /// Command that also accepts flags after its first argument, up to the command that it runs.
 const LEADING: &str = "lock";
@@ -56,7 +56,10 @@ pub(crate) fn rewrite(definition: &Command, words: &[OsString]) -> Rewritten {
         if let Some(dashed) = TypographicFlag::read(word) {
             break Some(Fault::Refused(dashed.message(definition)));
         }
-        if (word.len() < 2 || word[0] != b'-') && MIXED.contains(&definition.get_name()) {
+        // A value may be a negative number or a PEM block, and no flag looks like either.
+        let is_value =
+            definition.get_name() == "kv" && matches!(word, [b'-', b'0'..=b'9', ..] | [b'-', b'-', b'-', ..]);
+        if (word.len() < 2 || word[0] != b'-' || is_value) && MIXED.contains(&definition.get_name()) {
             early.push(OsStr::from_bytes(word).to_owned());
             continue;
         }

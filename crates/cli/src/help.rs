@@ -134,6 +134,20 @@ Without an action, it lists the voters, and exits with 1 if they have no quorum.
   recover    Restores a quorum that is lost for good, after a confirmation.
   reset      Makes this host leave and forget its cluster, after a confirmation.";
 
+/// Text of `kv -help` below its flags.
+pub(crate) const KV_NOTES: &str = "\
+Actions:
+  get KEY          Prints a value. Exits with 2 if there is no such key.
+  put KEY VALUE    Stores a value; - reads standard input, and @FILE a file.
+  delete KEY       Deletes a key.
+  list [PREFIX]    Prints the names of keys.
+  watch KEY        Prints a value now, and after each change.
+  export [PREFIX]  Prints keys in the JSON format of 'consul kv export'.
+  import FILE      Stores such keys; - reads standard input.
+
+It needs 'villein init', and root, the group villein, or a token of kv_tokens in
+$VILLEIN_KV_TOKEN.";
+
 /// Text of `from-consul -help` below its flags.
 pub(crate) const FROM_CONSUL_NOTES: &str = "\
 Reads the services and checks in Consul's JSON files or directories, and prints

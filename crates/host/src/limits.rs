@@ -59,8 +59,8 @@ pub const OPEN_FILES: u64 = 2048;
 pub const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_mins(1), Duration::from_secs(15), 4);
 
 /// Bytes that wait to be written to one connection. More means that the peer does not read what the agent sends, and
-/// the connection fails. The limit is above the size of the largest push/pull state (gossip.md 5.7).
-pub const WRITE_BUFFER: usize = 48 << 20;
+/// the connection fails. The limit is above the size of the largest push/pull state (gossip.md 5.7), and of a full store as JSON.
+pub const WRITE_BUFFER: usize = 112 << 20;
 
 /// Time that a closed connection has to deliver its last bytes.
 pub const CLOSE_LINGER: Duration = Duration::from_secs(10);

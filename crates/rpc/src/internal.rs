@@ -3,6 +3,8 @@
 //! [`Request`](crate::Request) and [`Reply`] are frozen. A new request is a row under `extensions` in `request.rs`, and a
 //! new reply is a row of `replies!` below. Their bodies are declared here, with `records!`.
 
+pub mod kv;
+
 use crate::client::{Client, RpcError};
 use crate::framing::{Decoder, FrameError};
 pub use crate::request::any::AnyRequest;
@@ -84,6 +86,8 @@ replies! {
     VotersChanged(VotersChanged),
     /// Reply to `token`.
     Token(Token),
+    /// Reply to `kv`.
+    Kv(kv::KvReply),
 }
 
 records! {

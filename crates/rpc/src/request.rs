@@ -207,6 +207,8 @@ requests! {
         Voters = "voters" => Body,
         /// `change-voters`: create the store, choose its voters, or recover its quorum.
         ChangeVoters(crate::internal::ChangeVoters) = "change-voters" => Body,
+        /// `kv`: read or write keys. Later requests do not wait for its reply.
+        Kv(crate::internal::kv::KvRequest) = "kv" => Body,
         /// `token`: a join token for the agent's cluster.
         Token = "token" => Body,
         /// `join-token`: store a join token, and restart if that is needed to use it.

@@ -25,5 +25,6 @@ pub mod leases {
 /// Random worlds of managed voters.
 #[cfg(feature = "store")]
 pub mod store {
+    pub use crate::store::history::{Cell, History, Step};
     pub use crate::store::{ABOUT, run};
 }

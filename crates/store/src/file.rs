@@ -6,7 +6,7 @@
 use crate::log::{Ballot, Log};
 use crate::state::{Entry, State};
 use serde::{Deserialize, Serialize};
-use villein_core::internal::store::{LogId, ReplicaId, encode};
+use villein_core::internal::store::{LogId, ReplicaId};
 use villein_core::text::Text;
 use xxhash_rust::xxh64::xxh64;
 
@@ -65,30 +65,28 @@ impl Cursor {
     /// Replaces the file by one with the applied state and the entries after it. `salt` is random.
     pub(crate) fn rewrite(&mut self, header: &Header, log: &Log, salt: u64) -> Vec<DiskOp> {
         *self = Cursor::default();
-        let record = self.record(&encode(&(
-            FORMAT,
-            salt,
-            header,
-            &log.state,
-            log.ballot,
-            log.since(log.applied() + 1),
-        )));
+        let record =
+            self.record(&(FORMAT, salt, header, &log.state, log.ballot, log.since(log.applied() + 1)));
         self.salt = salt;
         vec![DiskOp::Create, DiskOp::Append(record), DiskOp::Sync, DiskOp::Commit, DiskOp::SyncDirectory]
     }
 
     /// Appends the ballot, and the entries from this index on.
     pub(crate) fn append(&mut self, log: &Log, index: u64) -> Vec<DiskOp> {
-        let record = self.record(&encode(&(log.ballot, log.since(index))));
+        let record = self.record(&(log.ballot, log.since(index)));
         self.appended += record.len();
         vec![DiskOp::Append(record), DiskOp::Sync]
     }
 
-    fn record(&mut self, body: &[u8]) -> Vec<u8> {
+    fn record(&mut self, value: &impl Serialize) -> Vec<u8> {
+        let mut record = vec![0; HEAD];
+        villein_core::wire::native::append(value, &mut record);
+        let (head, body) = record.split_at_mut(HEAD);
         let length = (body.len() as u32).to_le_bytes();
         let check = self.length_check(self.offset, length);
         (self.offset, self.chain) = (self.offset + HEAD + body.len(), xxh64(body, self.chain));
-        [&length[..], &check, &self.chain.to_le_bytes(), body].concat()
+        head.copy_from_slice(&[&length[..], &check, &self.chain.to_le_bytes()].concat());
+        record
     }
 
     fn length_check(&self, offset: usize, length: [u8; 4]) -> [u8; 4] {

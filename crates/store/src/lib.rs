@@ -1,17 +1,19 @@
 //! The replicated log of a Villein cluster, on TiKV's `raft`. This crate is a part of the `villein` binary, and has no
 //! stable interface.
 //!
-//! `Replica` is a pure machine. `log` and `wire` are what the engine stores and sends, `file` is the format on the disk, and
-//! `voters` is what the leader decides. `docs/protocol/store.md` specifies them.
+//! `Replica` is a pure machine. `log` and `wire` are what the engine stores and sends, `file` is the format on the disk,
+//! `voters` is what the leader decides, and `kv` has keys and sessions. `docs/protocol/store.md` specifies them.
 
 #[doc(hidden)]
 mod file;
+mod kv;
 #[doc(hidden)]
 mod log;
 #[doc(hidden)]
 mod replica;
 #[doc(hidden)]
 mod state;
+mod transfer;
 mod voters;
 #[doc(hidden)]
 mod wire;

@@ -3,13 +3,12 @@
 //! The snapshot for a follower is always the newest state, so it names every learner. Invariant: `entries` follow `base`
 //! without a gap, and the state is that of an index between the two ends.
 
-use crate::state::{Entry, State};
+use crate::state::{Applied, Entry, State};
 use raft::eraftpb::{self, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use serde::{Deserialize, Serialize};
-
-/// Entries in one message.
-const BATCH: u64 = 64;
+use villein_core::internal::store::encode;
+use xxhash_rust::xxh64::xxh64;
 
 /// What a replica must remember beside its entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +23,8 @@ pub struct Log {
     /// Term and index of the last entry that was dropped.
     base: (u64, u64),
     entries: Vec<Entry>,
+    /// Weight of those that are applied. They are kept for followers that are a little behind.
+    kept: usize,
     pub(crate) ballot: Ballot,
     /// `None` until a new replica gets its first snapshot.
     pub(crate) state: Option<State>,
@@ -32,7 +33,7 @@ pub struct Log {
 impl Log {
     /// Replaces all entries by a snapshot.
     pub(crate) fn install(&mut self, state: State) {
-        self.entries.clear();
+        (self.entries, self.kept) = (Vec::new(), 0);
         self.ballot.term = self.ballot.term.max(state.term);
         self.ballot.commit = state.index;
         (self.base, self.state) = ((state.term, state.index), Some(state));
@@ -48,19 +49,33 @@ impl Log {
 
     /// Applies the entries up to this index.
     pub(crate) fn apply(&mut self, index: u64) {
-        let Some(state) = &mut self.state else { return };
-        let unapplied = &self.entries[(state.index - self.base.1) as usize..];
-        for entry in unapplied.iter().take_while(|entry| entry.index <= index) {
-            state.apply(entry);
-        }
+        while self.applied() < index && self.apply_next().is_some() {}
     }
 
-    /// Drops the entries that are applied.
-    pub(crate) fn compact(&mut self) {
-        if let Some(state) = &self.state {
-            self.entries.drain(..(state.index - self.base.1) as usize);
-            self.base = (state.term, state.index);
+    pub(crate) fn apply_next(&mut self) -> Option<Applied> {
+        let state = self.state.as_mut()?;
+        let entry = self.entries.get((state.index - self.base.1) as usize)?;
+        self.kept += entry.weight();
+        Some(state.apply(entry))
+    }
+
+    /// Drops the older half of the applied entries, if they weigh more than this.
+    pub(crate) fn compact(&mut self, most: usize) {
+        if self.kept <= most {
+            return;
         }
+        let mut count = 0;
+        while self.kept > most / 2 {
+            let entry = &self.entries[count];
+            (self.base, self.kept, count) =
+                ((entry.term, entry.index), self.kept - entry.weight(), count + 1);
+        }
+        self.entries.drain(..count);
+    }
+
+    /// A hash of the state.
+    pub fn digest(&self) -> u64 {
+        xxh64(&encode(&self.state), 0)
     }
 
     /// The entries from this index on.
@@ -95,8 +110,13 @@ impl Storage for Log {
         if low <= self.base.1 {
             return Err(StorageError::Compacted.into());
         }
-        let count = if max_size.into().is_some() { BATCH.min(high - low) } else { high - low };
-        Ok(self.since(low).iter().take(count as usize).map(Into::into).collect())
+        let (most, mut weight) = (max_size.into().unwrap_or(u64::MAX).max(1), 0);
+        let fits = |entry: &&Entry| {
+            let before = weight;
+            weight += entry.weight() as u64;
+            entry.index < high && before < most
+        };
+        Ok(self.since(low).iter().take_while(fits).map(Into::into).collect())
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {

@@ -1,7 +1,9 @@
 //! The state machine: what all replicas have after the same entries. Applying an entry reads no clock.
 
+use crate::kv::{Data, Receipts, Ticket};
 use raft::eraftpb::ConfState;
 use serde::{Deserialize, Serialize};
+use villein_core::internal::store::kv::{Error, Found, Scope, SessionId, Write};
 use villein_core::internal::store::{Role, VoterList};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,7 +18,18 @@ pub(crate) enum Command {
     /// The first entry of a term.
     Nothing,
     /// Replaces the list. It changes the role of at most one seat.
-    Configure(VoterList),
+    Configure(Box<VoterList>),
+    Write(Ticket, Write),
+    EndSession(SessionId),
+    /// Ends the lock delay that began at this index.
+    EndDelay(u64),
+}
+
+/// What an entry has done.
+#[derive(Debug, Default)]
+pub(crate) struct Applied {
+    pub(crate) write: Option<(Ticket, Result<Found, Error>)>,
+    pub(crate) changed: Vec<Scope>,
 }
 
 /// The state after the entry with this index and term.
@@ -25,15 +38,24 @@ pub(crate) struct State {
     pub(crate) index: u64,
     pub(crate) term: u64,
     pub(crate) list: VoterList,
+    pub(crate) data: Data,
+    receipts: Receipts,
 }
 
 impl Entry {
+    /// About its bytes in memory.
+    pub(crate) fn weight(&self) -> usize {
+        const BASE: usize = 128;
+        if let Command::Write(_, write) = &self.command { BASE + write.change.weight() } else { BASE }
+    }
+
     /// Whether entries from a peer or a disk follow this index without a gap, and can be applied.
     pub(crate) fn are_valid(entries: &[Entry], after: u64) -> bool {
         entries.iter().zip(1..).all(|(entry, offset)| {
             after.checked_add(offset) == Some(entry.index)
                 && match &entry.command {
-                    Command::Nothing => true,
+                    Command::Nothing | Command::EndSession(_) | Command::EndDelay(_) => true,
+                    Command::Write(_, write) => write.change.check().is_ok(),
                     Command::Configure(list) => is_usable(list),
                 }
         })
@@ -41,12 +63,35 @@ impl Entry {
 }
 
 impl State {
-    pub(crate) fn apply(&mut self, entry: &Entry) {
-        (self.index, self.term) = (entry.index, entry.term);
-        if let Command::Configure(list) = &entry.command {
-            self.list.clone_from(list);
-            self.list.stamp.version = entry.index;
+    /// The first state of a log, with the keys and sessions of an earlier one.
+    pub(crate) fn first(list: VoterList, earlier: Option<State>) -> State {
+        let (mut data, mut receipts) = earlier.map(|state| (state.data, state.receipts)).unwrap_or_default();
+        let index = list.stamp.version;
+        data.restart(index);
+        receipts.restart(index);
+        State { index, term: 1, list, data, receipts }
+    }
+
+    pub(crate) fn apply(&mut self, &Entry { index, term, ref command }: &Entry) -> Applied {
+        (self.index, self.term) = (index, term);
+        let mut applied = Applied::default();
+        match command {
+            Command::Nothing => {}
+            Command::Configure(list) => {
+                self.list.clone_from(list);
+                self.list.stamp.version = index;
+            }
+            Command::Write(ticket, write) => {
+                let apply = || {
+                    let items = self.data.write(&write.change, index, &mut applied.changed)?;
+                    Ok(Found { index, applied: index, items })
+                };
+                applied.write = Some((*ticket, self.receipts.once(*ticket, write, index, apply)));
+            }
+            Command::EndSession(id) => self.data.end_session(*id, index, &mut applied.changed),
+            Command::EndDelay(began) => self.data.end_delay(*began),
         }
+        applied
     }
 
     /// The members, as the engine wants them.
@@ -60,6 +105,6 @@ impl State {
     }
 }
 
-fn is_usable(list: &VoterList) -> bool {
+pub(crate) fn is_usable(list: &VoterList) -> bool {
     list.is_valid() && list.seats.iter().any(|seat| seat.role == Role::Voter)
 }

@@ -6,7 +6,7 @@ use crate::replica::{Action, Input, Replica};
 use crate::state::{Command, Entry, State};
 use crate::wire::Packet;
 use raft::eraftpb::{Message, MessageType};
-use villein_core::internal::store::{LogId, Open, Order, Phase, Role, Seat, Stamp, VoterList, encode};
+use villein_core::internal::store::{LogId, Open, Order, Phase, Role, Seat, Stamp, VoterList, encode, kv};
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
 
@@ -36,7 +36,17 @@ fn header() -> Header {
 }
 
 fn state() -> State {
-    State { index: 4, term: 1, list: list() }
+    State::first(list(), None)
+}
+
+fn write(key: &str) -> Command {
+    let change = kv::Change::Transaction(vec![kv::Op {
+        verb: kv::Verb::Lock(3),
+        key: key.into(),
+        value: "v".into(),
+        flags: 4,
+    }]);
+    Command::Write((1, 2), kv::Write { floor: 1, after: 4, change })
 }
 
 fn written(ops: Vec<DiskOp>) -> Vec<u8> {
@@ -49,7 +59,7 @@ fn random_entries(first: u64, term: u64, rng: &mut Rng) -> Vec<Entry> {
         if rng.below(2) == 0 {
             Command::Nothing
         } else {
-            Command::Configure(VoterList { floor: rng.u64() >> 8, ..list() })
+            Command::Configure(VoterList { floor: rng.u64() >> 8, ..list() }.into())
         }
     };
     (first..).take(count).map(|index| Entry { index, term, command: command() }).collect()
@@ -120,7 +130,11 @@ fn log_file_matches_golden_bytes() {
     log.install(state());
     let first = written(cursor.rewrite(&header(), &log, 77));
     let entry = |index, command| Entry { index, term: 2, command };
-    log.append(vec![entry(5, Command::Nothing), entry(6, Command::Configure(list()))]);
+    log.append(vec![
+        entry(5, Command::Nothing),
+        entry(6, Command::Configure(list().into())),
+        entry(7, write("b")),
+    ]);
     (log.ballot.term, log.ballot.vote) = (2, 9);
     assert_eq!([first, written(cursor.append(&log, 5))].concat(), GOLDEN);
     assert_eq!(read(GOLDEN), Ok((header(), log)));
@@ -134,14 +148,17 @@ fn packet(message: &Message) -> Vec<u8> {
     encode(&Packet::of(message).expect("this kind is sent"))
 }
 
-fn random_messages(rng: &mut Rng) -> [Message; 4] {
+fn converted(bytes: &[u8]) -> Option<Message> {
+    if let Packet::Step(step) = Packet::decode(bytes)? { Some(step.into_message()) } else { None }
+}
+
+fn random_messages(rng: &mut Rng) -> [Message; 3] {
     let [index, commit, log_term, commit_term] = [(); 4].map(|()| rng.u64() >> (2 + rng.below(60)));
     let entries = random_entries(index + 1, 7, rng).iter().map(Into::into).collect();
     [
         Message { log_term, index, entries, commit, ..message(MessageType::MsgAppend) },
         Message { index, reject: true, reject_hint: commit, ..message(MessageType::MsgAppendResponse) },
         Message { commit_term, context: vec![1, 2].into(), ..message(MessageType::MsgRequestVote) },
-        Message { snapshot: Some((&state()).into()).into(), ..message(MessageType::MsgSnapshot) },
     ]
 }
 
@@ -150,7 +167,7 @@ fn packet_decodes_only_when_whole() {
     let rng = &mut Rng::new([4; 32]);
     for message in (0..20).flat_map(|_| random_messages(rng)) {
         let bytes = packet(&message);
-        assert_eq!(Packet::decode(&bytes).map(Packet::into_message), Some(message));
+        assert_eq!(converted(&bytes), Some(message));
         assert_eq!((0..bytes.len()).find_map(|end| Packet::decode(&bytes[..end])), None);
     }
 }
@@ -162,8 +179,9 @@ fn mutated_packet_is_rejected_or_converts() {
         for mut bytes in random_messages(rng).map(|message| packet(&message)) {
             let at = rng.below(bytes.len());
             bytes[at] = rng.u64() as u8;
-            let decoded = Packet::decode(&bytes);
-            assert_eq!(decoded.clone().and_then(|packet| Packet::of(&packet.into_message())), decoded);
+            if let Some(message) = converted(&bytes) {
+                assert_eq!(Packet::of(&message), Packet::decode(&bytes));
+            }
         }
     }
 }
@@ -175,11 +193,11 @@ fn contradictory_packet_is_rejected() {
         ..message(MessageType::MsgAppend)
     };
     for message in [
-        message(MessageType::MsgSnapshot),
         Message { term: 0, ..message(MessageType::MsgHeartbeat) },
         Message { from: 9, ..message(MessageType::MsgHeartbeat) },
         append(2, Command::Nothing),
-        append(1, Command::Configure(VoterList { seats: Vec::new(), ..list() })),
+        append(1, Command::Configure(VoterList { seats: Vec::new(), ..list() }.into())),
+        append(1, write("")),
     ] {
         assert_eq!(Packet::decode(&packet(&message)), None);
     }
@@ -194,7 +212,7 @@ fn replica_that_lost_its_last_batch_sets_log_aside() {
             Replica::open(&open, Some(&GOLDEN[..GOLDEN.len() - lost]), now, out).expect("it opens");
         replica.handle(now, Input::Written, out);
         let heartbeat = packet(&Message { commit: 6, ..message(MessageType::MsgHeartbeat) });
-        replica.handle(now, Input::Order(Order::Log("b".into(), heartbeat)), out);
+        replica.handle(now, Input::Order(Order::Log("b".into(), heartbeat.into())), out);
         assert_eq!(
             matches!(out.last(), Some(Action::Exit(ops, Err(_))) if ops[0] == DiskOp::SetAside),
             sets_aside

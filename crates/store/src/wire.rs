@@ -7,9 +7,10 @@ use crate::state::{Command, Entry, State};
 use raft::eraftpb::{self, EntryType, Message, MessageType, Snapshot};
 use serde::{Deserialize, Serialize};
 use villein_core::internal::store::{ReplicaId, encode};
+use villein_core::text::Text;
 
 /// The kinds that are sent, by their number on the wire. Proposals and reads are never forwarded.
-const KINDS: [MessageType; 10] = [
+const KINDS: [MessageType; 9] = [
     MessageType::MsgAppend,
     MessageType::MsgAppendResponse,
     MessageType::MsgHeartbeat,
@@ -18,12 +19,32 @@ const KINDS: [MessageType; 10] = [
     MessageType::MsgRequestPreVoteResponse,
     MessageType::MsgRequestVote,
     MessageType::MsgRequestVoteResponse,
-    MessageType::MsgSnapshot,
     MessageType::MsgTimeoutNow,
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Packet {
+pub enum Packet {
+    Step(Step),
+    /// The bytes of a snapshot from this part's offset on.
+    Part(Part, Text),
+    /// Its receiver has all bytes before that offset.
+    Received(Part),
+}
+
+/// A place in the snapshot that one replica sends to another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Part {
+    pub(crate) from: ReplicaId,
+    pub(crate) to: ReplicaId,
+    pub(crate) term: u64,
+    pub(crate) index: u64,
+    pub(crate) length: usize,
+    pub(crate) offset: usize,
+}
+
+/// A message of the engine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Step {
     kind: u8,
     from: ReplicaId,
     to: ReplicaId,
@@ -36,26 +57,31 @@ pub struct Packet {
     reject: Option<u64>,
     context: Vec<u8>,
     entries: Vec<Entry>,
-    snapshot: Option<State>,
 }
 
 impl Packet {
     /// Returns `None` for a packet that is malformed or contradicts itself.
     pub fn decode(bytes: &[u8]) -> Option<Packet> {
         let packet: Packet = postcard::from_bytes(bytes).ok()?;
-        let is_snapshot = *KINDS.get(usize::from(packet.kind))? == MessageType::MsgSnapshot;
-        let is_valid = (1..1 << 63).contains(&packet.term)
-            && packet.index < 1 << 63
-            && ![0, packet.to].contains(&packet.from)
-            && Entry::are_valid(&packet.entries, packet.index)
-            && packet.snapshot.as_ref().map_or(!is_snapshot, |state| is_snapshot && state.is_valid());
+        let (Packet::Step(Step { from, to, term, index, .. })
+        | Packet::Part(Part { from, to, term, index, .. }, _)
+        | Packet::Received(Part { from, to, term, index, .. })) = packet;
+        let is_valid = (1..1 << 63).contains(&term)
+            && index < 1 << 63
+            && ![0, to].contains(&from)
+            && match &packet {
+                Packet::Step(step) => {
+                    usize::from(step.kind) < KINDS.len() && Entry::are_valid(&step.entries, index)
+                }
+                Packet::Part(..) | Packet::Received(_) => true,
+            };
         is_valid.then_some(packet)
     }
 
     /// Returns `None` for a kind that is not sent.
     pub(crate) fn of(message: &Message) -> Option<Packet> {
         let &Message { from, to, term, log_term, index, commit, commit_term, .. } = message;
-        Some(Packet {
+        Some(Packet::Step(Step {
             kind: KINDS.iter().position(|kind| *kind == message.msg_type)? as u8,
             from,
             to,
@@ -67,12 +93,13 @@ impl Packet {
             reject: message.reject.then_some(message.reject_hint),
             context: message.context.to_vec(),
             entries: message.entries.iter().map(Into::into).collect(),
-            snapshot: message.snapshot.as_ref().map(Into::into),
-        })
+        }))
     }
+}
 
+impl Step {
     pub(crate) fn into_message(self) -> Message {
-        let Packet { from, to, term, log_term, index, commit, commit_term, .. } = self;
+        let Step { from, to, term, log_term, index, commit, commit_term, .. } = self;
         Message {
             msg_type: KINDS[usize::from(self.kind)],
             from,
@@ -86,7 +113,6 @@ impl Packet {
             reject_hint: self.reject.unwrap_or(0),
             context: self.context.into(),
             entries: self.entries.iter().map(Into::into).collect(),
-            snapshot: self.snapshot.as_ref().map(Snapshot::from).into(),
             ..Message::default()
         }
     }
@@ -96,8 +122,8 @@ impl From<&Entry> for eraftpb::Entry {
     fn from(&Entry { index, term, ref command }: &Entry) -> eraftpb::Entry {
         // The type makes the engine apply one list before it accepts the next, and before it campaigns.
         let entry_type = match command {
-            Command::Nothing => EntryType::EntryNormal,
             Command::Configure(_) => EntryType::EntryConfChange,
+            _ => EntryType::EntryNormal,
         };
         eraftpb::Entry {
             entry_type,
@@ -119,18 +145,13 @@ impl From<&eraftpb::Entry> for Entry {
     }
 }
 
+/// The engine gets only the place and the members. The state itself travels in parts.
 impl From<&State> for Snapshot {
     fn from(state: &State) -> Snapshot {
-        let mut snapshot = Snapshot { data: encode(state).into(), ..Snapshot::default() };
+        let mut snapshot = Snapshot::default();
         let metadata = snapshot.mut_metadata();
         (metadata.index, metadata.term) = (state.index, state.term);
         metadata.set_conf_state(state.members());
         snapshot
-    }
-}
-
-impl From<&Snapshot> for State {
-    fn from(snapshot: &Snapshot) -> State {
-        postcard::from_bytes(&snapshot.data).expect("this process has encoded it")
     }
 }

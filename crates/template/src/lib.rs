@@ -27,6 +27,14 @@ mod methods;
 mod operators;
 mod rewrite;
 mod run;
+#[doc(hidden)]
+mod values;
+
+/// What the other crates of this workspace use. It is outside the compatibility promise.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::values::{FUNCTIONS, Lookup, Values, reads_values};
+}
 
 pub use self::fault::{Cause, Fault};
 pub use self::filters::quoting::shell_word;

@@ -12,7 +12,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 /// Shared, immutable byte string that is meant to be read by people.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Text(Arc<[u8]>);
 
 impl Text {
@@ -24,12 +24,6 @@ impl Text {
     /// Copy of the bytes as they were received.
     pub fn into_bytes(self) -> Vec<u8> {
         self.0.to_vec()
-    }
-}
-
-impl Default for Text {
-    fn default() -> Text {
-        Text(Arc::from(&[][..]))
     }
 }
 

@@ -4,8 +4,9 @@
 
 use super::Agent;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
+use crate::cx::request::{KvClient, Response};
 use crate::cx::state_file::StateFiles;
-use crate::features::{cluster, dns, duties, exec, handlers, health, instances, store};
+use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
 use crate::io::Outbox;
 use crate::model::shutdown::Ending;
 use crate::ops;
@@ -49,6 +50,13 @@ impl Agent {
                     self.drive_catalog(catalog::Input::Withdraw { unix_seconds }, out);
                 }
                 Effect::Voters(voters) => self.on_voters(*voters, out),
+                Effect::AskStore(client, request) => self.send(store::Input::Kv(client, request), out),
+                Effect::StoreAnswered(KvClient::Api(id), outcome) => {
+                    self.respond(id, Response::Kv(outcome), out);
+                }
+                Effect::StoreAnswered(KvClient::Files(scope), outcome) => {
+                    self.send(files::Input::Value(&scope, outcome), out);
+                }
                 Effect::ForcedOut(name) => self.send(store::Input::ForcedOut(name), out),
                 Effect::PersistNext => self.send(cluster::Input::PersistNext, out),
                 Effect::Join { purpose, texts, replay } => {

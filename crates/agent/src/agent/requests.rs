@@ -4,7 +4,7 @@ use super::Agent;
 use crate::api::consul::CONSUL_CONN;
 use crate::api::rpc::stats;
 use crate::cx::effect::JoinPurpose;
-use crate::cx::request::{InstanceChange as Change, KeptChecks, Request, RequestId, Response};
+use crate::cx::request::{InstanceChange as Change, KeptChecks, KvClient, Request, RequestId, Response};
 use crate::features::cluster::EnrollmentChange;
 use crate::features::{cluster, duties, exec, health, instances, store};
 use crate::io::{Conn, Outbox};
@@ -60,6 +60,7 @@ impl Agent {
                 let stopped = RequestId { seq: body.stop, ..id };
                 self.send(exec::Input::Cancel(stopped), out);
                 self.send(duties::Input::Release(stopped), out);
+                self.send(store::Input::Kv(KvClient::Api(stopped), None), out);
             }
             Body::Status(body) => {
                 with_cx!(self, out, |cx| self.ops.status.on_status(
@@ -103,6 +104,7 @@ impl Agent {
         self.ops.drain.on_disconnected(conn);
         self.send(exec::Input::Disconnected(conn), out);
         self.send(duties::Input::Disconnected(conn), out);
+        self.send(store::Input::Disconnected(conn), out);
     }
 }
 

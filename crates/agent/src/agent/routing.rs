@@ -163,7 +163,7 @@ impl Agent {
                 self.send(handlers::Input::Responded { query: &query, length, reply }, out);
             }
             ReplyTo::Exec(client) => self.send(exec::Input::Calling(client, reply), out),
-            ReplyTo::Store => self.send(store::Input::Calling(reply), out),
+            ReplyTo::Store(to) => self.send(store::Input::Calling(to, reply), out),
             ReplyTo::Farewell(want) => self.send(duties::Input::Sealed(want, reply), out),
             ReplyTo::Doctor(purpose) => self.ops.doctor.on_calling(purpose, reply),
             ReplyTo::FanOut(number, name) => {

@@ -4,7 +4,10 @@
 //! identify clients in their own way (`rpc/access.rs`, `http/access.rs`). Invariant: a client that may use the keys may do
 //! everything, because a cluster key is enough to run commands on other hosts.
 
-use crate::config::Changes;
+use super::rpc::equal_in_constant_time;
+use crate::config::{Changes, Settings};
+use villein_core::internal::store::kv::{self, Change, Op, Query, Scope};
+use villein_core::text::Text;
 use villein_rpc::internal::AnyRequest as Request;
 
 /// Permission that a request needs.
@@ -18,7 +21,7 @@ pub(crate) enum Need {
     Change,
     /// To register instances, which attract traffic.
     Register,
-    /// To use the keys of the cluster, or to run commands on its hosts.
+    /// To use the encryption keys or all values of the store, or to run commands on its hosts.
     Keys,
 }
 
@@ -47,6 +50,8 @@ impl Need {
             | Request::Why(_) => Need::Read,
             // This is how `reachability` finds out whom the agent can reach. It starts no handler.
             Request::Query(query) if *query.name == *PING => Need::Read,
+            // Its token has a `Grant` of its own.
+            Request::Kv(body) if !body.token.is_empty() => Need::Nothing,
             Request::Event(_)
             | Request::Query(_)
             | Request::Respond(_)
@@ -69,6 +74,7 @@ impl Need {
             | Request::InstallKey(_)
             | Request::UseKey(_)
             | Request::RemoveKey(_)
+            | Request::Kv(_)
             | Request::Token
             | Request::JoinToken(_)
             | Request::Encrypt(_)
@@ -100,6 +106,63 @@ impl Who {
             Need::Nothing | Need::Read => true,
             Need::Change => changes == Changes::Anybody || self != Who::Anybody,
             Need::Register | Need::Keys => self == Who::Trusted,
+        }
+    }
+}
+
+/// The prefixes of the store that a client may read, and for each whether it may write there.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Grant(Vec<(Text, bool)>);
+
+impl Grant {
+    pub(crate) const UNCOVERED: &str =
+        "this token does not allow that: see its prefix and access in kv_tokens";
+
+    pub(crate) fn all() -> Grant {
+        Grant(vec![(Text::default(), true)])
+    }
+
+    pub(crate) fn of(token: &[u8], settings: &Settings) -> Grant {
+        let own = settings
+            .dynamic
+            .kv_tokens
+            .iter()
+            .filter(|entry| equal_in_constant_time(token, entry.token.reveal()));
+        Grant(own.map(|entry| (entry.prefix.clone(), entry.writes)).collect())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn writes(&self) -> bool {
+        self.0.iter().any(|(_, writes)| *writes)
+    }
+
+    pub(crate) fn covers(&self, key: &[u8], writes: bool) -> bool {
+        self.0.iter().any(|(prefix, may_write)| key.starts_with(prefix) && (*may_write || !writes))
+    }
+
+    /// Whether it covers some of the keys with this prefix.
+    pub(crate) fn overlaps(&self, tree: &[u8]) -> bool {
+        self.0.iter().any(|(prefix, _)| tree.starts_with(prefix) || prefix.starts_with(tree))
+    }
+
+    /// Whether it covers all of a request. The ID of a session is enough to end it, so listing them needs full access.
+    pub(crate) fn allows(&self, request: &kv::Request) -> bool {
+        let covers_all =
+            |ops: &[Op]| !self.is_empty() && ops.iter().all(|op| self.covers(&op.key, op.verb.writes()));
+        match request {
+            kv::Request::Read(read, _) => match &read.query {
+                Query::Get(Scope::Key(key) | Scope::Tree(key)) | Query::Names { prefix: key, .. } => {
+                    self.covers(key, false)
+                }
+                Query::Get(Scope::Sessions) => self.covers(b"", true),
+                Query::Session(_) => !self.is_empty(),
+                Query::Transaction(ops) => covers_all(ops),
+            },
+            kv::Request::Write(Change::Transaction(ops)) => covers_all(ops),
+            kv::Request::Write(_) | kv::Request::Renew(_) => self.writes(),
         }
     }
 }

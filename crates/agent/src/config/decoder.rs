@@ -335,6 +335,7 @@ impl Decoder {
             (Slot::Files(place), Json::List(items)) => self.records(name, items, place),
             (Slot::Checks(place), Json::List(items)) => self.records(name, items, place),
             (Slot::Duties(place), Json::List(items)) => self.records(name, items, place),
+            (Slot::KvTokens(place), Json::List(items)) => self.records(name, items, place),
             (Slot::Services(place), Json::List(items)) => self.records(name, items, place),
             (Slot::ServiceChecks(place), Json::List(items)) => self.records(name, items, place),
             (slot, other) => self.reject_type((line, name), &slot, &other),
@@ -388,6 +389,7 @@ impl Decoder {
             | Slot::Files(_)
             | Slot::Checks(_)
             | Slot::Duties(_)
+            | Slot::KvTokens(_)
             | Slot::Services(_)
             | Slot::ServiceChecks(_) => {
                 let reason = format!("source data must be an array or slice, got {}", kind(value));

@@ -216,6 +216,12 @@ macro_rules! table {
                     /// Allow this host to be chosen as a voter after 'villein init'; a voter also needs a snapshot
                     voter: Switch { default: "true" },
                 }
+                "Keys and sessions": {
+                    /// Tokens that allow clients to read or write the keys with a prefix
+                    kv_tokens: KvTokens { reload: true },
+                    /// Until 'villein init' has run, answer reads with "no such key" instead of refusing them
+                    kv_optional: Flag { default: "false", reload: true },
+                }
             }
         }
 
@@ -242,7 +248,7 @@ macro_rules! table {
                     port: Positive {},
                     /// Domain to append to names, for the hosts format
                     domain: Text {},
-                    /// Permissions of a newly created file, in octal
+                    /// Permissions of a newly created file, in octal; 0600 by default if its template reads keys
                     mode: Text { default: "0644" },
                     /// Command that validates the new file before it is installed; {} is replaced by its path
                     check: Text {},
@@ -363,6 +369,18 @@ macro_rules! table {
                 tls_server_name: Text { default: "the header Host, or the host in the URL" },
                 /// Follow redirects on the same host
                 follow_redirects: Flag {},
+            }
+        }
+
+        $generate! {
+            /// Access to the keys with one prefix, as it is written in the configuration.
+            RawKvToken: "Tokens for keys": {
+                /// The secret that clients send; repeat it in further entries for further prefixes
+                token: Secret {},
+                /// Beginning of the keys that it covers, such as "app/"; "*" covers all
+                prefix: Text {},
+                /// What it allows: read, or write, which includes reading and sessions
+                access: Text { default: "read" },
             }
         }
 

@@ -12,6 +12,7 @@ use super::entry::entries;
 use super::entry::exec::Allowed;
 use super::entry::file::{self, FileRule};
 use super::entry::handler::Handler;
+use super::entry::kv_token::{self, KvToken};
 use super::entry::service::{self, ServiceRule};
 use super::raw::RawConfig;
 use super::{Changes, Discover, Facility, HostFacts, LogFormat, Machine, ServiceManager, values};
@@ -114,6 +115,8 @@ pub(crate) struct Dynamic {
     pub(crate) exec: Allowed,
     pub(crate) rpc_changes: Changes,
     pub(crate) http_register_loopback: bool,
+    pub(crate) kv_tokens: Vec<KvToken>,
+    pub(crate) kv_optional: bool,
     /// The valid `encrypt_key`, if any. Only a restart applies it; status compares it with the key in use.
     pub(crate) configured_key: Option<Key>,
     pub(crate) away_time: Duration,
@@ -242,6 +245,8 @@ impl Dynamic {
             exec: values::exec(file)?,
             rpc_changes: values::rpc_changes(file)?,
             http_register_loopback: values::on(file.http_register_loopback),
+            kv_tokens: entries(&file.kv_tokens, kv_token::parse).strict()?,
+            kv_optional: values::on(file.kv_optional),
             duties: duty::validate_merged(file).map(|()| duty::rules(&file.duties, scope))?,
             services: services?,
             configured_key: values::configured_key(file),

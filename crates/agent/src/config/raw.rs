@@ -84,6 +84,8 @@ pub enum Slot<'a> {
     Services(&'a mut Vec<RawService>),
     /// List of checks within one service.
     ServiceChecks(&'a mut Vec<RawServiceCheck>),
+    /// List of tokens for keys; later ones are appended.
+    KvTokens(&'a mut Vec<RawKvToken>),
 }
 
 impl Slot<'_> {
@@ -97,6 +99,7 @@ impl Slot<'_> {
             Slot::Duties(list) => Some(list.len()),
             Slot::Services(list) => Some(list.len()),
             Slot::ServiceChecks(list) => Some(list.len()),
+            Slot::KvTokens(list) => Some(list.len()),
             _ => None,
         }
     }
@@ -145,6 +148,7 @@ macro_rules! field {
     (Duties) => { Vec<RawDuty> };
     (Services) => { Vec<RawService> };
     (ServiceChecks) => { Vec<RawServiceCheck> };
+    (KvTokens) => { Vec<RawKvToken> };
 }
 
 pub(super) use field;

@@ -5,7 +5,7 @@
 
 use super::fanout::FanOut;
 use super::ids::CallOwner;
-use super::request::{InstanceChange, Request, RequestId, RequestKind, Response};
+use super::request::{InstanceChange, KvClient, Request, RequestId, RequestKind, Response};
 use crate::config::entry::check::CheckRule;
 use crate::config::entry::service::ServiceRule;
 use crate::io::Conn;
@@ -16,6 +16,7 @@ use crate::model::tags::TagChange;
 use crate::model::voters::Voters;
 use villein_core::command::{Command, Reply};
 use villein_core::internal::catalog::List;
+use villein_core::internal::store::kv;
 use villein_core::io::StreamId;
 use villein_core::lease::WantId;
 use villein_core::text::Text;
@@ -57,6 +58,10 @@ pub(crate) enum Effect {
     WithdrawInstances,
     /// These are the voters now.
     Voters(Box<Voters>),
+    /// Replace the client's request for keys or sessions.
+    AskStore(KvClient, Option<Box<kv::Request>>),
+    /// Give it the outcome.
+    StoreAnswered(KvClient, kv::Outcome),
     /// An operator has removed this member, so its vote may go to another host.
     ForcedOut(Text),
     /// Write the next queued change of the tags or the keyring.
@@ -124,7 +129,7 @@ pub(crate) enum ReplyTo {
     /// The fan-out with this number, which calls this member.
     FanOut(u64, Text),
     /// The store, which calls another agent with a long message.
-    Store,
+    Store(std::net::SocketAddr),
     /// The drain barrier, which calls this member.
     Drain { service: Text, member: Text },
 }
@@ -135,7 +140,7 @@ impl ReplyTo {
         match self {
             ReplyTo::Exec(_) => Some(CallOwner::Exec),
             ReplyTo::Doctor(_) => Some(CallOwner::Doctor),
-            ReplyTo::Store => Some(CallOwner::Store),
+            ReplyTo::Store(_) => Some(CallOwner::Store),
             ReplyTo::FanOut(..) => Some(CallOwner::FanOut),
             ReplyTo::Drain { .. } => Some(CallOwner::Drain),
             _ => None,

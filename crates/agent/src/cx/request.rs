@@ -6,6 +6,7 @@
 use crate::io::Conn;
 use crate::model::service::consul_check::{ConsulCheck, Heartbeat};
 use std::sync::Arc;
+use villein_core::internal::store::kv;
 use villein_core::io::StreamId;
 use villein_core::text::Text;
 use villein_rpc::internal::{AnyReply, AnyRequest, Register};
@@ -49,6 +50,16 @@ pub(crate) enum Response {
     GuardOrder(Vec<u8>),
     /// A registration or its removal has failed, for this reason.
     Unregistered(RegisterError, String),
+    /// The outcome of a request for keys or sessions.
+    Kv(kv::Outcome),
+}
+
+/// Who makes a request for keys or sessions. Each has one at a time.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum KvClient {
+    Api(RequestId),
+    /// The generated files that read this scope.
+    Files(kv::Scope),
 }
 
 /// A change of this host's registrations.

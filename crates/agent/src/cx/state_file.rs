@@ -29,6 +29,7 @@ pub(crate) enum StateFile {
     Members,
     Readers,
     Stream,
+    Values,
 }
 
 /// Counts the changes of one file.
@@ -94,6 +95,7 @@ impl StateFile {
             StateFile::Members => ("members", FileOwner::CatchUp),
             StateFile::Readers => ("readers", FileOwner::Readers),
             StateFile::Stream => ("stream", FileOwner::Http),
+            StateFile::Values => ("values", FileOwner::Files),
         }
     }
 

@@ -5,8 +5,26 @@ use villein_core::time::Duration;
 /// Bytes of a message about the store that travels in a datagram. It is not fragmented on usual networks.
 pub(crate) const STORE_DATAGRAM: usize = 1200;
 
-/// Calls for longer messages that are open at once: one for each replica while seven voters are replaced, and two more.
+/// Calls for longer messages that stay open in each direction, beside those with replicas.
 pub(crate) const STORE_CALLS: usize = 16;
+
+/// Bytes in one of them that may be unacknowledged, that may wait for it, and that may wait for all.
+pub(crate) const STORE_WINDOW: usize = 1 << 20;
+pub(crate) const STORE_QUEUE: [usize; 2] = [4 << 20, 32 << 20];
+
+/// Longest delay of an acknowledgement, and the times after which such a call ends: when idle, and without one.
+pub(crate) const STORE_ACK: Duration = Duration::from_millis(100);
+pub(crate) const STORE_CALL_IDLE: Duration = Duration::from_secs(1);
+pub(crate) const STORE_CALL_STALLED: Duration = Duration::from_secs(5);
+
+/// Bytes of the body of an HTTP request for keys: the largest transaction, as JSON.
+pub(crate) const KV_BODY: usize = 5 << 18;
+
+/// Share of a limit from which on the store is nearly full.
+pub(crate) const STORE_NEARLY_FULL: f64 = 0.8;
+
+/// Time for which a file waits for a value that is not cached, and the pause after a failed read.
+pub(crate) const VALUE_WAIT: Duration = Duration::from_secs(1);
 
 /// Requests of clients that wait for the store.
 pub(crate) const STORE_REQUESTS: usize = 64;

@@ -9,6 +9,7 @@ pub(crate) mod filter;
 pub(crate) mod floating;
 pub(crate) mod host;
 pub(crate) mod join_token;
+pub(crate) mod kv;
 pub(crate) mod leaders;
 pub(crate) mod moment;
 pub(crate) mod network;

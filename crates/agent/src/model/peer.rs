@@ -110,8 +110,10 @@ pub(crate) enum PeerMessage<'a> {
     Claim { node: &'a [u8], duty: &'a [u8] },
     /// The answer: the seconds that the leader may take to stop, or why the member is no standby.
     Claimed(Result<u32, String>),
-    /// A message about the store that fits no datagram. The receiver hangs up.
+    /// A message about the store that fits no datagram. A receiver without room for more hangs up.
     Store(#[serde(serialize_with = "raw")] &'a [u8]),
+    /// So many more bytes of such messages have arrived.
+    StoreAck(usize),
 }
 
 /// A duty in the configuration of a host, or a lock that is stuck there.

@@ -34,6 +34,7 @@ pub(crate) mod kind {
     pub(crate) const QUORUM: &str = "quorum";
     pub(crate) const SILENT: &str = "silent";
     pub(crate) const STANDBY: &str = "standby";
+    pub(crate) const STORE: &str = "store";
     pub(crate) const UNAVAILABLE: &str = "unavailable";
 
     /// Problems of a service, a duty or the voters as a whole, which belong to no host.

@@ -1,10 +1,12 @@
-//! What templates get beyond the released [`Chosen`]: the leaders of duties, and instances in every state.
+//! What templates get beyond the released [`Chosen`]: the leaders of duties, instances in every state, and values.
 
 use super::selector::{Choice, Chosen};
 use super::{Contents, Form, record, template};
 use crate::model::host::Host;
 use crate::model::service::{Health, Services};
+use std::sync::Arc;
 use villein_rpc::response::Member;
+pub use villein_template::internal::{Lookup, Values};
 
 /// The sources of the variables `leaders` and `all_instances`.
 #[derive(Debug, Default)]
@@ -12,6 +14,10 @@ pub struct Extras {
     /// Each with the name of its duty.
     pub(super) leaders: Vec<(String, Host)>,
     pub(crate) instances: Vec<AnyInstance>,
+    /// Set if the template reads values of the store.
+    pub values: Option<Arc<Values>>,
+    /// Whether its messages go to people who may not read them.
+    pub(crate) hides_values: bool,
 }
 
 /// An instance in any state. Its port is 0 if it has none.
@@ -51,7 +57,7 @@ impl Extras {
                 }
             }
         }
-        Extras { leaders, instances }
+        Extras { leaders, instances, ..Extras::default() }
     }
 
     /// Does what [`Form::render_chosen`] does, and a template gets these too.
@@ -69,4 +75,10 @@ impl Extras {
             _ => form.render(&chosen.members, me, now),
         }
     }
+}
+
+/// Whether a template reads values of the store.
+pub fn reads_values(template: &template::Template) -> bool {
+    template.text.contains("kv")
+        && template.compile().is_ok_and(|compiled| villein_template::internal::reads_values(&compiled))
 }

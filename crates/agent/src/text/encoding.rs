@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 
 /// Converts a text to UTF-8 without a byte-order mark.
-pub(crate) fn utf8(bytes: &[u8]) -> Cow<'_, [u8]> {
+pub fn utf8(bytes: &[u8]) -> Cow<'_, [u8]> {
     match bytes {
         [0xef, 0xbb, 0xbf, rest @ ..] => rest.into(),
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes).into(),

@@ -12,6 +12,7 @@ mod floating_address;
 mod handlers;
 mod hosts_file;
 mod http;
+mod kv;
 mod lab;
 mod leaders;
 mod lifecycle;

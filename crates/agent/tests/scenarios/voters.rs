@@ -11,23 +11,27 @@ use villein_rpc::response::{FromReply, ResponseHeader, Status};
 
 const CLIENT: u64 = 1;
 
-fn seconds(count: u64) -> Duration {
+pub(crate) fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
-/// Starts the agent `nNUMBER`, with these keys beside the usual ones. A key that is null is left out.
-fn start(cluster: &mut Cluster, number: u8, keys: &Value, predecessor: Option<usize>) -> usize {
+/// Starts the agent `nNUMBER`, with these keys beside the usual ones. A key that is null is left out, and `/t` is a file.
+pub(crate) fn start(cluster: &mut Cluster, number: u8, keys: &Value, predecessor: Option<usize>) -> usize {
     let mut config = json!({"node_name": format!("n{number}"), "snapshot_path": "/s", "encrypt_key": "MDEyMzQ1Njc4OWFiY2RlZg=="});
     let object = config.as_object_mut().expect("it is one");
     object.extend(keys.as_object().expect("it is one").clone());
     object.retain(|_, value| !value.is_null());
+    let template = object.remove("/t");
     let at = cluster.add_configured(number, &config, predecessor);
+    if let Some(text) = template.as_ref().and_then(Value::as_str) {
+        cluster.hosts[at].files.insert("/t".to_owned(), text.into());
+    }
     cluster.begin(at);
     cluster.client(at, CLIENT);
     at
 }
 
-fn cluster(keys: &[Value]) -> Cluster {
+pub(crate) fn cluster(keys: &[Value]) -> Cluster {
     let mut cluster = Cluster::default();
     for (number, keys) in (1..).zip(keys) {
         let at = start(&mut cluster, number, keys, None);
@@ -37,14 +41,14 @@ fn cluster(keys: &[Value]) -> Cluster {
     cluster
 }
 
-fn initialized(keys: &[Value]) -> Cluster {
+pub(crate) fn initialized(keys: &[Value]) -> Cluster {
     let mut cluster = cluster(keys);
     assert!(change(&mut cluster, 0, "init", &[]).expect("it is accepted").is_done);
     cluster.pass(seconds(20));
     cluster
 }
 
-fn ask_on<T: FromReply>(
+pub(crate) fn ask_on<T: FromReply>(
     cluster: &mut Cluster,
     (at, conn): (usize, u64),
     request: &AnyRequest,
@@ -64,7 +68,12 @@ fn ask_on<T: FromReply>(
     }
 }
 
-fn change(cluster: &mut Cluster, at: usize, action: &str, names: &[&str]) -> Result<VotersChanged, String> {
+pub(crate) fn change(
+    cluster: &mut Cluster,
+    at: usize,
+    action: &str,
+    names: &[&str],
+) -> Result<VotersChanged, String> {
     let request = ChangeVoters {
         action: action.into(),
         names: names.iter().map(|name| (*name).into()).collect(),
@@ -75,13 +84,13 @@ fn change(cluster: &mut Cluster, at: usize, action: &str, names: &[&str]) -> Res
 
 /// The names of the voters, once no change is in progress.
 #[track_caller]
-fn voters(cluster: &mut Cluster, at: usize) -> String {
+pub(crate) fn voters(cluster: &mut Cluster, at: usize) -> String {
     let all: Voters = ask_on(cluster, (at, CLIENT), &AnyRequest::Voters).expect("all may list");
     assert!(all.change.is_empty() && !all.leader.is_empty(), "{all:?}");
     all.voters.iter().map(|voter| voter.node.to_string()).collect::<Vec<_>>().join(" ")
 }
 
-fn problems(cluster: &mut Cluster, at: usize) -> String {
+pub(crate) fn problems(cluster: &mut Cluster, at: usize) -> String {
     let status: Status =
         ask_on(cluster, (at, CLIENT), &AnyRequest::Status(StatusOf::default())).expect("all may ask");
     let lines: Vec<String> = status
@@ -92,13 +101,13 @@ fn problems(cluster: &mut Cluster, at: usize) -> String {
     lines.join("\n")
 }
 
-fn kill(cluster: &mut Cluster, at: usize) {
+pub(crate) fn kill(cluster: &mut Cluster, at: usize) {
     let host = cluster.id(at);
     cluster.end_agent(host, 137);
 }
 
 #[track_caller]
-fn assert_has(text: &str, part: &str) {
+pub(crate) fn assert_has(text: &str, part: &str) {
     assert!(text.contains(part), "{text}");
 }
 

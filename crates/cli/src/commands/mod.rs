@@ -37,6 +37,7 @@ pub(crate) mod info;
 pub(crate) mod join;
 pub(crate) mod keygen;
 pub(crate) mod keys;
+pub(crate) mod kv;
 pub(crate) mod leave;
 pub(crate) mod lock;
 pub(crate) mod members;

@@ -6,17 +6,21 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use villein_host::internal::fs::file_ops;
 
-use villein_agent::internal::config::entry::file::{self, ANY, MODE, Plan};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use villein_agent::internal::config::entry::file::{self, ANY, MODE, PRIVATE_MODE, Plan};
 use villein_agent::internal::cx::child::timeout::failure;
 use villein_agent::internal::features::files::round::{Answer, Change, Round, Step};
 use villein_agent::internal::model::host::Host;
-use villein_agent::internal::render::extras::Extras;
+use villein_agent::internal::render::extras::{Extras, Lookup, Values, reads_values};
 use villein_agent::internal::render::selector::{Choice, choose};
 use villein_agent::internal::render::template::Template;
 use villein_agent::internal::render::{Form, OWN_PORT};
 use villein_agent::io::ChildStatus;
 use villein_host::internal::fs::files;
+use villein_rpc::Client;
 use villein_rpc::Text;
+use villein_rpc::internal::kv::{KvReply, KvRequest};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{Member, incomplete};
 
@@ -69,7 +73,10 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
         more.iter().flat_map(|choice| choose(choice, &form, &members, &services, &mut rtt_ms).members),
     );
     let me = Host { member: me, rtt_ms: rtt_ms(&name) };
-    let extras = Extras::new(leaders, &choice, &form, &members, &services);
+    let mut extras = Extras::new(leaders, &choice, &form, &members, &services);
+    if matches!(&form, Form::Template(template) if reads_values(template)) {
+        fetch_values(&mut client, &mut extras, |extras| drop(extras.render(&form, &chosen, &me, None)))?;
+    }
     let make = |now: Option<&[u8]>| {
         let contents = extras.render(&form, &chosen, &me, now)?;
         for why in &contents.left_out {
@@ -82,12 +89,40 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
         }
         Ok(contents.bytes)
     };
-    deliver(args, make, out)
+    deliver(args, if extras.values.is_some() { PRIVATE_MODE } else { MODE }, make, out)
+}
+
+/// Renders until the template has all the values that it reads. They are fetched with this user's permissions.
+fn fetch_values(client: &mut Client, extras: &mut Extras, render: impl Fn(&Extras)) -> Outcome {
+    let mut known = BTreeMap::<Lookup, KvReply>::new();
+    loop {
+        let mut table = Values::default();
+        for (lookup, reply) in &known {
+            table.insert(lookup.clone(), reply.entries.iter().map(|entry| (&*entry.key, &*entry.value)));
+        }
+        let table = extras.values.insert(Arc::new(table)).clone();
+        render(extras);
+        let missing: Vec<Lookup> =
+            table.used().into_iter().filter(|lookup| !known.contains_key(lookup)).collect();
+        if missing.is_empty() {
+            return Ok(());
+        }
+        for lookup in missing {
+            let (action, key) = match &lookup {
+                Lookup::Key(key) => ("get", key.as_str()),
+                Lookup::Tree(prefix) => ("get-tree", prefix.as_str()),
+            };
+            let request =
+                KvRequest { action: action.into(), key: key.into(), is_stale: true, ..KvRequest::default() };
+            known.insert(lookup, super::kv::call(client, request)?);
+        }
+    }
 }
 
 /// Prints the result, or writes its file. `make` gets the file's present contents.
 fn deliver(
     args: &RenderArgs,
+    mode: u32,
     make: impl Fn(Option<&[u8]>) -> Result<Vec<u8>, String>,
     out: &mut impl Write,
 ) -> Outcome {
@@ -99,7 +134,7 @@ fn deliver(
         return Ok(());
     };
     // A file named on the command line is replaced even if Villein did not write it.
-    let plan = Plan { path: path.to_owned(), mode: MODE, check: args.check.clone(), is_strange: false };
+    let plan = Plan { path: path.to_owned(), mode, check: args.check.clone(), is_strange: false };
     match see_through(Round::new([plan], args.reload.clone()), make).map_err(refused)? {
         Change::Written => writeln!(out, "{} written", path.display())?,
         Change::None => writeln!(out, "{} is up to date", path.display())?,

@@ -11,7 +11,7 @@ const MARK: &str = "MarkMark";
 /// Nobody listens here.
 const UNUSED_ADDRESS: &str = "127.47.255.254:7373";
 
-const COMMANDS: [&str; 34] = [
+const COMMANDS: [&str; 35] = [
     "agent",
     "compose",
     "deregister",
@@ -27,6 +27,7 @@ const COMMANDS: [&str; 34] = [
     "join",
     "keygen",
     "keys",
+    "kv",
     "leave",
     "lock",
     "members",

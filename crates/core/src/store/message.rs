@@ -2,6 +2,7 @@
 //!
 //! Each carries the stamp of its sender's list, so any contact shows who is behind. All may be lost, repeated or reordered.
 
+use super::kv::{Answers, Asks};
 use super::list::{ReplicaId, Stamp, VoterList};
 use super::pipe::Status;
 use crate::lease::managed::Standing;
@@ -23,7 +24,7 @@ pub enum Body {
     Hello,
     List(VoterList),
     /// From one replica to another.
-    Log(Vec<u8>),
+    Log(Text),
     /// From the log's leader, which gets a `Presence`.
     Poll(Poll),
     Presence(Presence),
@@ -35,6 +36,9 @@ pub enum Body {
     /// To the log's leader, with the number of the command.
     Request(u64, Request),
     Response(u64, Result<Progress, Refusal>),
+    /// About keys and sessions: from any agent to a replica, and back.
+    Asks(Asks),
+    Answers(Answers),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

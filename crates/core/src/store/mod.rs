@@ -3,6 +3,7 @@
 //! [`Link`] is a state machine beside the node. The replica itself is in the crate `villein-store`, and runs in a process of
 //! its own. `docs/protocol/store.md` specifies both.
 
+pub mod kv;
 mod link;
 mod list;
 mod message;

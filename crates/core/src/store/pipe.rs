@@ -1,6 +1,6 @@
 //! What an agent and its replica exchange. Both are the same binary, so the format carries no promise.
 
-use super::encode;
+use super::kv::{Answers, Asks, Usage};
 use super::list::{LogId, ReplicaId, Stamp, VoterList};
 use super::message::{Poll, Presence, Progress, Refusal, Request};
 use crate::text::Text;
@@ -38,7 +38,8 @@ pub enum Order {
     /// Remove the files and exit.
     Discard,
     /// A message of the replica on this host.
-    Log(Text, Vec<u8>),
+    Log(Text, Text),
+    Asks(Text, Asks),
     Hosts(Vec<Host>),
     Presence(Text, Presence),
     /// It changes something only if `stamp` is current, so that a late copy cannot undo a later request.
@@ -53,10 +54,13 @@ pub enum Order {
 /// From a replica to its agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Notice {
-    /// Comes first, after each change, and every few seconds. What it names is on the disk.
+    /// Comes first, after each change, and every few seconds. Its ID and its log are on the disk.
     Status(Status),
     List(VoterList),
-    Log(Text, Vec<u8>),
+    Log(Text, Text),
+    /// A message of the log that should not overtake earlier ones.
+    Append(Text, Text),
+    Answers(Text, Answers),
     Poll(Text, Poll),
     Response(Text, u64, Result<Progress, Refusal>),
     /// The replica has set its files aside, for this reason.
@@ -70,6 +74,9 @@ pub struct Status {
     /// Term and index of the last entry; zero without any.
     pub position: (u64, u64),
     pub leader: Option<ReplicaId>,
+    pub usage: Usage,
+    /// Set on the leader: a voter that answers, but is seconds behind.
+    pub lagging: Option<ReplicaId>,
 }
 
 impl Status {
@@ -80,8 +87,11 @@ impl Status {
 
 /// A value with its length before it.
 pub fn frame(value: &impl Serialize) -> Vec<u8> {
-    let body = encode(value);
-    [&(body.len() as u32).to_le_bytes()[..], &body].concat()
+    let mut bytes = vec![0; size_of::<u32>()];
+    crate::wire::native::append(value, &mut bytes);
+    let (length, body) = bytes.split_at_mut(size_of::<u32>());
+    length.copy_from_slice(&(body.len() as u32).to_le_bytes());
+    bytes
 }
 
 /// Splits a stream into frames.

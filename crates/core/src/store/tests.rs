@@ -1,5 +1,6 @@
 //! The decoders of the store. `cargo xtask sim store` tests the link.
 
+use super::kv;
 use villein_core::internal::store::{
     Body, Envelope, Frames, LogId, Notice, Phase, Poll, Presence, Refusal, Request, Role, SEATS, Seat, Stamp,
     Stored, VoterList, encode, frame,
@@ -44,12 +45,23 @@ fn stored(list: VoterList) -> Stored {
     Stored { owner: "a".into(), id: Some(9), list: Some(list), since: 10 }
 }
 
-fn random_envelopes(rng: &mut Rng) -> [Envelope; 10] {
+fn random_envelopes(rng: &mut Rng) -> [Envelope; 12] {
+    let op = kv::Op { value: random_bytes(rng).into(), ..kv::Op::new(kv::Verb::Cas(rng.u64()), "a".into()) };
+    let write = kv::Ask::Write(kv::Write { floor: 1, after: 2, change: kv::Change::Transaction(vec![op]) });
+    let items = vec![
+        kv::Item::Key(random_bytes(rng).into(), kv::Entry::default()),
+        kv::Item::Session(Box::default()),
+    ];
+    let page = kv::Answer::Page(kv::Page {
+        found: kv::Found { index: 1, applied: 2, items },
+        offset: 0,
+        is_last: true,
+    });
     let presence = Presence { run: rng.u64(), id: Some(rng.u64()), ..Presence::default() };
     [
         Body::Hello,
         Body::List(random_list(rng)),
-        Body::Log(random_bytes(rng)),
+        Body::Log(random_bytes(rng).into()),
         Body::Poll(Poll::default()),
         Body::Presence(presence.clone()),
         Body::Survey(rng.u64()),
@@ -57,6 +69,8 @@ fn random_envelopes(rng: &mut Rng) -> [Envelope; 10] {
         Body::Found(rng.u64(), random_list(rng)),
         Body::Request(rng.u64(), Request::Evict(random_bytes(rng).into())),
         Body::Response(rng.u64(), Err(Refusal::Count)),
+        Body::Asks(kv::Asks { run: rng.u64(), asks: vec![(1, write), (2, kv::Ask::Ping(vec![(3, None)]))] }),
+        Body::Answers(kv::Answers { run: rng.u64(), leads: Some(1), applied: 2, answers: vec![(1, page)] }),
     ]
     .map(envelope)
 }
@@ -146,7 +160,7 @@ fn log_excludes_other_attempts_at_its_epoch() {
 fn frames_survive_any_split() {
     let rng = &mut Rng::new([4; 32]);
     for _ in 0..100 {
-        let sent: Vec<Notice> = (0..5).map(|_| Notice::Log("a".into(), random_bytes(rng))).collect();
+        let sent: Vec<Notice> = (0..5).map(|_| Notice::Log("a".into(), random_bytes(rng).into())).collect();
         let (mut frames, mut received) = (Frames::default(), Vec::<Notice>::new());
         for piece in sent.iter().flat_map(frame).collect::<Vec<u8>>().chunks(1 + rng.below(300)) {
             frames.push(piece);

@@ -21,7 +21,7 @@ groups:
         expr: max(max_over_time(villein_store_leader[1m])) == 0 unless on () max(villein_quorum) == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "The store has no leader, so lost voters are not replaced. Run villein voters."}
+        annotations: {summary: "The store has no leader, so keys cannot be written and lost voters are not replaced. Run villein voters."}
 
       # A planned reboot does not fire this: after a clean shutdown, a host is not a target until its away_time expires.
       - alert: VilleinHostDown
@@ -103,6 +103,18 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations: {summary: "A voter is missing from the cluster or cannot vote."}
+
+      - alert: VilleinStoreLags
+        expr: max(villein_store_lagging) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "A voter does not keep up with the store. Run villein status to see which."}
+
+      - alert: VilleinStoreNearlyFull
+        expr: max(villein_store_usage_ratio) >= 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "The store has reached 80 % of a limit. Run villein status to see which."}
 
       # Uses the median, because the flapping host itself sees all the others fail.
       - alert: VilleinHostsFlap

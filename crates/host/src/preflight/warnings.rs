@@ -19,8 +19,10 @@ const EXPOSED: &str = "the file is world-readable and contains a key or token th
 
 /// The warning about a Consul API that listens for other hosts, and would refuse them all.
 pub(crate) fn of_consul(file: &RawConfig) -> Option<Diagnostic> {
-    let has_token =
-        file.rpc_auth.is_some() || file.http_read_token.is_some() || file.http_register_token.is_some();
+    let has_token = file.rpc_auth.is_some()
+        || file.http_read_token.is_some()
+        || file.http_register_token.is_some()
+        || !file.kv_tokens.is_empty();
     let shown = file.consul_addr.iter().map(Text::to_string).find(|text| is_open(text) && !has_token)?;
     let why = "without a token, it refuses containers and other hosts: set http_read_token";
     Some(about("consul_addr", format!("the Consul API listens on '{shown}': {why}")))
@@ -78,7 +80,11 @@ pub fn exposed(path: &Path, file: &File) -> Option<Problem> {
 
 /// The same for settings with all keys.
 pub fn exposed_secret(path: &Path, file: &RawConfig) -> Option<Diagnostic> {
-    let is_secret = |slot: &Slot<'_>| matches!(slot, Slot::Secret(Some(secret)) if !secret.is_empty());
+    let is_secret = |slot: &Slot<'_>| match slot {
+        Slot::Secret(Some(secret)) => !secret.is_empty(),
+        Slot::KvTokens(tokens) => !tokens.is_empty(),
+        _ => false,
+    };
     let mut file = file.clone();
     let (setting, _) = file.places().find(|(_, slot)| is_secret(slot))?;
     files::is_world_readable(path).then(|| about(setting.key, EXPOSED.to_owned()))

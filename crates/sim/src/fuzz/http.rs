@@ -36,7 +36,13 @@ pub fn http(bytes: &[u8]) {
 }
 
 fn run(bytes: &[u8]) -> IsolatedAgent {
-    let mut agent = IsolatedAgent::configured(isolated::config(twins::settings(1)), "{}", BTreeMap::new());
+    // With a damaged voter file the agent waits for its store, so it parses requests for keys.
+    let config = isolated::config(twins::settings(1));
+    let mut agent = IsolatedAgent::configured(
+        config,
+        r#"{"snapshot_path": "/s"}"#,
+        BTreeMap::from([("/s.voter".to_owned(), vec![0])]),
+    );
     for conn in &CONNECTIONS[1..] {
         accept(&mut agent, *conn);
     }
@@ -64,6 +70,7 @@ fn last_index(page: &[u8]) -> String {
 }
 
 /// For each kind of check, a watcher of the Consul API and the life of a registration. Every request succeeds.
+/// The last seed has requests for the store.
 pub(super) fn seeds() -> Vec<Vec<u8>> {
     let request = |how: u8, line: &str, body: &str| {
         let head = format!("{line} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n", body.len());
@@ -110,7 +117,21 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         ),
         (r#"{"TCP": "127.0.0.1:80", "Interval": "5s", "Timeout": "1s"}"#, "GET /v1/catalog/services", ""),
     ];
-    checks.map(of_check).into()
+    let store = [
+        request(2, "PUT /v1/kv/a/b?cas=1&flags=2", "v"),
+        request(
+            0x82,
+            "PUT /v1/txn",
+            r#"[{"KV": {"Verb": "lock", "Key": "a", "Value": "dg==", "Flags": 1, "Index": 2, "Session": "a-b"}}]"#,
+        ),
+        request(
+            0x82,
+            "PUT /v1/session/create",
+            r#"{"Name": "a", "TTL": "10s", "LockDelay": 5, "Behavior": "delete", "Checks": ["serfHealth"]}"#,
+        ),
+        request(0x82, "GET /v1/kv/a?keys&separator=/&stale&index=1&wait=1s", ""),
+    ];
+    checks.map(of_check).into_iter().chain([store.join(SEPARATOR)]).collect()
 }
 
 #[cfg(test)]
@@ -119,7 +140,10 @@ mod tests {
 
     #[test]
     fn seeds_register_instance_and_wake_watcher() {
-        for seed in seeds() {
+        let mut seeds = seeds();
+        let page = run(&seeds.pop().expect("there are some")).page;
+        assert_eq!(String::from_utf8_lossy(&page).matches("No cluster leader").count(), 2);
+        for seed in seeds {
             let page = String::from_utf8(run(&seed).page).expect("it is text");
             assert_eq!(page.matches("HTTP/1.1 200 OK").count(), pieces(&seed).count(), "{page}");
             assert!(page.contains(r#""Service":{"ID":"a/1""#), "{page}");

@@ -1,11 +1,11 @@
-//! Target `store`: messages for a link, packets of the log, both files, and the replica's pipe.
+//! Target `store`: messages for a link, packets of the log, both files, the replica's pipe, and requests for keys.
 //!
 //! Packets are only decoded. The engine trusts its peers and asserts, which is why it has a process of its own.
 
 use super::{Progress, SEPARATOR, pieces};
 use villein_core::internal::store::{
-    Action, Body, Config, Envelope, Frames, Input, Link, Local, Open, Order, Poll, Presence, Standing,
-    Stored, encode, frame, resume_leases,
+    Action, Body, Config, Envelope, Frames, Input, Link, Local, LogId, Notice, Open, Order, Phase, Poll,
+    Presence, Role, Seat, Stamp, Standing, Stored, VoterList, encode, frame, kv, resume_leases,
 };
 use villein_core::lease::Past;
 use villein_core::time::{Duration, Instant};
@@ -26,6 +26,7 @@ pub fn store(bytes: &[u8]) {
     let (mut now, mut progress) = (Instant::ORIGIN, Progress::default());
     let mut link = Link::new(config.clone(), [1; 32], None, now);
     let (mut frames, mut records) = (Frames::default(), Vec::new());
+    let mut voter = Voter::new();
     for (how, piece) in pieces(bytes) {
         now = now + Duration::from_secs(u64::from(how >> 3));
         match how & 7 {
@@ -44,6 +45,12 @@ pub fn store(bytes: &[u8]) {
                 frames.push(piece);
                 while let Ok(Some(_)) = frames.pop::<Order>() {}
             }
+            6 => {
+                if let Some(Envelope { from, body: Body::Asks(asks), .. }) = Envelope::decode(piece) {
+                    voter.give(now, log::Input::Tick);
+                    voter.give(now, log::Input::Order(Order::Asks(from, asks)));
+                }
+            }
             _ => give(&mut link, now, Envelope::decode(piece).map_or(Input::Tick, Input::Message)),
         }
         while link.deadline().is_some_and(|due| due <= now) {
@@ -52,6 +59,91 @@ pub fn store(bytes: &[u8]) {
         }
     }
     open(&seal(&records));
+    assert_eq!(
+        log::read(&voter.file).expect("its log is valid").1.position(),
+        voter.replica.log().position()
+    );
+}
+
+/// The only voter of a store, whose disk takes no time.
+struct Voter {
+    replica: Replica,
+    id: u64,
+    file: Vec<u8>,
+}
+
+impl Voter {
+    fn new() -> Voter {
+        let (now, open) = (Instant::ORIGIN, Open { name: "a".into(), id: None, log: None, seed: [4; 32] });
+        let mut replica = Replica::open(&open, None, now, &mut Vec::new()).expect("there is no file");
+        replica.compact_after(200);
+        let mut voter = Voter { replica, id: 0, file: Vec::new() };
+        voter.give(now, log::Input::Written);
+        let seat = Seat {
+            votes: true,
+            ..Seat::new(open.name, voter.id, ([192, 0, 2, 1], 7946).into(), Role::Voter)
+        };
+        let list = VoterList {
+            stamp: Stamp { log: LogId::default(), version: 1 },
+            generation: 1,
+            phase: Phase::Stable,
+            lease_time: Duration::from_secs(3),
+            floor: 0,
+            first_token: 0,
+            seats: vec![seat],
+            leader: voter.id,
+            size: 1,
+            pins: Vec::new(),
+        };
+        voter.give(now, log::Input::Order(Order::Found(list)));
+        voter
+    }
+
+    fn give(&mut self, now: Instant, input: log::Input) {
+        let mut out = Vec::new();
+        self.replica.handle(now, input, &mut out);
+        for action in out {
+            match action {
+                log::Action::Notice(Notice::Status(status)) => self.id = status.id,
+                log::Action::Notice(_) => {}
+                log::Action::Disk(ops) => {
+                    for op in ops {
+                        match op {
+                            DiskOp::Create => self.file.clear(),
+                            DiskOp::Append(bytes) => self.file.extend(bytes),
+                            _ => {}
+                        }
+                    }
+                    self.give(now, log::Input::Written);
+                }
+                log::Action::Exit(_, why) => panic!("a client has ended the replica: {why:?}"),
+            }
+        }
+    }
+}
+
+/// A lock that is watched, read and renewed.
+fn asks() -> Body {
+    let write = |change| kv::Ask::Write(kv::Write { floor: 1, after: 1, change });
+    let read = |query| kv::Ask::Read(kv::Read { query, is_stale: false });
+    let session = kv::Session {
+        id: 1,
+        ttl: Some(Duration::from_secs(10)),
+        lock_delay: Duration::from_secs(1),
+        ..kv::Session::default()
+    };
+    let asks = [
+        kv::Ask::Watch(kv::Scope::Tree("a".into())),
+        write(kv::Change::CreateSession(session.into())),
+        write(kv::Change::Transaction(
+            ["a/1", "a/2", "ab"].map(|key| kv::Op::new(kv::Verb::Lock(1), key.into())).into(),
+        )),
+        read(kv::Query::Names { prefix: "a".into(), separator: "/".into() }),
+        kv::Ask::More { applied: 4, offset: 1 },
+        kv::Ask::Renew(1),
+        kv::Ask::Ping(vec![(1, Some(1))]),
+    ];
+    Body::Asks(kv::Asks { run: 1, asks: (1..).zip(asks).collect() })
 }
 
 fn give(link: &mut Link, now: Instant, input: Input<'_>) {
@@ -131,8 +223,11 @@ pub(super) fn seeds(voter_file: &[u8], log: &[u8]) -> Vec<Vec<u8>> {
         [piece(0, &encode(&stored)), messages.join(SEPARATOR)].join(SEPARATOR),
         [piece(1, &[&[1, 0], &first[2..]].concat()), piece(1, &batch[16..])].join(SEPARATOR),
         piece(2, log),
+        [6, 14, 254]
+            .map(|how| piece(how, &encode(&Envelope { from: "b".into(), stamp: None, body: asks() })))
+            .join(SEPARATOR),
         // An append with the entries of that batch.
-        piece(3, &[&[0, 1, 9, 2, 1, 4, 4, 0, 0, 0], &batch[19..], &[0]].concat()),
+        piece(3, &[&[0, 0, 1, 9, 2, 1, 4, 4, 0, 0, 0], &batch[19..]].concat()),
         piece(4, &frame(&Order::Found(list))),
     ]
 }

@@ -5,7 +5,7 @@ use super::replica::ReplicaEvent;
 use super::world::{Scheduled, Service, World, address};
 use std::collections::BTreeMap;
 use villein_core::internal::store::{
-    Action, Command, Envelope, Host, Input, Link, Local, Notice, Order, standing, uses_other_list,
+    Action, Command, Envelope, Host, Input, Link, Local, Notice, Order, kv, standing, uses_other_list,
 };
 use villein_core::lease::{self, Leases, WantId};
 use villein_core::text::Text;
@@ -51,6 +51,8 @@ pub(super) enum AgentEvent {
     SavedLongest(Duration),
     Release(WantId),
     Command(Command),
+    /// Makes a request for keys or sessions, or cancels it.
+    Request(u64, Option<kv::Request>),
     Depart {
         for_good: bool,
     },
@@ -202,6 +204,8 @@ impl World {
             }
             AgentEvent::Release(id) => self.release(at, id),
             AgentEvent::Command(command) => self.give_link(at, Input::Command(0, command)),
+            AgentEvent::Request(id, Some(request)) => self.give_link(at, Input::Request(id, request)),
+            AgentEvent::Request(id, None) => self.give_link(at, Input::Cancel(id)),
             AgentEvent::Depart { .. } if agent.leaving_since.is_some() => {}
             AgentEvent::Depart { for_good } => {
                 agent.leaving_since = for_good.then_some(self.now);
@@ -268,7 +272,10 @@ impl World {
         self.agent(at).link.handle(now, input, &local, &mut out);
         for action in out {
             match action {
-                Action::Send { to, bytes } => self.send(at, &to, false, bytes),
+                Action::Answered(id, outcome) => self.on_answered(at, id, &outcome),
+                Action::Send { to, bytes } | Action::SendInOrder { to, bytes } => {
+                    self.send(at, &to, false, bytes);
+                }
                 Action::Broadcast(bytes) => self.broadcast(at, false, &bytes),
                 Action::Save(file) => {
                     assert!(self.agent(at).saving.replace(file).is_none(), "writes do not overlap");
@@ -278,10 +285,10 @@ impl World {
                 Action::Changed => self.update_leases(at),
                 Action::StartReplica(open) => self.start_replica(at, open),
                 Action::Order(order) => {
-                    if let Order::Found(list) = &order {
+                    if let Order::Found(list) = &*order {
                         self.on_founding(at, list);
                     }
-                    self.pipe(at, ReplicaEvent::Order(Box::new(order)));
+                    self.pipe(at, ReplicaEvent::Order(order));
                 }
                 Action::StopReplica => self.pipe(at, ReplicaEvent::Close),
                 Action::Done(_, outcome) => self.on_outcome(at, outcome),

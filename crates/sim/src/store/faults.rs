@@ -28,6 +28,7 @@ pub(super) enum PlantedBug {
     RenameBeforeSync,
     KeepIdAfterWipe,
     IgnoreEarlierGrants,
+    UnconfirmedRead,
 }
 
 impl Fault {
@@ -205,8 +206,8 @@ impl World {
         !self.operator.has_dead_voter
             && !self.operator.has_pinned_one
             && self.oracle.newest().is_some_and(is_robust)
-// A list that only the leader knows does not replace the one before it.
-&& self.machines.iter().filter_map(|machine| machine.link()?.list()).all(is_robust)
+            // A list that only the leader knows does not replace the one before it.
+            && self.machines.iter().filter_map(|machine| machine.link()?.list()).all(is_robust)
     }
 
     fn partition(&mut self, fault: Fault, at: usize, until: Instant) {
@@ -237,8 +238,8 @@ impl World {
         let machine = &mut self.machines[at];
         (machine.memory, machine.grips) = Default::default();
         let (is_torn, is_undone) = machine.files.store.lose_power(&mut self.rng);
-        self.oracle.checked[Check::TornWrite as usize] += u64::from(is_torn);
-        self.oracle.checked[Check::LostRename as usize] += u64::from(is_undone);
+        self.oracle.count_if(Check::TornWrite, is_torn);
+        self.oracle.count_if(Check::LostRename, is_undone);
     }
 
     pub(super) fn shut_down(&mut self, at: usize, service: Service) {

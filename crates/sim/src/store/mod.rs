@@ -15,8 +15,10 @@ macro_rules! listed {
 }
 
 mod agent;
+mod clients;
 mod disk;
 mod faults;
+pub(crate) mod history;
 mod holder;
 mod operator;
 mod replica;
@@ -35,7 +37,7 @@ use std::thread;
 use world::{Options, Outcome, simulate};
 
 /// Purpose, in one line.
-pub const ABOUT: &str = "check managed voters and their log in many small clusters with injected faults";
+pub const ABOUT: &str = "check managed voters, keys and sessions in many small clusters with injected faults";
 
 /// Number of worlds from which on a campaign fails if a fault, a rule or a situation never came up.
 const WHOLE: u64 = 400;
@@ -93,11 +95,11 @@ fn summarize(outcomes: &[Outcome], needs_coverage: bool) -> bool {
     }
     say::line("checks per rule, and situations reached:");
     for check in Check::ALL {
-        row(format!("{check:?}"), outcomes.iter().map(|world| world.checked[*check as usize]).sum());
+        row(format!("{check:?}"), outcomes.iter().filter_map(|world| world.checked.get(check)).sum());
     }
     let failures = outcomes.iter().filter(|world| world.broken.is_some()).count();
     let settled =
-        outcomes.iter().filter(|world| world.broken.is_none() && world.checked[Check::Settled as usize] > 0);
+        outcomes.iter().filter(|world| world.broken.is_none() && world.checked.contains_key(&Check::Settled));
     let cut_short = outcomes.len() - failures - settled.count();
     say::line(format_args!(
         "{cut_short} worlds ended early, without an eligible host or one that knew the last epoch"
@@ -138,6 +140,7 @@ mod tests {
             (PlantedBug::RenameBeforeSync, "IdentityKept"),
             (PlantedBug::KeepIdAfterWipe, "CommitKept"),
             (PlantedBug::IgnoreEarlierGrants, "OneHolder"),
+            (PlantedBug::UnconfirmedRead, "Linearizable"),
         ] {
             let options = Options { without: vec![Fault::Away], bug: Some(bug), is_traced: false };
             let mut broken =

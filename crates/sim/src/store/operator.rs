@@ -127,6 +127,7 @@ impl World {
         let has_granted = |known: &VoterList| known.stamp.log.epoch >= epoch && known.phase == Phase::Stable;
         self.operator.is_beyond_limits |= oracle.lists.values().any(has_granted);
         let mut may_return = oracle.epoch == (1, true);
+        self.end_clients();
         for at in self.choose(|machine| !matches!(machine.service, Service::Gone | Service::Planned)) {
             let machine = &self.machines[at];
             let is_reached =

@@ -98,14 +98,15 @@ impl World {
         let before = replica.log().applied();
         replica.handle(now, input, &mut out);
         let (applied, deadline, pid) = (replica.log().applied(), replica.deadline(), process.pid);
+        let digest = (applied != before).then(|| replica.log().digest());
         if let Some(due) = deadline.map(|due| drift.world(due)).filter(|due| *due < process.tick_at) {
             process.tick_at = due;
             self.agenda.plan(due, Scheduled::Replica(at, pid, ReplicaEvent::Tick));
         }
         self.on_replica_actions(at, out);
         // A replica without a deadline has begun a new log, and has not published it yet.
-        if let Some(stamp) = self.process(at).published.filter(|_| applied != before && deadline.is_some()) {
-            self.oracle.on_applied(stamp, applied);
+        if let Some((stamp, digest)) = self.process(at).published.filter(|_| deadline.is_some()).zip(digest) {
+            self.oracle.on_applied(stamp, applied, digest);
         }
     }
 
@@ -152,7 +153,7 @@ impl World {
         if is_idle {
             self.agenda.plan(now, Scheduled::Replica(at, pid, ReplicaEvent::Disk));
         }
-        if self.strikes(Fault::PowerLoss, 60) {
+        if self.strikes(Fault::PowerLoss, 150) {
             self.plan_within(10, Scheduled::Strike(Fault::PowerLoss, at));
         }
     }

@@ -12,22 +12,22 @@ const HANDOVER: Duration = Duration::from_millis(22_300);
 const PROMPT: Duration = Duration::from_secs(6);
 
 /// Ten minutes on a fast clock, less the longest time of faults.
-const ABSENCE: Duration = Duration::from_secs(510);
+const ABSENCE: Duration = Duration::from_secs(480);
 
 listed! {
     /// The rules, and then the situations that a campaign must reach.
     enum Check {
         OneHolder, TokensRise, TokenKept, Undisturbed, OneStore, EqualLists, CommitDurable, CommitKept, IdentityKept,
-        NoShrinking, NoEarlyEviction, Handover, PromptExit, Settled,
+        NoShrinking, NoEarlyEviction, Handover, PromptExit, Settled, Idle, EqualStates, Linearizable, SessionLasts, CaughtUp,
         LoneInit, ClusterInit, Adoption, JointList, Recovery, OldVoterReturns, ReplacedAfterAbsence, Resumed, Rewrite,
-        TornWrite, LostRename, FailedWrite, FailedSync,
+        TornWrite, LostRename, FailedWrite, FailedSync, Write, Conflict, UnknownOutcome,
     }
 }
 
 #[derive(Default)]
 pub(super) struct Oracle {
     pub(super) broken: Option<String>,
-    pub(super) checked: [u64; Check::ALL.len()],
+    pub(super) checked: BTreeMap<Check, u64>,
     /// Every list that a replica has published.
     pub(super) lists: BTreeMap<Stamp, VoterList>,
     /// The highest token of each lease.
@@ -39,6 +39,8 @@ pub(super) struct Oracle {
     pub(super) destroyed: BTreeSet<ReplicaId>,
     /// A committed index that was seen on the disk of each replica.
     stored: BTreeMap<ReplicaId, u64>,
+    /// A hash of the state after each entry.
+    states: BTreeMap<Stamp, u64>,
 }
 
 pub(super) fn voters(list: &VoterList) -> usize {
@@ -58,7 +60,11 @@ pub(super) fn describe(list: &VoterList) -> String {
 
 impl Oracle {
     pub(super) fn count(&mut self, check: Check) {
-        self.checked[check as usize] += 1;
+        self.count_if(check, true);
+    }
+
+    pub(super) fn count_if(&mut self, check: Check, has_happened: bool) {
+        *self.checked.entry(check).or_default() += u64::from(has_happened);
     }
 
     pub(super) fn check(&mut self, check: Check, holds: bool, what: impl FnOnce() -> String) {
@@ -73,13 +79,15 @@ impl Oracle {
     }
 
     /// A replica with the list `stamp` has applied the entries up to `index`.
-    pub(super) fn on_applied(&mut self, stamp: Stamp, index: u64) {
+    pub(super) fn on_applied(&mut self, stamp: Stamp, index: u64, digest: u64) {
+        let known = *self.states.entry(Stamp { version: index, ..stamp }).or_insert(digest);
+        self.check(Check::EqualStates, known == digest, || format!("replicas differ after entry {index}"));
         let due = self.lists.range(..=Stamp { version: index, ..stamp }).next_back().map(|(due, _)| *due);
         self.check(Check::CommitKept, due == Some(stamp), || format!("a replica has skipped {due:?}"));
     }
 
     /// Whether no recovery gives replicas a reason to set this list's log aside.
-    fn is_current(&self, list: &VoterList) -> bool {
+    pub(super) fn is_current(&self, list: &VoterList) -> bool {
         self.epoch == (list.stamp.log.epoch, true)
     }
 }

@@ -36,8 +36,10 @@ impl World {
                 Err(problem) => problem,
                 Ok(()) if token.is_some_and(|token| token < self.oracle.tokens[0]) => {
                     self.struck.extend(is_patient.then_some(Fault::Away));
-                    self.oracle.checked[Check::ReplacedAfterAbsence as usize] += u64::from(step > STEPS);
-                    return self.oracle.count(Check::Settled);
+                    self.oracle.count_if(Check::ReplacedAfterAbsence, step > STEPS);
+                    self.oracle.count(Check::Settled);
+                    self.settle_clients();
+                    return self.check_idle();
                 }
                 Ok(()) => {
                     token = Some(self.oracle.tokens[0]);
@@ -155,10 +157,15 @@ impl World {
         };
         require(seated.iter().all(is_current), "a replica is behind")?;
         require(self.links().all(|link| link.list() == Some(list)), "a host has an old list")?;
-        require(others.iter().all(|machine| machine.replica.is_none()), "a replica is surplus")?;
-        require(
-            others.iter().all(|machine| machine.link().and_then(Link::deadline).is_none()),
-            "an idle host has a timer",
-        )
+        require(others.iter().all(|machine| machine.replica.is_none()), "a replica is surplus")
+    }
+
+    fn check_idle(&mut self) {
+        let is_busy =
+            |world: &World| world.links().any(|link| link.id().is_none() && link.deadline().is_some());
+        // A command may still wait for its timeout.
+        let is_idle = (0..20).any(|_| !is_busy(self) || !self.advance(STEP));
+        self.oracle
+            .check(Check::Idle, is_idle, || "a host without a replica or a client has a timer".to_owned());
     }
 }

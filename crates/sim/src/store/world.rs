@@ -1,6 +1,7 @@
 //! One world: its machines, its network and its agenda. It is determined by its seed.
 
 use super::agent::{Agent, AgentEvent};
+use super::clients::Clients;
 use super::disk::Directory;
 use super::faults::{Fault, PlantedBug};
 use super::operator::Operator;
@@ -10,7 +11,7 @@ use crate::agenda::Agenda;
 use crate::host::Drift;
 use crate::say;
 use crate::seed::Seed;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use villein_core::internal::store::{Config, Link};
@@ -36,7 +37,7 @@ pub(super) struct Options {
 pub(super) struct Outcome {
     pub(super) broken: Option<String>,
     pub(super) struck: BTreeSet<Fault>,
-    pub(super) checked: [u64; Check::ALL.len()],
+    pub(super) checked: BTreeMap<Check, u64>,
     pub(super) time: Duration,
     pub(super) events: u64,
     /// A hash of all packets and their times.
@@ -49,6 +50,7 @@ pub(super) enum Scheduled {
     Agent(usize, u64, AgentEvent),
     Replica(usize, u64, ReplicaEvent),
     Boot(usize),
+    Clients,
     Strike(Fault, usize),
 }
 
@@ -106,6 +108,9 @@ pub(super) struct World {
     pub(super) machines: Vec<Machine>,
     /// Whether only the voters change, so that no holder may have to stop.
     pub(super) is_gentle: bool,
+    /// Whether the faults last long enough for sessions to expire.
+    pub(super) is_long: bool,
+    pub(super) clients: Clients,
     pub(super) faults: Vec<Fault>,
     pub(super) struck: BTreeSet<Fault>,
     pub(super) cuts: Vec<Cut>,
@@ -153,16 +158,18 @@ impl Machine {
 impl World {
     fn new(seed: &Seed, options: Options) -> World {
         let mut rng = seed.rng("world");
-        let is_gentle = rng.below(4) == 0;
+        let (is_gentle, is_long) = (rng.below(4) == 0, rng.below(6) == 0);
         let mut faults = Fault::draw(is_gentle, &mut rng);
         faults.retain(|fault| !options.without.contains(fault));
         World {
             options,
             now: START,
-            end: START + Duration::from_secs(15 + rng.below(20) as u64),
+            end: START + Duration::from_secs(if is_long { 40 } else { 15 } + rng.below(20) as u64),
             agenda: Agenda::default(),
             machines: Vec::new(),
             is_gentle,
+            is_long,
+            clients: Clients::default(),
             faults,
             struck: BTreeSet::new(),
             cuts: Vec::new(),
@@ -195,11 +202,13 @@ impl World {
             format!("T {:?}, E {:?}, {} static", self.lease_time, self.ends_in, self.static_voters)
         });
         self.plan_faults();
+        self.act();
         self.advance(if self.static_voters > 0 { self.lease_time * 3 / 2 } else { Duration::ZERO });
         while self.now < self.end && self.advance(Duration::from_millis(500)) {
             self.operate();
         }
         self.settle();
+        self.end_clients();
     }
 
     pub(super) fn add_machine(&mut self, name: Text) -> usize {
@@ -247,6 +256,7 @@ impl World {
                 Scheduled::Agent(at, pid, event) => self.on_agent_event(at, pid, event),
                 Scheduled::Replica(at, pid, event) => self.on_replica_event(at, pid, event),
                 Scheduled::Boot(at) => self.boot(at),
+                Scheduled::Clients => self.act(),
                 Scheduled::Strike(fault, at) => self.strike(fault, at),
             }
         }

@@ -1,4 +1,4 @@
-//! Consul's catalog API, for tools that know it: a view of the members and instances, and registration on this host.
+//! Consul's API, for tools that know it: a view of the members and instances, registration on this host, and the [`store`].
 //!
 //! This file holds the connections and their blocking queries. [`routes`] says what a request means, and [`catalog`] and
 //! [`local`] what it returns. Invariant: a query that waits costs nothing until its own resource changes.
@@ -11,6 +11,7 @@ mod local;
 mod params;
 mod register;
 mod routes;
+mod store;
 mod tags;
 pub(crate) mod translate;
 
@@ -19,8 +20,9 @@ use self::routes::{Next, Query};
 use super::http::response::{JSON, Response};
 use super::http::session::{Activity, Incoming, Session};
 use crate::cx::Cx;
+use crate::cx::effect::Effect;
 use crate::cx::refusals::Refusals;
-use crate::cx::request::{RegisterError, RequestId, Response as Outcome};
+use crate::cx::request::{KvClient, RegisterError, RequestId, Response as Outcome};
 use crate::io::{Conn, ConnEvent, ConnOp};
 use crate::limits::{CONSUL_CONNECTIONS, HTTP_SWEEP};
 use crate::model::problem::listed;
@@ -47,6 +49,8 @@ pub(crate) struct Consul {
     by_timeout: BTreeSet<(Instant, u64)>,
     /// The client and the route of each change that the agent has not answered yet.
     changing: BTreeMap<u64, (Client, String)>,
+    /// The requests that wait for the store.
+    asking: BTreeMap<u64, store::Call>,
     cache: Cache,
     /// Time at which idle connections and absent readers are looked for.
     sweep: Option<Instant>,
@@ -68,8 +72,8 @@ impl Consul {
     ) {
         match event {
             ConnEvent::Accepted { from: peer } => self.accept(conn, peer, from, cx),
-            ConnEvent::Failed(_) => self.forget(conn, from),
-            ConnEvent::End if self.blocked.contains_key(&conn) => self.close(conn, from, cx),
+            ConnEvent::Failed(_) => self.forget(conn, from, cx),
+            ConnEvent::End if self.is_blocked(conn) => self.close(conn, from, cx),
             _ if self.sessions.get_mut(&conn).is_some_and(|session| !session.on_event(event, cx)) => {
                 self.close(conn, from, cx);
             }
@@ -77,12 +81,16 @@ impl Consul {
         }
     }
 
+    fn is_blocked(&self, conn: u64) -> bool {
+        self.blocked.contains_key(&conn) || self.asking.get(&conn).is_some_and(|call| call.blocks)
+    }
+
     fn accept(&mut self, conn: u64, peer: SocketAddr, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
         if self.sessions.len() >= CONSUL_CONNECTIONS {
             let silent = self
                 .sessions
                 .values()
-                .min_by_key(|session| (self.blocked.contains_key(&session.conn), session.active_at));
+                .min_by_key(|session| (self.is_blocked(session.conn), session.active_at));
             if let Some(conn) = silent.map(|session| session.conn) {
                 cx.counters.rpc += 1;
                 let text = "too many connections to the Consul API: closed the one that was idle longest";
@@ -108,7 +116,7 @@ impl Consul {
                 Incoming::Nothing => return,
                 Incoming::End => return self.close(conn, from, cx),
             };
-            routes::choose_token(&mut request);
+            request.token = request.any_token().map(<[u8]>::to_vec);
             session.count_token(&request, cx);
             let (client, has_body) = (RequestId { conn: Conn::Http(conn), seq: 0 }, request.wants_body());
             session.doing = Activity::Looking { has_body, services: None };
@@ -117,6 +125,10 @@ impl Consul {
             match next.inspect_err(|refusal| record(&origin(), refusal, cx)).unwrap_or_else(Next::Answer) {
                 Next::Answer(response) => self.answer(conn, &response, has_body, from, cx),
                 Next::Read(query) => self.read(conn, query, from, cx),
+                Next::Store(request, call) => {
+                    self.asking.insert(conn, call);
+                    cx.emit(Effect::AskStore(KvClient::Api(client), Some(request)));
+                }
                 Next::Change(effect) => {
                     self.changing.insert(conn, origin());
                     cx.emit(effect);
@@ -162,10 +174,7 @@ impl Consul {
             if let Some(subscription) = query.subscription {
                 readers.on_read(subscription, conn, index, cx.clock.now);
             }
-            let headers = format!(
-                "X-Consul-Index: {current}\r\nX-Consul-KnownLeader: true\r\nX-Consul-LastContact: 0\r\n"
-            );
-            Response { headers: headers.into(), ..Response::new(JSON, body) }
+            with_index(Response::new(JSON, body), current)
         };
         self.answer(conn, &response, query.has_body, from, cx);
     }
@@ -179,7 +188,13 @@ impl Consul {
 
     /// Sends a client the outcome of its change.
     pub(crate) fn respond(&mut self, conn: u64, outcome: Outcome, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
+        let mut has_body = true;
         let response = match outcome {
+            Outcome::Kv(outcome) => {
+                let Some(call) = self.asking.remove(&conn) else { return };
+                has_body = call.has_body;
+                call.response(&outcome)
+            }
             Outcome::Done(Ok(())) => done(),
             Outcome::Unregistered(
                 RegisterError::Invalid | RegisterError::Conflict | RegisterError::Full,
@@ -197,7 +212,7 @@ impl Consul {
         if let Some(origin) = self.changing.remove(&conn) {
             record(&origin, &response, cx);
         }
-        self.answer(conn, &response, true, from, cx);
+        self.answer(conn, &response, has_body, from, cx);
         self.run(conn, from, cx);
     }
 
@@ -251,7 +266,10 @@ impl Consul {
             discovery.readers.expected(now).map(|one| one.client.to_string()).collect();
         let values = [
             ("connections", self.sessions.len().to_string()),
-            ("blocking_queries", self.blocked.len().to_string()),
+            (
+                "blocking_queries",
+                self.sessions.keys().filter(|conn| self.is_blocked(**conn)).count().to_string(),
+            ),
             ("readers", listed(&clients.into_iter().map(Text::from).collect::<Vec<_>>())),
             ("untracked_requests", discovery.readers.untracked.to_string()),
         ];
@@ -279,11 +297,14 @@ impl Consul {
     }
 
     fn close(&mut self, conn: u64, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
-        self.forget(conn, from);
+        self.forget(conn, from, cx);
         cx.out.on(Conn::Http(conn), ConnOp::Close);
     }
 
-    fn forget(&mut self, conn: u64, from: &mut Sources<'_>) {
+    fn forget(&mut self, conn: u64, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
+        if self.asking.remove(&conn).is_some() {
+            cx.emit(Effect::Disconnected(Conn::Http(conn)));
+        }
         self.sessions.remove(&conn);
         self.changing.remove(&conn);
         let blocked = self.unblock(conn).and_then(|query| query.subscription);
@@ -296,6 +317,12 @@ fn record((client, route): &(Client, String), response: &Response, cx: &mut Cx<'
     if ![200, 503].contains(&response.status) {
         Refusals::record(&client.to_string(), route, String::from_utf8_lossy(&response.body).trim_end(), cx);
     }
+}
+
+fn with_index(response: Response, index: u64) -> Response {
+    let headers =
+        format!("X-Consul-Index: {index}\r\nX-Consul-KnownLeader: true\r\nX-Consul-LastContact: 0\r\n");
+    Response { headers: headers.into(), ..response }
 }
 
 /// An error. Consul's clients show its text as it is.

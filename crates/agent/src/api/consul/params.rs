@@ -12,7 +12,7 @@ use villein_core::gotext::parse_duration;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 
-/// Parameters of every route. Every response is this agent's own view, so the three modes of consistency are the same.
+/// Parameters of every route. The modes of consistency differ only for keys and sessions.
 const COMMON: [&str; 10] =
     ["token", "pretty", "dc", "ns", "partition", "stale", "consistent", "cached", "index", "wait"];
 

@@ -2,7 +2,7 @@
 
 use super::catalog::{Read, Resource};
 use super::local::{self, Local};
-use super::{Sources, done, params, refuse, register};
+use super::{Sources, done, params, refuse, register, store};
 use crate::api::access::Need;
 use crate::api::http::access;
 use crate::api::http::request::{Method, Request};
@@ -32,6 +32,8 @@ pub(super) enum Next {
     Read(Query),
     /// Answer when the agent has applied this.
     Change(Effect),
+    /// Answer when the store has.
+    Store(Box<villein_core::internal::store::kv::Request>, store::Call),
 }
 
 /// A request that may block.
@@ -123,13 +125,6 @@ fn route(path: &[&str]) -> Option<(Route, &'static [&'static str])> {
 /// Why a part of Consul's API is missing, and what to use instead.
 fn unsupported(path: &[&str]) -> Option<&'static str> {
     Some(match path {
-        ["kv", ..] => {
-            "Villein has no key/value store, because that needs consensus: use 'villein lock' or a duty for locks and leaders, and tags or files for settings"
-        }
-        ["session", ..] => "Villein has no sessions: use 'villein lock' or a duty for locks and leaders",
-        ["txn", ..] => {
-            "Villein has no transactions, because they need consensus: use 'villein lock' around the changes"
-        }
         ["catalog", "register" | "deregister"] => {
             "each host owns its instances: use /v1/agent/service/register there, with an Address for an external service"
         }
@@ -140,14 +135,14 @@ fn unsupported(path: &[&str]) -> Option<&'static str> {
             "Villein has no prepared queries: use /v1/health/service/NAME with tag and near, or DNS"
         }
         ["acl", ..] | ["agent", "token", ..] => {
-            "Villein has no ACLs: set rpc_auth, http_read_token and http_register_token"
+            "Villein has no ACLs: set rpc_auth, http_read_token, http_register_token and kv_tokens"
         }
         ["connect" | "config" | "discovery-chain" | "peering" | "peerings", ..]
         | ["agent" | "catalog" | "health", "connect" | "ingress", ..] => {
             "Villein has no service mesh: connect to the instances of /v1/health/service/NAME"
         }
         ["operator" | "snapshot", ..] => {
-            "Villein has no servers to operate or back up: see 'villein status' and 'villein keys'"
+            "Villein has no dedicated servers: see 'villein voters', and 'villein kv export' for a backup"
         }
         ["coordinate", ..] => "use 'villein rtt', or the parameter near",
         ["agent", "join" | "leave" | "force-leave" | "reload" | "monitor" | "metrics", ..] => {
@@ -155,13 +150,6 @@ fn unsupported(path: &[&str]) -> Option<&'static str> {
         }
         _ => return None,
     })
-}
-
-/// Takes the token from wherever Consul's clients put it.
-pub(super) fn choose_token(request: &mut Request) {
-    let in_query = request.parameter("token").map(|token| token.to_vec());
-    let all = [in_query, request.consul_token.take(), request.token.take()];
-    request.token = all.into_iter().flatten().find(|token| !token.is_empty());
 }
 
 /// Finds out what a request asks for, and whether the client may. `Err` is a refusal.
@@ -172,6 +160,11 @@ pub(super) fn next(
     from: &Sources<'_>,
     cx: &Cx<'_>,
 ) -> Result<Next, Response> {
+    if let [version, part, ..] = &request.path[..]
+        && matches!((&**version, &**part), (b"v1", b"kv" | b"session" | b"txn"))
+    {
+        return store::next(request, body, peer, from.view, cx);
+    }
     let parts: Vec<String> = request.path.iter().map(Text::to_string).collect();
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
     let path = parts.strip_prefix(&["v1"]).unwrap_or_default();
@@ -189,7 +182,7 @@ pub(super) fn next(
     follow(route, request, body, (client, peer), from, cx)
 }
 
-fn permit(need: Need, request: &Request, peer: SocketAddr, cx: &Cx<'_>) -> Result<(), Response> {
+pub(super) fn permit(need: Need, request: &Request, peer: SocketAddr, cx: &Cx<'_>) -> Result<(), Response> {
     access::check_consul(request, peer, need, cx.settings)
         .map_err(|why| refuse(403, &format!("Permission denied: {why}")))
 }
@@ -254,7 +247,7 @@ fn follow(
     })
 }
 
-fn check_method(is_read: bool, method: Method) -> Result<(), Response> {
+pub(super) fn check_method(is_read: bool, method: Method) -> Result<(), Response> {
     let (allowed, why) = match (is_read, method) {
         (true, Method::Get | Method::Head) | (false, Method::Put) => return Ok(()),
         (true, _) => ("Allow: GET, HEAD\r\n", "this endpoint requires GET"),

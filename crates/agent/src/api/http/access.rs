@@ -8,7 +8,7 @@
 
 use super::request::Request;
 use super::response::{Refusal, refuse};
-use crate::api::access::Need;
+use crate::api::access::{Grant, Need};
 use crate::api::rpc::equal_in_constant_time;
 use crate::config::Settings;
 use crate::io::conn::{CATALOG_PEER, is_on_socket};
@@ -24,7 +24,22 @@ pub(crate) fn has_wrong_token(request: &Request, peer: SocketAddr, settings: &Se
 }
 
 fn tokens(settings: &Settings) -> impl Iterator<Item = &Secret> {
-    [&settings.rpc_auth, &settings.http_read_token, &settings.http_register_token].into_iter()
+    [&settings.rpc_auth, &settings.http_read_token, &settings.http_register_token]
+        .into_iter()
+        .chain(kv_tokens(settings))
+}
+
+fn kv_tokens(settings: &Settings) -> impl Iterator<Item = &Secret> {
+    settings.dynamic.kv_tokens.iter().map(|entry| &entry.token)
+}
+
+/// The keys of the store that a client of the Consul API may use. Loopback and `catalog_socket` grant none.
+pub(crate) fn grant(request: &Request, peer: SocketAddr, settings: &Settings) -> Grant {
+    match request.any_token() {
+        _ if is_on_socket(peer) => Grant::all(),
+        Some(token) if equal_in_constant_time(token, settings.rpc_auth.reveal()) => Grant::all(),
+        token => token.map(|token| Grant::of(token, settings)).unwrap_or_default(),
+    }
 }
 
 fn knows(request: &Request, token: &Secret) -> bool {
@@ -49,7 +64,7 @@ pub(crate) fn check(
 
 /// Checks a request of the Consul API. `Err` is the reason.
 ///
-/// Its clients have one token for everything, so the one for registering reads too. Containers reach their host under any
+/// Its clients have one token for everything, so those for registering and for keys read too. Containers reach their host under any
 /// name, and no web site knows a token, so a request with a token may have any `Host`.
 pub(crate) fn check_consul(
     request: &Request,
@@ -57,7 +72,8 @@ pub(crate) fn check_consul(
     need: Need,
     settings: &Settings,
 ) -> Result<(), String> {
-    let may_read = peer == CATALOG_PEER || knows(request, &settings.http_register_token);
+    let may_read = peer == CATALOG_PEER
+        || kv_tokens(settings).chain([&settings.http_register_token]).any(|token| knows(request, token));
     if is_on_socket(peer) || need == Need::Read && may_read {
         return Ok(());
     }

@@ -1,10 +1,10 @@
 //! Decodes a request body that comes in chunks (RFC 9112 7.1). Extensions and trailers are skipped.
 //!
-//! Invariants: each byte is read once, and memory is bounded by [`HTTP_BODY`]. Lines end with CRLF and nothing else, so that a
+//! Invariants: each byte is read once, and memory is bounded by the caller's limit. Lines end with CRLF and nothing else, so that a
 //! proxy cannot see another end of the request.
 
 use super::response::{Refusal, refuse};
-use crate::limits::{HTTP_BODY, HTTP_CHUNK_LINE, HTTP_HEADERS};
+use crate::limits::{HTTP_CHUNK_LINE, HTTP_HEADERS};
 
 #[derive(Debug, Default)]
 pub(super) struct Chunks {
@@ -27,7 +27,7 @@ enum Part {
 
 impl Chunks {
     /// Takes the next bytes, and returns how many of them belong to the body.
-    pub(super) fn feed(&mut self, bytes: &[u8]) -> Result<usize, Refusal> {
+    pub(super) fn feed(&mut self, bytes: &[u8], limit: usize) -> Result<usize, Refusal> {
         for (at, &byte) in bytes.iter().enumerate() {
             match self.part {
                 Part::Done => return Ok(at),
@@ -35,7 +35,7 @@ impl Chunks {
                     self.body.push(byte);
                     self.part = if left == 1 { Part::DataEnd } else { Part::Data(left - 1) };
                 }
-                _ if byte == b'\n' => self.part = self.end_line()?,
+                _ if byte == b'\n' => self.part = self.end_line(limit)?,
                 _ if self.line.len() == HTTP_CHUNK_LINE => return Err(malformed()),
                 _ => self.line.push(byte),
             }
@@ -48,13 +48,13 @@ impl Chunks {
         (self.part == Part::Done).then(|| std::mem::take(self).body)
     }
 
-    fn end_line(&mut self) -> Result<Part, Refusal> {
+    fn end_line(&mut self, limit: usize) -> Result<Part, Refusal> {
         let line = std::mem::take(&mut self.line);
         let line = line.strip_suffix(b"\r").filter(|line| !line.contains(&b'\r')).ok_or_else(malformed)?;
         match (self.part, line) {
             (Part::Size, _) => match size(line).ok_or_else(malformed)? {
                 0 => Ok(Part::Trailers(0)),
-                size if size > HTTP_BODY - self.body.len() => Err(too_long()),
+                size if size > limit.saturating_sub(self.body.len()) => Err(too_long(limit)),
                 size => Ok(Part::Data(size)),
             },
             (Part::DataEnd, []) => Ok(Part::Size),
@@ -77,8 +77,8 @@ fn malformed() -> Refusal {
     refuse(400, "the request body has a malformed chunk")
 }
 
-pub(super) fn too_long() -> Refusal {
-    refuse(413, &format!("the request body exceeds {HTTP_BODY} bytes"))
+pub(super) fn too_long(limit: usize) -> Refusal {
+    refuse(413, &format!("the request body is too large: it exceeds {limit} bytes"))
 }
 
 #[cfg(test)]
@@ -91,7 +91,7 @@ mod tests {
         let mut chunks = Chunks::default();
         let used = bytes
             .chunks(piece)
-            .map(|piece| chunks.feed(piece).map_err(|refusal| refusal.status))
+            .map(|piece| chunks.feed(piece, crate::limits::HTTP_BODY).map_err(|refusal| refusal.status))
             .sum::<Result<_, _>>()?;
         Ok((chunks.take(), used))
     }

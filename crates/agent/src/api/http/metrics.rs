@@ -288,6 +288,19 @@ fn of_store(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
         let leads = view.features.store.report().link.is_some_and(Link::leads);
         gauge("store_leader", "1 if this host leads the store, 0 if it has another replica.", leads.into());
     }
+    if let Some(status) = view.features.store.report().link.and_then(Link::replica) {
+        gauge(
+            "store_lagging",
+            "1 if this host leads the store, and a voter lags.",
+            status.lagging.is_some().into(),
+        );
+        gauge("store_keys", "Keys in the store.", status.usage.keys as f64);
+        gauge("store_bytes", "Bytes of their names and values.", status.usage.bytes as f64);
+        gauge("store_sessions", "Sessions in the store.", status.usage.sessions as f64);
+        let fullest =
+            crate::model::kv::shares(status.usage).map(|(_, share)| share).into_iter().fold(0.0, f64::max);
+        gauge("store_usage_ratio", "The largest share of a limit that the store uses.", fullest);
+    }
 }
 
 /// Counts the moves of the duties that this host offers or votes on. With all duties on all agents, a large cluster would

@@ -134,8 +134,8 @@ impl Request {
     }
 
     fn validated(self, has_length: bool) -> Result<Request, Refusal> {
-        if self.length > HTTP_BODY {
-            return Err(super::chunks::too_long());
+        if self.length > HTTP_BODY && !self.is_for_keys() {
+            return Err(super::chunks::too_long(HTTP_BODY));
         }
         if has_length && self.is_chunked {
             return Err(refuse(400, "a chunked body must not have a Content-Length"));
@@ -144,6 +144,21 @@ impl Request {
             return Err(refuse(400, "HTTP/1.1 needs a Host header: send 'Host: localhost'"));
         }
         Ok(self)
+    }
+
+    /// Whether its body may hold values of the store, which have a limit of their own.
+    pub(super) fn is_for_keys(&self) -> bool {
+        self.path.get(1).is_some_and(|part| *part == "kv" || *part == "txn")
+    }
+
+    /// The token, from wherever Consul's clients put it.
+    pub(crate) fn any_token(&self) -> Option<&[u8]> {
+        let all = [
+            self.parameter("token").map(Text::as_bytes),
+            self.consul_token.as_deref(),
+            self.token.as_deref(),
+        ];
+        all.into_iter().flatten().find(|token| !token.is_empty())
     }
 
     pub(crate) fn wants_body(&self) -> bool {

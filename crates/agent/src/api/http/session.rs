@@ -3,14 +3,16 @@
 //! Invariant: a slow client uses a bounded amount of memory, and its stream is closed at that bound.
 
 use super::access;
-use super::chunks::Chunks;
+use super::chunks::{Chunks, too_long};
 use super::query::PendingQuery;
 use super::request::Request;
 use super::response::{LAST_CHUNK, Response, piece};
 use super::services::Selection;
 use crate::cx::Cx;
 use crate::io::{Conn, ConnEvent, ConnOp};
-use crate::limits::{HTTP_BACKLOG_BYTES, HTTP_BODY, HTTP_HEAD, HTTP_IDLE, RPC_WINDOW_BYTES, WRONG_TOKENS};
+use crate::limits::{
+    HTTP_BACKLOG_BYTES, HTTP_BODY, HTTP_HEAD, HTTP_IDLE, KV_BODY, RPC_WINDOW_BYTES, WRONG_TOKENS,
+};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use villein_core::member::Member;
@@ -27,6 +29,10 @@ pub(crate) struct Session {
     input: Vec<u8>,
     /// The body of the first of them so far, if it is chunked.
     chunks: Chunks,
+    /// Bytes of a body. It grows once the client has shown that it may write values, so that strangers cannot fill the memory.
+    body_limit: usize,
+    /// Bytes so far of a body that is too large.
+    skipped: usize,
     pub(crate) doing: Activity,
     wrong_tokens: u8,
     /// Whether the connection ends with the present answer.
@@ -86,6 +92,8 @@ impl Session {
             peer,
             input: Vec::new(),
             chunks: Chunks::default(),
+            body_limit: HTTP_BODY,
+            skipped: 0,
             doing: Activity::Reading,
             wrong_tokens: 0,
             ahead: Vec::new(),
@@ -111,7 +119,7 @@ impl Session {
                     self.began_at.get_or_insert(cx.clock.now);
                     self.input.extend_from_slice(bytes);
                 }
-                self.input.len() <= HTTP_HEAD + HTTP_BODY
+                self.input.len() <= HTTP_HEAD + self.body_limit
             }
             ConnEvent::Drained => !self.on_drained(cx),
             // A client that has sent its request may close its side and still read the answer.
@@ -128,7 +136,7 @@ impl Session {
             return Incoming::Nothing;
         }
         let incomplete = if self.is_last { Incoming::End } else { Incoming::Nothing };
-        let (request, body) = match self.read_request() {
+        let (request, body) = match self.read_request(cx) {
             Ok(Some(read)) => read,
             Ok(None) => return incomplete,
             Err(refusal) => {
@@ -151,11 +159,24 @@ impl Session {
     }
 
     /// The next request once its head is complete. With its body, it is taken out of the input.
-    fn read_request(&mut self) -> Result<Option<(Request, Option<Body>)>, Response> {
+    fn read_request(&mut self, cx: &Cx<'_>) -> Result<Option<(Request, Option<Body>)>, Response> {
         let Some((request, head)) = Request::read(&self.input)? else { return Ok(None) };
+        if self.body_limit < KV_BODY
+            && request.is_for_keys()
+            && access::grant(&request, self.peer, cx.settings).writes()
+        {
+            self.body_limit = KV_BODY;
+        }
+        let limit = if request.is_for_keys() { self.body_limit } else { HTTP_BODY };
+        if request.length > limit {
+            // A client that is still sending would see only a reset. OpenTofu needs the reason, to split its state.
+            self.skipped += self.input.drain(head..).len();
+            let is_sending = limit == KV_BODY && !request.asks_first && self.skipped < request.length;
+            return if is_sending { Ok(None) } else { Err(too_long(limit)) };
+        }
         let end = head + request.length;
         let body = if request.is_chunked {
-            let used = self.chunks.feed(&self.input[head..])?;
+            let used = self.chunks.feed(&self.input[head..], limit)?;
             self.input.drain(head..head + used);
             self.chunks.take()
         } else {

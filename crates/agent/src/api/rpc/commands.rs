@@ -75,6 +75,7 @@ impl Session {
                 self.forward(seq, request, cx);
                 self.accept(seq, None, cx)
             }
+            Request::Kv(body) => self.kv(seq, body, cx),
             Request::Stream(body) => self.stream(seq, &body.filter, cx),
             Request::Monitor(body) => self.monitor(seq, &body.log_level, cx),
             Request::Stop(body) => self.stop(seq, body.stop, cx),
@@ -115,7 +116,7 @@ impl Session {
         Outcome::Answered
     }
 
-    fn refuse(&mut self, seq: u64, why: &str, cx: &mut Cx<'_>) -> Outcome {
+    pub(super) fn refuse(&mut self, seq: u64, why: &str, cx: &mut Cx<'_>) -> Outcome {
         self.respond(&ResponseHeader::error(seq, why), None, cx);
         Outcome::Answered
     }

@@ -9,6 +9,7 @@
 mod access;
 mod commands;
 mod keys;
+mod kv;
 mod session;
 pub(crate) mod stats;
 mod streams;
@@ -226,6 +227,11 @@ impl Rpc {
             Response::Exec { records, more } => {
                 if let Some(session) = self.sessions.get_mut(&conn) {
                     session.put_exec(seq, &records, more, cx);
+                }
+            }
+            Response::Kv(outcome) => {
+                if let Some(session) = self.sessions.get_mut(&conn) {
+                    session.put_kv(seq, &outcome, cx);
                 }
             }
             Response::GuardOrder(order) => {

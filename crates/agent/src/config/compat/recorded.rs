@@ -165,6 +165,7 @@ impl Value {
             Slot::Files(files) => Value::records(files)?,
             Slot::Checks(checks) => Value::records(checks)?,
             Slot::Duties(duties) => Value::records(duties)?,
+            Slot::KvTokens(tokens) => Value::records(tokens)?,
             Slot::Services(services) => Value::records(services)?,
             Slot::ServiceChecks(checks) => Value::records(checks)?,
         })
@@ -199,6 +200,7 @@ impl Value {
             (Slot::Files(place), Value::Records(records)) => return put_records(place, records),
             (Slot::Checks(place), Value::Records(records)) => return put_records(place, records),
             (Slot::Duties(place), Value::Records(records)) => return put_records(place, records),
+            (Slot::KvTokens(place), Value::Records(records)) => return put_records(place, records),
             (Slot::Services(place), Value::Records(records)) => return put_records(place, records),
             (Slot::ServiceChecks(place), Value::Records(records)) => return put_records(place, records),
             _ => return false,

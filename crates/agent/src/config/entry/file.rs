@@ -23,6 +23,9 @@ pub const FORMATS: [&str; 4] = ["hosts", "prometheus", "ansible", "json"];
 /// Mode of a new file: everybody may read it.
 pub const MODE: u32 = 0o644;
 
+/// The same for a file with values of the store, which are secrets.
+pub const PRIVATE_MODE: u32 = 0o600;
+
 /// Status that chooses every member.
 pub const ANY: &str = "any";
 
@@ -57,6 +60,11 @@ impl FileRule {
     /// Whether both were parsed from equal entries.
     pub(crate) fn is_same(&self, other: &FileRule) -> bool {
         self.spec == other.spec
+    }
+
+    /// Its mode if it has values of the store.
+    pub(crate) fn private_mode(&self) -> u32 {
+        if self.spec.mode.is_some() { self.plan.mode } else { PRIVATE_MODE }
     }
 
     /// Domain that a hosts file adds to the names.

@@ -9,6 +9,7 @@ pub(crate) mod file;
 pub(crate) mod handler;
 pub(crate) mod http_check;
 pub(crate) mod join;
+pub(crate) mod kv_token;
 pub(crate) mod registration;
 pub(crate) mod registration_json;
 pub(crate) mod service;

@@ -172,7 +172,7 @@ pub fn lint(file: &RawConfig) -> Vec<Diagnostic> {
                 command::in_background(&line.to_string()).map(|flaw| warning(flaw.at(key)))
             }
             // The other tokens and paths get this warning when their file is decoded.
-            ("http_read_token" | "http_register_token", Slot::Secret(Some(token))) => {
+            ("http_read_token" | "http_register_token" | "kv_tokens.token", Slot::Secret(Some(token))) => {
                 lint_invisible_ends(key, "it", token.reveal()).map(warning)
             }
             (
@@ -274,6 +274,7 @@ fn walk(record: &mut impl Record, prefix: &str, visit: &mut impl FnMut(&str, Slo
             Slot::Files(files) => walk_list(files, &key, visit),
             Slot::Checks(checks) => walk_list(checks, &key, visit),
             Slot::Duties(duties) => walk_list(duties, &key, visit),
+            Slot::KvTokens(tokens) => walk_list(tokens, &key, visit),
             Slot::Services(services) => walk_list(services, &key, visit),
             Slot::ServiceChecks(checks) => walk_list(checks, &key, visit),
             slot => visit(&key, slot),

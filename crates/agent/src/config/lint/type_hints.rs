@@ -24,6 +24,8 @@ pub(crate) fn of(key: &str, slot: &Slot<'_>, value: &Json) -> Option<String> {
         Slot::Handlers(_) => handlers(value)?,
         Slot::Files(_) => records::<RawFile>(value, "template")?,
         Slot::Checks(_) => records::<RawCheck>(value, "command")?,
+        // A hint would repeat the token.
+        Slot::KvTokens(_) => return None,
         Slot::Duties(_) => records::<RawDuty>(value, "run")?,
         Slot::Services(_) if matches!(value, Json::Text(_)) => {
             return Some(format!("{} in a list", of_object(key, value)));

@@ -1,6 +1,7 @@
 //! One generated file: its contents, its state, and what is logged about it.
 
 use super::loaded::{Loaded, mentions};
+use super::lookups::{Lack, Lookups};
 use super::report::{Blocker, FileReport, FileState, HoldReason, counted};
 use super::round::{Change, End, fingerprint};
 use super::{Lost, departed};
@@ -11,7 +12,7 @@ use crate::limits::LEFT_OUT_NAMED;
 use crate::model::host::{Distances, Host};
 use crate::model::records::of_member;
 use crate::model::service::{ServiceName, Services};
-use crate::render::extras::Extras;
+use crate::render::extras::{Extras, reads_values};
 use crate::render::selector::{Chosen, choose};
 use crate::render::template::Template;
 use crate::render::{Contents, Form, hosts, keep_last, prometheus};
@@ -37,8 +38,10 @@ pub(super) struct GeneratedFile {
     held_for: Option<HoldReason>,
     /// Why the last attempt to write it has failed.
     fault: Option<String>,
-    /// Whether the contents that were made last had too few members.
-    has_too_few: bool,
+    /// What the last attempt to make the contents has lacked.
+    lack: Option<Lack>,
+    /// Set if the template reads values of the store.
+    pub(super) lookups: Option<Lookups>,
     /// Warnings about the contents that were rendered last.
     warnings: BTreeSet<String>,
     /// Number of members in the contents that were made last, and their distances there.
@@ -65,7 +68,8 @@ impl GeneratedFile {
             is_stale: true,
             held_for: None,
             fault: None,
-            has_too_few: false,
+            lack: None,
+            lookups: None,
             warnings: BTreeSet::new(),
             members: 0,
             distances: Distances::default(),
@@ -93,17 +97,26 @@ impl GeneratedFile {
         }
     }
 
+    /// Whether its template was ever read, if it needs one.
+    pub(super) fn has_template(&self) -> bool {
+        self.template.is_some() || self.unread_template().is_none()
+    }
+
     pub(super) fn take_template(&mut self, read: Result<Option<Vec<u8>>, String>) -> Result<(), String> {
-        self.has_too_few = false;
+        self.lack = None;
         let Source::Template(path) = &self.rule.source else { return Ok(()) };
         let bytes = read?.ok_or_else(|| format!("open {}: no such file or directory", path.display()))?;
-        (self.template, self.is_stale) = (Some(Template::read(path, &bytes)?), false);
+        let template = Template::read(path, &bytes)?;
+        if self.template.as_ref() != Some(&template) {
+            self.lookups = reads_values(&template).then(|| Lookups::new(&template));
+        }
+        (self.template, self.is_stale) = (Some(template), false);
         Ok(())
     }
 
     /// Makes the new contents, and logs which members they cannot hold.
     pub(super) fn make(&mut self, now: Option<&[u8]>, cx: &mut Cx<'_>) -> Result<Vec<u8>, String> {
-        self.has_too_few = false;
+        self.lack = None;
         self.report.warnings.clear();
         let form = match (&self.rule.source, &self.template) {
             (Source::Format(form), _) => form.clone(),
@@ -121,14 +134,22 @@ impl GeneratedFile {
         }
         let leaders = (cx.leaders.live(node))
             .map(|(duty, member)| (duty.to_string(), Host { member: of_member(&member), rtt_ms: None }));
-        let extras = Extras::new(
+        let mut extras = Extras::new(
             leaders.collect(),
             &self.rule.choice,
             &form,
             &cx.member_cache.records(node),
             cx.services,
         );
-        let mut contents = self.render(&form, &mut chosen, &extras, now, cx)?;
+        (extras.values, extras.hides_values) =
+            (self.lookups.as_ref().map(Lookups::table), self.lookups.is_some());
+        let contents = self.render(&form, &mut chosen, &extras, now, cx);
+        if let Some((lookups, table)) = self.lookups.as_mut().zip(extras.values.as_deref()) {
+            let verdict = lookups.on_rendered(table, contents.is_ok());
+            (self.lack, self.report.lacks_values) = (verdict.err(), verdict == Ok(false));
+            verdict.map_err(|_| "values are missing")?;
+        }
+        let mut contents = contents?;
         if matches!(form, Form::Prometheus { .. }) && cx.clock.now < self.lost.until {
             let mut lost = self.lost.names.clone();
             let back = cx.node.members().filter(|member| member.status != Status::Failed);
@@ -140,7 +161,8 @@ impl GeneratedFile {
         if contents.members < self.rule.at_least {
             // A template that fails for too many members is broken, so it is retried in case someone fixes it.
             let were_enough = contents.members + contents.left_out.len() >= self.rule.at_least;
-            self.has_too_few = !(were_enough && matches!(form, Form::Template(_)));
+            self.lack =
+                (!(were_enough && matches!(form, Form::Template(_)))).then(|| Lack::Lasting(self.too_few()));
             return Err(self.too_few().to_string());
         }
         self.made = Some(fingerprint(&contents.bytes));
@@ -255,9 +277,9 @@ impl GeneratedFile {
         HoldReason::TooFewMembers { members: self.members, at_least: self.rule.at_least }
     }
 
-    /// Whether another attempt is worth while after this end. Too few members become more only by a change.
+    /// Whether another attempt is worth while after this end. What is lacking comes only by a change.
     pub(super) fn has_failed(&self, end: &End) -> bool {
-        end.change.is_err() && !self.has_too_few
+        end.change.is_err() && self.lack.is_none()
     }
 
     /// Tells what has become of the file. After a failure it is tried again after a pause.
@@ -282,9 +304,11 @@ impl GeneratedFile {
                 self.report.failure = None;
                 self.report.state = Some(FileState::Current { members: self.members, written: self.written });
             }
-            Err(_) if self.has_too_few => {
-                self.report.failure = None;
-                self.hold(self.too_few(), cx);
+            Err(_) if self.lack.is_some() => {
+                if let Some(Lack::Lasting(reason)) = self.lack {
+                    self.report.failure = None;
+                    self.hold(reason, cx);
+                }
             }
             Err(why) => {
                 // The error may be in the template, so it is read again for the next attempt.

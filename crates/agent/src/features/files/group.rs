@@ -60,6 +60,8 @@ struct OpenRound {
     purpose: Purpose,
     /// Files that it leaves as they are. Its success says nothing about them, although it may make up for their reload.
     spared: BTreeSet<PathBuf>,
+    /// Whether one of its files has values of the store.
+    has_values: bool,
 }
 
 /// Reason for a round, which decides the files that are made anew.
@@ -183,8 +185,13 @@ impl Group {
             Reader::Anybody(_) => None,
         };
         let round = Round::new(self.files.iter().map(plan), reload);
-        let running =
-            OpenRound { round, awaited: Awaited::File(FileId(0)), purpose, spared: BTreeSet::new() };
+        let running = OpenRound {
+            round,
+            awaited: Awaited::File(FileId(0)),
+            purpose,
+            spared: BTreeSet::new(),
+            has_values: false,
+        };
         self.pursue(running, manifest, cx);
     }
 
@@ -220,10 +227,13 @@ impl Group {
         manifest: &mut Manifest,
         cx: &mut Cx<'_>,
     ) {
-        if let Some(OpenRound { awaited: Awaited::Command(command), .. }) = &self.running
+        if let Some(OpenRound { awaited: Awaited::Command(command), has_values, .. }) = &self.running
             && command.id == id
         {
             let result = command.outcome(status).map_err(|ending| {
+                if *has_values {
+                    return format!("{ending}; its output is hidden, because it may quote a value: try it with 'sudo villein render'");
+                }
                 log_unredacted("a file's check or reload command", status, output, cx);
                 explained(ending, &redacted(status, output))
             });
@@ -234,6 +244,13 @@ impl Group {
     /// Gives the round an answer, and does what it wants next.
     fn advance(&mut self, answer: Answer, manifest: &mut Manifest, cx: &mut Cx<'_>) {
         let Some(mut running) = self.running.take() else { return };
+        if let Step::Make(path, _) = running.round.wish()
+            && let Some(file) =
+                self.files.iter().find(|file| file.lookups.is_some() && file.rule.plan.path == path)
+        {
+            running.round.set_mode(file.rule.private_mode());
+            running.has_values = true;
+        }
         match running.round.answer(answer) {
             Some(ends) => self.end(ends, &running, manifest, cx),
             None => self.pursue(running, manifest, cx),

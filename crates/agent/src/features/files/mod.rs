@@ -11,10 +11,12 @@ mod file;
 mod group;
 mod groups;
 mod loaded;
+mod lookups;
 mod manifest;
 mod report;
 pub(crate) mod round;
 mod schedule;
+mod values;
 
 pub(crate) use self::report::{Blocker, FileState, HoldReason, Report, counted};
 
@@ -31,6 +33,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use villein_core::internal::store::kv;
 use villein_core::member::Member;
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
@@ -41,6 +44,7 @@ use villein_core::time::Instant;
 pub(crate) struct Files {
     groups: Groups,
     manifest: Manifest,
+    values: values::Cache,
     /// Whether the agent runs: it has started, and does not leave.
     is_running: bool,
     /// Why no file may be written from the member list.
@@ -65,6 +69,8 @@ pub(crate) enum Input<'a> {
     BadNews,
     /// Another host waits until the files that route to this member are up to date.
     Hurry(&'a Member),
+    /// The store's answer for a scope that templates read.
+    Value(&'a kv::Scope, kv::Outcome),
     File(FileId, Result<Option<FileContents>, &'a str>),
     /// A `check` or `reload` command has exited with this output.
     Child(ChildId, &'a ChildStatus, &'a [u8]),
@@ -103,6 +109,7 @@ impl Files {
             Input::Stale(stale) => self.stale = stale,
             Input::BadNews => self.seen.has_bad_news = true,
             Input::Hurry(member) => self.hurry(member, cx),
+            Input::Value(scope, outcome) => self.values.on_answer(scope, outcome, cx),
             Input::File(id, result) => self.on_file(id, result, cx),
             Input::Child(id, status, output) => {
                 self.groups.advance(|group| group.on_child((id, status), output, &mut self.manifest, cx));
@@ -145,6 +152,8 @@ impl Files {
     /// Begins the rounds that are due.
     fn on_tick(&mut self, cx: &mut Cx<'_>) {
         self.groups.advance(|group| group.on_tick(&mut self.manifest, cx));
+        self.values.on_tick(&mut self.groups, cx);
+        self.values.save(cx);
         if self.may_begin() {
             self.expire(cx);
             self.poll(cx);
@@ -206,12 +215,13 @@ impl Files {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let may_begin = self.may_begin();
         let own = [self.glance, self.expiry].into_iter().flatten().filter(|_| may_begin);
-        self.groups.deadline(may_begin).into_iter().chain(own).min()
+        self.groups.deadline(may_begin).into_iter().chain(own).chain(self.values.deadline()).min()
     }
 
     /// Handles the end of an operation on a file.
     fn on_file(&mut self, id: FileId, result: Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
         self.manifest.on_file(id, &result, cx);
+        self.values.on_file(id, &result, cx);
         let result = result.map(|held| held.map(|held| held.0)).map_err(str::to_owned);
         self.groups.advance(|group| group.on_file(id, &result, &mut self.manifest, cx));
     }

@@ -6,6 +6,7 @@ use crate::io::Clock;
 use crate::model::contact::StaleReason;
 use crate::model::service::Services;
 use std::fmt;
+use villein_core::internal::store::kv;
 use villein_core::member::Member;
 use villein_core::time::Instant;
 
@@ -24,6 +25,8 @@ pub(crate) struct FileReport {
     pub(crate) warnings: Vec<String>,
     /// Services without a healthy instance for which `keep_last` has put instances into it, with their number.
     pub(crate) kept: Vec<(String, usize)>,
+    /// Whether it treats keys as missing that could not be read.
+    pub(crate) lacks_values: bool,
 }
 
 /// Outcome of an attempt to write a file.
@@ -45,7 +48,12 @@ pub(crate) enum FileState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HoldReason {
     Stale(StaleReason),
-    TooFewMembers { members: usize, at_least: usize },
+    TooFewMembers {
+        members: usize,
+        at_least: usize,
+    },
+    /// Its template reads keys that are not cached.
+    NoValues(kv::Error),
 }
 
 /// Why a file does not reflect a change yet.
@@ -104,6 +112,9 @@ impl fmt::Display for HoldReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             HoldReason::Stale(reason) => reason.fmt(f),
+            HoldReason::NoValues(error) => {
+                write!(f, "cannot read its keys: {}", crate::model::kv::describe(error))
+            }
             HoldReason::TooFewMembers { members, at_least } => {
                 write!(f, "it would have {}, but 'at_least' is {at_least}", counted(members))
             }

@@ -184,6 +184,11 @@ impl Round {
         self.files[self.at].before()
     }
 
+    /// Changes the mode with which that file is created.
+    pub(super) fn set_mode(&mut self, mode: u32) {
+        self.files[self.at].plan.mode = mode;
+    }
+
     /// The paths of all its files.
     pub(super) fn paths(&self) -> impl Iterator<Item = &PathBuf> {
         self.files.iter().map(|part| &part.plan.path)

@@ -19,6 +19,8 @@ pub(super) enum Urgency {
     Bad,
     /// Another host waits until the files have followed.
     Awaited,
+    /// The last round has lacked a value that is now there.
+    Unblocked,
 }
 
 /// Times of the rounds of one service.
@@ -74,6 +76,7 @@ impl Schedule {
         let due = self.due.get_or_insert(Due { at: latest, latest, is_fixed: false });
         let is_calm = self.struck.is_none_or(|struck| now >= struck + storm);
         match urgency {
+            Urgency::Unblocked => (due.at, due.is_fixed) = (now, true),
             Urgency::Bad if is_calm => (due.at, due.is_fixed) = (now, true),
             Urgency::Awaited => {
                 // Many hosts may be drained at the same time.

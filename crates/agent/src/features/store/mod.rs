@@ -1,14 +1,17 @@
-//! Managed voters: this host's part in the replicated log (store.md).
+//! Managed voters, keys and sessions: this host's part in the replicated log (store.md).
 //!
 //! [`Link`] decides. This feature gives it its file, its replica's process and the members. `transport` carries its messages,
-//! `requests` serves operators, and `describe` makes their sentences. Others read the result as `cx.voters`.
+//! `requests` serves operators, and `describe` makes their sentences. `keys` serves clients. Others read `cx.voters`.
 //!
 //! Invariant: until the file is read, the voters are unknown, so a host with a store never votes under `lease_voters`.
 
+mod channels;
 mod describe;
+mod keys;
 mod requests;
 mod transport;
 
+use self::keys::Clients;
 use self::requests::Requests;
 pub(crate) use self::transport::STORE_MARK;
 use self::transport::Transport;
@@ -16,8 +19,8 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::ids::FileOwner;
-use crate::cx::request::RequestId;
-use crate::io::{Contents, FileContents, FileId, FileOp};
+use crate::cx::request::{KvClient, RequestId};
+use crate::io::{Conn, Contents, FileContents, FileId, FileOp};
 use crate::limits::{STORE_HOSTS_PAUSE, STORE_SEARCH};
 use crate::model::shutdown::{Departure, Ending};
 use crate::model::voters::{Voters, is_present, zone};
@@ -25,7 +28,7 @@ use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::Reply;
 use villein_core::internal::store::{
-    self, Action, Config, Envelope, Frames, Host, Link, Local, Standing, frame,
+    self, Action, Config, Envelope, Frames, Host, Link, Local, Standing, frame, kv,
 };
 use villein_core::internal::{earliest, knows_store};
 use villein_core::io::StreamId;
@@ -52,7 +55,7 @@ pub(crate) enum Input<'a> {
     File(&'a Result<Option<FileContents>, &'a str>),
     Message(SocketAddr, Box<Envelope>),
     Call(StreamId, &'a CallNews),
-    Calling(&'a Reply),
+    Calling(SocketAddr, &'a Reply),
     /// The agent at this address uses another list for its leases.
     OtherList(&'a [u8], SocketAddr),
     /// A member has joined or restarted.
@@ -61,6 +64,9 @@ pub(crate) enum Input<'a> {
     ReplicaExited(&'a str),
     List(RequestId),
     Change(RequestId, ChangeVoters),
+    /// Replaces the client's request for keys or sessions.
+    Kv(KvClient, Option<Box<kv::Request>>),
+    Disconnected(Conn),
     /// An operator has removed this member.
     ForcedOut(Text),
     Depart(Departure),
@@ -78,6 +84,7 @@ pub(crate) struct Store {
     transport: Transport,
     frames: Frames,
     requests: Requests,
+    clients: Clients,
     /// The version of the members that the leading replica has, and the earliest time for the next one.
     hosts: Option<(u64, Instant)>,
     hosts_due: Option<Instant>,
@@ -96,6 +103,13 @@ pub(crate) struct Report<'a> {
     pub(crate) delays_exit: bool,
 }
 
+impl Report<'_> {
+    /// Whether this host knows of no store.
+    pub(crate) fn is_absent(self) -> bool {
+        self.link.is_some_and(|link| link.list().is_none() && link.allows_static_list())
+    }
+}
+
 impl Store {
     pub(crate) fn new(seed: [u8; 32]) -> Store {
         Store {
@@ -107,6 +121,7 @@ impl Store {
             transport: Transport::default(),
             frames: Frames::default(),
             requests: Requests::default(),
+            clients: Clients::default(),
             hosts: None,
             hosts_due: None,
             search: None,
@@ -130,11 +145,11 @@ impl Store {
                 self.drive(store::Input::Message(*envelope), cx);
             }
             Input::Call(call, news) => {
-                if let Some(envelope) = self.transport.on_call(call, news, cx) {
+                if let Some(envelope) = self.transport.channels.on_call(call, news, cx) {
                     self.drive(store::Input::Message(envelope), cx);
                 }
             }
-            Input::Calling(reply) => self.transport.on_calling(reply),
+            Input::Calling(to, reply) => self.transport.channels.on_calling(to, reply),
             Input::OtherList(name, from) => {
                 self.transport.learn(&name.into(), from);
                 self.drive(store::Input::Meet(name), cx);
@@ -146,6 +161,8 @@ impl Store {
             }
             Input::List(client) => self.list(client, cx),
             Input::Change(client, change) => self.change(client, change, cx),
+            Input::Kv(client, request) => self.ask(client, request.map(|request| *request), cx),
+            Input::Disconnected(conn) => self.on_disconnected(conn, cx),
             Input::ForcedOut(name) => self.evict(name, cx),
             Input::Depart(Departure { ending, .. }) => {
                 let for_good = ending == Ending::Stop || ending == Ending::Shutdown && is_ephemeral(cx);
@@ -160,6 +177,7 @@ impl Store {
             self.link.as_deref().and_then(Link::deadline),
             self.unreadable.as_ref().map(|(at, _)| *at).filter(|at| *at != Instant::NEVER),
             self.transport.deadline(),
+            self.clients.deadline(),
             self.hosts_due,
             self.search.map(|(at, _)| at),
         ])
@@ -235,6 +253,7 @@ impl Store {
         if self.link.as_deref().and_then(Link::deadline).is_some_and(|due| due <= now) {
             self.drive(store::Input::Tick, cx);
         }
+        self.resume_reads(cx);
         self.send_hosts(cx);
         self.search(cx);
         self.transport.on_tick(cx);
@@ -289,7 +308,9 @@ impl Store {
         link.handle(cx.clock.now, input, &local, &mut actions);
         for action in actions {
             match action {
-                Action::Send { to, bytes } => self.transport.send(&to, &bytes, link.list(), cx),
+                Action::Send { to, bytes } => self.transport.send(&to, bytes, false, link.list(), cx),
+                Action::SendInOrder { to, bytes } => self.transport.send(&to, bytes, true, link.list(), cx),
+                Action::Answered(number, outcome) => self.clients.finish(number, outcome, cx),
                 Action::Broadcast(bytes) => self.transport.broadcast(&bytes, cx),
                 Action::Save(bytes) => is_saved = file(FileOp::Keep(Contents(&bytes)), cx).is_none(),
                 Action::Changed => publish(link, cx),

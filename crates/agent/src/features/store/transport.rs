@@ -1,21 +1,19 @@
-//! Carries the link's messages: in a datagram if they fit, and otherwise each in a call.
+//! Carries the link's messages: in a datagram if they fit, and otherwise in a call.
 //!
-//! Any message may be dropped, because its sender repeats it. Invariant: at most [`STORE_CALLS`] calls are open, so the store
-//! never uses up those of other features.
+//! Any message may be dropped, because its sender repeats it.
 
+use super::channels::Channels;
 use crate::cx::Cx;
 use crate::cx::broadcast::Broadcast;
 use crate::cx::effect::ReplyTo;
-use crate::limits::{LEASE_WAYS, STORE_CALLS, STORE_DATAGRAM};
-use crate::model::peer::PeerMessage;
+use crate::limits::{LEASE_WAYS, STORE_DATAGRAM};
 use crate::model::voters::is_present;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_core::command::{Command, Reply};
+use villein_core::command::Command;
+use villein_core::internal::earliest;
 use villein_core::internal::knows_store;
-use villein_core::internal::store::{Envelope, VoterList};
-use villein_core::io::StreamId;
-use villein_core::member::CallNews;
+use villein_core::internal::store::VoterList;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
@@ -27,7 +25,7 @@ pub(super) struct Transport {
     /// Where the last datagram of each agent came from.
     senders: BTreeMap<Text, SocketAddr>,
     broadcast: Broadcast,
-    calls: usize,
+    pub(super) channels: Channels,
 }
 
 impl Transport {
@@ -38,13 +36,20 @@ impl Transport {
         self.senders.insert(name.clone(), addr);
     }
 
-    pub(super) fn send(&mut self, name: &Text, bytes: &[u8], list: Option<&VoterList>, cx: &mut Cx<'_>) {
+    pub(super) fn send(
+        &mut self,
+        name: &Text,
+        bytes: Vec<u8>,
+        is_ordered: bool,
+        list: Option<&VoterList>,
+        cx: &mut Cx<'_>,
+    ) {
         let Some(to) = self.address(name, list, cx) else { return };
-        if bytes.len() <= STORE_DATAGRAM {
-            cx.command(ReplyTo::Nobody, Command::Tell { to, body: marked(bytes) });
-        } else if self.calls < STORE_CALLS {
-            self.calls += 1;
-            cx.command(ReplyTo::Store, Command::Call { to, body: PeerMessage::Store(bytes).encode() });
+        if bytes.len() > STORE_DATAGRAM || is_ordered && self.channels.is_open(to) {
+            let is_replica = list.is_some_and(|list| list.seats.iter().any(|seat| seat.name == *name));
+            self.channels.send(to, bytes, is_replica, cx);
+        } else {
+            cx.command(ReplyTo::Nobody, Command::Tell { to, body: marked(&bytes) });
         }
     }
 
@@ -67,25 +72,13 @@ impl Transport {
         self.broadcast.begin(marked(bytes), knows_store, cx);
     }
 
-    pub(super) fn on_calling(&mut self, reply: &Reply) {
-        self.calls -= usize::from(!matches!(reply, Reply::Calling { .. }));
-    }
-
-    /// Ends a call after its one message. Returns that message if another agent has called.
-    pub(super) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) -> Option<Envelope> {
-        self.calls = self.calls.saturating_sub(usize::from(call.is_dialed()));
-        let CallNews::Heard { body, is_sealed, .. } = news else { return None };
-        cx.hang_up(call);
-        let PeerMessage::Store(bytes) = PeerMessage::decode(body)? else { return None };
-        Envelope::decode(bytes).filter(|_| *is_sealed)
-    }
-
     pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
         self.broadcast.on_tick(cx);
+        self.channels.on_tick(cx);
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.broadcast.deadline()
+        earliest([self.broadcast.deadline(), self.channels.deadline()])
     }
 }
 

@@ -179,6 +179,14 @@ fn of_files(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
                 Problem::new(Severity::Warning, kind::FILE, "not updated", remedy)
                     .because(&reason.to_string())
             }
+            (.., Some(FileState::Held(reason @ HoldReason::NoValues(_)))) => {
+                Problem::new(Severity::Critical, kind::FILE, "not updated", "see 'villein voters'")
+                    .because(&reason.to_string())
+            }
+            _ if file.lacks_values => {
+                let what = "uses defaults for keys that are not cached, because it cannot read them";
+                Problem::new(Severity::Warning, kind::FILE, what, "see 'villein voters'")
+            }
             _ if !file.kept.is_empty() => {
                 let services: Vec<Text> = file.kept.iter().map(|(name, _)| Text::from(&**name)).collect();
                 let why = format!("keeping the last known instances of {}", listed(&services));

@@ -3,8 +3,9 @@
 use super::overview::item;
 use crate::cx::Cx;
 use crate::features::duties::Summary;
-use crate::limits::STORE_LEADERLESS;
+use crate::limits::{STORE_LEADERLESS, STORE_NEARLY_FULL};
 use crate::model::contact::StaleReason;
+use crate::model::kv::shares;
 use crate::model::problem::{Age, Placed, Problem, Severity, kind, listed};
 use crate::model::voters::{is_present, lacks_store};
 use crate::ops::View;
@@ -65,7 +66,7 @@ pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
 
 fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
     let problem = |severity, what: &str, remedy: &str| Problem::new(severity, kind::VOTERS, what, remedy);
-    let mut all = Vec::new();
+    let mut all = of_leader(link);
     if let Some(why) = link.replica_failure() {
         let remedy = "check free disk space and 'journalctl -u villein'; the agent restarts it";
         all.push(problem(Severity::Warning, "the store's replica has failed", remedy).because(why));
@@ -100,6 +101,30 @@ fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
         all.push(problem(Severity::Critical, "has had no leader", &remedy).of(STORE).aged(age));
     }
     all
+}
+
+/// Only the leader reports these, so that each appears once.
+fn of_leader(link: &Link) -> Vec<Problem> {
+    let Some((status, list)) = link.replica().filter(|status| status.leads()).zip(link.list()) else {
+        return Vec::new();
+    };
+    let full = shares(status.usage).into_iter().filter(|(_, share)| *share >= STORE_NEARLY_FULL).map(
+        |(name, share)| {
+            let remedy = if name == "sessions" {
+                "find the client that leaks them in /v1/session/list of the Consul API"
+            } else {
+                "see 'villein kv list', and make room with 'villein kv delete'"
+            };
+            (format!("is nearly full: it has {:.0} % of the {name} that it can hold", share * 100.0), remedy)
+        },
+    );
+    let lag = status.lagging.and_then(|id| list.seat(id)).map(|seat| {
+        let remedy = "check that host's disk and network, or replace it with 'villein voters set'";
+        (format!("lags by more than 5 s on {}", listed(std::slice::from_ref(&seat.name))), remedy)
+    });
+    full.chain(lag)
+        .map(|(what, remedy)| Problem::new(Severity::Warning, kind::STORE, what, remedy).of(STORE))
+        .collect()
 }
 
 /// What to do about a quorum that is lost.

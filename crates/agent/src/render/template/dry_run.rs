@@ -8,6 +8,7 @@ use crate::model::host::Host;
 use crate::render::record::set_identity;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use villein_template::internal::Values;
 use villein_template::value::{Enumerator, Object};
 use villein_template::{Cause, Fault, Value};
 
@@ -33,9 +34,13 @@ pub fn review(template: &Template) -> Result<Vec<String>, String> {
     // The entry may name a service, and then its members are instances.
     let (me, both) = (made_up(1, false), vec![made_up(1, true), made_up(2, true)]);
     let members = both.iter().map(|host| (List::Members, host.clone())).collect();
-    match compiled.fill(&values(members, &Scope { me, unknown: both, ..Scope::default() }), TEMPLATE_STEPS) {
+    let lookups = Arc::new(Values::default());
+    let scope = Scope { me, unknown: both, functions: lookups.functions(), ..Scope::default() };
+    match compiled.fill(&values(members, &scope), TEMPLATE_STEPS) {
         Ok(filled) => remarks.extend(filled.remarks.iter().map(|text| template.warning(text))),
         Err(fault) => match fault.cause {
+            // The real values may have any form.
+            cause if cause != Cause::Text && !lookups.used().is_empty() => {}
             Cause::Undefined if !is_misspelt(&fault) => {}
             Cause::Undefined if template.text.contains("from_json") => {}
             Cause::Value | Cause::Comparison if PARSERS.iter().any(|name| template.text.contains(name)) => {}

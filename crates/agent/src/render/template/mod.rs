@@ -18,11 +18,21 @@ use crate::text::suggest::nearest;
 use crate::text::{encoding, escape};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use villein_template::internal::{FUNCTIONS, Values};
 use villein_template::{Cause, Fault, Value, context};
 
 /// Variables of a template.
-const VARIABLES: [&str; 7] =
-    ["members", "services", "all_services", ALL_INSTANCES, "leaders", "self", "ansible_managed"];
+const VARIABLES: [&str; 9] = [
+    "members",
+    "services",
+    "all_services",
+    ALL_INSTANCES,
+    "leaders",
+    "self",
+    "ansible_managed",
+    FUNCTIONS[0],
+    FUNCTIONS[1],
+];
 
 pub(super) const ALL_INSTANCES: &str = "all_instances";
 
@@ -74,7 +84,7 @@ impl Template {
         self.text.chars().all(|character| character.is_whitespace() || character == '\0')
     }
 
-    fn compile(&self) -> Result<villein_template::Template, String> {
+    pub(super) fn compile(&self) -> Result<villein_template::Template, String> {
         if self.is_empty() {
             return Err(self.warning(
                 "is empty, possibly after a failed copy: restore it, or write {# empty #} to generate an empty file",
@@ -124,6 +134,7 @@ fn suggest(expression: &str) -> Option<&'static str> {
         ("ansible_host" | "ansible_default_ipv4", _) => "self.addr",
         ("leaders", Some(_)) => return None,
         ("duties" | "duty", _) => "leaders",
+        ("key" | "keyOrDefault", None) if expression.contains('(') => "kv",
         ("hosts" | "nodes", None) => "members",
         (name, None) => nearest(name, &VARIABLES).filter(|meant| *meant != name)?,
         (_, Some(key)) => match key.to_ascii_lowercase().as_str() {
@@ -183,6 +194,8 @@ struct Scope<'a> {
     leaders: BTreeMap<String, Vec<Value>>,
     /// The list of a service that nobody offers, and of a duty without a leader.
     unknown: Vec<Value>,
+    /// `kv` and `kv_tree`.
+    functions: [Value; 2],
 }
 
 /// The variables of a template.
@@ -205,7 +218,8 @@ fn values(hosts: Vec<Seen<'_>>, scope: &Scope<'_>) -> Value {
     all.extend(services.clone());
     let [services, all_services, leaders] = [services, all, scope.leaders.clone()]
         .map(|known| villein_template::lists(known, scope.unknown.clone()));
-    context! { members => Value::from(members), services, all_services, all_instances, leaders, self => scope.me, ansible_managed => "Ansible managed" }
+    let [kv, kv_tree] = scope.functions.clone();
+    context! { members => Value::from(members), services, all_services, all_instances, leaders, kv, kv_tree, self => scope.me, ansible_managed => "Ansible managed" }
 }
 
 pub(super) fn render(template: &Template, members: &[Host], me: &Host) -> Result<Contents, String> {
@@ -226,6 +240,7 @@ pub(super) fn render_with(
     }
     let mut scope =
         Scope { me: seen(me), offered: lists.keys().map(|name| name.0).collect(), ..Scope::default() };
+    scope.functions = extras.values.as_ref().map(Values::functions).unwrap_or_default();
     for (duty, host) in
         extras.leaders.iter().filter(|(_, host)| !host.has_control_characters() && host.ip().is_some())
     {
@@ -243,8 +258,8 @@ pub(super) fn render_with(
         .partition(|((_, host), _)| host.has_control_characters() || host.ip().is_none());
     let (kept, all): (Vec<_>, Vec<Seen<'_>>) =
         kept.into_iter().map(|(entry, value)| (entry, (entry.0, value))).unzip();
-    let (filled, failed) =
-        blame::fill(&mut compiled, &all, &scope).map_err(|fault| template.describe(&fault))?;
+    let (filled, failed) = hide_values(blame::fill(&mut compiled, &all, &scope), extras)
+        .map_err(|fault| template.describe(&fault))?;
     let mut lengths = BTreeMap::<List<'_>, usize>::new();
     for (list, _) in &all {
         *lengths.entry(*list).or_default() += 1;
@@ -274,6 +289,25 @@ pub(super) fn render_with(
             .collect(),
         bytes: filled.text.into_bytes(),
     })
+}
+
+/// Removes the messages that may quote a value, in whatever form a filter has given it.
+fn hide_values(mut result: Result<blame::Outcome, Fault>, extras: &Extras) -> Result<blame::Outcome, Fault> {
+    let hide = |fault: &mut Fault| {
+        if !matches!(fault.cause, Cause::Undefined | Cause::Steps) {
+            "fails; 'sudo villein render' shows the reason, which may quote a value"
+                .clone_into(&mut fault.why);
+        }
+    };
+    match &mut result {
+        _ if !extras.hides_values => {}
+        Ok((filled, failed)) => {
+            filled.remarks.clear();
+            failed.iter_mut().map(|(_, fault)| fault).for_each(hide);
+        }
+        Err(fault) => hide(fault),
+    }
+    result
 }
 
 /// The entries of `all_instances`, with one spelling for each service.

@@ -326,12 +326,12 @@ fn a_refusal_names_the_alternative_and_changes_nothing() {
     let before = get(cluster, S1, CHECKS).index;
     let script = r#"{"Name": "app", "Port": 90, "Check": {"Args": ["true"], "Interval": "1s"}}"#;
     for (line, body, status, part) in [
-        ("GET /v1/kv/service/leader", "", 501, "villein lock"),
-        ("GET /v1/kv/?recurse", "", 501, "villein lock"),
-        ("PUT /v1/kv/service/leader?acquire=1", "me", 501, "villein lock"),
-        ("DELETE /v1/kv/service", "", 501, "villein lock"),
-        ("PUT /v1/session/create", "{}", 501, "villein lock"),
-        ("PUT /v1/txn", "[]", 501, "villein lock"),
+        ("GET /v1/kv/service/leader", "", 501, "villein init"),
+        ("GET /v1/kv/?recurse", "", 501, "villein init"),
+        ("PUT /v1/kv/service/leader?acquire=1", "me", 501, "villein init"),
+        ("DELETE /v1/kv/service", "", 501, "villein init"),
+        ("PUT /v1/session/create", "{}", 501, "villein init"),
+        ("PUT /v1/txn", "[]", 501, "villein init"),
         ("PUT /v1/catalog/register", "{}", 501, "/v1/agent/service/register"),
         ("PUT /v1/event/fire/deploy", "", 501, "villein event"),
         ("GET /v1/health/connect/web", "", 501, "/v1/health/service/NAME"),

@@ -43,7 +43,9 @@ impl Client {
     pub(crate) fn send(&self, cluster: &mut Cluster, line: &str, body: &str) {
         let request =
             format!("{line} HTTP/1.1\r\n{}\r\nContent-Length: {}\r\n\r\n{body}", self.headers, body.len());
-        cluster.browse_on(self.at, self.conn, request.as_bytes());
+        for read in request.as_bytes().chunks(64 << 10) {
+            cluster.browse_on(self.at, self.conn, read);
+        }
     }
 
     /// Takes the response, if it has come.

@@ -12,6 +12,7 @@ mod handlers;
 pub(crate) mod input_files;
 pub(crate) mod instances;
 mod join_token;
+mod kv;
 pub(crate) mod lifecycle;
 mod membership;
 pub(crate) mod query_responses;

@@ -64,11 +64,12 @@ pub(super) fn settled(line: &str, reference: &str, ours: &str) -> (String, Strin
 
 /// The synopses are ours, and so are some commands; the layout is checked.
 fn command_list(text: &str) -> String {
-    const VILLEIN_ONLY: [&str; 19] = [
+    const VILLEIN_ONLY: [&str; 20] = [
         "compose",
         "from-consul",
         "init",
         "voters",
+        "kv",
         "deregister",
         "register",
         "doctor",

@@ -1,10 +1,11 @@
 //! An agent's link to the store: it keeps the newest voter list and its own replica ID, and carries the replica's messages.
 //!
-//! It decides nothing about voters. `supervisor` runs the replica, and `commands` serves operators. A host without a replica
-//! has no timer. Invariant: the link reports an ID or confirms a list only once that is on its disk.
+//! It decides nothing about voters. `supervisor` runs the replica, `commands` serves operators, and `keys` clients. An idle host
+//! without a replica has no timer. Invariant: the link reports an ID or confirms a list only once that is on its disk.
 
 mod commands;
 mod founding;
+mod keys;
 mod supervisor;
 
 use self::commands::Pending;
@@ -13,7 +14,7 @@ pub use self::founding::Recovery;
 use self::supervisor::Supervisor;
 use super::{
     Body, Envelope, Host, Notice, Open, Order, Poll, Presence, ReplicaId, Role, Seat, Stamp, Standing,
-    Status, Stored, VoterList, encode,
+    Status, Stored, VoterList, encode, kv,
 };
 use crate::rng::Rng;
 use crate::text::Text;
@@ -75,6 +76,10 @@ pub enum Input<'a> {
     ReplicaExited(&'a str),
     /// A command, with a number that comes back in [`Action::Done`].
     Command(u64, Command),
+    /// A request for keys or sessions, with a number that comes back in [`Action::Answered`].
+    Request(u64, kv::Request),
+    /// Its outcome is no longer needed, but may still come.
+    Cancel(u64),
     /// The agent wants to exit, and does so once it [may](Link::may_exit).
     Depart {
         for_good: bool,
@@ -87,6 +92,11 @@ pub enum Action {
         to: Text,
         bytes: Vec<u8>,
     },
+    /// The same, but it is wasted if it overtakes an earlier one.
+    SendInOrder {
+        to: Text,
+        bytes: Vec<u8>,
+    },
     /// Send this to all other members.
     Broadcast(Vec<u8>),
     /// Replace the file, atomically and durably.
@@ -94,10 +104,11 @@ pub enum Action {
     /// [`Link::list`] or [`Link::id`] has changed, and the leases must [adopt](super::adopt) them.
     Changed,
     StartReplica(Open),
-    Order(Order),
+    Order(Box<Order>),
     /// Close the replica's pipe.
     StopReplica,
     Done(u64, Outcome),
+    Answered(u64, kv::Outcome),
     Note(Note),
 }
 
@@ -126,6 +137,7 @@ pub struct Link {
     is_damaged: bool,
     supervisor: Supervisor,
     commands: BTreeMap<u64, Pending>,
+    client: kv::Client,
     /// The next announcement, and its place in [`ANNOUNCEMENTS`].
     announcement: (Instant, usize),
     foreign: Option<(Text, Instant)>,
@@ -159,9 +171,11 @@ impl Link {
             .filter(|stored| stored.owner == config.name)
             .unwrap_or_else(|| Stored { owner: config.name.clone(), ..Stored::default() });
         let mut rng = Rng::new(seed);
+        let run = rng.u64();
         Link {
             config,
-            run: rng.u64(),
+            run,
+            client: kv::Client::new(run),
             rng,
             saved: state.clone(),
             state,
@@ -191,10 +205,13 @@ impl Link {
             Input::Notice(notice) => self.on_notice(notice, cx),
             Input::ReplicaExited(why) => self.supervisor.on_exit(why, cx),
             Input::Command(id, command) => self.begin_command(id, command, cx),
+            Input::Request(id, request) => self.begin_request(id, request, cx),
+            Input::Cancel(id) => self.client.cancel(id),
             Input::Depart { for_good } => self.depart(for_good, cx),
         }
         loop {
             self.advance_commands(cx);
+            self.advance_client(cx);
             let Some(body) = self.loopback.pop_front() else { break };
             self.on_body(self.config.name.clone(), self.stamp(), body, cx);
         }
@@ -212,6 +229,7 @@ impl Link {
             self.supervisor_deadline(),
             self.seat().map(|_| self.announcement.0),
             self.exit_deadline(),
+            self.client.deadline(),
         ];
         own.into_iter().flatten().chain(self.commands.values().map(Pending::deadline)).min()
     }
@@ -323,6 +341,8 @@ impl Link {
             (Body::Found(run, list), _) if run == self.run => self.begin_founding(list, cx),
             (Body::Hello | Body::Found(..), _) | (_, None) => {}
             (Body::Log(bytes), _) => self.order(Order::Log(from, bytes), cx),
+            (Body::Asks(asks), _) => self.order(Order::Asks(from, asks), cx),
+            (Body::Answers(answers), _) => self.client.on_answers(&from, answers, cx.now),
             (Body::Poll(poll), _) => self.on_poll(&from, poll, cx),
             (Body::Presence(presence), _) => self.order(Order::Presence(from, presence), cx),
             (Body::Request(number, request), Some(stamp)) => {
@@ -341,6 +361,9 @@ impl Link {
         }
         if Some(list.leader) == self.state.id {
             self.announcement = (self.announcement.0.min(cx.now + ANNOUNCEMENTS[0]), 0);
+        }
+        if self.list().is_some_and(|old| (old.stamp.log, old.leader) != (list.stamp.log, list.leader)) {
+            self.client.on_election(cx.now);
         }
         self.state.list = Some(list);
         cx.out.push(Action::Changed);

@@ -91,7 +91,7 @@ impl Link {
 
     pub(super) fn order(&self, order: Order, cx: &mut Cx<'_>) {
         if self.replica().is_some() {
-            cx.out.push(Action::Order(order));
+            cx.out.push(Action::Order(order.into()));
         }
     }
 
@@ -128,6 +128,10 @@ impl Link {
             Notice::SetAside(why) => cx.out.push(Action::Note(Note::SetAside(why))),
             _ if self.replica().is_none() => {}
             Notice::Log(to, bytes) => self.send(&to, Body::Log(bytes), cx),
+            Notice::Append(to, bytes) => {
+                cx.out.push(Action::SendInOrder { to, bytes: self.seal(Body::Log(bytes)) });
+            }
+            Notice::Answers(to, answers) => self.send(&to, Body::Answers(answers), cx),
             Notice::Poll(to, poll) => self.send(&to, Body::Poll(poll), cx),
             Notice::Response(to, number, result) => self.send(&to, Body::Response(number, result), cx),
         }
@@ -170,7 +174,7 @@ impl Link {
             }
             Process::Running(_) if is_idle => {
                 self.supervisor.process = Process::Stopping;
-                cx.out.push(Action::Order(Order::Discard));
+                cx.out.push(Action::Order(Order::Discard.into()));
                 self.retire(cx);
             }
             Process::Running(status) => {
@@ -192,7 +196,7 @@ impl Link {
             let seat = Seat::new(self.config.name.clone(), id, cx.local.addr, Role::Voter);
             list.seats.push(Seat { votes: list.phase == Phase::Stable, ..seat });
             (list.leader, *is_ordered) = (id, true);
-            cx.out.push(Action::Order(Order::Found(list.clone())));
+            cx.out.push(Action::Order(Order::Found(list.clone()).into()));
         }
     }
 

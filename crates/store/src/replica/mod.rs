@@ -1,18 +1,24 @@
 //! One replica: drives the engine, and orders what it stores and sends.
 //!
-//! Invariant: no vote and no entry leaves before the disk has everything that preceded it. Only heartbeats overtake a write,
-//! so a slow disk causes no election.
+//! Invariant: no vote and no acknowledgement leaves before the disk has everything that preceded it. Heartbeats overtake a write,
+//! so a slow disk causes no election. So do the entries of a leader whose term is stored, so that all disks work at once.
 
+mod peers;
+mod status;
+
+use self::status::Lag;
 use crate::file::{self, Cursor, DiskOp, Header, Unreadable};
+use crate::kv::Service;
 use crate::log::{Ballot, Log};
-use crate::state::{Command, State};
+use crate::state::{Command, State, is_usable};
+use crate::transfer::Transfers;
 use crate::voters::{Decision, Hosts, Manager, View};
-use crate::wire::Packet;
-use raft::eraftpb::{ConfChange, ConfChangeType, Message, MessageType};
-use raft::{RawNode, SnapshotStatus, StateRole};
+use raft::eraftpb::{ConfChange, ConfChangeType, EntryType, Message, MessageType};
+use raft::{RawNode, StateRole};
 use std::collections::BTreeMap;
 use std::ops::Range;
-use villein_core::internal::store::{Notice, Open, Order, ReplicaId, Role, SEATS, Status, VoterList, encode};
+use villein_core::internal::store::kv::limits;
+use villein_core::internal::store::{Notice, Open, Order, ReplicaId, Role, Status, VoterList, encode};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -24,17 +30,16 @@ const ELECTION: Range<usize> = 5..11;
 /// A pause of this process after which the leader forgets whom it has not heard.
 const STALL: Duration = Duration::from_secs(1);
 
-/// Pause between two reports of an unchanged status, by which the agent's host tells that this process still works.
-const KEEPALIVE: Duration = Duration::from_secs(5);
-
 /// Time of a write after which the leader looks for another one.
 const SLOW_DISK: Duration = Duration::from_secs(3);
 
-/// Time after which a snapshot may be sent again.
-const SNAPSHOT_RETRY: Duration = Duration::from_secs(1);
-
 /// Bytes of batches after which the file is rewritten.
 const LOG_BYTES: usize = 16 << 20;
+
+/// The applied entries in memory are at most this fraction of that; during a snapshot's transfer and this long after it, they
+/// are this multiple, so that its receiver can catch up.
+const TAIL: usize = 4;
+const CATCH_UP: Duration = Duration::from_secs(10);
 
 /// Messages that wait for the disk. The engine repeats those that are dropped.
 const HELD: usize = 1024;
@@ -68,12 +73,20 @@ pub struct Replica {
     /// What waits for the write under way, since when; and what waits for the next one.
     writing: Option<(Batch, Instant)>,
     next: Batch,
+    /// The term on the disk, and the commit index that is there or on its way.
+    stored_term: u64,
+    stored_commit: u64,
     /// What the agent knows; `None` until the header is on the disk.
     reported: Option<Status>,
     report_at: Instant,
     /// Hosts of replicas that this one's list does not have yet.
     senders: BTreeMap<ReplicaId, Text>,
-    snapshots: BTreeMap<ReplicaId, Instant>,
+    transfers: Transfers,
+    keeps_entries_until: Instant,
+    /// The state of the snapshot that the engine is deciding on.
+    offered: Option<State>,
+    service: Service,
+    lag: Lag,
     hosts: Hosts,
     /// Set while this replica leads, with the term.
     manager: Option<(u64, Manager)>,
@@ -84,6 +97,7 @@ struct Batch {
     write: Write,
     /// The engine's number for it.
     number: u64,
+    term: u64,
     messages: Vec<Message>,
 }
 
@@ -95,6 +109,12 @@ enum Write {
     Since(u64),
     #[default]
     Nothing,
+}
+
+impl Batch {
+    fn store_ballot(&mut self) {
+        self.write = self.write.min(Write::Since(u64::MAX));
+    }
 }
 
 impl Replica {
@@ -132,6 +152,8 @@ impl Replica {
         ops.extend(cursor.rewrite(&header, &log, rng.u64()));
         out.push(Action::Disk(ops));
         Ok(Replica {
+            stored_term: 0,
+            stored_commit: log.ballot.commit,
             node: engine(header.id, log),
             header,
             rng,
@@ -144,21 +166,31 @@ impl Replica {
             reported: None,
             report_at: now,
             senders: BTreeMap::new(),
-            snapshots: BTreeMap::new(),
+            transfers: Transfers::default(),
+            keeps_entries_until: now,
+            offered: None,
+            service: Service::default(),
+            lag: Lag::default(),
             hosts: Hosts::new(),
             manager: None,
         })
     }
 
-    /// Rewrites the file after this many bytes of batches, instead of 16 MiB.
+    /// Rewrites the file after this many bytes of batches, instead of 16 MiB. Pages and parts shrink with it.
     pub fn compact_after(&mut self, bytes: usize) {
         self.log_bytes = bytes;
+        self.service.set_page_size(self.part_bytes());
+    }
+
+    fn part_bytes(&self) -> usize {
+        self.log_bytes.clamp(200, limits::MESSAGE)
     }
 
     /// No input follows an [`Action::Exit`].
     pub fn handle(&mut self, now: Instant, input: Input, out: &mut Vec<Action>) {
         if now.since(self.tick_at) > STALL {
             self.manager = None;
+            self.service.on_stall();
         }
         let mut is_due = false;
         match input {
@@ -175,17 +207,20 @@ impl Replica {
                 }
             }
         }
-        let applied = self.log().applied();
+        let milestone = |log: &Log| log.state.as_ref().map(|state| (state.term, state.list.stamp));
+        let before = milestone(self.log());
         self.advance(now, out);
-        if is_due || applied != self.log().applied() {
+        is_due |= before != milestone(self.log());
+        if is_due {
             self.manage(now, out, Manager::step);
             self.advance(now, out);
         }
-        let status = self.status();
-        if self.reported.is_some_and(|reported| reported != status || self.report_at <= now) {
-            (self.reported, self.report_at) = (Some(status), now + KEEPALIVE);
-            out.push(Action::Notice(Notice::Status(status)));
-        }
+        self.offered = None;
+        self.advance_transfers(now, out);
+        let tail = if now < self.keeps_entries_until { self.log_bytes * TAIL } else { self.log_bytes / TAIL };
+        self.node.mut_store().compact(tail);
+        out.extend(self.service.take_answers(self.log().applied()).map(Action::Notice));
+        self.report(is_due, now, out);
     }
 
     pub fn deadline(&self) -> Option<Instant> {
@@ -198,11 +233,6 @@ impl Replica {
 
     fn list(&self) -> Option<&VoterList> {
         self.log().state.as_ref().map(|state| &state.list)
-    }
-
-    fn status(&self) -> Status {
-        let leader = Some(self.node.raft.leader_id).filter(|id| *id != raft::INVALID_ID);
-        Status { id: self.header.id, log: self.header.log, position: self.log().position(), leader }
     }
 
     fn publish(&self, out: &mut Vec<Action>) {
@@ -228,8 +258,11 @@ impl Replica {
         if self.node.raft.state == StateRole::Leader || self.may_campaign() {
             self.node.tick();
         }
-        for (id, _) in self.snapshots.extract_if(.., |_, sent| now.since(*sent) >= SNAPSHOT_RETRY) {
-            self.node.report_snapshot(id, SnapshotStatus::Finish);
+        self.service.on_tick(&mut self.node, &self.hosts, now);
+        self.lag.on_tick(&self.node, now);
+        // Stale reads after a restart see only what is known to be committed.
+        if self.stored_commit < self.log().ballot.commit {
+            self.next.store_ballot();
         }
         true
     }
@@ -242,11 +275,8 @@ impl Replica {
             Order::Hosts(hosts) => {
                 self.hosts = hosts.into_iter().map(|host| (host.name.clone(), host)).collect();
             }
-            Order::Log(host, bytes) => {
-                if let Some(packet) = Packet::decode(&bytes) {
-                    self.on_message(now, host, packet.into_message())?;
-                }
-            }
+            Order::Log(host, bytes) => self.on_packet(now, host, &bytes)?,
+            Order::Asks(host, asks) => self.service.on_asks(&host, asks, &mut self.node, now),
             Order::Presence(host, presence) => {
                 self.manage(now, out, |manager, view| manager.on_presence(&host, presence, view));
             }
@@ -259,39 +289,21 @@ impl Replica {
         Ok(())
     }
 
-    fn on_message(&mut self, now: Instant, host: Text, message: Message) -> Result<(), &'static str> {
-        let (is_current, last) = (message.term >= self.node.raft.term, self.log().position().1);
-        match message.msg_type {
-            _ if message.to != self.header.id => return Ok(()),
-            MessageType::MsgHeartbeat if is_current && message.commit > last => {
-                return Err("the log lacks entries that it had stored, so it was set aside");
-            }
-            MessageType::MsgTimeoutNow if !self.may_campaign() => return Ok(()),
-            _ => {}
-        }
-        if self.senders.len() >= SEATS {
-            self.senders.clear();
-        }
-        self.senders.insert(message.from, host);
-        if let Some((_, manager)) = &mut self.manager
-            && matches!(message.msg_type, MessageType::MsgHeartbeatResponse | MessageType::MsgAppendResponse)
-        {
-            manager.on_answer(message.from, now);
-        }
-        // The engine refuses the responses of replicas that were removed.
-        let _ = self.node.step(message);
-        Ok(())
-    }
-
     /// Begins a new log, with this replica as its only voter.
     fn found(&mut self, list: VoterList) {
-        let state = State { index: list.stamp.version, term: 1, list };
-        if !state.is_valid() || self.list().is_some() && self.header.log >= state.list.stamp.log {
+        if !is_usable(&list)
+            || list.stamp.version == 0
+            || self.list().is_some() && self.header.log >= list.stamp.log
+        {
             return;
         }
-        self.header.log = state.list.stamp.log;
-        let mut log = Log::default();
-        log.install(state);
+        (self.header.log, self.stored_term) = (list.stamp.log, 0);
+        // An entry may have been acknowledged without this replica's knowledge.
+        let (mut old, mut log) = (std::mem::take(self.node.mut_store()), Log::default());
+        old.apply(u64::MAX);
+        log.install(State::first(list, old.state));
+        self.service.on_replaced();
+        self.transfers = Transfers::default();
         self.node = engine(self.header.id, log);
         if let Some((batch, _)) = &mut self.writing {
             *batch = Batch::default();
@@ -314,6 +326,7 @@ impl Replica {
 
     /// Releases what has waited for a batch.
     fn complete(&mut self, now: Instant, batch: Batch, out: &mut Vec<Action>) {
+        self.stored_term = self.stored_term.max(batch.term);
         self.node.on_persist_ready(batch.number);
         self.report_applied();
         for message in batch.messages {
@@ -329,23 +342,13 @@ impl Replica {
         }
     }
 
-    fn send(&mut self, now: Instant, message: &Message, out: &mut Vec<Action>) {
-        if message.msg_type == MessageType::MsgSnapshot {
-            self.snapshots.insert(message.to, now);
-        }
-        let seat = self.list().and_then(|list| list.seat(message.to));
-        if let Some((host, packet)) =
-            seat.map(|seat| &seat.name).or(self.senders.get(&message.to)).zip(Packet::of(message))
-        {
-            out.push(Action::Notice(Notice::Log(host.clone(), encode(&packet))));
-        }
-    }
-
     /// Takes all that the engine has to do, and keeps the disk busy with it.
     fn advance(&mut self, now: Instant, out: &mut Vec<Action>) {
         loop {
+            self.service.advance(&mut self.node, now);
             while self.node.has_ready() {
                 self.take_ready(now, out);
+                self.service.advance(&mut self.node, now);
             }
             if self.writing.is_some() || self.next.write == Write::Nothing && self.next.number == 0 {
                 return;
@@ -360,19 +363,19 @@ impl Replica {
                     self.cursor.append(self.node.store(), index)
                 }
                 Write::Since(_) | Write::All => {
-                    self.node.mut_store().compact();
                     self.cursor.rewrite(&self.header, self.node.store(), self.rng.u64())
                 }
             };
             out.push(Action::Disk(ops));
-            self.writing = Some((batch, now));
+            (self.writing, self.stored_commit) = (Some((batch, now)), self.log().ballot.commit);
         }
     }
 
     fn take_ready(&mut self, now: Instant, out: &mut Vec<Action>) {
         let mut ready = self.node.ready();
         if !ready.snapshot().is_empty() {
-            self.node.mut_store().install(ready.snapshot().into());
+            self.node.mut_store().install(self.offered.take().expect("the engine was offered a snapshot"));
+            self.service.on_replaced();
             self.next.write = Write::All;
             self.publish(out);
         }
@@ -382,26 +385,47 @@ impl Replica {
             log.append(ready.entries().iter().map(Into::into).collect());
         }
         if let Some(hard) = ready.hs() {
-            next.write = next.write.min(Write::Since(u64::MAX));
-            log.ballot = Ballot { term: hard.term, vote: hard.vote, commit: hard.commit };
-        }
-        next.number = ready.number();
-        for message in ready.take_messages().into_iter().chain(ready.take_persisted_messages()) {
-            if matches!(message.msg_type, MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse) {
-                self.send(now, &message, out);
-            } else if self.next.messages.len() < HELD || message.msg_type == MessageType::MsgSnapshot {
-                self.next.messages.push(message);
+            let (term, vote, commit) = (hard.term, hard.vote, hard.commit);
+            // The commit of a write can wait for the next batch. That of a list decides who votes after a restart.
+            let mut committed =
+                log.since(log.ballot.commit + 1).iter().take_while(|entry| entry.index <= commit);
+            if (term, vote) != (log.ballot.term, log.ballot.vote)
+                || committed.any(|entry| matches!(entry.command, Command::Configure(_)))
+            {
+                next.store_ballot();
             }
+            log.ballot = Ballot { term, vote, commit };
+        }
+        (next.number, next.term) = (ready.number(), log.ballot.term);
+        for message in ready.take_messages().into_iter().chain(ready.take_persisted_messages()) {
+            match message.msg_type {
+                MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse => {
+                    self.send(now, &message, out);
+                }
+                MessageType::MsgAppend if message.term == self.stored_term => self.send(now, &message, out),
+                kind if self.next.messages.len() < HELD || kind == MessageType::MsgSnapshot => {
+                    self.next.messages.push(message);
+                }
+                _ => {}
+            }
+        }
+        for state in ready.read_states() {
+            self.service.on_confirmed(state);
         }
         let committed = ready.take_committed_entries();
         self.node.advance_append_async(ready);
         for entry in committed {
-            self.apply(entry.index, out);
+            if entry.entry_type == EntryType::EntryConfChange {
+                self.apply_list(entry.index, out);
+            } else {
+                let applied = self.node.mut_store().apply_next().expect("a committed entry is in the log");
+                self.service.on_applied(entry.index, applied, now);
+            }
         }
         self.report_applied();
     }
 
-    fn apply(&mut self, index: u64, out: &mut Vec<Action>) {
+    fn apply_list(&mut self, index: u64, out: &mut Vec<Action>) {
         let before = self.list().cloned().expect("entries follow a snapshot");
         self.node.mut_store().apply(index);
         let Some(after) = self.list().filter(|list| list.stamp != before.stamp) else { return };
@@ -458,8 +482,9 @@ impl Replica {
         match decision {
             // The engine drops a proposal during a transfer. The next leader decides anew.
             Some(Decision::Propose(list)) if view.is_settled && list.is_valid() => {
-                let _ =
-                    self.node.propose_conf_change(encode(&Command::Configure(list)), ConfChange::default());
+                let _ = self
+                    .node
+                    .propose_conf_change(encode(&Command::Configure(list.into())), ConfChange::default());
             }
             Some(Decision::Transfer(id)) => self.node.transfer_leader(id),
             _ => {}
@@ -488,7 +513,11 @@ fn engine(id: ReplicaId, log: Log) -> RawNode<Log> {
         max_election_tick: ELECTION.end,
         pre_vote: true,
         check_quorum: true,
-        max_size_per_msg: 1 << 20,
+        max_size_per_msg: limits::MESSAGE as u64,
+        // A follower syncs one batch at a time, so further entries may as well wait here and share a message.
+        max_inflight_msgs: 2,
+        // Watches are at the leader, so followers can learn of a commit with the next message.
+        skip_bcast_commit: true,
         ..raft::Config::default()
     };
     RawNode::new(&config, log, &slog::Logger::root(slog::Discard, slog::o!())).expect("the log is valid")

@@ -1,0 +1,101 @@
+//! The store's outcomes in Consul's forms.
+
+use super::{Call, Form};
+use crate::api::consul::json::encode;
+use crate::api::consul::{refuse, with_index};
+use crate::api::http::response::{JSON, Response};
+use crate::model::kv::{describe, session_text};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde::{Serialize, Serializer};
+use serde_json::{Value, json};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use villein_core::internal::store::kv::{Conflict, Entry, Error, Found, Limit, Outcome, Session};
+use villein_core::text::Text;
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Pair<'a> {
+    lock_index: u64,
+    key: Cow<'a, str>,
+    flags: u64,
+    #[serde(serialize_with = "base64_or_null")]
+    value: &'a [u8],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    session: Option<String>,
+    create_index: u64,
+    modify_index: u64,
+}
+
+impl Call {
+    pub(in crate::api::consul) fn response(&self, outcome: &Outcome) -> Response {
+        match *outcome {
+            Ok(ref found) => with_index(self.success(found), found.index),
+            Err(error @ Error::Conflict(at, _)) if self.form == Form::Transaction => {
+                let body = json!({"Results": null, "Errors": [{"OpIndex": at, "What": describe(error)}]});
+                Response { status: 409, ..self.json(&body) }
+            }
+            Err(Error::Conflict(_, conflict)) if conflict != Conflict::NoSession => self.json(&false),
+            Err(error) => failure(error),
+        }
+    }
+
+    fn success(&self, found: &Found) -> Response {
+        let pairs = || found.entries().filter(|(key, _)| self.grant.covers(key, false)).map(pair);
+        match (&self.form, pairs().next(), found.sessions().next()) {
+            (Form::Verdict, ..) => self.json(&true),
+            (Form::Entries | Form::Names | Form::Raw, None, _) => refuse(404, ""),
+            (Form::Entries, ..) => self.json(&pairs().collect::<Vec<_>>()),
+            (Form::Names, ..) => self.json(&pairs().map(|pair| pair.key).collect::<Vec<_>>()),
+            (Form::Raw, Some(pair), _) => Response::new("text/plain", pair.value),
+            (Form::Transaction, ..) => {
+                let results: Vec<_> = pairs().map(|pair| BTreeMap::from([("KV", pair)])).collect();
+                self.json(&BTreeMap::from([("Results", Some(results)), ("Errors", None)]))
+            }
+            (Form::SessionId | Form::Renewal, _, None) => refuse(404, "Session id not found"),
+            (Form::SessionId, _, Some(new)) => self.json(&json!({"ID": session_text(new.id)})),
+            (Form::Renewal, _, Some(renewed)) => self.json(&[session(renewed)]),
+            (Form::Sessions(node), ..) => {
+                let all = found.sessions().filter(|one| node.as_ref().is_none_or(|node| one.node == *node));
+                self.json(&all.map(session).collect::<Value>())
+            }
+        }
+    }
+
+    fn json(&self, value: &impl Serialize) -> Response {
+        Response::new(JSON, encode(value, self.is_pretty))
+    }
+}
+
+pub(super) fn failure(error: Error) -> Response {
+    let status = match error {
+        Error::NoStore => 501,
+        Error::InvalidKey | Error::Exceeds(Limit::Key) => 400,
+        Error::Exceeds(Limit::Value | Limit::Transaction | Limit::Operations | Limit::Result) => 413,
+        Error::Exceeds(Limit::Keys | Limit::Bytes | Limit::Sessions) => 507,
+        Error::Exceeds(Limit::Watches | Limit::Requests) => 429,
+        // Patroni retries after 500, but demotes its primary at once after 503.
+        Error::NoQuorum | Error::Unknown | Error::Exceeds(Limit::Ttl) | Error::Conflict(..) => 500,
+    };
+    refuse(status, &describe(error))
+}
+
+fn pair<'a>((key, entry): (&'a Text, &'a Entry)) -> Pair<'a> {
+    let Entry { ref value, flags, create_index, modify_index, lock_index, ref session } = *entry;
+    let session = session.as_deref().copied().map(session_text);
+    Pair { lock_index, key: String::from_utf8_lossy(key), flags, value, session, create_index, modify_index }
+}
+
+fn session(session: &Session) -> Value {
+    let checks = if session.ttl.is_none() { json!(["serfHealth"]) } else { json!([]) };
+    json!({
+        "ID": session_text(session.id), "Name": session.name.to_string(), "Node": session.node.to_string(),
+        "LockDelay": session.lock_delay.as_nanos() as u64, "Behavior": if session.deletes { "delete" } else { "release" },
+        "TTL": session.ttl.map(|ttl| format!("{}s", ttl.as_secs_f64())).unwrap_or_default(),
+        "NodeChecks": checks, "ServiceChecks": null, "CreateIndex": session.index, "ModifyIndex": session.index,
+    })
+}
+
+fn base64_or_null<S: Serializer>(value: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    (!value.is_empty()).then(|| BASE64_STANDARD.encode(value)).serialize(serializer)
+}

@@ -1,0 +1,90 @@
+//! The request `kv`. A read may wait for minutes, so it does not hold up the other requests of its connection.
+
+use super::session::{Outcome, Session};
+use crate::api::access::Grant;
+use crate::cx::Cx;
+use crate::cx::effect::Effect;
+use crate::cx::request::{KvClient, RequestId};
+use crate::io::Conn;
+use crate::limits::CONSUL_WAIT_MAX;
+use crate::model::kv::{describe, session_text, verb};
+use villein_core::internal::store::kv::{self, Block, Entry, Error, Limit, Op, Query, Read, Request, Scope};
+use villein_core::text::Text;
+use villein_core::time::Duration;
+use villein_rpc::ResponseHeader;
+use villein_rpc::internal::kv::{KvEntry, KvOp, KvReply, KvRequest, code};
+use villein_rpc::internal::{AnyReply, PERMISSION_DENIED};
+
+impl Session {
+    pub(super) fn kv(&mut self, seq: u64, body: KvRequest, cx: &mut Cx<'_>) -> Outcome {
+        let grant = if body.token.is_empty() { Grant::all() } else { Grant::of(&body.token, cx.settings) };
+        match request(body) {
+            _ if grant.is_empty() => {
+                cx.count_wrong_token(self.peer);
+                self.refuse(
+                    seq,
+                    &format!("{PERMISSION_DENIED}the token is not in this agent's kv_tokens"),
+                    cx,
+                )
+            }
+            None => self.refuse(seq, "unknown action or verb", cx),
+            Some(request) if !grant.allows(&request) => {
+                self.refuse(seq, &format!("{PERMISSION_DENIED}{}", Grant::UNCOVERED), cx)
+            }
+            request => {
+                self.has_commands = true;
+                let client = KvClient::Api(RequestId { conn: Conn::Rpc(self.conn), seq });
+                cx.emit(Effect::AskStore(client, request.map(Box::new)));
+                Outcome::Answered
+            }
+        }
+    }
+
+    pub(super) fn put_kv(&mut self, seq: u64, outcome: &kv::Outcome, cx: &mut Cx<'_>) {
+        self.respond(&ResponseHeader::ok(seq), Some(&AnyReply::Kv(reply(outcome))), cx);
+    }
+}
+
+fn request(KvRequest { action, key, ops, is_stale, index, wait, .. }: KvRequest) -> Option<Request> {
+    let op = |op: KvOp| {
+        Some(Op { verb: verb(&op.verb, op.index, 0)?, key: op.key, value: op.value.into(), flags: op.flags })
+    };
+    let query = match &*action {
+        b"get" => Query::Get(Scope::Key(key)),
+        b"get-tree" => Query::Get(Scope::Tree(key)),
+        b"list" => Query::Names { prefix: key, separator: Text::default() },
+        b"txn" => {
+            return Some(Request::transaction(ops.into_iter().map(op).collect::<Option<_>>()?, is_stale));
+        }
+        _ => return None,
+    };
+    let block = Block { index, wait: Duration::from_nanos(wait).min(CONSUL_WAIT_MAX) };
+    Some(Request::Read(Read { query, is_stale }, (index > 0 && wait > 0).then_some(block)))
+}
+
+fn reply(outcome: &kv::Outcome) -> KvReply {
+    let entry = |(key, entry): (&Text, &Entry)| KvEntry {
+        key: key.clone(),
+        value: entry.value.to_vec(),
+        flags: entry.flags,
+        index: entry.modify_index,
+        session: entry.session.as_deref().map(|id| session_text(*id).into()).unwrap_or_default(),
+    };
+    match outcome {
+        Ok(found) => KvReply {
+            index: found.index,
+            entries: found.entries().map(entry).collect(),
+            ..KvReply::default()
+        },
+        Err(error) => {
+            let code = match error {
+                Error::Conflict(..) => code::CONFLICT,
+                Error::NoStore => code::NO_STORE,
+                Error::NoQuorum | Error::Exceeds(Limit::Requests) => code::UNAVAILABLE,
+                Error::Unknown => code::UNKNOWN,
+                Error::InvalidKey | Error::Exceeds(_) => code::INVALID,
+            };
+            KvReply { code: code.into(), why: describe(*error).into(), ..KvReply::default() }
+        }
+    }
+}

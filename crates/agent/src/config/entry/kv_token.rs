@@ -1,0 +1,44 @@
+//! The entries of `kv_tokens`. Invariant: a key that is left out never widens the access.
+
+use super::Entry;
+use crate::config::diagnostic::Diagnostic;
+use crate::config::raw::RawKvToken;
+use villein_core::text::{Secret, Text};
+
+#[derive(Clone, Debug)]
+pub(crate) struct KvToken {
+    pub(crate) token: Secret,
+    pub(crate) prefix: Text,
+    pub(crate) writes: bool,
+}
+
+impl Entry for RawKvToken {
+    const LIST: &'static str = "kv_tokens";
+    const NOUN: &'static str = "token";
+
+    fn id(&self) -> Option<Text> {
+        None
+    }
+}
+
+pub(crate) fn parse(spec: &RawKvToken) -> Result<KvToken, Diagnostic> {
+    let token = spec.token.clone().filter(|token| !token.is_empty());
+    let token =
+        token.ok_or_else(|| Diagnostic::missing("token", "must be set: 'villein keygen' makes one"))?;
+    let prefix = match spec.prefix.as_deref().unwrap_or_default() {
+        [] => {
+            return Err(Diagnostic::missing(
+                "prefix",
+                "must be set: write one such as \"app/\", or \"*\" for all keys",
+            ));
+        }
+        [b'/', ..] => return Err(Diagnostic::fatal("prefix", "begins with '/', but keys do not: remove it")),
+        [prefix @ .., b'*'] | prefix => prefix.into(),
+    };
+    let writes = match spec.access.as_deref().unwrap_or_default() {
+        b"" | b"read" => false,
+        b"write" => true,
+        _ => return Err(Diagnostic::fatal("access", "must be read or write")),
+    };
+    Ok(KvToken { token, prefix, writes })
+}

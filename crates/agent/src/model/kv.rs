@@ -1,0 +1,93 @@
+//! The words for keys and sessions that RPC and the Consul API share. No message has a value.
+
+use villein_core::internal::store::kv::{Conflict, Error, Limit, SessionId, Usage, Verb, limits};
+
+/// A verb of a transaction, by Consul's name.
+pub(crate) fn verb(name: &[u8], index: u64, session: SessionId) -> Option<Verb> {
+    Some(match name {
+        b"set" => Verb::Set,
+        b"cas" => Verb::Cas(index),
+        b"lock" => Verb::Lock(session),
+        b"unlock" => Verb::Unlock(session),
+        b"delete" => Verb::Delete,
+        b"delete-cas" => Verb::DeleteCas(index),
+        b"delete-tree" => Verb::DeleteTree,
+        b"get" => Verb::Get,
+        b"get-or-empty" => Verb::GetOrEmpty,
+        b"get-tree" => Verb::GetTree,
+        b"check-index" => Verb::CheckIndex(index),
+        b"check-session" => Verb::CheckSession(session),
+        b"check-not-exists" => Verb::CheckNotExists,
+        _ => return None,
+    })
+}
+
+/// A session's ID as a UUID.
+pub(crate) fn session_text(id: SessionId) -> String {
+    let digits = format!("{id:032x}");
+    [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-")
+}
+
+/// A malformed ID is that of no session.
+pub(crate) fn session_id(text: &[u8]) -> SessionId {
+    SessionId::from_str_radix(&String::from_utf8_lossy(text).replace('-', ""), 16).unwrap_or(0)
+}
+
+/// The share of each limit that is used, with its name.
+pub(crate) fn shares(usage: Usage) -> [(&'static str, f64); 3] {
+    [
+        ("keys", usage.keys, limits::KEYS),
+        ("bytes", usage.bytes, limits::BYTES),
+        ("sessions", usage.sessions, limits::SESSIONS),
+    ]
+    .map(|(name, used, most)| (name, used as f64 / most as f64))
+}
+
+/// Clients of Consul look for `No cluster leader`, `invalid session`, `Invalid Session TTL` and `too large`.
+pub fn describe(error: Error) -> String {
+    let text = match error {
+        Error::NoStore => "this cluster has no key/value store yet: run 'villein init' on one host",
+        Error::NoQuorum => {
+            "No cluster leader: this host reaches no quorum of the voters; see 'villein voters'"
+        }
+        Error::Unknown => {
+            "the outcome of the write is unknown, because the voters have not confirmed it; see 'villein voters'"
+        }
+        Error::InvalidKey => "a key must be UTF-8, and not empty",
+        Error::Exceeds(limit) => return exceeded(limit),
+        Error::Conflict(_, Conflict::Missing) => "the key does not exist",
+        Error::Conflict(_, Conflict::Exists) => "the key exists",
+        Error::Conflict(_, Conflict::Modified) => "the key has changed: the index is stale",
+        Error::Conflict(_, Conflict::NoSession) => "invalid session: it has ended, or never existed",
+        Error::Conflict(_, Conflict::Locked) => "another session holds the lock",
+        Error::Conflict(_, Conflict::Delayed) => "the lock delay of the previous holder is not over",
+        Error::Conflict(_, Conflict::NotHeld) => "this session does not hold the lock",
+    };
+    text.to_owned()
+}
+
+fn exceeded(limit: Limit) -> String {
+    const DELETE: &str = "delete keys with 'villein kv delete'";
+    match limit {
+        Limit::Key => format!("a key or name is too long: the limit is {} bytes", limits::KEY),
+        Limit::Value => format!("the value is too large: the limit is {} KiB", limits::VALUE >> 10),
+        Limit::Transaction => {
+            format!("the transaction is too large: the limit is {} KiB", limits::TRANSACTION >> 10)
+        }
+        Limit::Operations => {
+            format!("the transaction has too many operations: the limit is {}", limits::OPERATIONS)
+        }
+        Limit::Result => "the result is larger than a full store: read each tree only once".to_owned(),
+        Limit::Keys => format!("the store is full, with {} keys: {DELETE}", limits::KEYS),
+        Limit::Bytes => format!("the store is full, with {} MiB: {DELETE}", limits::BYTES >> 20),
+        Limit::Sessions => {
+            format!("the store has its limit of {} sessions: see /v1/session/list", limits::SESSIONS)
+        }
+        Limit::Ttl => "Invalid Session TTL: it must be between 10s and 24h".to_owned(),
+        Limit::Watches => format!(
+            "this host has its limit of {} watches: watch a prefix instead of its keys",
+            limits::WATCHES
+        ),
+        Limit::Requests => "too many requests on this host wait for the store; try again".to_owned(),
+    }
+}

@@ -1,0 +1,129 @@
+//! `kv export` and `kv import`, in the format of `consul kv export`.
+//!
+//! Invariant: an import checks the whole file before it writes, and can be repeated.
+
+use std::io::{self, BufWriter, Write};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde::{Deserialize, Serialize};
+use serde_json::ser::{PrettyFormatter, Serializer};
+use villein_agent::internal::model::kv::describe;
+use villein_agent::internal::text::{encoding, escape};
+use villein_core::internal::store::kv::{Change, Op, Verb, limits};
+use villein_rpc::internal::kv::{KvEntry, KvOp};
+
+use super::{call, read_source, refused, transaction};
+use crate::args::KvArgs;
+use crate::commands::{Outcome, connect, warn};
+
+/// Bytes of a file: a full store in base64, with room to spare.
+const FILE: usize = 2 * limits::BYTES;
+
+/// The capitals are those of `/v1/kv/?recurse`.
+#[derive(Serialize, Deserialize)]
+struct Record {
+    #[serde(alias = "Key")]
+    key: String,
+    #[serde(alias = "Flags", default)]
+    flags: u64,
+    #[serde(alias = "Value", deserialize_with = "Option::deserialize")]
+    value: Option<String>,
+}
+
+pub(super) fn export(entries: &[KvEntry], out: &mut impl Write) -> Outcome {
+    let record = |entry: &KvEntry| Record {
+        key: entry.key.to_string(),
+        flags: entry.flags,
+        value: Some(BASE64_STANDARD.encode(&entry.value)),
+    };
+    let mut out = BufWriter::new(out);
+    let serializer = &mut Serializer::with_formatter(&mut out, PrettyFormatter::with_indent(b"\t"));
+    serde::Serializer::collect_seq(serializer, entries.iter().map(record)).map_err(io::Error::from)?;
+    Ok(writeln!(out).and_then(|()| out.flush())?)
+}
+
+pub(super) fn import(source: &[u8], args: &KvArgs, out: &mut impl Write) -> Outcome {
+    let ops = parse(&read_source(source, FILE + 1)?)
+        .map_err(|why| refused(&format!("nothing was imported: {why}")))?;
+    let (mut client, total, mut ops) = (connect(&args.rpc)?, ops.len(), ops.into_iter().peekable());
+    while ops.peek().is_some() {
+        let (done, mut bytes) = (total - ops.len(), 0);
+        let mut fits = |op: &KvOp| {
+            bytes += op.key.len() + op.value.len();
+            bytes <= limits::TRANSACTION
+        };
+        let batch = std::iter::from_fn(|| ops.next_if(&mut fits)).take(limits::OPERATIONS).collect();
+        call(&mut client, transaction(batch))
+            .inspect_err(|_| warn(&format!("Imported {done} of {total} keys; it is safe to try again.")))?;
+    }
+    Ok(writeln!(out, "Imported {total} {}", if total == 1 { "key" } else { "keys" })?)
+}
+
+fn parse(file: &[u8]) -> Result<Vec<KvOp>, String> {
+    let too_much =
+        || format!("the store holds at most {} keys and {} MiB", limits::KEYS, limits::BYTES >> 20);
+    if file.len() > FILE {
+        return Err(too_much());
+    }
+    // The parser's own message may quote a value.
+    let records: Vec<Record> = serde_json::from_slice(&encoding::utf8(file)).map_err(|error| {
+        let what = if error.is_eof() {
+            "ends early"
+        } else {
+            "is no list of objects with \"key\" and \"value\", as 'kv export' prints it"
+        };
+        format!("the file {what} (line {}, column {})", error.line(), error.column())
+    })?;
+    let op = |Record { key, flags, value }| {
+        let about = |why: String| format!("key '{:.100}': {why}", escape::line(key.as_bytes()));
+        let value = BASE64_STANDARD
+            .decode(value.unwrap_or_default())
+            .map_err(|_| about("the value is not base64".to_owned()))?;
+        let op = Op { verb: Verb::Set, key: key.as_str().into(), value: value[..].into(), flags };
+        Change::Transaction(vec![op]).check().map_err(|error| about(describe(error)))?;
+        Ok(KvOp { verb: "set".into(), key: key.into(), value, flags, index: 0 })
+    };
+    let ops: Vec<KvOp> = records.into_iter().map(op).collect::<Result<_, String>>()?;
+    let bytes: usize = ops.iter().map(|op| op.key.len() + op.value.len()).sum();
+    if ops.len() > limits::KEYS || bytes > limits::BYTES { Err(too_much()) } else { Ok(ops) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use villein_core::rng::Rng;
+
+    #[test]
+    fn export_is_imported_only_when_whole() {
+        let rng = &mut Rng::new([1; 32]);
+        for key in ["a", "dir/", "\"\n\\ é"].repeat(10) {
+            let (value, flags) = (rng.seed()[..rng.below(32)].to_vec(), rng.u64());
+            let mut file = Vec::new();
+            assert!(
+                export(
+                    &[KvEntry { key: key.into(), value: value.clone(), flags, ..KvEntry::default() }],
+                    &mut file
+                )
+                .is_ok()
+            );
+            assert!(
+                parse(&file)
+                    == Ok(vec![KvOp { verb: "set".into(), key: key.into(), value, flags, index: 0 }])
+            );
+            assert!((0..file.len() - 1).all(|end| parse(&file[..end]).is_err()));
+        }
+    }
+
+    #[test]
+    fn errors_name_the_place_but_not_the_value() {
+        for (file, expected) in [
+            (r#"[{"key": "a", "value": "secret!"}]"#, "key 'a': the value is not base64"),
+            (r#"[{"key": "", "value": ""}]"#, "not empty"),
+            (r#"[{"key": "a", "val": "secret"}]"#, "line 1, column 30"),
+            (r#"["secret"]"#, "no list of objects"),
+        ] {
+            let why = parse(file.as_bytes()).err().expect(file);
+            assert!(why.contains(expected) && !why.contains("secret"), "{why}");
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! The limits of the store. It is for configuration and coordination, so all of it fits in a voter's memory.
+
+use crate::time::Duration;
+use std::ops::RangeInclusive;
+
+/// Bytes of a key or a session's name, of a value, and of all keys and values in a transaction.
+pub const KEY: usize = 512;
+pub const VALUE: usize = 512 << 10;
+pub const TRANSACTION: usize = 768 << 10;
+
+/// Operations in a transaction, as in Consul.
+pub const OPERATIONS: usize = 64;
+
+/// Keys in the store, their bytes with their values, and sessions.
+pub const KEYS: usize = 100_000;
+pub const BYTES: usize = 64 << 20;
+pub const SESSIONS: usize = 10_000;
+
+/// A session's TTL and its longest lock delay, as in Consul.
+pub const TTL: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_hours(24);
+pub const LOCK_DELAY: Duration = Duration::from_mins(1);
+
+/// Keys and prefixes that one host watches.
+pub const WATCHES: usize = 1024;
+
+/// Requests that wait in one agent: one for each of its connections, and those of templates.
+pub const REQUESTS: usize = 8192;
+
+/// Bytes after which a message ends. With the largest transaction it still fits one message of a call.
+pub const MESSAGE: usize = 256 << 10;
+
+/// Time without a quorum after which a request fails. It covers three elections, and ends well before the shortest session.
+pub const PATIENCE: Duration = Duration::from_secs(6);

@@ -1,0 +1,124 @@
+//! Messages about keys between an agent and a replica. All may be lost, repeated or reordered.
+
+use super::limits;
+use super::request::{Change, Error, Found, Read, Scope, SessionId};
+use serde::{Deserialize, Serialize};
+
+/// Upper bound of the bytes of a few numbers.
+const NUMBERS: usize = 64;
+
+/// Numbered questions of the agent with this run ID. Without any, it only asks who leads.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Asks {
+    pub run: u64,
+    pub asks: Vec<(u64, Ask)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ask {
+    Read(Read),
+    Write(Write),
+    Renew(SessionId),
+    /// The rest of the result with this `applied`, from this item on.
+    More {
+        applied: u64,
+        offset: usize,
+    },
+    /// The index of a scope now, and once more after its next change.
+    Watch(Scope),
+    /// Keeps these watches, and ends older ones. Each has its number, and its index if that has arrived.
+    Ping(Vec<(u64, Option<u64>)>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Write {
+    /// The agent waits for no write with a lower number.
+    pub floor: u64,
+    /// An index that was applied before this write was first sent.
+    pub after: u64,
+    pub change: Change,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Answers {
+    pub run: u64,
+    /// The term in which the replica believes that it leads.
+    pub leads: Option<u64>,
+    pub applied: u64,
+    pub answers: Vec<(u64, Answer)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Answer {
+    Page(Page),
+    Refused(Error),
+    /// The replica no longer has the rest of the result.
+    Lost,
+    Watching(u64),
+    Changed(u64),
+    /// The watches that the replica lacks, and whether a quorum has confirmed that it leads.
+    Pong {
+        missing: Vec<u64>,
+        has_quorum: bool,
+    },
+}
+
+/// The items of a result from `offset` on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Page {
+    pub found: Found,
+    pub offset: usize,
+    pub is_last: bool,
+}
+
+impl Ask {
+    pub fn check(&self) -> Result<(), Error> {
+        match self {
+            Ask::Read(read) => read.query.check(),
+            Ask::Write(write) => write.change.check(),
+            Ask::Watch(scope) => scope.check(),
+            Ask::Renew(_) | Ask::More { .. } | Ask::Ping(_) => Ok(()),
+        }
+    }
+
+    pub fn needs_leader(&self) -> bool {
+        matches!(self, Ask::Read(Read { is_stale: false, .. }) | Ask::Write(_) | Ask::Renew(_))
+    }
+
+    pub fn weight(&self) -> usize {
+        NUMBERS
+            + match self {
+                Ask::Read(read) => read.query.weight(),
+                Ask::Write(write) => write.change.weight(),
+                Ask::Watch(_) => limits::KEY,
+                Ask::Ping(watches) => watches.len() * NUMBERS,
+                Ask::Renew(_) | Ask::More { .. } => 0,
+            }
+    }
+}
+
+impl Answer {
+    pub fn weight(&self) -> usize {
+        NUMBERS
+            + match self {
+                Answer::Page(page) => page.found.weight(),
+                Answer::Pong { missing, .. } => missing.len() * NUMBERS,
+                _ => 0,
+            }
+    }
+}
+
+/// Splits numbered parts into at least one message.
+pub fn batches<T>(parts: Vec<(u64, T)>, weight: fn(&T) -> usize) -> Vec<Vec<(u64, T)>> {
+    let (mut full, mut last, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for part in parts {
+        if bytes >= limits::MESSAGE {
+            full.push(std::mem::take(&mut last));
+            bytes = 0;
+        }
+        bytes += weight(&part.1);
+        last.push(part);
+    }
+    full.push(last);
+    full
+}

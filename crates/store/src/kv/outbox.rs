@@ -1,0 +1,105 @@
+//! Gathers the answers for each agent, and hands out long results page by page.
+//!
+//! Invariant: all pages of a result are from one state of the store.
+
+use super::Ticket;
+use std::collections::BTreeMap;
+use villein_core::internal::store::Notice;
+use villein_core::internal::store::kv::{Answer, Answers, Error, Found, Page, batches, limits};
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+
+/// Weight of the results that are being fetched. Further ones wait until their agents ask again.
+const KEPT: usize = 2 * Found::HEAVIEST;
+
+/// Time for which the rest of a result waits.
+const KEPT_FOR: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+pub(super) struct Outbox {
+    /// By host and run.
+    answers: BTreeMap<(Text, u64), Vec<(u64, Answer)>>,
+    results: BTreeMap<Ticket, Kept>,
+    pub(super) page_bytes: usize,
+}
+
+#[derive(Debug)]
+struct Kept {
+    found: Found,
+    weight: usize,
+    until: Instant,
+}
+
+impl Default for Outbox {
+    fn default() -> Outbox {
+        Outbox { answers: BTreeMap::new(), results: BTreeMap::new(), page_bytes: limits::MESSAGE }
+    }
+}
+
+impl Outbox {
+    /// Has this agent get a message, if only an empty one.
+    pub(super) fn to(&mut self, host: &Text, run: u64) -> &mut Vec<(u64, Answer)> {
+        self.answers.entry((host.clone(), run)).or_default()
+    }
+
+    pub(super) fn answer(&mut self, host: &Text, (run, number): Ticket, answer: Answer) {
+        self.to(host, run).push((number, answer));
+    }
+
+    pub(super) fn finish(&mut self, host: &Text, ticket: Ticket, result: Result<Found, Error>, now: Instant) {
+        let weight = result.as_ref().map_or(0, Found::weight);
+        match result {
+            Ok(found) if weight > self.page_bytes && found.items.len() > 1 => {
+                if self.results.values().map(|kept| kept.weight).sum::<usize>() < KEPT {
+                    // After a repeated question, the agent may be fetching the first result already.
+                    let applied = self
+                        .results
+                        .entry(ticket)
+                        .or_insert(Kept { found, weight, until: now })
+                        .found
+                        .applied;
+                    self.page(host, ticket, (applied, 0), now);
+                }
+            }
+            Ok(found) => self.answer(host, ticket, Answer::Page(Page { found, offset: 0, is_last: true })),
+            Err(error) => self.answer(host, ticket, Answer::Refused(error)),
+        }
+    }
+
+    pub(super) fn page(
+        &mut self,
+        host: &Text,
+        ticket: Ticket,
+        (applied, offset): (u64, usize),
+        now: Instant,
+    ) {
+        let Some(kept) = self.results.get_mut(&ticket).filter(|kept| kept.found.applied == applied) else {
+            return self.answer(host, ticket, Answer::Lost);
+        };
+        kept.until = now + KEPT_FOR;
+        let (mut rest, mut items, mut weight) = (kept.found.items.iter().skip(offset), Vec::new(), 0);
+        while weight < self.page_bytes
+            && let Some(item) = rest.next()
+        {
+            weight += item.weight();
+            items.push(item.clone());
+        }
+        let page = Page { found: Found { items, ..kept.found }, offset, is_last: rest.next().is_none() };
+        if page.is_last {
+            self.results.remove(&ticket);
+        }
+        self.answer(host, ticket, Answer::Page(page));
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.results.retain(|_, kept| now < kept.until);
+    }
+
+    pub(super) fn take(&mut self, leads: Option<u64>, applied: u64) -> impl Iterator<Item = Notice> + use<> {
+        std::mem::take(&mut self.answers).into_iter().flat_map(move |((host, run), answers)| {
+            let notice =
+                move |answers| Notice::Answers(host.clone(), Answers { run, leads, applied, answers });
+            batches(answers, Answer::weight).into_iter().map(notice)
+        })
+    }
+}

@@ -1,0 +1,82 @@
+//! The outcomes of recent writes, so that a repeated one gets the same answer.
+//!
+//! Invariant: no write is applied twice, however late a copy arrives. One whose receipt may be forgotten is not applied.
+
+use super::Ticket;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use villein_core::internal::store::kv::{Error, Found, Write};
+
+/// Weight of all receipts, which is enough for a write from each host of the largest cluster many times; and of one.
+pub(super) const TOTAL: usize = 8 << 20;
+const SINGLE: usize = 64 << 10;
+
+/// Weight of a receipt without its items, and of an agent's record.
+const OVERHEAD: usize = 128;
+
+type Receipt = Result<Found, Error>;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Receipts {
+    agents: BTreeMap<u64, Agent>,
+    outcomes: BTreeMap<Ticket, Receipt>,
+    weight: usize,
+    /// Writes up to this index may be forgotten.
+    horizon: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Agent {
+    floor: u64,
+    last_write: u64,
+}
+
+impl Receipts {
+    /// Continues in a new log. A write from before it may have been applied, seen and lost.
+    pub(crate) fn restart(&mut self, index: u64) {
+        self.horizon = index;
+    }
+
+    /// Calls `apply` if the entry with this index is the first with its ticket.
+    pub(crate) fn once(
+        &mut self,
+        ticket: Ticket,
+        write: &Write,
+        index: u64,
+        apply: impl FnOnce() -> Receipt,
+    ) -> Receipt {
+        let (run, number) = ticket;
+        if let Some(receipt) = self.outcomes.get(&ticket) {
+            return receipt.clone();
+        }
+        let known = self.agents.get(&run).map(|agent| agent.floor);
+        if write.after < self.horizon || known > Some(number) {
+            return Err(Error::Unknown);
+        }
+        let floor = known.unwrap_or(0).max(write.floor);
+        self.agents.insert(run, Agent { floor, last_write: index });
+        let done = self.outcomes.extract_if((run, 0)..(run, floor), |_, _| true);
+        let freed = done.map(|(_, receipt)| weight(&receipt)).sum();
+        let outcome = apply();
+        let receipt = if weight(&outcome) <= SINGLE { outcome.clone() } else { Err(Error::Unknown) };
+        let added = weight(&receipt) + if known.is_none() { OVERHEAD } else { 0 };
+        self.weight = self.weight.saturating_sub(freed).saturating_add(added);
+        self.outcomes.insert(ticket, receipt);
+        while self.weight > TOTAL {
+            self.forget_older_half();
+        }
+        outcome
+    }
+
+    fn forget_older_half(&mut self) {
+        let mut indexes: Vec<u64> = self.agents.values().map(|agent| agent.last_write).collect();
+        self.horizon = self.horizon.max(*indexes.select_nth_unstable((self.agents.len() - 1) / 2).1);
+        self.agents.retain(|_, agent| agent.last_write > self.horizon);
+        self.outcomes.retain(|(run, _), _| self.agents.contains_key(run));
+        self.weight = self.agents.len() * OVERHEAD + self.outcomes.values().map(weight).sum::<usize>();
+    }
+}
+
+fn weight(receipt: &Receipt) -> usize {
+    OVERHEAD + receipt.as_ref().map_or(0, Found::weight)
+}

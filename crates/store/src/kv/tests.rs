@@ -1,0 +1,142 @@
+//! The limits and the bookkeeping. `cargo xtask sim store` checks the verbs against a model.
+
+use super::data::TOMBSTONES;
+use super::receipts::TOTAL;
+use super::watchers::Watchers;
+use super::{Data, Receipts};
+use std::collections::BTreeSet;
+use villein_core::internal::store::kv::{
+    Change, Conflict, Error, Found, Limit, Op, Scope, Session, Verb, Write, limits,
+};
+use villein_core::rng::Rng;
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+
+#[derive(Default)]
+struct Store {
+    data: Data,
+    index: u64,
+}
+
+impl Store {
+    fn write(&mut self, change: &Change) -> Result<(), Error> {
+        self.index += 1;
+        self.data.write(change, self.index, &mut Vec::new()).map(drop)
+    }
+
+    fn run(&mut self, ops: impl IntoIterator<Item = Op>) -> Result<(), Error> {
+        self.write(&Change::Transaction(ops.into_iter().collect()))
+    }
+
+    fn open(&mut self, id: u128) -> Result<(), Error> {
+        self.write(&Change::CreateSession(
+            Session { id, lock_delay: Duration::from_secs(1), ..Session::default() }.into(),
+        ))
+    }
+}
+
+fn op(verb: Verb, key: impl std::fmt::Display) -> Op {
+    Op::new(verb, key.to_string().into())
+}
+
+#[test]
+fn store_at_its_byte_limit_takes_what_needs_no_room() {
+    let (mut store, value) = (Store::default(), Text::from(vec![0; limits::VALUE - 3]));
+    let set = |key| Op { value: value.clone(), ..op(Verb::Set, key) };
+    assert_eq!(store.run((100..228).map(set)), Ok(()));
+    assert_eq!(store.data.usage().bytes, limits::BYTES);
+    assert_eq!(store.run([op(Verb::Set, "a")]), Err(Error::Exceeds(Limit::Bytes)));
+    assert_eq!((store.open(1), store.run([Op { verb: Verb::Lock(1), ..set(100) }])), (Ok(()), Ok(())));
+    assert_eq!(store.run([set(999), op(Verb::Delete, 101)]), Ok(()));
+    assert_eq!((store.run([op(Verb::DeleteTree, "")]), store.data.usage().bytes), (Ok(()), 0));
+}
+
+#[test]
+#[ignore = "slow"]
+fn keys_sessions_and_results_are_limited() {
+    let mut store = Store::default();
+    assert_eq!(store.run((0..limits::KEYS).map(|key| op(Verb::Set, key))), Ok(()));
+    assert_eq!(store.run([op(Verb::Set, "a")]), Err(Error::Exceeds(Limit::Keys)));
+    assert_eq!(store.run(vec![op(Verb::GetTree, ""); 64]), Err(Error::Exceeds(Limit::Result)));
+    assert_eq!((0..20_000).position(|id| store.open(id).is_err()), Some(limits::SESSIONS));
+}
+
+#[test]
+fn failed_transaction_changes_nothing() {
+    let (mut store, rng) = (Store::default(), &mut Rng::new([1; 32]));
+    let verbs =
+        [Verb::Set, Verb::Cas(0), Verb::Lock(1), Verb::Unlock(1), Verb::Delete, Verb::DeleteTree, Verb::Get];
+    store.open(1).expect("there is room");
+    let mut failures = 0;
+    for _ in 0..2000 {
+        let before = store.data.clone();
+        if store.run([(); 4].map(|()| op(verbs[rng.below(7)], ["a", "ab", "b"][rng.below(3)]))).is_err() {
+            assert_eq!(store.data, before);
+            failures += 1;
+        }
+    }
+    assert!((500..1900).contains(&failures), "{failures}");
+}
+
+#[test]
+fn index_of_a_prefix_outlasts_its_tombstone() {
+    let (mut store, scope) = (Store::default(), Scope::Tree("a/".into()));
+    assert_eq!((store.run([op(Verb::Set, "a/1")]), store.run([op(Verb::Delete, "a/1")])), (Ok(()), Ok(())));
+    assert_eq!(store.data.index(&scope), 2);
+    for key in 0..TOMBSTONES {
+        assert_eq!(store.run([op(Verb::Set, key), op(Verb::Delete, key)]), Ok(()));
+    }
+    assert_eq!(store.data.index(&scope), 2 + TOMBSTONES as u64 / 2);
+}
+
+#[test]
+fn ended_session_delays_only_the_keys_that_it_held() {
+    let mut store = Store::default();
+    assert_eq!((store.open(1), store.open(2)), (Ok(()), Ok(())));
+    assert_eq!(store.run([op(Verb::Lock(1), "a"), op(Verb::Lock(1), "b"), op(Verb::Delete, "b")]), Ok(()));
+    assert_eq!(store.write(&Change::DestroySession(1)), Ok(()));
+    assert_eq!(
+        store.run([op(Verb::Lock(2), "b"), op(Verb::Lock(2), "a")]),
+        Err(Error::Conflict(1, Conflict::Delayed))
+    );
+    store.data.end_delay(4);
+    assert_eq!(store.run([op(Verb::Lock(2), "a")]), Ok(()));
+}
+
+#[test]
+fn write_is_not_applied_again_after_its_receipt_is_gone() {
+    let (mut receipts, mut index) = (Receipts::default(), 0);
+    let mut write = |ticket, floor, after| {
+        index += 1;
+        let write = Write { floor, after, change: Change::DestroySession(0) };
+        receipts
+            .once(ticket, &write, index, || Ok(Found { index, ..Found::default() }))
+            .map(|found| found.index)
+    };
+    assert_eq!([write((0, 1), 1, 0), write((0, 2), 1, 0), write((0, 1), 1, 0)], [Ok(1), Ok(2), Ok(1)]);
+    assert_eq!([write((0, 3), 3, 0), write((0, 1), 1, 0)], [Ok(4), Err(Error::Unknown)]);
+    assert!((1..TOTAL as u64 / 200).all(|run| write((run, 1), 1, run).is_ok()));
+    assert_eq!(write((0, 3), 3, 0), Err(Error::Unknown));
+}
+
+#[test]
+fn change_ends_exactly_the_watches_that_it_is_in() {
+    let rng = &mut Rng::new([2; 32]);
+    let mut word = || Text::from((0..rng.below(5)).map(|_| b"ab"[rng.below(2)]).collect::<Vec<_>>());
+    for _ in 0..500 {
+        let (mut watchers, key, mut expected) = (Watchers::default(), word(), BTreeSet::new());
+        for number in 0..6 {
+            let name = word();
+            expected.extend(
+                key.starts_with(&name)
+                    .then_some((0, number))
+                    .into_iter()
+                    .chain((key == name).then_some((1, number))),
+            );
+            watchers.add(&key, (0, number), Scope::Tree(name.clone()), 1, Instant::ORIGIN);
+            watchers.add(&key, (1, number), Scope::Key(name), 1, Instant::ORIGIN);
+        }
+        let ended = watchers.on_change(&Scope::Key(key)).into_iter().map(|(_, ticket)| ticket);
+        assert_eq!(ended.collect::<BTreeSet<_>>(), expected);
+    }
+}

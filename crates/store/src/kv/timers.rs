@@ -1,0 +1,84 @@
+//! The leader's timers of sessions and lock delays. What they decide goes through the log.
+//!
+//! Invariant: a timer starts when this leader first sees its subject, so no change of leader shortens one.
+
+use super::Data;
+use crate::state::Command;
+use crate::voters::Hosts;
+use std::collections::BTreeMap;
+use villein_core::internal::store::kv::{Session, SessionId};
+use villein_core::time::{Duration, Instant};
+
+/// Time for which a session without a TTL outlasts its host.
+const ORPHANED: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub(super) struct Timers {
+    sessions: BTreeMap<SessionId, Timer>,
+    delays: BTreeMap<u64, Timer>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Timer {
+    Since(Instant),
+    /// Its end is in the log.
+    Proposed,
+}
+
+impl Timers {
+    /// Returns `false` if it is too late.
+    pub(super) fn renew(&mut self, id: SessionId, now: Instant) -> bool {
+        self.sessions.entry(id).or_insert(Timer::Since(now)).restart(now)
+    }
+
+    /// Renewals may have been lost while this process did not run.
+    pub(super) fn renew_all(&mut self) {
+        self.sessions.retain(|_, timer| *timer == Timer::Proposed);
+    }
+
+    /// The caller must append the commands to the log.
+    pub(super) fn ended_sessions(&mut self, data: &Data, hosts: &Hosts, now: Instant) -> Vec<Command> {
+        self.sessions.retain(|id, _| data.sessions.contains_key(id));
+        let has_ended = |session: &&Session| {
+            let timer = self.sessions.entry(session.id).or_insert(Timer::Since(now));
+            if session.ttl.is_none()
+                && hosts.get(&session.node).map_or(hosts.is_empty(), |host| host.is_alive)
+            {
+                timer.restart(now);
+            }
+            // Consul doubles a TTL, and Patroni relies on that.
+            timer.fires(session.ttl.map_or(ORPHANED, |ttl| with_drift(ttl.saturating_mul(2))), now)
+        };
+        data.sessions.values().filter(has_ended).map(|session| Command::EndSession(session.id)).collect()
+    }
+
+    /// The same for lock delays.
+    pub(super) fn ended_delays(&mut self, data: &Data, now: Instant) -> Vec<Command> {
+        self.delays.retain(|index, _| data.delays.contains_key(index));
+        let has_ended = |(index, time): &(&u64, &Duration)| {
+            self.delays.entry(**index).or_insert(Timer::Since(now)).fires(with_drift(**time), now)
+        };
+        data.delays.iter().filter(has_ended).map(|(index, _)| Command::EndDelay(*index)).collect()
+    }
+}
+
+impl Timer {
+    fn restart(&mut self, now: Instant) -> bool {
+        let Timer::Since(since) = self else { return false };
+        *since = now;
+        true
+    }
+
+    fn fires(&mut self, time: Duration, now: Instant) -> bool {
+        let fires = matches!(*self, Timer::Since(since) if now.since(since) >= time);
+        if fires {
+            *self = Timer::Proposed;
+        }
+        fires
+    }
+}
+
+/// The leader's clock may be 10 % fast.
+fn with_drift(time: Duration) -> Duration {
+    time.saturating_add(time / 10)
+}

@@ -1,0 +1,106 @@
+//! The watches of agents at this replica. Each ends with the first change in its scope.
+//!
+//! Invariant: a watch that is lost, or whose end is, is reported as missing at its agent's next ping.
+
+use super::Ticket;
+use std::collections::{BTreeMap, BTreeSet};
+use villein_core::internal::store::kv::Scope;
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+
+/// Watches in all. Further ones are repeated after each ping, which amounts to polling.
+const WATCHES: usize = 250_000;
+
+/// Time without a ping after which a watch is dropped.
+const SILENCE: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub(super) struct Watchers {
+    watches: BTreeMap<Ticket, Watch>,
+    by_scope: BTreeSet<(Scope, Ticket)>,
+    sweep_at: Instant,
+}
+
+#[derive(Debug)]
+struct Watch {
+    host: Text,
+    scope: Scope,
+    index: u64,
+    heard_at: Instant,
+}
+
+impl Watchers {
+    pub(super) fn add(&mut self, host: &Text, ticket: Ticket, scope: Scope, index: u64, now: Instant) {
+        self.remove(ticket);
+        if self.watches.len() < WATCHES {
+            self.by_scope.insert((scope.clone(), ticket));
+            self.watches.insert(ticket, Watch { host: host.clone(), scope, index, heard_at: now });
+        }
+    }
+
+    fn remove(&mut self, ticket: Ticket) -> Option<Text> {
+        let watch = self.watches.remove(&ticket)?;
+        self.by_scope.remove(&(watch.scope, ticket));
+        Some(watch.host)
+    }
+
+    /// Returns the numbers of the watches that are missing.
+    pub(super) fn on_ping(
+        &mut self,
+        (run, number): Ticket,
+        listed: &[(u64, Option<u64>)],
+        now: Instant,
+    ) -> Vec<u64> {
+        let mut unlisted: BTreeSet<Ticket> =
+            self.watches.range((run, 0)..(run, number)).map(|(ticket, _)| *ticket).collect();
+        let mut missing = Vec::new();
+        for &(number, index) in listed {
+            unlisted.remove(&(run, number));
+            match (self.watches.get_mut(&(run, number)), index) {
+                (Some(watch), _) if index.is_none_or(|index| index == watch.index) => watch.heard_at = now,
+                (_, index) => missing.extend(index.map(|_| number)),
+            }
+        }
+        for ticket in unlisted {
+            self.remove(ticket);
+        }
+        missing
+    }
+
+    /// Ends the watches that this key or the sessions are in, and returns them with their hosts.
+    pub(super) fn on_change(&mut self, changed: &Scope) -> Vec<(Text, Ticket)> {
+        const LAST: Ticket = (u64::MAX, u64::MAX);
+        if self.watches.is_empty() {
+            return Vec::new();
+        }
+        let of = |scope: &Scope| {
+            self.by_scope.range((scope.clone(), (0, 0))..=(scope.clone(), LAST)).map(|(_, ticket)| *ticket)
+        };
+        let mut tickets: Vec<Ticket> = of(changed).collect();
+        let mut rest = if let Scope::Key(key) = changed { Some(&key[..]) } else { None };
+        // The last prefix that sorts before a key is one of its own, or shows how long those can be at most.
+        while let Some(key) = rest
+            && let Some((scope @ Scope::Tree(prefix), _)) =
+                self.by_scope.range(..=(Scope::Tree(key.into()), LAST)).next_back()
+        {
+            let common = key.iter().zip(prefix.iter()).take_while(|(one, other)| one == other).count();
+            rest = Some(&key[..common]);
+            if common == prefix.len() {
+                tickets.extend(of(scope));
+                rest = key[..common].split_last().map(|(_, shorter)| shorter);
+            }
+        }
+        tickets.into_iter().filter_map(|ticket| Some((self.remove(ticket)?, ticket))).collect()
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        if self.sweep_at <= now {
+            self.sweep_at = now + SILENCE;
+            for (ticket, watch) in
+                self.watches.extract_if(.., |_, watch| now.since(watch.heard_at) >= SILENCE)
+            {
+                self.by_scope.remove(&(watch.scope, ticket));
+            }
+        }
+    }
+}
