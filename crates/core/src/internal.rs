@@ -69,6 +69,18 @@ pub fn new_node_without_leaders(config: Config, seed: [u8; 32], snapshot: Snapsh
     Node::announcing(versions, config, seed, snapshot, now)
 }
 
+/// Does what [`new_node_with_catalog`] does, for a node inside a program.
+pub fn new_embedded_node(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
+    Node::announcing(config.versions().with_catalog().embedded(), config, seed, snapshot, now)
+}
+
+/// The names of such members at this address.
+pub fn embedded_at(node: &Node, addr: std::net::SocketAddr) -> impl Iterator<Item = &[u8]> {
+    let all = node.swim.table().iter().map(|(_, entry)| &entry.identity);
+    all.filter(move |one| one.versions() == one.versions().embedded() && one.socket_addr() == addr)
+        .map(crate::identity::Identity::name)
+}
+
 /// Whether a member with these versions sees the instances that only the catalog carries.
 pub fn has_catalog(versions: Versions) -> bool {
     versions.replicate_catalog()

@@ -130,6 +130,13 @@ impl Versions {
         self
     }
 
+    /// These versions for a node inside a program, whose services end with it. Serf's protocols end at 5, and all agents accept
+    /// a node that claims to understand more.
+    pub(crate) const fn embedded(mut self) -> Versions {
+        self.0[4] = 6;
+        self
+    }
+
     /// Whether the node's application replicates the catalog.
     pub(crate) const fn replicate_catalog(self) -> bool {
         self.memberlist_max() >= Versions::CATALOG

@@ -54,7 +54,7 @@ pub struct Node {
     notices: Vec<Notice>,
     broadcasts: Broadcasts,
     codec: Codec,
-    swim: Swim,
+    pub(crate) swim: Swim,
     metrics: Metrics,
     rng: Rng,
     coordinates: Coordinates,

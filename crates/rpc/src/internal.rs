@@ -42,6 +42,18 @@ pub const MEMBER_LIST: &str = "member-list";
 /// `Event` of the record of `watch` whose members only have names: those of the services that have changed.
 pub const SERVICE_CHANGED: &str = "service-change";
 
+/// The values of [`AgentState`].
+pub mod state {
+    /// The agent does not know its cluster yet.
+    pub const JOINING: &str = "joining";
+    /// Its view is complete.
+    pub const CONNECTED: &str = "connected";
+    /// It has lost most of its cluster, or is finding it again.
+    pub const PARTITIONED: &str = "partitioned";
+    /// It exits, because another member has its name.
+    pub const NAME_TAKEN: &str = "name-taken";
+}
+
 /// Does what [`Session::ask`] does, for any request.
 pub fn ask(session: &mut Session, request: &AnyRequest, out: &mut Vec<u8>) -> u64 {
     session.send(request, out)
@@ -88,6 +100,8 @@ replies! {
     Token(Token),
     /// Reply to `kv`.
     Kv(kv::KvReply),
+    /// Reply to `state`.
+    State(AgentState),
 }
 
 records! {
@@ -108,6 +122,12 @@ impl fmt::Debug for Token {
 
 records! {
     derive(Debug, Eq);
+
+    /// Body of `state`, and of its reply.
+    pub struct AgentState {
+        /// One of the words in [`state`].
+        pub state: Text = "State",
+    }
 
     /// Body of `instances`.
     pub struct InstancesOf {

@@ -209,6 +209,10 @@ requests! {
         ChangeVoters(crate::internal::ChangeVoters) = "change-voters" => Body,
         /// `kv`: read or write keys. Later requests do not wait for its reply.
         Kv(crate::internal::kv::KvRequest) = "kv" => Body,
+        /// `state`: whether the agent's view is complete, as soon as that differs from what the client knows.
+        State(crate::internal::AgentState) = "state" => Body,
+        /// `ack`: the client still runs. From the first one on, its leases are renewed only while it answers each renewal.
+        Ack = "ack" => Header,
         /// `token`: a join token for the agent's cluster.
         Token = "token" => Body,
         /// `join-token`: store a join token, and restart if that is needed to use it.

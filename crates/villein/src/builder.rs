@@ -5,6 +5,7 @@ use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::link::{self, Transport};
 use crate::log::Log;
+use crate::settings::reworded;
 use socket2::Socket;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -37,6 +38,21 @@ const EXIT_TIME: Duration = Duration::from_secs(5);
 pub struct Builder {
     pub(crate) name: String,
     pub(crate) settings: RawConfig,
+    pub(crate) other_keys: Vec<String>,
+    pub(crate) join_token: Option<String>,
+}
+
+/// The timing of gossip. See [`Builder::profile`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Profile {
+    /// One datacenter.
+    #[default]
+    Lan,
+    /// Slow or distant links.
+    Wan,
+    /// One machine.
+    Local,
 }
 
 impl Builder {
@@ -50,7 +66,7 @@ impl Builder {
             rejoin_after_leave: Some(true),
             ..RawConfig::default()
         };
-        Builder { name, settings }
+        Builder { name, settings, other_keys: Vec::new(), join_token: None }
     }
 
     /// Gossips on this address, over UDP and TCP. The default is port 7946 of all addresses. Port 0 is any free one.
@@ -73,8 +89,52 @@ impl Builder {
     }
 
     /// Encrypts and authenticates gossip with this key from `villein keygen`. Without one, anybody who reaches the port can join.
+    ///
+    /// With a [`state_dir`](Builder::state_dir), the member keeps the keys from `villein keys -rotate` until you give it other ones here.
     pub fn key(mut self, base64: &str) -> Builder {
         self.settings.encrypt_key = Some(base64.into());
+        self
+    }
+
+    /// Also accepts gossip under this key. To rotate by deployments, accept the new key everywhere, swap the two, and drop the old one.
+    pub fn accept_key(mut self, base64: &str) -> Builder {
+        self.other_keys.push(base64.to_owned());
+        self
+    }
+
+    /// Joins a cluster that has had `villein init`, with a token from `villein token`. It replaces seeds, key, label and voters.
+    pub fn join_token(mut self, token: &str) -> Builder {
+        self.join_token = Some(token.to_owned());
+        self
+    }
+
+    /// Sets the name of the cluster. Members with different labels ignore each other.
+    pub fn label(mut self, label: &str) -> Builder {
+        self.settings.label = Some(label.into());
+        self
+    }
+
+    /// Sets the timing of gossip, which should be that of the other members.
+    pub fn profile(mut self, profile: Profile) -> Builder {
+        let name = match profile {
+            Profile::Lan => "lan",
+            Profile::Wan => "wan",
+            Profile::Local => "local",
+        };
+        self.settings.profile = Some(name.into());
+        self
+    }
+
+    /// Sets how long a member may be silent before it counts as failed. The shortest value in the cluster decides for all, so use
+    /// that of the other members.
+    pub fn failure_after(mut self, time: Duration) -> Builder {
+        self.settings.failure_after_ns = Some(nanos(time));
+        self
+    }
+
+    /// Gossips on the address of this network interface, such as `eth0`.
+    pub fn interface(mut self, name: &str) -> Builder {
+        self.settings.interface = Some(name.into());
         self
     }
 
@@ -98,8 +158,8 @@ impl Builder {
 
     /// Keeps state in this directory, which is created and belongs to this member alone.
     ///
-    /// The member then rejoins without its seeds, and does not receive old events again. A voter should have one: without it, fencing
-    /// tokens keep rising across restarts only if the time of day does.
+    /// The member then rejoins without its seeds, and does not receive old events again. A voter should have one: without it, it grants
+    /// no [`time_to_stop`](crate::LeaseRequest::time_to_stop), and fencing tokens keep rising across restarts only if the time of day does.
     pub fn state_dir(mut self, path: impl Into<PathBuf>) -> Builder {
         self.settings.snapshot_path = Some(path.into().join("snapshot"));
         self
@@ -111,7 +171,7 @@ impl Builder {
         self
     }
 
-    /// Starts the agent on a thread of its own. It joins in the background, so at first it knows only itself.
+    /// Starts the agent on a thread of its own. It joins in the background, so at first it knows only itself; see [`Cluster::joined`].
     pub async fn start(self) -> Result<Cluster, Error> {
         if self.name.is_empty() {
             return Err(Error::InvalidConfig("the member's name must not be empty".to_owned()));
@@ -142,20 +202,18 @@ struct Embedded {
 
 impl Transport for Embedded {
     fn open(&mut self) -> Result<Socket, Error> {
-        let Builder { name, settings } = *self.builder.take().ok_or(Error::Closed)?;
+        let builder = self.builder.take().ok_or(Error::Closed)?;
+        let sources = builder.sources()?;
         let (sender, receiver) = mpsc::channel();
-        let run = move || match embed(
-            RawConfig { log_level: Some(Log::level().into()), ..settings },
-            Log::new(&name),
-        ) {
+        let run = move || match embed(sources, Log::new(&builder.name)) {
             Ok((boot, stream)) => {
                 let _ = sender.send(Ok((stream.into(), boot.inbox.clone())));
                 if let Err(error) = villein_rt_smol::run(boot) {
                     tracing::error!("the agent has failed: {error}");
                 }
             }
-            Err(EmbedError::Settings(why)) => drop(sender.send(Err(Error::InvalidConfig(why)))),
-            Err(EmbedError::Machine(why)) => drop(sender.send(Err(Error::Start(why)))),
+            Err(EmbedError::Settings(why)) => drop(sender.send(Err(Error::InvalidConfig(reworded(&why))))),
+            Err(EmbedError::Machine(why)) => drop(sender.send(Err(Error::Start(reworded(&why))))),
         };
         thread::Builder::new()
             .name("villein-agent".to_owned())

@@ -3,16 +3,19 @@
 use crate::client::Client;
 use crate::error::Error;
 use crate::event::Events;
+use crate::kv::Kv;
+use crate::leader::{Leader, LeaderWatch};
 use crate::lease::LeaseRequest;
 use crate::member::{Member, MemberChanges};
 use crate::query::{Queries, Query};
 use crate::service::{self, Instance, Registration, Service, ServiceWatch};
 use crate::shared::{Handle, Shared};
+use crate::state::{ConnectionState, StateWatch};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use villein_rpc::internal::AnyRequest;
-use villein_rpc::request::{TagChange, UserEvent};
+use villein_rpc::request::{Join, TagChange, UserEvent};
 use villein_rpc::response::FromReply;
 
 /// A program's access to its cluster, through an embedded agent or that of its host.
@@ -33,6 +36,29 @@ impl Cluster {
     /// The name of this member. With the agent of the host, that is the host's name.
     pub fn name(&self) -> String {
         self.shared().with(|client| client.name.clone())
+    }
+
+    /// Waits until the agent knows its cluster. Await it before you divide work among the members.
+    ///
+    /// A member that is among its own seeds and reaches no other one takes itself for the first after 5 minutes.
+    pub async fn joined(&self) -> Result<(), Error> {
+        Handle::new(self, |_, _| ()).wait(|client, _| client.state.joined(&client.io)).await
+    }
+
+    /// Whether the agent's view can be trusted now. An agent of release 0.4 does not say, and counts as connected.
+    pub fn state(&self) -> ConnectionState {
+        self.shared().with(|client| client.state.current)
+    }
+
+    /// That state now, and after each change.
+    pub fn watch_state(&self) -> StateWatch {
+        StateWatch(Handle::new(self, |_, _| ()))
+    }
+
+    /// Joins through these members now, each as `HOST` or `HOST:PORT`. It fails unless one of them answers.
+    pub async fn join(&self, seeds: impl IntoIterator<Item: ToString>) -> Result<(), Error> {
+        let existing = seeds.into_iter().map(|seed| seed.to_string().into()).collect();
+        self.request(AnyRequest::Join(Join { existing, replay: false })).await.map(drop)
     }
 
     /// All members that the agent knows, sorted by name. Those that have failed or left are included for a day by default.
@@ -111,10 +137,14 @@ impl Cluster {
     ///
     /// Fails with [`Error::NotReady`] rather than return too few, before the agent has joined or while it is partitioned.
     pub async fn instances(&self, service: &str) -> Result<Vec<Instance>, Error> {
-        service::decode(&self.request(service::request(service)).await?)
+        let (all, doubt) = service::decode(&self.request(service::request(service)).await?)?;
+        doubt.map_or(Ok(all), |why| Err(Error::NotReady(why)))
     }
 
     /// The instances of a service as soon as they are known, and again after each change.
+    ///
+    /// Until the program is [connected](Cluster::watch_state), and during a partition, only what is certain changes: this member's own
+    /// instances, and those of programs that have exited. All others stay as they were last known.
     pub fn watch_service(&self, service: &str) -> ServiceWatch {
         ServiceWatch(Handle::new(self, |client, id| client.services.watch(id, service, &mut client.io)))
     }
@@ -137,6 +167,22 @@ impl Cluster {
     /// ```
     pub fn lease(&self, name: &str) -> LeaseRequest {
         LeaseRequest::new(self, name)
+    }
+
+    /// Asks the voters which live member holds the lease with this name. Of several holders, it is the earliest.
+    pub async fn leader(&self, name: &str) -> Result<Option<Leader>, Error> {
+        let duties = decode(&self.request(AnyRequest::Duties).await?)?;
+        self.shared().with(|client| client.members.leader(name, &duties))
+    }
+
+    /// That member now, and after each change, so that followers can forward requests. It asks the voters once a second.
+    pub fn watch_leader(&self, name: &str) -> LeaderWatch {
+        LeaderWatch(Handle::new(self, |client, id| client.leaders.watch(id, name, &mut client.io)))
+    }
+
+    /// The key/value store of a cluster that has had `villein init`.
+    pub fn kv(&self) -> Kv {
+        Kv::new(self)
     }
 
     /// Waits for this long. Unlike the timer of an executor, it also works in the simulator.

@@ -21,7 +21,7 @@ pub enum Error {
         /// What the operating system has said.
         source: Arc<io::Error>,
     },
-    /// The agent of this host is one of Serf, or of a release before 0.4.
+    /// The agent of this host is one of Serf, or of a release that lacks the operation.
     UnsupportedAgent,
     /// The token is missing or wrong, or the user of this process may not do that.
     PermissionDenied(String),
@@ -35,6 +35,12 @@ pub enum Error {
     NoVoters,
     /// The agent has refused the operation, for this reason.
     Rejected(String),
+    /// The embedded agent has exited, because another member has its name. That may be an older copy of this program.
+    NameTaken,
+    /// Keys need a cluster that has had `villein init`.
+    NoStore,
+    /// The voters have not confirmed a write. It may have taken effect, or may still.
+    OutcomeUnknown,
 }
 
 impl Error {
@@ -60,13 +66,22 @@ impl fmt::Display for Error {
             Error::Start(why) => write!(f, "cannot start the agent: {why}"),
             Error::Connect { address, .. } => write!(f, "cannot connect to the agent at {address}"),
             Error::UnsupportedAgent => {
-                f.write_str("the agent is too old: upgrade it to Villein 0.4 or later")
+                f.write_str("the agent is too old: upgrade it to Villein 0.5 or later")
             }
             Error::PermissionDenied(why) => write!(f, "permission denied: {why}"),
             Error::Disconnected => f.write_str("the connection to the agent is lost"),
             Error::Closed => f.write_str("this program is no longer part of the cluster"),
-            Error::NoVoters => {
-                f.write_str("leases need voters: give all members the same 1, 3, 5 or 7 names")
+            Error::NoVoters => f.write_str(
+                "leases need voters: run 'villein init', or give all members the same Builder::voters",
+            ),
+            Error::NameTaken => f.write_str(
+                "another member has this name: stop that one first, or give Builder::new another name",
+            ),
+            Error::NoStore => {
+                f.write_str("this cluster has no key/value store: run 'villein init' on one of its hosts")
+            }
+            Error::OutcomeUnknown => {
+                f.write_str("the outcome of the write is unknown, because the voters have not confirmed it")
             }
             Error::NotReady(why) | Error::Rejected(why) => f.write_str(why),
         }

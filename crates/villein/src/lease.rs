@@ -44,6 +44,8 @@ impl LeaseRequest {
     }
 
     /// Adds to the time that the work has to stop, which is 30 % of the lease time. A failover takes that much longer.
+    ///
+    /// Voters must store that promise. If most of them are programs without a `state_dir`, the request is [`Error::Rejected`].
     pub fn time_to_stop(mut self, time: Duration) -> LeaseRequest {
         self.request.ends_in = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         self
@@ -92,7 +94,20 @@ impl LeaseRequest {
 ///
 /// No two members hold it at once, provided that each stops its work in time: after [`must_stop`](Lease::must_stop), and within
 /// [`remaining`](Lease::remaining). A process that is paused cannot do that, so have your storage check the
-/// [`token`](Lease::token).
+/// [`token`](Lease::token). Its lease is no longer renewed, unless the host's agent is of release 0.4.
+///
+/// # Limits
+///
+/// Two members can also hold it at once, so that only the token protects your data, if:
+///
+/// - A voter of a static list is started elsewhere while its old copy still runs. An orchestrator does that in a partition. The
+///   voters of `villein init` are safe from it.
+/// - Voters lose their `state_dir` while a lease has a [`time_to_stop`](LeaseRequest::time_to_stop), or are agents without a snapshot.
+/// - Members that cannot reach each other have different lists of voters.
+/// - The rates of their clocks differ by more than 10 %.
+/// - `villein voters recover` has run while the lost voters were still on.
+///
+/// A thread of this crate keeps the lease, so a program that is deadlocked still holds it.
 #[derive(Debug)]
 #[must_use = "the lease is released when this is dropped"]
 pub struct Lease {

@@ -19,11 +19,13 @@
 //! | To | Use |
 //! |---|---|
 //! | know who is there | [`Cluster::members`], [`Cluster::member_changes`] |
+//! | know whether that view is complete | [`Cluster::joined`], [`Cluster::watch_state`] |
 //! | describe this member | [`Cluster::set_tag`] |
 //! | tell all members something | [`Cluster::send_event`], [`Cluster::events`] |
 //! | ask them something | [`Cluster::query`], [`Cluster::queries`] |
 //! | offer and find services | [`Cluster::register`], [`Cluster::instances`], [`Cluster::watch_service`] |
-//! | elect a leader | [`Cluster::lease`] |
+//! | elect a leader, and find it | [`Cluster::lease`], [`Cluster::leader`], [`Cluster::watch_leader`] |
+//! | share settings | [`Cluster::kv`] |
 //! | test all of that under partitions and crashes | the module `sim` |
 //!
 //! # Executors
@@ -50,6 +52,8 @@ mod cluster;
 mod connector;
 mod error;
 mod event;
+mod kv;
+mod leader;
 mod lease;
 mod link;
 #[cfg(feature = "embedded")]
@@ -57,17 +61,23 @@ mod log;
 mod member;
 mod query;
 mod service;
+#[cfg(feature = "embedded")]
+mod settings;
 mod shared;
 #[cfg(feature = "sim")]
 pub mod sim;
+mod state;
 
 #[cfg(feature = "embedded")]
-pub use builder::Builder;
+pub use builder::{Builder, Profile};
 pub use cluster::Cluster;
 pub use connector::Connector;
 pub use error::{Error, Missed};
 pub use event::{Event, Events};
+pub use kv::{Entry, KeyWatch, Kv, PrefixWatch};
+pub use leader::{Leader, LeaderWatch};
 pub use lease::{Lease, LeaseRequest, StopReason};
 pub use member::{Member, MemberChange, MemberChanges, MemberStatus};
 pub use query::{IncomingQuery, Queries, Query, Response, Responses};
 pub use service::{Health, Instance, Registration, Service, ServiceWatch};
+pub use state::{CloseReason, ConnectionState, StateWatch};

@@ -35,7 +35,7 @@ impl Log {
             return tracing::error!(target: "villein::agent", member, "{why}");
         }
         let Ok(record) = serde_json::from_str::<Value>(line) else { return };
-        let message = record["message"].as_str().unwrap_or_default();
+        let message = crate::settings::reworded(record["message"].as_str().unwrap_or_default());
         match record["level"].as_str().unwrap_or_default() {
             "ERR" => tracing::error!(target: "villein::agent", member, "{message}"),
             "WARN" => tracing::warn!(target: "villein::agent", member, "{message}"),

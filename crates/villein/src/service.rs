@@ -8,7 +8,15 @@ use crate::shared::{Handle, stream};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
-use villein_rpc::internal::{AnyRequest, Instances, InstancesOf, Listed, Register};
+use villein_rpc::internal::{AnyRequest, AwaitDrain, Instances, InstancesOf, Listed, Register, unasked};
+use villein_rpc::request::DrainService;
+use villein_rpc::response::Finding;
+
+/// Longest wait of a drain for all members. It fits into the time that Docker gives a container to stop.
+const DRAIN_TIME: Duration = Duration::from_secs(8);
+
+/// Time for programs to fetch what their agents have confirmed, and for the requests that they have just begun to arrive.
+const DRAIN_GRACE: Duration = Duration::from_millis(500);
 
 /// An instance that a program offers. See [`Cluster::register`].
 ///
@@ -75,11 +83,48 @@ pub struct Registration(Handle);
 impl Registration {
     pub(crate) async fn new(cluster: &Cluster, Service(request): Service) -> Result<Registration, Error> {
         let handle = Handle::new(cluster, |client, id| client.register(id, request));
-        handle.wait(Client::take_reply).await?;
+        handle.wait(Client::take_reply).await.map_err(|error| match error {
+            Error::Rejected(why) => Error::Rejected(
+                why.replace("'every'", "Service::check_interval").replace("'check'", "Service::http_check"),
+            ),
+            other => other,
+        })?;
         Ok(Registration(handle))
     }
 
-    /// Deregisters the instance, and waits until the agent has done so.
+    /// Takes the instance out of all load balancers and watches, and then deregisters it. Keep serving until this returns.
+    ///
+    /// After 8 s it fails with [`Error::NotReady`], which names the members that may still send requests. The instance is deregistered
+    /// in any case.
+    pub async fn drain(self) -> Result<(), Error> {
+        let Some(id) = self.0.with(|client, id| client.services.instance(id)) else { return Ok(()) };
+        let (cluster, name) = (&self.0.cluster, villein_rpc::Text::from(format!("@{id}")));
+        // If this program dies meanwhile, its successor must not stay drained.
+        cluster
+            .request(AnyRequest::DrainService(DrainService {
+                name: name.clone(),
+                off: false,
+                seconds: 2 * DRAIN_TIME.as_secs(),
+            }))
+            .await?;
+        let barrier =
+            AwaitDrain { service: name, timeout: DRAIN_TIME.as_nanos() as u64, ..AwaitDrain::default() };
+        let findings: Vec<Finding> =
+            cluster::decode(&cluster.request(AnyRequest::AwaitDrain(barrier)).await?)?;
+        cluster.sleep(DRAIN_GRACE).await;
+        self.deregister().await?;
+        let late = findings
+            .iter()
+            .filter(|one| one.weight != unasked::WEIGHT)
+            .map(|one| format!("{}: {}", one.node, one.what));
+        match late.collect::<Vec<_>>().join("; ") {
+            late if late.is_empty() => Ok(()),
+            late => Err(Error::NotReady(format!("the drain is not confirmed by {late}"))),
+        }
+    }
+
+    /// Deregisters the instance, and waits until the agent has done so. Other members may still send requests for a moment; see
+    /// [`drain`](Registration::drain).
     pub async fn deregister(self) -> Result<(), Error> {
         self.0.with(Client::deregister);
         self.0.wait(Client::take_reply).await.map(drop)
@@ -137,12 +182,9 @@ pub(crate) fn request(service: &str) -> AnyRequest {
     AnyRequest::Resolve(InstancesOf { services: vec![service.into()] })
 }
 
-/// Reads the reply to it.
-pub(crate) fn decode(body: &[u8]) -> Result<Vec<Instance>, Error> {
+/// Reads the reply to it: the instances, and why those of other members may be missing.
+pub(crate) fn decode(body: &[u8]) -> Result<(Vec<Instance>, Option<String>), Error> {
     let Instances { instances, incomplete, .. } = cluster::decode(body)?;
-    if !incomplete.is_empty() {
-        return Err(Error::NotReady(incomplete.to_string()));
-    }
     let instance = |one: Listed| {
         let health = match &*one.state {
             b"well" => Health::Healthy,
@@ -156,5 +198,8 @@ pub(crate) fn decode(body: &[u8]) -> Result<Vec<Instance>, Error> {
         tags.remove("port");
         Some(Instance { member: one.node.to_string(), id: one.id.to_string(), addr, tags, health })
     };
-    Ok(instances.into_iter().filter_map(instance).collect())
+    Ok((
+        instances.into_iter().filter_map(instance).collect(),
+        (!incomplete.is_empty()).then(|| incomplete.to_string()),
+    ))
 }

@@ -49,7 +49,7 @@ impl Agent {
             }
             Input::EventsRead(file) => self.send(handlers::Input::EventsFile(file), out),
             Input::KeepFailed { why } => self.send(handlers::Input::EventsFileFailed(why), out),
-            Input::Refused { by } => self.drive_node(node_io::Input::Refused { by }, out),
+            Input::Refused { by } => self.on_refused(by, out),
             Input::Listening { addr, is_open, line } => self.on_listening(addr, is_open, line, out),
             Input::AddressBack => self.send(cluster::Input::AddressBack, out),
             Input::AddressLost { lost, now } => self.on_address_lost(lost, now, out),
@@ -123,6 +123,13 @@ impl Agent {
                 self.send(dns::Input::Datagram { from, bytes, is_complete }, out);
             }
         }
+    }
+
+    fn on_refused(&mut self, by: SocketAddr, out: &mut Outbox) {
+        for name in villein_core::internal::embedded_at(&self.node, by).map(Into::into).collect::<Vec<_>>() {
+            self.send(cluster::Input::ProgramRefuses(name), out);
+        }
+        self.drive_node(node_io::Input::Refused { by }, out);
     }
 
     fn on_send_failed(&mut self, socket: Socket, to: SocketAddr, why: &str, out: &mut Outbox) {

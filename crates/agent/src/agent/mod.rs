@@ -38,7 +38,8 @@ use villein_core::Node;
 use villein_core::command::CommandId;
 use villein_core::internal::catalog::{Catalog, Lists};
 use villein_core::internal::{
-    Snapshot, collect_unmerged_events, earliest, new_node, new_node_with_catalog, new_node_without_leaders,
+    Snapshot, collect_unmerged_events, earliest, new_embedded_node, new_node, new_node_with_catalog,
+    new_node_without_leaders,
 };
 use villein_core::io as node_io;
 use villein_core::member::Event;
@@ -192,6 +193,7 @@ impl Agent {
         let seeds = Seeds { discovery, healing, events, leases, store };
         let features = Features::new(&mut settings, &snapshot.restored, &seeds, now);
         let new_node = match capabilities {
+            _ if settings.is_embedded => new_embedded_node,
             Capabilities { leaders: true, .. } => new_node_with_catalog,
             Capabilities { catalog: true, .. } => new_node_without_leaders,
             _ => new_node,

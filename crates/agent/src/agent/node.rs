@@ -88,6 +88,7 @@ impl Agent {
                 Some(format!("query: {}", escape::line(name)))
             }
             &Event::NameLost { matching, responses } => {
+                with_cx!(self, out, |cx| self.rpc.on_name_lost(cx));
                 return self.send(cluster::Input::NameLost { matching, responses }, out);
             }
             Event::Call { call, news } => return self.on_call(*call, news, out),

@@ -2,7 +2,7 @@
 
 use super::Agent;
 use crate::api::consul::CONSUL_CONN;
-use crate::api::rpc::stats;
+use crate::api::rpc::{programs, stats};
 use crate::cx::effect::JoinPurpose;
 use crate::cx::request::{InstanceChange as Change, KeptChecks, KvClient, Request, RequestId, Response};
 use crate::features::cluster::EnrollmentChange;
@@ -76,6 +76,10 @@ impl Agent {
                 self.ops.status.on_doctor(request, &mut self.ops.doctor, view!(self), cx);
             }),
             Body::Why(body) => with_cx!(self, out, |cx| self.ops.why.begin(id, &body.node, view!(self), cx)),
+            Body::Resolve(body) => {
+                let reply = with_cx!(self, out, |cx| programs::resolve(&body.services, view!(self), cx));
+                self.respond(id, Response::Body(reply), out);
+            }
             Body::Stats => self.respond_with_stats(id, may_change, out),
             // The protocols forward whatever they do not answer themselves.
             _ => self.respond(id, Response::Done(Err(refusal::UNSUPPORTED_COMMAND.to_owned())), out),

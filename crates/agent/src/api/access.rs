@@ -46,6 +46,8 @@ impl Need {
             | Request::Instances(_)
             | Request::Resolve(_)
             | Request::Watch
+            | Request::State(_)
+            | Request::Ack
             | Request::Status(_)
             | Request::Why(_) => Need::Read,
             // This is how `reachability` finds out whom the agent can reach. It starts no handler.

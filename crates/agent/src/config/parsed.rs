@@ -87,6 +87,7 @@ pub(crate) struct Settings {
     pub(crate) enrollment: Enrollment,
     /// Whether the driver starts the agent again after `EXIT_RESTART`.
     pub(crate) can_restart: bool,
+    pub(crate) is_embedded: bool,
 
     pub(crate) snapshot_path: Option<PathBuf>,
     /// Whether the state directory was copied from another host, so that what the last agent has left is not meant for this one.
@@ -189,6 +190,7 @@ impl Settings {
             token_store: None,
             enrollment: Enrollment::default(),
             can_restart: false,
+            is_embedded: false,
             snapshot_path: file.snapshot_path.clone(),
             is_state_copied: false,
             uptime_ahead: None,

@@ -22,12 +22,13 @@ impl Setup {
     /// Parses the merged sources. `machine_id` is the fingerprint of the machine's ID, or 0 if it has none; without it, the
     /// agent takes any snapshot for its own. `Err` is the message for the operator.
     pub fn new(sources: RawSources, facts: HostFacts, machine_id: Option<u64>) -> Result<Setup, String> {
-        let RawSources { merged, enrollment, is_binary, .. } = &sources;
+        let RawSources { merged, enrollment, is_binary, is_embedded, .. } = &sources;
         let settings = Settings {
             may_vote: *is_binary && merged.voter != Some(false) && snapshot_path(merged).is_some(),
             token_store: enrollment.cluster.as_ref().map(|cluster| cluster.store),
             enrollment: enrollment.clone(),
             can_restart: *is_binary,
+            is_embedded: *is_embedded,
             ..Settings::parse(&enrollment.apply(merged), facts)?
         };
         Ok(Setup { settings, sources, machine_id, is_restricted: false })
@@ -59,6 +60,8 @@ pub struct RawSources {
     pub enrollment: Enrollment,
     /// Whether the driver is the `villein` binary, which can restart itself and run a replica.
     pub is_binary: bool,
+    /// Whether the agent runs inside a program, which has its services.
+    pub is_embedded: bool,
 }
 
 impl RawSources {

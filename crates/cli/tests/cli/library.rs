@@ -165,3 +165,71 @@ fn leave_deregisters_and_keeps_the_agent() -> Result<(), Error> {
     assert!(listed.stdout.starts_with("host "), "{listed:?}");
     Ok(())
 }
+
+/// The other end of a relay to the agent, which stops forwarding when the sender is dropped. To the agent, that is a stopped process.
+fn stoppable_relay(host: &Host) -> (Connector, std::sync::mpsc::Sender<()>) {
+    use std::io::{Read, Write};
+    use std::net::{TcpListener, TcpStream};
+    let (listener, (running, stop)) =
+        (TcpListener::bind((host.ip, 0)).expect("it is free"), std::sync::mpsc::channel());
+    let (address, agent) = (
+        listener.local_addr().expect("it is bound"),
+        TcpStream::connect(&host.agent.rpc).expect("it listens"),
+    );
+    std::thread::spawn(move || {
+        let (program, mut buffer) = (listener.accept().expect("the program connects").0, [0; 4096]);
+        std::thread::scope(|scope| {
+            scope.spawn(|| std::io::copy(&mut &agent, &mut &program));
+            while let Ok(length @ 1..) = (&program).read(&mut buffer)
+                && stop.try_recv() == Err(std::sync::mpsc::TryRecvError::Empty)
+                && (&agent).write_all(&buffer[..length]).is_ok()
+            {}
+        });
+    });
+    (Connector::new().address(address), running)
+}
+
+#[test]
+fn stopped_leader_loses_its_lease() -> Result<(), Error> {
+    let host = Host::new("127.85.70.1", "");
+    let (relay, running) = stoppable_relay(&host);
+    let first = finish(finish(relay.connect())?.lease("job").acquire())?;
+    drop(running);
+    let second = finish(host.connect().lease("job").acquire())?;
+    assert!(!first.is_held() && second.token() > first.token());
+    host.agent.wait_for("has not acknowledged");
+    Ok(())
+}
+
+#[test]
+fn program_with_a_token_uses_leases_and_keys_across_a_rotation() -> Result<(), Error> {
+    let host = Host::new("127.85.71.1", r#", "failure_after": "3m""#);
+    let token = client(Program::Villein, &host.agent, &["init"]).stdout;
+    let builder = villein::Builder::new("app")
+        .bind(([127, 85, 71, 2], 7946))
+        .failure_after(std::time::Duration::from_mins(3));
+    let builder = builder.join_token(&token).state_dir(host.dir.path("app"));
+    finish(async {
+        let (app, mut watch) = (builder.clone().start().await?, host.connect().kv().watch_prefix("app/"));
+        app.joined().await?;
+        drop(app.lease("job").acquire().await?);
+        assert_eq!(watch.next().await.transpose()?, Some(Vec::new()));
+        let kv = app.kv();
+        kv.put("app/a", [0, 255]).await?;
+        let entry = kv.get("app/a").await?.expect("it was stored");
+        assert_eq!(watch.next().await.transpose()?, Some(vec![entry.clone()]));
+        for (index, swaps) in [(None, false), (Some(entry.index), true), (Some(entry.index), false)] {
+            assert_eq!(kv.compare_and_swap("app/a", index, "two").await?, swaps);
+        }
+        let rotation = client(Program::Villein, &host.agent, &["keys", "-rotate"]);
+        assert_eq!(rotation.status, Some(0), "{rotation:?}");
+        app.leave().await;
+        let app = builder.start().await?;
+        app.joined().await?;
+        let mut watch = app.kv().watch("app/a");
+        assert_eq!(watch.next().await.transpose()?.flatten().map(|entry| entry.value), Some(b"two".into()));
+        app.kv().delete("app/a").await?;
+        assert_eq!(watch.next().await.transpose()?, Some(None));
+        Ok(())
+    })
+}

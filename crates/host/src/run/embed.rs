@@ -7,10 +7,11 @@ use crate::children::Children;
 use crate::driver::Driver;
 use crate::driver::console::Console;
 use crate::driver::writers::Writers;
-use crate::fs::files::path_error;
+use crate::fs::files::{self, path_error};
 use crate::inbox::inbox;
 use crate::net::bind;
 use crate::net::bind_plan::BindPlan;
+use crate::net::interface::Interface;
 use crate::net::sinks::Sinks;
 use crate::net::sockets::{Late, Sockets};
 use crate::os::clock::Clock;
@@ -21,12 +22,14 @@ use crate::run::start::snapshot;
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
+use std::path::Path;
 use villein_agent::config::HostFacts;
+use villein_agent::config::kept::kept_keys;
 use villein_agent::internal::agent::new_extended;
-use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::config::setup::{RawSources, Setup};
 use villein_agent::internal::config::values;
 use villein_agent::io::{ProcessEnv, Socket};
+use villein_core::crypto::Keyring;
 use villein_rpc::system::os_words;
 
 /// Why an agent cannot start. Each has a message for people.
@@ -46,21 +49,21 @@ impl From<io::Error> for EmbedError {
 
 /// Starts an agent up to its first input. All that it prints goes to `log`. Also returns a non-blocking RPC connection to it.
 pub fn embed(
-    file: RawConfig,
+    (sources, keyring): (RawSources, Option<Keyring>),
     log: impl Write + Clone + Send + 'static,
 ) -> Result<(Boot, UnixStream), EmbedError> {
     use EmbedError::{Machine, Settings};
-    if let Some(problem) = values::problems(&file).into_iter().chain(values::conflicts(&file)).next() {
-        return Err(Settings(format!("{}: {}", problem.key, problem.reason)));
-    }
+    let file = sources.enrollment.apply(&sources.merged);
     let tags = values::tags(&file).map_err(Settings)?;
-    let keyring =
-        values::key(&file).and_then(|key| key.map(values::keyring).transpose()).map_err(Settings)?;
-    let mut place = BindPlan::new(&file, None, None, |_| ()).map_err(Settings)?;
+    let interface = Interface::wanted("network interface", file.interface.as_ref()).map_err(Machine)?;
+    let mut place = BindPlan::new(&file, interface, None, |_| ()).map_err(Settings)?;
     if let Some(dir) = file.snapshot_path.as_deref().and_then(|path| path.parent()) {
         fs::create_dir_all(dir).map_err(|error| Machine(path_error("create", dir, &error)))?;
     }
     let (snapshot, _, restored) = snapshot(&file).map_err(Machine)?;
+    let stored =
+        keyring.as_ref().zip(file.keyring_file.as_deref()).map(|(given, path)| stored_keys(given, path));
+    let keyring = stored.transpose().map_err(Machine)?.or(keyring);
     let announced = place.find_advertised(|| false).map_err(Machine)?;
     let rpc =
         file.rpc_addr.as_ref().map(|addr| bind::clients(&addr.to_string())).transpose().map_err(Machine)?;
@@ -76,7 +79,6 @@ pub fn embed(
             machine::machine(),
         )
     };
-    let sources = RawSources { merged: file, ..RawSources::default() };
     let setup = Setup::new(sources, facts, Some(machine::fingerprint())).map_err(Settings)?;
     let tcp = [(Port::Gossip, gossip.tcp.into())]
         .into_iter()
@@ -97,4 +99,19 @@ pub fn embed(
     theirs.set_nonblocking(true)?;
     driver.late_sockets().send(Late::Client(ours)).expect("the driver is here");
     Ok((Boot { driver, inbox: sender, sockets }, theirs))
+}
+
+/// The stored keys, which follow rotations. They are replaced only when the program brings other keys than at its last start.
+fn stored_keys(given: &Keyring, path: &Path) -> Result<Keyring, String> {
+    let (text, origin) = (values::keyring_text(given), path.with_extension("origin"));
+    let hash = format!("{:016x}\n", xxhash_rust::xxh64::xxh64(text.as_bytes(), 0));
+    if files::read(&origin)?.is_some_and(|known| known == hash.as_bytes())
+        && let Some(bytes) = files::read(path)?
+    {
+        return kept_keys(&bytes).map_err(|_| {
+            format!("{} is damaged: delete it, and start with the current key", path.display())
+        });
+    }
+    files::save(path, text.as_bytes())?;
+    files::save(&origin, hash.as_bytes()).map(|()| given.clone())
 }

@@ -16,6 +16,9 @@ pub(super) enum Purpose {
     Greeting,
     Stats,
     Watch,
+    State,
+    Leaders,
+    Keys(Id),
     /// The last request before the connection closes.
     Farewell,
     Reply(Id),
@@ -35,6 +38,8 @@ pub(crate) struct Io {
     pub(super) output: Vec<u8>,
     /// Whether the agent has accepted the present connection.
     pub(super) is_ready: bool,
+    /// Whether it is of release 0.4, which closes the connection at a later request.
+    pub(super) is_agent_old: bool,
     parked: BTreeMap<Id, Vec<Waker>>,
     pub(super) woken: Vec<Waker>,
     /// Whether the driver has something new to do.

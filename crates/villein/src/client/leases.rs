@@ -42,10 +42,10 @@ enum State {
 }
 
 impl Leases {
-    /// Begins to ask for a lease, unless the client `is_open` no longer.
-    pub(super) fn request(&mut self, id: Id, request: Lock, is_open: bool, io: &mut Io) {
+    /// Begins to ask for a lease, unless the client is `closed`.
+    pub(super) fn request(&mut self, id: Id, request: Lock, closed: Option<Error>, io: &mut Io) {
         let state = match () {
-            () if !is_open => State::Refused(Some(Error::Closed)),
+            () if closed.is_some() => State::Refused(closed),
             () if !io.is_ready && !request.wait => State::Refused(Some(Error::Disconnected)),
             () => State::Waiting,
         };
@@ -95,7 +95,18 @@ impl Leases {
             (LeaseRecord::Held(new), State::Held(old)) if new.number != old.number => {
                 wanted.stop(StopReason::NotRenewed);
             }
-            (LeaseRecord::Held(held), _) => wanted.state = State::Held(Box::new(held)),
+            (LeaseRecord::Held(held), State::Waiting)
+                if held.until.saturating_sub(held.stop) < wanted.request.ends_in =>
+            {
+                let why =
+                    "the voters cannot guarantee this time_to_stop: give each a writable Builder::state_dir";
+                wanted.end(Error::Rejected(why.to_owned()));
+            }
+            (LeaseRecord::Held(held), _) => {
+                // Voters that have lost their state renew without the extra time.
+                let stop = held.stop.min(held.until.saturating_sub(wanted.request.ends_in));
+                wanted.state = State::Held(Box::new(Held { stop, ..held }));
+            }
             (LeaseRecord::Waiting(why) | LeaseRecord::Taken { waits: true, why }, _) => {
                 io.log.push((false, format!("waiting for the lease '{}': {why}", wanted.request.name)));
             }
@@ -144,14 +155,14 @@ impl Leases {
         self.0.values().filter_map(Wanted::stop_time).min()
     }
 
-    /// Stops all work, and withdraws the requests that wait.
-    pub(super) fn stop_all(&mut self, reason: &StopReason, io: &mut Io) {
+    /// Stops all work, and fails the requests that wait.
+    pub(super) fn stop_all(&mut self, error: &Error, io: &mut Io) {
         for (id, wanted) in &mut self.0 {
             if matches!(wanted.state, State::Waiting) {
-                wanted.state = State::Refused(Some(Error::Closed));
+                wanted.state = State::Refused(Some(error.clone()));
                 wanted.release(io);
             }
-            wanted.stop(reason.clone());
+            wanted.stop(StopReason::Leaving);
             io.wake(*id);
         }
     }
@@ -235,7 +246,7 @@ mod tests {
     /// A client that has asked for the lease with the ID 1, and has got these records.
     fn after(records: impl IntoIterator<Item = Held>) -> (Leases, Io) {
         let (mut leases, mut io) = (Leases::default(), Io::default());
-        leases.request(1, Lock { wait: true, ..Lock::default() }, true, &mut io);
+        leases.request(1, Lock { wait: true, ..Lock::default() }, None, &mut io);
         for record in records {
             leases.on_record(1, LeaseRecord::Held(record), Some("here"), &mut io);
         }

@@ -31,6 +31,10 @@ impl Members {
         self.alive.values().for_each(|member| stream.note(member));
     }
 
+    pub(super) fn get(&self, name: &str) -> Option<&Member> {
+        self.alive.get(name).map(Arc::as_ref)
+    }
+
     pub(super) fn unsubscribe(&mut self, id: Id) {
         self.streams.remove(&id);
     }

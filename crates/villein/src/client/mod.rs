@@ -5,29 +5,35 @@
 
 mod inbox;
 mod io;
+mod keys;
+mod leaders;
 mod leases;
 mod members;
 mod requests;
 mod responses;
 mod services;
+mod state;
 
 use self::inbox::Inboxes;
 use self::io::{Io, Purpose, Reply};
+use self::keys::Keys;
+use self::leaders::Leaders;
 use self::leases::Leases;
 use self::members::Members;
 use self::responses::Responses;
 use self::services::Services;
+use self::state::State;
 use crate::cluster::decode;
 use crate::error::Error;
 use crate::event::Event;
-use crate::lease::StopReason;
+use crate::state::{CloseReason, ConnectionState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::Waker;
 use std::time::Duration;
 use villein_rpc::Record;
-use villein_rpc::internal::{AnyRequest, SERVICE_CHANGED, has_extensions};
+use villein_rpc::internal::{AgentState, AnyRequest, SERVICE_CHANGED, has_extensions, is_at_least};
 use villein_rpc::request::{Auth, Handshake, VERSION};
-use villein_rpc::response::Stats;
+use villein_rpc::response::{LeaseRecord, Stats};
 use villein_rpc::session::Response;
 
 /// Longest wait for the last reply of a leave. An agent that works takes a few seconds.
@@ -79,6 +85,9 @@ pub(crate) struct Client {
     pub(crate) responses: Responses,
     pub(crate) services: Services,
     pub(crate) leases: Leases,
+    pub(crate) leaders: Leaders,
+    pub(crate) keys: Keys,
+    pub(crate) state: State,
     options: Options,
     phase: Phase,
     /// Number of connections so far.
@@ -144,6 +153,7 @@ impl Client {
                     self.events.on_gap(&mut self.io);
                     self.queries.on_gap(&mut self.io);
                 }
+                self.state.set(ConnectionState::Reconnecting, &mut self.io);
                 self.fail_requests(&Error::Disconnected);
             }
             Phase::Closed(_) => {}
@@ -166,6 +176,8 @@ impl Client {
             self.io.wake(id);
         }
         self.services.on_tick(&mut self.io);
+        self.leaders.on_tick(&mut self.io);
+        self.keys.on_tick(&mut self.io);
         match self.phase {
             Phase::Leaving if self.leases.end_of_work().is_none_or(|at| at <= self.io.now) => self.part(),
             Phase::Parting(until) if until <= self.io.now => self.close(None),
@@ -181,7 +193,18 @@ impl Client {
             Phase::Opening | Phase::Open | Phase::Closed(_) => None,
         };
         let timer = self.timers_by_time.first().map(|(at, _)| *at);
-        [own, timer, self.leases.deadline(), self.services.deadline(&self.io)].into_iter().flatten().min()
+        let io = &self.io;
+        [
+            own,
+            timer,
+            self.leases.deadline(),
+            self.services.deadline(io),
+            self.leaders.deadline(io),
+            self.keys.deadline(io),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     pub(crate) fn take_output(&mut self) -> Vec<u8> {
@@ -234,8 +257,16 @@ impl Client {
                 }
                 let name = stats.get(&b"agent"[..]).and_then(|agent| agent.get(&b"name"[..]));
                 self.name = name.map(ToString::to_string).unwrap_or_default();
+                self.io.is_agent_old = !is_at_least(&stats, [0, 5]);
+                self.acknowledge();
                 self.io.send(&AnyRequest::Watch, Purpose::Watch);
             }
+            Purpose::State => {
+                self.state.on_reply(decode(&reply?)?, self.options.is_embedded, &mut self.io);
+                self.services.refresh(&self.io);
+            }
+            Purpose::Leaders => self.leaders.on_reply(reply, &self.members, &mut self.io),
+            Purpose::Keys(id) => self.keys.on_reply(id, reply, &mut self.io),
             Purpose::Watch => reply.map(|_| self.on_ready())?,
             Purpose::Farewell => self.close(None),
             Purpose::Reply(id) => self.put_reply(id, reply),
@@ -248,7 +279,7 @@ impl Client {
             Purpose::Lease(id) => {
                 reply.map_or_else(|error| self.leases.on_error(id, error, &mut self.io), drop);
             }
-            Purpose::Service(id) => self.services.on_instances(id, &reply, &mut self.io),
+            Purpose::Service(id) => self.services.on_instances(id, &reply, &self.name, &mut self.io),
             Purpose::Register(id) => {
                 self.services.on_registered(id, &reply, &mut self.io);
                 self.put_reply(id, reply);
@@ -264,6 +295,11 @@ impl Client {
             Phase::Open => self.io.log.push((false, "connected to the agent again".to_owned())),
             _ => return,
         }
+        if self.io.is_agent_old {
+            self.state.set(ConnectionState::Connected, &mut self.io);
+        } else {
+            self.io.send(&AnyRequest::State(AgentState::default()), Purpose::State);
+        }
         self.leases.on_connected(&mut self.io);
         self.services.on_connected(&self.io);
         self.io.wake_all();
@@ -275,7 +311,10 @@ impl Client {
             (Purpose::Watch, Record::Members(event)) if event.event == SERVICE_CHANGED => {
                 self.services.on_changed(event.members.iter().map(|service| &service.name), io);
             }
-            (Purpose::Watch, Record::Members(event)) => self.members.on_event(&event, io),
+            (Purpose::Watch, Record::Members(event)) => {
+                self.members.on_event(&event, io);
+                self.leaders.on_hint();
+            }
             (Purpose::Watch, Record::User(event)) => {
                 let payload = event.payload.unwrap_or_default();
                 self.events.push(
@@ -295,9 +334,23 @@ impl Client {
             }
             (Purpose::Query(id), Record::Answer(record)) => self.responses.on_record((id, seq), record, io),
             (Purpose::Lease(id), Record::Lease(record)) => {
+                let is_granted = matches!(record, LeaseRecord::Held(_));
+                if !is_granted || self.leases.outcome(id).is_none() {
+                    self.leaders.on_hint();
+                }
                 self.leases.on_record(id, record, self.options.boot.as_deref(), io);
+                if is_granted {
+                    self.acknowledge();
+                }
             }
             _ => {}
+        }
+    }
+
+    /// Shows the host's agent that this process runs. An embedded agent stops together with it.
+    fn acknowledge(&mut self) {
+        if !self.options.is_embedded && !self.io.is_agent_old {
+            self.io.send(&AnyRequest::Ack, Purpose::Nobody);
         }
     }
 
@@ -318,15 +371,22 @@ impl Client {
 
     fn close(&mut self, failure: Option<Error>) {
         self.phase = Phase::Closed(failure);
-        self.leases.stop_all(&StopReason::Leaving, &mut self.io);
-        self.fail_requests(&Error::Closed);
+        self.state.set(
+            ConnectionState::Closed(self.state.reason.unwrap_or(CloseReason::AgentExited)),
+            &mut self.io,
+        );
+        self.leases.stop_all(&self.state.closed(), &mut self.io);
+        self.fail_requests(&self.state.closed());
         self.io.has_work = true;
         self.io.wake_all();
     }
 
     fn fail_requests(&mut self, error: &Error) {
         for purpose in self.io.disconnect() {
-            if !matches!(purpose, Purpose::Greeting | Purpose::Stats | Purpose::Watch | Purpose::Farewell) {
+            if !matches!(
+                purpose,
+                Purpose::Greeting | Purpose::Stats | Purpose::Watch | Purpose::State | Purpose::Farewell
+            ) {
                 self.on_reply(purpose, Err(error.clone())).expect("only the greeting can fail");
             }
         }

@@ -3,7 +3,7 @@
 use super::io::{Purpose, Reply};
 use super::{Asked, Client, Id, Phase};
 use crate::error::Error;
-use crate::lease::StopReason;
+use crate::state::CloseReason;
 use std::time::Duration;
 use villein_rpc::internal::{AnyRequest, Register};
 use villein_rpc::request::{Lock, Query, Respond};
@@ -34,7 +34,10 @@ impl Client {
             _ if encoded.len() > REQUEST_BYTES => {
                 Some(Error::Rejected(format!("the request is far too large: it has {} bytes", encoded.len())))
             }
-            Phase::Parting(_) | Phase::Closed(_) => Some(Error::Closed),
+            Phase::Parting(_) | Phase::Closed(_) => Some(self.state.closed()),
+            _ if self.io.is_agent_old && matches!(request, AnyRequest::Kv(_)) => {
+                Some(Error::UnsupportedAgent)
+            }
             _ => (!self.io.is_ready).then_some(Error::Disconnected),
         };
         let is_possible = error.is_none();
@@ -91,7 +94,8 @@ impl Client {
     }
 
     pub(crate) fn acquire(&mut self, id: Id, request: Lock) {
-        self.leases.request(id, request, matches!(self.phase, Phase::Open), &mut self.io);
+        let closed = (!matches!(self.phase, Phase::Open)).then(|| self.state.closed());
+        self.leases.request(id, request, closed, &mut self.io);
     }
 
     pub(crate) fn start_timer(&mut self, id: Id, duration: Duration) {
@@ -114,7 +118,8 @@ impl Client {
     pub(crate) fn leave(&mut self) {
         if matches!(self.phase, Phase::Opening | Phase::Open) {
             self.phase = Phase::Leaving;
-            self.leases.stop_all(&StopReason::Leaving, &mut self.io);
+            self.state.reason.get_or_insert(CloseReason::Left);
+            self.leases.stop_all(&Error::Closed, &mut self.io);
         }
         self.io.has_work = true;
     }
@@ -134,6 +139,9 @@ impl Client {
         self.queries.unsubscribe(id);
         self.responses.forget(id);
         self.services.unwatch(id);
+        self.state.unwatch(id);
+        self.leaders.unwatch(id);
+        self.keys.unwatch(id, &mut self.io);
         if let Some(request) = self.services.withdraw(id, &mut self.io).filter(|_| self.io.is_ready) {
             self.io.send(&request, Purpose::Nobody);
         }

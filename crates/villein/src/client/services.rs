@@ -16,7 +16,7 @@ use villein_rpc::internal::{AnyRequest, Deregister, Register};
 const TTL: &str = "30s";
 const RENEWAL: Duration = Duration::from_secs(10);
 
-/// Pause while the agent does not know all instances. It does not say when it does.
+/// Pause while the agent does not know all instances. It reports no changes meanwhile.
 const RETRY: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
@@ -72,16 +72,19 @@ impl Services {
         }
     }
 
-    pub(super) fn on_instances(&mut self, id: Id, reply: &Reply, io: &mut Io) {
+    pub(super) fn on_instances(&mut self, id: Id, reply: &Reply, own: &str, io: &mut Io) {
         let Some(watch) = self.watches.get_mut(&id) else { return };
         watch.is_fetching = false;
-        match reply.as_ref().ok().and_then(|body| service::decode(body).ok()) {
-            Some(instances) => {
-                watch.latest = Some(instances);
-                io.wake(id);
-            }
-            None => watch.due = Some(io.now + RETRY),
+        let found = reply.as_ref().ok().and_then(|body| service::decode(body).ok());
+        if !matches!(found, Some((_, None))) {
+            watch.due.get_or_insert(io.now + RETRY);
         }
+        match found {
+            Some((all, None)) => watch.latest = Some(all),
+            Some((certain, _)) if !io.is_agent_old => watch.merge(certain, own),
+            _ => {}
+        }
+        io.wake(id);
     }
 
     pub(super) fn register(&mut self, id: Id, request: Register, io: &mut Io) {
@@ -129,9 +132,18 @@ impl Services {
         }
     }
 
+    pub(super) fn refresh(&mut self, io: &Io) {
+        self.watches.values_mut().for_each(|watch| watch.due = Some(io.now));
+    }
+
+    /// The ID of a registration, unless another one has replaced it.
+    pub(crate) fn instance(&self, id: Id) -> Option<Text> {
+        self.registrations.get(&id).map(|one| one.request.id.clone())
+    }
+
     /// The agent may be a new one, and anything may have changed.
     pub(super) fn on_connected(&mut self, io: &Io) {
-        self.watches.values_mut().for_each(|watch| watch.due = Some(io.now));
+        self.refresh(io);
         self.registrations.values_mut().for_each(|one| one.due = io.now);
     }
 
@@ -157,5 +169,20 @@ impl Services {
         let watches = self.watches.values().filter(|watch| !watch.is_fetching).filter_map(|watch| watch.due);
         let renewals = self.registrations.values().filter(|one| !one.is_sending).map(|one| one.due);
         watches.chain(renewals).min().filter(|_| io.is_ready)
+    }
+}
+
+impl Watch {
+    /// Updates this member and those in `certain`, and keeps the instances of all others.
+    fn merge(&mut self, mut certain: Vec<Instance>, own: &str) {
+        let known = self.latest.as_ref().or(self.seen.as_ref());
+        // An empty list would say that there are no instances.
+        if known.is_some() || !certain.is_empty() {
+            let is_kept =
+                |old: &&Instance| old.member != own && certain.iter().all(|new| new.member != old.member);
+            certain.extend(known.into_iter().flatten().filter(is_kept).cloned().collect::<Vec<_>>());
+            certain.sort_by(|one, other| one.member.cmp(&other.member));
+            self.latest = Some(certain);
+        }
     }
 }

@@ -18,7 +18,7 @@ use villein_agent::Agent;
 use villein_agent::config::{HostFacts, Machine};
 use villein_agent::internal::agent::new_extended;
 use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::config::setup::{RawSources, Setup};
+use villein_agent::internal::config::setup::Setup;
 use villein_agent::internal::config::values;
 use villein_agent::internal::io::{Action, Input};
 use villein_agent::io::{Caller, ChildStatus, Conn, ConnEvent, ConnOp, Probe, ProcessEnv};
@@ -167,18 +167,20 @@ pub(super) fn add(world: &mut World<Hosts>, builder: Builder, program: Program) 
 
 /// An agent that starts now, from this snapshot and seed.
 fn agent(builder: &Builder, index: usize, (snapshot, seed): (&[u8], [u8; 32]), now: Instant) -> Agent {
-    let file = RawConfig {
+    let (mut sources, keyring) = builder.sources().unwrap_or_else(|error| panic!("{error}"));
+    sources.merged = RawConfig {
         bind: Some(address(index).to_string().into()),
         advertise: None,
+        interface: None,
+        keyring_file: None,
         retry_join: (0..SEEDS).map(|seed| address(seed).to_string().into()).collect(),
-        log_level: Some(Log::level().into()),
-        ..builder.settings.clone()
+        ..sources.merged
     };
     let setup = || {
         let machine = Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 1, pid: 1 };
-        let (tags, keyring) = (values::tags(&file)?, values::key(&file)?.map(values::keyring).transpose()?);
+        let tags = values::tags(&sources.merged)?;
         let facts = HostFacts { tags, keyring, ..HostFacts::new(address(index), machine) };
-        Setup::new(RawSources { merged: file.clone(), ..RawSources::default() }, facts, None)
+        Setup::new(sources, facts, None)
     };
     let setup = setup().unwrap_or_else(|why: String| panic!("{}", Error::InvalidConfig(why)));
     new_extended(setup, seed, Snapshot::parse(snapshot, true), now)

@@ -1,6 +1,9 @@
 //! Runs the examples as their readers would. `cargo test` builds them, unless it is restricted to one test.
 
-use std::io::{BufRead, BufReader};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
@@ -61,4 +64,54 @@ fn leader_fails_over_after_a_kill() {
     let (leader, first) = expect(&lines, |(_, line)| token(line).is_some());
     drop(all[leader].take());
     expect(&lines, |(number, line)| *number != leader && token(line) > token(&first));
+}
+
+/// Three replicas of `web`, and the lines of all.
+fn web(net: u8) -> (impl Fn(usize) -> Process, Receiver<Line>) {
+    let (sender, lines) = mpsc::channel();
+    let ip = move |number| format!("127.84.{net}.{number}");
+    (move |number| run("web", &[&format!("web{number}"), &ip(number), &ip(1)], number, sender.clone()), lines)
+}
+
+fn await_healthy(lines: &Receiver<Line>, count: usize) {
+    expect(lines, |line| *line == (1, format!("{count} healthy")));
+}
+
+#[test]
+#[ignore = "slow"]
+fn web_loses_no_request_in_ten_graceful_restarts() {
+    let (start, lines) = web(70);
+    let mut replicas = [1, 2, 3].map(&start);
+    await_healthy(&lines, 3);
+    let restarts = thread::spawn(move || {
+        for at in [1, 2].repeat(5) {
+            kill(Pid::from_raw(replicas[at].0.id().cast_signed()), Signal::SIGTERM).expect("it runs");
+            assert!(replicas[at].0.wait().expect("it is ours").success());
+            await_healthy(&lines, 2);
+            replicas[at] = start(at + 1);
+            await_healthy(&lines, 3);
+        }
+        (replicas, lines)
+    });
+    let mut responses = Vec::new();
+    while !restarts.is_finished() {
+        let (mut stream, mut response) =
+            (TcpStream::connect("127.84.70.1:8080").expect("it listens"), String::new());
+        let _ = stream
+            .write_all(b"GET /call HTTP/1.0\r\n\r\n")
+            .and_then(|()| stream.read_to_string(&mut response));
+        responses.push(response.starts_with("HTTP/1.0 200"));
+        thread::sleep(Duration::from_millis(2));
+    }
+    restarts.join().expect("each restart succeeds");
+    assert!(responses.len() > 100 && !responses.contains(&false), "of {}", responses.len());
+}
+
+#[test]
+fn web_drops_two_killed_replicas_of_three() {
+    let (start, lines) = web(71);
+    let [_survivor, others @ ..] = [1, 2, 3].map(start);
+    await_healthy(&lines, 3);
+    drop(others);
+    await_healthy(&lines, 1);
 }

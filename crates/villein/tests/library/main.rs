@@ -1,5 +1,6 @@
 //! The library, through its public interface.
 
+mod connection;
 mod embedded;
 mod examples;
 mod guest;

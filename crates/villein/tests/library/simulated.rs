@@ -21,12 +21,16 @@ struct Site {
 
 impl Site {
     fn new() -> Site {
+        Site::with(|builder| builder)
+    }
+
+    fn with(settings: impl Fn(Builder) -> Builder) -> Site {
         let (mut sim, clusters) = (Simulation::new(1), Rc::new(RefCell::new(Vec::new())));
         for name in HOSTS {
             let clusters = clusters.clone();
             let builder =
                 Builder::new(name).voters(HOSTS).tag("zone", if name == "c" { "x.y" } else { "xzy" });
-            sim.add_host(builder, async move |cluster| clusters.borrow_mut().push(cluster));
+            sim.add_host(settings(builder), async move |cluster| clusters.borrow_mut().push(cluster));
         }
         sim.run_for(seconds(10));
         Site { sim, clusters }
@@ -248,4 +252,55 @@ fn lease_without_quorum_is_neither_free_nor_taken() {
     let mut site = Site::new();
     site.sim.partition(&["a"], seconds(60));
     assert!(matches!(site.wait(site.cluster("a").lease("job").try_acquire()), Err(Error::NotReady(_))));
+}
+
+#[test]
+fn only_voters_with_state_grant_time_to_stop() -> Result<(), Error> {
+    let request = |site: &Site| site.cluster("a").lease("job").time_to_stop(seconds(20)).acquire();
+    let mut site = Site::new();
+    assert!(matches!(site.wait(request(&site)), Err(Error::Rejected(why)) if why.contains("state_dir")));
+    assert!(site.wait(site.cluster("a").lease("job").acquire())?.is_held());
+    let mut site = Site::with(|builder| builder.state_dir("/state"));
+    let lease = site.wait(request(&site))?;
+    site.sim.run_for(seconds(30));
+    assert!(lease.is_held() && lease.remaining() > seconds(20));
+    Ok(())
+}
+
+#[test]
+fn followers_see_the_leader_change_and_the_old_one_its_partition() -> Result<(), Error> {
+    let mut site = Site::new();
+    let [a, b, c] = HOSTS.map(|name| site.cluster(name));
+    let (mut leaders, mut states) = (c.watch_leader("job"), a.watch_state());
+    let mut next = |site: &mut Site| {
+        site.wait(leaders.next()).expect("it goes on").map(|leader| (leader.member.name, leader.token))
+    };
+    assert_eq!(
+        (next(&mut site), site.wait(states.next())),
+        (None, Some(villein::ConnectionState::Connected))
+    );
+    let first = site.wait(a.lease("job").acquire())?;
+    assert_eq!(next(&mut site), Some(("a".to_owned(), first.token())));
+    site.sim.partition(&["a"], seconds(40));
+    assert_eq!(
+        (next(&mut site), site.wait(states.next())),
+        (None, Some(villein::ConnectionState::Partitioned))
+    );
+    let second = site.wait(b.lease("job").acquire())?;
+    assert_eq!(next(&mut site), Some(("b".to_owned(), second.token())));
+    assert!(matches!(site.wait(a.leader("job")), Err(Error::NotReady(_))));
+    site.wait(a.joined())?;
+    assert_eq!(site.wait(a.leader("job"))?.map(|leader| leader.token), Some(second.token()));
+    Ok(())
+}
+
+#[test]
+fn failure_after_tolerates_a_pause() {
+    for (time, has_failed) in [(3, true), (15, false)] {
+        let mut site = Site::with(|builder| builder.failure_after(seconds(time)));
+        let mut changes = site.cluster("a").member_changes();
+        site.sim.pause("c", seconds(8));
+        let failure = async { while !matches!(changes.next().await, Some(MemberChange::Failed(_))) {} };
+        assert_eq!(site.within(seconds(20), failure).is_some(), has_failed);
+    }
 }

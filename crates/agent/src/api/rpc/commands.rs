@@ -17,7 +17,7 @@ use crate::io::Conn;
 use crate::limits::{QUERY_LINGER, RPC_QUERY_TIMEOUT, RPC_STREAMS, WRONG_TOKENS};
 use crate::model::filter::Filter;
 use crate::model::records;
-use crate::model::service::{self, Instance, SERVICES};
+use crate::model::service::{self, SERVICES};
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::status::instances::unaware;
 use crate::text::escape;
@@ -26,7 +26,7 @@ use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::internal::{AnyReply, AnyRequest as Request, Instances, Leader, Listed, NO_VOTERS};
+use villein_rpc::internal::{AnyReply, AnyRequest as Request, Instances, Leader, NO_VOTERS};
 use villein_rpc::request::{self, Query, Respond, TagChange, UserEvent, VERSION};
 use villein_rpc::response::{Listing, incomplete, refusal};
 use villein_rpc::{Reply as Body, ResponseHeader};
@@ -56,7 +56,11 @@ impl Session {
             Request::Members => self.members(seq, cx),
             Request::MembersFiltered(body) => self.members_filtered(seq, &body, cx),
             Request::Instances(body) => self.instances(seq, &body.services, cx),
-            Request::Resolve(body) => self.resolve(seq, &body.services, cx),
+            Request::State(body) => self.await_state(seq, body.state, cx),
+            Request::Ack => {
+                self.program.acknowledges = true;
+                self.accept(seq, None, cx)
+            }
             Request::Watch if self.watch.is_some() => self.refuse(seq, refusal::STREAM_EXISTS, cx),
             Request::Watch => {
                 let outcome = self.accept(seq, None, cx);
@@ -97,7 +101,9 @@ impl Session {
                 Outcome::Refused(format!("Failed to evaluate request: command '{name}' not recognized"))
             }
             request => {
-                self.wait(seq);
+                if !self.program.may_overtake(seq, &request) {
+                    self.wait(seq);
+                }
                 self.forward(seq, request, cx);
                 Outcome::Answered
             }
@@ -208,25 +214,6 @@ impl Session {
             unroutable: instances::listed(cx.lists, services, false),
             unaware: unaware(cx),
             incomplete: incomplete.into(),
-        };
-        self.accept(seq, Some(&AnyReply::Instances(body)), cx)
-    }
-
-    fn resolve(&mut self, seq: u64, services: &[Text], cx: &mut Cx<'_>) -> Outcome {
-        let listed = |one: Instance<'_>| Listed {
-            id: one.id().into(),
-            node: one.host().name.clone(),
-            service: one.service().0.into(),
-            address: one.addr().ip().to_string().into(),
-            port: one.addr().port(),
-            tags: one.tags(),
-            state: one.health.value().into(),
-        };
-        let body = if let Some(reason) = cx.stale_services() {
-            Instances { incomplete: reason.text().into(), ..Instances::default() }
-        } else {
-            let all = cx.services.of(services);
-            Instances { instances: all.into_iter().map(listed).collect(), ..Instances::default() }
         };
         self.accept(seq, Some(&AnyReply::Instances(body)), cx)
     }

@@ -10,6 +10,7 @@ mod access;
 mod commands;
 mod keys;
 mod kv;
+pub(crate) mod programs;
 mod session;
 pub(crate) mod stats;
 mod streams;
@@ -52,6 +53,8 @@ pub(crate) struct Rpc {
     lines_seen: u64,
     /// Whether the node has been waiting for members of its snapshot.
     has_awaited: bool,
+    /// Why the view was stale when the programs were last told.
+    stale: Option<crate::model::contact::StaleReason>,
 }
 
 /// A request on one of the connections.
@@ -74,7 +77,10 @@ impl Rpc {
         }
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         match event {
-            ConnEvent::Data(bytes) => session.receive(bytes, cx.clock.now),
+            ConnEvent::Data(bytes) => {
+                session.program.on_data();
+                session.receive(bytes, cx.clock.now);
+            }
             ConnEvent::End => session.end_input(),
             ConnEvent::Drained => session.on_drained(cx),
             ConnEvent::Failed(_) => {
@@ -239,11 +245,7 @@ impl Rpc {
                     session.put_order(seq, order, cx);
                 }
             }
-            Response::Lease(record) => {
-                if let Some(session) = self.sessions.get_mut(&conn) {
-                    session.put_lease(seq, record, cx);
-                }
-            }
+            Response::Lease(record) => self.put_lease(conn, seq, record, cx),
         }
     }
 
@@ -365,6 +367,7 @@ impl Rpc {
     /// strangers.
     pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
         self.confirm_lists(cx);
+        self.report_state(cx);
         while let Some(&(until, conn)) = self.greeting.front()
             && until <= cx.clock.now
         {

@@ -69,6 +69,7 @@ pub(super) struct Session {
     pub(super) watch: Option<Watch>,
     /// Whether the client has asked for commands on other hosts, or for leases.
     pub(super) has_commands: bool,
+    pub(super) program: super::programs::Program,
     /// Calls in which more output of a command follows when the client has read what it has.
     held_calls: Vec<StreamId>,
     /// Waiting records of queries that this client runs.
@@ -97,6 +98,7 @@ impl Session {
             monitor: None,
             watch: None,
             has_commands: false,
+            program: super::programs::Program::default(),
             held_calls: Vec::new(),
             answers: Backlog::default(),
             open_queries: BTreeMap::new(),
@@ -191,7 +193,7 @@ impl Session {
         body: Option<&AnyReply>,
         cx: &mut Cx<'_>,
     ) {
-        self.waiting = false;
+        self.waiting &= self.program.overtaken.remove(&seq);
         self.active_at = cx.clock.now;
         match result {
             Ok(()) => self.respond(&ResponseHeader::ok(seq), body, cx),

@@ -76,6 +76,7 @@ impl Setup {
             _ => Enrollment::default(),
         };
         let sources = RawSources {
+            is_embedded: false,
             enrollment,
             is_binary,
             paths: recorded.paths.into_iter().map(|text| OsString::from_vec(text.into()).into()).collect(),

@@ -9,15 +9,19 @@
 //! refuses all outgoing packets hears the others, yet marks them as failed because they cannot hear it. An agent on the
 //! minority side of a partition hears some members; its node pings all of them as soon as one is unreachable.
 //!
+//! The silence of an embedded member whose port refuses is no sign of a partition: its program has ended, and its services too.
+//!
 //! Invariant: an agent that hears two or more others is not fully partitioned.
 
 use crate::config::Settings;
 use crate::cx::Cx;
 use crate::limits::{LONELY_DISCOVERY, LONELY_JOIN, REUNION, SILENT_PROBES};
 use crate::model::contact::StaleReason;
-use villein_core::internal::earliest;
+use std::collections::BTreeMap;
+use villein_core::internal::{earliest, is_gone};
 use villein_core::note::Level;
 use villein_core::snapshot::Restored;
+use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
 /// Observations of an agent about its cluster.
@@ -43,8 +47,10 @@ pub(crate) struct Connectivity {
     /// Time for which silence means that this agent is partitioned.
     patience: Duration,
     began: Option<Instant>,
-    /// Number of live others when this agent last heard of any.
+    /// Number of live others when this agent last heard of any, without those that have exited.
     others: usize,
+    /// The embedded members whose ports refuse, and when they last did.
+    pub(super) exited: BTreeMap<Text, Instant>,
     is_partitioned: bool,
     /// Whether only a minority of the others is heard.
     hears_few: bool,
@@ -75,6 +81,7 @@ impl Connectivity {
             patience: settings.node.profile.probe_interval.saturating_mul(SILENT_PROBES),
             began: None,
             others: 0,
+            exited: BTreeMap::new(),
             is_partitioned: false,
             hears_few: false,
             partitioned_since: None,
@@ -93,6 +100,13 @@ impl Connectivity {
             self.first_after = Some(LONELY_JOIN);
         } else {
             self.seeks &= remembers;
+        }
+    }
+
+    pub(crate) fn on_program_refuses(&mut self, name: Text, cx: &Cx<'_>) {
+        let is_live = !is_gone(cx.node, &name);
+        if cx.node.absence(&name).is_none() && self.exited.insert(name, cx.clock.now).is_none() && is_live {
+            self.others = self.others.saturating_sub(1);
         }
     }
 
@@ -143,7 +157,10 @@ impl Connectivity {
             self.reunion = Some(now + REUNION);
         }
         self.is_mute = is_mute && misses_any;
-        self.others = cx.node.live_nodes().saturating_sub(1);
+        // A member that stays alive without refusing has started again.
+        self.exited.retain(|name, at| is_gone(cx.node, name) || now.since(*at) < self.patience * 2);
+        let dying = self.exited.keys().filter(|name| !is_gone(cx.node, name)).count();
+        self.others = cx.node.live_nodes().saturating_sub(1 + dying);
     }
 
     /// Why the member list may be wrong; `None` if it can be trusted.

@@ -102,6 +102,8 @@ pub(crate) enum Input<'a> {
     /// A gossip packet was handed to the driver.
     Sent(SocketAddr),
     SendFailed(SocketAddr, &'a str),
+    /// Nothing listens at the address of this embedded member.
+    ProgramRefuses(Text),
     /// The host has lost the advertised address, and may have another one `now`.
     AddressLost {
         lost: IpAddr,
@@ -134,6 +136,8 @@ pub(crate) struct Report<'a> {
     pub(crate) stale: Option<StaleReason>,
     /// Why generated files must not be written from it.
     pub(crate) incomplete: Option<StaleReason>,
+    /// The embedded members that are known to have exited.
+    pub(crate) exited: &'a std::collections::BTreeMap<Text, Instant>,
     /// Whether no member is missing from it.
     pub(crate) is_complete: bool,
     pub(crate) partitioned_since: Option<Instant>,
@@ -208,6 +212,7 @@ impl Cluster {
             }
             Input::Gossip => self.send_failures.poll(cx),
             Input::Sent(to) => self.send_failures.on_sent(cx.clock.now, to),
+            Input::ProgramRefuses(name) => self.connectivity.on_program_refuses(name, cx),
             Input::SendFailed(to, why) => self.send_failures.on_failed(to, why, cx),
             Input::AddressLost { lost, now } => self.on_address_lost(lost, now, cx),
             Input::AddressBack => self.lost_address = None,
@@ -250,6 +255,7 @@ impl Cluster {
             is_ready: self.connectivity.is_ready(),
             stale: self.connectivity.stale_reason(),
             incomplete: self.connectivity.incomplete_reason(),
+            exited: &self.connectivity.exited,
             is_complete: self.connectivity.misses_no_member(),
             partitioned_since: self.connectivity.partitioned_since,
             silence_limit: self.connectivity.silence_limit,

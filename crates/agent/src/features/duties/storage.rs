@@ -88,9 +88,10 @@ impl Storage {
         (!self.run(Task::Bound(bound), cx)).then_some(Input::Saved(bound))
     }
 
-    /// Keeps the longest time of a grant.
+    /// Keeps the longest time of a grant. A program without a file grants only the usual time, because it is replaced often.
     pub(super) fn save_time(&mut self, time: Duration, cx: &mut Cx<'_>) -> Option<Input<'static>> {
-        (!self.run(Task::Longest(time), cx)).then_some(Input::SavedTime(time))
+        let kept = if cx.settings.is_embedded { Duration::ZERO } else { time };
+        (!self.run(Task::Longest(time), cx)).then_some(Input::SavedTime(kept))
     }
 
     fn run(&mut self, task: Task, cx: &mut Cx<'_>) -> bool {

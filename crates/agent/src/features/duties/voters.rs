@@ -84,9 +84,18 @@ impl Duties {
 
 /// Says so, with the remedy, if this host votes and keeps nothing on its disk.
 pub(crate) fn stateless_voter_warning(cx: &Cx<'_>) -> Option<(&'static str, &'static str)> {
-    let what = "this voter has no persistent state: after a restart it abstains, forgets ends_in, and derives fencing tokens from its clock";
-    (cx.voters.includes(cx.node.name()) && cx.settings.snapshot_path.is_none())
-        .then_some((what, "set snapshot_path"))
+    let (what, remedy) = if cx.settings.is_embedded {
+        (
+            "this voter has no persistent state: it grants no time_to_stop, and derives fencing tokens from its clock",
+            "give its Builder a state_dir",
+        )
+    } else {
+        (
+            "this voter has no persistent state: after a restart it abstains, forgets ends_in, and derives fencing tokens from its clock",
+            "set snapshot_path",
+        )
+    };
+    (cx.voters.includes(cx.node.name()) && cx.settings.snapshot_path.is_none()).then_some((what, remedy))
 }
 
 /// Whether this agent's voters can continue a lease. Managed ones do so across generations.

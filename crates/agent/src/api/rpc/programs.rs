@@ -1,0 +1,126 @@
+//! What programs need beside `watch`: whether the agent's view is complete, what is certain while it is not, and the end of a
+//! lease whose holder is stopped.
+
+use super::Rpc;
+use super::session::{Outcome, Session};
+use crate::cx::Cx;
+use crate::limits::RPC_STREAMS;
+use crate::model::contact::StaleReason;
+use crate::model::service::Instance;
+use crate::ops::View;
+use std::collections::BTreeSet;
+use villein_core::internal::is_gone;
+use villein_core::text::Text;
+use villein_rpc::ResponseHeader;
+use villein_rpc::internal::{AgentState, AnyReply, AnyRequest, Instances, Listed, state};
+use villein_rpc::response::LeaseRecord;
+
+/// The part of a session that only clients of release 0.5 or later use.
+#[derive(Debug, Default)]
+pub(super) struct Program {
+    /// Whether it has sent `state`; and the one that waits, with the state that the client knows.
+    is_current: bool,
+    awaits: Option<(u64, Text)>,
+    /// The open requests that later ones do not wait for.
+    pub(super) overtaken: BTreeSet<u64>,
+    pub(super) acknowledges: bool,
+    /// On the clock of leases: when the work must stop under the first renewal since the client's last byte.
+    silent_until: Option<u64>,
+}
+
+impl Program {
+    /// Any byte counts, because an `ack` may have to wait behind another request.
+    pub(super) fn on_data(&mut self) {
+        self.silent_until = None;
+    }
+
+    /// These requests wait for other hosts, and the program's view must not freeze meanwhile.
+    pub(super) fn may_overtake(&mut self, seq: u64, request: &AnyRequest) -> bool {
+        let is_slow = matches!(request, AnyRequest::Duties | AnyRequest::AwaitDrain(_) | AnyRequest::Join(_));
+        self.is_current && is_slow && self.overtaken.len() < RPC_STREAMS && self.overtaken.insert(seq)
+    }
+}
+
+impl Session {
+    pub(super) fn await_state(&mut self, seq: u64, known: Text, cx: &mut Cx<'_>) -> Outcome {
+        (self.program.is_current, self.program.awaits) = (true, Some((seq, known)));
+        self.put_state(word(cx.stale_services()), cx);
+        Outcome::Answered
+    }
+
+    fn put_state(&mut self, state: &str, cx: &mut Cx<'_>) {
+        if let Some((seq, _)) = self.program.awaits.take_if(|(_, known)| *known != state) {
+            self.respond(
+                &ResponseHeader::ok(seq),
+                Some(&AnyReply::State(AgentState { state: state.into() })),
+                cx,
+            );
+        }
+    }
+}
+
+impl Rpc {
+    pub(super) fn report_state(&mut self, cx: &mut Cx<'_>) {
+        if std::mem::replace(&mut self.stale, cx.stale_services()) != self.stale {
+            self.sessions.values_mut().for_each(|session| session.put_state(word(self.stale), cx));
+        }
+    }
+
+    pub(crate) fn on_name_lost(&mut self, cx: &mut Cx<'_>) {
+        self.sessions.values_mut().for_each(|session| session.put_state(state::NAME_TAKEN, cx));
+    }
+
+    /// The leases of a closed connection expire. A client that runs again connects anew.
+    pub(super) fn put_lease(&mut self, conn: u64, seq: u64, record: LeaseRecord, cx: &mut Cx<'_>) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        if let LeaseRecord::Held(held) = &record
+            && session.program.acknowledges
+            && *session.program.silent_until.get_or_insert(held.stop) <= held.clock
+        {
+            return self.close_with_reason(
+                conn,
+                "Closed a connection: the client has not acknowledged the renewal of its lease",
+                cx,
+            );
+        }
+        session.put_lease(seq, record, cx);
+    }
+}
+
+/// While the view is stale, the reply has only this host's instances and those of programs that have exited.
+pub(crate) fn resolve(services: &[Text], view: View<'_>, cx: &Cx<'_>) -> AnyReply {
+    let (stale, exited) = (cx.stale_services(), view.features.cluster.report().exited);
+    let is_certain = |host: &Text| {
+        stale.is_none() || **host == *cx.node.name() || exited.contains_key(host) && is_gone(cx.node, host)
+    };
+    let listed = |one: Instance<'_>| Listed {
+        id: one.id().into(),
+        node: one.host().name.clone(),
+        service: one.service().0.into(),
+        address: one.addr().ip().to_string().into(),
+        port: one.addr().port(),
+        tags: one.tags(),
+        state: one.health.value().into(),
+    };
+    AnyReply::Instances(Instances {
+        instances: cx
+            .services
+            .of(services)
+            .into_iter()
+            .filter(|one| is_certain(&one.host().name))
+            .map(listed)
+            .collect(),
+        incomplete: stale.map_or("", StaleReason::text).into(),
+        ..Instances::default()
+    })
+}
+
+fn word(stale: Option<StaleReason>) -> &'static str {
+    match stale {
+        None => state::CONNECTED,
+        Some(StaleReason::NotJoined | StaleReason::AwaitingMembers | StaleReason::AwaitingInstances) => {
+            state::JOINING
+        }
+        Some(_) => state::PARTITIONED,
+    }
+}
