@@ -1,9 +1,10 @@
 //! The `consul` command.
 
-use super::{conda, isolated, pair, server};
+use super::{KV_TOKEN, conda, isolated, pair, pair_with_store, server, store};
 use crate::support::host::{Host, TOKEN};
-use crate::support::{Printed, first, run, wait_until};
+use crate::support::{Printed, Program, count, first, run, wait_until};
 use serde_json::Value;
+use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -128,11 +129,127 @@ fn consul_watch_follows_consul_maint() {
 #[test]
 fn consul_kv_and_lock_are_refused_with_a_hint() {
     with_commands(|near, [_, _, operator]| {
-        operator.is_refused("kv put leader n2", &["501", "tags or files"]);
+        operator.is_refused("kv put leader n2", &["501", "villein init"]);
         // This command does not print the body of an error.
         operator.is_refused("kv get leader", &["501"]);
         let trace = near.dir.path("ran");
-        operator.is_refused(&format!("lock job touch {}", trace.display()), &["501", "villein lock"]);
+        operator.is_refused(&format!("lock job touch {}", trace.display()), &["501", "villein init"]);
         assert!(!trace.exists());
     });
+}
+
+/// Runs a test with the commands for the voter and for the host that forwards to it.
+fn with_store(test: impl FnOnce(&Host, [Consul; 2]) + Send) {
+    let Some(program) = conda("consul") else { return };
+    isolated(|| {
+        let hosts = pair_with_store(&[]);
+        let consul = |host: &Host| Consul {
+            program: program.clone(),
+            address: format!("{}:8500", host.ip),
+            token: KV_TOKEN,
+        };
+        test(&hosts[0], hosts.each_ref().map(consul));
+    });
+}
+
+#[test]
+fn consul_kv_writes_on_one_host_and_reads_on_another() {
+    with_store(|_, [reader, writer]| {
+        for pair in ["app/limit 100", "app/db/host db1", "other 1"] {
+            writer.lines(&format!("kv put {pair}"));
+        }
+        assert_eq!(reader.lines("kv get app/limit"), ["100"]);
+        assert_eq!(reader.lines("kv get -recurse app/"), ["app/db/host:db1", "app/limit:100"]);
+        assert_eq!(reader.lines("kv get -keys app/"), ["app/db/", "app/limit"]);
+
+        let details = reader.lines("kv get -detailed app/limit");
+        let index =
+            details.iter().find_map(|line| line.strip_prefix("ModifyIndex ")).expect("a key has an index");
+        writer.lines(&format!("kv put -cas -modify-index={index} app/limit 200"));
+        writer.is_refused(&format!("kv put -cas -modify-index={index} app/limit 300"), &["CAS failed"]);
+        writer.is_refused(&format!("kv delete -cas -modify-index={index} app/limit"), &["CAS failed"]);
+        assert_eq!(reader.lines("kv get app/limit"), ["200"]);
+
+        writer.lines("kv delete app/limit");
+        reader.is_refused("kv get app/limit", &["No key exists"]);
+        writer.lines("kv delete -recurse app/");
+        assert_eq!(reader.lines("kv get -recurse"), ["other:1"]);
+        Consul { token: TOKEN, ..reader }.is_refused("kv get other", &["403"]);
+    });
+}
+
+#[test]
+fn consul_and_villein_import_the_exports_of_each_other() {
+    with_store(|host, [_, consul]| {
+        let villein = |args: &[&str]| {
+            let mut command = Command::new(Program::Villein.path());
+            command.env("SERF_RPC_ADDR", &host.agent.rpc).env("VILLEIN_KV_TOKEN", KV_TOKEN);
+            let printed = run(command.arg("kv").args(args));
+            assert_eq!(printed.status, Some(0), "{args:?}: {printed:?}");
+            printed.stdout
+        };
+        for args in ["-base64 app/binary AP8K", "app/directory/", "-flags=18446744073709551615 app/größe 1"]
+        {
+            consul.lines(&format!("kv put {args}"));
+        }
+        let export = || consul.lines("kv export").concat();
+        let (original, file) = (export(), host.dir.path("export.json").display().to_string());
+        assert_eq!(count(&original, "\"app/"), 3, "{original}");
+        let move_to_file = |text: &str| {
+            fs::write(&file, text).expect("the directory is writable");
+            villein(&["-recurse", "delete", "app/"]);
+            assert_eq!(export(), "[]");
+        };
+
+        move_to_file(&original);
+        villein(&["import", &file]);
+        assert_eq!(export(), original);
+        move_to_file(&villein(&["export"]));
+        consul.lines(&format!("kv import @{file}"));
+        assert_eq!(export(), original);
+    });
+}
+
+/// Starts one job more than the limit, on alternating hosts. Each runs until its file is removed.
+fn lock_admits(limit: usize) {
+    with_store(|host, commands| {
+        let job = host
+            .dir
+            .script("job", "touch $1; echo +$1 >> log; while [ -e $1 ]; do sleep 0.1; done; echo -$1 >> log");
+        let log = || host.dir.read("log");
+        let has_started =
+            |number| wait_until("the job starts", || log().contains(&format!("+{number}")), log);
+        let sessions = || store(host, "GET /v1/session/list", "").1;
+        let start = |number: usize| {
+            let mut command = commands[number % 2].command(&format!("lock -n={limit} jobs {job} {number}"));
+            command.current_dir(host.dir.root());
+            let process = server(command);
+            if number < limit {
+                has_started(number);
+            }
+            process
+        };
+        let jobs: Vec<_> = (0..=limit).map(start).collect();
+        wait_until("the last job waits", || count(&sessions(), "\"ID\"") > limit, sessions);
+        // This also gives the last job time to start too early.
+        commands[1].is_refused(&format!("lock -n={limit} -timeout=1s jobs true"), &["timeout"]);
+        assert_eq!(count(&log(), "+"), limit, "{}", log());
+
+        for (number, mut process) in jobs.into_iter().enumerate() {
+            fs::remove_file(host.dir.path(&number.to_string())).expect("the job has started");
+            assert!(process.wait().success());
+            has_started(limit);
+        }
+        assert!(log().contains(&format!("-0\n+{limit}\n")), "{}", log());
+    });
+}
+
+#[test]
+fn consul_lock_runs_one_job_at_a_time() {
+    lock_admits(1);
+}
+
+#[test]
+fn consul_lock_as_a_semaphore_runs_two_jobs_at_a_time() {
+    lock_admits(2);
 }

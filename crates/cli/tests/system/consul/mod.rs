@@ -3,21 +3,27 @@
 mod checks;
 mod command_line;
 mod comparison;
+mod linearizability;
+mod opentofu;
 mod prometheus;
 mod python;
 mod registrants;
 mod rollout;
+mod template;
 mod traefik;
 
 use crate::harness::available;
 use crate::harness::namespaces::{can_create_namespaces, ip};
-use crate::support::host::{Host, TOKEN, http};
+use crate::support::host::{Host, TOKEN, http, succeeds};
 use crate::support::{Agent, Runtime, TempDir, wait_until};
 use nix::sched::{CloneFlags, unshare};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{panic, thread};
+use std::{fs, panic, thread};
+
+/// The token that may write all keys.
+const KV_TOKEN: &str = "token-that-writes-all-keys";
 
 /// The path of a program from conda-forge. Reports a missing one.
 pub(crate) fn conda(program: &str) -> Option<PathBuf> {
@@ -38,6 +44,14 @@ pub(crate) fn isolated(test: impl FnOnce() + Send) {
         test();
     };
     thread::scope(|scope| scope.spawn(inside).join()).unwrap_or_else(|cause| panic::resume_unwind(cause));
+}
+
+/// A third-party program in a host's directory, without the user's settings and without update checks.
+fn command(program: &Path, args: &str, host: &Host) -> Command {
+    let mut command = Command::new(program);
+    command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").env("CHECKPOINT_DISABLE", "1");
+    command.env("HOME", host.dir.path("")).current_dir(host.dir.path("")).args(args.split(' '));
+    command
 }
 
 /// Starts a third-party server. Its output is shown if the test fails.
@@ -68,6 +82,39 @@ pub(crate) fn pair() -> [Host; 2] {
         );
     }
     hosts
+}
+
+/// `n1` at 127.0.0.1 is the only voter, so `n2` at 127.0.0.2 forwards each request. Both accept [`KV_TOKEN`] and these.
+fn pair_with_store(tokens: &[Value]) -> [Host; 2] {
+    let tokens = [tokens, &[json!({"token": KV_TOKEN, "prefix": "*", "access": "write"})]].concat();
+    let voter = Host::new(
+        "n1",
+        "127.0.0.1",
+        Runtime::Smol,
+        |_| json!({"consul_addr": ["127.0.0.1:8500"], "kv_tokens": tokens}),
+    );
+    let token = voter.dir.path("token");
+    fs::write(&token, succeeds(&voter, "init")).expect("the directory is writable");
+    let other = Host::new(
+        "n2",
+        "127.0.0.2",
+        Runtime::Glommio.or_smol(),
+        |_| json!({"consul_addr": ["127.0.0.2:8500"], "kv_tokens": tokens, "join_token_file": token}),
+    );
+    let read = || store(&other, "GET /v1/kv/absent", "");
+    wait_until("n2 reaches the store", || read().0 == 404, || read().1);
+    [voter, other]
+}
+
+/// Sends a request with [`KV_TOKEN`].
+fn store(host: &Host, request: &str, body: &str) -> (u16, String) {
+    http(&format!("{}:8500", host.ip), request, KV_TOKEN, body)
+}
+
+#[track_caller]
+fn set_key(host: &Host, key: &str, value: &str) {
+    let (status, text) = store(host, &format!("PUT /v1/kv/{key}"), value);
+    assert_eq!((status, text.trim()), (200, "true"), "{key}");
 }
 
 /// Makes a change below `/v1/agent/` that must succeed.

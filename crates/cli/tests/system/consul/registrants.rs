@@ -1,12 +1,10 @@
 //! Vault and Nomad register themselves, with no token.
 
-use super::{conda, isolated, server};
+use super::{command, conda, isolated, server};
 use crate::support::host::{Host, http};
 use crate::support::{Runtime, run, wait_until};
 use serde_json::{Value, json};
 use std::fs;
-use std::path::Path;
-use std::process::Command;
 
 fn host() -> Host {
     Host::new(
@@ -15,13 +13,6 @@ fn host() -> Host {
         Runtime::Smol,
         |_| json!({"consul_addr": ["127.0.0.1:8500"], "http_register_loopback": true}),
     )
-}
-
-fn command(program: &Path, args: &str, host: &Host) -> Command {
-    let mut command = Command::new(program);
-    command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").env("CHECKPOINT_DISABLE", "1");
-    command.env("HOME", host.dir.path("")).current_dir(host.dir.path("")).args(args.split(' '));
-    command
 }
 
 /// Waits until the checks of a service have these types and statuses.

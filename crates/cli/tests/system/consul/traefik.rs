@@ -1,6 +1,6 @@
-//! Traefik's `consulCatalog` provider, with the configuration of its guide.
+//! Traefik's `consulCatalog` provider, with the configuration of its guide, and its `consul` provider, which reads keys.
 
-use super::{conda, isolated, pair, put, register, server};
+use super::{command, conda, isolated, pair, pair_with_store, put, register, server, set_key, store};
 use crate::support::host::{Host, http, villein};
 use crate::support::{Agent, TempDir, wait_until};
 use serde_json::json;
@@ -71,8 +71,8 @@ pub(super) fn drain(host: &Host, flags: &str) {
     assert_eq!((printed.status, &*printed.stderr), (Some(0), ""), "drain {flags}: {}", printed.stdout);
 }
 
-/// Starts a web server that answers with its name, and registers it with a TTL check that passes.
-fn backend(host: &Host, id: &str, name: &'static str, is_enabled: bool) {
+/// Starts a web server that answers with its name, and returns its port.
+fn web_server(host: &Host, name: &'static str) -> u16 {
     let listener = TcpListener::bind((&*host.ip, 0)).expect("a port is free");
     let port = listener.local_addr().expect("it is bound").port();
     thread::spawn(move || {
@@ -82,6 +82,12 @@ fn backend(host: &Host, id: &str, name: &'static str, is_enabled: bool) {
             let _ = write!(stream, "HTTP/1.0 200 OK\r\nContent-Length: {}\r\n\r\n{name}", name.len());
         }
     });
+    port
+}
+
+/// Starts a web server, and registers it with a TTL check that passes.
+fn backend(host: &Host, id: &str, name: &'static str, is_enabled: bool) {
+    let port = web_server(host, name);
     let tags = [&format!("traefik.enable={is_enabled}"), "traefik.http.routers.shop.rule=PathPrefix(`/`)"];
     let check = json!({"TTL": "1h", "Status": "passing"});
     register(host, &json!({"Name": "shop", "ID": id, "Port": port, "Tags": tags, "Check": check}));
@@ -130,4 +136,36 @@ fn polling_traefik_follows_health_drain_and_restart() {
 #[test]
 fn watching_traefik_follows_health_drain_and_restart() {
     follows_health_drains_and_a_restart(Mode::Watching);
+}
+
+#[test]
+fn traefik_with_a_token_for_its_prefix_follows_keys() {
+    const TOKEN: &str = "token-that-reads-routes";
+    const SERVERS: &str = "traefik/http/services/shop/loadbalancer/servers";
+    let Some(program) = conda("traefik") else { return };
+    isolated(|| {
+        let [voter, other] =
+            pair_with_store(&[json!({"token": TOKEN, "prefix": "traefik/", "access": "read"})]);
+        let add = |number: u8, name| {
+            let url = format!("http://{}:{}", voter.ip, web_server(&voter, name));
+            set_key(&voter, &format!("{SERVERS}/{number}/url"), &url);
+        };
+        // Traefik asks for its prefix without the slash, which this key matches too.
+        set_key(&voter, "traefik-admin/password", "secret");
+        set_key(&voter, "traefik/http/routers/shop/rule", "PathPrefix(`/`)");
+        set_key(&voter, "traefik/http/routers/shop/service", "shop");
+        add(0, "a");
+        let front = "127.0.0.2:80".to_owned();
+        let args = format!(
+            "--global.checkNewVersion=false --entryPoints.web.address={front} --providers.providersThrottleDuration=100ms \
+             --providers.consul.endpoints=127.0.0.2:8500 --providers.consul.token={TOKEN}"
+        );
+        let process = server(command(&program, &args, &other));
+        let traefik = Traefik { process, front, _dir: TempDir::new("traefik") };
+        traefik.balances(&["a"]);
+        add(1, "b");
+        traefik.balances(&["a", "b"]);
+        assert_eq!(store(&voter, &format!("DELETE /v1/kv/{SERVERS}/0/url"), "").0, 200);
+        traefik.balances(&["b"]);
+    });
 }

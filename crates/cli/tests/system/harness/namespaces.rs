@@ -2,7 +2,10 @@
 
 use super::{available, exists, members};
 use crate::support::{Agent, Kind, Printed, Program, Runtime, run, wait_until};
+use nix::sched::{CloneFlags, setns};
+use std::fs::File;
 use std::process::Command;
+use std::{panic, thread};
 
 /// A network namespace with nothing but its loopback addresses. It is gone after the test.
 pub(crate) struct Net(String);
@@ -118,6 +121,16 @@ impl Hosts {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.namespace(host), program]);
         command
+    }
+
+    /// Runs a function on a host. Its sockets, threads and processes are in that host's namespace.
+    pub(crate) fn inside<T: Send>(&self, host: &str, function: impl FnOnce() -> T + Send) -> T {
+        let namespace = File::open(format!("/run/netns/{}", self.namespace(host))).expect("the host exists");
+        let enter = || {
+            setns(namespace, CloneFlags::CLONE_NEWNET).expect("root may enter a namespace");
+            function()
+        };
+        thread::scope(|scope| scope.spawn(enter).join()).unwrap_or_else(|cause| panic::resume_unwind(cause))
     }
 
     pub(crate) fn shell(&self, host: &str, script: &str) {
