@@ -1,0 +1,9 @@
+//! Tests with third-party programs that take minutes. `cargo xtask test --extended [AREA]` runs them; CI only lints them.
+
+mod consul;
+#[expect(dead_code, unused_imports, unused_macros, reason = "the system tests use the rest")]
+#[path = "../system/harness/mod.rs"]
+mod harness;
+#[expect(dead_code, reason = "the system tests use the rest")]
+#[path = "../support/mod.rs"]
+mod support;
