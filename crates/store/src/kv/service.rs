@@ -10,6 +10,7 @@ use super::watchers::Watchers;
 use crate::log::Log;
 use crate::state::{Applied, Command, State};
 use crate::voters::Hosts;
+use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, ReadState, StateRole};
 use std::collections::BTreeMap;
 use villein_core::internal::store::kv::{Answer, Ask, Asks, Found, Query};
@@ -70,6 +71,7 @@ impl Service {
         if asks.is_empty() || self.leader.is_none() {
             self.outbox.to(host, run);
         }
+        let mut writes = Vec::new();
         for (number, ask) in asks.into_iter().filter(|(_, ask)| ask.check().is_ok()) {
             let (ticket, weight) = ((run, number), ask.weight());
             match (ask, &mut self.leader) {
@@ -78,7 +80,7 @@ impl Service {
                         && !leader.proposed.contains_key(&ticket)
                         && takes_entries(node)
                     {
-                        propose(node, [Command::Write(ticket, write)]);
+                        writes.push(Command::Write(ticket, write));
                         leader.proposed.insert(ticket, (host.clone(), weight));
                         leader.proposed_weight += weight;
                     }
@@ -92,6 +94,7 @@ impl Service {
                 (ask, _) => self.serve(host, ticket, ask, node.store(), now),
             }
         }
+        propose(node, writes);
     }
 
     fn serve(&mut self, host: &Text, ticket: Ticket, ask: Ask, log: &Log, now: Instant) {
@@ -205,8 +208,13 @@ fn takes_entries(node: &RawNode<Log>) -> bool {
     node.raft.state == StateRole::Leader && node.raft.lead_transferee.is_none()
 }
 
+/// Makes one proposal of all commands, so that they share a message to each follower, and a sync there.
 fn propose(node: &mut RawNode<Log>, commands: impl IntoIterator<Item = Command>) {
-    for command in commands {
-        node.propose(encode(&command), Vec::new()).expect("a leader takes entries, except during a transfer");
+    let entry = |command| Entry { context: encode(&command).into(), ..Entry::default() };
+    let entries = commands.into_iter().map(entry).collect();
+    let message =
+        Message { msg_type: MessageType::MsgPropose, from: node.raft.id, entries, ..Message::default() };
+    if !message.entries.is_empty() {
+        node.raft.step(message).expect("a leader takes entries, except during a transfer");
     }
 }
