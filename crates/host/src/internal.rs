@@ -57,7 +57,7 @@ pub mod net {
 }
 
 pub mod os {
-    pub use crate::os::memory::share_heap;
+    pub use crate::os::memory::{share_heap, trim};
     pub use crate::os::*;
 
     pub mod clock {

@@ -339,8 +339,8 @@ pub(crate) const PROBE_LINGER: Duration = Duration::from_millis(300);
 /// Attempts to lock a store that is to be removed, and the pause between them. Its replica exits after at most one more sync.
 pub(crate) const REPLICA_EXIT: (u32, Duration) = (400, Duration::from_millis(50));
 
-/// Frames that wait for the store's replica, beside those in its socket: the answers of the largest cluster to one poll.
-pub(crate) const REPLICA_BACKLOG: usize = 8192;
+/// Bytes that wait for the store's replica, beside those in its socket: all open requests of an agent, and one repetition.
+pub(crate) const REPLICA_BACKLOG: usize = 128 << 20;
 
 /// Silence after which that replica counts as hung. It reports every few seconds, also while its disk is slow.
 pub(crate) const REPLICA_SILENCE: Duration = Duration::from_secs(20);

@@ -1,34 +1,32 @@
 //! The process of the store's replica, which an agent starts. It drives the machine of `villein-store`.
 //!
-//! One thread reads the agent's orders and one writes the disk, so heartbeats go on during a sync. Invariant: after a failed
+//! The main thread talks to the agent, and another writes the disk, so heartbeats go on during a sync. Invariant: after a failed
 //! operation the process exits, because only a new one can tell what the disk has.
 
 mod disk;
+mod worker;
 
 use self::disk::Disk;
-use serde::de::DeserializeOwned;
+use self::worker::Worker;
+use rustix::event::{PollFd, PollFlags, poll};
 use std::ffi::OsString;
+use std::fs::File;
 use std::io::{self, Read, Write};
+use std::os::fd::AsFd;
 use std::path::Path;
-use std::sync::mpsc::{self, Receiver, Sender};
-use std::thread;
 use villein_core::internal::store::{Frames, Open, frame};
-use villein_core::time::Instant;
-use villein_store::internal::{Action, DiskOp, Input, Replica};
+use villein_core::time::{Duration, Instant};
+use villein_rpc::system::os_words;
+use villein_store::internal::{Action, Input, Replica};
 
-/// Orders that are read ahead of the machine.
-const BACKLOG: usize = 256;
+/// Bytes of one read, and of the notices that are collected for one write. Nothing else is queued in this process.
+const BUFFER: usize = 64 << 10;
+
+/// Interval at which free memory is returned, such as that of deleted keys and of snapshots.
+const TRIM: Duration = Duration::from_secs(10);
 
 /// An error is a message for the agent's log.
 type Exit = Result<(), String>;
-
-enum Event {
-    Input(Box<Input>),
-    Exit(Exit),
-}
-
-/// Operations, and the event that their success causes.
-type Job = (Vec<DiskOp>, Event);
 
 /// Returns the exit status.
 pub(crate) fn run(words: &[OsString]) -> u8 {
@@ -41,81 +39,100 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
 }
 
 fn serve(directory: &Path) -> Exit {
-    let mut frames = Frames::default();
-    let Some(open) = read::<Open>(&mut frames) else { return Ok(()) };
-    let (mut disk, mut actions) = (Disk::lock(directory)?, Vec::new());
+    let mut agent = Agent::connect().map_err(|error| os_words(&error))?;
+    let open: Open = loop {
+        match agent.frames.pop()? {
+            Some(open) => break open,
+            None if agent.read() => {}
+            None => return Ok(()),
+        }
+    };
+    let (disk, mut actions) = (Disk::lock(directory)?, Vec::new());
     let replica = Replica::open(&open, disk.read()?.as_deref(), Instant::ORIGIN, &mut actions)?;
-    let ((orders, events), (jobs, queue)) = (mpsc::sync_channel(BACKLOG), mpsc::channel::<Job>());
-    let results = orders.clone();
-    thread::spawn(move || {
-        while let Some(order) = read(&mut frames) {
-            orders.send(Event::Input(Input::Order(order).into()))?;
-        }
-        orders.send(Event::Exit(Ok(())))
-    });
-    thread::spawn(move || {
-        for (ops, done) in queue {
-            match ops.iter().try_for_each(|op| disk.perform(op)) {
-                Ok(()) => results.send(done)?,
-                Err(why) => return results.send(Event::Exit(Err(why))),
-            }
-        }
-        Ok(())
-    });
-    drive(replica, actions, &events, &jobs)
+    drive(replica, actions, agent, Worker::start(disk).map_err(|error| os_words(&error))?)
 }
 
-fn drive(
-    mut replica: Replica,
-    mut actions: Vec<Action>,
-    events: &Receiver<Event>,
-    jobs: &Sender<Job>,
-) -> Exit {
+/// Handles all inputs that one poll has found, and then writes their notices together.
+fn drive(mut replica: Replica, mut actions: Vec<Action>, mut agent: Agent, disk: Worker) -> Exit {
     let start = std::time::Instant::now();
     let now = || Instant::ORIGIN + start.elapsed();
+    let mut trim_at = now() + TRIM;
     loop {
-        let mut notices = Vec::new();
         for action in actions.drain(..) {
-            // If the disk's thread has ended, its error is among the events.
             match action {
-                Action::Notice(notice) => notices.extend(frame(&notice)),
-                Action::Disk(ops) => _ = jobs.send((ops, Event::Input(Input::Written.into()))),
+                Action::Notice(notice) => agent.notices.extend(frame(&notice)),
+                Action::Disk(ops) => disk.submit(ops),
                 Action::Exit(ops, exit) => {
-                    _ = jobs.send((ops, Event::Exit(exit)));
-                    return events
-                        .iter()
-                        .find_map(|event| if let Event::Exit(exit) = event { Some(exit) } else { None })
-                        .unwrap_or(Ok(()));
+                    disk.submit(ops);
+                    return disk.finish().and(exit);
                 }
             }
         }
-        if io::stdout().write_all(&notices).and_then(|()| io::stdout().flush()).is_err() {
+        if agent.notices.len() >= BUFFER && !agent.flush() {
             return Ok(());
         }
-        let event = match replica.deadline() {
-            Some(due) if due <= now() => None,
-            Some(due) => events.recv_timeout(due.since(now())).ok(),
-            None => Some(events.recv().unwrap_or(Event::Exit(Ok(())))),
-        };
-        match event {
-            None => replica.handle(now(), Input::Tick, &mut actions),
-            Some(Event::Input(input)) => replica.handle(now(), *input, &mut actions),
-            Some(Event::Exit(exit)) => return exit,
+        if replica.deadline().is_some_and(|due| due <= now()) {
+            replica.handle(now(), Input::Tick, &mut actions);
+        } else if let Some(order) = agent.frames.pop()? {
+            replica.handle(now(), Input::Order(order), &mut actions);
+        } else if agent.flush() {
+            if trim_at <= now() {
+                trim_at = now() + TRIM;
+                villein_host::internal::os::trim();
+            }
+            let timeout = replica.deadline().and_then(|due| due.since(now()).try_into().ok());
+            let mut sources = [PollFd::new(&agent.input, PollFlags::IN), PollFd::new(&disk, PollFlags::IN)];
+            // After an interruption, neither is ready.
+            let _ = poll(&mut sources, timeout.as_ref());
+            let [has_orders, has_result] = sources.map(|source| !source.revents().is_empty());
+            if has_orders && !agent.read() {
+                return Ok(());
+            }
+            if has_result {
+                if !disk.has_succeeded() {
+                    return disk.finish();
+                }
+                replica.handle(now(), Input::Written, &mut actions);
+            }
+        } else {
+            return Ok(());
         }
     }
 }
 
-/// The next frame from the agent; `None` once that is gone.
-fn read<T: DeserializeOwned>(frames: &mut Frames) -> Option<T> {
-    let mut buffer = [0; 8 << 10];
-    loop {
-        if let Some(value) = frames.pop().ok()? {
-            return Some(value);
+/// Standard input and output, without the buffers of `std`, which would hide input from a poll and split output at newlines.
+struct Agent {
+    input: File,
+    output: File,
+    buffer: Vec<u8>,
+    frames: Frames,
+    notices: Vec<u8>,
+}
+
+impl Agent {
+    fn connect() -> io::Result<Agent> {
+        Ok(Agent {
+            input: io::stdin().as_fd().try_clone_to_owned()?.into(),
+            output: io::stdout().as_fd().try_clone_to_owned()?.into(),
+            buffer: vec![0; BUFFER],
+            frames: Frames::default(),
+            notices: Vec::new(),
+        })
+    }
+
+    /// Returns false once the agent is gone.
+    fn read(&mut self) -> bool {
+        match self.input.read(&mut self.buffer) {
+            Ok(length) => {
+                self.frames.push(&self.buffer[..length]);
+                length > 0
+            }
+            Err(error) => error.kind() == io::ErrorKind::Interrupted,
         }
-        match io::stdin().read(&mut buffer) {
-            Ok(length @ 1..) => frames.push(&buffer[..length]),
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            _ => return None,
-        }
+    }
+
+    /// Returns false once the agent is gone.
+    fn flush(&mut self) -> bool {
+        self.output.write_all(&std::mem::take(&mut self.notices)).is_ok()
     }
 }
