@@ -18,7 +18,7 @@ use std::{env, fs, io, thread};
 /// Number of Consul's servers, which is also the number of its first client.
 pub(crate) const SERVERS: usize = 3;
 
-const HTTP_PORT: u16 = 8500;
+pub(crate) const HTTP_PORT: u16 = 8500;
 pub(crate) const DNS_PORT: u16 = 8600;
 
 /// Villein needs a token for registrations. Consul runs without ACLs, and ignores it.
@@ -111,7 +111,7 @@ fn seeds() -> Vec<String> {
     (0..SERVERS).map(|number| host(number).to_string()).collect()
 }
 
-fn consul_config(number: usize, directory: &Path, services: Value) -> Value {
+pub(crate) fn consul_config(number: usize, directory: &Path, services: Value) -> Value {
     let mut config = json!({
         "node_name": name(number), "bind_addr": host(number), "client_addr": host(number),
         "ports": { "http": HTTP_PORT, "dns": DNS_PORT },
@@ -129,7 +129,7 @@ fn consul_config(number: usize, directory: &Path, services: Value) -> Value {
     config
 }
 
-fn villein_config(number: usize, directory: &Path, services: Value) -> Value {
+pub(crate) fn villein_config(number: usize, directory: &Path, services: Value) -> Value {
     let at = |port| SocketAddr::new(host(number), port);
     let mut config = json!({
         "node_name": name(number), "bind": at(7946), "rpc_addr": rpc_addr(number),

@@ -30,6 +30,10 @@ impl Client {
         Ok(Client { stream: BufReader::new(stream), token })
     }
 
+    pub(crate) fn set_timeout(&self, timeout: Duration) -> io::Result<()> {
+        self.stream.get_ref().set_read_timeout(Some(timeout))
+    }
+
     pub(crate) fn get(&mut self, path: &str) -> io::Result<Response> {
         self.call("GET", path, "")
     }
@@ -51,7 +55,7 @@ impl Client {
 
     pub(crate) fn receive(&mut self) -> io::Result<Response> {
         read_response(&mut self.stream).map_err(|error| match error.kind() {
-            io::ErrorKind::WouldBlock => io::Error::other(format!("no response within {PATIENCE:?}")),
+            io::ErrorKind::WouldBlock => io::Error::other("the response has timed out"),
             _ => error,
         })
     }

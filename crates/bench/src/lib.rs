@@ -12,11 +12,13 @@ mod crowd;
 mod datacenter;
 mod delay;
 mod figures;
+mod grpc;
 mod hosts;
 mod http;
 mod lines;
 mod network;
 mod process;
+mod quorum;
 mod resolver;
 mod scenarios;
 mod timeline;
@@ -50,6 +52,8 @@ struct Arguments {
     #[arg(long)]
     consul: Option<PathBuf>,
     #[arg(long)]
+    etcd: Option<PathBuf>,
+    #[arg(long)]
     baseline: Option<PathBuf>,
     #[arg(long)]
     alone: bool,
@@ -62,7 +66,7 @@ struct Arguments {
 impl Arguments {
     /// The references whose paths are given, by name.
     fn given(&self) -> impl Iterator<Item = (&'static str, &PathBuf)> {
-        let options = [("consul", &self.consul), ("baseline", &self.baseline)];
+        let options = [("consul", &self.consul), ("etcd", &self.etcd), ("baseline", &self.baseline)];
         options.into_iter().filter_map(|(name, path)| Some((name, path.as_ref()?)))
     }
 }
@@ -74,6 +78,7 @@ Usage: cargo xtask bench [SCENARIO ...] [OPTIONS]
   --runs N         Number of interleaved runs per binary [default: 3]
   --villein PATH   Measure this binary instead of building one; can be repeated
   --consul PATH    The binary of Consul [default: consul in $PATH]
+  --etcd PATH      The binary of etcd [default: etcd in $PATH]
   --baseline PATH  An earlier release of Villein, for comparison in convergence and rpc
   --alone          Skip all comparisons with other programs
   --out DIR        Output directory for HTML reports, plots, JSON and profiles [default: target/bench]

@@ -19,6 +19,7 @@ mod loss;
 mod overload;
 mod query;
 mod rpc;
+mod store;
 mod voters;
 mod wire;
 
@@ -87,6 +88,9 @@ scenarios! {
     }
     ["dnsmasq", "consul"] {
         dns, "DNS answers per second for a service, compared with dnsmasq and Consul";
+    }
+    ["etcd", "consul"] {
+        store, "throughput, failover time and memory of the key/value store, compared with etcd and Consul";
     }
     // These need features that Serf lacks. `duties`, `failover` and `busy` run keepalived themselves.
     [] {
