@@ -1,27 +1,15 @@
 //! Starting an agent inside the program.
 
-use crate::client::Options;
 use crate::cluster::Cluster;
 use crate::error::Error;
-use crate::link::{self, Transport};
-use crate::log::Log;
-use crate::settings::reworded;
-use socket2::Socket;
+use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
-use std::{fmt, io, thread};
 use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::io::Signal;
-use villein_host::inbox::{Arrival, Sender};
-use villein_host::internal::start::{EmbedError, embed};
 
 /// Pause between two attempts to reach the seeds. The members of a program start in any order.
 const JOIN_RETRY: Duration = Duration::from_secs(2);
-
-/// Longest wait for the agent's thread after its connection has closed.
-const EXIT_TIME: Duration = Duration::from_secs(5);
 
 /// Starts an agent inside this program, which becomes a member of its own.
 ///
@@ -176,8 +164,7 @@ impl Builder {
         if self.name.is_empty() {
             return Err(Error::InvalidConfig("the member's name must not be empty".to_owned()));
         }
-        let agent = Embedded { builder: Some(Box::new(self)), running: None, inbox: None };
-        link::start(agent, Options { is_embedded: true, ..Options::default() }).await
+        crate::embedded::start(self).await
     }
 }
 
@@ -189,53 +176,4 @@ impl fmt::Debug for Builder {
 
 fn nanos(time: Duration) -> i64 {
     i64::try_from(time.as_nanos()).unwrap_or(i64::MAX)
-}
-
-/// An agent that starts with its only connection.
-struct Embedded {
-    builder: Option<Box<Builder>>,
-    /// Has the outcome of the start, and closes when the agent's thread ends.
-    running: Option<Receiver<Result<(Socket, Sender), Error>>>,
-    /// The way into the running agent.
-    inbox: Option<Sender>,
-}
-
-impl Transport for Embedded {
-    fn open(&mut self) -> Result<Socket, Error> {
-        let builder = self.builder.take().ok_or(Error::Closed)?;
-        let sources = builder.sources()?;
-        let (sender, receiver) = mpsc::channel();
-        let run = move || match embed(sources, Log::new(&builder.name)) {
-            Ok((boot, stream)) => {
-                let _ = sender.send(Ok((stream.into(), boot.inbox.clone())));
-                if let Err(error) = villein_rt_smol::run(boot) {
-                    tracing::error!("the agent has failed: {error}");
-                }
-            }
-            Err(EmbedError::Settings(why)) => drop(sender.send(Err(Error::InvalidConfig(reworded(&why))))),
-            Err(EmbedError::Machine(why)) => drop(sender.send(Err(Error::Start(reworded(&why))))),
-        };
-        thread::Builder::new()
-            .name("villein-agent".to_owned())
-            .spawn(run)
-            .map_err(|error| self.describe(error))?;
-        let started = self.running.insert(receiver).recv();
-        let (socket, inbox) = started.map_err(|_| Error::Start("its thread has panicked".to_owned()))??;
-        self.inbox = Some(inbox);
-        Ok(socket)
-    }
-
-    fn describe(&self, error: io::Error) -> Error {
-        Error::Start(error.to_string())
-    }
-
-    fn finish(&mut self) {
-        // If the connection has broken, the agent still runs, and nobody else could end it.
-        if let Some(inbox) = self.inbox.take() {
-            let _ = inbox.put_blocking(Arrival::Signal(Signal::Interrupt));
-        }
-        if let Some(running) = self.running.take() {
-            let _ = running.recv_timeout(EXIT_TIME);
-        }
-    }
 }

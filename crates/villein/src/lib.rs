@@ -50,6 +50,8 @@ mod builder;
 mod client;
 mod cluster;
 mod connector;
+#[cfg(feature = "embedded")]
+mod embedded;
 mod error;
 mod event;
 mod kv;
