@@ -36,10 +36,8 @@ pub(crate) fn sockets(file: &RawConfig) -> Result<Vec<String>, String> {
             path if path.starts_with('/') => path,
             url if url.strip_prefix("tcp://").and_then(|rest| host_and_port(rest, 0)).is_some() => url,
             // The comma was part of a path.
-            _ if let Some(path) =
-                all.last_mut().filter(|last| last.starts_with('/') && !text.contains("://")) =>
-            {
-                path.extend([",", text]);
+            _ if all.last().is_some_and(|last| last.starts_with('/')) && !text.contains("://") => {
+                all.last_mut().expect("a path precedes it").extend([",", text]);
                 continue;
             }
             _ => {

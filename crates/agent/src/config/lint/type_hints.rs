@@ -48,8 +48,8 @@ pub(crate) fn of_text(key: &str, value: &Json) -> Option<String> {
             );
         }
         ("services.check", _, Json::Number(port)) if is_port(*port) => format!("tcp://:{port}"),
-        (_, _, Json::List(_)) if let Some(line) = of_docker_check(value).filter(|_| check::is_check(key)) => {
-            line
+        (_, _, Json::List(_)) if check::is_check(key) && of_docker_check(value).is_some() => {
+            of_docker_check(value)?
         }
         ("files.mode", _, Json::Number(number)) => mode(*number as u32)?,
         (_, Some(Kind::Address(purpose)), Json::Number(_)) => address::meant(&word(value)?, purpose)?,

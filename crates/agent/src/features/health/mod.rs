@@ -156,6 +156,12 @@ impl Health {
     }
 
     pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
+        if let Input::DrainHost(client, _) | Input::DrainService(client, ..) | Input::HostShutsDown(client) =
+            input
+            && let Err(why) = cx.node.check_tags(&cx.node.local_member().tags)
+        {
+            return cx.respond(client, Response::Done(Err(why.to_string())));
+        }
         match input {
             Input::Start => {
                 self.is_running = true;
@@ -184,11 +190,6 @@ impl Health {
             Input::Stop => self.is_running = false,
             Input::Tick => self.on_tick(cx),
             Input::BootKnown => self.restore_results(cx),
-            Input::DrainHost(client, _) | Input::DrainService(client, ..) | Input::HostShutsDown(client)
-                if let Err(why) = cx.node.check_tags(&cx.node.local_member().tags) =>
-            {
-                cx.respond(client, Response::Done(Err(why.to_string())));
-            }
             Input::DrainHost(client, drain) => self.drain_host(client, drain, cx),
             Input::DrainService(client, name, drain) => self.drain_service(client, name, drain, cx),
             Input::HostShutsDown(client) => {

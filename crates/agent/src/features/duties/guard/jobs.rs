@@ -336,15 +336,13 @@ impl GuardState {
 
     /// What this host can do, and why not.
     pub(super) fn state(&self, now: Nanos) -> (Ability, String) {
-        match self.phase {
-            Phase::Ending(_) if self.ending.failed() > 0 => (Ability::Stuck, self.stop_fails.clone()),
-            Phase::Ending(_) if self.ending.is_stuck(now) => {
+        match (&self.phase, self.addresses.failure(now)) {
+            (Phase::Ending(_), _) if self.ending.failed() > 0 => (Ability::Stuck, self.stop_fails.clone()),
+            (Phase::Ending(_), _) if self.ending.is_stuck(now) => {
                 (Ability::Stuck, "one of its processes cannot be killed".to_owned())
             }
-            Phase::Ending(_) if let Some(why) = self.addresses.failure(now) => {
-                (Ability::Stuck, why.to_owned())
-            }
-            Phase::Idle => (
+            (Phase::Ending(_), Some(why)) => (Ability::Stuck, why.to_owned()),
+            (Phase::Idle, _) => (
                 Ability::Idle,
                 "its command exited immediately; if it starts a daemon, use 'start' and 'stop'".to_owned(),
             ),
