@@ -1,5 +1,5 @@
 //! Checks that `cargo test --workspace` reuses the third-party crates that `cargo build` has built, and that the crate
-//! `villein` brings neither another runtime nor `raft` into a program.
+//! `villein` brings no unwanted dependency into a program.
 //!
 //! Cargo builds a crate with all features that the packages of one build ask for. If the tests, the simulator or a tool
 //! ask for one more than the binary does, cargo builds that crate again, and every crate that depends on it.
@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 /// What `villein` must not depend on, with any feature: programs choose their executor, and our patches of glommio's
-/// dependencies do not reach them. Nor do they ever hold a replica.
-const UNWANTED: [&str; 3] = ["glommio", "tokio", "raft"];
+/// dependencies do not reach them. Nor do they ever hold a replica, or use the simulator's command line and reports.
+const UNWANTED: [&str; 6] = ["glommio", "tokio", "raft", "clap", "indicatif", "plotters"];
 
 /// Reports each third-party crate that is built twice, and each unwanted one that the library depends on.
 pub(crate) fn check(problems: &mut Vec<String>) {

@@ -1,13 +1,19 @@
 //! What the simulator's command line and tests use. It is outside the compatibility promise, and may change in any release.
 
 pub mod agents {
-    pub use crate::agents::plan::{Operation, Plan, ReaderRole, Role, Scope, Service, Step};
-    pub use crate::agents::planted::Fault;
-    pub use crate::agents::rollout::run as run_rollout;
-    pub use crate::agents::rules::{Rule, Violation};
-    pub use crate::agents::run::{Outcome, run as run_plan};
-    pub use crate::agents::{ABOUT, Options, run, shrink};
+    #[cfg(feature = "tools")]
+    pub use crate::agents::{
+        ABOUT, Options,
+        plan::{Operation, Plan, ReaderRole, Role, Scope, Service, Step},
+        planted::Fault,
+        rollout::run as run_rollout,
+        rules::{Rule, Violation},
+        run,
+        run::{Outcome, run as run_plan},
+        shrink,
+    };
 
+    #[cfg(feature = "tools")]
     pub mod handwritten {
         pub use crate::agents::handwritten::*;
     }
@@ -17,6 +23,7 @@ pub mod agents {
     }
 }
 
+#[cfg(feature = "tools")]
 pub mod leases {
     pub use crate::leases::planted::PlantedBug;
     pub use crate::leases::world::violation_with;
