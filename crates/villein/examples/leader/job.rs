@@ -4,12 +4,12 @@ use std::time::Duration;
 use villein::{Cluster, Error};
 
 /// Calls `work` with the fencing token once a second while this member is the leader.
-pub(crate) async fn run(cluster: &Cluster, work: impl Fn(u64)) -> Result<(), Error> {
+pub(crate) async fn run(cluster: &Cluster, work: impl AsyncFn(u64)) -> Result<(), Error> {
     loop {
         let lease = cluster.lease("report").acquire().await?;
         let job = async {
             loop {
-                work(lease.token());
+                work(lease.token()).await;
                 cluster.sleep(Duration::from_secs(1)).await;
             }
         };

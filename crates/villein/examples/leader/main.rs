@@ -14,7 +14,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .start()
         .await?;
     tokio::select! {
-        result = job::run(&cluster, |token| println!("working with the token {token}")) => result?,
+        result = job::run(&cluster, async |token| println!("working with the token {token}")) => result?,
         result = tokio::signal::ctrl_c() => result?,
     }
     // The job has stopped and its lease is released, so another member takes over at once.

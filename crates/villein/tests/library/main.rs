@@ -5,5 +5,6 @@ mod embedded;
 mod examples;
 mod guest;
 mod simulated;
+mod simulator;
 #[path = "../support/mod.rs"]
 mod support;
