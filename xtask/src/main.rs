@@ -7,6 +7,7 @@ mod demo;
 mod features;
 mod layers;
 mod links;
+mod portability;
 mod release;
 mod tidy;
 mod tiers;
@@ -34,6 +35,7 @@ Check it:
                               Run the tests with slow third-party programs, which CI leaves out
     tidy                      Check file and function lengths, layering, names, leftovers and links
     api [record VERSION]      Check that the public Rust API is compatible with every release
+    portability [DIR]         Check the library for macOS, and test it with its oldest Rust, from rustup or DIR
     ci [LANE ...]             Run all checks that a change must pass, or some lanes of them
     sim [SCENARIO ...]        Simulate thousands of nodes; without arguments, list the scenarios
     bench [SCENARIO ...]      Benchmark Villein against Serf on this machine; see --help
@@ -46,7 +48,7 @@ fn main() -> ExitCode {
     let line: Vec<String> = std::env::args().skip(1).collect();
     let line: Vec<&str> = line.iter().map(String::as_str).collect();
     let passed = match line[..] {
-        ["help" | "--help" | "-h"] | ["test" | "ci", .., "--help" | "-h"] => {
+        ["help" | "--help" | "-h"] | ["test" | "ci" | "portability", .., "--help" | "-h"] => {
             println!("{}", help());
             true
         }
@@ -59,6 +61,8 @@ fn main() -> ExitCode {
         ["dist"] => report(release::dist()),
         ["fuzz", ..] => cargo::run_package(&[], "villein-sim", &line),
         ["image", ref tags @ ..] => report(release::image(tags)),
+        ["portability"] => report(portability::run(None)),
+        ["portability", directory] => report(portability::run(Some(directory))),
         ["sim", ref arguments @ ..] => cargo::run_package(OPTIMISED, "villein-sim", arguments),
         ["test"] => cargo::run(&tiers::EVERYDAY),
         ["test", "--slow"] => cargo::run(&tiers::SLOW),

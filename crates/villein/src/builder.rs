@@ -160,11 +160,20 @@ impl Builder {
     }
 
     /// Starts the agent on a thread of its own. It joins in the background, so at first it knows only itself; see [`Cluster::joined`].
+    ///
+    /// The agent needs Linux. On other systems, this fails with [`Error::Start`].
     pub async fn start(self) -> Result<Cluster, Error> {
         if self.name.is_empty() {
             return Err(Error::InvalidConfig("the member's name must not be empty".to_owned()));
         }
-        crate::embedded::start(self).await
+        #[cfg(target_os = "linux")]
+        let starting = crate::embedded::start(self);
+        #[cfg(not(target_os = "linux"))]
+        let starting = std::future::ready(Err(Error::Start(
+            "an embedded agent needs Linux: run this program in a container, or test it with `villein::sim`"
+                .to_owned(),
+        )));
+        starting.await
     }
 }
 

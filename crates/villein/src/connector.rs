@@ -60,6 +60,7 @@ impl Connector {
     /// Connects. This first attempt is not repeated.
     pub async fn connect(self) -> Result<Cluster, Error> {
         let usual = || vec![Place::Unix(SOCKET.into()), Place::Tcp((Ipv4Addr::LOCALHOST, 7373).into())];
+        // Only Linux has this file. Elsewhere no agent shares our clock, and the empty ID makes the client refuse leases.
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let options = Options { is_embedded: false, token: self.token, boot: Some(boot.trim().to_owned()) };
         link::start(Places(self.place.map_or_else(usual, |place| vec![place])), options).await
@@ -104,7 +105,8 @@ impl Place {
             Place::Tcp(address) => SockAddr::from(*address),
             Place::Unix(path) => SockAddr::unix(path)?,
         };
-        let socket = Socket::new(address.domain(), Type::STREAM.nonblocking(), None)?;
+        let socket = Socket::new(address.domain(), Type::STREAM, None)?;
+        socket.set_nonblocking(true)?;
         if !address.is_unix() {
             socket.set_tcp_nodelay(true)?;
         }

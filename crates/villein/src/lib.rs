@@ -43,14 +43,20 @@
 //! # Features
 //!
 //! - `embedded` (default): [`Builder`]. Without it, the crate is a small client of the host's agent.
+//! - `tls`: HTTPS checks in the embedded agent.
 //! - `sim`: the simulator. Enable it in `[dev-dependencies]`.
+//!
+//! All features pass `cargo check` for macOS, but have not been run there. An embedded agent starts only on Linux.
+
+// Labels each item with the feature that it needs.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[cfg(feature = "embedded")]
 mod builder;
 mod client;
 mod cluster;
 mod connector;
-#[cfg(feature = "embedded")]
+#[cfg(all(feature = "embedded", target_os = "linux"))]
 mod embedded;
 mod error;
 mod event;
@@ -58,9 +64,10 @@ mod kv;
 mod leader;
 mod lease;
 mod link;
-#[cfg(feature = "embedded")]
+#[cfg(any(all(feature = "embedded", target_os = "linux"), feature = "sim"))]
 mod log;
 mod member;
+mod poller;
 mod query;
 mod service;
 #[cfg(feature = "embedded")]

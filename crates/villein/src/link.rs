@@ -6,20 +6,15 @@
 use crate::client::{Client, Options};
 use crate::cluster::Cluster;
 use crate::error::Error;
+use crate::poller::{Poller, now};
 use crate::shared::Shared;
-use rustix::event::{EventfdFlags, PollFd, PollFlags, eventfd, poll};
-use rustix::time::{
-    ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, clock_gettime,
-    timerfd_create, timerfd_settime,
-};
+use rustix::event::{PollFd, PollFlags};
 use socket2::Socket;
 use std::io::Write;
 use std::io::{self, Read};
 use std::net::TcpStream;
-use std::os::fd::OwnedFd;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::task::Wake;
 use std::thread;
 use std::time::Duration;
 
@@ -42,14 +37,12 @@ pub(crate) trait Transport: Send + 'static {
 /// Starts the thread, and waits until the agent has accepted the client.
 pub(crate) async fn start(transport: impl Transport, options: Options) -> Result<Cluster, Error> {
     let spawn = || {
-        let wakeup = Arc::new(Wakeup(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?));
-        let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK)?;
-        let shared = Arc::new(Shared::new(Client::new(options), now, wakeup.clone().into()));
+        let poller = Arc::new(Poller::new()?);
+        let shared = Arc::new(Shared::new(Client::new(options), now, poller.clone().into()));
         let link = Link {
             shared: shared.clone(),
             transport,
-            wakeup,
-            timer,
+            poller,
             connection: None,
             next_attempt: Duration::ZERO,
         };
@@ -58,25 +51,10 @@ pub(crate) async fn start(transport: impl Transport, options: Options) -> Result
     Cluster::open(spawn().map_err(|error| Error::Start(format!("no thread or descriptor: {error}")))?).await
 }
 
-/// The clock of leases, which keeps running while the machine is suspended.
-fn now() -> Duration {
-    clock_gettime(ClockId::Boottime).try_into().unwrap_or_default()
-}
-
-struct Wakeup(OwnedFd);
-
-impl Wake for Wakeup {
-    fn wake(self: Arc<Self>) {
-        // This fails only if the counter is full, and then the thread wakes anyway.
-        let _ = rustix::io::write(&self.0, &1_u64.to_ne_bytes());
-    }
-}
-
 struct Link<T> {
     shared: Arc<Shared>,
     transport: T,
-    wakeup: Arc<Wakeup>,
-    timer: OwnedFd,
+    poller: Arc<Poller>,
     connection: Option<Connection>,
     next_attempt: Duration,
 }
@@ -153,25 +131,15 @@ impl<T: Transport> Link<T> {
         Ok(())
     }
 
-    /// Waits for the socket, the program or the deadline. A failed wait is only a short one.
+    /// Waits for the socket, the program or the deadline.
     fn wait(&self, deadline: Option<Duration>) {
-        // A time of zero disarms the timer.
-        let at = deadline.and_then(|at| at.max(Duration::from_nanos(1)).try_into().ok()).unwrap_or_default();
-        let _ = timerfd_settime(
-            &self.timer,
-            TimerfdTimerFlags::ABSTIME,
-            &Itimerspec { it_interval: Timespec::default(), it_value: at },
-        );
-        let mut watched =
-            vec![PollFd::new(&self.wakeup.0, PollFlags::IN), PollFd::new(&self.timer, PollFlags::IN)];
-        watched.extend(self.connection.as_ref().map(|Connection { stream, unsent, .. }| {
+        let socket = self.connection.as_ref().map(|Connection { stream, unsent, .. }| {
             PollFd::new(
                 stream,
                 if unsent.is_empty() { PollFlags::IN } else { PollFlags::IN | PollFlags::OUT },
             )
-        }));
-        let _ = poll(&mut watched, None);
-        let _ = rustix::io::read(&self.wakeup.0, &mut [0; 8]);
+        });
+        self.poller.wait(socket, deadline);
     }
 }
 
@@ -195,6 +163,8 @@ impl Connection {
         if !self.unsent.is_empty() {
             match self.stream.write(&self.unsent) {
                 Ok(written) => drop(self.unsent.drain(..written)),
+                // On macOS, a write fails this way until the connection is established.
+                Err(error) if error.kind() == io::ErrorKind::NotConnected => {}
                 Err(error) if length == 0 && !is_early(&error) => return Err(error),
                 Err(_) => {}
             }
