@@ -70,7 +70,7 @@ mod member;
 mod poller;
 mod query;
 mod service;
-#[cfg(feature = "embedded")]
+#[cfg(any(all(feature = "embedded", target_os = "linux"), feature = "sim"))]
 mod settings;
 mod shared;
 #[cfg(feature = "sim")]
