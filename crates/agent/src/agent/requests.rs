@@ -62,15 +62,9 @@ impl Agent {
                 self.send(duties::Input::Release(stopped), out);
                 self.send(store::Input::Kv(KvClient::Api(stopped), None), out);
             }
-            Body::Status(body) => {
-                with_cx!(self, out, |cx| self.ops.status.on_status(
-                    id,
-                    &body,
-                    &mut self.ops.why,
-                    view!(self),
-                    cx
-                ));
-            }
+            Body::Status(body) => with_cx!(self, out, |cx| {
+                self.ops.status.on_status(id, &body, &mut self.ops.why, view!(self), cx);
+            }),
             Body::Doctor(body) => with_cx!(self, out, |cx| {
                 let request = Examination { client: id, names: body.nodes, may_change };
                 self.ops.status.on_doctor(request, &mut self.ops.doctor, view!(self), cx);

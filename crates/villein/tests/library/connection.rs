@@ -24,7 +24,7 @@ fn first_replica_sees_its_own_instance_before_it_joins() -> Result<(), Error> {
 }
 
 #[test]
-fn second_copy_is_told_that_its_name_is_taken() -> Result<(), Error> {
+fn second_copy_fails_with_name_taken() -> Result<(), Error> {
     finish(async {
         let start = async |name, seeds: &[_]| {
             member(name, 73).failure_after(Duration::from_mins(3)).seeds(seeds).start().await
