@@ -190,7 +190,12 @@ impl Manager {
                 || seated.iter().any(|one| one.name == name && !one.is_unfit);
             (!has_seat).then(|| candidate(&host.name, None, Some(presence)))
         });
-        unseated.filter(counts).chain(seated.iter().copied()).collect()
+        // A host that has restarted does not know the zone of a dead voter. Two leaders could then each find itself surplus,
+        // and pass the leadership back and forth.
+        let is_alive = |name| hosts.get(name).is_some_and(|host| host.is_alive);
+        let knows_zones = seated.iter().all(|one| !one.votes() || one.is_unfit || is_alive(one.name));
+        let all = unseated.filter(counts).chain(seated.iter().copied());
+        all.map(|one| if knows_zones { one } else { Candidate { zone: &[], ..one } }).collect()
     }
 
     /// Polls the hosts with a seat, and invites the next voters once they are chosen.
@@ -277,4 +282,37 @@ fn useful_hosts<'a>(candidates: &[Candidate<'_>], view: &View<'a>) -> Vec<&'a Te
         pins => pins.contains(&host.name),
     };
     view.hosts.values().filter(|host| host.is_alive).filter(is_useful).map(|host| &host.name).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{list, seat};
+
+    #[test]
+    fn leaders_agree_whether_or_not_they_know_a_dead_voter() {
+        let zones = [("a", "1"), ("b", "2"), ("c", "2"), ("d", "1")];
+        let seats = zones.map(|(name, _)| Seat { votes: name != "d", ..seat(name) });
+        let list = VoterList { seats: seats.to_vec(), pins: Vec::new(), ..list() };
+        let host = |&(name, zone): &(&str, &str)| {
+            (
+                name.into(),
+                Host { name: name.into(), addr: seats[0].addr, zone: zone.into(), is_alive: name != "a" },
+            )
+        };
+        for known in [&zones[..], &zones[1..]] {
+            let view = View {
+                now: Instant::ORIGIN,
+                own: 9,
+                list: &list,
+                hosts: &known.iter().map(host).collect(),
+                matched: BTreeMap::new(),
+                is_disk_slow: false,
+                is_settled: true,
+                notices: Vec::new(),
+            };
+            let chosen = select(&list, Manager::default().candidates(&view));
+            assert_eq!(chosen.iter().map(|one| one.name.to_string()).collect::<String>(), "abc");
+        }
+    }
 }
