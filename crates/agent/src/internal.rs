@@ -123,6 +123,10 @@ pub mod cx {
 }
 
 pub mod features {
+    pub mod cached_values {
+        pub use crate::features::files::values::rewrite;
+    }
+
     pub mod docker {
         pub use crate::features::instances::docker::preview::*;
     }

@@ -245,6 +245,18 @@ fn nearly_full_store_is_a_problem() {
 }
 
 #[test]
+fn voter_with_a_slow_disk_is_a_problem_until_it_catches_up() {
+    let cluster = &mut three_voters_and(&[]);
+    cluster.hosts[2].log_delay = seconds(15);
+    put(cluster, "a", "1");
+    cluster.pass(seconds(11));
+    assert_has(&problems(cluster, 1), "lags by more than 5 s on n3");
+    cluster.hosts[2].log_delay = seconds(0);
+    cluster.pass(seconds(11));
+    assert_eq!(problems(cluster, 1), "");
+}
+
+#[test]
 fn file_follows_members_from_cached_values_after_a_restart_without_voters() {
     let config = load_balancer(
         "{{ kv('limit') }} {{ kv_tree('deny') | join }}{% for m in members %} {{ m.name }}={{ kv('w/' ~ m.name, 1) }}{% endfor %}",

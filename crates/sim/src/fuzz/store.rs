@@ -1,8 +1,9 @@
-//! Target `store`: messages for a link, packets of the log, both files, the replica's pipe, and requests for keys.
+//! Target `store`: messages for a link, packets of the log, its files, the replica's pipe, and requests for keys.
 //!
 //! Packets are only decoded. The engine trusts its peers and asserts, which is why it has a process of its own.
 
 use super::{Progress, SEPARATOR, pieces};
+use villein_agent::internal::features::cached_values;
 use villein_core::internal::store::{
     Action, Body, Config, Envelope, Frames, Input, Link, Local, LogId, Notice, Open, Order, Phase, Poll,
     Presence, Role, Seat, Stamp, Standing, Stored, VoterList, encode, frame, kv, resume_leases,
@@ -16,6 +17,8 @@ const MAGIC: &[u8] = b"villein voter 1\n";
 
 /// The first byte of each piece chooses its decoder, and the time that passes. The target adds the checksums.
 pub fn store(bytes: &[u8]) {
+    let values = cached_values::rewrite(bytes);
+    assert_eq!(values.as_deref().and_then(cached_values::rewrite), values);
     let config = Config {
         name: "a".into(),
         may_vote: true,

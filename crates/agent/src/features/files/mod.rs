@@ -16,7 +16,7 @@ mod manifest;
 mod report;
 pub(crate) mod round;
 mod schedule;
-mod values;
+pub(crate) mod values;
 
 pub(crate) use self::report::{Blocker, FileState, HoldReason, Report, counted};
 

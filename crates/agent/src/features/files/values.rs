@@ -187,6 +187,11 @@ fn decode(file: &[u8]) -> Option<Stored> {
     (u64::from_le_bytes(*sum) == xxh64(body, 0)).then(|| postcard::from_bytes(body).ok())?
 }
 
+/// Decodes and encodes what follows the checksum, for the fuzzer.
+pub fn rewrite(body: &[u8]) -> Option<Vec<u8>> {
+    decode(&seal(body)).as_ref().map(encode)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

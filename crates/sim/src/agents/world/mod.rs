@@ -104,6 +104,8 @@ pub struct Host<L> {
     pub(super) id: HostId,
     /// Whether it is on. If so, it refuses packets while no agent runs.
     pub has_power: bool,
+    /// Extra time that each write of the store's log takes.
+    pub log_delay: Duration,
     /// Until then every write fails.
     pub(super) full_until: Instant,
     /// Paths that begin with this cannot be written until then.
@@ -227,6 +229,7 @@ impl<E: Environment> World<E> {
             locked: BTreeSet::new(),
             id,
             has_power: true,
+            log_delay: Duration::ZERO,
             full_until: Instant::ORIGIN,
             slow_until: Instant::ORIGIN,
             unwritable: Default::default(),

@@ -94,7 +94,7 @@ impl<E: Environment> World<E> {
                     self.post(id, Duration::ZERO, Input::ReplicaData(FileContents(frame(&notice))));
                 }
                 store::Action::Disk(ops) => {
-                    let done = self.now + self.quick();
+                    let done = self.now + self.quick() + self.hosts[id.index()].log_delay;
                     self.agenda.plan(done, Event::Replica(id, Due(number, Some(ops))));
                 }
                 store::Action::Exit(ops, result) => {
