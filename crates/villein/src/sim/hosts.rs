@@ -88,7 +88,7 @@ struct Process {
     task: Option<Task>,
     waker: Waker,
     /// The earliest tick that is planned.
-    alarm: Option<Duration>,
+    timer: Option<Duration>,
 }
 
 pub(super) enum Event {
@@ -101,7 +101,7 @@ pub(super) enum Event {
 pub(super) enum Arrival {
     Data(Vec<u8>),
     Closed,
-    Alarm,
+    Timer,
 }
 
 struct HostWaker(HostId, Arc<Mutex<BTreeSet<HostId>>>);
@@ -189,14 +189,14 @@ fn on_arrival(world: &mut World<Hosts>, id: HostId, run: u64, arrival: Arrival) 
         return world.plan(delay, Event::Process(id, run, arrival));
     }
     world.env.clock.store(now.as_nanos(), Ordering::Relaxed);
-    process.alarm.take_if(|at| *at <= now.since(Instant::ORIGIN));
+    process.timer.take_if(|at| *at <= now.since(Instant::ORIGIN));
     process.shared.with(|client| match arrival {
         Arrival::Data(bytes) => client.on_data(&bytes).expect("the agent and its client agree"),
         Arrival::Closed => {
             client.on_disconnected(Error::Closed);
             client.on_finished();
         }
-        Arrival::Alarm => {}
+        Arrival::Timer => {}
     });
     process.waker.wake_by_ref();
     run_tasks(world);
@@ -270,7 +270,7 @@ pub(super) fn boot(world: &mut World<Hosts>, id: HostId) {
     shared.with(Client::on_connected);
     let (opening, program) = (Cluster::open(shared.clone()), host.program.clone());
     let task: Task = Box::pin(async move { program(opening.await.expect("a simulated agent starts")).await });
-    host.process = Some(Process { shared, task: Some(task), waker, alarm: None });
+    host.process = Some(Process { shared, task: Some(task), waker, timer: None });
     host.boots += u64::from(!host.has_power);
     (host.has_power, host.runs, host.paused_until) = (true, host.runs + 1, Instant::ORIGIN);
     let boot = host.boots.to_string();
@@ -300,7 +300,7 @@ pub(super) fn pause(world: &mut World<Hosts>, id: HostId, duration: Duration) {
     let host = &mut *world.hosts[id.index()];
     host.paused_until = host.paused_until.max(world.now + duration);
     let run = host.runs;
-    world.plan(duration, Event::Process(id, run, Arrival::Alarm));
+    world.plan(duration, Event::Process(id, run, Arrival::Timer));
 }
 
 /// Runs the tasks and clients that have something to do, until none has.
@@ -324,11 +324,11 @@ pub(super) fn run_tasks(world: &mut World<Hosts>) {
             world.env.timeline.record(&host.builder.name, "program: returned");
         }
         let (output, deadline) = process.shared.with(|client| (client.take_output(), client.deadline()));
-        if let Some(at) = deadline.filter(|at| process.alarm.is_none_or(|planned| *at < planned)) {
-            process.alarm = Some(at);
+        if let Some(at) = deadline.filter(|at| process.timer.is_none_or(|planned| *at < planned)) {
+            process.timer = Some(at);
             // A sleep may be longer than the clock can count.
             let delay = at.saturating_sub(now.since(Instant::ORIGIN)).min(Duration::from_hours(24 * 365));
-            world.plan(delay, Event::Process(id, run, Arrival::Alarm));
+            world.plan(delay, Event::Process(id, run, Arrival::Timer));
         }
         if !output.is_empty() {
             world.post(id, Duration::ZERO, Message::Data(CONN, output));
