@@ -13,11 +13,12 @@ pub(super) fn claim(snapshot: &mut Snapshot, settings: &mut Settings, machine: u
     let node = &settings.node;
     let claimant =
         Owner { name: node.name.clone(), addr: SocketAddr::new(node.addr.ip(), node.port), machine };
+    settings.state_owner = Some(claimant.clone());
     let needs_members =
         settings.start_join.is_empty() && settings.retry_join.is_empty() && settings.discover.is_none();
     let Some(Owner { name, addr, .. }) = snapshot.claim(claimant, needs_members) else { return };
     settings.is_state_copied = true;
-    // The tags file may show the drains of the original, and so may their backup if this agent dies before removing it.
+    // The tags file may show the drains of the original.
     snapshot.restored.drained = without_drains().into();
     let tags = if settings.tags_file.is_some() { "It keeps the tags in the tags file. " } else { "" };
     let members = if needs_members {

@@ -92,6 +92,8 @@ pub(crate) struct Settings {
     pub(crate) snapshot_path: Option<PathBuf>,
     /// Whether the state directory was copied from another host, so that what the last agent has left is not meant for this one.
     pub(crate) is_state_copied: bool,
+    /// How this agent signs its state; `None` if its driver does not detect copies.
+    pub(crate) state_owner: Option<villein_core::internal::Owner>,
     /// Time by which the uptime of the host is ahead of the agent's clock, once the driver has reported it.
     pub(crate) uptime_ahead: Option<Duration>,
     pub(crate) tags_file: Option<PathBuf>,
@@ -193,6 +195,7 @@ impl Settings {
             is_embedded: false,
             snapshot_path: file.snapshot_path.clone(),
             is_state_copied: false,
+            state_owner: None,
             uptime_ahead: None,
             tags_file: file.tags_file.clone(),
             keyring_file: file.keyring_file.clone(),

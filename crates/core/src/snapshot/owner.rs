@@ -19,7 +19,8 @@ pub struct Owner {
 }
 
 impl Owner {
-    fn is_another_than(&self, other: &Owner) -> bool {
+    /// Whether these are two hosts, and not one that was renamed or has a new address.
+    pub fn is_another_than(&self, other: &Owner) -> bool {
         let is_other_machine = self.machine != other.machine && self.machine != 0 && other.machine != 0;
         self.name != other.name && (self.addr != other.addr || is_other_machine)
     }

@@ -344,6 +344,12 @@ impl Health {
     /// Runs the timers of all drains. Returns whether a drain has ended, or has another time of day.
     fn expire_drains(&mut self, cx: &mut Cx<'_>) -> bool {
         let all = |health: &Health| (health.drain, health.services.drains.iter().collect::<Vec<_>>());
+        // A node that has left cannot change its tags, so the tags file would keep the drain, without its end. The next
+        // agent ends it in both places.
+        if !self.is_running && cx.node.check_tags(&cx.node.local_member().tags).is_err() {
+            self.next_expiry = None;
+            return false;
+        }
         let before = all(self);
         let mut left = self.drain.as_mut().and_then(|drain| drain.advance(Now::of(cx)));
         if left.take_if(|left| left.is_zero()).is_some() {
