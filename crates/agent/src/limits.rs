@@ -319,8 +319,8 @@ pub(crate) const CHECK_FLAPPING: (u32, u32) = (3, 30);
 /// Bytes of a response that an HTTP check reads. Health pages are shorter, and an endless stream must not occupy a core.
 pub(crate) const CHECK_RESPONSE: usize = 1 << 20;
 
-/// Shortest pause between two queries for the listening sockets that no check needs. They only feed a warning.
-pub(crate) const LISTENERS_PAUSE: Duration = Duration::from_secs(5);
+/// Shortest and longest pause between two queries for the listening sockets that no check needs. They only feed a warning.
+pub(crate) const LISTENERS_PAUSE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
 
 /// Pause after which generated files and state files that were not writable are tried again.
 pub(crate) const WRITABLE_RETRY: Duration = Duration::from_secs(10);
@@ -348,9 +348,12 @@ pub const DNS_WINDOW_BYTES: usize = 64 << 10;
 /// records are bounded only by the size of a message, because load balancers use all of them.
 pub const DNS_RECORDS: usize = 512;
 
-/// Shortest time between two rebuilds of the DNS index. Indexing thousands of members takes some milliseconds, and when a
+/// Shortest time between two rebuilds of a large DNS index. Indexing thousands of members takes some milliseconds, and when a
 /// cluster falls apart they change all the time. Resolvers keep an answer for longer than this.
 pub const DNS_INDEX_PAUSE: Duration = Duration::from_millis(100);
+
+/// The same for a smaller index, per member and instance. It is about ten times what indexing one takes.
+pub(crate) const DNS_INDEX_PAUSE_EACH: Duration = Duration::from_micros(50);
 
 /// Time after which the members are sorted by distance again, although none has changed. Estimates of round trips move
 /// slowly.

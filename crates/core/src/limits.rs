@@ -364,7 +364,10 @@ pub(crate) const CATALOG_FETCHES: usize = 8;
 /// Deltas that wait for their owner to become a member.
 pub(crate) const CATALOG_EARLY: usize = 64;
 
-/// Shortest time between two deltas of a host. Changes in between are sent together.
+/// Deltas that a quiet host sends without a pause. Replacing an instance takes three: gone, starting and healthy.
+pub(crate) const CATALOG_BURST: u32 = 3;
+
+/// Time between two deltas of a host after such a burst. Changes in between are sent together.
 pub(crate) const CATALOG_PAUSE: Duration = Duration::from_millis(100);
 
 /// Time between two digests at rest. They then add a few percent to the traffic of probes.

@@ -28,7 +28,7 @@ use self::peers::Peers;
 use self::repair::Repair;
 use self::returns::Returns;
 use crate::internal::earliest;
-use crate::limits::{CATALOG_EARLY, CATALOG_PAUSE, CATALOG_VERSION_GAP};
+use crate::limits::{CATALOG_BURST, CATALOG_EARLY, CATALOG_PAUSE, CATALOG_VERSION_GAP};
 use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::Instant;
@@ -254,7 +254,10 @@ impl Catalog {
     }
 
     fn send_own(&mut self, out: &mut Vec<Action>) {
-        (self.is_unsent, self.next_send) = (false, self.now + CATALOG_PAUSE);
+        // A token bucket: quiet time counts towards later pauses.
+        let credit = self.now.since(self.next_send).min(CATALOG_PAUSE * (CATALOG_BURST - 1));
+        let paid_until = Instant::ORIGIN + self.now.since(Instant::ORIGIN + credit);
+        (self.is_unsent, self.next_send) = (false, paid_until + CATALOG_PAUSE);
         let Some(list) = self.lists.get(&self.own).cloned() else { return };
         let base = self.sent.replace(list.clone());
         let (owner, stamp) = (self.own.clone(), self.lists.stamp(&self.own));

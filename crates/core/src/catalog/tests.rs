@@ -176,15 +176,16 @@ fn large_change_is_fetched_once_and_health_needs_no_fetch() {
 }
 
 #[test]
-fn quick_changes_are_sent_together() {
+fn changes_after_a_burst_are_sent_together() {
     let mut cluster = Cluster::new(3);
+    cluster.run(5);
     for state in 0..50 {
         cluster.publish(0, list(&[state], 0));
     }
-    assert_eq!(**cluster.catalogs[1].lists().get(&name(0)).unwrap(), list(&[0], 0));
+    assert_eq!(**cluster.catalogs[1].lists().get(&name(0)).unwrap(), list(&[2], 0));
     cluster.run(1);
     assert!(cluster.all_have(0, &list(&[49], 0)));
-    assert_eq!((cluster.catalogs[1].lists().changes(), cluster.requests), (2, 0));
+    assert_eq!((cluster.catalogs[1].lists().changes(), cluster.requests), (4, 0));
 }
 
 #[test]

@@ -23,7 +23,7 @@ use self::stream::Stream;
 use crate::config::Settings;
 use crate::cx::Cx;
 use crate::io::{ConnEvent, Socket};
-use crate::limits::{DNS_CONNECTIONS, DNS_IDLE, DNS_INDEX_AGE, DNS_INDEX_PAUSE};
+use crate::limits::{DNS_CONNECTIONS, DNS_IDLE, DNS_INDEX_AGE};
 use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -245,7 +245,7 @@ impl Dns {
 
     fn refresh(&mut self, cx: &Cx<'_>) {
         let is_fresh = |(then, at): (u64, Instant)| {
-            let lasts = if then == cx.changes() { DNS_INDEX_AGE } else { DNS_INDEX_PAUSE };
+            let lasts = if then == cx.changes() { DNS_INDEX_AGE } else { self.index.pause };
             self.is_frozen || cx.clock.now < at + lasts
         };
         if !self.made.is_some_and(is_fresh) || self.index.lacks_instances && cx.stale_services().is_none() {

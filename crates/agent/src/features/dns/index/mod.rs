@@ -9,6 +9,7 @@ mod builder;
 use self::builder::Builder;
 use super::name;
 use super::rotation::{self, Turn, UNKNOWN};
+use crate::limits::{DNS_INDEX_PAUSE, DNS_INDEX_PAUSE_EACH};
 use crate::model::leaders::Leaders;
 use crate::model::service::Services;
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,6 +90,8 @@ pub(super) struct Index {
     by_ip: BTreeMap<IpAddr, Vec<u32>>,
     /// Whether the catalog is still being loaded.
     pub(super) lacks_instances: bool,
+    /// Time for which it is used in spite of changes, so that rebuilding takes a small share of the agent's time.
+    pub(super) pause: Duration,
 }
 
 impl Index {
@@ -100,10 +103,12 @@ impl Index {
             (Some(own), Some(other)) => own.distance(other),
             _ => UNKNOWN,
         };
-        let members = node.members().map(|member| (distance(&member.name), member)).collect();
-        Builder::new(services, knows_instances)
+        let members: Vec<_> = node.members().map(|member| (distance(&member.name), member)).collect();
+        let size = members.len() + services.all().count();
+        let index = Builder::new(services, knows_instances)
             .with_leaders(leaders.live(node))
-            .build(members, |name| node.absence(name) == Some(Absence::Away))
+            .build(members, |name| node.absence(name) == Some(Absence::Away));
+        Index { pause: DNS_INDEX_PAUSE.min(DNS_INDEX_PAUSE_EACH * size as u32), ..index }
     }
 
     /// Looks up a name below the domain. Consul's forms may end with `datacenter`. Both are names in lower case.
@@ -195,6 +200,7 @@ impl Default for Index {
             names: BTreeMap::new(),
             by_ip: BTreeMap::new(),
             lacks_instances: false,
+            pause: Duration::ZERO,
         }
     }
 }
