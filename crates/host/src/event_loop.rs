@@ -47,7 +47,7 @@ pub trait EventLoop: 'static {
     /// Waits until the socket may have something to read or accept, **or has an error** (`EPOLLERR`). A UDP socket reports a refused
     /// datagram only in that way, and the agent detects failed members by it. Return `Ok` then, and leave the error in the socket.
     ///
-    /// It is called after an operation has failed with `WouldBlock`, and must not miss what has arrived since. It may return without
+    /// It is called after an operation has found the socket empty, and must not miss what has arrived since. It may return without
     /// a reason, but not every time: readiness that was reported once must be cleared. The future may be dropped at any time.
     fn readable(watch: &Self::Watch) -> impl Future<Output = io::Result<()>>;
     /// Takes over a connection, which may be in blocking mode, and which its peer may have closed or reset already.

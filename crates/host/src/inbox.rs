@@ -333,6 +333,20 @@ impl Sender {
         Ok(())
     }
 
+    /// Does the same for several arrivals, and wakes the driver only once if they fit.
+    pub(crate) fn put_all_blocking(&self, arrivals: impl Iterator<Item = Arrival>) -> Result<(), Closed> {
+        for arrival in arrivals {
+            if let Err(refused) = self.others.try_send(arrival.into()) {
+                wake(lock(&self.shared));
+                self.queue_blocking(refused.into_inner())?;
+            }
+        }
+        if !self.others.is_empty() {
+            wake(lock(&self.shared));
+        }
+        Ok(())
+    }
+
     /// Puts an event of a connection.
     pub async fn conn(&self, conn: Conn, event: ConnArrival) -> Result<(), Closed> {
         let event = match event {

@@ -24,6 +24,9 @@ pub const POOL_BUFFER: usize = 16 << 10;
 /// Size of the largest datagram, in bytes.
 pub const DATAGRAM: usize = 65_536;
 
+/// Datagrams that one system call reads. More would save little, and each has a page of memory.
+pub(crate) const DATAGRAM_BATCH: usize = 16;
+
 /// Largest number of bytes that one read of a connection takes.
 pub const READ: usize = 16 << 10;
 

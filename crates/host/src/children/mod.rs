@@ -16,6 +16,7 @@ mod next;
 mod orphans;
 mod output;
 pub(crate) mod probe;
+mod prober;
 pub(crate) mod program;
 pub(crate) mod replica;
 mod shell;
@@ -23,6 +24,8 @@ mod shell;
 use self::next::NextChild;
 use self::orphans::Waited;
 use self::output::BoundedOutput;
+use self::probe::Exchange;
+use self::prober::Prober;
 use self::shell::ParentPipes;
 use crate::inbox::{Arrival, Sender};
 use crate::limits;
@@ -51,6 +54,7 @@ pub struct Children {
     places: Arc<()>,
     shared: Shared,
     probes: Pool,
+    prober: Option<Prober>,
     pub(crate) next: NextChild,
 }
 
@@ -78,7 +82,13 @@ impl Children {
     fn with(inbox: Sender, waited: Waited) -> Children {
         let groups = Groups::default();
         let shared = Shared { inbox, groups, waited, private: Arc::default() };
-        Children { places: Arc::new(()), shared, probes: Pool::default(), next: NextChild::default() }
+        Children {
+            places: Arc::new(()),
+            shared,
+            probes: Pool::default(),
+            prober: None,
+            next: NextChild::default(),
+        }
     }
 
     /// Names descriptors of which no child may have a copy when [`settle`](Children::settle) returns. Must be called
@@ -148,17 +158,52 @@ impl Children {
     }
 
     /// Carries out a probe, which takes the place of a child. `Err` says why that is not possible.
-    pub(crate) fn probe(&self, id: ChildId, probe: &villein_agent::io::Probe) -> Result<(), String> {
+    pub(crate) fn probe(&mut self, id: ChildId, probe: &villein_agent::io::Probe) -> Result<(), String> {
+        if let villein_agent::io::Probe::Connect { host, port, request, longest } = probe
+            && let Some(addr) = probe::literal(host, *port)
+        {
+            return self.queue_probe(id, addr, Exchange::new(request, false), *longest);
+        }
         let probe = probe.clone();
         self.start_probe(id, move || probe::perform(&probe))
     }
 
     pub(crate) fn probe_url(
-        &self,
+        &mut self,
         id: ChildId,
         probe: villein_agent::internal::io::UrlProbe,
     ) -> Result<(), String> {
-        self.start_probe(id, move || probe::perform_url(&probe))
+        match probe::plain_address(&probe) {
+            Some(addr) => self.queue_probe(id, addr, Exchange::new(&probe.request, true), probe.longest),
+            None => self.start_probe(id, move || probe::perform_url(&probe)),
+        }
+    }
+
+    fn queue_probe(
+        &mut self,
+        id: ChildId,
+        addr: std::net::SocketAddr,
+        exchange: Exchange,
+        longest: Duration,
+    ) -> Result<(), String> {
+        self.has_room()?;
+        let prober = match &mut self.prober {
+            Some(prober) => prober,
+            none => none.insert(Prober::start(self.shared.inbox.clone()).map_err(|error| os_words(&error))?),
+        };
+        prober.push(prober::Job {
+            id,
+            addr,
+            exchange,
+            end: Instant::now() + longest,
+            _place: self.places.clone(),
+        });
+        Ok(())
+    }
+
+    /// Starts the probes that are queued. Call it after each batch of actions.
+    pub(crate) fn start_probes(&mut self) {
+        self.prober.iter_mut().for_each(Prober::wake);
     }
 
     /// Lists the sockets that listen on these ports, as a probe.
@@ -186,10 +231,7 @@ impl Children {
         let job = move || {
             let found = probe();
             drop(place);
-            let status = ChildStatus::Exited(found.is_err().into());
-            let output = found.unwrap_or_else(String::into_bytes);
-            let output_total = output.len() as u64;
-            let _ = inbox.put_blocking(Arrival::ChildExited { id, status, output, output_total });
+            let _ = inbox.put_blocking(probe::arrival(id, found));
         };
         self.probes.run(job).map_err(|error| os_words(&error))
     }

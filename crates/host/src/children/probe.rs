@@ -1,13 +1,14 @@
-//! Runs service probes: a connection attempt, or a lookup in the kernel's socket tables. Both may block, so each probe
-//! runs on its own thread.
+//! Runs service probes: a connection attempt, or a lookup in the kernel's socket tables. The functions here block, so each
+//! needs its own thread. [`prober`](super::prober) runs the common probes without blocking.
 
+use crate::inbox::Arrival;
 use crate::limits;
 use crate::net::{listening, resolve, tls};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 use villein_agent::internal::io::{ResponseReader, UrlProbe, is_link_local};
-use villein_agent::io::Probe;
+use villein_agent::io::{ChildId, ChildStatus, Probe};
 use villein_rpc::system::os_words;
 
 /// Performs a probe. Returns what it has found, or why it has failed.
@@ -16,7 +17,7 @@ pub fn perform(probe: &Probe) -> Result<Vec<u8>, String> {
         Probe::Listeners { port } => listeners(&[*port], |addr| addr.ip().to_string()),
         Probe::Connect { host, port, request, longest } => {
             let mut stream = connect(host, *port, false, Instant::now() + *longest)?;
-            exchange(&mut stream, request)?.finish().map_err(str::to_owned)
+            Exchange::new(request, false).run(&mut stream)
         }
     }
 }
@@ -26,13 +27,29 @@ pub(crate) fn perform_url(probe: &UrlProbe) -> Result<Vec<u8>, String> {
     let mut attempts = probe.hosts.iter().map(|host| connect(host, probe.port, probe.avoids_link_local, end));
     let first = attempts.next().ok_or("the check has no host")?;
     let mut stream = first.or_else(|why| attempts.find_map(Result::ok).ok_or(why))?;
-    let response = match &probe.tls_name {
-        Some(name) => exchange(&mut tls::connect(stream, name, probe.tls_skip_verify)?, &probe.request),
-        None => exchange(&mut stream, &probe.request),
-    }?;
-    let location = response.location().to_vec();
-    let status = response.finish()?;
-    Ok(if location.is_empty() { status } else { [status, location].join(&b'\n') })
+    let exchange = Exchange::new(&probe.request, true);
+    match &probe.tls_name {
+        Some(name) => exchange.run(&mut tls::connect(stream, name, probe.tls_skip_verify)?),
+        None => exchange.run(&mut stream),
+    }
+}
+
+/// The address of a host that needs no lookup.
+pub(super) fn literal(host: &str, port: u16) -> Option<SocketAddr> {
+    resolve::without_asking(host, port)?.ok()?.pop()
+}
+
+/// The only address of a probe that needs neither a lookup nor TLS.
+pub(super) fn plain_address(probe: &UrlProbe) -> Option<SocketAddr> {
+    let ([host], None) = (&probe.hosts[..], &probe.tls_name) else { return None };
+    literal(host, probe.port).filter(|addr| !is_link_local(addr.ip()))
+}
+
+/// The agent gets the result of a probe as that of a child.
+pub(super) fn arrival(id: ChildId, result: Result<Vec<u8>, String>) -> Arrival {
+    let status = ChildStatus::Exited(result.is_err().into());
+    let output = result.unwrap_or_else(String::into_bytes);
+    Arrival::ChildExited { id, status, output_total: output.len() as u64, output }
 }
 
 /// Connects, and fails if the other side closes the connection at once, as a proxy does that finds nothing behind it.
@@ -54,24 +71,67 @@ pub(crate) fn listeners(ports: &[u16], line: fn(&SocketAddr) -> String) -> Resul
     Ok(all.iter().map(|addr| line(addr) + "\n").collect::<String>().into_bytes())
 }
 
-/// Sends a request, if there is one, and reads the response.
-fn exchange(stream: &mut (impl Read + Write), request: &str) -> Result<ResponseReader, String> {
-    let (mut response, mut buffer, mut has_data) = (ResponseReader::new(request), [0; 4096], false);
-    if request.is_empty() {
-        return Ok(response);
+/// A request, if there is one, and its response.
+#[derive(Debug)]
+pub(super) struct Exchange {
+    request: Vec<u8>,
+    sent: usize,
+    response: ResponseReader,
+    has_data: bool,
+    wants_location: bool,
+}
+
+impl Exchange {
+    pub(super) fn new(request: &str, wants_location: bool) -> Exchange {
+        let response = ResponseReader::new(request);
+        Exchange { request: request.into(), sent: 0, response, has_data: false, wants_location }
     }
-    stream.write_all(request.as_bytes()).map_err(|error| os_words(&error))?;
-    loop {
-        match stream.read(&mut buffer) {
-            Ok(length) if length > 0 && response.feed(&buffer[..length]) => has_data = true,
-            Ok(_) => return Ok(response),
-            Err(error) => match error.kind() {
+
+    pub(super) fn has_request(&self) -> bool {
+        !self.request.is_empty()
+    }
+
+    pub(super) fn awaits_response(&self) -> bool {
+        self.has_request() && self.sent == self.request.len()
+    }
+
+    /// Writes and reads until the response has ended. After `WouldBlock`, it can be called again.
+    pub(super) fn advance(&mut self, stream: &mut (impl Read + Write)) -> io::Result<()> {
+        let mut is_open = self.has_request();
+        while is_open {
+            is_open = self.step(stream).or_else(|error| match error.kind() {
                 // A script that responds without reading the request closes with a reset. Many TLS servers just close.
-                ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof if has_data => return Ok(response),
-                ErrorKind::Interrupted => {}
-                _ => return Err(os_words(&error)),
-            },
+                ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof if self.has_data => Ok(false),
+                ErrorKind::Interrupted => Ok(true),
+                _ => Err(error),
+            })?;
         }
+        Ok(())
+    }
+
+    /// Writes or reads once, and returns whether there is more to do.
+    fn step(&mut self, stream: &mut (impl Read + Write)) -> io::Result<bool> {
+        if !self.awaits_response() {
+            let length = stream.write(&self.request[self.sent..])?;
+            self.sent += length;
+            return if length > 0 { Ok(true) } else { Err(ErrorKind::WriteZero.into()) };
+        }
+        let mut buffer = [0; 4096];
+        let length = stream.read(&mut buffer)?;
+        self.has_data |= length > 0;
+        Ok(length > 0 && self.response.feed(&buffer[..length]))
+    }
+
+    /// The status line, and a second line with the target of a redirect if that is wanted.
+    pub(super) fn finish(self) -> Result<Vec<u8>, String> {
+        let location = if self.wants_location { self.response.location().to_vec() } else { Vec::new() };
+        let status = self.response.finish()?;
+        Ok(if location.is_empty() { status } else { [status, location].join(&b'\n') })
+    }
+
+    fn run(mut self, stream: &mut (impl Read + Write)) -> Result<Vec<u8>, String> {
+        self.advance(stream).map_err(|error| os_words(&error))?;
+        self.finish()
     }
 }
 

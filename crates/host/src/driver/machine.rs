@@ -6,13 +6,13 @@ use super::users::Users;
 use super::writers::Writers;
 use crate::children::Children;
 use crate::children::replica::Replica;
-use crate::inbox::{Arrival, ConnArrival, Credit, Queued};
+use crate::inbox::{Arrival, ConnArrival, Credit, Queued, canonical};
 use crate::net::aliases;
 use crate::net::resolve::Resolver;
 use crate::net::unix_requests::UnixRequests;
 use std::collections::{BTreeMap, VecDeque};
 use villein_agent::internal::io::{Action, Input};
-use villein_agent::io::{ChildId, ChildStatus, Conn, ConnOp};
+use villein_agent::io::{ChildId, ChildStatus, Conn, ConnOp, Socket};
 use villein_rpc::system::os_words;
 
 /// Everything that actions work on, except the network.
@@ -130,6 +130,16 @@ impl Machine {
             Action::Exit(status) => return Some(status),
         }
         None
+    }
+
+    pub(super) fn flush_answers(&mut self, net: &mut impl Net) {
+        for (to, error) in net.flush_answers() {
+            self.answers.push(Arrival::SendFailed {
+                socket: Socket::Dns,
+                to: canonical(to),
+                why: os_words(&error),
+            });
+        }
     }
 
     fn start_replica(&mut self, directory: &std::path::Path) {

@@ -53,6 +53,10 @@ pub const OUTPUT_CLOSED_STATUS: u8 = 128 + 13;
 pub trait Net {
     /// Sends a datagram now. `Err` says why it was not sent.
     fn send(&mut self, socket: Socket, to: SocketAddr, bytes: &[u8]) -> io::Result<()>;
+    /// Sends the DNS answers that [`send`](Net::send) has held back for a batch, and returns those that have failed.
+    fn flush_answers(&mut self) -> Vec<(SocketAddr, io::Error)> {
+        Vec::new()
+    }
     /// Starts to connect; [`ConnArrival::Connected`] or [`ConnArrival::Failed`] follows.
     fn connect(&mut self, conn: Conn, to: SocketAddr);
     /// Writes these bytes after all earlier ones. Bytes for a connection that does not exist are dropped.
@@ -224,6 +228,7 @@ impl Driver {
         while let Some(query) = self.inbox.take_query() {
             ended = ended.or_else(|| self.on_arrival(query, net));
         }
+        self.machine.flush_answers(net);
         // Datagrams that arrived during a long turn come before the next long piece of work.
         let mut overdue = if self.was_long { self.inbox.datagrams() } else { 0 };
         for taken in 0..limits::ARRIVALS_PER_TURN {
@@ -251,6 +256,8 @@ impl Driver {
             ended = self.dispatch(Input::Tick, net);
             self.deadline = self.agent.deadline();
         }
+        // Any input may release queries that were held.
+        self.machine.flush_answers(net);
         self.was_long = self.clock.now() >= end;
         self.trim_memory(now, ended.is_some());
         ended.map_or(Turn::Continue, Turn::Exit)
@@ -465,6 +472,7 @@ impl Driver {
         let ended = all_actions(&self.outbox)
             .filter(|action| !waits(action))
             .find_map(|action| self.machine.perform(&action, net));
+        self.machine.children.start_probes();
         if !is_last {
             self.outbox.clear();
         }

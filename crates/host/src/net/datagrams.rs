@@ -7,17 +7,16 @@
 //! The gossip socket subscribes to ICMP errors (`ip(7)`, `IP_RECVERR`). Such an error also fails the next send to any
 //! destination, so that send is retried.
 
+use super::batch::{Incoming, Outgoing, Path, socket_addr};
 use crate::limits;
 use nix::cmsg_space;
-use nix::libc::{ECONNREFUSED, in_addr, in_pktinfo, in6_addr, in6_pktinfo, sock_extended_err, sockaddr_in6};
+use nix::libc::{ECONNREFUSED, sock_extended_err, sockaddr_in6};
 use nix::sys::socket::sockopt::{Ipv4PacketInfo, Ipv4RecvErr, Ipv6RecvErr, Ipv6RecvPacketInfo};
-use nix::sys::socket::{
-    ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt,
-};
+use nix::sys::socket::{ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, setsockopt};
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::io::{self, IoSlice, IoSliceMut};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::io;
+use std::net::{SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use villein_agent::io::Socket;
 
@@ -28,10 +27,10 @@ const SENDS: usize = 3;
 #[derive(Debug)]
 pub(crate) struct Datagrams {
     socket: UdpSocket,
-    /// Asking addresses with the address that each asked, oldest first; `None` if all datagrams leave from one address.
-    asked: Option<RefCell<VecDeque<(SocketAddr, IpAddr)>>>,
-    /// Askers without an answer, oldest first; `None` unless other sockets serve DNS too.
-    waiting: RefCell<Option<VecDeque<SocketAddr>>>,
+    incoming: RefCell<Incoming>,
+    answers: RefCell<Outgoing>,
+    /// The queries without an answer, oldest first; `None` if all answers leave from one address.
+    queries: RefCell<Option<VecDeque<Path>>>,
     /// Number of times that a datagram is sent until it is.
     sends: usize,
 }
@@ -39,66 +38,46 @@ pub(crate) struct Datagrams {
 impl Datagrams {
     pub(crate) fn new(role: Socket, socket: UdpSocket) -> io::Result<Datagrams> {
         let ip = socket.local_addr()?.ip();
-        if role == Socket::Gossip {
-            // A socket for IPv6 may also send to IPv4 addresses. Without these errors a crash is noticed a little later.
-            let enabled = [setsockopt(&socket, Ipv4RecvErr, &true), setsockopt(&socket, Ipv6RecvErr, &true)];
-            let sends = if enabled.iter().any(Result::is_ok) { SENDS } else { 1 };
-            return Ok(Datagrams { socket, waiting: RefCell::default(), asked: None, sends });
-        }
-        if role != Socket::Dns || !ip.is_unspecified() {
-            return Ok(Datagrams { socket, waiting: RefCell::default(), asked: None, sends: 1 });
-        }
-        if ip.is_ipv4() {
+        // A socket for IPv6 may also send to IPv4 addresses. Without these errors a crash is noticed a little later.
+        let has_errors = role == Socket::Gossip
+            && [setsockopt(&socket, Ipv4RecvErr, &true), setsockopt(&socket, Ipv6RecvErr, &true)]
+                .contains(&Ok(()));
+        let has_local = role == Socket::Dns && ip.is_unspecified();
+        if has_local && ip.is_ipv4() {
             setsockopt(&socket, Ipv4PacketInfo, &true)?;
-        } else {
+        } else if has_local {
             setsockopt(&socket, Ipv6RecvPacketInfo, &true)?;
         }
-        Ok(Datagrams { socket, waiting: RefCell::default(), asked: Some(RefCell::default()), sends: 1 })
+        Ok(Datagrams {
+            socket,
+            incoming: Incoming::new(has_local).into(),
+            answers: RefCell::default(),
+            queries: has_local.then(VecDeque::new).into(),
+            sends: if has_errors { SENDS } else { 1 },
+        })
     }
 
     /// Remembers from now on who asks, so that each answer can leave through the socket that got its query.
     pub(crate) fn track_askers(&self) {
-        self.waiting.borrow_mut().get_or_insert_default();
+        self.queries.borrow_mut().get_or_insert_default();
     }
 
     /// Whether the next datagram for this address must leave through this socket.
-    pub(crate) fn claim(&self, to: SocketAddr) -> bool {
-        self.waiting.borrow_mut().as_mut().is_none_or(|waiting| {
-            waiting.iter().position(|from| *from == to).and_then(|at| waiting.remove(at)).is_some()
+    pub(crate) fn owes(&self, to: SocketAddr) -> bool {
+        self.queries.borrow().as_ref().is_none_or(|queries| queries.iter().any(|query| query.peer == to))
+    }
+
+    /// Reads at least one datagram, and returns whether more may be waiting.
+    pub(crate) fn receive(&self, mut deliver: impl FnMut(SocketAddr, &[u8])) -> io::Result<bool> {
+        self.incoming.borrow_mut().read(&self.socket, |path, bytes| {
+            if let Some(queries) = &mut *self.queries.borrow_mut() {
+                if queries.len() >= limits::INBOX_QUESTIONS {
+                    queries.pop_front();
+                }
+                queries.push_back(path);
+            }
+            deliver(path.peer, bytes);
         })
-    }
-
-    /// Reads a datagram. Returns its length and its sender.
-    pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        let (length, from) = self.read(buffer)?;
-        if let Some(waiting) = &mut *self.waiting.borrow_mut() {
-            if waiting.len() >= limits::INBOX_QUESTIONS {
-                waiting.pop_front();
-            }
-            waiting.push_back(from);
-        }
-        Ok((length, from))
-    }
-
-    fn read(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        let Some(asked) = &self.asked else { return self.socket.recv_from(buffer) };
-        let (mut space, mut slices) = (cmsg_space!(in6_pktinfo), [IoSliceMut::new(buffer)]);
-        let socket = self.socket.as_raw_fd();
-        let message = recvmsg::<SockaddrStorage>(socket, &mut slices, Some(&mut space), MsgFlags::empty())?;
-        let from = message.address.as_ref().and_then(socket_addr).ok_or(io::ErrorKind::InvalidData)?;
-        let own = message.cmsgs()?.find_map(|about| match about {
-            ControlMessageOwned::Ipv4PacketInfo(info) => {
-                Some(Ipv4Addr::from(info.ipi_spec_dst.s_addr.to_ne_bytes()).into())
-            }
-            ControlMessageOwned::Ipv6PacketInfo(info) => Some(IpAddr::from(info.ipi6_addr.s6_addr)),
-            _ => None,
-        });
-        let mut asked = asked.borrow_mut();
-        if asked.len() >= limits::INBOX_QUESTIONS {
-            asked.pop_front();
-        }
-        asked.extend(own.map(|own| (from, own)));
-        Ok((message.bytes, from))
     }
 
     /// Takes the next error that was reported for an earlier datagram: its destination, if nothing listens there. `Err`
@@ -118,28 +97,21 @@ impl Datagrams {
         Ok(message.address.as_ref().and_then(socket_addr).filter(|_| is_refused))
     }
 
-    /// Sends a datagram. An answer leaves from the address that was asked.
     pub(crate) fn send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
-        let Some(own) = self.asked.as_ref().and_then(|asked| take(&mut asked.borrow_mut(), to)) else {
-            let mut sends = (0..self.sends).map(|_| self.socket.send_to(bytes, to).map(drop));
-            let first = sends.next().unwrap_or(Ok(()));
-            return first.or_else(|error| sends.find(Result::is_ok).unwrap_or(Err(error)));
-        };
-        let (socket, slices, to) =
-            (self.socket.as_raw_fd(), [IoSlice::new(bytes)], SockaddrStorage::from(to));
-        let send = |about| sendmsg(socket, &slices, &[about], MsgFlags::empty(), Some(&to));
-        let sent = match own {
-            IpAddr::V4(ip) => {
-                let [ipi_spec_dst, ipi_addr] =
-                    [ip, Ipv4Addr::UNSPECIFIED].map(|ip| in_addr { s_addr: u32::from_ne_bytes(ip.octets()) });
-                send(ControlMessage::Ipv4PacketInfo(&in_pktinfo { ipi_ifindex: 0, ipi_spec_dst, ipi_addr }))
-            }
-            IpAddr::V6(ip) => {
-                let ipi6_addr = in6_addr { s6_addr: ip.octets() };
-                send(ControlMessage::Ipv6PacketInfo(&in6_pktinfo { ipi6_addr, ipi6_ifindex: 0 }))
-            }
-        };
-        Ok(sent.map(drop)?)
+        let mut sends = (0..self.sends).map(|_| self.socket.send_to(bytes, to).map(drop));
+        let first = sends.next().unwrap_or(Ok(()));
+        first.or_else(|error| sends.find(Result::is_ok).unwrap_or(Err(error)))
+    }
+
+    /// Queues the answer to the oldest query of `to`, until the next [`flush`](Datagrams::flush).
+    pub(crate) fn answer(&self, bytes: &[u8], to: SocketAddr) {
+        let oldest = |all: &mut VecDeque<Path>| all.remove(all.iter().position(|query| query.peer == to)?);
+        let path = self.queries.borrow_mut().as_mut().and_then(oldest);
+        self.answers.borrow_mut().push(path.unwrap_or(Path { peer: to, local: None }), bytes);
+    }
+
+    pub(crate) fn flush(&self, failures: &mut Vec<(SocketAddr, io::Error)>) {
+        self.answers.borrow_mut().flush(&self.socket, failures);
     }
 }
 
@@ -148,17 +120,6 @@ impl AsFd for Datagrams {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }
-}
-
-/// Takes the address at which the oldest unanswered question of `from` arrived.
-fn take(asked: &mut VecDeque<(SocketAddr, IpAddr)>, from: SocketAddr) -> Option<IpAddr> {
-    let place = asked.iter().position(|(other, _)| *other == from)?;
-    asked.remove(place).map(|(_, own)| own)
-}
-
-fn socket_addr(addr: &SockaddrStorage) -> Option<SocketAddr> {
-    let v4 = addr.as_sockaddr_in().map(|v4| SocketAddr::V4((*v4).into()));
-    v4.or_else(|| addr.as_sockaddr_in6().map(|v6| SocketAddr::V6((*v6).into())))
 }
 
 #[cfg(test)]
@@ -193,17 +154,34 @@ mod tests {
             let socket = UdpSocket::bind(every).expect("there are free ports");
             let port = socket.local_addr().expect("it is bound").port();
             let server = Datagrams::new(Socket::Dns, socket).expect("the system tells addresses");
-            for ip in ["127.79.2.9", "127.0.0.1"] {
+            let clients = ["127.79.2.9", "127.79.2.9", "127.0.0.1"].map(|ip| {
                 let client = UdpSocket::bind("127.0.0.1:0").expect("there are free ports");
                 client.set_read_timeout(Some(Duration::from_mins(1))).expect("a timeout can be set");
                 // A connected socket hears only the address that it asks.
-                client.connect((ip, port)).and_then(|()| client.send(b"?")).expect("loopback takes it");
-                let mut buffer = [0; 9];
-                let (length, from) = server.receive(&mut buffer).expect("it has arrived");
-                assert_eq!(&buffer[..length], b"?");
-                server.send(b"!", from).expect("loopback takes it");
-                assert_eq!(client.recv(&mut buffer).expect("it is answered"), 1, "{every} {ip}");
-                assert!(server.asked.as_ref().is_some_and(|asked| asked.borrow().is_empty()));
+                client.connect((ip, port)).expect("loopback takes it");
+                client
+            });
+            // The second round reuses the buffers.
+            for round in 0..2 {
+                for client in &clients {
+                    client.send(&[round]).expect("loopback takes it");
+                }
+                let (mut count, mut failures) = (0, Vec::new());
+                while count < clients.len() {
+                    let echo = |from, bytes: &[u8]| {
+                        server.answer(bytes, from);
+                        count += 1;
+                    };
+                    server.receive(echo).expect("it has arrived");
+                }
+                server.flush(&mut failures);
+                assert!(failures.is_empty(), "{every}: {failures:?}");
+                for client in &clients {
+                    let mut buffer = [9];
+                    client.recv(&mut buffer).expect("it is answered");
+                    assert_eq!(buffer, [round], "{every}");
+                }
+                assert!(server.queries.borrow().as_ref().is_some_and(VecDeque::is_empty));
             }
         }
     }

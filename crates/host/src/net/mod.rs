@@ -3,6 +3,7 @@
 pub(crate) mod address;
 pub(crate) mod advertise;
 pub(crate) mod aliases;
+mod batch;
 pub(crate) mod bind;
 pub(crate) mod bind_plan;
 pub(crate) mod bpf;

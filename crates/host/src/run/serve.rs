@@ -50,6 +50,7 @@ pub async fn serve<L: EventLoop>(boot: Boot) -> io::Result<u8> {
         accepted: Rc::default(),
         readers: Vec::new(),
         udp: Vec::new(),
+        has_answers: false,
         memberships: Vec::new(),
         links,
     };
@@ -122,32 +123,31 @@ impl Timer {
 }
 
 async fn read_datagrams<L: EventLoop>(role: Socket, socket: Rc<Datagrams>, watch: L::Watch, inbox: Sender) {
-    let mut buffer = vec![0; limits::DATAGRAM];
-    // Set while the socket was worth a look, and nothing has been read since.
+    // Whether the socket was worth a look, and nothing has been read since.
     let mut is_woken = false;
+    let mut in_a_row = 0;
     loop {
-        for _ in 0..IN_A_ROW {
-            let error = match socket.receive(&mut buffer) {
-                Ok((length, from)) => {
-                    is_woken = false;
-                    inbox.datagram(role, from, &buffer[..length]);
-                    continue;
-                }
-                Err(error) => {
-                    let is_empty = error.kind() == io::ErrorKind::WouldBlock;
-                    if (is_woken || !is_empty) && take_errors(&socket, &inbox) {
-                        continue;
-                    }
-                    is_woken = is_empty;
-                    if is_empty { L::readable(&watch).await.err() } else { Some(error) }
-                }
-            };
-            // An earlier datagram failed, or memory is short. The socket still works, so reading goes on after a pause.
-            if error.is_some() {
-                L::sleep(limits::ACCEPT_BACKOFF.0).await;
-            }
+        let received = socket.receive(|from, bytes| {
+            inbox.datagram(role, from, bytes);
+            in_a_row += 1;
+        });
+        let is_empty = |error: &io::Error| error.kind() == io::ErrorKind::WouldBlock;
+        let may_have_more = match received {
+            Err(error) if (is_woken || !is_empty(&error)) && take_errors(&socket, &inbox) => Ok(true),
+            Err(error) if is_empty(&error) => Ok(false),
+            received => received,
+        };
+        is_woken = matches!(may_have_more, Ok(false));
+        // An earlier datagram failed, or memory is short. The socket still works, so reading goes on after a pause.
+        if may_have_more.is_err() || is_woken && L::readable(&watch).await.is_err() {
+            L::sleep(limits::ACCEPT_BACKOFF.0).await;
         }
-        future::yield_now().await;
+        // A flood of errors must yield too.
+        in_a_row += 1;
+        if in_a_row >= IN_A_ROW {
+            in_a_row = 0;
+            future::yield_now().await;
+        }
     }
 }
 
@@ -235,6 +235,8 @@ struct Network<L: EventLoop> {
     accepted: Rc<Cell<u64>>,
     readers: Vec<Reader>,
     udp: Vec<(Route, Rc<Datagrams>)>,
+    /// Whether one of these sockets has DNS answers to flush.
+    has_answers: bool,
     memberships: Vec<Membership>,
     links: Rc<Links<L>>,
 }
@@ -287,9 +289,22 @@ impl<L: EventLoop> Net for Network<L> {
                 .for_each(Membership::renew);
         }
         let mut ways = self.udp.iter().filter_map(|(route, udp)| Some((route.takes(socket, to)?, udp)));
-        let claimed = ways.clone().find(|(to, udp)| udp.claim(*to));
+        let claimed = ways.clone().find(|(to, udp)| udp.owes(*to));
         let (to, udp) = claimed.or_else(|| ways.next()).ok_or(io::ErrorKind::AddrNotAvailable)?;
-        udp.send(bytes, to)
+        if socket != Socket::Dns {
+            return udp.send(bytes, to);
+        }
+        udp.answer(bytes, to);
+        self.has_answers = true;
+        Ok(())
+    }
+
+    fn flush_answers(&mut self) -> Vec<(SocketAddr, io::Error)> {
+        let mut failures = Vec::new();
+        if std::mem::take(&mut self.has_answers) {
+            self.udp.iter().for_each(|(_, udp)| udp.flush(&mut failures));
+        }
+        failures
     }
 
     fn connect(&mut self, conn: Conn, to: SocketAddr) {
