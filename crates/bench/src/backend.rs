@@ -12,20 +12,23 @@ use std::time::Instant;
 /// Port of the services that are checked.
 pub(crate) const PORT: u16 = 9000;
 
+pub(crate) const HEALTHY: &str = "200 OK";
+pub(crate) const UNHEALTHY: &str = "503 Service Unavailable";
+
 /// The HTTP server that the checks ask. It ends with the first connection after this is dropped.
 pub(crate) struct Backend {
-    /// Paths that are to fail from now on.
-    pub(crate) to_fail: Sender<String>,
-    /// The time at which each of them first did.
-    pub(crate) failed: Receiver<Instant>,
+    /// Paths, each with its status from now on.
+    pub(crate) statuses: Sender<(String, &'static str)>,
+    /// The time at which each of them was first served.
+    pub(crate) served: Receiver<Instant>,
 }
 
 impl Backend {
     pub(crate) fn start() -> io::Result<Backend> {
         let listener = TcpListener::bind(Backend::addr())?;
-        let ((to_fail, orders), (reports, failed)) = (mpsc::channel(), mpsc::channel());
+        let ((statuses, orders), (reports, served)) = (mpsc::channel(), mpsc::channel());
         thread::spawn(move || serve(&listener, &orders, &reports));
-        Ok(Backend { to_fail, failed })
+        Ok(Backend { statuses, served })
     }
 
     pub(crate) fn addr() -> SocketAddr {
@@ -36,24 +39,24 @@ impl Backend {
 impl Drop for Backend {
     /// Frees the port, which the next run needs if it has no network of its own.
     fn drop(&mut self) {
-        self.to_fail = mpsc::channel().0;
+        self.statuses = mpsc::channel().0;
         let _ = TcpStream::connect(Backend::addr());
     }
 }
 
-fn serve(listener: &TcpListener, orders: &Receiver<String>, reports: &Sender<Instant>) {
-    // Each failing path, and whether that has been reported.
-    let mut failing = Vec::new();
+fn serve(listener: &TcpListener, orders: &Receiver<(String, &str)>, reports: &Sender<Instant>) {
+    // Each path with its status, and whether that has been reported.
+    let mut paths = Vec::new();
     for mut stream in listener.incoming().flatten() {
         match orders.try_recv() {
-            Ok(path) => failing.push((path, false)),
+            Ok((path, status)) => paths.push((path, status, false)),
             Err(TryRecvError::Empty) => {}
             Err(TryRecvError::Disconnected) => return,
         }
         let Ok(path) = requested_path(&stream) else { continue };
-        let entry = failing.iter_mut().find(|(failing, _)| *failing == path);
-        let status = if entry.is_some() { "503 Service Unavailable" } else { "200 OK" };
-        if let Some((_, is_reported @ false)) = entry {
+        let entry = paths.iter_mut().rfind(|(known, ..)| *known == path);
+        let status = entry.as_ref().map_or(HEALTHY, |(_, status, _)| status);
+        if let Some((.., is_reported @ false)) = entry {
             *is_reported = reports.send(Instant::now()).is_ok();
         }
         let response = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");

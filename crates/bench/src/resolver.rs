@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 /// Longest time for a response, and for a name to get its addresses.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Interval at which the server is asked meanwhile.
-const POLL: Duration = Duration::from_millis(100);
+/// Interval at which the server is asked meanwhile. It limits the precision of a measured time.
+const POLL: Duration = Duration::from_micros(250);
 
 /// Type A and class IN.
 const A_IN: [u8; 4] = [0, 1, 0, 1];

@@ -1,11 +1,13 @@
 //! How fast is Consul's catalog API, and what do its blocking queries cost? Villein and Consul get the same requests.
 
 use super::Run;
-use crate::backend::{Backend, PORT};
-use crate::datacenter::{Datacenter, SERVERS, Service, connect, has_api, register, wait_for};
+use crate::backend::{Backend, HEALTHY, PORT, UNHEALTHY};
+use crate::cluster::host;
+use crate::datacenter::{DNS_PORT, Datacenter, SERVERS, Service, connect, has_api, register, wait_for};
 use crate::figures::{Figures, Target, Unit};
 use crate::http::Client;
 use crate::process::Usage;
+use crate::resolver::Resolver;
 use serde_json::{Value, json};
 use std::io;
 use std::thread;
@@ -30,7 +32,7 @@ const WATCHED: usize = 20;
 /// Time in which the effects of a change or of a burst of requests die down.
 const SETTLING: Duration = Duration::from_secs(1);
 
-/// Time before each failure: the watcher blocks by then, and Villein's host may send its next change.
+/// Time before each change: the watcher blocks by then, and Villein's host may send its next change.
 const PAUSE: Duration = Duration::from_millis(300);
 
 /// Longest time until a service is checked.
@@ -66,6 +68,10 @@ fn measure(run: &Run<'_>, figures: &mut Figures) -> io::Result<()> {
         figures.target(Target::AtMost(1.0 / 3.0));
         figures.put(format!("{title}: maximum"), Unit::Seconds, quantile(&times, 1.0));
     }
+    let times: Vec<f64> =
+        (0..run.pick(7, 2)).map(|number| start(&backend, number)).collect::<io::Result<_>>()?;
+    figures.put("first successful check to DNS on another host: median", Unit::Seconds, median(&times));
+    figures.target(Target::AtMost(1.0 / 3.0));
     let agent = datacenter.agents[OBSERVER].process();
     // The watchers come first, because Consul's garbage collector is still busy for a while after the rates.
     watchers(run, agent, figures)?;
@@ -101,12 +107,12 @@ fn block(client: &mut Client, service: &str, index: u64) -> io::Result<()> {
 fn fail(backend: &Backend, service: &str) -> io::Result<f64> {
     let mut watcher = watch(service)?;
     thread::sleep(PAUSE);
-    backend.to_fail.send(format!("/{service}")).map_err(io::Error::other)?;
+    backend.statuses.send((format!("/{service}"), UNHEALTHY)).map_err(io::Error::other)?;
     let begin = Instant::now();
     while begin.elapsed() < PATIENCE {
         let (response, heard) = (watcher.receive()?, Instant::now());
         if response.count()? == 0 {
-            let failed = backend.failed.try_recv();
+            let failed = backend.served.try_recv();
             let failed =
                 failed.map_err(|_| io::Error::other(format!("{service} was unhealthy too early")))?;
             return Ok((heard - failed).as_secs_f64());
@@ -114,6 +120,24 @@ fn fail(backend: &Backend, service: &str) -> io::Result<f64> {
         block(&mut watcher, service, response.index)?;
     }
     Err(io::Error::other(format!("{service} is still healthy after {PATIENCE:?}")))
+}
+
+/// Registers a service. Returns the seconds from its first successful check until the observer resolves its name.
+fn start(backend: &Backend, number: usize) -> io::Result<f64> {
+    let service = Service { name: format!("new-{number}"), agent: ORIGIN, port: PORT, interval: "1s" };
+    let resolver = Resolver::new((host(OBSERVER), DNS_PORT).into()).map_err(io::Error::other)?;
+    backend.statuses.send((format!("/{}", service.name), HEALTHY)).map_err(io::Error::other)?;
+    thread::sleep(PAUSE);
+    thread::scope(|scope| {
+        // The registration may be confirmed only after the check.
+        let registration = scope.spawn(|| register(ORIGIN, &service.definition()));
+        let resolved = resolver.wait_for(&format!("{}.service.consul", service.name), &[host(ORIGIN)]);
+        let end = Instant::now();
+        registration.join().expect("it does not panic")?;
+        resolved.map_err(io::Error::other)?;
+        let too_early = |_| io::Error::other(format!("{} was healthy without a check", service.name));
+        Ok((end - backend.served.try_recv().map_err(too_early)?).as_secs_f64())
+    })
 }
 
 fn rates(run: &Run<'_>, figures: &mut Figures) -> io::Result<()> {

@@ -63,7 +63,7 @@ fn measure(run: &Run<'_>, server: &Agent, figures: &mut Figures) -> Result<(), S
     resolver.expect(NAME, &addresses())?;
     let answers = answers(&report, size)?;
     figures.put("answers per second", Unit::Count, statistic(&report, "Queries per second:")?);
-    figures.target(Target::AtLeast(1.3));
+    figures.target(Target::AtLeast(1.5));
     figures.put("CPU time of the server per answer", Unit::Seconds, cpu / answers);
     figures.put("mean latency", Unit::Seconds, statistic(&report, "Average Latency (s):")?);
     figures.put("lost queries", Unit::Count, statistic(&report, "Queries lost:")?);
