@@ -194,6 +194,9 @@ pub mod model {
     pub mod problem {
         pub use crate::model::problem::listed;
     }
+    pub mod remedy {
+        pub use crate::model::remedy::ALL;
+    }
 
     pub mod service {
         pub use crate::model::service::*;

@@ -17,6 +17,7 @@ pub(crate) mod outages;
 pub(crate) mod peer;
 pub(crate) mod problem;
 pub(crate) mod records;
+pub(crate) mod remedy;
 pub(crate) mod service;
 pub(crate) mod shutdown;
 pub(crate) mod tags;

@@ -1,6 +1,7 @@
 //! A problem with a severity, in the form that `status`, `doctor` and the web UI share.
 
 use crate::limits::{PROBLEM_NAMES, PROBLEM_TEXT};
+use crate::model::remedy::Remedy;
 use crate::text::time::span;
 use serde::{Deserialize, Serialize};
 use villein_core::text::Text;
@@ -92,12 +93,7 @@ pub(crate) struct Problem {
 pub(crate) type Placed = (Text, Problem);
 
 impl Problem {
-    pub(crate) fn new(
-        weight: Severity,
-        kind: &str,
-        what: impl Into<String>,
-        remedy: impl Into<String>,
-    ) -> Problem {
+    pub(crate) fn new(weight: Severity, kind: &str, what: impl Into<String>, remedy: Remedy) -> Problem {
         let (subject, why) = (String::new(), String::new());
         Problem {
             severity: weight,

@@ -23,6 +23,7 @@ mod input_files;
 mod library;
 mod lock;
 mod manual;
+mod remedies;
 mod snapshots;
 mod startup;
 mod startup_errors;

@@ -9,32 +9,32 @@ groups:
         expr: max by (service_name) (villein_service_instances{service_state="healthy"}) == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "Service {{ $labels.service_name }} has no healthy instance."}
+        annotations: {summary: "Service {{ $labels.service_name }} has no healthy instance. Run 'villein services {{ $labels.service_name }}' for the reasons."}
 
       - alert: VilleinQuorumLost
         expr: max(villein_quorum) == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "The voters have lost quorum, so no duty can run."}
+        annotations: {summary: "The voters have lost quorum, so no duty can run. Run 'villein doctor' to see which are missing."}
 
       - alert: VilleinStoreNoLeader
         expr: max(max_over_time(villein_store_leader[1m])) == 0 unless on () max(villein_quorum) == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "The store has no leader, so keys cannot be written and lost voters are not replaced. Run villein voters."}
+        annotations: {summary: "The store has no leader, so keys cannot be written and lost voters are not replaced. Run 'villein voters'."}
 
       # A planned reboot does not fire this: after a clean shutdown, a host is not a target until its away_time expires.
       - alert: VilleinHostDown
         expr: max by (name) (up{job="villein"}) == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "Host {{ $labels.name }} or its agent is down or unreachable."}
+        annotations: {summary: "Host {{ $labels.name }} or its agent is down or unreachable. Run 'villein why {{ $labels.name }}' on another host."}
 
       - alert: VilleinAgentCutOff
         expr: max by (name) (villein_sees_cluster) == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "Host {{ $labels.name }} is partitioned from the cluster or has not joined yet."}
+        annotations: {summary: "Host {{ $labels.name }} is partitioned from the cluster or has not joined yet. Run 'villein doctor' on it."}
 
       # Catches failed hosts that the two alerts above miss. It looks back one minute, so that it keeps firing while all
       # agents restart.
@@ -45,25 +45,25 @@ groups:
             unless on () villein_sees_cluster == 0
         for: 3m
         labels: {severity: critical}
-        annotations: {summary: "The cluster has marked hosts as failed. Run villein status to see which."}
+        annotations: {summary: "The cluster has marked hosts as failed. Run 'villein status' to see which."}
 
       - alert: VilleinNoAgent
         expr: absent(up{job="villein"})
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "Prometheus has no Villein targets. Check the agent on the Prometheus host."}
+        annotations: {summary: "Prometheus has no Villein targets. Run 'systemctl status villein' on the Prometheus host."}
 
       - alert: VilleinDutyFlapping
         expr: max by (duty) (villein_duty_flapping) == 1
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "Duty {{ $labels.duty }} keeps failing over. Run villein why {{ $labels.duty }} for the reasons."}
+        annotations: {summary: "Duty {{ $labels.duty }} keeps failing over. Run 'villein why {{ $labels.duty }}' for the reasons."}
 
       - alert: VilleinAddressConflict
         expr: max by (name) (max_over_time(villein_faults{fault="conflict"}[1m])) > 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "Another host answers for a floating address of {{ $labels.name }}. Run villein status for details."}
+        annotations: {summary: "Another host answers for a floating address of {{ $labels.name }}. Run 'villein status' for details."}
 
       # Keeps firing for an hour after the duty's last candidate has left, or the duty was removed from every configuration.
       - alert: VilleinDutyOnNobody
@@ -73,7 +73,7 @@ groups:
             unless on () max(villein_quorum) == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "Duty {{ $labels.duty }} has no leader."}
+        annotations: {summary: "Duty {{ $labels.duty }} has no leader. Run 'villein duties' for the reason."}
 
       # Covers standbys that are up but cannot run the duty. A standby that is down raises VilleinHostDown.
       - alert: VilleinDutyNoStandby
@@ -84,7 +84,7 @@ groups:
             unless on (duty) villein_duty_stuck == 1
         for: 3m
         labels: {severity: warning}
-        annotations: {summary: "Duty {{ $labels.duty }} has no standby and cannot fail over."}
+        annotations: {summary: "Duty {{ $labels.duty }} has no standby and cannot fail over. Run 'villein status' for the reason."}
 
       # Excludes problems with a duty that has no standby, because the two alerts above report those.
       - alert: VilleinHostFault
@@ -96,40 +96,40 @@ groups:
             )
         for: 3m
         labels: {severity: warning}
-        annotations: {summary: "Host {{ $labels.name }} reports a problem ({{ $labels.fault }}). Run villein status {{ $labels.name }} for details."}
+        annotations: {summary: "Host {{ $labels.name }} reports a problem ({{ $labels.fault }}). Run 'villein status {{ $labels.name }}' for details."}
 
       - alert: VilleinVoterMissing
         expr: min(villein_voters_missing) > 0 unless on () max(villein_quorum) == 0
         for: 3m
         labels: {severity: warning}
-        annotations: {summary: "A voter is missing from the cluster or cannot vote."}
+        annotations: {summary: "A voter is missing from the cluster or cannot vote. Run 'villein duties' to see which."}
 
       - alert: VilleinStoreLags
         expr: max(villein_store_lagging) == 1
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "A voter does not keep up with the store. Run villein status to see which."}
+        annotations: {summary: "A voter does not keep up with the store. Run 'villein status' to see which."}
 
       - alert: VilleinStoreNearlyFull
         expr: max(villein_store_usage_ratio) >= 0.8
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "The store has reached 80 % of a limit. Run villein status to see which."}
+        annotations: {summary: "The store has reached 80 % of a limit. Run 'villein status' to see which."}
 
       # Uses the median, because the flapping host itself sees all the others fail.
       - alert: VilleinHostsFlap
         expr: quantile(0.5, villein_members_flapping) >= 1 unless on () villein_faults{fault="overload"} > 0
         labels: {severity: warning}
-        annotations: {summary: "A host is flapping: it failed three times within an hour. Run villein status to see which."}
+        annotations: {summary: "A host is flapping: it failed three times within an hour. Run 'villein status' to see which."}
 
       - alert: VilleinClockWrong
         expr: max by (name) (abs(villein_time_seconds - timestamp(villein_time_seconds))) > 4
         for: 3m
         labels: {severity: warning}
-        annotations: {summary: "The clock of {{ $labels.name }} is more than 4 seconds off from that of Prometheus."}
+        annotations: {summary: "The clock of {{ $labels.name }} is more than 4 seconds off from that of Prometheus. Run 'timedatectl' on both hosts."}
 
       - alert: VilleinQueueFull
         expr: max by (name) (villein_queue_messages) / max by (name) (villein_queue_limit_messages) > 0.8
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "A gossip queue on {{ $labels.name }} is over 80% full: messages arrive faster than it can forward them."}
+        annotations: {summary: "A gossip queue on {{ $labels.name }} is over 80% full: messages arrive faster than it can forward them. Run 'villein monitor' on it to see them."}

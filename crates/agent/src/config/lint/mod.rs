@@ -31,7 +31,7 @@ use villein_core::internal::catalog::Size;
 use villein_core::time::Duration;
 
 /// Remedy that `doctor` gives for each warning: the agent lints its settings only when it loads them.
-pub const REMEDY: &str = "fix the configuration and reload the agent";
+pub const REMEDY: &str = "edit that setting, and run 'systemctl reload villein'";
 
 /// Meaning of a text in the settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,6 +3,7 @@
 use super::Duties;
 use super::storage::Found;
 use crate::cx::Cx;
+use crate::model::remedy::{self, Remedy};
 use villein_core::internal::store::{adopt, resume_leases};
 use villein_core::lease::{self, Leases, Past, Terms};
 use villein_core::note::Level;
@@ -83,16 +84,16 @@ impl Duties {
 }
 
 /// Says so, with the remedy, if this host votes and keeps nothing on its disk.
-pub(crate) fn stateless_voter_warning(cx: &Cx<'_>) -> Option<(&'static str, &'static str)> {
+pub(crate) fn stateless_voter_warning(cx: &Cx<'_>) -> Option<(&'static str, Remedy)> {
     let (what, remedy) = if cx.settings.is_embedded {
         (
             "this voter has no persistent state: it grants no time_to_stop, and derives fencing tokens from its clock",
-            "give its Builder a state_dir",
+            remedy::stateless_embedded_voter(),
         )
     } else {
         (
             "this voter has no persistent state: after a restart it abstains, forgets ends_in, and derives fencing tokens from its clock",
-            "set snapshot_path",
+            remedy::stateless_voter(),
         )
     };
     (cx.voters.includes(cx.node.name()) && cx.settings.snapshot_path.is_none()).then_some((what, remedy))

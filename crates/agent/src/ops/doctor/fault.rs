@@ -4,6 +4,7 @@
 
 use crate::limits::{EXAM_LOST, EXAM_PACKETS};
 use crate::model::peer::Got;
+use crate::model::remedy::{self, Remedy};
 use std::mem::discriminant;
 use std::net::SocketAddr;
 
@@ -78,7 +79,7 @@ impl Fault {
     }
 
     /// The fault in words, and the remedy.
-    pub(super) fn describe(&self, ends: Ends<'_>) -> (String, String) {
+    pub(super) fn describe(&self, ends: Ends<'_>) -> (String, Remedy) {
         let Ends { own, here, other, there } = ends;
         let (from, to, at) = match self.way {
             Way::Out | Way::Both => (own, other, there),
@@ -90,33 +91,28 @@ impl Fault {
                 format!(
                     "traffic between {own} and {other} is blocked in both directions; other members reach both"
                 ),
-                match there {
-                    Some(there) => {
-                        format!("check the firewalls and routes between {} and {}", here.ip(), there.ip())
-                    }
-                    None => "check the firewalls and routes between them".to_owned(),
-                },
+                remedy::blocked_both_ways(
+                    there.map_or("them".to_owned(), |there| format!("{} and {}", here.ip(), there.ip())),
+                ),
             ),
             Kind::Closed => (
                 format!("traffic from {from} to {to} is blocked, but the opposite direction works"),
-                format!("allow UDP and TCP to {place}"),
+                remedy::blocked("UDP and TCP", place),
             ),
-            Kind::Udp => (
-                format!("UDP from {from} to {to} is blocked, but TCP works"),
-                format!("allow UDP to {place}"),
-            ),
+            Kind::Udp => {
+                (format!("UDP from {from} to {to} is blocked, but TCP works"), remedy::blocked("UDP", place))
+            }
             Kind::Tcp(why) => (
                 format!("TCP connections from {from} to {to} fail ({why}), but UDP works"),
-                format!("allow TCP to {place}: state sync and large responses need it"),
+                remedy::blocked("TCP", place),
             ),
             Kind::Large => (
                 format!("large packets from {from} to {to} are dropped, but small ones arrive"),
-                format!("lower the interface MTU on {from}, or allow ICMP 'fragmentation needed'"),
+                remedy::small_mtu(from),
             ),
-            Kind::Loss { lost, of } => (
-                format!("{lost} of {of} packets from {from} to {to} were lost"),
-                "check for a congested or faulty link, and for firewall rate limits".to_owned(),
-            ),
+            Kind::Loss { lost, of } => {
+                (format!("{lost} of {of} packets from {from} to {to} were lost"), remedy::packet_loss())
+            }
             Kind::Address { seen } => {
                 // A translated port matters only where the address is right.
                 let [seen, announced] = if seen.ip().to_canonical() == here.ip().to_canonical() {
@@ -129,13 +125,12 @@ impl Fault {
                     format!(
                         "{other} {receives} {own}'s packets from {seen}, but {own} advertises {announced}"
                     ),
-                    format!("if other hosts reach {own} at that address, set -advertise={seen} on {own}"),
+                    remedy::wrong_address(own, seen),
                 )
             }
-            Kind::Clock(apart) => (
-                format!("the clocks of {own} and {other} are {apart} s apart"),
-                "synchronise both with NTP ('timedatectl' shows the status)".to_owned(),
-            ),
+            Kind::Clock(apart) => {
+                (format!("the clocks of {own} and {other} are {apart} s apart"), remedy::clock())
+            }
         }
     }
 }

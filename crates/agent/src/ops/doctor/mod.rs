@@ -23,6 +23,7 @@ use crate::cx::request::{RequestId, Response};
 use crate::limits::{EXAM_MEMBERS, EXAM_MEMORY, EXAMS};
 use crate::model::peer::{Examine, Got, PeerMessage};
 use crate::model::problem::{Placed, Severity, folded, kind};
+use crate::model::remedy;
 use crate::ops::why::absence;
 use crate::ops::{Input, View};
 use std::collections::BTreeMap;
@@ -120,17 +121,12 @@ impl Doctor {
         for name in names.iter().filter(|name| ***name != *own && !is_expected(name)) {
             if !members.iter().any(|member| member.name == *name) {
                 let what = "no live or failed member has this name";
-                findings.push(Diagnosis::new(
-                    Severity::Warning,
-                    name,
-                    what,
-                    "list the members with 'villein members'",
-                ));
+                findings.push(Diagnosis::new(Severity::Warning, name, what, remedy::unknown_member()));
             }
         }
         if self.tests.len() + members.len().min(EXAM_MEMBERS) > EXAMS {
             let what = "too many network tests are already running";
-            findings.push(Diagnosis::new(Severity::Info, &own[..].into(), what, "try again later"));
+            findings.push(Diagnosis::new(Severity::Info, &own[..].into(), what, remedy::too_many_tests()));
             members.clear();
         }
         self.rng.shuffle(&mut members);
@@ -138,12 +134,7 @@ impl Doctor {
         if members.len() > EXAM_MEMBERS {
             members.truncate(EXAM_MEMBERS);
             let what = format!("{EXAM_MEMBERS} of {all} other members were tested");
-            findings.push(Diagnosis::new(
-                Severity::Info,
-                &own[..].into(),
-                &what,
-                "to test others, pass their names",
-            ));
+            findings.push(Diagnosis::new(Severity::Info, &own[..].into(), &what, remedy::untested_members()));
         }
         let overloaded = add_known(known, names, &members, &mut findings, &own);
         let round = self.rng.u64();

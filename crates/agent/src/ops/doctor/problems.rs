@@ -10,9 +10,8 @@ use crate::limits::{CLOCK_DIFFERENCE, PROBLEM_NAMES};
 use crate::model::contact::ConnectFailure;
 use crate::model::peer::{Examined, Got};
 use crate::model::problem::{self, Severity, listed};
+use crate::model::remedy::{self, Remedy};
 use crate::ops::View;
-use crate::ops::status::GONE_FOR_GOOD;
-use crate::ops::status::local::NO_KEY;
 use crate::ops::why::absence;
 use std::net::SocketAddr;
 use villein_core::exchange_error::ExchangeError;
@@ -33,7 +32,12 @@ pub(super) struct Diagnosis {
 }
 
 impl Diagnosis {
-    pub(super) fn new(weight: Severity, about: &Text, what: &str, remedy: &str) -> Diagnosis {
+    pub(super) fn new(weight: Severity, about: &Text, what: &str, remedy: Remedy) -> Diagnosis {
+        Diagnosis::verbatim(weight, about, what, &String::from(remedy))
+    }
+
+    /// A diagnosis whose remedy is text already, such as one from another agent.
+    pub(super) fn verbatim(weight: Severity, about: &Text, what: &str, remedy: &str) -> Diagnosis {
         let (what, remedy) = (what.to_owned(), remedy.to_owned());
         Diagnosis { severity: weight, about: about.clone(), what, remedy, fault: None }
     }
@@ -42,7 +46,7 @@ impl Diagnosis {
     pub(super) fn of_status(hosts: &[Text], finding: &problem::Problem) -> Diagnosis {
         let others =
             if hosts.len() > 1 { format!(" (also on {})", listed(&hosts[1..])) } else { String::new() };
-        Diagnosis::new(finding.severity, &hosts[0], &(finding.sentence() + &others), &finding.remedy)
+        Diagnosis::verbatim(finding.severity, &hosts[0], &(finding.sentence() + &others), &finding.remedy)
     }
 
     /// Position among others: the worst first, then by name.
@@ -69,21 +73,16 @@ pub(super) struct Hosts {
 /// About a member that has said why it went, and still has time to come back.
 pub(super) fn expected(member: &Member, cx: &Cx<'_>) -> Option<Diagnosis> {
     let absence = cx.node.absence(&member.name).filter(|absence| absence::is_expected(Some(*absence)))?;
-    Some(Diagnosis::new(Severity::Info, &member.name, absence::describe(absence).1, ""))
+    Some(Diagnosis::new(Severity::Info, &member.name, absence::describe(absence).1, Remedy::NONE))
 }
 
 /// About a member whose agent cannot be asked.
 pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Diagnosis {
     if let Some(failure) = absence::failure(&member.name, cx) {
-        return Diagnosis::new(
-            Severity::Critical,
-            &member.name,
-            &failure,
-            &format!("check the host; {GONE_FOR_GOOD}"),
-        );
+        return Diagnosis::new(Severity::Critical, &member.name, &failure, remedy::failed_host());
     }
     let what = "runs Serf or Villein before 0.2, so MTU, TCP and one-way connectivity were not tested";
-    Diagnosis::new(Severity::Info, &member.name, what, "")
+    Diagnosis::new(Severity::Info, &member.name, what, Remedy::NONE)
 }
 
 /// Diagnoses of a test. `got` are the packets that arrived at this agent.
@@ -104,23 +103,21 @@ pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, view: View<'_>, cx:
         .map(|fault| {
             let (what, remedy) = fault.describe(ends);
             let busy = hosts.overloaded.iter().find(|host| **host == test.name || ***host == *cx.node.name());
-            let remedy = busy.map_or(remedy, |host| {
-                format!(
-                    "{host} is overloaded, which has the same symptoms: test again when its load is normal"
-                )
-            });
-            Diagnosis { fault: Some(fault), ..Diagnosis::new(Severity::Critical, &test.name, &what, &remedy) }
+            let remedy = busy.map_or(remedy, remedy::overloaded_peer);
+            Diagnosis { fault: Some(fault), ..Diagnosis::new(Severity::Critical, &test.name, &what, remedy) }
         })
         .collect();
     let apart = cx.clock.unix_seconds.abs_diff(answer.unix_seconds);
     if apart >= CLOCK_DIFFERENCE {
         let fault = Fault { way: Way::Both, kind: Kind::Clock(apart) };
         let (what, remedy) = fault.describe(ends);
-        let odd = Diagnosis::new(Severity::Warning, &test.name, &what, &remedy);
+        let odd = Diagnosis::new(Severity::Warning, &test.name, &what, remedy);
         found.push(Diagnosis { fault: Some(fault), ..odd });
     }
-    let own =
-        answer.own.iter().map(|(what, remedy)| Diagnosis::new(Severity::Warning, &test.name, what, remedy));
+    let own = answer
+        .own
+        .iter()
+        .map(|(what, remedy)| Diagnosis::verbatim(Severity::Warning, &test.name, what, remedy));
     found.extend(own.filter(|_| !hosts.reported.contains(&test.name)));
     found
 }
@@ -159,59 +156,42 @@ fn faults(test: &Test, answer: &Examined, got: &Got, here: SocketAddr) -> Vec<Fa
 }
 
 fn unanswered(test: &Test, view: View<'_>, cx: &Cx<'_>) -> Diagnosis {
-    let bad = |what: String, remedy: String| Diagnosis::new(Severity::Critical, &test.name, &what, &remedy);
+    let bad = |what: String, remedy| Diagnosis::new(Severity::Critical, &test.name, &what, remedy);
     let why = test.unconnected.clone().unwrap_or_default();
     let connect = why.0.as_ref().and_then(ConnectFailure::of);
     let (addr, ip) = (test.addr, test.addr.ip());
     if let Some(seen) = view.journal.other_port(addr, cx.clock.now) {
         let what = format!("advertises {addr}, where no agent responds, but sends packets from {seen}");
-        return bad(
-            what,
-            format!(
-                "advertise an address that other hosts can reach: set -advertise={seen} on {}",
-                test.name
-            ),
-        );
+        return bad(what, remedy::wrong_address(&test.name, seen));
     }
     if connect == Some(ConnectFailure::Refused) {
         let what = format!("no agent is listening on {addr}: connection refused");
-        return bad(what, "start the agent on that host, or check its log for why it exited".to_owned());
+        return bad(what, remedy::stopped_agent());
     }
     if connect == Some(ConnectFailure::NoRoute) {
         let family = if ip.is_ipv4() { "IPv4" } else { "IPv6" };
         let what = format!("advertises {addr}, but this host has no {family} address or route to reach it");
-        return bad(
-            what,
-            "add the address or route, or advertise the same address family on all hosts".to_owned(),
-        );
+        return bad(what, remedy::no_route(ip));
     }
     // A peer reports a wrong key in Serf's words, and the protocol has no code for it.
     let has_other_key = matches!(&why.0, Some(ExchangeError::Remote(text) | ExchangeError::Malformed(text)) if text.contains("decrypt"));
     if has_other_key || cx.node.strangers().any(|host| host == ip.to_canonical()) {
-        return bad("has no encryption key in common with this host".to_owned(), NO_KEY.to_owned());
+        return bad("has no encryption key in common with this host".to_owned(), remedy::missed_rotation());
     }
     if let Some(failure) = absence::failure(&test.name, cx) {
         let what = format!("{failure}: no response from {addr} ({why})");
-        let remedy = format!(
-            "check that the host is up and has the address {ip}, and that its agent is not hung; {GONE_FOR_GOOD}"
-        );
+        let remedy = remedy::unreachable_host(ip);
         return bad(what, remedy);
     }
     if why.0 == Some(ExchangeError::Closed) {
         let what = format!("closed the connection to {addr} without responding");
-        return bad(what, "check that 'encrypt_key' and 'label' are the same on both hosts".to_owned());
+        return bad(what, remedy::other_key_or_label());
     }
     let what =
         format!("is listed as alive, but responds neither at {addr} ({why}) nor through other members");
-    let remedy = "check the host's load, agent log and firewall";
     match view.features.cluster.report().unadvertised_seed {
-        Some(joined) => bad(
-            what,
-            format!(
-                "if it is the host that was joined at {joined}, set -advertise={joined} there; otherwise {remedy}"
-            ),
-        ),
-        None => bad(what, remedy.to_owned()),
+        Some(joined) => bad(what, remedy::maybe_behind_nat(joined)),
+        None => bad(what, remedy::silent_host()),
     }
 }
 
@@ -241,7 +221,7 @@ pub(super) fn folded(findings: &[Diagnosis], tested: usize, own: &Text, here: So
                 "check {own} first, because it has this problem with {} hosts; {remedy}",
                 alike.len()
             );
-            let common = Diagnosis::new(finding.severity, own, &what, &remedy);
+            let common = Diagnosis::verbatim(finding.severity, own, &what, &remedy);
             left.push(Diagnosis { fault: Some(fault.clone()), ..common });
         }
     }
@@ -257,9 +237,9 @@ mod tests {
         let here = SocketAddr::from(([10, 0, 0, 1], 7946));
         let find = |about: &str, way| Diagnosis {
             fault: Some(Fault { way, kind: Kind::Udp }),
-            ..Diagnosis::new(Severity::Critical, &about.into(), "alone", "")
+            ..Diagnosis::new(Severity::Critical, &about.into(), "alone", Remedy::NONE)
         };
-        let other = Diagnosis::new(Severity::Warning, &"b".into(), "other", "");
+        let other = Diagnosis::new(Severity::Warning, &"b".into(), "other", Remedy::NONE);
         let (back, out) = (Way::Back, Way::Out);
         let findings = vec![find("b", back), find("b", out), other.clone(), find("c", back), find("d", back)];
         let told = |tested| -> Vec<(String, String)> {

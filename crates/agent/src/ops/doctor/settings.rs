@@ -45,7 +45,7 @@ impl Settings {
         let finding = |warning: &String| {
             let place = place_of(warning).unwrap_or("the configuration");
             let brief = format!("{place} has a warning; run 'sudo villein doctor' to see it");
-            Diagnosis::new(
+            Diagnosis::verbatim(
                 Severity::Info,
                 &own,
                 if may_change { warning } else { &brief },

@@ -7,15 +7,11 @@ use crate::config::entry::check::CheckTarget;
 use crate::features::health::{CheckOutcome, ExpectedCheck, Report};
 use crate::limits::CHECK_FLAPPING;
 use crate::model::problem::{Age, Problem, Severity, kind, listed};
+use crate::model::remedy;
 use crate::model::tags::TAGS_TOO_LONG_REMEDY;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-
-const FLAPPING_REMEDY: &str =
-    "find the cause of the intermittent failures; a higher 'successes' keeps traffic away meanwhile";
-const ADDRESS_REMEDY: &str =
-    "make the service listen on the address of this host or on all addresses, or change 'advertise'";
 
 /// The problems of the host whose services clients reach at `own`.
 pub(super) fn problems(health: Report<'_>, own: IpAddr, now: Instant) -> Vec<Problem> {
@@ -24,29 +20,32 @@ pub(super) fn problems(health: Report<'_>, own: IpAddr, now: Instant) -> Vec<Pro
         let shown = |ip: IpAddr| Text::from(SocketAddr::new(ip, port).to_string());
         let addresses: Vec<Text> = addresses.into_iter().map(shown).collect();
         let what = format!("listens only on {}, but clients are sent to {}", listed(&addresses), shown(own));
-        Problem::new(Severity::Warning, kind::SERVICE, what, ADDRESS_REMEDY).of(format!("service {name}"))
+        Problem::new(Severity::Warning, kind::SERVICE, what, remedy::listens_elsewhere())
+            .of(format!("service {name}"))
     }));
     all.extend(health.excess().map(|excess| {
-        let problem =
-            Problem::new(Severity::Critical, kind::SETTINGS, "not advertised", TAGS_TOO_LONG_REMEDY);
+        let problem = Problem::new(
+            Severity::Critical,
+            kind::SETTINGS,
+            "not advertised",
+            remedy::tags_too_long(TAGS_TOO_LONG_REMEDY),
+        );
         problem.of("services").because(&excess.to_string()).aged(Age::For(now.since(excess.since).as_secs()))
     }));
     all
 }
 
 fn of_check(check: &ExpectedCheck<'_>, now: Instant) -> Option<Problem> {
-    let (kind, remedy) = match check.target {
-        CheckTarget::Host => {
-            (kind::CHECK, "fix what it checks; the host returns to service when the check passes")
-        }
-        CheckTarget::Service if check.is_held => {
-            (kind::SERVICE, "see 'docker logs', then restart or remove the container")
-        }
-        CheckTarget::Service => {
-            (kind::SERVICE, "fix the service; it gets traffic again when its check passes")
-        }
+    let kind = match check.target {
+        CheckTarget::Host => kind::CHECK,
+        CheckTarget::Service => kind::SERVICE,
     };
     let failing = |since: Instant, why: &str| {
+        let remedy = match check.target {
+            CheckTarget::Host => remedy::failing_check(),
+            CheckTarget::Service if check.is_held => remedy::held_container(),
+            CheckTarget::Service => remedy::failing_service(),
+        };
         Problem::new(Severity::Warning, kind, "failing", remedy)
             .because(&format!("{}{why}", check.prefix))
             .aged(Age::For(now.since(since).as_secs()))
@@ -57,7 +56,7 @@ fn of_check(check: &ExpectedCheck<'_>, now: Instant) -> Option<Problem> {
             let (onsets, runs) = CHECK_FLAPPING;
             let why =
                 format!("{}started failing at least {onsets} times in its last {runs} runs", check.prefix);
-            Problem::new(Severity::Warning, kind, "flapping", FLAPPING_REMEDY).because(&why)
+            Problem::new(Severity::Warning, kind, "flapping", remedy::flapping_check()).because(&why)
         }
         CheckOutcome::Recovering { successes, limit, since: Some(since) } => {
             failing(*since, &format!("recovering, with {successes} of {limit} successes"))

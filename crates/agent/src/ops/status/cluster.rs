@@ -9,6 +9,7 @@ use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
 use crate::limits::{CLOCK_DIFFERENCE, FLAPPING};
 use crate::model::problem::{Age, Placed, Problem, Severity, kind};
+use crate::model::remedy;
 use crate::ops::View;
 use crate::ops::why::absence;
 use crate::text::time::span;
@@ -16,9 +17,6 @@ use std::collections::BTreeSet;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-
-/// Remedy for a failed member that nobody will start again.
-pub(crate) const GONE_FOR_GOOD: &str = "if it is gone for good, remove it with 'villein force-leave'";
 
 /// All problems, and the services. An agent that cannot know its members knows only its own host.
 pub(super) fn assess<'a>(
@@ -107,7 +105,7 @@ pub(super) fn of_member(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<
 
 /// The problem of a failed host.
 pub(super) fn failed(why: &str, age: Age) -> Problem {
-    let remedy = format!("check the host; {GONE_FOR_GOOD}");
+    let remedy = remedy::failed_host();
     Problem::new(Severity::Critical, kind::FAILED, "failed", remedy).because(why).aged(age)
 }
 
@@ -123,13 +121,8 @@ pub(crate) fn flapping(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<P
         span(within)
     );
     Some(
-        Problem::new(
-            Severity::Warning,
-            kind::FLAPPING,
-            what,
-            "run 'villein why' for the evidence, and 'villein doctor' to test the network",
-        )
-        .aged(Age::Ago(last.as_secs())),
+        Problem::new(Severity::Warning, kind::FLAPPING, what, remedy::flapping_host())
+            .aged(Age::Ago(last.as_secs())),
     )
 }
 
@@ -144,7 +137,7 @@ pub(super) fn unresponsive(why: &NoAnswer) -> Problem {
         Severity::Warning,
         kind::SILENT,
         "listed as alive, but not responding",
-        "run 'villein doctor' to test the network path to it",
+        remedy::unresponsive_host(),
     )
     .because(&why)
 }
@@ -168,7 +161,7 @@ fn of_clocks(gathered: &Gathered, own: &Text) -> Vec<Placed> {
             span(Duration::from_secs(ahead.abs_diff(usual))),
             if ahead > usual { "ahead" } else { "behind" }
         );
-        (name.clone(), Problem::new(Severity::Warning, kind::CLOCK, what, "synchronise the clock with NTP"))
+        (name.clone(), Problem::new(Severity::Warning, kind::CLOCK, what, remedy::clock()))
     };
     odd.map(finding).collect()
 }

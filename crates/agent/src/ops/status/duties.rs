@@ -5,6 +5,7 @@ use crate::cx::Cx;
 use crate::features::duties::Summary;
 use crate::limits::{DUTY_FLAPPING, WHY_DAY};
 use crate::model::problem::{Placed, Problem, Severity, kind};
+use crate::model::remedy;
 use crate::ops::View;
 use crate::ops::why::absence::is_expected;
 use crate::text::time::span;
@@ -30,20 +31,14 @@ pub(super) fn problems(
         found.push((own(), Problem::new(Severity::Critical, kind::QUORUM, what, remedy).of("quorum")));
     }
     for (name, (hosts, why)) in without_standby {
-        let remedy = "on a standby, run the duty's check by hand and read 'journalctl -u villein'; \
-                      if the check can only pass on the leader, make it a leader_check or set may_fail";
+        let remedy = remedy::no_standby();
         let problem = Problem::new(Severity::Warning, kind::STANDBY, "no standby", remedy);
         let problem = problem.of(name.to_string()).because(why);
         found.extend(hosts.iter().map(|host| (host.clone(), problem.clone())));
     }
     for Duty { name, holders, why, stuck: hosts, .. } in &duties.leases {
         if holders.is_empty() && !failing_over.contains(name) && !is_passing && !duties.voters.is_empty() {
-            let finding = Problem::new(
-                Severity::Critical,
-                kind::NO_HOLDER,
-                "no leader",
-                "see 'villein duties', and 'journalctl -u villein' on the duty's hosts; they retry automatically",
-            );
+            let finding = Problem::new(Severity::Critical, kind::NO_HOLDER, "no leader", remedy::no_leader());
             found.push((own(), finding.of(name.to_string()).because(&why.to_string())));
         }
         found.extend(
@@ -57,10 +52,8 @@ pub(super) fn problems(
     };
     for voter in duties.voters.iter().filter(|voter| !voter.votes && !is_starting(voter) && !is_told(voter)) {
         let remedy = match cx.voters.managed() {
-            Some(_) => {
-                "start its agent, or add a host that can take its vote; 'villein voters' shows the progress"
-            }
-            None => "run Villein on that host, or correct lease_voters; duties need a quorum of voters",
+            Some(_) => remedy::missing_voter(),
+            None => remedy::missing_static_voter(),
         };
         let finding = Problem::new(Severity::Warning, kind::VOTER, "voter unavailable", remedy);
         found.push((voter.node.clone(), finding.because(&voter.why.to_string())));
@@ -73,9 +66,7 @@ pub(super) fn flapping(view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
     let mut found = Vec::new();
     for (name, moves) in view.features.duties.report().terms().flapping(cx.clock.unix_seconds) {
         let what = format!("failed over {} times within {}", moves.len(), span(DUTY_FLAPPING.1));
-        let remedy = format!(
-            "run 'villein why {name}' for the reasons; if a check is too strict, raise its 'failures' or 'timeout'"
-        );
+        let remedy = remedy::flapping_duty(name);
         let problem = Problem::new(Severity::Warning, kind::MOVES, what, remedy).of(name.to_string());
         found.push((cx.node.name().into(), problem));
     }
@@ -88,12 +79,11 @@ pub(super) fn of_leader(view: View<'_>) -> impl Iterator<Item = Problem> {
     let conflicts = report.conflicts().map(|(name, address, mac)| {
         let mac = mac.map(|byte| format!("{byte:02x}")).join(":");
         let what = format!("another host ({mac}) also answers for {address}");
-        let remedy = "on the host with that MAC address ('ip link'), stop keepalived or remove the address; \
-                      if 'villein duties' lists this duty under two names, correct the misspelled one";
+        let remedy = remedy::address_conflict();
         Problem::new(Severity::Critical, kind::CONFLICT, what, remedy).of(name.to_string())
     });
     conflicts.chain(report.degraded().map(|(name, why)| {
-        let remedy = "run the duty's check by hand on its hosts; the duty moves to the first one that passes";
+        let remedy = remedy::unhealthy_leader();
         Problem::new(Severity::Warning, kind::DUTY, "runs on an unhealthy leader", remedy)
             .of(name.to_string())
             .because(why)
@@ -113,8 +103,6 @@ pub(super) fn moves(view: View<'_>, cx: &Cx<'_>) -> Vec<StatusItem> {
 
 /// A host cannot end the work under a lease.
 pub(super) fn stuck(name: &str, why: &str) -> Problem {
-    let remedy = format!(
-        "fix the stop command, or stop the job by hand and run 'villein duties -ended={name}' on that host"
-    );
+    let remedy = remedy::stuck_duty(name);
     Problem::new(Severity::Critical, kind::STUCK, "stuck on this host", remedy).of(name).because(why)
 }

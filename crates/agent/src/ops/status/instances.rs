@@ -6,6 +6,7 @@ use crate::cx::refusals::Refusal;
 use crate::features::instances::Report;
 use crate::limits::{DROPPED_MEMORY, READER_MISSING};
 use crate::model::problem::{Age, Problem, Severity, kind, listed};
+use crate::model::remedy::{self, Remedy};
 use crate::model::service::endpoint::cluster_limit;
 use crate::model::service::{Instance, ServiceName};
 use crate::text::escape;
@@ -19,12 +20,13 @@ pub(super) fn problems(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let line = |text: &str| escape::line(text.as_bytes()).into_owned();
     let mut all = Vec::new();
     all.extend(report.rejected.iter().map(|rejection| {
-        // The reason ends with its own remedy.
-        let problem = Problem::new(Severity::Warning, kind::SETTINGS, "is not announced", "");
+        // The reason says what to change.
+        let problem =
+            Problem::new(Severity::Warning, kind::SETTINGS, "is not announced", remedy::rejected_instance());
         problem.of(line(&rejection.subject)).because(&line(&rejection.why))
     }));
     all.extend(report.docker.failures().map(|(name, (since, why))| {
-        let remedy = "start it, and let the agent's user open its socket; until then, checks can only take its containers out";
+        let remedy = remedy::silent_docker();
         let problem = Problem::new(Severity::Warning, kind::SETTINGS, "not answering", remedy);
         problem.of(name).because(why).aged(Age::For(cx.clock.now.since(*since).as_secs()))
     }));
@@ -34,8 +36,7 @@ pub(super) fn problems(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let dropped: Vec<Text> = cx.lists.dropped().cloned().collect();
     all.extend((!dropped.is_empty()).then(|| {
         let what = format!("the catalog is full, and lacks the instances of {}", listed(&dropped));
-        let problem =
-            Problem::new(Severity::Critical, kind::SETTINGS, what, "remove instances, or split the cluster");
+        let problem = Problem::new(Severity::Critical, kind::SETTINGS, what, remedy::full_catalog());
         problem.because(&format!("the limit is {}", cluster_limit()))
     }));
     all
@@ -49,7 +50,7 @@ fn of_readers(cx: &Cx<'_>) -> Option<Problem> {
         .values()
         .filter(|(_, since)| READER_MISSING.contains(&cx.clock.now.since(*since)));
     let clients: BTreeSet<Text> = missing.map(|(client, _)| client.as_str().into()).collect();
-    let remedy = "restart that client; a container must mount the directory of catalog_socket. If it is gone for good, restart the agent";
+    let remedy = remedy::missing_reader();
     (!clients.is_empty()).then(|| {
         let what = format!(
             "has lost a reader since the agent started: {} may still use old routes",
@@ -65,13 +66,13 @@ fn of_clients(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
         (|what: String, remedy| Problem::new(Severity::Info, kind::SETTINGS, what, remedy), cx.clock.now);
     let refused = cx.faults.refusals.recent(now).map(|Refusal { client, route, why, count, last }| {
         let times = if *count == 1 { String::new() } else { format!(" {count} times, last") };
-        let problem = note(format!("refused {route} from {client}{times}"), "");
+        let problem = note(format!("refused {route} from {client}{times}"), Remedy::NONE);
         problem.of("the Consul API").because(why).aged(Age::Ago(now.since(*last).as_secs()))
     });
     let labels: Vec<Text> =
         report.dropped.iter().map(|label| escape::line(label.as_bytes()).as_ref().into()).collect();
     let dropped = (!labels.is_empty() && now.since(report.dropped_at) < DROPPED_MEMORY).then(|| {
-        let remedy = "register them at each boot, or put them under 'services' in the configuration";
+        let remedy = remedy::dropped_registrations();
         note(format!("the last reboot has dropped the registrations {}", listed(&labels)), remedy)
     });
     refused.chain(dropped).collect()
@@ -102,12 +103,7 @@ pub(super) fn of_unaware(cx: &Cx<'_>) -> Vec<Problem> {
         let services: BTreeSet<&str> = missed.map(|one| one.service().0).collect();
         let services: Vec<Text> = services.into_iter().map(Text::from).collect();
         let what = format!("cannot see all instances of {}", listed(&services));
-        let problem = Problem::new(
-            Severity::Info,
-            kind::SETTINGS,
-            what,
-            "upgrade the hosts that route to these services",
-        );
+        let problem = Problem::new(Severity::Info, kind::SETTINGS, what, remedy::unseen_instances());
         let why = format!("that needs Villein {release} or later, without -dialect=serf");
         (!services.is_empty()).then(|| problem.because(&why).of(listed(&hosts)))
     };
@@ -127,7 +123,7 @@ pub(super) fn of_spellings(cx: &Cx<'_>) -> Vec<Problem> {
             .iter()
             .map(|(name, host)| format!("'{name}' on {}", escape::line(host)).into())
             .collect();
-        let remedy = "use one spelling, or rename one if they are different services";
+        let remedy = remedy::spellings(name.0);
         let problem = Problem::new(
             Severity::Info,
             kind::SETTINGS,

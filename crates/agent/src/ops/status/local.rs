@@ -8,6 +8,7 @@ use crate::features::duties::{Blocked, Cause, stateless_voter_warning};
 use crate::features::files::{FileState, HoldReason};
 use crate::limits::{HANDLER_STILL_RUNNING, PROBLEM_NAMES, WRITABLE_RETRY};
 use crate::model::problem::{Age, Problem, Severity, kind, listed};
+use crate::model::remedy;
 use crate::ops::{Input, View};
 use crate::text::escape;
 use std::collections::BTreeMap;
@@ -16,14 +17,8 @@ use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
-/// Remedy for hosts without a common key.
-pub(crate) const NO_KEY: &str = "on the host that missed the key rotation: stop the agent, copy the keyring file from another member, and start the agent";
-
-const WRITE_REMEDY: &str = "check free disk space and file permissions";
-const OVERLOAD_REMEDY: &str = "check this host's CPU, memory and disk load";
 const OLD_KEY: &str =
     "the configured encrypt_key is not the cluster's primary key, so a new host could not join with it";
-const OLD_KEY_REMEDY: &str = "set encrypt_key to the key that 'villein keys -list' shows, or remove it on hosts with a keyring file; then reload";
 
 /// Facts about this host that belong to no feature.
 #[derive(Debug, Default)]
@@ -87,7 +82,7 @@ impl LocalState {
     pub(crate) fn on_keyring_changed(&mut self, cx: &mut Cx<'_>) {
         let is_old = has_old_key(cx);
         if !std::mem::replace(&mut self.has_logged_old_key, is_old) && is_old {
-            cx.log(Level::Warn, "agent", &format!("{OLD_KEY}. Remedy: {OLD_KEY_REMEDY}"));
+            cx.log(Level::Warn, "agent", &format!("{OLD_KEY}. Remedy: {}", remedy::old_key()));
         }
     }
 }
@@ -124,7 +119,7 @@ fn lasting(since: Instant, now: Instant) -> Age {
 }
 
 fn of_fault(fault: &Fault, age: Duration) -> Problem {
-    let overload = |what: &str| Problem::new(Severity::Warning, kind::OVERLOAD, what, OVERLOAD_REMEDY);
+    let overload = |what: &str| Problem::new(Severity::Warning, kind::OVERLOAD, what, remedy::overload());
     let problem = match fault {
         Fault::Stalled(time) => overload(&format!("agent stalled for {} s, most recently", time.as_secs())),
         Fault::Overflow => {
@@ -140,7 +135,7 @@ fn of_fault(fault: &Fault, age: Duration) -> Problem {
                 FailedFile::VoterList => "the voter list",
                 FailedFile::LongestLease => "the voter's lease duration",
             };
-            Problem::new(Severity::Warning, kind::WRITE, "not saved, last attempt", WRITE_REMEDY)
+            Problem::new(Severity::Warning, kind::WRITE, "not saved, last attempt", remedy::write_failure())
                 .of(file)
                 .because(why)
         }
@@ -149,13 +144,13 @@ fn of_fault(fault: &Fault, age: Duration) -> Problem {
 }
 
 fn of_state_file(Failure { path, why, since }: &Failure, now: Instant) -> Problem {
-    let problem = Problem::new(Severity::Warning, kind::WRITE, "not saved", WRITE_REMEDY);
+    let problem = Problem::new(Severity::Warning, kind::WRITE, "not saved", remedy::write_failure());
     problem.of(path).because(why).aged(lasting(*since, now))
 }
 
 /// The reason is left out, because it may quote a secret and every user may read problems.
 fn refused_reload(view: View<'_>, now: Instant) -> Option<Problem> {
-    let remedy = "correct the error that the log and 'villein validate' show, and reload the agent";
+    let remedy = remedy::rejected_config();
     let problem = Problem::new(Severity::Warning, kind::SETTINGS, "failed", remedy);
     let age = Age::Ago(now.since(view.local.reload_refused_at?).as_secs());
     Some(problem.of("reload").because("the previous configuration is still in effect").aged(age))
@@ -165,32 +160,32 @@ fn of_files(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
     view.features.files.report().files().filter_map(move |(path, file)| {
         let problem = match (&file.failure, view.local.unwritable.get(&path), &file.state) {
             (Some((since, why)), ..) => {
-                let remedy = "fix the cause; the agent retries automatically";
+                let remedy = remedy::failing_file();
                 Problem::new(Severity::Critical, kind::FILE, "failing to update", remedy)
                     .because(why)
                     .aged(lasting(*since, now))
             }
             (_, Some(why), _) => {
-                let remedy = "give the agent write access, or the next update will fail";
+                let remedy = remedy::unwritable_file();
                 Problem::new(Severity::Warning, kind::FILE, "not writable", remedy).because(why)
             }
             (.., Some(FileState::Held(reason @ HoldReason::TooFewMembers { .. }))) => {
-                let remedy = "bring its members back into service, or lower 'at_least'";
+                let remedy = remedy::too_few_members();
                 Problem::new(Severity::Warning, kind::FILE, "not updated", remedy)
                     .because(&reason.to_string())
             }
             (.., Some(FileState::Held(reason @ HoldReason::NoValues(_)))) => {
-                Problem::new(Severity::Critical, kind::FILE, "not updated", "see 'villein voters'")
+                Problem::new(Severity::Critical, kind::FILE, "not updated", remedy::unreadable_keys())
                     .because(&reason.to_string())
             }
             _ if file.lacks_values => {
                 let what = "uses defaults for keys that are not cached, because it cannot read them";
-                Problem::new(Severity::Warning, kind::FILE, what, "see 'villein voters'")
+                Problem::new(Severity::Warning, kind::FILE, what, remedy::unreadable_keys())
             }
             _ if !file.kept.is_empty() => {
                 let services: Vec<Text> = file.kept.iter().map(|(name, _)| Text::from(&**name)).collect();
                 let why = format!("keeping the last known instances of {}", listed(&services));
-                let remedy = "bring an instance back into service";
+                let remedy = remedy::kept_instances();
                 Problem::new(Severity::Warning, kind::FILE, "not updated", remedy).because(&why)
             }
             _ => return None,
@@ -200,27 +195,21 @@ fn of_files(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
 }
 
 fn file_warnings(view: View<'_>) -> impl Iterator<Item = Problem> {
-    let remedy = "fix the member's name or tags, or fix the file's entry or template and reload the agent";
     let by_path: BTreeMap<_, _> = view.features.files.report().files().collect();
     let warnings = by_path.into_values().flat_map(|file| &file.warnings);
-    warnings.map(move |what| Problem::new(Severity::Warning, kind::FILE, what, remedy))
+    warnings.map(move |what| Problem::new(Severity::Warning, kind::FILE, what, remedy::file_warning()))
 }
 
 fn of_handlers(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
     view.features.handlers.report().recent_failures(now).map(|(program, age, why)| {
-        let problem = Problem::new(
-            Severity::Warning,
-            kind::HANDLER,
-            "failed",
-            "fix the handler; its output is in the agent's log",
-        );
+        let problem = Problem::new(Severity::Warning, kind::HANDLER, "failed", remedy::failed_handler());
         problem.of(format!("handler {program}")).because(why).aged(Age::Ago(age.as_secs()))
     })
 }
 
 fn slow_handler(view: View<'_>, now: Instant) -> Option<Problem> {
     let (since, program) = view.features.handlers.report().oldest_script()?;
-    let remedy = "kill it if it is hung, and set a 'timeout' for the handler";
+    let remedy = remedy::slow_handler();
     let problem = Problem::new(Severity::Warning, kind::HANDLER, "has been running", remedy);
     (now.since(since) >= HANDLER_STILL_RUNNING[0])
         .then(|| problem.of(format!("handler {program}")).aged(lasting(since, now)))
@@ -232,12 +221,12 @@ fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
         cx.node.strangers().take(PROBLEM_NAMES).map(|host| host.to_string()).collect();
     if !strangers.is_empty() {
         let what = format!("{} and this host have no encryption key in common", strangers.join(", "));
-        all.push(Problem::new(Severity::Critical, kind::KEY, what, NO_KEY));
+        all.push(Problem::new(Severity::Critical, kind::KEY, what, remedy::missed_rotation()));
     }
     if has_old_key(cx) {
         // With a keyring file the key in use survives a restart, so this is the normal state after a rotation.
         let severity = if cx.settings.keyring_file.is_some() { Severity::Info } else { Severity::Warning };
-        all.push(Problem::new(severity, kind::KEY, OLD_KEY, OLD_KEY_REMEDY));
+        all.push(Problem::new(severity, kind::KEY, OLD_KEY, remedy::old_key()));
     }
     if cx.settings.dynamic.exec.is_on() {
         // Agents of Serf, and of Villein before 0.2, give keys to every user. The snapshot does not say which agent a
@@ -252,7 +241,7 @@ fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
                 "any local user on {} may be able to change the cluster's keys, and so run the commands that 'exec' allows on this host",
                 listed(&names)
             );
-            let remedy = "upgrade those hosts to this version of Villein, or set rpc_auth on them";
+            let remedy = remedy::open_keys();
             all.push(Problem::new(Severity::Warning, kind::KEY, what, remedy));
         }
     }
@@ -260,7 +249,7 @@ fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
 }
 
 fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
-    let warning = |what: &str, remedy: &str| Problem::new(Severity::Warning, kind::SETTINGS, what, remedy);
+    let warning = |what: &str, remedy| Problem::new(Severity::Warning, kind::SETTINGS, what, remedy);
     let mut all: Vec<Problem> =
         stateless_voter_warning(cx).map(|(what, remedy)| warning(what, remedy)).into_iter().collect();
     let is_old = |voter: &&Text| cx.node.member(voter).is_some_and(|member| !member.versions.can_heed());
@@ -270,7 +259,7 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
             "ends_in has no effect while the quorum depends on voters with an older release: {}",
             listed(&old)
         );
-        all.push(warning(&what, "upgrade those voters to this version of Villein"));
+        all.push(warning(&what, remedy::old_release()));
     }
     all.extend(view.features.duties.report().blocked().into_iter().map(|(name, Blocked { cause, why })| {
         let (name, why) = (name.to_string(), escape::line(why));
@@ -280,8 +269,7 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
             Cause::CheckFails => Severity::Info,
             Cause::CommandFails => Severity::Warning,
         };
-        let remedy =
-            "read the command's output with 'journalctl -u villein' on that host; it retries automatically";
+        let remedy = remedy::blocked_duty();
         Problem::new(severity, kind::DUTY, "cannot run", remedy).of(name).because(&why)
     }));
     all

@@ -25,7 +25,7 @@ mod report;
 pub(crate) mod services;
 mod voters;
 
-pub(crate) use self::cluster::{GONE_FOR_GOOD, flapping};
+pub(crate) use self::cluster::flapping;
 pub use self::details::is_failure;
 pub use self::json::json;
 pub(crate) use self::local::LocalState;

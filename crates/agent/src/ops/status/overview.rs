@@ -9,6 +9,7 @@ use crate::limits::{FAILED_APART, FAILED_TOGETHER, HISTORY_SHOWN, HISTORY_TOGETH
 use crate::model::contact::StaleReason;
 use crate::model::drain::{DRAINED, is_drain};
 use crate::model::problem::{Age, Placed, Problem, Severity, counted, folded, kind, listed};
+use crate::model::remedy::{self, Remedy};
 use crate::model::service::{self, Health, ServiceName, endpoint};
 use crate::model::tags::{UNAVAILABLE_TAG, is_reserved};
 use crate::ops::View;
@@ -382,6 +383,6 @@ pub(super) fn out_of_service_note(
 ) -> Option<Problem> {
     let reasons = out_of_service(host, gathered, view, cx)?.text.to_string();
     let is_drained = host.tags.get(UNAVAILABLE_TAG.as_bytes()).is_some_and(|tag| is_drain(&tag.to_string()));
-    let remedy = if is_drained { "run 'villein drain -off' on that host to end the drain" } else { "" };
+    let remedy = if is_drained { remedy::drained_host() } else { Remedy::NONE };
     Some(Problem::new(Severity::Info, kind::SETTINGS, "out of service", remedy).because(&reasons))
 }

@@ -8,6 +8,7 @@
 use super::outages::ReportedOutages;
 use crate::cx::Cx;
 use crate::model::problem::{Age, Placed, Problem, Severity, kind, listed};
+use crate::model::remedy;
 use crate::model::service::retirement::Retirement;
 use crate::model::service::{Health, Instance, ServiceName, endpoint};
 use crate::ops::View;
@@ -136,9 +137,8 @@ impl<'a> Services<'a> {
     }
 
     fn problem(&self, name: &str, service: &Service<'_>) -> Problem {
-        let problem = |what: &str, remedy: &str| {
-            Problem::new(Severity::Critical, kind::UNAVAILABLE, what, remedy).of(name)
-        };
+        let problem =
+            |what: &str, remedy| Problem::new(Severity::Critical, kind::UNAVAILABLE, what, remedy).of(name);
         if service.total() > 0 {
             let counts = Health::PRESENT
                 .iter()
@@ -146,19 +146,16 @@ impl<'a> Services<'a> {
                 .filter(|(count, _)| *count > 0);
             let counts: Vec<String> = counts.map(|(count, word)| format!("{count} {word}")).collect();
             let remedy = if service.count(Health::Drained) == service.total() {
-                "run 'villein drain -off' on one of its hosts; add -service if only the service was drained"
-                    .to_owned()
+                remedy::all_drained()
             } else {
-                format!("'villein services {name}' shows why each instance is out of service")
+                remedy::no_healthy_instance(name)
             };
-            return problem("no healthy instance", &remedy).because(&counts.join(", "));
+            return problem("no healthy instance", remedy).because(&counts.join(", "));
         }
         if service.wanted_by.is_empty() {
             let age = service.gone_for.map_or(Age::Unknown, Age::Ago);
-            let remedy = format!(
-                "start an instance; if the service was removed on purpose, run 'villein services -dismiss {name}'"
-            );
-            return problem("no instance", &remedy)
+            let remedy = remedy::vanished_service(name);
+            return problem("no instance", remedy)
                 .because(&format!("the last one disappeared{}", age.describe()));
         }
         let offered: Vec<&str> = self
@@ -169,11 +166,8 @@ impl<'a> Services<'a> {
             .collect();
         let meant =
             nearest(name, &offered).map(|other| format!("; did you mean '{other}'?")).unwrap_or_default();
-        problem(
-            "no instance",
-            "start an instance, or correct \"service\" in that entry of \"files\", or its template",
-        )
-        .because(&format!("a generated file on {} needs it{meant}", listed(&service.wanted_by)))
+        problem("no instance", remedy::unknown_service())
+            .because(&format!("a generated file on {} needs it{meant}", listed(&service.wanted_by)))
     }
 }
 

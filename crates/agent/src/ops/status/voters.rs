@@ -7,6 +7,7 @@ use crate::limits::{STORE_LEADERLESS, STORE_NEARLY_FULL};
 use crate::model::contact::StaleReason;
 use crate::model::kv::shares;
 use crate::model::problem::{Age, Placed, Problem, Severity, kind, listed};
+use crate::model::remedy::{self, Remedy};
 use crate::model::voters::{is_present, lacks_store};
 use crate::ops::View;
 use villein_core::gotext::duration;
@@ -18,64 +19,55 @@ use villein_rpc::response::{StatusItem, VoterState};
 const STATIC_LIST: &str = "lease_voters";
 const STORE: &str = "the store";
 
-const RECOVER: &str = "if they are lost for good, run 'villein voters recover'";
-
 /// What this host can see by itself.
 pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
-    let problem = |severity, what: &str, remedy: &str| Problem::new(severity, kind::VOTERS, what, remedy);
+    let problem = |severity, what: &str, remedy| Problem::new(severity, kind::VOTERS, what, remedy);
     let (report, has_duties) = (view.features.store.report(), !cx.settings.dynamic.duties.is_empty());
     let mut all = report.link.map(|link| of_link(link, cx)).unwrap_or_default();
     if let Some(why) = report.unreadable {
         all.push(
-            problem(
-                Severity::Critical,
-                "cannot read the voter list",
-                "check the file's permissions, or delete it",
-            )
-            .because(why),
+            problem(Severity::Critical, "cannot read the voter list", remedy::unreadable_voter_list())
+                .because(why),
         );
     }
     if let Some(rival) = view.features.duties.report().rival() {
         let what = format!("conflicts with the list of {rival}, so this voter grants no new lease");
-        all.push(
-            problem(Severity::Warning, &what, "set the same lease_voters and lease_time on all hosts")
-                .of(STATIC_LIST),
-        );
+        all.push(problem(Severity::Warning, &what, remedy::different_voters()).of(STATIC_LIST));
     }
     if has_duties && cx.voters.are_absent() && cx.stale.is_none() {
         all.push(problem(
             Severity::Critical,
             "duties cannot run without voters, which 'villein init' sets up",
-            "run it once, on any host; or join a cluster that has had it",
+            remedy::no_voters(),
         ));
     }
     if cx.voters.managed().is_some() && !cx.settings.lease_voters.is_empty() {
         let what = "lease_voters is obsolete after 'villein init', and a wiped host would fall back to it";
-        all.push(problem(Severity::Warning, what, "remove it from the configuration, and restart the agent"));
+        all.push(problem(Severity::Warning, what, remedy::obsolete_voters()));
     }
     if has_duties && cx.voters.lease_time != cx.settings.lease_time {
-        let remedy = format!("set lease_time to {}, and restart the agent", duration(cx.voters.lease_time));
+        let remedy = remedy::lease_time(duration(cx.voters.lease_time));
         all.push(problem(
             Severity::Warning,
             "lease_time differs from the one that 'villein init' has fixed",
-            &remedy,
+            remedy,
         ));
     }
     all
 }
 
 fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
-    let problem = |severity, what: &str, remedy: &str| Problem::new(severity, kind::VOTERS, what, remedy);
+    let problem = |severity, what: &str, remedy| Problem::new(severity, kind::VOTERS, what, remedy);
     let mut all = of_leader(link);
     if let Some(why) = link.replica_failure() {
-        let remedy = "check free disk space and 'journalctl -u villein'; the agent restarts it";
+        let remedy = remedy::failed_replica();
         all.push(problem(Severity::Warning, "the store's replica has failed", remedy).because(why));
     }
     if link.foreign(cx.clock.now).is_some() {
         let store = cx.voters.store().or(cx.settings.token_store).unwrap_or(0);
         let what =
             format!("uses store {store:016x}, but other members use another one, so a duty can run twice");
-        let remedy = "on each host of the store to give up, run 'villein voters reset', and join with a token of the other";
+        let remedy = remedy::two_stores();
         all.push(problem(Severity::Critical, &what, remedy));
     }
     let leaderless = link
@@ -87,18 +79,16 @@ fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
         && cx.voters.managed().is_some()
         && cx.voters.spare(cx.node).is_none();
     if link.list().is_some_and(|list| matches!(list.phase, Phase::Recovering(_))) {
-        let remedy =
-            "see 'villein voters'; if a host that it waits for is gone, run 'villein voters recover' again";
+        let remedy = remedy::recovering();
         all.push(problem(
             Severity::Critical,
             "no duty runs until the recovery of the quorum is complete",
             remedy,
         ));
     } else if leaderless.is_some() || is_cut_off {
-        let remedy =
-            format!("start the agents that 'villein voters' lists, or repair the network to them; {RECOVER}");
+        let remedy = remedy::no_store_leader();
         let age = leaderless.map_or(Age::Unknown, |time| Age::For(time.as_secs()));
-        all.push(problem(Severity::Critical, "has had no leader", &remedy).of(STORE).aged(age));
+        all.push(problem(Severity::Critical, "has had no leader", remedy).of(STORE).aged(age));
     }
     all
 }
@@ -110,16 +100,12 @@ fn of_leader(link: &Link) -> Vec<Problem> {
     };
     let full = shares(status.usage).into_iter().filter(|(_, share)| *share >= STORE_NEARLY_FULL).map(
         |(name, share)| {
-            let remedy = if name == "sessions" {
-                "find the client that leaks them in /v1/session/list of the Consul API"
-            } else {
-                "see 'villein kv list', and make room with 'villein kv delete'"
-            };
+            let remedy = if name == "sessions" { remedy::many_sessions() } else { remedy::full_store() };
             (format!("is nearly full: it has {:.0} % of the {name} that it can hold", share * 100.0), remedy)
         },
     );
     let lag = status.lagging.and_then(|id| list.seat(id)).map(|seat| {
-        let remedy = "check that host's disk and network, or replace it with 'villein voters set'";
+        let remedy = remedy::lagging_replica();
         (format!("lags by more than 5 s on {}", listed(std::slice::from_ref(&seat.name))), remedy)
     });
     full.chain(lag)
@@ -128,11 +114,15 @@ fn of_leader(link: &Link) -> Vec<Problem> {
 }
 
 /// What to do about a quorum that is lost.
-pub(super) fn quorum_remedy(voters: &[VoterState], cx: &Cx<'_>) -> String {
+pub(super) fn quorum_remedy(voters: &[VoterState], cx: &Cx<'_>) -> Remedy {
     let missing: Vec<Text> =
         voters.iter().filter(|voter| !voter.votes).map(|voter| voter.node.clone()).collect();
-    let rest = if cx.voters.managed().is_some() { RECOVER } else { "no duty runs without a quorum" };
-    format!("start or repair the agents of {}, or the network to them; {rest}", listed(&missing))
+    let missing = listed(&missing);
+    if cx.voters.managed().is_some() {
+        remedy::lost_quorum(missing)
+    } else {
+        remedy::lost_static_quorum(missing)
+    }
 }
 
 /// Adds what only the reports of all hosts show, and removes what a lost quorum explains.
@@ -154,8 +144,7 @@ pub(super) fn complete(found: &mut Vec<Placed>, voters: &[VoterState], cx: &Cx<'
         found.retain(|(_, problem)| others.is_empty() || !is_about(problem, STATIC_LIST));
         let others = if others.is_empty() { "the other voters".to_owned() } else { listed(&others) };
         let what = format!("blocked by another voter list on {others}: no duty can start or fail over");
-        let remedy =
-            format!("stop the agents of {others}, and set the same lease_voters and lease_time on all hosts");
+        let remedy = remedy::blocking_voters(others);
         found.push((
             cx.node.name().into(),
             Problem::new(Severity::Critical, kind::QUORUM, what, remedy).of("quorum"),
@@ -163,8 +152,7 @@ pub(super) fn complete(found: &mut Vec<Placed>, voters: &[VoterState], cx: &Cx<'
     }
     if cx.voters.managed().is_some() {
         let what = "gets no lease, because its release is older than the cluster's managed voters";
-        let problem =
-            Problem::new(Severity::Warning, kind::VOTERS, what, "upgrade it to Villein 0.5 or later");
+        let problem = Problem::new(Severity::Warning, kind::VOTERS, what, remedy::old_release());
         let old = cx.node.members().filter(|member| lacks_store(member) && is_present(member, cx.node));
         found.extend(old.map(|member| (member.name, problem.clone())));
     }

@@ -3,6 +3,7 @@
 use crate::cx::Cx;
 use crate::limits::WHY_DAY;
 use crate::model::leaders::{Move, Table, Term};
+use crate::model::remedy;
 use villein_core::text::Text;
 use villein_rpc::response::{Account, Finding, Trace};
 
@@ -45,7 +46,7 @@ pub(super) fn outliers(table: &Table, cx: &Cx<'_>) -> Vec<Finding> {
     let finding = |moves: &[Move<'_>]| {
         let node = moves[0].to.id.duty.clone();
         let what = format!("is a duty with {}", super::unplanned_moves(moves.len() as u64));
-        let remedy = format!("{}{node}' shows the reasons", super::HINT);
+        let remedy = String::from(remedy::move_history(&node));
         Finding { weight: "odd".into(), node, what: what.into(), remedy: remedy.into() }
     };
     all.chunk_by(|one, other| one.to.id.duty == other.to.id.duty).map(finding).collect()

@@ -16,6 +16,7 @@ use crate::limits::{WHY_ASKED, WHY_DAY, WHY_SAME};
 use crate::model::moment::Moment;
 use crate::model::peer::{Observation, PeerMessage, Recalled};
 use crate::model::problem::listed;
+use crate::model::remedy;
 use crate::ops::View;
 use crate::text::time::span;
 use std::collections::BTreeMap;
@@ -247,13 +248,13 @@ fn suspects(view: View<'_>, cx: &Cx<'_>) -> Vec<Finding> {
             (
                 if failures > 0 { "bad" } else { "odd" },
                 failed + &by + &last.unwrap_or_default(),
-                format!("{HINT}{node}' shows the evidence"),
+                remedy::failure_history(&node),
             )
         } else {
             let what = format!("suspected {}, which other members can reach", listed(&accused));
-            ("bad", what, format!("the cause is its own network or load: run 'villein doctor' on {node}"))
+            ("bad", what, remedy::false_suspicions(&node))
         };
-        Finding { weight: weight.into(), node, what: what.into(), remedy: remedy.into() }
+        Finding { weight: weight.into(), node, what: what.into(), remedy: String::from(remedy).into() }
     });
     found.collect()
 }

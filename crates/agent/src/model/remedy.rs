@@ -1,0 +1,157 @@
+//! The remedies of `status`, `doctor` and `why`. A problem can only have one from this table, so that one test covers them all.
+//!
+//! Invariant: each remedy has a command in single quotes. Names that vary belong inside the quotes where possible, because
+//! `doctor` groups its output by the rest.
+
+use std::fmt::{self, Display};
+
+/// What to do about a problem.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Remedy(String);
+
+impl Remedy {
+    /// For a note that calls for no action.
+    pub(crate) const NONE: Remedy = Remedy(String::new());
+}
+
+impl Display for Remedy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl From<Remedy> for String {
+    fn from(remedy: Remedy) -> String {
+        remedy.0
+    }
+}
+
+macro_rules! remedies {
+    ($($name:ident($($argument:ident),*) = $text:literal;)+) => {
+        $(pub(crate) fn $name($($argument: impl Display),*) -> Remedy {
+            Remedy(fmt::format(format_args!($text)))
+        })+
+
+        /// The texts of all remedies, with their placeholders in braces.
+        pub const ALL: &[&str] = &[$($text),+];
+    };
+}
+
+remedies! {
+    // Hosts
+    failed_host() = "run 'systemctl status villein' on that host; if it is gone for good, remove it with 'villein force-leave NAME'";
+    unreachable_host(ip) = "try 'ping {ip}', and run 'systemctl status villein' on that host; if it is gone for good, remove it with 'villein force-leave NAME'";
+    stopped_agent() = "start the agent on that host with 'systemctl start villein'; 'journalctl -u villein' shows why it exited";
+    flapping_host() = "run 'villein why' for the evidence, and 'villein doctor' to test the network";
+    unresponsive_host() = "run 'villein doctor' to test the network path to it";
+    silent_host() = "on that host, look at the load ('uptime'), the log ('journalctl -u villein') and the firewall ('nft list ruleset')";
+    false_suspicions(host) = "the cause is its own network or load: run 'villein doctor' on {host}";
+    failure_history(host) = "'villein why {host}' shows the evidence";
+    unknown_member() = "list the members with 'villein members'";
+    drained_host() = "run 'villein drain -off' on that host to end the drain";
+    overload() = "on that host, find what uses the CPU, memory or disk with 'top' and 'vmstat 1'";
+    write_failure() = "on that host, check free disk space with 'df -h', and file permissions with 'namei -l PATH'";
+    clock() = "synchronise the clocks with NTP: 'timedatectl set-ntp true' turns it on, and 'timedatectl' shows the status";
+    old_release() = "upgrade those hosts to this release of Villein; 'villein version' shows the installed one";
+
+    // Configuration
+    rejected_config() = "on that host, correct the error that 'villein validate /etc/villein' shows, and run 'systemctl reload villein'";
+    pending_restart() = "run 'systemctl restart villein' on that host, or undo the change and run 'systemctl reload villein'";
+    pending_voters() = "undo the change and run 'systemctl reload villein', or make it on all hosts with the voters stopped, as docs/guides/voters.md describes";
+
+    // Encryption
+    missed_rotation() = "on the host that missed the key rotation, copy the keyring file from another member and run 'systemctl restart villein'; if it should stay out, run 'villein force-leave -prune NAME' on a member instead";
+    locked_out() = "nothing, if that host was removed on purpose; otherwise run 'villein doctor' on it";
+    old_key() = "set encrypt_key to the key that 'villein keys -list' shows, or remove it on hosts with a keyring file; then run 'systemctl reload villein'";
+    open_keys() = "upgrade those hosts to this release of Villein, or set rpc_auth on them; 'villein status NAME' shows what a host runs";
+    other_key_or_label() = "check that 'encrypt_key' and 'label' are the same on both hosts; 'journalctl -u villein' there shows what it rejects";
+
+    // Addresses and joining
+    busy_port() = "stop the process that is using the port ('ss -lntup' names it), bring the address up, or configure another one";
+    lost_address() = "see 'ip address'; if the change is permanent, replace the old address in 'bind' and 'advertise', and run 'systemctl restart villein'";
+    minority() = "run 'villein status' on one of those hosts; if it is up, this host is in a minority partition";
+    not_joined() = "run 'villein join ADDRESS' with a member's address to see the error; this host needs the cluster's label and its current key, from a new join token or a member's keyring file";
+    unresolved_seed() = "correct the name in retry_join, or its DNS record; test it with 'getent hosts NAME'";
+    refusing_seed(place) = "start the agent at {place} with 'systemctl start villein'; if it is running, allow TCP and UDP to that port";
+    unrouted_seed(place) = "add a route to {place}; 'ip route' shows the existing ones";
+    silent_seed(ip, place) = "try 'ping {ip}', and allow TCP and UDP to {place}";
+    seed_behind_nat(addr) = "advertise a reachable address on every host behind NAT: set -advertise={addr} on the host that was joined, and run 'systemctl restart villein' there";
+    maybe_behind_nat(addr) = "if it is the host that was joined at {addr}, set -advertise={addr} there; otherwise look at its log ('journalctl -u villein') and its firewall ('nft list ruleset')";
+    wrong_address(host, addr) = "if other hosts reach {host} at that address, set -advertise={addr} on {host}, and run 'systemctl restart villein' there";
+    no_route(ip) = "add the address or route that 'ip route get {ip}' lacks, or advertise the same address family on all hosts";
+
+    // Network tests
+    blocked_both_ways(hosts) = "check the firewalls and routes between {hosts} with 'nft list ruleset' and 'ip route'";
+    blocked(protocols, place) = "allow {protocols} to {place}; if neither 'nft list ruleset' nor the provider's firewall blocks it, look for overload with 'uptime'";
+    small_mtu(host) = "lower the interface MTU on {host} with 'ip link set DEVICE mtu 1280', or allow ICMP 'fragmentation needed'";
+    packet_loss() = "look for a congested or faulty link with 'ip -s link', and for rate limits with 'nft list ruleset'";
+    overloaded_peer(host) = "{host} is overloaded, which has the same symptoms: run 'villein doctor' again when 'uptime' shows a normal load there";
+    too_many_tests() = "run 'villein doctor' again in a minute";
+    untested_members() = "to test others, run 'villein doctor NAME'";
+
+    // Checks and services
+    failing_check() = "run the check by hand on that host, and read 'journalctl -u villein'; the host returns to service when it passes";
+    failing_service() = "on that host, see 'systemctl --failed', 'ss -lntup' and the service's own log; it gets traffic again when its check passes";
+    flapping_check() = "compare the times of the failures in 'journalctl -u villein' on that host with the service's own log; a higher 'successes' keeps traffic away meanwhile";
+    listens_elsewhere() = "make the service listen on the address of this host or on all addresses ('ss -lntup' shows where it does), or change 'advertise'";
+    tags_too_long(how) = "{how}; 'villein validate /etc/villein' checks the size";
+    all_drained() = "run 'villein drain -off' on one of its hosts; add -service if only the service was drained";
+    no_healthy_instance(service) = "'villein services {service}' shows why each instance is out of service";
+    vanished_service(service) = "start an instance; if the service was removed on purpose, run 'villein services -dismiss {service}'";
+    unknown_service() = "start an instance, or compare the name in that entry of \"files\", or in its template, with 'villein services'";
+    spellings(service) = "use one spelling on the hosts that 'villein services {service}' lists, or rename one if they are different services";
+    full_catalog() = "remove instances that 'villein services' lists, or split the cluster";
+    unseen_instances() = "upgrade the hosts that route to these services; 'villein status NAME' shows what a host runs";
+    dropped_registrations() = "run 'villein register' for them at each boot, or put them under 'services' in the configuration";
+    missing_reader() = "restart that client; a container must mount the directory of catalog_socket. If it is gone for good, run 'systemctl restart villein'";
+
+    // Containers
+    rejected_instance() = "change its labels, ports or registration as described; 'villein services' then lists it";
+    silent_docker() = "start it, and check that 'docker ps' works for the agent's user; until then, checks can only take its containers out";
+    held_container() = "see 'docker logs', then restart or remove the container";
+    crash_loop(container) = "see 'docker logs {container}'";
+    unpublished(ip) = "run 'villein compose publish' in its project, or start it with -p {ip}::PORT";
+    public_port(container) = "publish the port only on the cluster's private address (see 'docker port {container}'); if this is intended, add the label villein.public=true";
+    labels(change, container) = "{change}; 'docker inspect {container}' shows its labels";
+
+    // Generated files and handlers
+    failing_file() = "on that host, test the template with 'villein validate /etc/villein', and read the output of its commands in 'journalctl -u villein'; the agent retries automatically";
+    unwritable_file() = "give the agent write access, or the next update will fail; see 'namei -l PATH', and ReadWritePaths in 'systemctl cat villein'";
+    too_few_members() = "bring back the members that 'villein members' or 'villein services' shows as out, or lower 'at_least'";
+    kept_instances() = "'villein services NAME' shows why each instance is out of service; the file is updated when one is back";
+    unreadable_keys() = "see 'villein voters'";
+    file_warning() = "correct the member's name or tags (see 'villein members'), or change the file's entry or template and run 'systemctl reload villein'";
+    failed_handler() = "read its output with 'journalctl -u villein' on that host";
+    slow_handler() = "find its process with 'systemctl status villein', kill it if it is hung, and set a 'timeout' for the handler";
+
+    // Duties
+    no_leader() = "see 'villein duties', and 'journalctl -u villein' on the duty's hosts; they retry automatically, but a failed unit needs 'systemctl reset-failed'";
+    no_standby() = "on a standby, run the duty's check by hand and read 'journalctl -u villein'; a failed unit needs 'systemctl reset-failed'; if the check can only pass on the leader, make it a leader_check or set may_fail";
+    blocked_duty() = "read the command's output with 'journalctl -u villein' on that host; it retries automatically";
+    unhealthy_leader() = "run the duty's check by hand on the hosts that 'villein duties' lists; the duty moves to the first one that passes";
+    flapping_duty(duty) = "run 'villein why {duty}' for the reasons; if a check is too strict, raise its 'failures' or 'timeout'";
+    move_history(duty) = "'villein why {duty}' shows the reasons";
+    stuck_duty(duty) = "on that host, read the stop command's output with 'journalctl -u villein', or stop the job by hand and run 'villein duties -ended={duty}'";
+    address_conflict() = "on the host with that MAC address ('ip link'), stop keepalived or remove the address; if 'villein duties' lists this duty under two names, correct the misspelled one";
+
+    // Voters and the store
+    no_voters() = "run 'villein init' once, on any host; or join a cluster that has had it";
+    missing_voter() = "start its agent, or add a host that can take its vote; 'villein voters' shows the progress";
+    missing_static_voter() = "run Villein on that host, or correct lease_voters to names from 'villein members'; duties need a quorum of voters";
+    lost_quorum(hosts) = "start the agents of {hosts}, or test the network to them with 'villein doctor'; if they are lost for good, run 'villein voters recover'";
+    lost_static_quorum(hosts) = "start the agents of {hosts}, or test the network to them with 'villein doctor'; if they are lost for good, change lease_voters as docs/guides/voters.md describes";
+    no_store_leader() = "start the agents that 'villein voters' lists, or repair the network to them; if they are lost for good, run 'villein voters recover'";
+    recovering() = "see 'villein voters'; if a host that it waits for is gone, run 'villein voters recover' again";
+    stateless_voter() = "set snapshot_path, and run 'systemctl restart villein'";
+    stateless_embedded_voter() = "call 'Builder::state_dir' in its program";
+    unreadable_voter_list() = "check the file's permissions with 'ls -l /var/lib/villein', or delete it";
+    different_voters() = "set the same lease_voters and lease_time on all hosts; compare 'grep -r lease_ /etc/villein'";
+    blocking_voters(hosts) = "stop the agents of {hosts} with 'systemctl stop villein', and set the same lease_voters and lease_time on all hosts";
+    obsolete_voters() = "remove it from the configuration, and run 'systemctl restart villein'";
+    lease_time(time) = "set lease_time to {time}, and run 'systemctl restart villein'";
+    failed_replica() = "check free disk space with 'df -h', and read 'journalctl -u villein'; the agent restarts it";
+    lagging_replica() = "check that host's disk with 'vmstat 1' and its network with 'villein doctor', or replace it with 'villein voters set'";
+    two_stores() = "on each host of the store to give up, run 'villein voters reset', and join with a token of the other";
+    many_sessions() = "find the client that leaks them in the Consul API, with 'curl 127.0.0.1:8500/v1/session/list'";
+    full_store() = "see 'villein kv list', and make room with 'villein kv delete'";
+}
