@@ -67,6 +67,7 @@ impl Agent {
             Input::RecordingEnded(why) => {
                 self.log(Level::Warn, "agent", &format!("recording stopped: {why}"), out);
             }
+            Input::ReloadRejected => self.ops.local.config.on_rejected(self.clock.now),
             Input::Enable => self.enable_all_actions(),
             Input::Aliases(aliases) => self.settings.aliases = aliases,
             Input::UnixData { id, bytes } => self.send(instances::Input::DockerData(id, &bytes.0), out),

@@ -39,10 +39,10 @@ impl Agent {
         let plan = result.map_err(str::to_owned);
         let plan = plan.and_then(|files| self.reloader.plan(files, &self.settings, &tags));
         self.ops.doctor.settings.on_reload(plan.is_ok());
-        self.ops.local.on_reload(plan.is_ok(), self.clock.now);
         let plan = match plan {
             Ok(plan) => plan,
             Err(message) => {
+                self.ops.local.config.on_rejected(self.clock.now);
                 return with_cx!(self, out, |cx| {
                     cx.announce(&message);
                     cx.announce("Failed to reload configs");
@@ -53,6 +53,7 @@ impl Agent {
                 });
             }
         };
+        self.ops.local.config.on_applied(plan.unapplied);
         self.log.set_level(plan.dynamic.log_level);
         self.settings.dynamic = plan.dynamic;
         with_cx!(self, out, |cx| {

@@ -39,6 +39,16 @@ pub(crate) struct Plan {
     pub(crate) configured_tags: Option<Tags>,
     /// Warnings for the log.
     pub(crate) warnings: Vec<String>,
+    pub(crate) unapplied: Unapplied,
+}
+
+/// The keys that an accepted reload has not put into effect.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Unapplied {
+    /// Their values would keep the next agent from starting.
+    pub(crate) invalid: BTreeSet<String>,
+    /// They have changed since the start, and need a restart.
+    pub(crate) waiting: Vec<&'static str>,
 }
 
 impl Reloader {
@@ -71,7 +81,11 @@ impl Reloader {
         let MergedSources { file, mut warnings, .. } = merged;
         let dynamic = current.reloaded(&file)?;
         values::discovery(&file)?;
-        warnings.extend(restart_errors(&file));
+        let errors: Vec<Diagnostic> = restart_errors(&file).collect();
+        warnings.extend(errors.iter().map(restart_failure));
+        let mut invalid: BTreeSet<String> = errors.into_iter().map(|error| error.key).collect();
+        invalid.extend(values::log_level(&file).is_err().then(|| "log_level".to_owned()));
+        invalid.extend(values::tags(&file).is_err().then(|| "tags".to_owned()));
         let waiting = self.sources.merged.keys_for_a_restart(&file);
         if !waiting.is_empty() {
             warnings.push(format!("restart the agent to apply these settings: {}", waiting.join(", ")));
@@ -83,6 +97,7 @@ impl Reloader {
             tags: self.change_of_tags(&file, tags),
             configured_tags: values::tags(&file).ok(),
             warnings,
+            unapplied: Unapplied { invalid, waiting },
         })
     }
 
@@ -90,7 +105,7 @@ impl Reloader {
     pub(crate) fn check_restart(&self, files: &[ConfigFile], current: &Settings) -> Result<(), String> {
         let file = merge(files, &self.sources.flags)?.file;
         current.reloaded(&file)?;
-        restart_errors(&file).next().map_or(Ok(()), Err)
+        restart_errors(&file).next().map_or(Ok(()), |error| Err(restart_failure(&error)))
     }
 
     /// Plans the change of tags. Fails if the settings have tags besides a tags file, because only commands change that
@@ -109,17 +124,20 @@ impl Reloader {
 
 /// Reasons why the next start with these settings would fail. Settings that take effect at once are left out, because
 /// their errors were already reported.
-fn restart_errors(file: &RawConfig) -> impl Iterator<Item = String> + use<> {
+fn restart_errors(file: &RawConfig) -> impl Iterator<Item = Diagnostic> + use<> {
     let needs_no_facility = values::syslog(file).is_ok();
     // Lists of entries are dynamic, so their errors have already ended the reload.
     let refusals = file.refusals().map(|(key, reason)| Diagnostic::fatal(key, reason));
     let conflicts =
         values::conflicts(file).into_iter().map(|problem| Diagnostic::of(Severity::Fatal, problem));
     let problems = refusals.chain(conflicts).collect::<Vec<_>>().into_iter();
-    let problems = problems.filter(move |problem| match problem.key.as_str() {
+    problems.filter(move |problem| match problem.key.as_str() {
         "tags_file" => false,
         "syslog_facility" => !needs_no_facility,
         key => !find_setting(key).is_some_and(|setting| setting.reload),
-    });
-    problems.map(|problem| format!("the agent would fail to restart: '{}': {}", problem.key, problem.reason))
+    })
+}
+
+fn restart_failure(error: &Diagnostic) -> String {
+    format!("the agent would fail to restart: '{}': {}", error.key, error.reason)
 }

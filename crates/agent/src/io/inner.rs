@@ -215,6 +215,8 @@ enum_table! {
         ReplicaData(FileContents),
         /// The replica has ended or could not start, for this reason. Comes exactly once per `StartReplica`.
         ReplicaExited(String),
+        /// SIGUSR2: the service manager has found the configuration invalid, and so does not ask for a reload.
+        ReloadRejected,
     }
 
     /// Action that the driver performs for the agent.

@@ -1,20 +1,21 @@
 //! Turns the signals that the agent acts on into arrivals.
 //!
 //! SIGPIPE stays ignored, as Rust's runtime sets it, so that a closed connection or output causes an error and does not
-//! end the process. SIGUSR2 and SIGCHLD have no effect (agent.md 10), but they must not be ignored: children would
-//! inherit that, and with SIGCHLD ignored the agent could not learn how its children ended. If the agent was started
+//! end the process. SIGCHLD has no effect (agent.md 10), but it must not be ignored: children would
+//! inherit that, and the agent could not learn how its children ended. If the agent was started
 //! with SIGCHLD ignored, it therefore catches the signal. Otherwise it does not, because it would wake up at the end of
 //! each child for nothing.
 
-use crate::inbox::{Arrival, Sender};
+use crate::inbox::{Arrival, Queued, Sender};
 use crate::limits;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM, SIGUSR1, SIGUSR2};
 use signal_hook::iterator::Signals;
 use std::{fs, io, thread};
+use villein_agent::internal::io::Input;
 use villein_agent::io::Signal;
 
-/// Starts to turn SIGINT, SIGTERM, SIGHUP and SIGUSR1 into arrivals; they no longer kill the process. SIGUSR2 does
-/// nothing.
+/// Starts to turn SIGINT, SIGTERM, SIGHUP and SIGUSR1 into arrivals; they no longer kill the process. SIGUSR2 only
+/// reaches a driver, as the news of a rejected reload.
 pub fn watch(inbox: Sender) -> io::Result<()> {
     let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP, SIGUSR1, SIGUSR2])?;
     if is_ignored(SIGCHLD, &fs::read_to_string("/proc/self/status").unwrap_or_default()) {
@@ -23,14 +24,15 @@ pub fn watch(inbox: Sender) -> io::Result<()> {
     let thread = thread::Builder::new().name("signals".to_owned()).stack_size(limits::THREAD_STACK);
     thread.spawn(move || {
         for number in signals.forever() {
-            let signal = match number {
-                SIGINT => Signal::Interrupt,
-                SIGTERM => Signal::Terminate,
-                SIGHUP => Signal::Hangup,
-                SIGUSR1 => Signal::User1,
+            let queued: Queued = match number {
+                SIGINT => Arrival::Signal(Signal::Interrupt).into(),
+                SIGTERM => Arrival::Signal(Signal::Terminate).into(),
+                SIGHUP => Arrival::Signal(Signal::Hangup).into(),
+                SIGUSR1 => Arrival::Signal(Signal::User1).into(),
+                SIGUSR2 => Input::ReloadRejected.into(),
                 _ => continue,
             };
-            if inbox.put_blocking(Arrival::Signal(signal)).is_err() {
+            if inbox.queue_blocking(queued).is_err() {
                 return;
             }
         }

@@ -1,5 +1,6 @@
 //! The problems of this host, made from the reports of its features. Its metrics count them, and other agents ask for them.
 
+use super::config::ConfigState;
 use super::{checks, connectivity, duties, instances, voters};
 use crate::cx::Cx;
 use crate::cx::faults::{FailedFile, Fault};
@@ -27,8 +28,7 @@ pub(crate) struct LocalState {
     pub(crate) bind_errors: BTreeMap<String, String>,
     /// Whether the log has said that the cluster no longer uses the configured key.
     has_logged_old_key: bool,
-    /// Time of the last reload, if it was refused.
-    reload_refused_at: Option<Instant>,
+    pub(crate) config: ConfigState,
     /// The generated files that cannot be written, with the errors. An attempt to write one would reveal that only at the
     /// next change, which is when it matters.
     unwritable: BTreeMap<String, String>,
@@ -44,10 +44,6 @@ impl LocalState {
             Input::Tick if self.next_test.is_some_and(|at| at <= cx.clock.now) => self.check_writable(cx),
             _ => {}
         }
-    }
-
-    pub(crate) fn on_reload(&mut self, is_accepted: bool, now: Instant) {
-        self.reload_refused_at = (!is_accepted).then_some(now);
     }
 
     /// Asks the driver whether the generated files can be written.
@@ -100,7 +96,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(cx.state_files.failures().map(|failure| of_state_file(failure, now)));
     all.extend(checks::problems(view.features.health.report(), cx.settings.node.addr.ip(), now));
     all.extend(instances::problems(view.features.instances.report(), cx));
-    all.extend(refused_reload(view, now));
+    all.extend(view.local.config.problem(cx));
     all.extend(of_files(view, now));
     all.extend(of_handlers(view, now));
     all.sort_by(|one, other| (&one.kind, &one.subject).cmp(&(&other.kind, &other.subject)));
@@ -146,14 +142,6 @@ fn of_fault(fault: &Fault, age: Duration) -> Problem {
 fn of_state_file(Failure { path, why, since }: &Failure, now: Instant) -> Problem {
     let problem = Problem::new(Severity::Warning, kind::WRITE, "not saved", remedy::write_failure());
     problem.of(path).because(why).aged(lasting(*since, now))
-}
-
-/// The reason is left out, because it may quote a secret and every user may read problems.
-fn refused_reload(view: View<'_>, now: Instant) -> Option<Problem> {
-    let remedy = remedy::rejected_config();
-    let problem = Problem::new(Severity::Warning, kind::SETTINGS, "failed", remedy);
-    let age = Age::Ago(now.since(view.local.reload_refused_at?).as_secs());
-    Some(problem.of("reload").because("the previous configuration is still in effect").aged(age))
 }
 
 fn of_files(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {

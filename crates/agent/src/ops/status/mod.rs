@@ -9,6 +9,7 @@
 
 mod checks;
 mod cluster;
+mod config;
 mod connectivity;
 mod containers;
 pub(crate) mod departures;

@@ -299,6 +299,21 @@ pub(crate) const HEALTHY: &[Row] = &[
         &[],
     ),
     (
+        "a change that needs a restart is undone",
+        || after(plain(1, |all| reload(all, 2, r#"{"profile": "wan"}"#)), 1, |all| reload(all, 2, "{}")),
+        "Nothing is wrong. All 6 hosts are alive.",
+        &[],
+    ),
+    (
+        "the configured key is updated after a rotation",
+        || {
+            let text = format!(r#"{{"encrypt_key": "{}"}}"#, KEYS[1]);
+            after(with_new_key(false), 1, |all| (0..2).for_each(|at| reload(all, at, &text)))
+        },
+        "Nothing is wrong. All 6 hosts are alive.",
+        &[],
+    ),
+    (
         "a service has been gone for long",
         || shop_leaves(None, 660),
         "Nothing is wrong. All 4 hosts are alive.",
@@ -353,6 +368,24 @@ pub(crate) const FAULTS: &[Row] = &[
         "a reload is refused",
         || plain(5, |all| reload(all, 2, "{")),
         "1 warning. All 6 hosts are alive.\nreload | on web3: failed 5 s ago: the previous configuration is still in effect",
+        &["HostFault"],
+    ),
+    (
+        "the service manager refuses a reload",
+        || plain(5, |all| all.give(2, Input::ReloadRejected)),
+        "1 warning. All 6 hosts are alive.\nreload | on web3: failed 5 s ago: …",
+        &["HostFault"],
+    ),
+    (
+        "changes wait for a restart",
+        || plain(1, |all| reload(all, 2, &format!(r#"{{"profile": "wan", "encrypt_key": "{}"}}"#, KEYS[0]))),
+        "1 warning. All 6 hosts are alive.\nconfiguration | on web3: needs a restart to apply encrypt_key and profile",
+        &["HostFault"],
+    ),
+    (
+        "a restart would fail",
+        || plain(1, |all| reload(all, 2, r#"{"profile": "fast", "log_level": "loud"}"#)),
+        "1 warning. All 6 hosts are alive.\nconfiguration | on web3: has an error in log_level and profile, so the agent would fail to restart",
         &["HostFault"],
     ),
     (

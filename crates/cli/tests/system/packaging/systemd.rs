@@ -92,6 +92,28 @@ fn reload_of_invalid_config_fails_without_effect() {
     assert_eq!(host.setting("MainPID"), process);
 }
 
+#[test]
+fn config_that_is_not_in_effect_is_a_warning() {
+    let Some(host) = Host::boot("unapplied") else { return };
+    let status = || host.run("/villein status").stdout;
+    host.configure(r#"{"bind": "127.0.0.1"}"#);
+    for is_hardened in [false, true] {
+        if is_hardened {
+            harden(&host, "");
+        }
+        expect(&host, 0, "systemctl restart villein");
+        for (keys, exit, shown) in [
+            (r#", "tgas": {}"#, 1, "the previous configuration is still in effect"),
+            (r#", "profile": "wan""#, 0, "needs a restart to apply profile"),
+            ("", 0, "Nothing is wrong."),
+        ] {
+            host.configure(&format!(r#"{{"bind": "127.0.0.1"{keys}}}"#));
+            expect(&host, exit, "systemctl reload villein");
+            wait_until(shown, || status().contains(shown), status);
+        }
+    }
+}
+
 /// The handler's output goes to an agent that exits after the first line.
 #[test]
 fn handler_may_restart_the_unit() {
