@@ -1,6 +1,7 @@
 //! The problems of this host, made from the reports of its features. Its metrics count them, and other agents ask for them.
 
 use super::config::ConfigState;
+use super::departures::is_member;
 use super::{checks, connectivity, duties, instances, voters};
 use crate::cx::Cx;
 use crate::cx::faults::{FailedFile, Fault};
@@ -10,10 +11,11 @@ use crate::features::files::{FileState, HoldReason};
 use crate::limits::{HANDLER_STILL_RUNNING, PROBLEM_NAMES, WRITABLE_RETRY};
 use crate::model::problem::{Age, Problem, Severity, kind, listed};
 use crate::model::remedy;
+use crate::model::voters::is_present;
 use crate::ops::{Input, View};
 use crate::text::escape;
-use std::collections::BTreeMap;
-use villein_core::member::Status;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -203,26 +205,40 @@ fn slow_handler(view: View<'_>, now: Instant) -> Option<Problem> {
         .then(|| problem.of(format!("handler {program}")).aged(lasting(since, now)))
 }
 
-fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
-    let mut all = Vec::new();
-    let strangers: Vec<String> =
-        cx.node.strangers().take(PROBLEM_NAMES).map(|host| host.to_string()).collect();
-    if !strangers.is_empty() {
-        let what = format!("{} and this host have no encryption key in common", strangers.join(", "));
-        all.push(Problem::new(Severity::Critical, kind::KEY, what, remedy::missed_rotation()));
+/// Hosts without a common key. That is critical only if it keeps a member out, or this agent. Any other sender was removed,
+/// or never belonged here, and must not be able to raise an alert.
+fn of_key_mismatches(cx: &Cx<'_>) -> Vec<Problem> {
+    if cx.node.strangers().next().is_none() {
+        return Vec::new();
     }
-    if has_old_key(cx) {
-        // With a keyring file the key in use survives a restart, so this is the normal state after a rotation.
-        let severity = if cx.settings.keyring_file.is_some() { Severity::Info } else { Severity::Warning };
-        all.push(Problem::new(severity, kind::KEY, OLD_KEY, remedy::old_key()));
+    let missed =
+        cx.node.members().filter(|member| is_member(&member.name, cx) && !is_present(member, cx.node));
+    let missed: BTreeSet<IpAddr> = missed.map(|member| member.addr.ip().to_canonical()).collect();
+    let (members, others): (Vec<IpAddr>, Vec<IpAddr>) =
+        cx.node.strangers().partition(|ip| cx.stale.is_some() || missed.contains(ip));
+    let members: Vec<Text> = members.iter().map(|ip| ip.to_string().into()).collect();
+    let critical = (!members.is_empty()).then(|| {
+        let what = format!("no encryption key in common with {}", listed(&members));
+        Problem::new(Severity::Critical, kind::KEY, what, remedy::missed_rotation())
+    });
+    let note = |ip: &IpAddr| {
+        let what = "is locked out, because it is not a member and lacks the encryption key";
+        Problem::new(Severity::Info, kind::KEY, what, remedy::locked_out()).of(format!("a sender at {ip}"))
+    };
+    critical.into_iter().chain(others.iter().take(PROBLEM_NAMES).map(note)).collect()
+}
+
+fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
+    let mut all = of_key_mismatches(cx);
+    // With a keyring file the key in use survives a restart, so this is the normal state after a rotation.
+    if has_old_key(cx) && cx.settings.keyring_file.is_none() {
+        all.push(Problem::new(Severity::Warning, kind::KEY, OLD_KEY, remedy::old_key()));
     }
     if cx.settings.dynamic.exec.is_on() {
         // Agents of Serf, and of Villein before 0.2, give keys to every user. The snapshot does not say which agent a
         // member runs.
-        let is_met = |name: &[u8]| !cx.node.awaits(name) && cx.node.absence(name).is_none();
-        let open = cx.node.members().filter(|member| {
-            member.status == Status::Alive && !member.versions.take_calls() && is_met(&member.name)
-        });
+        let open =
+            cx.node.members().filter(|member| is_present(member, cx.node) && !member.versions.take_calls());
         let names: Vec<Text> = open.map(|member| member.name).collect();
         if !names.is_empty() {
             let what = format!(

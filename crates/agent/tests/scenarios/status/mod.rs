@@ -102,6 +102,17 @@ fn targets_keep_their_labels_in_a_drain_and_hide_none_that_alerts_need() {
 }
 
 #[test]
+fn keyring_is_advised_only_for_a_member() {
+    for is_removed in [false, true] {
+        let mut cluster = with_locked_out(is_removed);
+        let faults = status(&mut cluster, "").faults;
+        assert_eq!(faults.iter().any(|fault| fault.kind == "key" && fault.weight == "bad"), !is_removed);
+        let doctor: Vec<Finding> = ask(&mut cluster, &Request::Doctor(Doctor::default()));
+        assert_eq!(format!("{doctor:?}").contains("keyring"), !is_removed, "{doctor:?}");
+    }
+}
+
+#[test]
 fn concurrent_requests_share_one_fan_out() {
     let mut cluster = plain(1, |_| ());
     let dialed = |cluster: &Cluster| cluster.env.dialed.values().sum::<usize>();

@@ -200,6 +200,20 @@ fn with_new_key(has_keyring_file: bool) -> Cluster {
     after(cluster, 5, |cluster| send(cluster, 0, &Request::UseKey(key())))
 }
 
+/// `web6` misses a key rotation, and returns with the old key.
+pub(crate) fn with_locked_out(is_removed: bool) -> Cluster {
+    let cluster = cluster(|_, config| {
+        config.node.keyring = Keyring::new(Key::from_base64(KEYS[0]).expect("it is a key"), []).ok();
+    });
+    let cluster = after(cluster, 30, |all| all.hosts[5].side = 1);
+    let key = |at: usize| request::Key { key: KEYS[at].into() };
+    let removal = is_removed.then(|| Request::ForceLeave(ForceLeave { node: "web6".into(), prune: true }));
+    let rotation = [Request::InstallKey(key(1)), Request::UseKey(key(1)), Request::RemoveKey(key(0))];
+    let steps = removal.into_iter().chain(rotation);
+    let cluster = steps.fold(cluster, |cluster, step| after(cluster, 10, |all| send(all, 0, &step)));
+    after(cluster, 300, |all| all.hosts[5].side = 0)
+}
+
 /// `web5` is cut off again and again, or stands still.
 fn with_pauses(is_frozen: bool) -> Cluster {
     (0..3).fold(cluster(|_, _| ()), |cluster, _| {
@@ -286,12 +300,7 @@ pub(crate) const HEALTHY: &[Row] = &[
         "Nothing is wrong. All 7 hosts are alive.\nServices: shop 2/3 healthy",
         &[],
     ),
-    (
-        "a completed key rotation",
-        || with_new_key(true),
-        "Nothing is wrong. All 6 hosts are alive.\nNotes: 2 hosts on web1 and web2: the configured encrypt_key …",
-        &[],
-    ),
+    ("a completed key rotation", || with_new_key(true), "Nothing is wrong. All 6 hosts are alive.", &[]),
     (
         "a reload is accepted after a refused one",
         || after(after(with_seventh("{}"), 1, |all| reload(all, 6, "{")), 1, |all| reload(all, 6, "{}")),
@@ -311,6 +320,12 @@ pub(crate) const HEALTHY: &[Row] = &[
             after(with_new_key(false), 1, |all| (0..2).for_each(|at| reload(all, at, &text)))
         },
         "Nothing is wrong. All 6 hosts are alive.",
+        &[],
+    ),
+    (
+        "a removed host is locked out",
+        || with_locked_out(true),
+        "Nothing is wrong. All 5 hosts are alive.\nNotes: a sender at 127.0.0.6 on …: is locked out, …",
         &[],
     ),
     (
