@@ -192,7 +192,7 @@ pub mod model {
     }
 
     pub mod problem {
-        pub use crate::model::problem::listed;
+        pub use crate::model::problem::{CLUSTER_PREFIX, listed};
     }
     pub mod remedy {
         pub use crate::model::remedy::ALL;

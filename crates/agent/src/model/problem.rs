@@ -43,6 +43,9 @@ pub(crate) mod kind {
     pub(crate) const VOTER: &str = "voter";
 }
 
+/// Beginning of a finding of `doctor` that is about no host. Its record still has the name of the agent that found it.
+pub const CLUSTER_PREFIX: &str = "cluster: ";
+
 /// How much a problem matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Severity {

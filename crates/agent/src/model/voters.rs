@@ -134,6 +134,15 @@ pub(crate) fn is_present(member: &Member, node: &Node) -> bool {
     member.status == Status::Alive && node.absence(&member.name).is_none() && !node.awaits(&member.name)
 }
 
+/// Why a member that takes no calls cannot vote. The snapshot does not say which agent a member runs.
+pub(crate) fn why_no_calls(member: &Member, node: &Node) -> &'static str {
+    if is_present(member, node) {
+        "it runs Serf or an older Villein, which does not support leases"
+    } else {
+        "its agent has not answered"
+    }
+}
+
 /// Whether a member's release has leases, but no managed voters.
 pub(crate) fn lacks_store(member: &Member) -> bool {
     member.versions.take_calls() && !knows_store(member.versions)

@@ -148,14 +148,14 @@ fn every_host_shows_why_a_duty_has_no_holder() {
     tell(&mut cluster, 1, Ability::Unable, "its check fails");
     tell(&mut cluster, 2, Ability::Unable, "its check fails");
     let all = listed(&mut cluster, 400);
-    assert_eq!((all.len(), &*all[0].why.to_string()), (7, "on b, c: its check fails"));
+    assert_eq!((all.len(), &*all[0].why.to_string()), (7, "on b and c, its check fails"));
     tell(&mut cluster, 2, Ability::Stuck, "its stop fails");
     cluster.request(1, 1, 1, &Request::Drain(Drain { off: false, seconds: 0 }));
     let all = listed(&mut cluster, 1);
     assert_eq!(all[0].stuck, [Stuck { node: "c".into(), why: "its stop fails".into() }]);
-    assert!(all[6].why.starts_with(b"on b: the host is out of service"), "{all:?}");
+    assert!(all[6].why.starts_with(b"on b, the host is out of service"), "{all:?}");
     cluster.hosts[1].side = 1;
-    assert_eq!(listed(&mut cluster, 400)[6].why.to_string(), "on b: the agent has failed");
+    assert_eq!(listed(&mut cluster, 400)[6].why.to_string(), "on b, the agent has failed");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! `doctor`: has agents test the network between them, and prints each problem with its remedy.
 
 use std::io::Write;
+use villein_agent::internal::model::problem::CLUSTER_PREFIX;
 
 use serde::Serialize;
 use villein_agent::internal::config::lint;
@@ -64,14 +65,16 @@ fn text(findings: &[Finding], terminal: Option<Terminal>) -> String {
     let mut text = String::new();
     for Finding { weight, node, what, remedy } in &shortened(findings) {
         let [node, what, remedy] = [node, what, remedy].map(|text| escape::line(text));
+        let (node, what) =
+            what.strip_prefix(CLUSTER_PREFIX).map_or((&*node, &*what), |what| ("cluster", what));
         let colour = match weight.as_bytes() {
             b"bad" => Some(Colour::Bad),
             b"odd" => Some(Colour::Odd),
             _ => None,
         };
-        let node = terminal.map_or_else(|| node.to_string(), |terminal| terminal.paint(&node, colour));
+        let node = terminal.map_or_else(|| node.to_owned(), |terminal| terminal.paint(node, colour));
         let remedy = if remedy.is_empty() { String::new() } else { format!(". Remedy: {remedy}") };
-        text.push_str(&[&node, ": ", &what, &remedy, "\n"].concat());
+        text.push_str(&[&node, ": ", what, &remedy, "\n"].concat());
     }
     text
 }
@@ -119,6 +122,8 @@ mod tests {
         };
         assert_eq!(text(&[finding("bad", "do it")], None), "web1: x\\ny. Remedy: do it\n");
         assert_eq!(text(&[finding("note", "")], None), "web1: x\\ny\n");
+        let of_cluster = Finding { what: "cluster: quorum lost".into(), ..finding("bad", "") };
+        assert_eq!(text(&[of_cluster], None), "cluster: quorum lost\n");
         let line = "{\"weight\":\"odd\",\"node\":\"web1\",\"what\":\"x\\ny\",\"remedy\":\"\"}\n";
         assert_eq!(json(&finding("odd", "")), line);
     }

@@ -5,6 +5,7 @@ use crate::cx::Cx;
 use crate::cx::fanout::{Answers, NoAnswer};
 use crate::limits::LEASES_LISTED;
 use crate::model::peer::{KnownLease, KnownLeases, Offer, PeerMessage};
+use crate::model::voters::why_no_calls;
 use villein_core::lease::Leases;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
@@ -51,7 +52,7 @@ impl Listing {
                 }
                 None => Err("it is not a known member".to_owned()),
                 Some(member) if !member.versions.take_calls() => {
-                    Err("it runs Serf or an older Villein, which does not support leases".to_owned())
+                    Err(why_no_calls(&member, cx.node).to_owned())
                 }
                 Some(member) if matches!(member.status, Status::Alive | Status::Failed) => {
                     let question = if member.versions.can_heed() {

@@ -2,6 +2,7 @@
 
 use crate::cx::Cx;
 use crate::limits::VOTER_MISSING;
+use crate::model::voters::why_no_calls;
 use crate::text::escape;
 use std::collections::BTreeMap;
 use villein_core::member::Status;
@@ -25,9 +26,7 @@ impl MissingVoters {
                 Some(member) if member.status != Status::Alive => {
                     format!("its status is '{}'", member.status.name())
                 }
-                Some(member) if !member.versions.take_calls() => {
-                    "its agent does not support leases".to_owned()
-                }
+                Some(member) if !member.versions.take_calls() => why_no_calls(&member, cx.node).to_owned(),
                 Some(_) => {
                     self.0.remove(voter);
                     continue;

@@ -1,6 +1,7 @@
 //! Explanations for clients of why a lease cannot be acquired.
 
 use crate::cx::Cx;
+use crate::model::voters::why_no_calls;
 use crate::text::escape;
 use std::collections::BTreeMap;
 use villein_core::gotext::duration;
@@ -46,7 +47,7 @@ pub(super) fn silent_voters(voters: &BTreeMap<Text, Instant>, cx: &Cx<'_>) -> St
     let silent = |(name, since): (&Text, &Instant)| {
         let what = match cx.node.member(name) {
             None => "not a known member",
-            Some(member) if !member.versions.take_calls() => "its agent does not support leases",
+            Some(member) if !member.versions.take_calls() => why_no_calls(&member, cx.node),
             Some(member) => member.status.name(),
         };
         let time = duration(Duration::from_secs(cx.clock.now.since(*since).as_secs().max(1)));

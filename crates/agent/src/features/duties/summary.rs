@@ -7,6 +7,7 @@ use crate::cx::Cx;
 use crate::limits::PROBLEM_NAMES;
 use crate::model::drain::is_drain;
 use crate::model::peer::{KnownLease, KnownLeases, Offer};
+use crate::model::problem::listed;
 use crate::model::tags::UNAVAILABLE_TAG;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -111,16 +112,13 @@ fn lost_standby(duty: &Duty, offers: &BTreeMap<Text, Offer>, cx: &Cx<'_>) -> Opt
     (!duty.holders.is_empty() && !has_standby && !hosts.is_empty()).then(|| (hosts, reasons_of(broken())))
 }
 
-/// `on web1, web2: REASON; on web3: OTHER`
+/// `on web1 and web2, REASON; on web3, OTHER`
 fn reasons_of<'a>(offers: impl Iterator<Item = (&'a Text, &'a Offer)>) -> String {
-    let mut hosts = BTreeMap::<&Text, Vec<String>>::new();
+    let mut hosts = BTreeMap::<&Text, Vec<Text>>::new();
     for (node, offer) in offers {
-        hosts.entry(&offer.why).or_default().push(node.to_string());
+        hosts.entry(&offer.why).or_default().push(node.clone());
     }
-    let told = |(why, hosts): (&Text, Vec<String>)| {
-        let more = if hosts.len() > PROBLEM_NAMES { " and others" } else { "" };
-        format!("on {}{more}: {why}", hosts[..hosts.len().min(PROBLEM_NAMES)].join(", "))
-    };
+    let told = |(why, hosts): (&Text, Vec<Text>)| format!("on {}, {why}", listed(&hosts));
     hosts.into_iter().take(PROBLEM_NAMES).map(told).collect::<Vec<_>>().join("; ")
 }
 

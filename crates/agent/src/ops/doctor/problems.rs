@@ -9,7 +9,7 @@ use crate::cx::Cx;
 use crate::limits::{CLOCK_DIFFERENCE, PROBLEM_NAMES};
 use crate::model::contact::ConnectFailure;
 use crate::model::peer::{Examined, Got};
-use crate::model::problem::{self, Severity, listed};
+use crate::model::problem::{self, CLUSTER_PREFIX, Severity, kind, listed};
 use crate::model::remedy::{self, Remedy};
 use crate::ops::View;
 use crate::ops::why::absence;
@@ -44,9 +44,14 @@ impl Diagnosis {
 
     /// A problem from `status` that these hosts share.
     pub(super) fn of_status(hosts: &[Text], finding: &problem::Problem) -> Diagnosis {
-        let others =
-            if hosts.len() > 1 { format!(" (also on {})", listed(&hosts[1..])) } else { String::new() };
-        Diagnosis::verbatim(finding.severity, &hosts[0], &(finding.sentence() + &others), &finding.remedy)
+        let what = match &hosts[1..] {
+            _ if kind::OF_CLUSTER.contains(&&*finding.kind) => {
+                format!("{CLUSTER_PREFIX}{}", finding.sentence())
+            }
+            [] => finding.sentence(),
+            others => format!("{} (also on {})", finding.sentence(), listed(others)),
+        };
+        Diagnosis::verbatim(finding.severity, &hosts[0], &what, &finding.remedy)
     }
 
     /// Position among others: the worst first, then by name.

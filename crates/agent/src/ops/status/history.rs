@@ -6,6 +6,7 @@
 
 use crate::cx::Cx;
 use crate::limits::{HISTORY, HISTORY_MERGE, HISTORY_TOGETHER, PROBLEM_NAMES, WHY_DAY};
+use crate::model::drain::SHUTTING_DOWN;
 use crate::model::moment::Moment;
 use crate::model::service::{State, changes};
 use crate::model::tags::UNAVAILABLE_TAG;
@@ -93,6 +94,7 @@ impl ChangeKind {
                 format!("reported service {}{more}", named.join(", "))
             }
             ChangeKind::InService => "returned to service".to_owned(),
+            ChangeKind::OutOfService(why) if *why == SHUTTING_DOWN => "began to shut down".to_owned(),
             ChangeKind::OutOfService(why) => format!("went out of service: {why}"),
         }
     }

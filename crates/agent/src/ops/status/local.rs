@@ -256,7 +256,11 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let warning = |what: &str, remedy| Problem::new(Severity::Warning, kind::SETTINGS, what, remedy);
     let mut all: Vec<Problem> =
         stateless_voter_warning(cx).map(|(what, remedy)| warning(what, remedy)).into_iter().collect();
-    let is_old = |voter: &&Text| cx.node.member(voter).is_some_and(|member| !member.versions.can_heed());
+    let is_old = |voter: &&Text| {
+        cx.node
+            .member(voter)
+            .is_some_and(|member| is_present(&member, cx.node) && !member.versions.can_heed())
+    };
     let old: Vec<Text> = cx.voters.all().filter(is_old).cloned().collect();
     if !old.is_empty() && cx.settings.dynamic.duties.iter().any(|duty| duty.ends_in_ns > 0) {
         let what = format!(

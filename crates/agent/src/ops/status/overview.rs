@@ -138,7 +138,7 @@ pub(super) fn line(hosts: Vec<Text>, finding: &Problem) -> StatusFault {
     let (subject, text) = match (&*finding.kind, &*finding.subject) {
         (_, subject) if is_of_cluster => (subject.to_owned(), finding.text()),
         (_, "") if hosts.len() == 1 => (hosts[0].to_string(), finding.text()),
-        (_, "") => (format!("{} hosts", hosts.len()), format!("on {}: {}", listed(&hosts), finding.text())),
+        (_, "") => (format!("{} hosts", hosts.len()), format!("({}) {}", listed(&hosts), finding.text())),
         // People know a file by its name.
         (kind::FILE, path) => (
             path.rsplit('/').next().unwrap_or(path).to_owned(),

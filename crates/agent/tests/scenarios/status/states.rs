@@ -459,7 +459,7 @@ pub(crate) const FAULTS: &[Row] = &[
                 guard_reports(all, 2, Ability::Unable, "its check fails with status 1");
             })
         },
-        "1 warning. All 6 hosts are alive.\nvip | no standby: on web3: its check fails with status 1\nDuties: vip on web2",
+        "1 warning. All 6 hosts are alive.\nvip | no standby: on web3, its check fails with status 1\nDuties: vip on web2",
         &["DutyNoStandby"],
     ),
     (
@@ -469,7 +469,7 @@ pub(crate) const FAULTS: &[Row] = &[
                 (4..6).for_each(|at| send(all, at, &Request::Leave));
             })
         },
-        "2 critical problems, 1 warning. All 4 hosts are alive.\nquorum | lost: 1 of 3 voters available\nvip | no leader: no quorum…\n2 hosts | on web5 and web6: voter unavailable…",
+        "2 critical problems, 1 warning. All 4 hosts are alive.\nquorum | lost: 1 of 3 voters available\nvip | no leader: no quorum…\n2 hosts | (web5 and web6) voter unavailable…",
         &["QuorumLost"],
     ),
     (
@@ -541,7 +541,7 @@ pub(crate) const FAULTS: &[Row] = &[
                 });
             })
         },
-        "1 critical problem. All 6 hosts are alive.\nvip | no leader: on web2, web3: its command exited with status 127",
+        "1 critical problem. All 6 hosts are alive.\nvip | no leader: on web2 and web3, its command exited with status 127",
         &["DutyOnNobody"],
     ),
     (
@@ -571,7 +571,7 @@ pub(crate) const FAULTS: &[Row] = &[
     (
         "a new key that no keyring file keeps",
         || with_new_key(false),
-        "1 warning. All 6 hosts are alive.\n2 hosts | on web1 and web2: the configured encrypt_key is not the cluster's primary key, so a new host could not join with it",
+        "1 warning. All 6 hosts are alive.\n2 hosts | (web1 and web2) the configured encrypt_key is not the cluster's primary key, so a new host could not join with it",
         &["HostFault"],
     ),
     (

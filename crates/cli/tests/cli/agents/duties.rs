@@ -137,7 +137,7 @@ fn duty_problems_appear_in_doctor_and_metrics(runtime: Runtime) {
         run(Command::new(Program::Villein.path()).args(args).env("SERF_RPC_ADDR", &agent.rpc)).stdout
     };
     for found in [
-        "a: duty ill has no leader: on a: its check fails with status 3",
+        "cluster: duty ill has no leader: on a, its check fails with status 3",
         "a: db is stuck on this host: its 'stop' command failed with status 1",
         "Remedy: set snapshot_path",
     ] {
