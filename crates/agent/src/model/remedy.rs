@@ -1,6 +1,6 @@
 //! The remedies of `status`, `doctor` and `why`. A problem can only have one from this table, so that one test covers them all.
 //!
-//! Invariant: each remedy has a command in single quotes. Names that vary belong inside the quotes where possible, because
+//! Invariant: each remedy has a command in single quotes. A name that varies is its last argument where possible, because
 //! `doctor` groups its output by the rest.
 
 use std::fmt::{self, Display};

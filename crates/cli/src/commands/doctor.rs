@@ -36,22 +36,32 @@ pub(super) fn shown(findings: &[Finding], format: Format, terminal: Option<Termi
     }
 }
 
-/// Replaces all but the first few findings of a long series with the same remedy by one line, as for a hundred failed hosts.
+/// What the findings of a series have in common: the severity, and the remedy without the names in its commands.
+fn series_of(finding: &Finding) -> (&[u8], Vec<&[u8]>) {
+    if finding.remedy.is_empty() {
+        return (&finding.weight, vec![&finding.what]);
+    }
+    let words = finding.remedy.split(|byte| *byte == b' ');
+    // A name is the last argument, so it has the closing quote.
+    (&finding.weight, words.filter(|word| !word.contains(&b'\'')).collect())
+}
+
+/// Replaces all but the first few findings of a long series by one line, as for a hundred failed hosts.
 fn shortened(findings: &[Finding]) -> Vec<Finding> {
     const SHOWN: usize = 3;
     const MANY: usize = 8;
     let mut series = std::collections::BTreeMap::<_, Vec<&Finding>>::new();
     for finding in findings {
-        series.entry((&finding.weight, &finding.remedy)).or_default().push(finding);
+        series.entry(series_of(finding)).or_default().push(finding);
     }
     let line = |finding: &Finding| {
-        let alike = &series[&(&finding.weight, &finding.remedy)];
+        let alike = &series[&series_of(finding)];
         let place = alike.iter().take(SHOWN + 1).position(|other| std::ptr::eq(*other, finding));
         match place {
-            _ if alike.len() <= MANY || finding.remedy.is_empty() => Some(finding.clone()),
+            _ if alike.len() <= MANY => Some(finding.clone()),
             Some(SHOWN) => Some(Finding {
                 node: format!("{} more", alike.len() - SHOWN).into(),
-                what: "problems with the same remedy; use -format=json to list them".into(),
+                what: "like these; use -format=json to list them".into(),
                 remedy: "".into(),
                 ..finding.clone()
             }),
@@ -104,7 +114,7 @@ mod tests {
             weight: "bad".into(),
             node: format!("web{at}").into(),
             what: "failed".into(),
-            remedy: "look".into(),
+            remedy: format!("try 'ping 10.0.0.{at}', then look").into(),
         };
         let other = Finding { remedy: "other".into(), ..failed(0) };
         let text = text(&(1..=120).map(failed).chain([other]).collect::<Vec<_>>(), None);

@@ -1,7 +1,10 @@
 //! `status`: shows the health of the cluster or of one member.
 
+mod summary;
+
 use std::io::Write;
 
+use unicode_width::UnicodeWidthStr;
 use villein_agent::internal::ops::status;
 use villein_agent::internal::ops::status::title;
 use villein_agent::internal::text::escape;
@@ -17,6 +20,9 @@ use crate::terminal::{Colour, Terminal};
 
 /// Exit status if health is unknown: no agent responds, its view of the cluster is unreliable, or the usage is wrong.
 pub(crate) const UNKNOWN: u8 = 2;
+
+/// Columns up to which the items of a list share a line.
+const LINE_WIDTH: usize = 120;
 
 pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     match show(args, terminal, out) {
@@ -66,7 +72,8 @@ fn show(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Res
 fn text(status: &Status, is_member: bool, terminal: Terminal) -> String {
     let colour = (status.verdict != verdict::WELL).then_some(Colour::Bad);
     let mut text = terminal.paint(&escape::line(&status.headline), colour) + "\n";
-    let faults = status.faults.iter().map(|fault| {
+    let faults = if is_member { status.faults.clone() } else { summary::problems(&status.faults) };
+    let faults = faults.iter().map(|fault| {
         let (severity, colour) =
             if fault.weight == "bad" { ("critical", Colour::Bad) } else { ("warning", Colour::Odd) };
         vec![
@@ -88,13 +95,26 @@ fn text(status: &Status, is_member: bool, terminal: Terminal) -> String {
         .fold(text, |text, (number, list)| text + if number == 0 { "\n" } else { "" } + &line(list, status))
 }
 
-/// A list in one line.
+/// A summary of a list: in one line if that fits, or else with a line for each item.
 fn line(list: &StatusList, status: &Status) -> String {
-    let comma = if list.title == title::OUT_OF_SERVICE { "," } else { "" };
-    let items =
-        list.items.iter().map(|item| format!("{}{}{comma} {}", time(item, status), item.name, item.text));
-    escape::line(format!("{}: {}", list.title, items.collect::<Vec<_>>().join("; ")).as_bytes()).into_owned()
-        + "\n"
+    let title = escape::line(&list.title);
+    let describe = |item: &StatusItem| {
+        let gap = match &*title {
+            title::OUT_OF_SERVICE => ", ",
+            // A note is a problem, whose subject is a column and not the start of a sentence.
+            title::NOTES => "  ",
+            _ => " ",
+        };
+        format!("{}{}{gap}{}", time(item, status), item.name, item.text)
+    };
+    let services = (title == title::SERVICES).then(|| summary::services(&list.items)).flatten();
+    let items = services.unwrap_or_else(|| summary::first(list.items.iter().map(describe)));
+    let items: Vec<_> = items.iter().map(|item| escape::line(item.as_bytes())).collect();
+    let joined = format!("{title}: {}", items.join("; "));
+    if joined.width() <= LINE_WIDTH {
+        return joined + "\n";
+    }
+    format!("{title}: {}\n", items.join(&format!("\n{}", " ".repeat(title.width() + 2))))
 }
 
 /// A list with a line for each item.
@@ -125,4 +145,79 @@ fn time(item: &StatusItem, status: &Status) -> String {
 
 fn clock(unix_seconds: i64, status: &Status) -> Clock {
     Clock { now: Instant::ORIGIN, unix_seconds, offset_seconds: status.offset }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use villein_rpc::response::StatusFault;
+
+    fn list(title: &str, count: usize, text: impl Fn(usize) -> &'static str) -> StatusList {
+        let item = |at| StatusItem { name: format!("name{at}").into(), text: text(at).into(), at: 0 };
+        StatusList { title: title.into(), items: (0..count).map(item).collect() }
+    }
+
+    #[test]
+    fn services_are_sorted_by_health_and_summarised() {
+        let shown = |count, text: fn(usize) -> &'static str| {
+            line(&list(title::SERVICES, count, text), &Status::default())
+        };
+        assert_eq!(
+            shown(2, |at| ["2/2 healthy", "0/0 healthy"][at]),
+            "Services: name1 0/0 healthy; name0 2/2 healthy\n"
+        );
+        assert_eq!(shown(40, |_| "10/10 healthy"), "Services: 40 healthy (400/400 instances)\n");
+        assert_eq!(shown(1, |_| "well on\na"), "Services: name0 well on\\na\n", "another release");
+        let outage = |at| match at {
+            0 => "10/10 healthy",
+            30 => "6/10 healthy",
+            39 => "0/10 healthy",
+            _ => "9/10 healthy",
+        };
+        let expected = "\
+Services: 1 down, 38 degraded, 1 healthy (349/400 instances)
+          worst: name39 0/10, name30 6/10, name1 9/10, name2 9/10, name3 9/10 and 34 more
+";
+        assert_eq!(shown(40, outage), expected);
+    }
+
+    #[test]
+    fn large_cluster_fits_a_screen_and_shows_every_kind_of_problem() {
+        let fault = |weight: &str, kind: &str, at: usize| StatusFault {
+            weight: weight.into(),
+            kind: kind.into(),
+            subject: format!("{kind}{at}").into(),
+            hosts: vec![Text::default(); if at == 2500 { 9 } else { 1 }],
+            ..StatusFault::default()
+        };
+        let kinds = [
+            ("bad", "unavailable", 5000),
+            ("bad", "quorum", 1),
+            ("odd", "service", 3000),
+            ("odd", "clock", 1),
+        ];
+        let faults = kinds
+            .into_iter()
+            .flat_map(|(weight, kind, count)| (0..count).map(move |at| fault(weight, kind, at)));
+        let lists = vec![
+            list(title::OUT_OF_SERVICE, 2000, |_| "drained 5 s ago"),
+            list(title::SERVICES, 5000, |_| "0/20 healthy"),
+        ];
+        let status = Status { faults: faults.collect(), lists, ..Status::default() };
+        let shown = text(&status, false, Terminal::PLAIN);
+        assert!(shown.lines().count() <= 35 && shown.lines().all(|line| line.len() <= LINE_WIDTH), "{shown}");
+        let parts = [
+            "critical  4992 more",
+            "quorum0",
+            "service2500",
+            "service0",
+            "warning   2992 more",
+            "clock0",
+            "1993 more",
+            "5000 down",
+        ];
+        assert!(parts.map(|part| shown.find(part).expect(part)).is_sorted(), "{shown}");
+        assert_eq!(status::json(&status).matches("\"subject\"").count(), 8002);
+        assert!(text(&status, true, Terminal::PLAIN).contains("service2999"));
+    }
 }

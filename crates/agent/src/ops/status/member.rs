@@ -58,7 +58,7 @@ pub(super) fn describe(
         details(title::CHECKS),
         details(title::FILES),
         details(title::DUTIES),
-        ("Notes", notes.iter().map(|note| item(name.clone(), note.sentence())).collect()),
+        (title::NOTES, notes.iter().map(|note| item(name.clone(), note.sentence())).collect()),
         (
             title::CHANGES,
             changes

@@ -30,6 +30,7 @@ pub(crate) use self::cluster::flapping;
 pub use self::details::is_failure;
 pub use self::json::json;
 pub(crate) use self::local::LocalState;
+pub use self::overview::service_counts;
 
 use self::outages::{ReportedOutages, Witnesses};
 use self::report::{Gathered, can_report, is_there};
@@ -63,7 +64,10 @@ pub mod title {
     /// Changes of members and moves of duties during the last day.
     pub const CHANGES: &str = "Changes";
     pub(crate) const CHECKS: &str = "Checks";
-    pub(crate) const SERVICES: &str = "Services";
+    /// Facts that are no problem.
+    pub const NOTES: &str = "Notes";
+    /// Services with their health.
+    pub const SERVICES: &str = "Services";
     pub(crate) const FILES: &str = "Files";
     pub(crate) const DUTIES: &str = "Duties";
 }

@@ -82,7 +82,7 @@ pub(super) fn of_cluster(
         ("Voters", Vec::from_iter(super::voters::summary(gathered.map(|all| &all.summary), cx))),
         ("Not asked", gathered.map(|gathered| not_asked(&hosts, gathered, cx)).unwrap_or_default()),
         ("Releases", gathered.map(|gathered| releases(gathered, cx)).unwrap_or_default()),
-        ("Notes", notes.collect()),
+        (title::NOTES, notes.collect()),
         ("Last", last),
         (title::CHANGES, changes),
     ];
@@ -294,6 +294,13 @@ fn drained_services(
         item(host.name.clone(), format!("service {name} {}", with_age(DRAINED, reported.get(name).copied())))
     };
     names.iter().filter(|_| host.status == State::Alive).map(line).collect()
+}
+
+/// The healthy instances and all instances of an item of the cluster's services. Items carry only text, so its form is part
+/// of the protocol.
+pub fn service_counts(item: &StatusItem) -> Option<(u32, u32)> {
+    let (healthy, total) = str::from_utf8(&item.text).ok()?.strip_suffix(" healthy")?.split_once('/')?;
+    Some((healthy.parse().ok()?, total.parse().ok()?))
 }
 
 fn service_item((ServiceName(name), service): (&ServiceName, &Service<'_>)) -> StatusItem {
