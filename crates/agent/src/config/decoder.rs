@@ -1,10 +1,12 @@
 //! Decodes a configuration file (agent.md 4.2): JSON with optional comments and trailing commas.
 //!
 //! This checks keys and types; [`values`](super::values) checks values. Keys are case-insensitive, the last duplicate
-//! wins, and `null` means unset. Values are never coerced, except that fractions are truncated. Decoding continues after an
-//! error, so that all errors are reported at once. Invariant: every file that Serf accepts is accepted.
+//! wins, and `null` means unset. Values are never coerced, except that fractions are truncated, and that one text may
+//! stand for a list. Decoding continues after an error, so that all errors are reported at once.
+//!
+//! Invariant: every file that Serf accepts is accepted.
 
-use super::entry::several::{joined, takes_several};
+use super::entry::several::{joined, takes_one, takes_several};
 use super::lint::suspicious::lint_source;
 use super::lint::{self, type_hints, unknown_key};
 use super::raw::{RawConfig, Record, Setting, Slot, all_settings};
@@ -320,6 +322,9 @@ impl Decoder {
                     place.extend(value.map(|value| (Text::from(tag), value)));
                 }
             }
+            (Slot::Texts(place), Json::Text(text)) if takes_one(name, &text) => {
+                place.push(self.readable((line, name), text).into());
+            }
             (Slot::Texts(place), Json::List(items)) => {
                 for (index, Item { line, value }) in items.into_iter().enumerate() {
                     place.extend(self.text((line, &format!("{name}[{index}]")), value));
@@ -589,6 +594,24 @@ mod tests {
 
     fn refused(text: &str) -> String {
         decode(text.as_bytes()).expect_err(text).text
+    }
+
+    #[test]
+    fn one_text_is_a_list_except_for_serfs_keys() {
+        let lists = r#"{"consul_addr": <"127.0.0.1:8500">, "http_addr": <"unix:/x">, "http_hosts": <"a">, "lease_voters": <"a">,
+            "exec": {"allow": <"df -h">}, "duties": [{"addresses": <"10.0.0.9/24 dev eth0">, "routes": <"default dev eth0">}]}"#;
+        let file = |open, close| {
+            decode(lists.replace('<', open).replace('>', close).as_bytes()).expect("it is valid").file
+        };
+        assert_eq!(file("", ""), file("[", "]"));
+        for text in [
+            r#"{"retry_join": "a"}"#,
+            r#"{"start_join": "a"}"#,
+            r#"{"lease_voters": "a b"}"#,
+            r#"{"http_addr": ""}"#,
+        ] {
+            assert!(refused(text).contains("must be an array"), "{text}");
+        }
     }
 
     /// Returns the lines below Serf's message.

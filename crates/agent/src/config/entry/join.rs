@@ -74,6 +74,10 @@ pub fn check_host(host: &str) -> Result<(), String> {
         return Ok(());
     };
     let remedy = match invalid {
+        '/' if lint::address::is_network(address) => lint::address::ONE_HOST.to_owned(),
+        '=' if &address[..at] == "provider" => {
+            "cloud auto-join is not supported, so write addresses, or a DNS name that has them".to_owned()
+        }
         '/' if address[..at].parse::<IpAddr>().is_ok() => "remove the netmask".to_owned(),
         '/' if at == 0 => "this is a path, not an address".to_owned(),
         '@' => match lint::address::meant(host, Purpose::Advertise) {
@@ -256,6 +260,11 @@ mod tests {
             assert_eq!(check_host(host), Ok(()), "{host}");
         }
         for (host, why) in [
+            ("fd00::/64", "'/' is not allowed: write the address of one host in that network"),
+            (
+                "provider=aws",
+                "'=' is not allowed: cloud auto-join is not supported, so write addresses, or a DNS name that has them",
+            ),
             ("10.0.0.1/24", "'/' is not allowed: remove the netmask"),
             ("a/b", "'/' is not allowed: remove it"),
             ("\u{ff11}\u{ff12}\u{ff17}.0.0.1", "'\u{ff11}' (U+FF11) is not allowed: write '1'"),

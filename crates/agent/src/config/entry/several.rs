@@ -1,5 +1,8 @@
-//! Keys that were released with one text as their value, and now also take a list. The text has commas between its elements.
+//! Keys that take either one text or a list.
+//!
+//! Those that were released with one text as their value store a list as a text with commas between its elements.
 
+use crate::config::lint::general;
 use crate::config::raw::RawConfig;
 use crate::text::json::Json;
 use std::collections::BTreeSet;
@@ -13,6 +16,17 @@ pub(crate) fn takes_several(key: &str, value: &Json) -> bool {
         }
         _ => false,
     }
+}
+
+/// Whether a key that holds a list takes this text as its only element. A text that may mean several, or none, is refused.
+pub(crate) fn takes_one(key: &str, text: &[u8]) -> bool {
+    let separators: &[u8] = match &*general(key) {
+        // Serf refuses them.
+        "start_join" | "retry_join" => return false,
+        "exec.allow" | "duties.addresses" | "duties.routes" => b",;\n",
+        _ => b",;\n\t ",
+    };
+    !text.is_empty() && !text.iter().any(|byte| separators.contains(byte))
 }
 
 pub(crate) fn joined(value: &Json) -> Vec<u8> {

@@ -3,7 +3,7 @@
 //! Invariant: a suggested address differs from the input, and passes this lint.
 
 use super::Flaw;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Use of an address, which decides what may be left out of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,15 +54,36 @@ pub fn flaw(text: &str, purpose: Purpose) -> Option<Flaw> {
             format!("write {host}:7946"),
         ));
     }
+    if is_network(text) {
+        let remedy = if purpose == Purpose::Bind {
+            "write this host's address in it, or \"private\", or set 'interface'"
+        } else {
+            ONE_HOST
+        };
+        return Some(Flaw::new(format!("'{text}' is a network"), remedy));
+    }
     let meant = meant(text, purpose)?;
     Some(Flaw::new(format!("'{text}' does not have the form of an address"), format!("write {meant}")))
+}
+
+/// Remedy for a network in the place of an address.
+pub(crate) const ONE_HOST: &str = "write the address of one host in that network";
+
+/// Whether a text such as `10.0.0.0/24` has no host bits, so that removing its prefix length would not help.
+pub(crate) fn is_network(text: &str) -> bool {
+    let Some((address, length)) = text.split_once('/') else { return false };
+    match (address.parse(), length.parse::<u32>()) {
+        (Ok(IpAddr::V4(ip)), Ok(length @ 1..31)) => ip.to_bits() << length == 0,
+        (Ok(IpAddr::V6(ip)), Ok(length @ 1..127)) => ip.to_bits() << length == 0,
+        _ => false,
+    }
 }
 
 /// The address that a person reads in this text, if the agent does not.
 pub fn meant(text: &str, purpose: Purpose) -> Option<String> {
     let text = text.trim();
     // Of an address to join, everything up to the last slash is taken as the name of the node.
-    if text.starts_with("unix:") || purpose == Purpose::Join && text.contains('/') {
+    if text.starts_with("unix:") || is_network(text) || purpose == Purpose::Join && text.contains('/') {
         return None;
     }
     if text.starts_with('/') {

@@ -19,7 +19,7 @@ pub(crate) fn of(key: &str, slot: &Slot<'_>, value: &Json) -> Option<String> {
             "no" | "off" | "0" => "false".to_owned(),
             _ => return None,
         },
-        Slot::Tags(_) => tags(value)?,
+        Slot::Tags(_) => tags(key, value)?,
         Slot::Texts(_) => format!("[{}]", listed(&texts(key, value)?)),
         Slot::Handlers(_) => handlers(value)?,
         Slot::Files(_) => records::<RawFile>(value, "template")?,
@@ -46,6 +46,13 @@ pub(crate) fn of_text(key: &str, value: &Json) -> Option<String> {
             return Some(
                 "write \"\" or omit it, to check only that something listens on the port".to_owned(),
             );
+        }
+        ("services.check", _, Json::List(items))
+            if items.len() > 1 && word(&items[0].value).is_some_and(|first| first.contains("://")) =>
+        {
+            let checks: Vec<String> =
+                items.iter().map(|item| format!("{{\"check\": {}}}", written(&item.value))).collect();
+            return Some(format!("write \"checks\": [{}]", checks.join(", ")));
         }
         ("services.check", _, Json::Number(port)) if is_port(*port) => format!("tcp://:{port}"),
         (_, _, Json::List(_)) if check::is_check(key) && of_docker_check(value).is_some() => {
@@ -170,13 +177,15 @@ fn texts(key: &str, value: &Json) -> Option<Vec<String>> {
             let parts = text.split([',', ' ']).filter(|part| !part.is_empty());
             parts.map(|part| address::meant(part, purpose).unwrap_or_else(|| part.to_owned())).collect()
         }
+        None => text.split([',', ';']).map(|part| part.trim().to_owned()).collect(),
         _ => vec![text],
     })
 }
 
-fn tags(value: &Json) -> Option<String> {
+fn tags(key: &str, value: &Json) -> Option<String> {
     let pair = |pair: &str| {
-        let (name, value) = pair.split_once(['=', ':'])?;
+        let bare = (general(key) == "services.tags").then_some((pair, ""));
+        let (name, value) = pair.split_once(['=', ':']).or(bare)?;
         Some(format!("{}: {}", listed(&[name.trim()]), listed(&[value.trim()])))
     };
     let pairs: Vec<String> = words(value)?.join(",").split(',').map(pair).collect::<Option<_>>()?;
