@@ -183,7 +183,7 @@ If the lease ends, COMMAND and its children get SIGTERM, then SIGKILL if they do
 not exit in time. -fence, -stop and -check are run by /bin/sh.
 
 Exits with the status of COMMAND, or 128 plus the number of the signal that
-killed it. With -try, exits with status 75 if the lock is not available.";
+killed it. With -try or -timeout, exits with 75 if the lock is not available.";
 
 /// Text of `replay -help` below its flags.
 pub(crate) const REPLAY_NOTES: &str = "\

@@ -13,6 +13,9 @@ pub struct LockArgs {
     /// Exit with status 75 instead of waiting if the lock is not available
     #[arg(long = "try", switch = false)]
     pub once: bool,
+    /// Exit with status 75 if the lock is not acquired in this time, such as 30s; 0 waits forever [default: 0]
+    #[arg(long = "timeout", time = "DURATION", default_value = "0")]
+    pub(crate) timeout_ns: i64,
     /// Print nothing when another host holds the lock
     #[arg(long, switch = false)]
     pub quiet: bool,

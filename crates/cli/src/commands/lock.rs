@@ -32,7 +32,7 @@ use nix::unistd::Pid;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::{FdFlags, fcntl_setfd};
-use villein_agent::internal::features::duties::guard::{GUARD, GuardSpec, ORDER};
+use villein_agent::internal::features::duties::guard::{GUARD, GuardSpec, Nanos, ORDER};
 use villein_core::limits::LEASE_ENDS_IN;
 use villein_rpc::Text;
 
@@ -45,6 +45,9 @@ use crate::args::LockArgs;
 
 /// Minimum and maximum interval for polling whether killed processes have exited.
 const GONE: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
+
+/// Variable with the time at which the guard stops waiting, by the clock of leases. [`GuardSpec`] is frozen.
+const WAIT_UNTIL: &str = "VILLEIN_GUARD_WAIT_UNTIL";
 
 pub(crate) fn run(args: &LockArgs) -> Outcome {
     if args.words.is_empty() || command(args).is_empty() {
@@ -62,10 +65,11 @@ pub(crate) fn run(args: &LockArgs) -> Outcome {
     let order = GuardSpec { notes: Some(notes.as_raw_fd()), ..order };
     let words = args.words[..1].iter().chain(command(args));
     let words: Vec<OsString> = words.map(|word| OsStr::from_bytes(word).to_owned()).collect();
-    let ended = lead(&words, order.clone())?;
+    let wait_until = (args.timeout_ns > 0).then(|| guard::now().saturating_add_signed(args.timeout_ns));
+    let ended = lead(&words, order.clone(), wait_until)?;
     // A killed guard has not run `-stop`. Another one does, and keeps the lease meanwhile.
     if matches!(ended, WaitStatus::Signaled(..)) && args.stop.is_some() && notes.metadata()?.len() > 0 {
-        lead(&words, GuardSpec { only_clears: true, ..order })?;
+        lead(&words, GuardSpec { only_clears: true, ..order }, None)?;
     }
     match children::status_of(ended).unwrap_or(1) {
         0 => Ok(()),
@@ -74,7 +78,7 @@ pub(crate) fn run(args: &LockArgs) -> Outcome {
 }
 
 /// Spawns a guard with these arguments and waits for it. Returns its status.
-fn lead(words: &[OsString], order: GuardSpec) -> io::Result<WaitStatus> {
+fn lead(words: &[OsString], order: GuardSpec, wait_until: Option<Nanos>) -> io::Result<WaitStatus> {
     prctl::set_child_subreaper(true).map_err(io::Error::from)?;
     // A shell that has replaced itself by this program may have left children of its own.
     let others = children::descendants(&[]);
@@ -84,6 +88,7 @@ fn lead(words: &[OsString], order: GuardSpec) -> io::Result<WaitStatus> {
     let mut guard = Command::new("/proc/self/exe");
     guard.arg0(crate::args::PROGRAM).arg(GUARD).args(words);
     guard.env(ORDER, GuardSpec { front: Some(lifeline.as_raw_fd()), ..order }.encode());
+    guard.env(WAIT_UNTIL, wait_until.map(|time| time.to_string()).unwrap_or_default());
     let guard = Pid::from_raw(guard.spawn()?.id().cast_signed());
     drop(lifeline);
     let ended = attend(guard, &signals, pipe);
@@ -146,10 +151,11 @@ fn command(args: &LockArgs) -> &[Text] {
 fn order(args: &LockArgs) -> Result<GuardSpec, &'static str> {
     let at_most = u8::try_from(args.at_most).ok().filter(|number| (1..=64).contains(number));
     let priority = i32::try_from(args.priority);
-    let times = [args.grace_ns, args.ends_in_ns, args.at_least_ns, args.check_interval_ns - 1];
+    let times =
+        [args.timeout_ns, args.grace_ns, args.ends_in_ns, args.at_least_ns, args.check_interval_ns - 1];
     if times.iter().any(|time| *time < 0) {
         return Err(
-            "-grace, -ends-in and -at-least cannot be negative, and -check-interval must be positive.",
+            "-timeout, -grace, -ends-in and -at-least cannot be negative, and -check-interval must be positive.",
         );
     }
     if args.ends_in_ns > LEASE_ENDS_IN.as_nanos() as i64 {

@@ -34,6 +34,7 @@ use villein_rpc::request::Ability;
 use villein_rpc::response::Parting;
 use villein_rpc::{Client, Text};
 
+use super::WAIT_UNTIL;
 use super::children::{self, Children, Found, Reaped};
 use super::events::{self, EventSender, GuardEvent, Inbox};
 use super::link::{self, Link};
@@ -72,7 +73,7 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
         .ok_or("This is an internal command. Use 'villein lock' instead.".to_owned());
     let ended = spec.and_then(|spec| match spec.front {
         Some(_) => Guard::new(spec, words)?.watch(),
-        None => super::lead(words, spec)
+        None => super::lead(words, spec, None)
             .map(|ended| children::status_of(ended).unwrap_or(1))
             .map_err(|error| villein_host::internal::os_words(&error)),
     });
@@ -161,8 +162,9 @@ impl Guard {
         let (mark, directory) = (path(&spec.mark), path(&spec.folder));
         let about = About { name: name.to_vec(), is_duty: spec.duty != 0, notes, mark, directory };
         let state_file = StateFile::new(about, sender.try_clone().map_err(describe)?).map_err(describe)?;
+        let wait_until = std::env::var(WAIT_UNTIL).ok().and_then(|time| time.parse().ok());
         Ok(Guard {
-            machine: GuardMachine::new(name.clone(), &spec, duty),
+            machine: GuardMachine::new(name.clone(), &spec, duty).waiting_until(wait_until),
             network,
             shared_lease: SharedLease::create().map_err(describe)?,
             probe: (0, false),
@@ -435,7 +437,11 @@ impl Guard {
             command.stdout(Stdio::null());
         }
         self.shared_lease.pass_to(&mut command);
-        command.env_remove(ORDER).env_remove(DUTY).env(children::NAME, OsStr::from_bytes(&self.name));
+        command
+            .env_remove(ORDER)
+            .env_remove(DUTY)
+            .env_remove(WAIT_UNTIL)
+            .env(children::NAME, OsStr::from_bytes(&self.name));
         match self.number() {
             Some(number) => command.env(children::NUMBER, number.to_string()),
             None => command.env_remove(children::NUMBER),

@@ -100,6 +100,15 @@ fn try_exits_if_the_lease_is_taken() {
 }
 
 #[test]
+fn timeout_ends_the_wait_for_a_taken_lease() {
+    let (agent, dir) = (Agent::new(LONG), TempDir::new("lock"));
+    agent.take();
+    let output = lock(&agent, &dir, &["-timeout=100ms"], "echo ran").output().expect("it starts");
+    assert_eq!((output.status.code(), text(&output.stdout)), (Some(75), String::new()));
+    assert!(text(&output.stderr).contains("Timed out"), "{}", text(&output.stderr));
+}
+
+#[test]
 fn waiting_ends_with_a_grant_or_sigterm() {
     let (agent, dir) = (Agent::new(LONG), TempDir::new("lock"));
     agent.take();

@@ -58,6 +58,12 @@ impl GuardState {
         if self.unexplained.is_some_and(|until| now >= until) {
             self.explain();
         }
+        if self.wait_deadline().is_some_and(|until| now >= until) {
+            if !self.wishes.is_quiet {
+                self.print("Timed out waiting for the lease. The command was not run.");
+            }
+            self.on_stop_requested(now, NOT_NOW, out);
+        }
     }
 
     /// Ends everything, and then the guard.
@@ -123,7 +129,7 @@ impl GuardState {
             self.phase = Phase::Fencing;
             return self.run(Job::Fence, out);
         }
-        self.began = now;
+        (self.began, self.wait_until) = (now, None);
         self.addresses.hold(self.span().map_or(0, |(_, until)| until));
         if !self.addresses.is_complete() {
             self.phase = Phase::Placing;

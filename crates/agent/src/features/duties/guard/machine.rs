@@ -66,6 +66,13 @@ impl GuardMachine {
         }
     }
 
+    /// Makes the guard exit at this time if it is still waiting to start its command.
+    #[must_use]
+    pub fn waiting_until(mut self, limit: Option<Nanos>) -> GuardMachine {
+        self.state.wait_until = limit;
+        self
+    }
+
     /// Handles an input, and returns the actions in their order.
     pub fn handle(&mut self, now: Nanos, input: impl Into<GuardInput>) -> Vec<GuardAction> {
         let (input, mut actions) = (input.into(), Vec::new());

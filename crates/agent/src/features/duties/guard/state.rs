@@ -87,6 +87,8 @@ pub struct GuardState {
     pub(super) release_reason: Option<String>,
     /// Exit status of the command.
     pub(super) status: Option<u8>,
+    /// Time at which the guard gives up, until the command has started once.
+    pub(super) wait_until: Option<Nanos>,
     /// Last reason for waiting.
     pub(super) logged_reason: String,
     /// Time at which the user is told that the lease was not extended, if the agent has not said why.
@@ -135,6 +137,7 @@ impl GuardState {
             requests: Vec::new(),
             release_reason: None,
             status: None,
+            wait_until: None,
             logged_reason: String::new(),
             unexplained: None,
             is_late: false,
@@ -236,10 +239,16 @@ impl GuardState {
         };
         let check = if self.is_checked() { self.checks.deadline() } else { Nanos::MAX };
         let reason = self.unexplained.unwrap_or(Nanos::MAX);
-        [own, check, reason, self.review_deadline(), self.addresses.deadline()]
+        let wait = self.wait_deadline().unwrap_or(Nanos::MAX);
+        [own, check, reason, wait, self.review_deadline(), self.addresses.deadline()]
             .into_iter()
             .min()
             .filter(|at| *at < Nanos::MAX)
+    }
+
+    /// The limit of the wait, unless the lease is held or the guard is exiting anyway.
+    pub(super) fn wait_deadline(&self) -> Option<Nanos> {
+        self.wait_until.filter(|_| matches!(self.phase, Phase::Resting(_) | Phase::Asking))
     }
 
     /// Whether something runs, or may begin to, under the lease.

@@ -183,6 +183,22 @@ fn unrenewed_lease_stops_the_command_in_time() {
 }
 
 #[test]
+fn wait_limit_ends_the_wait_but_not_the_command() {
+    for is_granted in [false, true] {
+        let mut world = World::new(wishes());
+        world.guard.wait_until = Some(SECOND);
+        assert_eq!(world.guard.deadline(), Some(SECOND));
+        if is_granted {
+            world.give(held(1, LONG[0], LONG[1]));
+        }
+        world.pass(60 * SECOND);
+        assert_eq!(world.running.contains(&Job::Main), is_granted);
+        assert_eq!(world.done.contains(&Action::GiveBack), !is_granted);
+        assert_eq!(world.done.contains(&Action::Exit(NOT_NOW)), !is_granted);
+    }
+}
+
+#[test]
 fn lease_loss_waits_briefly_for_its_reason() {
     for reason in [true, false] {
         let mut world = World::new(wishes());
