@@ -59,11 +59,6 @@ pub fn ask(session: &mut Session, request: &AnyRequest, out: &mut Vec<u8>) -> u6
     session.send(request, out)
 }
 
-/// Sends a request whose reply has no body, and waits for as long as that takes.
-pub fn perform(client: &mut Client, request: &crate::Request) -> Result<(), RpcError> {
-    client.call(request, None)
-}
-
 /// Declares the reply bodies that were added after release 0.3.0: `Variant(Body),`.
 macro_rules! replies {
     ($($(#[doc = $doc:literal])+ $name:ident($body:ty),)*) => {
@@ -316,6 +311,16 @@ records! {
         pub name: Text = "Name",
         /// The status, as JSON.
         pub status: Text = "Status",
+    }
+
+    /// Body of `drain-with-reason`.
+    pub struct DrainWithReason {
+        /// Name of the service, or `@ID` for an instance; empty for the host.
+        pub name: Text = "Name",
+        /// Time after which the drain ends automatically; 0 for never.
+        pub seconds: u64 = "Seconds",
+        /// What `status` shows beside the drain.
+        pub reason: Text = "Reason",
     }
 
     /// Body of `dismiss`.

@@ -221,6 +221,8 @@ requests! {
         Encrypt(Key) = "encrypt" => Header,
         /// `reset`: leave the cluster, discard its state and restart.
         Reset = "reset" => Header,
+        /// `drain-with-reason`: begin or renew a drain, and record why.
+        DrainWithReason(crate::internal::DrainWithReason) = "drain-with-reason" => Header,
     }
 }
 

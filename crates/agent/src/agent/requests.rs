@@ -8,7 +8,7 @@ use crate::cx::request::{InstanceChange as Change, KeptChecks, KvClient, Request
 use crate::features::cluster::EnrollmentChange;
 use crate::features::{cluster, duties, exec, health, instances, store};
 use crate::io::{Conn, Outbox};
-use crate::model::drain::Drain;
+use crate::model::drain::{Drain, DrainReason};
 use crate::ops::doctor::Examination;
 use villein_rpc::internal::{AnyRequest as Body, AwaitDrain};
 use villein_rpc::response::refusal;
@@ -16,7 +16,7 @@ use villein_rpc::response::refusal;
 impl Agent {
     pub(super) fn on_request(&mut self, Request { id, may_change, body }: Request, out: &mut Outbox) {
         let today = self.clock.unix_seconds;
-        let drain = |off, seconds| drain(today, off, seconds);
+        let drain = |off: bool, seconds| (!off).then(|| drain_for(seconds, today));
         let change = |change| instances::Input::Request(id, change);
         match body {
             Body::Join(join) => {
@@ -35,6 +35,10 @@ impl Agent {
             Body::Drain(body) => self.send(health::Input::DrainHost(id, drain(body.off, body.seconds)), out),
             Body::DrainService(body) => {
                 self.send(health::Input::DrainService(id, &body.name, drain(body.off, body.seconds)), out);
+            }
+            Body::DrainWithReason(body) => {
+                let (drain, reason) = (drain_for(body.seconds, today), DrainReason::new(&body.reason));
+                self.send(health::Input::DrainWithReason(id, &body.name, drain, &reason), out);
             }
             Body::Register(body) => {
                 self.send(change(Change::Register(body.into(), Vec::new(), KeptChecks::Added)), out);
@@ -106,7 +110,7 @@ impl Agent {
     }
 }
 
-/// The drain that a request at the Unix time `now` asks for; `None` if it ends one.
-fn drain(now: i64, off: bool, seconds: u64) -> Option<Drain> {
-    (!off).then(|| Drain { until: (seconds > 0).then(|| now.saturating_add_unsigned(seconds)) })
+/// The drain that a request at the Unix time `now` asks for.
+fn drain_for(seconds: u64, now: i64) -> Drain {
+    Drain { until: (seconds > 0).then(|| now.saturating_add_unsigned(seconds)) }
 }

@@ -60,6 +60,7 @@ impl Need {
             | Request::Tags(_)
             | Request::Drain(_)
             | Request::DrainService(_)
+            | Request::DrainWithReason(_)
             | Request::Heed(_)
             | Request::AwaitDrain(_)
             | Request::Retire

@@ -2,12 +2,13 @@
 //!
 //! Invariant: the outcome is [`Outcome::Refused`] only if nothing has changed.
 
-use crate::model::drain::INSTANCE_MARK;
-use crate::model::service::Instance;
+use crate::model::drain::{DrainReason, INSTANCE_MARK, is_drain};
+use crate::model::service::{Instance, ServiceName, State};
+use crate::model::tags::UNAVAILABLE_TAG;
 use villein_rpc::Text;
-use villein_rpc::internal::unasked;
-use villein_rpc::request::{Drain, DrainService, Heed, MemberFilter, Request};
-use villein_rpc::response::{Finding, Member, refusal};
+use villein_rpc::internal::{AnyRequest, DrainWithReason, unasked};
+use villein_rpc::request::{Drain, DrainService, Heed, MemberFilter};
+use villein_rpc::response::{Finding, Member, Stats, refusal};
 
 /// What is drained.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +33,28 @@ impl Target {
         }
     }
 
+    /// The request that drains it, or ends its drain. Older agents know all but the one with a reason.
+    pub(crate) fn request(&self, off: bool, seconds: u64, reason: &DrainReason) -> AnyRequest {
+        let name = self.name();
+        // An empty name of a service must be refused, and not drain the host.
+        let reason = reason.text().filter(|_| !off && (*self == Target::Host || !name.is_empty()));
+        match (self, reason) {
+            (Target::Shutdown, _) => AnyRequest::Retire,
+            (_, Some(reason)) => {
+                AnyRequest::DrainWithReason(DrainWithReason { name, seconds, reason: reason.into() })
+            }
+            (Target::Host, None) => AnyRequest::Drain(Drain { off, seconds }),
+            (_, None) => AnyRequest::DrainService(DrainService { name, off, seconds }),
+        }
+    }
+
+    fn is(&self, other: &Target) -> bool {
+        match (self, other) {
+            (Target::Service(one), Target::Service(other)) => ServiceName(one).is(other),
+            _ => self == other,
+        }
+    }
+
     /// Whether it takes this instance of the agent's host out of service.
     pub fn covers(&self, one: &Instance<'_>) -> bool {
         match self {
@@ -51,6 +74,8 @@ pub struct Order {
     pub off: bool,
     /// Time after which it ends by itself; 0 for never.
     pub seconds: u64,
+    /// Why it is drained.
+    pub reason: DrainReason,
     /// Longest wait for the members.
     pub timeout_ns: u64,
 }
@@ -59,7 +84,7 @@ pub struct Order {
 #[derive(Debug, PartialEq)]
 pub enum Step {
     /// Send this request. Its reply has no body, and is [`Answer::Done`].
-    Change(Request),
+    Change(AnyRequest),
     /// Send this request. Its reply is [`Answer::Blockers`].
     Await(Heed),
     /// List these members. The reply is [`Answer::Members`].
@@ -123,14 +148,7 @@ enum Stage {
 impl DrainClient {
     /// Begins a run, and returns its first step.
     pub fn start(order: Order) -> (DrainClient, Step) {
-        let Order { off, seconds, .. } = order;
-        let change = match &order.target {
-            Target::Host => Request::Drain(Drain { off, seconds }),
-            Target::Service(_) | Target::Instance(_) => {
-                Request::DrainService(DrainService { name: order.target.name(), off, seconds })
-            }
-            Target::Shutdown => Request::Retire,
-        };
+        let change = order.target.request(order.off, order.seconds, &order.reason);
         (
             DrainClient { order, stage: Stage::Changing, late: Vec::new(), unasked: Vec::new() },
             Step::Change(change),
@@ -204,13 +222,49 @@ pub fn last_healthy(all: &[Instance<'_>], host: &Text, targets: &[Target]) -> Ve
         .collect()
 }
 
+/// The drains that still keep an instance of `target` out of service when those of all `ended` are over. `stats` and `own`
+/// are the statistics and the instances of the host.
+pub fn remaining(stats: &Stats, own: &[Instance<'_>], target: &Target, ended: &[Target]) -> Vec<Target> {
+    let named = |name: &Text| match name.strip_prefix(&[INSTANCE_MARK as u8]) {
+        Some(id) => Target::Instance(id.into()),
+        None => Target::Service(name.clone()),
+    };
+    let mut drains: Vec<Target> = match stats.get(&b"drains"[..]) {
+        Some(drains) => drains.keys().map(named).collect(),
+        // Agents before release 0.5 do not say whether an instance or its service was drained.
+        None => own
+            .iter()
+            .filter(|one| one.state() == State::Drained && *target == Target::Host)
+            .map(|one| {
+                if one.has_own_id() {
+                    Target::Instance(one.id().into())
+                } else {
+                    Target::Service(one.id().into())
+                }
+            })
+            .collect(),
+    };
+    let tag = stats.get(&b"tags"[..]).and_then(|tags| tags.get(UNAVAILABLE_TAG.as_bytes()));
+    drains.extend(tag.is_some_and(|tag| is_drain(&tag.to_string())).then_some(Target::Host));
+    drains.retain(|drain| {
+        !ended.iter().any(|one| one.is(drain))
+            && own.iter().any(|one| drain.covers(one) && target.covers(one))
+    });
+    drains
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn outcome(answers: impl IntoIterator<Item = Answer>) -> Option<Outcome> {
-        let (mut client, _) =
-            DrainClient::start(Order { target: Target::Host, off: false, seconds: 0, timeout_ns: 1 });
+        let (mut client, _) = DrainClient::start(Order {
+            target: Target::Host,
+            off: false,
+            reason: DrainReason::default(),
+            seconds: 0,
+            timeout_ns: 1,
+        });
         let mut steps: Vec<Step> = answers.into_iter().map(|answer| client.handle(answer)).collect();
         if let Step::End(outcome) = steps.pop()? { Some(outcome) } else { None }
     }

@@ -91,6 +91,9 @@ pub(crate) const HISTORY_MERGE: Duration = Duration::from_secs(5);
 /// Time for which the drain of an absent instance or service waits for its return. It covers a working day of maintenance.
 pub(crate) const ABSENT_DRAIN: Duration = Duration::from_hours(24);
 
+/// Bytes of the reason for a drain: one line of `status`, which the snapshot and each report repeat.
+pub(crate) const DRAIN_REASON: usize = 200;
+
 /// Drains of absent instances, and separately of absent services: as many as a host can lose at once.
 pub(crate) const ABSENT_DRAINS: usize = 256;
 

@@ -1,5 +1,6 @@
 //! How a drain is written into the tag and the snapshot: `drained`, or `drained until 2026-12-31 23:59:59 UTC`.
 
+use crate::limits::DRAIN_REASON;
 use crate::text::time::{civil_date, days_to};
 use std::fmt;
 
@@ -19,6 +20,31 @@ pub const INSTANCE_MARK: char = '@';
 pub(crate) struct Drain {
     /// Its end, in seconds since 1970-01-01 00:00 UTC; `None` if an operator ends it.
     pub(crate) until: Option<i64>,
+}
+
+/// An operator's reason for a drain, or none. It is in no tag, so it never reaches generated files or handlers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DrainReason(String);
+
+impl DrainReason {
+    /// Longest reason, in bytes.
+    pub const MAX: usize = DRAIN_REASON;
+
+    /// Takes any bytes. Control characters become spaces, and the excess is cut off.
+    pub fn new(text: &[u8]) -> DrainReason {
+        let text = String::from_utf8_lossy(text).replace(char::is_control, " ");
+        DrainReason(text[..text.floor_char_boundary(DRAIN_REASON)].trim().to_owned())
+    }
+
+    /// The text, if there is one.
+    pub fn text(&self) -> Option<&str> {
+        Some(&*self.0).filter(|text| !text.is_empty())
+    }
+
+    /// Appends the reason to a description of its drain.
+    pub(crate) fn after(&self, drain: &str) -> String {
+        self.text().map_or_else(|| drain.to_owned(), |text| format!("{drain} (reason: {text})"))
+    }
 }
 
 /// A deliberate removal of instances, which ends their drains.
@@ -94,6 +120,13 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn reason_is_one_bounded_line(text in prop::collection::vec(any::<u8>(), 0..400)) {
+            let reason = DrainReason::new(&text);
+            prop_assert!(reason.0.len() <= DRAIN_REASON && !reason.0.contains(char::is_control));
+            prop_assert_eq!(DrainReason::new(reason.0.as_bytes()), reason);
+        }
+
         #[test]
         fn drain_round_trips(until in 0_i64..250_000_000_000) {
             let drained = Drain { until: Some(until) };

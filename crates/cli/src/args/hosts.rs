@@ -25,6 +25,9 @@ pub struct DrainArgs {
     /// End the drain automatically after this time, such as 30m; 0 means never [default: 0]
     #[arg(long = "for", time = "DURATION", default_value = "0")]
     pub time_ns: i64,
+    /// Why it is drained. 'status' shows this on every host
+    #[arg(long, text = "TEXT", default_value = "")]
+    pub(crate) reason: Text,
     /// How long to wait for all members to apply the change [default: 1m]
     #[arg(long = "timeout", time = "DURATION", default_value = "1m")]
     pub timeout_ns: i64,

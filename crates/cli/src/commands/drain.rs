@@ -7,6 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use villein_agent::internal::client::drain::{self, Answer, DrainClient, Order, Step, Target};
+use villein_agent::internal::model::drain::DrainReason;
 use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::model::service::Instance;
 use villein_agent::internal::text::escape;
@@ -36,6 +37,8 @@ struct Agent {
     host: String,
     /// Whether it knows the request `await-drain`. An older one would close the connection.
     has_notes: bool,
+    /// For each target of `-off`, the other drains that still apply to it.
+    remaining: Vec<(Target, Target)>,
 }
 
 pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
@@ -58,12 +61,19 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     let agent = if args.shutdown { None } else { look_ahead(&mut client, args, &targets)? };
     let agent = agent.unwrap_or_else(|| Agent {
         host: "this host".to_owned(),
+        remaining: Vec::new(),
         has_notes: args.shutdown
             && client.stats().is_ok_and(|stats| villein_rpc::internal::has_extensions(&stats)),
     });
     let mut unconfirmed = Vec::new();
     for target in targets {
-        let order = Order { target, off: args.off, seconds, timeout_ns: timeout };
+        let order = Order {
+            target,
+            off: args.off,
+            seconds,
+            reason: DrainReason::new(&args.reason),
+            timeout_ns: timeout,
+        };
         unconfirmed.extend(drain_one(&mut client, order, &agent, out)?);
     }
     if is_whole_host && !args.off {
@@ -92,6 +102,11 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Resu
         if let Some(unknown) = unknown.filter(|_| targets.len() > 1) {
             return Err(Failure::Message(format!("This host has no {unknown}. Nothing was changed.").into()));
         }
+        if !args.reason.is_empty() && !villein_rpc::internal::is_at_least(&catalog.stats, [0, 5]) {
+            return Err(Failure::Message(
+                "-reason needs an agent of 0.5 or later. Nothing was changed.".into(),
+            ));
+        }
         for service in drain::last_healthy(&all, host, targets).iter().filter(|_| !args.off) {
             warn(&format!(
                 "Warning: this is the last healthy instance of the service {service}, which will be unavailable."
@@ -99,7 +114,14 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Resu
         }
         warn_of_unaware(&catalog, host, targets);
         let has_notes = villein_rpc::internal::has_extensions(&catalog.stats);
-        return Ok(Some(Agent { host: escape::line(host).into_owned(), has_notes }));
+        let own: Vec<_> = own.iter().flat_map(|own| own.all_instances()).collect();
+        let mut remaining = Vec::new();
+        for target in targets.iter().filter(|_| args.off) {
+            for other in drain::remaining(&catalog.stats, &own, target, targets) {
+                remaining.push((target.clone(), other));
+            }
+        }
+        return Ok(Some(Agent { host: escape::line(host).into_owned(), has_notes, remaining }));
     }
 }
 
@@ -110,6 +132,16 @@ fn described(target: &Target) -> Option<String> {
         Target::Instance(id) => Some(format!("instance '{}'", escape::line(id))),
         Target::Host | Target::Shutdown => None,
     }
+}
+
+fn warn_of_remaining(drain: &Target) {
+    let flag = match drain {
+        Target::Service(name) => format!(" -service={}", escape::line(name)),
+        Target::Instance(id) => format!(" -instance={}", escape::line(id)),
+        Target::Host | Target::Shutdown => String::new(),
+    };
+    let subject = described(drain).unwrap_or_else(|| "this host".to_owned());
+    warn(&format!("Warning: {subject} has a separate drain. To end it, run 'villein drain -off{flag}'."));
 }
 
 /// Names the older agents, if a target has an instance that is not in the host's tag.
@@ -155,7 +187,7 @@ fn warn_of_duties(args: &DrainArgs) {
 
 /// Performs one order for another command, and prints only warnings.
 pub(super) fn quietly(client: &mut Client, order: Order) -> Outcome {
-    let agent = Agent { host: "this host".to_owned(), has_notes: true };
+    let agent = Agent { host: "this host".to_owned(), has_notes: true, remaining: Vec::new() };
     drain_one(client, order, &agent, &mut std::io::sink())?
         .map_or(Ok(()), |why| Err(Failure::Message(why.into())))
 }
@@ -164,7 +196,7 @@ pub(super) fn quietly(client: &mut Client, order: Order) -> Outcome {
 fn drain_one(
     client: &mut Client,
     order: Order,
-    Agent { host, has_notes }: &Agent,
+    Agent { host, has_notes, remaining }: &Agent,
     out: &mut impl Write,
 ) -> Result<Option<String>, Failure> {
     let (subject, context) = match &order.target {
@@ -184,12 +216,22 @@ fn drain_one(
         (format!("Drained {subject}"), "out of the load balancers")
     };
     let line = |Finding { node, what, .. }| format!("\n  {}: {}", escape::line(&node), escape::line(&what));
+    let remaining: Vec<&Target> =
+        remaining.iter().filter(|(of, _)| *of == order.target).map(|(_, other)| other).collect();
+    // The barrier may wait for them until its timeout, so the operator hears of them first.
+    remaining.iter().copied().for_each(warn_of_remaining);
     match perform(client, order, *has_notes, context)? {
         drain::Outcome::Confirmed { passed_over, left, unsupported, late } => {
             if !is_off {
                 warn_of_unasked(&passed_over, &left, &unsupported);
             }
-            if late.is_empty() {
+            if late.is_empty() && !remaining.is_empty() {
+                let names: Vec<Text> = remaining
+                    .iter()
+                    .map(|other| described(other).as_ref().unwrap_or(host).as_str().into())
+                    .collect();
+                writeln!(out, "{done}. Still drained: {}.", listed(&names))?;
+            } else if late.is_empty() {
                 writeln!(out, "{done}. It is {state} on all live members.")?;
             } else {
                 let late: String = late.into_iter().map(line).collect();
@@ -234,6 +276,17 @@ fn seconds(args: &DrainArgs) -> Result<u64, Failure> {
     if args.shutdown && (args.service.is_some() || !args.instances.is_empty()) {
         return Err(Failure::Misuse(Some("-shutdown drains the whole host: omit -service and -instance")));
     }
+    if !args.reason.is_empty() && (args.off || args.shutdown) {
+        return Err(Failure::Misuse(Some("-reason cannot be combined with -off or -shutdown")));
+    }
+    if args.reason.len() > DrainReason::MAX {
+        return Err(Failure::Message(
+            format!("-reason is too long: write at most {} bytes.", DrainReason::MAX).into(),
+        ));
+    }
+    if !args.reason.is_empty() && !args.words.is_empty() {
+        warn("If the reason has several words, put it in quotes.");
+    }
     if !args.words.is_empty() {
         return Err(Failure::Message(NO_ARGUMENTS.into()));
     }
@@ -251,7 +304,7 @@ fn perform(
     loop {
         let (reply, context) = match step {
             Step::Change(request) => {
-                (villein_rpc::internal::perform(client, &request).map(|()| Answer::Done), context)
+                (villein_rpc::internal::perform_any(client, &request).map(|()| Answer::Done), context)
             }
             Step::Await(barrier) => {
                 let reply = if has_notes {

@@ -7,11 +7,12 @@ use crate::api::access::Need;
 use crate::api::http::access;
 use crate::api::http::request::{Method, Request};
 use crate::api::http::response::Response;
+use crate::client::drain::Target;
 use crate::config::entry::service::Source;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{self, CheckChange, InstanceChange, KeptChecks, RequestId};
-use crate::model::drain::INSTANCE_MARK;
+use crate::model::drain::DrainReason;
 use crate::model::service::ServiceName;
 use crate::model::service::check_state::Status;
 use crate::model::service::endpoint::native_id;
@@ -22,8 +23,6 @@ use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::internal::AnyRequest;
-use villein_rpc::request::{Drain, DrainService};
 
 /// Consequence of a request.
 #[derive(Debug)]
@@ -238,10 +237,9 @@ fn follow(
             if found != Some(&Source::Registration) {
                 full_access()?;
             }
-            let body = id.map_or(AnyRequest::Drain(Drain { off, seconds: 0 }), |id| {
-                let name = format!("{INSTANCE_MARK}{}", native_id(&id)).into();
-                AnyRequest::DrainService(DrainService { name, off, seconds: 0 })
-            });
+            let target = id.map_or(Target::Host, |id| Target::Instance(native_id(&id).into()));
+            let reason = request.parameter("reason").map(|text| DrainReason::new(text));
+            let body = target.request(off, 0, &reason.unwrap_or_default());
             Next::Change(Effect::Request(Box::new(request::Request { id: client, may_change: false, body })))
         }
     })

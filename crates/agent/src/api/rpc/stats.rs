@@ -84,6 +84,15 @@ pub(crate) fn of_agent(with_commands: bool, view: View<'_>, cx: &Cx<'_>) -> Stat
     }
     let lists = [
         ("checks", details::checks(view)),
+        (
+            "drains",
+            view.features
+                .health
+                .report()
+                .drains()
+                .map(|(target, drain)| (target, drain.to_string()))
+                .collect(),
+        ),
         ("duties", details::duties(view)),
         ("files", details::files(view)),
         ("services", details::services(view)),

@@ -39,7 +39,7 @@ use crate::cx::request::{RequestId, Response};
 use crate::cx::{Cx, child};
 use crate::io::{ChildId, ChildStatus, Clock, FileContents, FileId};
 use crate::limits::{HEALTH_PUBLISH_RETRY, INSTANCE_CHECKS};
-use crate::model::drain::{Drain, INSTANCE_MARK, Removal};
+use crate::model::drain::{Drain, DrainReason, INSTANCE_MARK, Removal};
 use crate::model::service::check_state::CheckState;
 use crate::model::service::{self, SERVICES, State};
 use crate::model::tags::{self, TagChange, UNAVAILABLE_TAG};
@@ -110,6 +110,8 @@ pub(crate) enum Input<'a> {
     DrainHost(RequestId, Option<Drain>),
     /// The same for one service, or for the instance whose ID follows [`INSTANCE_MARK`].
     DrainService(RequestId, &'a Text, Option<Drain>),
+    /// A client begins or renews either kind of drain, and says why. An empty target is the host.
+    DrainWithReason(RequestId, &'a Text, Drain, &'a DrainReason),
     /// These are the registrations and containers of this host now.
     Discovered(&'a [ServiceRule]),
     /// These are the checks of the host that clients have registered now.
@@ -142,7 +144,7 @@ impl Health {
         let stored = if restored.drained.is_empty() { in_tags_file } else { restored.drained.to_string() };
         let saved = SavedHealth::parse(&stored);
         let health = Health {
-            drain: saved.drain,
+            drain: saved.drain.clone(),
             backup: Backup::new(saved.author),
             checks: Checks::restored(&settings.dynamic.checks, None, now),
             services: Services::restored(&settings.dynamic.services, &saved, None, now),
@@ -156,12 +158,15 @@ impl Health {
     }
 
     pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
-        if let Input::DrainHost(client, _) | Input::DrainService(client, ..) | Input::HostShutsDown(client) =
-            input
+        if let Input::DrainHost(client, _)
+        | Input::DrainService(client, ..)
+        | Input::DrainWithReason(client, ..)
+        | Input::HostShutsDown(client) = input
             && let Err(why) = cx.node.check_tags(&cx.node.local_member().tags)
         {
             return cx.respond(client, Response::Done(Err(why.to_string())));
         }
+        let none = &DrainReason::default();
         match input {
             Input::Start => {
                 self.is_running = true;
@@ -190,8 +195,14 @@ impl Health {
             Input::Stop => self.is_running = false,
             Input::Tick => self.on_tick(cx),
             Input::BootKnown => self.restore_results(cx),
-            Input::DrainHost(client, drain) => self.drain_host(client, drain, cx),
-            Input::DrainService(client, name, drain) => self.drain_service(client, name, drain, cx),
+            Input::DrainHost(client, drain) => self.drain_host(client, drain, none, cx),
+            Input::DrainService(client, name, drain) => self.drain_service(client, name, drain, none, cx),
+            Input::DrainWithReason(client, name, drain, why) if name.is_empty() => {
+                self.drain_host(client, Some(drain), why, cx);
+            }
+            Input::DrainWithReason(client, name, drain, why) => {
+                self.drain_service(client, name, Some(drain), why, cx);
+            }
             Input::HostShutsDown(client) => {
                 self.shuts_down = true;
                 cx.log(Level::Info, "agent", "this host is out of service: it is shutting down");
@@ -203,19 +214,7 @@ impl Health {
                 self.persist(cx);
             }
             Input::Awaited(is_awaited) => self.is_awaited = is_awaited,
-            Input::Child(id, status, output) => {
-                self.abandoned.retain(|command| command.id != id);
-                self.listeners.on_child(id, status, output);
-                // Several checks may share one query for the listeners.
-                let mut has_changed = false;
-                for check in self.all_checks() {
-                    has_changed |= check.on_child(id, status, output, cx);
-                }
-                if has_changed {
-                    self.listeners.on_health_changed();
-                    self.publish(cx);
-                }
-            }
+            Input::Child(id, status, output) => self.on_child(id, status, output, cx),
             Input::TagsChanged => {
                 if self.is_running && self.retry.is_none() && !cx.settings.dynamic.services.is_empty() {
                     self.publish(cx);
@@ -243,6 +242,20 @@ impl Health {
 
     fn all_checks(&mut self) -> impl Iterator<Item = &mut Check> {
         self.checks.0.iter_mut().chain(self.services.checks_mut())
+    }
+
+    fn on_child(&mut self, id: ChildId, status: &ChildStatus, output: &[u8], cx: &mut Cx<'_>) {
+        self.abandoned.retain(|command| command.id != id);
+        self.listeners.on_child(id, status, output);
+        // Several checks may share one query for the listeners.
+        let mut has_changed = false;
+        for check in self.all_checks() {
+            has_changed |= check.on_child(id, status, output, cx);
+        }
+        if has_changed {
+            self.listeners.on_health_changed();
+            self.publish(cx);
+        }
     }
 
     fn update_host_checks(&mut self, registered: &[CheckRule], cx: &mut Cx<'_>) {
@@ -296,9 +309,10 @@ impl Health {
         }
     }
 
-    fn drain_host(&mut self, client: RequestId, drain: Option<Drain>, cx: &mut Cx<'_>) {
-        let (before, now) = (self.drain, Now::of(cx));
-        self.drain = drain.map(|drain| before.unwrap_or(SavedDrain::new(now)).renewed(drain, now));
+    fn drain_host(&mut self, client: RequestId, drain: Option<Drain>, reason: &DrainReason, cx: &mut Cx<'_>) {
+        let (before, now) = (self.drain.take(), Now::of(cx));
+        self.drain =
+            drain.map(|drain| before.clone().unwrap_or(SavedDrain::new(now)).renewed(drain, reason, now));
         if before.is_some() && drain.is_none() {
             self.on_drain_ended(cx);
         }
@@ -315,7 +329,7 @@ impl Health {
             self.services.on_host_drained();
         }
         let text = match (drain, self.unavailable_tag()) {
-            (Some(drain), _) => format!("this host is {drain}"),
+            (Some(drain), _) => reason.after(&format!("this host is {drain}")),
             (None, None) => "this host is back in service".to_owned(),
             (None, Some(why)) => {
                 format!("this host is no longer drained, but is still out of service: {why}")
@@ -331,12 +345,21 @@ impl Health {
         self.all_checks().for_each(|check| check.reset(cx.clock.now));
     }
 
-    fn drain_service(&mut self, client: RequestId, name: &Text, drain: Option<Drain>, cx: &mut Cx<'_>) {
-        if let Err(why) = self.services.drain(name, drain, cx) {
+    fn drain_service(
+        &mut self,
+        client: RequestId,
+        name: &Text,
+        drain: Option<Drain>,
+        reason: &DrainReason,
+        cx: &mut Cx<'_>,
+    ) {
+        if let Err(why) = self.services.drain(name, drain, reason, cx) {
             return cx.respond(client, Response::Done(Err(why)));
         }
         self.backup.on_request(name.to_string(), cx);
-        let state = drain.map_or_else(|| "no longer drained".to_owned(), |drain| drain.to_string());
+        let state =
+            drain.map_or_else(|| "no longer drained".to_owned(), |drain| reason.after(&drain.to_string()));
+        let state = escape::line(state.as_bytes());
         cx.log(Level::Info, "agent", &format!("{} is {state}", described(&name.to_string())));
         self.persist(cx);
         self.publish_for(client, cx);
@@ -344,7 +367,7 @@ impl Health {
 
     /// Runs the timers of all drains. Returns whether a drain has ended, or has another time of day.
     fn expire_drains(&mut self, cx: &mut Cx<'_>) -> bool {
-        let all = |health: &Health| (health.drain, health.services.drains.iter().collect::<Vec<_>>());
+        let all = |health: &Health| (health.drain.clone(), health.services.drains.iter().collect::<Vec<_>>());
         // A node that has left cannot change its tags, so the tags file would keep the drain, without its end. The next
         // agent ends it in both places.
         if !self.is_running && cx.node.check_tags(&cx.node.local_member().tags).is_err() {
@@ -412,7 +435,7 @@ impl Health {
         let author = self.backup.store(&self.services.drains, cx);
         let boot = &cx.settings.process_env.boot;
         let mut saved = SavedHealth {
-            drain: self.drain,
+            drain: self.drain.clone(),
             author,
             failing_checks: self.checks.failing().map(str::to_owned).collect(),
             boot: (!self.checks.0.is_empty() && self.checks.have_results()).then(|| boot.clone()),
@@ -472,8 +495,9 @@ fn drained_names(text: &str) -> Vec<Option<String>> {
 /// The text of a [`SavedHealth`] with the drains that a tags file shows. [`UNAVAILABLE_TAG`] has the same notation.
 fn from_tags(unavailable: Option<Text>, services: &[u8]) -> String {
     let drained = service::read(services).into_iter().filter(|service| service.state == State::Drained);
-    let drain = Some(SavedDrain::default());
-    let services = drained.map(|service| SavedService { name: service.name, drain, result: None }).collect();
+    let services = drained
+        .map(|service| SavedService { name: service.name, drain: Some(SavedDrain::default()), result: None })
+        .collect();
     let services = SavedHealth { services, ..SavedHealth::default() }.to_string();
     let parts = [unavailable.map(|tag| tag.to_string()), (!services.is_empty()).then_some(services)];
     parts.into_iter().flatten().collect::<Vec<_>>().join("; ")

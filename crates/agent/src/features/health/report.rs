@@ -7,7 +7,7 @@ use crate::config::entry::check::CheckTarget;
 use crate::config::entry::service::Source;
 use crate::io::Clock;
 use crate::limits::CLOCK_STEP;
-use crate::model::drain::{Drain, SHUTTING_DOWN};
+use crate::model::drain::{Drain, DrainReason, SHUTTING_DOWN};
 use crate::model::problem::listed;
 use crate::model::service::State;
 use crate::model::service::check_state::CheckState;
@@ -80,6 +80,7 @@ impl<'a> Report<'a> {
     pub(crate) fn unavailable(self) -> impl Iterator<Item = Unavailable<'a>> {
         let Health { drain, shuts_down, checks, .. } = self.0;
         let own = drain
+            .as_ref()
             .map(|saved| Unavailable::Drained(saved.drain))
             .into_iter()
             .chain(shuts_down.then_some(Unavailable::ShuttingDown));
@@ -93,12 +94,27 @@ impl<'a> Report<'a> {
 
     /// Time of day at which the host was drained, in seconds since 1970.
     pub(crate) fn drained_at(self) -> Option<i64> {
-        self.0.drain?.since
+        self.0.drain.as_ref()?.since
     }
 
     /// The drained services, each with the time of day at which its drain began.
     pub(crate) fn drained_services(self) -> impl Iterator<Item = (String, i64)> {
         self.0.services.drains()
+    }
+
+    /// The drains of services and instances, by the targets that end them.
+    pub(crate) fn drains(self) -> impl Iterator<Item = (String, Drain)> {
+        self.0.services.drains.iter().map(|(target, saved)| (target, saved.drain))
+    }
+
+    /// The reasons for drains, by the names of [`drained_services`](Report::drained_services). The host's name is empty.
+    pub(crate) fn drain_reasons(self) -> impl Iterator<Item = (String, DrainReason)> {
+        let Health { drain, services, .. } = self.0;
+        let named = services
+            .drains
+            .iter()
+            .filter_map(|(target, saved)| Some((services.name_of(&target)?.to_owned(), saved.reason)));
+        drain.iter().map(|saved| (String::new(), saved.reason.clone())).chain(named)
     }
 
     /// Whether the time of day has jumped while a drain has a timer. The feature needs a tick then.

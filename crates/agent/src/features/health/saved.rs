@@ -10,13 +10,14 @@
 //! In place of `web` there may be `web:ID` for the result of an instance, `@ID` for its drain, and `*web` for a drain that
 //! outlasts the instances of its service. Releases before 0.4 have no such service, and ignore these.
 //!
-//! Since release 0.5, `since` may be followed by `timer TIMER`, `absent TIMER`, and `configured` or `container HASH INDEX`. The
-//! last parts reveal the [`Author`].
+//! Since release 0.5, `since` may be followed by `timer TIMER`, `absent TIMER`, `configured` or `container HASH INDEX`, and
+//! `reason BASE64`. The last parts reveal the [`Author`].
 //!
 //! All releases read it, so the words and their order are fixed. Unknown parts are ignored.
 
 use super::timer::{Now, Timer};
-use crate::model::drain::Drain;
+use crate::model::drain::{Drain, DrainReason};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use std::fmt;
 use villein_core::time::Duration;
 
@@ -64,7 +65,7 @@ pub(super) enum Origin {
 }
 
 /// A drain with its start.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct SavedDrain {
     pub(super) drain: Drain,
     /// Seconds since 1970; unknown for a drain that an earlier release or the tags file has stored.
@@ -74,6 +75,7 @@ pub(super) struct SavedDrain {
     /// Runs while its instance is absent, or its service has no instance.
     pub(super) absence: Option<Timer>,
     pub(super) origin: Origin,
+    pub(super) reason: DrainReason,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -147,9 +149,10 @@ impl SavedDrain {
         SavedDrain { since: Some(now.unix_seconds), ..SavedDrain::default() }
     }
 
-    /// The same drain after a request, which restarts its timers.
-    pub(super) fn renewed(self, drain: Drain, now: Now) -> SavedDrain {
-        let mut renewed = SavedDrain { drain, timer: None, absence: None, ..self };
+    /// The same drain after a request, which restarts its timers. It keeps its reason unless the request has one.
+    pub(super) fn renewed(self, drain: Drain, reason: &DrainReason, now: Now) -> SavedDrain {
+        let reason = if reason.text().is_some() { reason.clone() } else { self.reason };
+        let mut renewed = SavedDrain { drain, timer: None, absence: None, reason, ..self };
         renewed.advance(now);
         renewed
     }
@@ -179,14 +182,16 @@ impl SavedResult {
 
 impl fmt::Display for SavedHealth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut parts: Vec<String> = drain_parts(self.drain).collect();
+        let mut parts: Vec<String> = drain_parts(self.drain.as_ref()).collect();
         parts.extend(self.failing_checks.iter().map(|name| format!("check {name} fails")));
         parts.extend(self.boot.iter().map(|id| format!("boot {id}")));
         for SavedService { name, drain, result } in &self.services {
             let result = result.iter().map(|SavedResult { is_failing, port, boot }| {
                 format!("{} at {port} in boot {boot}", if *is_failing { "ill" } else { "well" })
             });
-            parts.extend(drain_parts(*drain).chain(result).map(|fact| format!("service {name} {fact}")));
+            parts.extend(
+                drain_parts(drain.as_ref()).chain(result).map(|fact| format!("service {name} {fact}")),
+            );
         }
         if self.author >= Author::Release0_4 {
             parts.extend(LASTING_MARK.map(str::to_owned));
@@ -201,8 +206,8 @@ pub(crate) fn without_drains() -> String {
     format!("{NOT_DRAINED}; {CURRENT_MARK}")
 }
 
-fn drain_parts(saved: Option<SavedDrain>) -> impl Iterator<Item = String> {
-    let parts = |SavedDrain { drain, since, timer, absence, origin }| {
+fn drain_parts(saved: Option<&SavedDrain>) -> impl Iterator<Item = String> {
+    let parts = |SavedDrain { drain, since, timer, absence, origin, reason }: &SavedDrain| {
         [
             Some(drain.to_string()),
             since.map(|seconds| format!("since {seconds}")),
@@ -213,6 +218,7 @@ fn drain_parts(saved: Option<SavedDrain>) -> impl Iterator<Item = String> {
                 Origin::Container((container, index)) => Some(format!("container {container} {index}")),
                 Origin::Other => None,
             },
+            reason.text().map(|text| format!("reason {}", BASE64_STANDARD.encode(text))),
         ]
     };
     saved.into_iter().flat_map(parts).flatten()
@@ -224,6 +230,9 @@ fn add_detail(drain: &mut Option<SavedDrain>, detail: &str) {
         ("since", seconds) => drain.since = seconds.parse().ok(),
         ("timer", timer) => drain.timer = Timer::parse(timer),
         ("absent", timer) => drain.absence = Timer::parse(timer),
+        ("reason", text) => {
+            drain.reason = DrainReason::new(&BASE64_STANDARD.decode(text).unwrap_or_default());
+        }
         ("configured", "") => drain.origin = Origin::File,
         ("container", identity) => {
             let identity =
@@ -278,13 +287,21 @@ mod tests {
             Just(Origin::Other),
             any::<(u64, usize)>().prop_map(Origin::Container)
         ];
-        let drain = (prop::option::of(0..4_000_000_000_i64), any::<Option<i64>>(), timer(), timer(), origin);
-        prop::option::of(drain.prop_map(|(until, since, timer, absence, origin)| SavedDrain {
+        let drain = (
+            prop::option::of(0..4_000_000_000_i64),
+            any::<Option<i64>>(),
+            timer(),
+            timer(),
+            origin,
+            "(.|; service a drained){0,4}",
+        );
+        prop::option::of(drain.prop_map(|(until, since, timer, absence, origin, reason)| SavedDrain {
             drain: Drain { until },
             since,
             timer,
             absence,
             origin,
+            reason: DrainReason::new(reason.as_bytes()),
         }))
     }
 
@@ -314,7 +331,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_is_accepted(text in "((service|check|boot|since|timer|absent|drained|well|at|in|fails|1|é)(; | )?){0,12}") {
+        fn any_text_is_accepted(text in "((service|check|boot|since|timer|reason|absent|drained|well|at|in|fails|1|é)(; | )?){0,12}") {
             let saved = SavedHealth::parse(&text);
             prop_assert!(saved.services.len() + saved.failing_checks.len() <= text.split("; ").count());
         }

@@ -10,7 +10,7 @@ use super::timer::Now;
 use crate::config::entry::service::{ServiceRule, Source, for_tag};
 use crate::cx::Cx;
 use crate::cx::child::Command;
-use crate::model::drain::{Drain, INSTANCE_MARK};
+use crate::model::drain::{Drain, DrainReason, INSTANCE_MARK};
 use crate::model::problem::listed;
 use crate::model::service::State;
 use crate::model::service::check_state::CheckState;
@@ -177,7 +177,7 @@ impl Services {
     }
 
     /// The name of a service, or the label of an instance.
-    fn name_of<'a>(&'a self, target: &'a str) -> Option<&'a str> {
+    pub(super) fn name_of<'a>(&'a self, target: &'a str) -> Option<&'a str> {
         if target.starts_with(INSTANCE_MARK) {
             Some(self.meant(target).next()?.label())
         } else {
@@ -195,7 +195,13 @@ impl Services {
     }
 
     /// Drains a service or an instance, or ends its drain. `Err` says that there is none.
-    pub(super) fn drain(&mut self, target: &Text, drain: Option<Drain>, cx: &Cx<'_>) -> Result<(), String> {
+    pub(super) fn drain(
+        &mut self,
+        target: &Text,
+        drain: Option<Drain>,
+        reason: &DrainReason,
+        cx: &Cx<'_>,
+    ) -> Result<(), String> {
         let name = target.to_string();
         if self.meant(&name).next().is_none() && !self.drains.has(&name) {
             return Err(self.unknown(target));
@@ -203,7 +209,7 @@ impl Services {
         let is_new = drain.is_some() && !self.drains.has(&name);
         let has_ended = drain.is_none() && self.drains.has(&name);
         match drain {
-            Some(drain) => self.drains.set(&name, drain, Now::of(cx)),
+            Some(drain) => self.drains.set(&name, drain, reason, Now::of(cx)),
             None => self.drains.end(&name),
         }
         for local in self.all.iter_mut().filter(|local| covers(&name, &local.rule)) {

@@ -7,6 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use villein_agent::internal::client::drain::{Order, Target};
+use villein_agent::internal::model::drain::DrainReason;
 use villein_agent::internal::model::service::Health;
 use villein_agent::internal::text::suggest::nearest;
 use villein_core::gotext::duration;
@@ -254,8 +255,13 @@ impl<W: Write> Rollout<'_, W> {
         // The drain of a container's first instance covers its further ports, so it has to end first.
         ids.sort();
         ids.into_iter().try_for_each(|id| {
-            let order =
-                Order { target: Target::Instance(id.into()), off, seconds: 0, timeout_ns: CONFIRMATION_NS };
+            let order = Order {
+                target: Target::Instance(id.into()),
+                off,
+                seconds: 0,
+                reason: DrainReason::default(),
+                timeout_ns: CONFIRMATION_NS,
+            };
             drain::quietly(&mut self.agent.client, order)
         })
     }

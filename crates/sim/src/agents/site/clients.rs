@@ -11,6 +11,7 @@ use crate::network::HostId;
 use std::net::SocketAddr;
 use villein_agent::internal::client::drain::{Answer, DrainClient, Order, Outcome, Step, Target};
 use villein_agent::internal::io::Input;
+use villein_agent::internal::model::drain::DrainReason;
 use villein_agent::io::{Caller, Conn, ConnEvent, ConnOp};
 use villein_core::time::{Duration, Instant};
 use villein_rpc::internal::{AnyRequest, ChangeVoters, Deregister, Register};
@@ -80,6 +81,7 @@ impl SiteWorld<'_> {
             },
             off: seconds.is_none(),
             seconds: seconds.unwrap_or(0),
+            reason: DrainReason::default(),
             timeout_ns: DRAIN_TIMEOUT.as_nanos() as u64,
         });
         self.env.truth.on_command(conn, (host, scope), seconds, self.now);
@@ -107,6 +109,7 @@ impl SiteWorld<'_> {
                 instances::Target::App => Target::Service(APP.into()),
             },
             off: !is_on,
+            reason: DrainReason::new(b"deployment; service web drained"),
             seconds: 0,
             timeout_ns,
         });
@@ -304,10 +307,12 @@ impl SiteWorld<'_> {
 
     fn take_step(&mut self, conn: u64, step: Step) {
         let is_first = matches!(step, Step::Change(_));
-        let (request, answer): (Request, fn(&[u8]) -> Answer) = match step {
+        let (request, answer): (AnyRequest, fn(&[u8]) -> Answer) = match step {
             Step::Change(request) => (request, |_| Answer::Done),
-            Step::Await(barrier) => (Request::Heed(barrier), |body| Answer::Blockers(decode(body))),
-            Step::List(filter) => (Request::MembersFiltered(filter), |body| Answer::Members(decode(body))),
+            Step::Await(barrier) => {
+                (AnyRequest::AwaitDrain(barrier.into()), |body| Answer::Blockers(decode(body)))
+            }
+            Step::List(filter) => (AnyRequest::MembersFiltered(filter), |body| Answer::Members(decode(body))),
             Step::End(outcome) => return self.finish(conn, Some(&outcome)),
         };
         let mut client = self.env.clients.remove(&conn).expect("it waits");
@@ -315,12 +320,7 @@ impl SiteWorld<'_> {
             drain.decode = answer;
         }
         let mut bytes = Vec::new();
-        let seq = client.session.ask(&request, &mut bytes);
-        // The session knows only the released requests, and the successor has the same kind of reply.
-        if let Request::Heed(barrier) = request {
-            bytes.clear();
-            AnyRequest::AwaitDrain(barrier.into()).encode(seq, &mut bytes);
-        }
+        villein_rpc::internal::ask(&mut client.session, &request, &mut bytes);
         let pause = if is_first { Duration::ZERO } else { self.hosts[client.host.index()].command_pause };
         self.post(client.host, pause, Message::Data(Conn::Rpc(conn), bytes));
         self.env.clients.insert(conn, client);

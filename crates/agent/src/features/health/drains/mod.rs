@@ -10,7 +10,7 @@ use super::saved::{Author, Origin, SavedDrain, SavedService};
 use super::timer::{Now, Timer};
 use crate::config::entry::service::{ServiceRule, Source};
 use crate::limits::{ABSENT_DRAIN, ABSENT_DRAINS};
-use crate::model::drain::{Drain, INSTANCE_MARK, Removal};
+use crate::model::drain::{Drain, DrainReason, INSTANCE_MARK, Removal};
 use crate::model::service::ServiceName;
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::time::Duration;
@@ -51,7 +51,7 @@ pub(super) fn covers(target: &str, rule: &ServiceRule) -> bool {
 impl Drains {
     pub(super) fn restored(saved: &[SavedService]) -> Drains {
         let mut drains = Drains::default();
-        for (target, saved) in saved.iter().filter_map(|saved| Some((&saved.name, saved.drain?))) {
+        for (target, saved) in saved.iter().filter_map(|saved| Some((&saved.name, saved.drain.clone()?))) {
             if let Some(id) = target.strip_prefix(INSTANCE_MARK) {
                 drains.instances.insert(id.to_owned(), saved);
                 continue;
@@ -59,8 +59,8 @@ impl Drains {
             let name = target.trim_start_matches(LASTING);
             let service = drains.services.entry(key(name)).or_default();
             // An older release may have drained two spellings for different times.
-            let end = |saved: SavedDrain| saved.drain.until.unwrap_or(i64::MAX);
-            if service.spellings.is_empty() || end(saved) > end(service.saved) {
+            let end = |saved: &SavedDrain| saved.drain.until.unwrap_or(i64::MAX);
+            if service.spellings.is_empty() || end(&saved) > end(&service.saved) {
                 service.saved = saved;
             }
             service.is_lasting |= target.starts_with(LASTING);
@@ -121,7 +121,7 @@ impl Drains {
     }
 
     /// Begins or changes a drain. [`follow`](Drains::follow) must come next.
-    pub(super) fn set(&mut self, target: &str, drain: Drain, now: Now) {
+    pub(super) fn set(&mut self, target: &str, drain: Drain, reason: &DrainReason, now: Now) {
         let new = SavedDrain::new(now);
         let saved = if let Some(id) = target.strip_prefix(INSTANCE_MARK) {
             self.instances.entry(id.to_owned()).or_insert(new)
@@ -132,7 +132,7 @@ impl Drains {
                 .or_insert(ServiceDrain { saved: new, ..ServiceDrain::default() })
                 .saved
         };
-        *saved = saved.renewed(drain, now);
+        *saved = std::mem::take(saved).renewed(drain, reason, now);
     }
 
     pub(super) fn end(&mut self, target: &str) {
@@ -157,7 +157,7 @@ impl Drains {
         complete: Option<Now>,
     ) {
         let absence =
-            |saved: SavedDrain| saved.absence.or(complete.map(|now| Timer::after(ABSENT_DRAIN, now)));
+            |saved: &SavedDrain| saved.absence.or(complete.map(|now| Timer::after(ABSENT_DRAIN, now)));
         self.services.retain(|name, service| {
             let own: Vec<_> = rules.clone().filter(|rule| name.is(&rule.endpoint.service.name)).collect();
             service.is_lasting |= own.iter().any(|rule| rule.source != Source::File);
@@ -165,7 +165,7 @@ impl Drains {
                 service.spellings.clear();
             }
             service.spellings.extend(own.iter().map(|rule| rule.endpoint.service.name.clone()));
-            service.saved.absence = absence(service.saved).filter(|_| own.is_empty());
+            service.saved.absence = absence(&service.saved).filter(|_| own.is_empty());
             service.is_lasting || !own.is_empty()
         });
         let follow = |(id, saved): (String, SavedDrain)| {
@@ -188,7 +188,7 @@ impl Drains {
                 }
                 _ => id,
             };
-            Some((id, SavedDrain { absence: absence(saved), ..saved }))
+            Some((id, SavedDrain { absence: absence(&saved), ..saved }))
         };
         let mut followed: Vec<_> =
             std::mem::take(&mut self.instances).into_iter().filter_map(follow).collect();
@@ -216,7 +216,7 @@ impl Drains {
     }
 
     fn of_instances(&self) -> impl Iterator<Item = (String, SavedDrain)> {
-        self.instances.iter().map(|(id, saved)| (target_of(id), *saved))
+        self.instances.iter().map(|(id, saved)| (target_of(id), saved.clone()))
     }
 
     fn lasting(&self) -> impl Iterator<Item = (String, SavedDrain)> {
@@ -227,7 +227,7 @@ impl Drains {
 
 impl ServiceDrain {
     fn spelled(&self) -> impl Iterator<Item = (String, SavedDrain)> {
-        self.spellings.iter().map(|name| (name.clone(), self.saved))
+        self.spellings.iter().map(|name| (name.clone(), self.saved.clone()))
     }
 }
 

@@ -171,9 +171,9 @@ fn absent_drains_over_the_limit_lose_the_oldest() {
     let (mut drains, mut test) = (Drains::default(), Host::new("{}").test);
     for id in (0..=ABSENT_DRAINS).rev() {
         test.advance(SECOND);
-        drains.set(&format!("@{id}"), Drain::default(), Now::of(&test.cx()));
+        drains.set(&format!("@{id}"), Drain::default(), &DrainReason::default(), Now::of(&test.cx()));
         let service = format!("s{id}");
-        drains.set(&service, Drain::default(), Now::of(&test.cx()));
+        drains.set(&service, Drain::default(), &DrainReason::default(), Now::of(&test.cx()));
         drains.follow(&[registered(&service, "a")].iter(), Some(Now::of(&test.cx())));
         drains.follow(&[].iter(), Some(Now::of(&test.cx())));
     }
@@ -238,4 +238,28 @@ fn backup_restores_only_what_the_older_release_could_not_keep() {
         let mut upgraded = Host::start(DB, stored, host.file.clone(), ("1", 200), 10_100);
         assert_eq!(upgraded.with(&rules), drained, "{stored}");
     }
+}
+
+#[test]
+fn reason_outlasts_renewal_boot_and_rename_but_not_its_drain() {
+    let reasons = |host: &Host| {
+        host.health.report().drain_reasons().map(|(name, why)| why.after(&name)).collect::<Vec<_>>()
+    };
+    let mut host = Host::new(DB);
+    host.with(&[container("a", 1)]);
+    for (target, why) in [("", "x; boot 2"), ("@a", "y"), ("db", "z")] {
+        host.give(Input::DrainWithReason(
+            CLIENT,
+            &target.into(),
+            Drain::default(),
+            &DrainReason::new(why.as_bytes()),
+        ));
+    }
+    host.drain("db");
+    let mut host = host.rebooted(DB);
+    host.with(&[container("b", 1)]);
+    assert_eq!(reasons(&host), [" (reason: x; boot 2)", "web:b (reason: y)", "db (reason: z)"]);
+    host.give(Input::DrainService(CLIENT, &"db".into(), None));
+    host.drain("db");
+    assert_eq!(reasons(&host)[2], "db");
 }
