@@ -20,6 +20,10 @@ pub mod client {
         pub use crate::client::drain::*;
     }
 
+    pub mod instance_filter {
+        pub use crate::client::instance_filter::*;
+    }
+
     pub mod instances {
         pub use crate::client::instances::*;
     }

@@ -15,6 +15,7 @@ mod voters;
 
 pub(crate) use self::compose::ComposeArgs;
 pub use self::hosts::{DrainArgs, ExecArgs};
+pub use self::instances::ServicesArgs;
 pub(crate) use self::instances::{DeregisterArgs, FromConsulArgs, RegisterArgs};
 pub use self::join::JoinArgs;
 pub(crate) use self::join::TokenArgs;
@@ -210,21 +211,6 @@ pub struct AskArgs {
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
     #[arg(words = "[NODE...]")]
-    pub(crate) words: Vec<Text>,
-}
-
-/// Flags and arguments of `services`.
-#[derive(Args, Debug)]
-pub struct ServicesArgs {
-    /// Stop reporting a service that has vanished, because it was removed on purpose
-    #[arg(long, text = "NAME")]
-    pub(crate) dismiss: Option<Text>,
-    /// Output format: text or json [default: text]
-    #[arg(long, text = "FORMAT", default_value = "text")]
-    pub format: Text,
-    #[command(flatten)]
-    pub(crate) rpc: RpcArgs,
-    #[arg(words = "[NAME...]")]
     pub(crate) words: Vec<Text>,
 }
 
@@ -583,6 +569,12 @@ pub fn split_tag(word: &[u8]) -> Result<(&[u8], &[u8]), Vec<u8>> {
         }
         Some(at) => Ok((&word[..at], &word[at + 1..])),
     }
+}
+
+/// Whether a word is a tag without a value, and not a mistyped pair, a list or a key.
+pub(crate) fn is_bare_tag(word: &[u8]) -> bool {
+    let is_plain = |text: &str| text.chars().all(|one| one.is_alphanumeric() || "-_./".contains(one));
+    !word.is_empty() && !word.starts_with(b"-") && !is_key(word) && str::from_utf8(word).is_ok_and(is_plain)
 }
 
 #[cfg(test)]

@@ -1,18 +1,20 @@
 //! Checks the member filters that commands share: `-name`, `-status`, `-tag` and `-node`.
 //!
 //! A variable that is not set leaves an empty value, which would mean all members, or all without a tag. Invariant: an
-//! empty value never chooses hosts for `exec`, `wait` or `render`; `members` and `query` keep the meaning of Serf's.
+//! empty value never chooses hosts for `exec`, `wait`, `render` or `services`; `members` and `query` keep
+//! the meaning of Serf's.
 
 use villein_agent::internal::config::lint::command::quoted;
 use villein_agent::internal::config::lint::expression::{self, NOTHING};
 use villein_agent::internal::text::escape;
 
+use crate::args::is_bare_tag;
 use crate::goflags::Rewritten;
 use crate::mistyped::is_key;
 
 /// Warnings about the filters; `Err` rejects them.
 pub(crate) fn lint(command: &str, line: &Rewritten) -> Result<Vec<String>, String> {
-    let acts = matches!(command, "exec" | "wait" | "render");
+    let acts = matches!(command, "exec" | "wait" | "render" | "services");
     if !acts && !matches!(command, "members" | "query") {
         return Ok(Vec::new());
     }
@@ -23,6 +25,11 @@ pub(crate) fn lint(command: &str, line: &Rewritten) -> Result<Vec<String>, Strin
             let (key, expr) = match value.find('=') {
                 _ if flag != "tag" => ("", &*value),
                 Some(at @ 1..) => value.split_at(at + 1),
+                None if acts && command != "services" && is_bare_tag(value.as_bytes()) => {
+                    return Err(format!(
+                        "-tag={value} has no value: write -tag=KEY=REGEX, such as -tag=role={value} or -tag='{value}=.+'."
+                    ));
+                }
                 _ => continue,
             };
             if expr.is_empty() && acts {

@@ -3,4 +3,5 @@
 
 pub(crate) mod drain;
 pub(crate) mod exec;
+pub(crate) mod instance_filter;
 pub(crate) mod instances;

@@ -61,7 +61,7 @@ impl Filter {
         self.matches_all(&member.name, &member.status, &member.tags)
     }
 
-    fn matches_all(&self, name: &[u8], status: &[u8], tags: &villein_core::member::Tags) -> bool {
+    pub(crate) fn matches_all(&self, name: &[u8], status: &[u8], tags: &villein_core::member::Tags) -> bool {
         let optional =
             |expr: &Option<Expression>, value: &[u8]| expr.as_ref().is_none_or(|expr| expr.is_match(value));
         optional(&self.name, name)

@@ -1,4 +1,4 @@
-//! Flags of `register`, `deregister` and `from-consul`.
+//! Flags of `services`, `register`, `deregister` and `from-consul`.
 //!
 //! The agent validates the values, so that HTTP clients get the same errors.
 
@@ -7,6 +7,30 @@ use villein_core::text::Text;
 
 use super::{Kinds, RpcArgs};
 use crate::help;
+
+/// Flags and arguments of `services`.
+#[derive(Args, Debug)]
+pub struct ServicesArgs {
+    /// Only instances on this host. May be repeated
+    #[arg(long = "node", text = "NAME")]
+    pub(crate) nodes: Vec<Text>,
+    /// Only instances with the tag KEY, or whose tag matches REGEX. Tags of the host count too. May be repeated; all must match
+    #[arg(long = "tag", text = "KEY[=REGEX]")]
+    pub(crate) tags: Vec<Text>,
+    /// Only instances in this state: healthy, unhealthy, starting, drained, out, failed, or unavailable for all but healthy. May be repeated
+    #[arg(long = "state", text = "STATE")]
+    pub(crate) states: Vec<Text>,
+    /// Stop reporting a service that has vanished, because it was removed on purpose
+    #[arg(long, text = "NAME")]
+    pub(crate) dismiss: Option<Text>,
+    /// Output format: text or json [default: text]
+    #[arg(long, text = "FORMAT", default_value = "text")]
+    pub format: Text,
+    #[command(flatten)]
+    pub(crate) rpc: RpcArgs,
+    #[arg(words = "[NAME...]")]
+    pub(crate) words: Vec<Text>,
+}
 
 /// Flags of `register`.
 #[derive(Args, Debug)]

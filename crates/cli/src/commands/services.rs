@@ -2,34 +2,41 @@
 
 use std::io::Write;
 
-use villein_agent::internal::model::service::{Health, Instance, ServiceName};
+use villein_agent::internal::client::instance_filter::{InstanceFilter, states};
+use villein_agent::internal::model::service::{Health, Instance, ServiceName, is_name};
 use villein_agent::internal::render::instances::{self, Reasons};
 use villein_agent::internal::text::escape;
 use villein_agent::internal::text::suggest::nearest;
+use villein_rpc::Text;
 use villein_rpc::internal::{AnyRequest, Dismiss};
 
 use super::catalog::Catalog;
-use super::{Failure, Format, Outcome, connect, failed, members, output_format, register, warn};
-use crate::args::ServicesArgs;
+use super::{
+    Failure, Format, Outcome, connect, failed, members, output_format, register, tag_filter, unknown_member,
+    warn,
+};
+use crate::args::{ServicesArgs, is_bare_tag};
 use crate::terminal::{Colour, Terminal};
 
-/// Maximum hosts listed by name per port, unless the service is named on the command line.
+/// Maximum hosts listed by name per port, unless the command line selects services or instances.
 const NAMED: usize = 4;
 
 pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
     if let Some(name) = &args.dismiss {
-        for service in [name].into_iter().chain(&args.words) {
-            let request = AnyRequest::Dismiss(Dismiss { service: service.clone() });
-            register::perform(&args.rpc, &request, "Error dismissing the service")?;
-            writeln!(out, "Dismissed the service {}.", escape::line(service))?;
-        }
-        return Ok(());
+        return dismiss(name, args, out);
     }
+    let (filter, states) = filters(args)?;
     let mut client = connect(&args.rpc)?;
-    let Catalog { services, incomplete, .. } =
+    let Catalog { members, services, incomplete, .. } =
         Catalog::fetch(&mut client, &[]).map_err(failed("Error retrieving members"))?;
-    let all = services.of(&args.words);
+    if let Some(why) = args.nodes.iter().find_map(|name| unknown_member(&members, name)) {
+        return Err(Failure::Remark(why.into()));
+    }
+    let named = services.of(&args.words);
+    let selected: Vec<_> = named.iter().copied().filter(|one| filter.matches(*one)).collect();
+    let all: Vec<_> =
+        selected.iter().copied().filter(|one| states.is_empty() || states.contains(&one.health)).collect();
     // Only its host knows why a check fails. An agent of Serf or of an older release cannot ask.
     let has_failure = all.iter().any(|one| one.health == Health::Unhealthy);
     let status = has_failure.then(|| client.status("".into()).ok()).flatten().unwrap_or_default();
@@ -43,26 +50,67 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
         Format::Text => writeln!(
             out,
             "{}",
-            terminal.unwrap_or(Terminal::PLAIN).table(&rows(&all, &reasons, !args.words.is_empty()))
+            terminal.unwrap_or(Terminal::PLAIN).table(&rows(
+                &all,
+                &reasons,
+                !args.words.is_empty() || has_filter(args)
+            ))
         )?,
     }
     members::incomplete_warning(&incomplete).into_iter().for_each(warn);
-    if all.is_empty() && args.words.is_empty() {
+    if all.is_empty() && !named.is_empty() {
+        warn("No instance matches the filters.");
+    } else if all.is_empty() && args.words.is_empty() {
         warn(
             "No services are registered. Define them under 'services' in a host's configuration, label a container, or run 'villein register'.",
         );
     }
     let mut outcome = Ok(());
-    for name in args
-        .words
-        .iter()
-        .filter(|name| !all.iter().any(|one| one.service().is(name) && one.health.gets_traffic()))
-    {
+    let serves = |among: &[Instance<'_>], name: &Text| {
+        among.iter().any(|one| one.service().is(name) && one.health.gets_traffic())
+    };
+    for name in args.words.iter().filter(|name| !serves(&selected, name)) {
         let offered: Vec<&str> = services.all().map(|one| one.service().0).collect();
-        warn(&unavailable(&escape::line(name), &offered));
+        if serves(&named, name) {
+            warn(&format!("The service '{name}' has healthy instances, but none matches the filters."));
+        } else {
+            warn(&unavailable(&escape::line(name), &offered));
+        }
         outcome = Err(Failure::AlreadyReported);
     }
     outcome
+}
+
+fn dismiss(name: &Text, args: &ServicesArgs, out: &mut impl Write) -> Outcome {
+    if has_filter(args) {
+        return Err(Failure::Misuse(Some(
+            "-dismiss applies to a whole service: omit -node, -tag and -state",
+        )));
+    }
+    for service in [name].into_iter().chain(&args.words) {
+        let request = AnyRequest::Dismiss(Dismiss { service: service.clone() });
+        register::perform(&args.rpc, &request, "Error dismissing the service")?;
+        writeln!(out, "Dismissed the service {}.", escape::line(service))?;
+    }
+    Ok(())
+}
+
+fn has_filter(args: &ServicesArgs) -> bool {
+    !(args.nodes.is_empty() && args.tags.is_empty() && args.states.is_empty())
+}
+
+/// The states are separate, because hiding the healthy instances must not look like an outage.
+fn filters(args: &ServicesArgs) -> Result<(InstanceFilter, Vec<Health>), Failure> {
+    let (present, pairs): (Vec<Text>, Vec<Text>) =
+        args.tags.iter().cloned().partition(|tag| is_bare_tag(tag));
+    let filter = InstanceFilter::new(args.nodes.clone(), present, tag_filter(&pairs)?)
+        .map_err(|why| Failure::Remark(why.into()))?;
+    let words = args.states.iter().flat_map(|list| list.split(|byte| *byte == b','));
+    let states: Vec<_> = words
+        .map(states)
+        .collect::<Result<_, _>>()
+        .map_err(|known| Failure::Remark(format!("-state must be {known}.").into()))?;
+    Ok((filter, states.concat()))
 }
 
 /// Distinguishes an outage from an unknown service.
@@ -70,7 +118,11 @@ fn unavailable(name: &str, offered: &[&str]) -> String {
     if offered.iter().any(|known| ServiceName(known).is(name)) {
         return format!("The service '{name}' has no healthy instance.");
     }
-    match nearest(name, offered) {
+    if !is_name(name.as_bytes()) {
+        return format!("No host has the service '{name}'. Write each name in full, as a separate argument.");
+    }
+    let of_dns_name = name.split_once(".service").map_or(name, |(service, _)| service);
+    match nearest(of_dns_name, offered) {
         Some(meant) => format!("No host has the service '{name}'. Did you mean '{meant}'?"),
         None => format!("No host has the service '{name}'. Run 'villein services' to list services."),
     }
@@ -88,8 +140,8 @@ fn place(one: &Instance<'_>) -> String {
     }
 }
 
-/// For each service, one row of healthy instances, then one row for each other instance or for many with the same
-/// reason.
+/// For each service, one row of healthy instances, then one row for each other instance or a count of many with the same
+/// reason. An instance without traffic never shares a row, because its state would seem to be that of the last one only.
 fn rows(all: &[Instance<'_>], reasons: &Reasons<'_>, is_whole: bool) -> Vec<Vec<(String, Option<Colour>)>> {
     let is_plain = |one: &&Instance<'_>| !one.has_own_id();
     let counted = |all: &[&Instance<'_>]| {
@@ -118,9 +170,6 @@ fn rows(all: &[Instance<'_>], reasons: &Reasons<'_>, is_whole: bool) -> Vec<Vec<
             };
             let places = match alike.len() {
                 count if count > NAMED && !is_whole => vec![counted(alike)],
-                count if count > NAMED => {
-                    vec![alike.iter().map(|one| place(one)).collect::<Vec<_>>().join("  ")]
-                }
                 _ => alike.iter().map(|one| place(one)).collect(),
             };
             places
@@ -148,7 +197,7 @@ mod tests {
     use villein_rpc::response::Member;
 
     #[test]
-    fn a_hundred_failed_hosts_take_one_row() {
+    fn failed_hosts_are_counted_or_each_marked() {
         let failed = |at| Member {
             name: format!("web{at}").into(),
             addr: vec![10, 0, 0, at],
@@ -159,7 +208,9 @@ mod tests {
         let services = Services::of_records(&(1..=120).map(failed).collect::<Vec<_>>(), &Lists::default());
         let (all, none) = (services.of(&[]), Reasons::default());
         assert_eq!(rows(&all, &none, false).concat()[1].0, "120 hosts out: the host has failed");
-        assert_eq!([rows(&all, &none, true).len(), rows(&all[..NAMED], &none, false).len()], [1, NAMED]);
+        let marked =
+            |rows: Vec<Vec<(String, _)>>| rows.iter().filter(|row| row[1].0.contains(":80 out: ")).count();
+        assert_eq!([rows(&all, &none, true), rows(&all[..NAMED], &none, false)].map(marked), [120, NAMED]);
     }
 
     #[test]
