@@ -11,14 +11,13 @@ use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::model::service::ServiceName;
 
 use clap::{Arg, Command};
-use villein_agent::config::decode::nearest;
 
 use crate::args::{self, Added, AnyInvocation, Invocation};
 use crate::commands::{self, Failure, warn};
 use crate::goflags::{self, Fault};
 use crate::mistyped::TypographicFlag;
 use crate::terminal::Terminal;
-use crate::{agent, extra_args, govalue, help, member_filter};
+use crate::{agent, extra_args, govalue, habits, help, member_filter, overview};
 
 /// Exit status when no command is named.
 const NO_COMMAND: u8 = 127;
@@ -63,7 +62,16 @@ pub fn run(line: &[OsString]) -> u8 {
         _ => {}
     }
     let shell = Shell { name: name.to_string_lossy().into_owned() };
+    let words = &habits::commands::expand(words);
     let ended = match plan(words) {
+        Plan::List(status) if words.is_empty() && !shell.is_serf() => {
+            overview::print(&shell.name, &mut io::stderr()).map(|()| status)
+        }
+        // The list would push the hint off the screen.
+        Plan::Unknown(word) if !shell.is_serf() => {
+            warn(&format!("{}\nRun '{}' to list the commands.", unknown(word), shell.name));
+            Ok(NO_COMMAND)
+        }
         Plan::Version => {
             if words.len() > 2 && (words[0] == "event" || words[0] == "query") {
                 warn("Nothing was sent: -v and --version print the version wherever they stand.");
@@ -149,7 +157,10 @@ fn unknown(word: Option<&OsString>) -> String {
     let Some(word) = word.to_str().filter(is_name).filter(|word| word.len() <= NAME_MAX) else {
         return "The first argument is not a command.".to_owned();
     };
-    match nearest(word, &args::NAMES) {
+    if let Some(hint) = habits::commands::hint(word) {
+        return format!("unknown command '{word}'. {hint}");
+    }
+    match habits::misspelling_of(word, &args::NAMES) {
         Some(meant) => format!("unknown command '{word}'; did you mean {meant}?"),
         None => format!("unknown command '{word}'"),
     }
@@ -161,6 +172,10 @@ struct Shell {
 }
 
 impl Shell {
+    fn is_serf(&self) -> bool {
+        self.name == "serf"
+    }
+
     fn list(&self, out: &mut impl Write) -> io::Result<()> {
         let program = args::program();
         let mut commands: Vec<&Command> = program.get_subcommands().collect();
@@ -200,7 +215,7 @@ impl Shell {
                 match Shell::perform(
                     invocation,
                     &agent_flags,
-                    self.name == "serf" || words.iter().any(names_format),
+                    self.is_serf() || words.iter().any(names_format),
                     &mut out,
                 ) {
                     Ok(status) => Ok(status),
@@ -415,7 +430,7 @@ mod tests {
         for (word, expected) in [
             ("member", "unknown command 'member'; did you mean members?"),
             ("Members", "unknown command 'Members'; did you mean members?"),
-            ("start", "unknown command 'start'"),
+            ("unjoin", "unknown command 'unjoin'"),
             ("5K9OtfP7", "The first argument is not a command."),
             ("–version", "The flag -version starts with an en dash (U+2013): use a plain hyphen."),
         ] {

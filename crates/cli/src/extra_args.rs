@@ -10,6 +10,7 @@ use std::path::Path;
 use villein_agent::internal::config::lint::command::{quoted, without_draft};
 use villein_agent::internal::text::escape;
 use villein_core::character::plain;
+use villein_core::gotext::parse_duration;
 use villein_host::start::command_flaw;
 
 use crate::args;
@@ -24,14 +25,16 @@ pub(crate) fn lint(
     line: &Rewritten,
     is_watched: bool,
 ) -> Result<Vec<String>, String> {
+    let has =
+        |flag: &[u8]| typed.iter().filter_map(|word| parts(word.as_bytes())).any(|(name, _)| name == flag);
+    if command == "register" && has(b"name") && has(b"service") {
+        return Err("-name is the same as -service. To name the instance, write -id=ID.".to_owned());
+    }
     let words = line.arguments();
     let Some(first) = words.first() else { return Ok(Vec::new()) };
     let own = match command {
         "exec" if !line.late.is_empty() => return behind_command(words, is_watched),
-        // Another agent would be asked, or all hosts instead of some.
-        "status" | "services" | "doctor" | "why" | "deregister" if !line.late.is_empty() => {
-            return Err(misplaced(&line.late));
-        }
+        // All hosts would be asked instead of some.
         "query" if is_watched && line.late.iter().any(|flag| flag == "-node" || flag == "-tag") => {
             return Err(misplaced(&line.late));
         }
@@ -153,10 +156,20 @@ fn lease(typed: &[OsString], words: &[OsString]) -> Result<Option<String>, Strin
     if behind.is_some_and(|behind| behind.len() == words.len()) {
         return Err("The lock name is missing before --; is a variable not set?".to_owned());
     }
+    let is_time = |word: &OsString| word.to_str().is_some_and(|word| parse_duration(word).is_ok());
+    if behind.is_some_and(|behind| behind.len() + 1 < words.len()) && is_time(&words[0]) {
+        return Err(format!(
+            "Only the lock name precedes --. To limit the wait, write -timeout={} without -try.",
+            shown(&words[0])
+        ));
+    }
     let dash =
         words.get(1).and_then(|word| word.to_str()?.chars().next()).filter(|dash| plain(*dash) == Some('-'));
     match (behind, dash) {
         (None, Some(dash)) => Err(format!("Write -- instead of the {}.", mistyped::called(dash))),
+        (Some([word, _, ..]), _) if word.as_bytes().contains(&b'=') && !Path::new(word).exists() => {
+            Ok(Some("No shell sets variables for the command: write env NAME=VALUE COMMAND.".to_owned()))
+        }
         (Some([word]), _) if !Path::new(word).exists() => Ok(one_word(word.as_bytes())),
         _ => Ok(None),
     }

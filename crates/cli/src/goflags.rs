@@ -9,10 +9,9 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
 use clap::{Arg, Command};
 
+use crate::habits::flags::{Meaning, meaning};
+use crate::habits::is_serfs;
 use crate::mistyped::{self, TypographicFlag};
-
-/// Commands that Serf does not have and that also accept flags after their arguments.
-const MIXED: [&str; 4] = ["compose", "kv", "render", "voters"];
 
 /// Command that also accepts flags after its first argument, up to the command that it runs.
 const LEADING: &str = "lock";
@@ -47,6 +46,9 @@ pub(crate) fn rewrite(definition: &Command, words: &[OsString]) -> Rewritten {
     let mut rewritten = Rewritten::default();
     let mut rest = words.iter();
     let mut early = Vec::new();
+    let command = definition.get_name();
+    // All other commands accept flags after their arguments too.
+    let is_ordered = is_serfs(command) || command == "exec";
     rewritten.fault = loop {
         let before = rest.clone();
         let Some(word) = rest.next().map(|word| word.as_bytes()) else { break None };
@@ -57,28 +59,22 @@ pub(crate) fn rewrite(definition: &Command, words: &[OsString]) -> Rewritten {
             break Some(Fault::Refused(dashed.message(definition)));
         }
         // A value may be a negative number or a PEM block, and no flag looks like either.
-        let is_value =
-            definition.get_name() == "kv" && matches!(word, [b'-', b'0'..=b'9', ..] | [b'-', b'-', b'-', ..]);
-        if (word.len() < 2 || word[0] != b'-' || is_value) && MIXED.contains(&definition.get_name()) {
+        let is_value = command == "kv" && matches!(word, [b'-', b'0'..=b'9', ..] | [b'-', b'-', b'-', ..]);
+        if word.len() < 2 || word[0] != b'-' || is_value {
+            let (read, unread) = words.split_at(words.len() - before.len());
+            if early.is_empty() {
+                rewritten.lint_first_argument(definition, read, word);
+            }
+            if is_ordered || command == LEADING && !early.is_empty() {
+                rest = before;
+                break is_ordered.then(|| rewritten.end_flags(definition, unread)).flatten();
+            }
             early.push(OsStr::from_bytes(word).to_owned());
             continue;
         }
-        if (word.len() < 2 || word[0] != b'-') && definition.get_name() == LEADING {
-            if early.is_empty() {
-                early.push(OsStr::from_bytes(word).to_owned());
-                continue;
-            }
-            rest = before;
-            break None;
-        }
-        if word.len() < 2 || word[0] != b'-' {
-            let read = words.len() - before.len();
-            let fault = rewritten.end_flags(definition, &words[..read], &words[read..]);
-            rest = before;
-            break fault;
-        }
         match read_flag(definition, word, || rest.next(), &mut rewritten.warnings) {
-            Ok(flag) => rewritten.words.push(flag),
+            Ok(Read::Flag(flag)) => rewritten.words.push(flag),
+            Ok(Read::Argument(value)) => early.push(value),
             Err(fault) => break Some(fault),
         }
     };
@@ -114,16 +110,13 @@ impl Rewritten {
     }
 
     /// Checks the words after the flags, from the first argument on.
-    fn end_flags(&mut self, definition: &Command, flags: &[OsString], words: &[OsString]) -> Option<Fault> {
+    fn end_flags(&mut self, definition: &Command, words: &[OsString]) -> Option<Fault> {
         let plain = words.iter().position(|word| word == "--").unwrap_or(words.len());
         for word in &words[..plain] {
             let dashed =
                 TypographicFlag::read(word.as_bytes()).filter(|dashed| dashed.is_no_text(definition));
-            let refused = dashed.map(|dashed| dashed.message(definition));
-            let no_file =
-                || mistyped::no_file(word.as_bytes()).filter(|_| definition.get_name() == "validate");
-            if let Some(why) = refused.or_else(no_file) {
-                return Some(Fault::Refused(why));
+            if let Some(dashed) = dashed {
+                return Some(Fault::Refused(dashed.message(definition)));
             }
         }
         for (at, word) in words.iter().enumerate() {
@@ -138,14 +131,16 @@ impl Rewritten {
                 self.late.push(name);
             }
         }
-        if takes_words(definition) {
-            self.warnings.extend(mistyped::quoted("the first argument", words[0].as_bytes()));
-        }
-        let last = flags
-            .last()
-            .and_then(|last| mistyped::separated_value(definition, last.as_bytes(), words[0].as_bytes()));
-        self.warnings.extend(last);
         None
+    }
+
+    /// Warns of a first argument that has typographic quotes, or was meant for the last of these flags.
+    fn lint_first_argument(&mut self, definition: &Command, flags: &[OsString], word: &[u8]) {
+        if takes_words(definition) {
+            self.warnings.extend(mistyped::quoted("the first argument", word));
+        }
+        let last = flags.last().and_then(|last| mistyped::separated_value(definition, last.as_bytes(), word));
+        self.warnings.extend(last);
     }
 }
 
@@ -155,24 +150,54 @@ pub(crate) fn takes_words(definition: &Command) -> bool {
     names.any(|name| !name.is_empty())
 }
 
-/// Rewrites one flag as `--name=value`. `next` returns the next word, for a flag whose value is a separate word.
+/// What a flag and its value become.
+enum Read {
+    /// `--name=value`
+    Flag(OsString),
+    Argument(OsString),
+}
+
+/// Rewrites one flag. `next` returns the next word, for a flag whose value is a separate word.
 fn read_flag<'a>(
     definition: &Command,
     word: &[u8],
     next: impl FnOnce() -> Option<&'a OsString>,
     warnings: &mut Vec<String>,
-) -> Result<OsString, Fault> {
+) -> Result<Read, Fault> {
     let (name, value) = parts(word).ok_or_else(|| {
         // The text after the first "=" may be a key.
         let end = word.iter().position(|&byte| byte == b'=').map_or(word.len(), |at| at + 1);
         diagnostic(&[b"bad flag syntax: ", &word[..end]])
     })?;
+    let (name, value) = match (meaning(definition.get_name(), name), value) {
+        (Some(Meaning::Alias(ours)), _) => (ours.as_bytes(), value),
+        (Some(Meaning::Switch(ours, value)), None) => (ours.as_bytes(), Some(OsStr::new(value))),
+        (Some(Meaning::Argument), _) => {
+            let is_value = |next: &&OsStr| {
+                !next.as_bytes().starts_with(b"-") && TypographicFlag::read(next.as_bytes()).is_none()
+            };
+            let value = value.or_else(|| next().map(OsString::as_os_str).filter(is_value));
+            return value
+                .map(|value| Read::Argument(value.to_owned()))
+                .ok_or_else(|| diagnostic(&[b"flag needs an argument: -", name]));
+        }
+        (Some(Meaning::Hint(hint)), _) => {
+            return Err(Fault::Refused(format!(
+                "flag provided but not defined: -{}. {hint}",
+                name.escape_ascii()
+            )));
+        }
+        _ => (name, value),
+    };
     let Some(flag) = known(definition, name) else {
         return Err(match name {
             b"h" | b"help" => Fault::HelpWanted,
             _ => match mistyped::misspelled(definition, name) {
                 Some(why) => Fault::Refused(why),
-                None => Fault::Diagnostic(mistyped::undefined(definition, name)),
+                None => diagnostic(&[
+                    &mistyped::undefined(definition, name),
+                    mistyped::defined(definition).as_bytes(),
+                ]),
             },
         });
     };
@@ -196,7 +221,7 @@ fn read_flag<'a>(
     warnings.extend(mistyped::quoted(&whose, value.as_bytes()));
     let mut canonical = [b"--", name, b"="].concat();
     canonical.extend_from_slice(value.as_bytes());
-    Ok(OsString::from_vec(canonical))
+    Ok(Read::Flag(OsString::from_vec(canonical)))
 }
 
 /// Splits a word into the name of a flag and its value, if the word has one; `None` if there is no name.

@@ -38,7 +38,11 @@ pub(crate) fn boolean() -> GoValue<bool> {
 
 /// Parses a signed integer of 64 bits: `10`, `-1`, `0x1F`, `0b11`, `0o17`, `017`, `1_000`.
 pub(crate) fn integer() -> GoValue<i64> {
-    GoValue { parse: parse_int, words: ("value", "flag "), remedy: |_| None }
+    GoValue {
+        parse: parse_int,
+        words: ("value", "flag "),
+        remedy: |text| text.contains(['/', ':', ',']).then(|| "write one number alone".to_owned()),
+    }
 }
 
 /// Parses a duration into nanoseconds: `1h15m`, `1.5s`, `-1s`, `0`.
@@ -87,6 +91,8 @@ impl<T: Clone + Send + Sync + 'static> TypedValueParser for GoValue<T> {
             let value = value.as_bytes();
             let quoted = if is_key(value) { "(a key)".to_owned() } else { quote(value) };
             let name = flag.and_then(clap::Arg::get_long).unwrap_or_default();
+            // In Consul, this flag takes a time.
+            let remedy = if name == "try" { ": to limit the wait, write -timeout=DURATION" } else { &remedy };
             let message = format!("invalid {what} {quoted} for {of}-{name}: {reason}{remedy}");
             let mut error = clap::Error::raw(ErrorKind::ValueValidation, &message);
             error.insert(ContextKind::Custom, ContextValue::String(message));

@@ -2,8 +2,9 @@
 //!
 //! [`run`] takes a command line and returns an exit status. `args` defines every flag once, for clap. `goflags` and
 //! `govalue` make clap accept Go's flag syntax, which scripts written for Serf use. `help` formats the help, and
-//! `dispatch` selects the command. `mistyped`, `extra_args` and `member_filter` detect likely typing errors. `commands`
-//! has one file for each command except `agent`. `villein-rpc` implements the wire format.
+//! `dispatch` selects the command. `mistyped`, `extra_args` and `member_filter` detect likely typing errors, and `habits`
+//! knows the spellings of other tools. `commands` has one file for each command except `agent`.
+//! `villein-rpc` implements the wire format.
 //!
 //! Invariant of all commands: their output and exit status are those of the reference program (cli.md), except where
 //! cli.md 7 names a compatible improvement.
@@ -22,11 +23,13 @@ mod extra_args;
 pub mod flags;
 mod goflags;
 mod govalue;
+mod habits;
 mod help;
 mod interrupt;
 mod member_filter;
 mod mistyped;
 mod output;
+mod overview;
 mod replica;
 mod terminal;
 

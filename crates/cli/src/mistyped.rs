@@ -11,13 +11,12 @@ use villein_agent::internal::config::raw::find_setting;
 
 use clap::{Arg, Command};
 use villein_agent::config::Setting;
-use villein_agent::config::decode::nearest;
 use villein_core::character::{self, is_blank, named, plain};
 use villein_core::crypto::decode_base64;
 use villein_core::text::Secret;
 
-use crate::args;
 use crate::goflags::{known, parts, takes_words};
+use crate::{args, habits};
 
 /// Number of characters after the name of a secret flag from which on they may be a key or a token: no other flag's
 /// name is that much longer.
@@ -96,7 +95,7 @@ pub(crate) fn misspelled(definition: &Command, name: &[u8]) -> Option<String> {
     let of_key = find_setting(&name.replace('-', "_")).and_then(Setting::flag).map(|(flag, _)| flag);
     let mut candidates = others.chain(of_key.filter(|flag| !flag.starts_with("disable")));
     let meant = candidates.find(|ours| flags.contains(&ours.split('=').next().unwrap_or(ours)));
-    let meant = meant.or_else(|| nearest(&name.replace('_', "-"), &flags))?;
+    let meant = meant.or_else(|| habits::misspelling_of(&name.replace('_', "-"), &flags))?;
     Some(format!("flag provided but not defined: -{name}; did you mean -{meant}?"))
 }
 
@@ -124,24 +123,20 @@ pub(crate) fn undefined(definition: &Command, name: &[u8]) -> Vec<u8> {
     format!("flag provided but not defined: -{}{}", shown(head), remedy.unwrap_or_default()).into()
 }
 
+/// A further line for [`undefined`] that names the flags of a command. Serf's commands print none.
+pub(crate) fn defined(definition: &Command) -> String {
+    let (command, names) = (definition.get_name(), definition.get_arguments().filter_map(Arg::get_long));
+    let flags: Vec<String> = names.map(|name| format!("-{name}")).collect();
+    if flags.is_empty() || habits::is_serfs(command) {
+        return String::new();
+    }
+    format!("\n{command} takes {}.", flags.join(", "))
+}
+
 /// Message about `word`, a flag that would become the value of `flag`.
 pub(crate) fn swallowed(definition: &Command, flag: &Arg, word: &[u8]) -> Option<String> {
     let (flag, next) = (flag.get_long()?, flag_named(definition, parts(word)?.0)?);
     Some(format!("flag needs an argument: -{flag}. It is followed by -{next}; is a variable empty?"))
-}
-
-/// Message about a flag of `agent` in the place of a file for `validate`.
-pub(crate) fn no_file(word: &[u8]) -> Option<String> {
-    let (dashed, flag) = (TypographicFlag::read(word), parts(word));
-    if dashed.is_none() && flag.is_none() {
-        return None;
-    }
-    let agent = args::definition("agent");
-    if let Some(dashed) = dashed.filter(|dashed| dashed.is_no_value(&agent)) {
-        return Some(dashed.message(&agent));
-    }
-    let flag = flag_named(&agent, flag?.0)?;
-    Some(format!("-{flag} is a flag of 'agent', not a file."))
 }
 
 /// Message about `word`, the first argument, if it was probably meant as the value of the flag before it.
@@ -311,16 +306,6 @@ mod tests {
             assert_eq!(text(undefined(&agent(), name.as_bytes())), expected);
         }
         assert_eq!(undefined(&agent(), b"\xff"), b"flag provided but not defined: -\xff");
-    }
-
-    #[test]
-    fn agent_flag_given_as_a_file_gets_a_hint() {
-        let told = no_file(b"-encrypt=KEY");
-        assert_eq!(told.as_deref(), Some("-encrypt is a flag of 'agent', not a file."));
-        assert!(no_file("–rpc-auth=KEY".as_bytes()).is_some_and(|told| !told.contains("KEY")));
-        for file in [&b"/etc/villein"[..], b"-", b"-x.json", b""] {
-            assert_eq!(no_file(file), None);
-        }
     }
 
     #[test]

@@ -52,7 +52,7 @@ pub(crate) struct RegisterArgs {
     #[arg(long, text = "ADDRESS", default_value = "")]
     pub(crate) address: Text,
     /// Tag of the instance. May be repeated
-    #[arg(long = "tag", text = "KEY=VALUE")]
+    #[arg(long = "tag", text = "KEY[=VALUE]")]
     pub(crate) tags: Vec<Text>,
     /// Remove the instance after this time, such as 30s, unless it is registered again
     #[arg(long, text = "DURATION", default_value = "")]

@@ -2,15 +2,22 @@
 
 use std::io::Write;
 
+use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::text::escape;
-use villein_rpc::RpcError;
 use villein_rpc::internal::{AnyRequest, Deregister, Register, RegisterCheck, is_at_least, perform_any};
-use villein_rpc::response::refusal;
+use villein_rpc::response::{TextMap, refusal};
+use villein_rpc::{RpcError, Text};
 
-use super::{Failure, Outcome, connect, failed, tag_map};
-use crate::args::{DeregisterArgs, RegisterArgs, RpcArgs};
+use super::catalog::Catalog;
+use super::{Failure, Outcome, connect, connect_quietly, failed, tag_map, warn};
+use crate::args::{DeregisterArgs, RegisterArgs, RpcArgs, is_bare_tag};
 
 pub(crate) fn register(args: &RegisterArgs, out: &mut impl Write) -> Outcome {
+    if args.words.iter().any(|word| word.ends_with(b".json") || word.ends_with(b".hcl")) {
+        return Err(Failure::Misuse(Some(
+            "register reads no file: write -service=NAME -port=PORT, or translate it with 'villein from-consul FILE'",
+        )));
+    }
     if !args.words.is_empty() || args.service.is_empty() || args.port.is_none() && !args.portless {
         return Err(Failure::Misuse(Some(
             "register takes no arguments, and needs -service=NAME and -port=PORT",
@@ -29,7 +36,7 @@ pub(crate) fn register(args: &RegisterArgs, out: &mut impl Write) -> Outcome {
         id: args.id.clone(),
         port: positive("port", args.port)?,
         address: args.address.clone(),
-        tags: tag_map(&args.tags)?,
+        tags: tags(&args.tags)?,
         check: checks.next().unwrap_or_default(),
         checks: checks.map(|check| RegisterCheck { check, ..RegisterCheck::default() }).collect(),
         portless: args.portless,
@@ -45,16 +52,60 @@ pub(crate) fn register(args: &RegisterArgs, out: &mut impl Write) -> Outcome {
     let id = if args.id.is_empty() { String::new() } else { format!(" as instance {}", args.id) };
     let port = args.port.map(|port| format!(" on port {port}")).unwrap_or_default();
     let done = format!("Registered service {}{port}{id}.", args.service);
+    // If this fails, so does the registration, with a better message.
+    let before = Catalog::fetch(&mut connect(&args.rpc)?, std::slice::from_ref(&args.service)).ok();
     // Release 0.4 would ignore all checks but the first.
     if !request.checks.is_empty()
-        && connect(&args.rpc)?.stats().is_ok_and(|stats| !is_at_least(&stats, [0, 5]))
+        && before.as_ref().is_some_and(|catalog| !is_at_least(&catalog.stats, [0, 5]))
     {
         return Err(Failure::Message(
             "Several checks need an agent of 0.5 or later. Upgrade and restart it.".into(),
         ));
     }
+    let replaced = before.and_then(|catalog| replaced_port(&catalog, &request));
     perform(&args.rpc, &AnyRequest::Register(request), "Error registering the instance")?;
+    if let Some(port) = replaced {
+        warn(&format!(
+            "Warning: this replaces the instance on port {port}. To keep both, give each an -id of its own."
+        ));
+    }
     Ok(writeln!(out, "{done}")?)
+}
+
+/// A tag without a value has an empty one, as in the Consul API.
+fn tags(words: &[Text]) -> Result<TextMap, Failure> {
+    let (bare, pairs): (Vec<Text>, Vec<Text>) = words.iter().cloned().partition(|word| is_bare_tag(word));
+    let is_list = |word: &Text| {
+        word.contains(&b',')
+            && (!word.contains(&b'=') || word.split(|byte| *byte == b',').all(|part| part.contains(&b'=')))
+    };
+    if pairs.iter().any(is_list) {
+        warn("Warning: a comma does not separate tags. Repeat -tag for each.");
+    }
+    Ok(bare.into_iter().map(|name| (name, Text::default())).chain(tag_map(&pairs)?).collect())
+}
+
+/// The port of the instance that has the ID of this registration, if it is another port.
+fn replaced_port(catalog: &Catalog, new: &Register) -> Option<u16> {
+    let id = if new.id.is_empty() { &new.name } else { &new.id };
+    let old = catalog.services.on(catalog.stat("agent", "name")?).find(|one| *id == *one.id())?;
+    Some(old.addr().port()).filter(|port| u64::from(*port) != new.port)
+}
+
+/// Says where an instance is that this host does not have, or else which IDs it has.
+fn whereabouts(rpc: &RpcArgs, id: &Text) -> Option<String> {
+    let catalog = Catalog::fetch(&mut connect_quietly(rpc)?, &[]).ok()?;
+    let own = catalog.services.provider(catalog.stat("agent", "name")?);
+    let own: Vec<Text> =
+        own.iter().flat_map(|host| host.all_instances()).map(|one| one.id().into()).collect();
+    let hosts: Vec<Text> =
+        catalog.services.all().filter(|one| *id == *one.id()).map(|one| one.host().name.clone()).collect();
+    match (&own[..], &hosts[..]) {
+        _ if own.contains(id) => None,
+        ([], []) => None,
+        (_, []) => Some(format!("The IDs on this host are: {}.", listed(&own))),
+        _ => Some(format!("That ID exists on {}: run the command there.", listed(&hosts))),
+    }
 }
 
 pub(crate) fn deregister(args: &DeregisterArgs, out: &mut impl Write) -> Outcome {
@@ -65,7 +116,13 @@ pub(crate) fn deregister(args: &DeregisterArgs, out: &mut impl Write) -> Outcome
         &args.rpc,
         &AnyRequest::Deregister(Deregister { id: id.clone() }),
         "Error deregistering the instance",
-    )?;
+    )
+    .map_err(|failure| match (failure, whereabouts(&args.rpc, id)) {
+        (Failure::Message(why), Some(hint)) => {
+            [&why, &b"\n"[..], escape::line(hint.as_bytes()).as_bytes()].concat().into()
+        }
+        (failure, _) => failure,
+    })?;
     Ok(writeln!(out, "Deregistered instance {}.", escape::line(id))?)
 }
 

@@ -16,6 +16,7 @@ use super::{
     warn,
 };
 use crate::args::{ServicesArgs, is_bare_tag};
+use crate::habits::commands::service_action;
 use crate::terminal::{Colour, Terminal};
 
 /// Maximum hosts listed by name per port, unless the command line selects services or instances.
@@ -117,6 +118,9 @@ fn filters(args: &ServicesArgs) -> Result<(InstanceFilter, Vec<Health>), Failure
 fn unavailable(name: &str, offered: &[&str]) -> String {
     if offered.iter().any(|known| ServiceName(known).is(name)) {
         return format!("The service '{name}' has no healthy instance.");
+    }
+    if let Some(hint) = service_action(name) {
+        return format!("No host has the service '{name}'. {hint}");
     }
     if !is_name(name.as_bytes()) {
         return format!("No host has the service '{name}'. Write each name in full, as a separate argument.");

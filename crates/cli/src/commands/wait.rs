@@ -11,7 +11,7 @@ use villein_rpc::request::MemberFilter;
 use villein_rpc::{Client, RpcError};
 
 use super::catalog::Catalog;
-use super::{Failure, Outcome, connect, failed, tag_filter};
+use super::{Failure, Outcome, connect, failed, tag_filter, warn};
 use crate::args::WaitArgs;
 
 /// Polling interval.
@@ -23,7 +23,7 @@ const NO_EXPRESSION: &[u8] = b"Error retrieving members: Failed to compile";
 pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
     if !args.words.is_empty() {
         return Err(Failure::Misuse(Some(
-            "wait takes no arguments: select members with -name, -tag and -status.",
+            "wait takes no arguments: write -service=NAME, or select members with -name, -tag and -status.",
         )));
     }
     // Only the healthy instances of a service count anyway.
@@ -42,6 +42,9 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
     let nanos = u64::try_from(args.timeout_ns).map_err(|_| {
         Failure::Remark("-timeout cannot be negative: write 0 to wait without a limit.".into())
     })?;
+    if wanted == 0 {
+        warn("-count is a minimum, so 0 never waits. To wait for a host to go, write -status='left|failed'.");
+    }
     let limit = (nanos > 0).then(|| Duration::from_nanos(nanos));
     let begin = Instant::now();
     let mut client: Option<Client> = None;
@@ -65,8 +68,10 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
         if is_in_vain || limit.is_some_and(|limit| begin.elapsed() + PAUSE > limit) {
             let Ok(count) = counted else { return counted.map(drop) };
             writeln!(out, "{count}")?;
+            let note =
+                if choices.is_empty() || count == 0 { "" } else { " -count counts hosts, not instances." };
             return Err(Failure::Remark(
-                format!("Timed out: {count} of the required {wanted} members match.").into(),
+                format!("Timed out: {count} of the required {wanted} members match.{note}").into(),
             ));
         }
         thread::sleep(PAUSE);

@@ -78,8 +78,16 @@ impl Cluster {
 
 #[test]
 fn command_lines_succeed_or_give_a_hint() {
-    let cluster = Cluster::new(3);
-    let wrong = cases(include_str!("../../inputs/commands.txt")).into_iter().filter_map(|case| {
+    check(&Cluster::new(3), include_str!("../../inputs/commands.txt"));
+}
+
+#[test]
+fn habits_of_other_tools_work_or_name_the_right_form() {
+    check(&Cluster::new(21), include_str!("../../inputs/habits.txt"));
+}
+
+fn check(cluster: &Cluster, table: &'static str) {
+    let wrong = cases(table).into_iter().filter_map(|case| {
         let (status, text) = match case.input.strip_prefix("tty ") {
             Some(line) => cluster.on_terminal(line),
             None => run(&mut cluster.shell(case.input)),
@@ -139,7 +147,7 @@ fn status_sets_exit_status_and_members_detects_a_terminal() {
     assert!(eventually(|| run(&mut cluster.shell("villein members -status=failed")).1.starts_with("web2")));
     assert_eq!(first_line("villein status"), (1, "1 critical problem. 2 of 3 hosts are alive.".to_owned()));
     assert_eq!(first_line("villein status web2"), (1, "1 critical problem. web2 has failed.".to_owned()));
-    for wrong in ["-rpc-addr=127.45.9.9:7373", "-format=xml", "-nonsense", "web9", "web2 -format=json"] {
+    for wrong in ["-rpc-addr=127.45.9.9:7373", "-format=xml", "-nonsense", "web9", "web2 -nonsense"] {
         assert_eq!(first_line(&format!("villein status {wrong}")).0, 2, "{wrong}");
     }
 

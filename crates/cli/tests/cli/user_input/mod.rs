@@ -1,4 +1,4 @@
-//! Values and command lines as users type them. The cases are in `inputs/values.txt` and `inputs/commands.txt`.
+//! Values and command lines as users type them. The cases are in `inputs`: `values.txt`, `commands.txt` and `habits.txt`.
 
 mod commands;
 mod config_values;

@@ -1,0 +1,104 @@
+//! Flags of other tools.
+
+use self::Meaning::{Alias, Argument, Hint, Switch};
+use super::has;
+
+/// What a flag that a command does not define stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Meaning {
+    /// This flag of ours, with the same value.
+    Alias(&'static str),
+    /// This flag of ours with this value. The typed flag takes none.
+    Switch(&'static str, &'static str),
+    /// Its value is an argument of the command.
+    Argument,
+    /// It is ambiguous or unsupported, and this says what to do.
+    Hint(&'static str),
+}
+
+/// Commands, flags, and the meaning of those flags there.
+const FLAGS: &[(&str, &str, Meaning)] = &[
+    ("doctor duties exec kv render services status voters why", "json", Switch("format", "json")),
+    ("doctor duties kv services status voters why", "o output", Alias("format")),
+    ("doctor status why", "node host", Argument),
+    ("deregister", "id instance", Argument),
+    (
+        "deregister",
+        "service name",
+        Hint(
+            "Run 'villein deregister ID'. The default ID is the name of the service, and 'villein services' shows any other.",
+        ),
+    ),
+    ("drain", "disable", Switch("off", "true")),
+    ("drain", "id", Alias("instance")),
+    ("drain", "enable on", Hint("'villein drain' begins a drain, and -off ends it.")),
+    (
+        "drain",
+        "node host",
+        Hint("Run the command on that host, such as with 'villein exec -node=HOST -- villein drain'."),
+    ),
+    ("drain", "status list", Hint("'villein status' lists what is drained.")),
+    (
+        "drain",
+        "dry-run",
+        Hint("'villein services -node=HOST' and 'villein duties' show what a drain would affect."),
+    ),
+    (
+        "lock",
+        "n nonblock",
+        Hint("Write -at-most=NUMBER for several holders, or -try to fail instead of waiting."),
+    ),
+    ("lock", "w wait", Hint("Write -timeout=10s to limit the wait.")),
+    (
+        "lock",
+        "c command shell",
+        Hint("No shell is used. For one, make sh the command: villein lock NAME -- sh SCRIPT"),
+    ),
+    ("lock", "child-exit-code", Hint("Omit it: the exit status is always that of the command.")),
+    ("register", "name", Alias("service")),
+    ("register", "interval", Alias("every")),
+    ("register", "s p", Hint("Write -service=NAME and -port=PORT.")),
+    ("register", "meta", Hint("Write -tag=meta.KEY=VALUE, which the Consul API shows as metadata.")),
+    ("services", "service", Argument),
+    ("services", "host", Alias("node")),
+    ("services", "health status", Alias("state")),
+    ("services", "passing healthy", Switch("state", "healthy")),
+    ("services", "name", Hint("Write 'villein services NAME' for a service, or -node=NAME for a host.")),
+    ("validate", "config-file config-dir", Argument),
+    ("wait", "n", Alias("count")),
+    ("wait", "duty", Hint("Repeat 'villein duties NAME', which exits with 0 once the duty has a leader.")),
+];
+
+/// The meaning of a flag that this command does not define.
+pub(crate) fn meaning(command: &str, flag: &[u8]) -> Option<Meaning> {
+    let flag = str::from_utf8(flag).ok()?;
+    FLAGS
+        .iter()
+        .find(|(commands, flags, _)| has(commands, command) && has(flags, flag))
+        .map(|(.., meaning)| *meaning)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::goflags::{known, takes_words};
+    use crate::habits::{is_serfs, tests::assert_valid};
+
+    #[test]
+    fn each_row_leads_from_undefined_flags_to_defined_ones() {
+        for (commands, flags, meaning) in FLAGS {
+            for command in commands.split(' ') {
+                let definition = crate::args::definition(command);
+                let is_defined = |flag: &str| known(&definition, flag.as_bytes()).is_some();
+                assert!(!flags.split(' ').any(is_defined), "{command} {flags}");
+                match meaning {
+                    Alias(ours) | Switch(ours, _) => {
+                        assert!(is_defined(ours) && !is_serfs(command), "{command} {ours}");
+                    }
+                    Argument => assert!(takes_words(&definition) && !is_serfs(command), "{command}"),
+                    Hint(hint) => assert_valid(command, hint),
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! What the binary prints without arguments: its commands by task, and where to begin.
+
+use std::io::{self, Write};
+
+use crate::args;
+
+/// Each command under one heading, the most used first.
+const TASKS: [(&str, &[&str]); 7] = [
+    ("Check the cluster", &["status", "doctor", "members", "why"]),
+    ("Run services", &["services", "drain", "register", "deregister", "compose", "render"]),
+    ("Coordinate hosts", &["duties", "lock", "kv", "exec", "event", "query", "wait"]),
+    ("Set up a cluster", &["agent", "init", "token", "join", "validate", "from-consul"]),
+    ("Manage hosts", &["tags", "voters", "leave", "force-leave"]),
+    ("Manage encryption", &["keys", "keygen"]),
+    ("Debug", &["monitor", "info", "reachability", "rtt", "replay", "version"]),
+];
+
+/// Prints the overview for a binary that was called as `name`. The first steps come last, where they stay on the screen.
+pub(crate) fn print(name: &str, out: &mut impl Write) -> io::Result<()> {
+    writeln!(out, "Usage: {name} <command> [<args>]")?;
+    for (task, commands) in TASKS {
+        writeln!(out, "\n{task}:")?;
+        for command in commands {
+            let about = args::definition(command).get_about().map(ToString::to_string).unwrap_or_default();
+            writeln!(out, "    {command:16}{about}")?;
+        }
+    }
+    writeln!(
+        out,
+        "\nBegin with '{name} status'. For a new cluster, start the agent on each host,\n\
+         run '{name} init' on one, and '{name} join -token-file=-' on the others.\n\
+         '{name} COMMAND -help' describes a command."
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_command_has_one_task() {
+        let mut listed = TASKS.map(|(_, commands)| commands).concat();
+        listed.sort_unstable();
+        assert_eq!(listed, *args::NAMES);
+    }
+}
