@@ -110,7 +110,9 @@ fn about(member: &Member, report: Option<&HostReport>, view: View<'_>, cx: &Cx<'
         None => None,
     };
     let out = match (member.tags.get(UNAVAILABLE_TAG.as_bytes()), report) {
-        (Some(reasons), Some(report)) => Some(with_age(&reasons.to_string(), report.drained)),
+        (Some(reasons), Some(report)) => Some(
+            super::drain_reasons::reported(report, "").after(&with_age(&reasons.to_string(), report.drained)),
+        ),
         _ => out_of_service(member, None, view, cx).map(|item| item.text.to_string()),
     };
     let tags = member

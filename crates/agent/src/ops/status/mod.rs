@@ -14,6 +14,7 @@ mod connectivity;
 mod containers;
 pub(crate) mod departures;
 pub(crate) mod details;
+mod drain_reasons;
 mod duties;
 pub(crate) mod history;
 pub(crate) mod instances;

@@ -251,7 +251,8 @@ pub(super) fn out_of_service(
     };
     let seconds =
         if *host.name == *cx.node.name() { super::report::drained_for(view, cx) } else { reported() };
-    Some(item(host.name.clone(), with_age(&reasons, seconds)))
+    let why = super::drain_reasons::of(&host.name, "", gathered, view, cx);
+    Some(item(host.name.clone(), why.after(&with_age(&reasons, seconds))))
 }
 
 fn drained_services(
@@ -291,7 +292,8 @@ fn drained_services(
             .cloned(),
     );
     let line = |name: &String| {
-        item(host.name.clone(), format!("service {name} {}", with_age(DRAINED, reported.get(name).copied())))
+        let text = format!("service {name} {}", with_age(DRAINED, reported.get(name).copied()));
+        item(host.name.clone(), super::drain_reasons::of(&host.name, name, gathered, view, cx).after(&text))
     };
     names.iter().filter(|_| host.status == State::Alive).map(line).collect()
 }

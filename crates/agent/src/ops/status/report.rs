@@ -29,7 +29,7 @@ impl HostReport {
         // An agent that has just started finds its cluster within moments.
         let is_starting = cx.stale.is_some_and(|reason| !reason.is_fault()) && cx.node.others_live();
         findings.retain(|finding| !(is_starting && finding.kind == kind::CONTACT));
-        let mut details = Vec::new();
+        let mut details = super::drain_reasons::details(view);
         if has_details {
             for (title, lines) in [
                 (title::CHECKS, details::checks(view)),
@@ -123,7 +123,8 @@ impl Gathered {
         let reports = answers
             .iter()
             .filter(|(name, _)| cx.node.member(name).is_some_and(|member| member.versions.can_heed()));
-        let brief = |report| HostReport { details: Vec::new(), ..report };
+        let brief =
+            |report: HostReport| HostReport { details: super::drain_reasons::kept(&report), ..report };
         Gathered {
             at: cx.clock.now,
             window: (began, cx.clock.unix_seconds),

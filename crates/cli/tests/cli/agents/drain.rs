@@ -1,7 +1,7 @@
 //! A drain, as services and DNS on another host show it.
 
-use crate::support::host::{Host, succeeds};
-use crate::support::{PATIENCE, Runtime, received};
+use crate::support::host::{Host, succeeds, villein};
+use crate::support::{PATIENCE, Runtime, first, received};
 use serde_json::json;
 use std::net::{Ipv4Addr, UdpSocket};
 
@@ -45,7 +45,7 @@ fn drain_removes_a_service_from_dns_and_survives_a_restart(runtime: Runtime) {
     assert_eq!([dns, second].map(lookup), [[one, two]; 2]);
 
     // The command returns when the other host has applied the drain.
-    succeeds(&web2, "drain");
+    succeeds(&web2, "drain -reason=new;disk");
     assert_eq!(lookup(dns), [one]);
 
     web2.restart("TERM");
@@ -53,6 +53,14 @@ fn drain_removes_a_service_from_dns_and_survives_a_restart(runtime: Runtime) {
         host.sees("web=drained web=well");
     }
     assert_eq!(lookup(dns), [one]);
+
+    for (host, command) in [(&web2, "status"), (&web1, "status"), (&web1, "status web2")] {
+        first(
+            "it shows the reason",
+            || villein(host, command),
+            |printed| printed.stdout.contains("(reason: new;disk)"),
+        );
+    }
 
     succeeds(&web2, "drain -off");
     web1.sees("web=well web=well");
