@@ -57,6 +57,8 @@ fn a_misspelt_parameter_selects_no_member() {
         ("/v1/members?status=alive%7Cfailed", 200),
         ("/v1/targets?port=9100&role=web", 400),
         ("/v1/services?reasons=yes", 400),
+        ("/v1/services?host=", 400),
+        ("/v1/services?brief=true&reasons=true", 400),
         ("/v1/services?state=healthy", 200),
         ("/livez?x", 400),
         ("/?x", 200),

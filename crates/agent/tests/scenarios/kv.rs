@@ -56,6 +56,24 @@ fn file(cluster: &Cluster, at: usize) -> String {
 }
 
 #[test]
+fn large_tree_arrives_whole_without_the_keys_of_others() {
+    let cluster = &mut initialized(&[json!({"kv_tokens": [{"token": "app", "prefix": "app/"}]})]);
+    let value = "xyz".repeat(100_000);
+    for (key, value) in [("all", "v"), ("app/a", &value), ("app/b", &value), ("app/c", "v"), ("apple", "v")] {
+        put(cluster, key, value);
+    }
+    let client = Client::connect(cluster, 0, NEAR, "Host: localhost\r\nX-Consul-Token: app");
+    let [plain, pretty, raw] = ["?recurse", "?recurse&pretty", "app/b?raw"].map(|target| {
+        client.send(cluster, &format!("GET /v1/kv/{target}"), "");
+        outcome(cluster, &client)
+    });
+    assert_eq!((&*plain.column("/Key"), plain.index.is_some()), ("app/a app/b app/c", true));
+    assert_eq!(plain.json()[1]["Value"], "eHl6".repeat(100_000));
+    assert_eq!(pretty.body, format!("{:#}\n", plain.json()));
+    assert_eq!(raw.body, value);
+}
+
+#[test]
 fn values_need_a_token_with_their_prefix() {
     let tokens = json!([{"token": "app", "prefix": "app/", "access": "write"}, {"token": "app", "prefix": "all/*"}, {"token": "ro", "prefix": "*"}]);
     let cluster = &mut initialized(&[

@@ -14,6 +14,7 @@ mod hosts_file;
 mod http;
 mod kv;
 mod lab;
+mod large_responses;
 mod leaders;
 mod lifecycle;
 mod lint;

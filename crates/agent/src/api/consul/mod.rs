@@ -15,10 +15,13 @@ mod store;
 mod tags;
 pub(crate) mod translate;
 
+pub(super) use self::store::responses::KeyList;
+
 use self::cache::Cache;
 use self::routes::{Next, Query};
 use super::http::response::{JSON, Response};
 use super::http::session::{Activity, Incoming, Session};
+use super::http::transfer::Transfer;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::refusals::Refusals;
@@ -111,7 +114,7 @@ impl Consul {
                     let client =
                         Client { address: session.peer.ip().to_canonical(), user_agent: String::new() };
                     record(&(client, "a request".to_owned()), &refusal, cx);
-                    return self.answer(conn, &refusal, true, from, cx);
+                    return self.answer(conn, refusal, true, from, cx);
                 }
                 Incoming::Nothing => return,
                 Incoming::End => return self.close(conn, from, cx),
@@ -123,7 +126,7 @@ impl Consul {
             let next = routes::next(&mut request, &body, (client, session.peer), from, cx);
             let origin = || (routes::client(&request, session.peer), routes::describe(&request));
             match next.inspect_err(|refusal| record(&origin(), refusal, cx)).unwrap_or_else(Next::Answer) {
-                Next::Answer(response) => self.answer(conn, &response, has_body, from, cx),
+                Next::Answer(response) => self.answer(conn, response, has_body, from, cx),
                 Next::Read(query) => self.read(conn, query, from, cx),
                 Next::Store(request, call) => {
                     self.asking.insert(conn, call);
@@ -176,7 +179,7 @@ impl Consul {
             }
             with_index(Response::new(JSON, body), current)
         };
-        self.answer(conn, &response, query.has_body, from, cx);
+        self.answer(conn, response, query.has_body, from, cx);
     }
 
     fn unblock(&mut self, conn: u64) -> Option<Query> {
@@ -188,12 +191,11 @@ impl Consul {
 
     /// Sends a client the outcome of its change.
     pub(crate) fn respond(&mut self, conn: u64, outcome: Outcome, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
-        let mut has_body = true;
         let response = match outcome {
             Outcome::Kv(outcome) => {
                 let Some(call) = self.asking.remove(&conn) else { return };
-                has_body = call.has_body;
-                call.response(&outcome)
+                self.answer(conn, call.response(&outcome), call.has_body, from, cx);
+                return self.run(conn, from, cx);
             }
             Outcome::Done(Ok(())) => done(),
             Outcome::Unregistered(
@@ -212,7 +214,7 @@ impl Consul {
         if let Some(origin) = self.changing.remove(&conn) {
             record(&origin, &response, cx);
         }
-        self.answer(conn, &response, has_body, from, cx);
+        self.answer(conn, response, true, from, cx);
         self.run(conn, from, cx);
     }
 
@@ -286,12 +288,12 @@ impl Consul {
     fn answer(
         &mut self,
         conn: u64,
-        response: &Response,
+        response: impl Into<Transfer>,
         has_body: bool,
         from: &mut Sources<'_>,
         cx: &mut Cx<'_>,
     ) {
-        if self.sessions.get_mut(&conn).is_some_and(|session| session.answer(response, has_body, cx)) {
+        if self.sessions.get_mut(&conn).is_some_and(|session| session.answer(response.into(), has_body, cx)) {
             self.close(conn, from, cx);
         }
     }

@@ -16,12 +16,14 @@ pub(super) mod response;
 mod routes;
 mod services;
 pub(super) mod session;
+pub(super) mod transfer;
 
 use self::event_log::EventLog;
 use self::request::Request;
 use self::response::{JSON, Response, begin_stream, refuse};
 use self::routes::Next;
 use self::session::{Activity, Incoming, Session};
+use self::transfer::Transfer;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RegisterError, RequestId, RequestKind, Response as Outcome};
@@ -90,7 +92,7 @@ impl Http {
         while let Some(session) = self.sessions.get_mut(&conn) {
             let (request, body) = match session.next_request(cx) {
                 Incoming::Request(request, body) => (request, body),
-                Incoming::Refused(refusal) => return self.answer(conn, &refusal, true, cx),
+                Incoming::Refused(refusal) => return self.answer(conn, refusal, true, cx),
                 Incoming::Nothing => return,
                 Incoming::End => return self.close(conn, cx),
             };
@@ -104,7 +106,8 @@ impl Http {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let id = RequestId { conn: Conn::Http(conn), seq: 0 };
         match next {
-            Next::Answer(answer) => self.answer(conn, &answer, request.wants_body(), cx),
+            Next::Answer(answer) => self.answer(conn, answer, request.wants_body(), cx),
+            Next::List(transfer) => self.answer(conn, transfer, request.wants_body(), cx),
             Next::Events { for_browser, since } => {
                 let kind = if for_browser { "text/event-stream" } else { "application/x-ndjson" };
                 let mut head = Vec::new();
@@ -214,8 +217,8 @@ impl Http {
         }
     }
 
-    fn answer(&mut self, conn: u64, answer: &Response, has_body: bool, cx: &mut Cx<'_>) {
-        if self.sessions.get_mut(&conn).is_some_and(|session| session.answer(answer, has_body, cx)) {
+    fn answer(&mut self, conn: u64, answer: impl Into<Transfer>, has_body: bool, cx: &mut Cx<'_>) {
+        if self.sessions.get_mut(&conn).is_some_and(|session| session.answer(answer.into(), has_body, cx)) {
             self.close(conn, cx);
         }
     }
@@ -226,15 +229,15 @@ impl Http {
             Outcome::Node(_, reply) => return self.on_reply(conn, &reply, view, cx),
             Outcome::Status(status) => match self.sessions.get(&conn).map(|session| &session.doing) {
                 Some(Activity::Looking { services: Some(selection), .. }) => {
-                    selection.respond(&status.faults, view, cx)
+                    selection.respond(Some(status), view, cx)
                 }
-                _ => Response::new(JSON, status::json(&status).into_bytes()),
+                _ => Response::new(JSON, status::json(&status).into_bytes()).into(),
             },
             Outcome::Body(AnyReply::Released(villein_rpc::Reply::Duties(duties))) => {
-                routes::duties(&duties, cx)
+                routes::duties(&duties, cx).into()
             }
-            Outcome::Body(AnyReply::Released(villein_rpc::Reply::Stats(stats))) => routes::info(stats),
-            Outcome::Done(Ok(())) => Response::new(JSON, b"{}\n".to_vec()),
+            Outcome::Body(AnyReply::Released(villein_rpc::Reply::Stats(stats))) => routes::info(stats).into(),
+            Outcome::Done(Ok(())) => Response::new(JSON, b"{}\n".to_vec()).into(),
             Outcome::Unregistered(error, why) => {
                 let status = match error {
                     RegisterError::Invalid => 400,
@@ -243,14 +246,14 @@ impl Http {
                     RegisterError::Conflict | RegisterError::Full => 409,
                     RegisterError::NotStored => 507,
                 };
-                refuse(status, &why)
+                refuse(status, &why).into()
             }
             // The only error is a name that no member has.
-            Outcome::Done(Err(why)) => refuse(404, &why),
+            Outcome::Done(Err(why)) => refuse(404, &why).into(),
             other => unreachable!("no route makes a request with the response {other:?}"),
         };
         if let Some(Session { doing: Activity::Looking { has_body, .. }, .. }) = self.sessions.get(&conn) {
-            self.answer(conn, &response, *has_body, cx);
+            self.answer(conn, response, *has_body, cx);
             self.run(conn, view, cx);
         }
     }
@@ -258,7 +261,7 @@ impl Http {
     /// Handles the node's reply to the command of a client.
     fn on_reply(&mut self, conn: u64, reply: &Reply, view: View<'_>, cx: &mut Cx<'_>) {
         match reply {
-            Reply::Failed(why) => self.answer(conn, &refuse(400, &why.to_string()), true, cx),
+            Reply::Failed(why) => self.answer(conn, refuse(400, &why.to_string()), true, cx),
             Reply::QueryStarted { key } => {
                 let Some(session) = self.sessions.get_mut(&conn) else {
                     return cx.command(ReplyTo::Nobody, Command::EndQuery(*key));
@@ -269,7 +272,7 @@ impl Http {
                 session.write(&head, cx);
                 return;
             }
-            _ => self.answer(conn, &Response::new(JSON, b"{}\n".to_vec()), true, cx),
+            _ => self.answer(conn, Response::new(JSON, b"{}\n".to_vec()), true, cx),
         }
         self.run(conn, view, cx);
     }

@@ -40,13 +40,9 @@ impl Response {
         Response { status: 200, kind, headers: "".into(), body: body.into() }
     }
 
-    /// Appends the answer to `out`, without its body if only the head is wanted.
-    pub(crate) fn write(&self, is_last: bool, has_body: bool, clock: Clock, out: &mut Vec<u8>) {
-        let length = format!("Content-Length: {}\r\n", self.body.len());
-        head(self.status, self.kind, &[&date(clock.unix_seconds), &length, &self.headers], is_last, out);
-        if has_body {
-            out.extend_from_slice(&self.body);
-        }
+    /// Appends its head. `framing` is the header that says where the body ends.
+    pub(super) fn write_head(&self, framing: &str, is_last: bool, clock: Clock, out: &mut Vec<u8>) {
+        head(self.status, self.kind, &[&date(clock.unix_seconds), framing, &self.headers], is_last, out);
     }
 }
 
@@ -119,6 +115,7 @@ fn head(status: u16, kind: &str, headers: &[&str], is_last: bool, out: &mut Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::http::transfer::Transfer;
 
     #[test]
     fn answers_have_their_length_and_streams_have_chunks() {
@@ -128,7 +125,9 @@ mod tests {
             unix_seconds: 784_111_777,
             offset_seconds: 3600,
         };
-        refuse(401, "no \"token\"").write(true, true, clock, &mut out);
+        let transfer = Transfer::from(refuse(401, "no \"token\""));
+        transfer.write_head(true, true, clock, &mut out);
+        assert!(transfer.write_piece(true, &mut out).is_none());
         let text = String::from_utf8(out).expect("it is text");
         assert!(text.starts_with("HTTP/1.1 401 Unauthorized\r\n") && text.contains("Connection: close\r\n"));
         assert!(text.contains("Date: Sun, 06 Nov 1994 08:49:37 GMT\r\nContent-Length: 25\r\n"), "{text}");

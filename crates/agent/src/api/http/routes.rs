@@ -5,6 +5,7 @@ use super::records::{self, line};
 use super::request::{Method, Request};
 use super::response::{JSON, Response, refuse};
 use super::services::Selection;
+use super::transfer::Transfer;
 use super::{access, metrics};
 use crate::api::access::Need;
 use crate::config::entry::registration_json::from_json;
@@ -44,6 +45,8 @@ const PAGE: &str = concat!(
 #[derive(Debug)]
 pub(super) enum Next {
     Answer(Response),
+    /// Send a list that may be long.
+    List(Transfer),
     /// Stream events, as a browser's `EventSource` reads them or as lines, after the one with this identifier.
     Events {
         for_browser: bool,
@@ -70,7 +73,9 @@ fn route(path: &[&str], method: Method) -> Option<(Method, Need, &'static [&'sta
         ["v1", "status"] => (Method::Get, Need::Read, &["node"]),
         ["v1", "members"] => (Method::Get, Need::Read, &["name", "status", "tag", "near"]),
         ["v1", "targets"] => (Method::Get, Need::Read, &["port", "service", "name", "status", "tag"]),
-        ["v1", "services"] | ["v1", "services", _] => (Method::Get, Need::Read, &["state", "reasons"]),
+        ["v1", "services"] | ["v1", "services", _] => {
+            (Method::Get, Need::Read, &["state", "host", "reasons", "brief"])
+        }
         ["v1", "events"] => (Method::Get, Need::Read, &["since"]),
         ["v1", "events", _] => (Method::Post, Need::Change, &["coalesce"]),
         ["v1", "instances", _] if method == Method::Delete => (Method::Delete, Need::Register, &[]),
@@ -280,7 +285,7 @@ fn targets(request: &Request, cx: &mut Cx<'_>) -> Result<Response, String> {
 fn services(name: Option<&str>, request: &Request, view: View<'_>, cx: &mut Cx<'_>) -> Next {
     match Selection::parse(name, request) {
         Ok(selection) if selection.wants_reasons => Next::Services(selection),
-        Ok(selection) => Next::Answer(selection.respond(&[], view, cx)),
+        Ok(selection) => Next::List(selection.respond(None, view, cx)),
         Err(why) => Next::Answer(refuse(400, &why)),
     }
 }

@@ -3,24 +3,30 @@
 //! The member list says that a check fails, but only its host knows why. Asking costs a call to every agent, so a client has
 //! to opt in with `reasons=true`.
 
-use super::records::line;
 use super::request::Request;
-use super::response::{JSON, Response, refuse};
+use super::response::refuse;
+use super::transfer::{List, Transfer};
 use crate::cx::Cx;
-
-use crate::model::service::Health;
+use crate::limits::HTTP_PIECE_BYTES;
+use crate::model::service::{Health, Instance, Provider};
 use crate::ops::View;
 use crate::render::instances::{self, Reasons};
+use crate::text::gojson::text;
 use crate::text::time::time;
-
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use villein_core::text::Text;
-use villein_rpc::response::StatusFault;
+use villein_rpc::response::Status;
 
 /// The instances that a client asks for.
 #[derive(Debug)]
 pub(crate) struct Selection {
     name: Option<Text>,
     state: Option<Health>,
+    /// Empty for all hosts.
+    hosts: BTreeSet<Text>,
+    is_brief: bool,
     pub(super) wants_reasons: bool,
 }
 
@@ -33,31 +39,93 @@ impl Selection {
             let values = || Health::PRESENT.map(Health::word).join(", ");
             known.ok_or_else(|| format!("state must be one of {}", values()))
         };
+        if request.parameters("host").any(|host| host.is_empty()) {
+            return Err("host is empty: name a member, or omit it for all hosts".to_owned());
+        }
+        let (is_brief, wants_reasons) = (request.flag("brief", false)?, request.flag("reasons", false)?);
+        if is_brief && wants_reasons {
+            return Err("a brief list has no reasons: use only one of brief and reasons".to_owned());
+        }
         Ok(Selection {
             name: name.map(Text::from),
             state: request.parameter("state").map(state).transpose()?,
-            wants_reasons: request.flag("reasons", false)?,
+            hosts: request.parameters("host").cloned().collect(),
+            is_brief,
+            wants_reasons,
         })
     }
 
-    /// The response. `problems` are those of the cluster's status, if the client wants reasons.
-    pub(super) fn respond(&self, problems: &[StatusFault], view: View<'_>, cx: &mut Cx<'_>) -> Response {
+    /// The response. `status` is that of the cluster, if the client wants reasons.
+    pub(super) fn respond(&self, status: Option<Arc<Status>>, view: View<'_>, cx: &Cx<'_>) -> Transfer {
         if let Some(reason) = cx.stale_services() {
-            return refuse(503, reason.text());
+            return refuse(503, reason.text()).into();
         }
-        let (mut all, reasons) = (cx.services.of(self.name.as_slice()), Reasons::new(problems));
-        all.retain(|one| self.state.is_none_or(|state| one.health == state));
-        let (changes, clock) = (view.history.instance_changes(cx.clock.now), cx.clock);
-        // One at a time, because a tree of all takes twenty times the memory of their text.
-        let mut body = br#"{"services":["#.to_vec();
-        for (index, one) in all.into_iter().enumerate() {
-            let mut object = instances::json(one, &reasons);
-            let age = changes.last(&one.host().name, &one.label()).map(|at| at.age(clock.now).as_secs());
-            object["changed"] = age.map(|age| time(clock.unix_seconds.saturating_sub_unsigned(age))).into();
-            body.extend((index > 0).then_some(b','));
-            body.extend(line(&object).trim_ascii_end());
+        let (now, unix_seconds) = (cx.clock.now, cx.clock.unix_seconds);
+        let (changes, mut by_service) = (view.history.instance_changes(now), BTreeMap::<_, Vec<Row>>::new());
+        let hosts = cx.services.providers();
+        for host in hosts.filter(|host| self.hosts.is_empty() || self.hosts.contains(&host.member.name)) {
+            for (position, one) in host.positions().filter(|(_, one)| self.includes(*one)) {
+                let age_seconds =
+                    changes.last(&host.member.name, &one.label()).map(|at| at.age(now).as_secs() as u32);
+                let row = Row { host: host.clone(), position: position as u32, age_seconds };
+                by_service.entry(one.service()).or_default().push(row);
+            }
         }
-        body.extend(b"]}\n");
-        Response::new(JSON, body)
+        let rows = by_service.into_values().flatten().collect();
+        List::Instances(InstanceList { rows, encoded: 0, status, is_brief: self.is_brief, unix_seconds })
+            .into()
     }
+
+    fn includes(&self, one: Instance<'_>) -> bool {
+        self.name.as_ref().is_none_or(|name| one.service().is(name))
+            && self.state.is_none_or(|state| one.health == state)
+    }
+}
+
+/// The selected instances at the time of the request, sorted by service and host. It shares their hosts with the view.
+#[derive(Debug)]
+pub(crate) struct InstanceList {
+    rows: Vec<Row>,
+    encoded: usize,
+    status: Option<Arc<Status>>,
+    is_brief: bool,
+    unix_seconds: i64,
+}
+
+#[derive(Debug)]
+struct Row {
+    host: Arc<Provider>,
+    position: u32,
+    /// Time since its last change, which is less than a day.
+    age_seconds: Option<u32>,
+}
+
+impl InstanceList {
+    /// The next piece of JSON, and whether it is the last.
+    pub(super) fn next_piece(&mut self) -> (Vec<u8>, bool) {
+        let reasons = self.status.as_ref().map(|status| Reasons::new(&status.faults)).unwrap_or_default();
+        let mut bytes = if self.encoded == 0 { br#"{"services":["#.to_vec() } else { Vec::new() };
+        for row in &self.rows[self.encoded..] {
+            if bytes.len() >= HTTP_PIECE_BYTES {
+                return (bytes, false);
+            }
+            let one = row.host.at(row.position as usize).expect("a provider never changes");
+            let mut object = if self.is_brief { brief(one) } else { instances::json(one, &reasons) };
+            object["changed"] =
+                row.age_seconds.map(|age| time(self.unix_seconds.saturating_sub(age.into()))).into();
+            bytes.extend((self.encoded > 0).then_some(b','));
+            serde_json::to_writer(&mut bytes, &object).expect("keys are strings");
+            self.encoded += 1;
+        }
+        bytes.extend(b"]}\n");
+        (bytes, true)
+    }
+}
+
+/// What identifies an instance, and its state. Tags are most of a full list, in bytes and in time.
+fn brief(one: Instance<'_>) -> Value {
+    json!({
+        "service": one.service().0, "host": text(&one.host().name), "address": one.addr().ip(),
+        "port": one.addr().port(), "state": one.health.value(), "id": one.id(),
+    })
 }

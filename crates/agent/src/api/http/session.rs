@@ -8,6 +8,7 @@ use super::query::PendingQuery;
 use super::request::Request;
 use super::response::{LAST_CHUNK, Response, piece};
 use super::services::Selection;
+use super::transfer::Transfer;
 use crate::cx::Cx;
 use crate::io::{Conn, ConnEvent, ConnOp};
 use crate::limits::{
@@ -53,6 +54,8 @@ pub(crate) struct Session {
     in_flight: usize,
     backlog: VecDeque<Vec<u8>>,
     backlog_bytes: usize,
+    /// The rest of a large response, which waits until the client has read more.
+    transfer: Option<Transfer>,
 }
 
 /// Present work of a connection.
@@ -106,6 +109,7 @@ impl Session {
             in_flight: 0,
             backlog: VecDeque::new(),
             backlog_bytes: 0,
+            transfer: None,
         }
     }
 
@@ -121,7 +125,10 @@ impl Session {
                 }
                 self.input.len() <= HTTP_HEAD + self.body_limit
             }
-            ConnEvent::Drained => !self.on_drained(cx),
+            ConnEvent::Drained => {
+                self.in_flight = 0;
+                !self.flush(cx)
+            }
             // A client that has sent its request may close its side and still read the answer.
             ConnEvent::End => {
                 self.is_last = true;
@@ -197,22 +204,26 @@ impl Session {
         }
     }
 
-    /// Answers the present request. Returns whether the connection is to be closed.
-    pub(crate) fn answer(&mut self, response: &Response, has_body: bool, cx: &mut Cx<'_>) -> bool {
-        let mut bytes = Vec::with_capacity(response.body.len() + 512);
-        response.write(self.is_last, has_body, cx.clock, &mut bytes);
+    /// Answers the present request. Returns whether the connection can be closed now.
+    pub(crate) fn answer(&mut self, transfer: Transfer, has_body: bool, cx: &mut Cx<'_>) -> bool {
+        let mut bytes = Vec::new();
+        transfer.write_head(self.in_chunks, self.is_last, cx.clock, &mut bytes);
+        if has_body {
+            self.transfer = transfer.write_piece(self.in_chunks, &mut bytes);
+        }
         self.write(&bytes, cx);
-        self.doing = Activity::Reading;
-        self.is_last
+        (self.doing, self.closes) = (Activity::Reading, self.is_last);
+        self.flush(cx)
     }
 
-    /// Whether the client has taken too long for its next request. One that comes byte by byte has no more time.
+    /// Whether the client has taken too long to read a piece of a response, or to send its next request. One that comes
+    /// byte by byte has no more time.
     pub(crate) fn is_idle(&self, now: Instant) -> bool {
         let since = self.began_at.filter(|_| self.is_free()).unwrap_or(self.active_at);
         matches!(self.doing, Activity::Reading) && now.since(since) >= HTTP_IDLE
     }
 
-    /// Whether the next request may be handled.
+    /// Whether the next request may be handled. An unfinished transfer leaves no room.
     fn is_free(&self) -> bool {
         matches!(self.doing, Activity::Reading) && self.has_room()
     }
@@ -262,15 +273,21 @@ impl Session {
         self.is_last && !self.closes
     }
 
-    /// Handles the report that everything written was sent. Returns whether the connection can be closed now.
-    fn on_drained(&mut self, cx: &mut Cx<'_>) -> bool {
-        self.in_flight = 0;
+    /// Writes waiting output until the window is full. Returns whether the connection can be closed now.
+    fn flush(&mut self, cx: &mut Cx<'_>) -> bool {
         while self.in_flight < RPC_WINDOW_BYTES
             && let Some(bytes) = self.backlog.pop_front()
         {
             self.backlog_bytes = self.backlog_bytes.saturating_sub(bytes.len());
             self.write(&bytes, cx);
         }
-        self.closes && self.backlog.is_empty()
+        while self.has_room()
+            && let Some(transfer) = self.transfer.take()
+        {
+            let mut bytes = Vec::new();
+            self.transfer = transfer.write_piece(self.in_chunks, &mut bytes);
+            self.write(&bytes, cx);
+        }
+        self.closes && self.backlog.is_empty() && self.transfer.is_none()
     }
 }

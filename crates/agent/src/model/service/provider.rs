@@ -53,6 +53,18 @@ impl Provider {
         self.entries().filter(|one| one.is_routable())
     }
 
+    /// Its [`instances`](Provider::instances), each with its position for [`at`](Provider::at).
+    pub(crate) fn positions(&self) -> impl Iterator<Item = (usize, Instance<'_>)> {
+        (0..self.len()).filter_map(|position| Some((position, self.at(position)?)))
+    }
+
+    /// The routable instance at this position, for those who cannot keep a borrow.
+    pub(crate) fn at(&self, position: usize) -> Option<Instance<'_>> {
+        let listed = || self.list.as_ref()?.instances().get(position - self.tagged.len());
+        let one = Instance::new(self, self.tagged.get(position).or_else(listed)?)?;
+        (one.is_routable() && self.health != Health::Gone).then_some(one)
+    }
+
     fn entries(&self) -> impl Iterator<Item = Instance<'_>> {
         let listed = self.list.iter().flat_map(|list| list.instances());
         self.tagged.iter().chain(listed).filter_map(|entry| Instance::new(self, entry))
@@ -128,7 +140,9 @@ pub(crate) mod tests {
             ("!db:a:80", "web healthy, db:a unhealthy"),
             ("+w/b:a:1 +web:a/b:2 +web:c:0 *web:d:3", "web healthy, web:d starting"),
         ] {
-            assert_eq!(shown(provider("+web:80", listed).instances()), expected);
+            let host = provider("+web:80", listed);
+            assert_eq!(shown(host.instances()), expected);
+            assert_eq!(shown(host.positions().map(|(_, one)| one)), expected);
         }
     }
 

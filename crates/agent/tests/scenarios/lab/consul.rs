@@ -56,7 +56,7 @@ impl Client {
         Some(Reply {
             status: head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("it is HTTP"),
             index: index.map(|index| index.parse().expect("it is a number")),
-            body: body.to_owned(),
+            body: if head.contains("Transfer-Encoding: chunked") { unchunk(body).0 } else { body.to_owned() },
         })
     }
 
@@ -76,6 +76,20 @@ impl Client {
 
     pub(crate) fn hang_up(self, cluster: &mut Cluster) {
         cluster.give(self.at, Input::Conn { conn: Conn::Http(self.conn), event: ConnEvent::End });
+    }
+}
+
+/// A complete chunked body, and what follows it.
+pub(crate) fn unchunk(mut rest: &str) -> (String, &str) {
+    let mut body = String::new();
+    loop {
+        let (size, data) = rest.split_once("\r\n").expect("a chunk follows");
+        let (chunk, after) = data.split_at(usize::from_str_radix(size, 16).expect("it is a size"));
+        rest = after.strip_prefix("\r\n").expect("the chunk ends");
+        if chunk.is_empty() {
+            return (body, rest);
+        }
+        body.push_str(chunk);
     }
 }
 

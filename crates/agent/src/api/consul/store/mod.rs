@@ -3,7 +3,7 @@
 //! Invariant: a response has only keys that the client's grant covers.
 
 mod bodies;
-mod responses;
+pub(super) mod responses;
 
 use super::routes::{Next, check_method, permit};
 use super::{params, refuse};

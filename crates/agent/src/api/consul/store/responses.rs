@@ -1,16 +1,20 @@
 //! The store's outcomes in Consul's forms.
 
 use super::{Call, Form};
+use crate::api::access::Grant;
 use crate::api::consul::json::encode;
 use crate::api::consul::{refuse, with_index};
 use crate::api::http::response::{JSON, Response};
+use crate::api::http::transfer::{List, Transfer};
+use crate::limits::HTTP_PIECE_BYTES;
 use crate::model::kv::{describe, session_text};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use villein_core::internal::store::kv::{Conflict, Entry, Error, Found, Limit, Outcome, Session};
+use std::sync::Arc;
+use villein_core::internal::store::kv::{Conflict, Entry, Error, Found, Item, Limit, Outcome, Session};
 use villein_core::text::Text;
 
 #[derive(Serialize)]
@@ -28,25 +32,28 @@ struct Pair<'a> {
 }
 
 impl Call {
-    pub(in crate::api::consul) fn response(&self, outcome: &Outcome) -> Response {
+    pub(in crate::api::consul) fn response(&self, outcome: &Outcome) -> Transfer {
         match *outcome {
-            Ok(ref found) => with_index(self.success(found), found.index),
+            Ok(ref found) => {
+                let mut transfer = self.success(found);
+                transfer.response = with_index(transfer.response, found.index);
+                transfer
+            }
             Err(error @ Error::Conflict(at, _)) if self.form == Form::Transaction => {
                 let body = json!({"Results": null, "Errors": [{"OpIndex": at, "What": describe(error)}]});
-                Response { status: 409, ..self.json(&body) }
+                Response { status: 409, ..self.json(&body) }.into()
             }
-            Err(Error::Conflict(_, conflict)) if conflict != Conflict::NoSession => self.json(&false),
-            Err(error) => failure(error),
+            Err(Error::Conflict(_, conflict)) if conflict != Conflict::NoSession => self.json(&false).into(),
+            Err(error) => failure(error).into(),
         }
     }
 
-    fn success(&self, found: &Found) -> Response {
+    fn success(&self, found: &Arc<Found>) -> Transfer {
         let pairs = || found.entries().filter(|(key, _)| self.grant.covers(key, false)).map(pair);
-        match (&self.form, pairs().next(), found.sessions().next()) {
+        let response = match (&self.form, pairs().next(), found.sessions().next()) {
             (Form::Verdict, ..) => self.json(&true),
             (Form::Entries | Form::Names | Form::Raw, None, _) => refuse(404, ""),
-            (Form::Entries, ..) => self.json(&pairs().collect::<Vec<_>>()),
-            (Form::Names, ..) => self.json(&pairs().map(|pair| pair.key).collect::<Vec<_>>()),
+            (Form::Entries | Form::Names, ..) => return List::Keys(KeyList::new(self, found)).into(),
             (Form::Raw, Some(pair), _) => Response::new("text/plain", pair.value),
             (Form::Transaction, ..) => {
                 let results: Vec<_> = pairs().map(|pair| BTreeMap::from([("KV", pair)])).collect();
@@ -59,11 +66,55 @@ impl Call {
                 let all = found.sessions().filter(|one| node.as_ref().is_none_or(|node| one.node == *node));
                 self.json(&all.map(session).collect::<Value>())
             }
-        }
+        };
+        response.into()
     }
 
     fn json(&self, value: &impl Serialize) -> Response {
         Response::new(JSON, encode(value, self.is_pretty))
+    }
+}
+
+/// The keys of a result that a client may read. There is at least one.
+#[derive(Debug)]
+pub(crate) struct KeyList {
+    found: Arc<Found>,
+    /// Position of the item with which the next piece begins.
+    next: usize,
+    grant: Grant,
+    has_values: bool,
+    is_pretty: bool,
+}
+
+impl KeyList {
+    fn new(call: &Call, found: &Arc<Found>) -> KeyList {
+        let (grant, has_values) = (call.grant.clone(), call.form == Form::Entries);
+        KeyList { found: found.clone(), next: 0, grant, has_values, is_pretty: call.is_pretty }
+    }
+
+    /// The next piece of JSON, and whether it is the last.
+    pub(in crate::api) fn next_piece(&mut self) -> (Vec<u8>, bool) {
+        let (mut bytes, end) = (Vec::new(), if self.is_pretty { "\n]\n" } else { "]" });
+        for (position, item) in self.found.items.iter().enumerate().skip(self.next) {
+            let pair = match item {
+                Item::Key(key, entry) if self.grant.covers(key, false) => pair((key, entry)),
+                _ => continue,
+            };
+            if bytes.len() >= HTTP_PIECE_BYTES {
+                return (bytes, false);
+            }
+            // In an array of its own, the element gets the right indentation.
+            let array = if self.has_values {
+                encode(&[pair], self.is_pretty)
+            } else {
+                encode(&[pair.key], self.is_pretty)
+            };
+            bytes.push(if self.next == 0 { b'[' } else { b',' });
+            bytes.extend_from_slice(&array[1..array.len() - end.len()]);
+            self.next = position + 1;
+        }
+        bytes.extend_from_slice(end.as_bytes());
+        (bytes, true)
     }
 }
 

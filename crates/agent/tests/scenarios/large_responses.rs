@@ -1,0 +1,94 @@
+//! A long list of instances: it is sent as fast as its client reads, and a client can ask for less.
+
+use crate::lab::cluster::Cluster;
+use crate::lab::consul::unchunk;
+use serde_json::{Value, json};
+use villein_agent::internal::io::Input;
+use villein_agent::io::{Conn, ConnEvent};
+use villein_core::time::Duration;
+
+const SOCKET: &str = "0.0.0.0:0";
+const PER_HOST: usize = 100;
+const LIST: &str = "GET /v1/services HTTP/1.1\r\nHost: localhost\r\n\r\n";
+
+/// Two hosts. JSON escapes their long tags, so the list has about 400 KiB.
+fn site() -> Cluster {
+    let mut cluster = Cluster::default();
+    for host in 0..2 {
+        let config = json!({"node_name": format!("h{host}"), "tags": {"note": "\u{1}".repeat(330)}});
+        let at = cluster.add_configured(host + 1, &config, None);
+        cluster.begin(at);
+        for number in 0..PER_HOST {
+            let body = json!({"name": format!("s{}", number % 2), "port": 1000 + number, "check": "none"});
+            ask(&mut cluster, at, &format!("PUT /v1/instances/i{number}"), &body.to_string());
+        }
+    }
+    cluster.join(1, 0);
+    cluster.pass(Duration::from_secs(10));
+    cluster
+}
+
+/// The body of a successful response to an HTTP/1.0 request.
+fn ask(cluster: &mut Cluster, at: usize, line: &str, body: &str) -> String {
+    let request = format!("{line} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    cluster.browse(at, 0, SOCKET, request.as_bytes());
+    cluster.pass(Duration::from_millis(1));
+    let page = cluster.page(at, 0);
+    assert!(page.starts_with("HTTP/1.1 200") && cluster.hosts[at].closed.pop() == Some(0), "{line}: {page}");
+    page.split_once("\r\n\r\n").expect("it has a head").1.to_owned()
+}
+
+fn list(cluster: &mut Cluster, query: &str) -> Vec<Value> {
+    instances(&ask(cluster, 0, &format!("GET /v1/services{query}"), ""))
+}
+
+/// Without their times, which are rounded anew for each response.
+fn instances(body: &str) -> Vec<Value> {
+    let body: Value = serde_json::from_str(body).expect("it is JSON");
+    body["services"].as_array().expect("it is a list").iter().map(|one| without(one, &["changed"])).collect()
+}
+
+fn without(object: &Value, keys: &[&str]) -> Value {
+    let mut object = object.as_object().expect("it is an object").clone();
+    assert!(keys.iter().all(|key| object.remove(*key).is_some()), "{keys:?}");
+    object.into()
+}
+
+#[test]
+fn long_list_waits_for_its_client_and_shows_one_moment() {
+    let cluster = &mut site();
+    let before = list(cluster, "");
+    assert_eq!(before.len(), 2 * PER_HOST);
+    assert!(before.is_sorted_by_key(|one| (one["service"].as_str(), one["host"].as_str())));
+
+    cluster.hosts[0].drains = false;
+    cluster.browse(0, 1, SOCKET, [LIST, &LIST.replace("GET", "HEAD")].concat().as_bytes());
+    cluster.browse(0, 2, SOCKET, LIST.as_bytes());
+    ask(cluster, 1, "DELETE /v1/instances/i99", "");
+    cluster.pass(Duration::from_secs(5));
+    let first = cluster.page(0, 1);
+    assert_eq!(first.len() >> 10, 256, "only one piece is written");
+
+    cluster.hosts[0].drains = true;
+    assert_eq!(list(cluster, "").len(), before.len() - 1);
+    cluster.give(0, Input::Conn { conn: Conn::Http(1), event: ConnEvent::Drained });
+    let page = first + &cluster.page(0, 1);
+    let (body, next) = unchunk(page.split_once("\r\n\r\n").expect("it has a head").1);
+    assert_eq!(instances(&body), before);
+    assert!(next.starts_with("HTTP/1.1 200") && next.ends_with("chunked\r\n\r\n"), "{next}");
+
+    assert!(!cluster.hosts[0].closed.contains(&2));
+    cluster.pass(Duration::from_secs(61));
+    assert!(cluster.hosts[0].closed.contains(&2), "a client that never reads does not keep its list");
+}
+
+#[test]
+fn brief_and_host_select_parts_of_the_full_list() {
+    let cluster = &mut site();
+    let all = list(cluster, "");
+    let brief: Vec<_> = all.iter().map(|one| without(one, &["tags", "why"])).collect();
+    assert_eq!(list(cluster, "?brief=true"), brief);
+    assert_eq!(list(cluster, "/s0?host=h1&host=absent"), all[PER_HOST / 2..PER_HOST]);
+    assert_eq!(list(cluster, "?host=h1&host=h0&reasons=true"), all);
+    assert_eq!(ask(cluster, 0, "GET /v1/services?host=absent", ""), "{\"services\":[]}\n");
+}
