@@ -1,8 +1,8 @@
 //! One agent joins 1,000 members with 100 instances each. How much more memory does it take than among the same members
-//! without instances?
+//! without instances? And how much does a client add that lists them, or has the web UI open?
 
 use super::Run;
-use crate::cluster::{Cluster, host};
+use crate::cluster::{Cluster, host, name};
 use crate::crowd::Crowd;
 use crate::figures::{Figures, Target, Unit};
 use crate::process::{Memory, Usage};
@@ -20,6 +20,9 @@ const PER_HOST: usize = 100;
 
 const TARGET: f64 = (40 << 20) as f64;
 
+/// Memory that one of the [`CLIENTS`] may add.
+const CLIENT_TARGET: f64 = (20 << 20) as f64;
+
 /// Time in which an agent comes to rest after its work.
 const REST: Duration = Duration::from_secs(8);
 
@@ -28,6 +31,15 @@ const PATIENCE: Duration = Duration::from_mins(2);
 
 /// What the agent has done when its memory is read.
 const STAGES: [&str; 3] = ["after joining", "after DNS, /metrics and status", "after listing all instances"];
+
+const CLIENTS: [&str; 2] = ["/v1/services", "an open web UI"];
+
+struct Measured {
+    /// The agent's memory and CPU time at each of the [`STAGES`].
+    stages: [(Memory, f64); 3],
+    /// By how much its memory has risen at most while it served each of the [`CLIENTS`].
+    peaks: [f64; 2],
+}
 
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     if !run.program.has_command("deregister")? {
@@ -41,10 +53,10 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
         let _ = fs::remove_dir_all(&dir);
         measured
     };
-    let without = with(0, Labels::Shared)?;
+    let without = with(0, Labels::Shared)?.stages;
     figures.put("without instances: resident memory", Unit::Bytes, without[1].0.resident);
     for (labels, title) in [(Labels::Shared, "shared tags"), (Labels::WithPort, "with a port label")] {
-        let stages = with(PER_HOST, labels)?;
+        let Measured { stages, peaks } = with(PER_HOST, labels)?;
         for (stage, ((memory, cpu), (base, _))) in STAGES.iter().zip(stages.iter().zip(&without)) {
             figures.put(
                 format!("{title}, {stage}: additional memory"),
@@ -55,16 +67,20 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
             figures.put(format!("{title}, {stage}: additional peak"), Unit::Bytes, memory.peak - base.peak);
             figures.put(format!("{title}, {stage}: CPU time so far"), Unit::Seconds, *cpu);
         }
+        for (client, peak) in CLIENTS.iter().zip(peaks) {
+            figures.put(format!("{title}: peak memory added by {client}"), Unit::Bytes, peak);
+            figures.target(Target::Within(CLIENT_TARGET));
+        }
     }
     Ok(())
 }
 
-/// The agent's memory and CPU time at each of the [`STAGES`], among so many hosts with so many instances each.
+/// Measures an agent among so many hosts with so many instances each.
 fn measure(
     run: &Run<'_>,
     (hosts, count, labels): (usize, usize, Labels),
     dir: &Path,
-) -> io::Result<Vec<(Memory, f64)>> {
+) -> io::Result<Measured> {
     fs::create_dir_all(dir)?;
     let snapshot = format!("-snapshot={}", dir.join("snapshot").display());
     let flags = ["-http-addr={host}:7380", "-dns-addr={host}:8600", &snapshot];
@@ -80,7 +96,7 @@ fn measure(
     })
 }
 
-fn observe(cluster: &mut Cluster, hosts: usize, instances: usize) -> io::Result<Vec<(Memory, f64)>> {
+fn observe(cluster: &mut Cluster, hosts: usize, instances: usize) -> io::Result<Measured> {
     let process = cluster.agents[0].process();
     let at_rest = || {
         thread::sleep(REST);
@@ -103,11 +119,39 @@ fn observe(cluster: &mut Cluster, hosts: usize, instances: usize) -> io::Result<
     get("/metrics")?;
     get("/v1/status")?;
     let used = at_rest()?;
-    let healthy = get("/v1/services")?.matches(r#""state":"well""#).count();
-    if healthy != instances {
-        return Err(io::Error::other(format!("{healthy} of {instances} instances are healthy")));
+    let listing = added_peak(process, || list("/v1/services", instances))?;
+    let (mut memory, cpu) = at_rest()?;
+    memory.peak = memory.peak.max(used.0.peak);
+    let browsing = added_peak(process, || browse(instances))?;
+    Ok(Measured { stages: [joined, used, (memory, cpu)], peaks: [listing, browsing] })
+}
+
+/// By how much the memory of a process rises during `work`. This resets its peak.
+fn added_peak(process: u32, work: impl FnOnce() -> io::Result<()>) -> io::Result<f64> {
+    fs::write(format!("/proc/{process}/clear_refs"), "5")?;
+    let before = Memory::of(process).map_err(io::Error::other)?;
+    work()?;
+    Ok((Memory::of(process).map_err(io::Error::other)?.peak - before.peak).max(0.0))
+}
+
+fn list(path: &str, instances: usize) -> io::Result<()> {
+    match get(path)?.matches(r#""state":"well""#).count() {
+        healthy if healthy == instances => Ok(()),
+        healthy => Err(io::Error::other(format!("{path}: {healthy} of {instances} instances are healthy"))),
     }
-    Ok(vec![joined, used, at_rest()?])
+}
+
+/// Makes the requests of a web UI that opens, and then shows a host.
+fn browse(instances: usize) -> io::Result<()> {
+    get("/")?;
+    let mut events = TcpStream::connect((host(0), 7380))?;
+    events.write_all(b"GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")?;
+    for path in ["/v1/status", "/v1/duties", "/v1/info", "/v1/coordinates"] {
+        get(path)?;
+    }
+    list("/v1/services?brief=true", instances)?;
+    get(&format!("/v1/status?node={}", name(1)))?;
+    get(&format!("/v1/services?reasons=true&host={}", name(1))).map(drop)
 }
 
 /// The body of a successful response.
