@@ -296,3 +296,53 @@ fn phone_shows_a_host_with_100_instances() {
     assert_eq!(browser.value("instances.rows.length"), "100");
     assert_eq!(browser.value(MISPLACED), "");
 }
+
+#[test]
+fn services_sort_by_severity_and_follow_events_without_reloading() {
+    if !can_run(&[("chromium", "chromium")]) {
+        return;
+    }
+    let (net, dir) = (Net::new("severity"), TempDir::new("severity"));
+    let first = net.agent("app1", "127.0.0.1", &["-http-addr=127.0.0.1:7380"]);
+    let second = net.agent("app2", "127.0.0.2", &["-join=127.0.0.1"]);
+    let command = |agent: &Agent, line: &str| {
+        let printed = net.client(agent, &line.split(' ').collect::<Vec<_>>());
+        assert_eq!(printed.status, Some(0), "{printed:?}");
+    };
+    for (agent, services) in [(&first, "api auth auth cart search"), (&second, "auth cart search search web")]
+    {
+        for (at, service) in services.split(' ').enumerate() {
+            command(agent, &format!("register -service={service} -id=i{at} -port=900{at} -check=none"));
+        }
+    }
+    let mut browser = Browser::open(&net, &dir, "http://127.0.0.1:7380/");
+    browser.wait_for("10 of 10 instances healthy");
+    browser.value("performance.clearResourceTimings()");
+    command(&first, "register -service=api -id=i0 -port=8000 -check=none");
+    command(&first, "register -service=ads -id=new -port=8001 -check=none");
+    second.signal("KILL");
+    let rows = "[...services.rows].map((row) => row.innerText.split(/\\s+/).slice(0, 3).join(' '))";
+    browser.wait_until_equal(
+        rows,
+        "web Down 0/1,search Degraded 1/3,cart Degraded 1/2,auth Reduced 2/3,ads Healthy 1/1,api Healthy 1/1",
+    );
+    browser.wait_for("2 on app2 failed");
+    let asked = |path| {
+        format!("performance.getEntriesByType('resource').some(({{ name }}) => name.includes('{path}'))")
+    };
+    browser.wait_until_equal(&format!("[{}, {}]", asked("/v1/status"), asked("/v1/services")), "true,false");
+    assert_eq!(browser.value(MISPLACED), "");
+
+    for key in ["/", "S"] {
+        browser.call("Input.dispatchKeyEvent", &json!({"type": "keyDown", "key": key, "text": key}));
+    }
+    browser.wait_until_equal(rows, "search Degraded 1/3,ads Healthy 1/1");
+    browser.value("document.querySelector('[value=degraded]').click()");
+    let link = browser.value("location.href");
+    browser.new_window(&link);
+    browser.wait_until_equal(rows, "search Degraded 1/3");
+    browser.value("services.querySelector('a').click()");
+    browser.wait_for("The host has failed");
+    browser.value("$('instance-words').value = 'app2 :9003', $('instance-words').oninput()");
+    browser.wait_until_equal("[...instances.querySelectorAll('.id')].map((id) => id.innerText)", "i3");
+}

@@ -3,6 +3,7 @@
 const STREAM_TIMEOUT_MS = 40_000; // the agent sends an empty line every 15 s; two may be lost
 const STATUS_TIMEOUT_MS = 10_000; // the agent responds within 2 s, unless it is overloaded or frozen
 const RETRY_S_MAX = 30;
+const POLL_PAUSE_MS = 500;
 
 const connection = { isUp: false, lostSince: null, retrySeconds: 1, watchdog: null };
 const token = { text: "", prompt: null };
@@ -80,7 +81,11 @@ async function getJson(path, timeout = STREAM_TIMEOUT_MS) {
     const response = await request(path, watchdog);
     // The agent is responsive, but a large body may take long on a slow link.
     watchdog.feed(STREAM_TIMEOUT_MS);
-    return await response.json();
+    const transform = (bytes, output) => {
+      watchdog.feed(STREAM_TIMEOUT_MS);
+      output.enqueue(bytes);
+    };
+    return await new Response(response.body.pipeThrough(new TransformStream({ transform }))).json();
   } catch (error) {
     if (error instanceof ApiError) return { error: error.message };
     // The stream of a frozen agent stays open, so it is closed here.
@@ -171,22 +176,26 @@ function waitToRetry(seconds) {
 const polls = [];
 
 /** Runs `load` periodically while the tab is visible, and never twice at once. Returns a function that runs it soon, even
-    in a hidden tab; a burst of such calls costs one run. */
-function poll(seconds, load) {
-  let [timer, isBusy, isWanted] = [0, false, false];
+    in a hidden tab; a burst of such calls costs one run. Runs are at least `pause()` milliseconds apart. */
+function poll(seconds, load, pause = () => POLL_PAUSE_MS) {
+  let [timer, isBusy, isWanted, earliest] = [0, false, false, 0];
+  const schedule = (delay) => {
+    clearTimeout(timer);
+    timer = setTimeout(run, Math.max(delay, earliest - performance.now()));
+  };
   const run = async () => {
     const isDue = connection.isUp && (isWanted || !document.hidden);
     [isBusy, isWanted] = [true, false];
-    // The stream reports a lost connection, and the next run retries.
-    if (isDue) await load().then(redrawSoon, () => {});
+    if (isDue) {
+      // The stream reports a lost connection, and the next run retries.
+      await load().then(redrawSoon, () => {});
+      earliest = performance.now() + pause();
+    }
     isBusy = false;
-    timer = setTimeout(run, isWanted ? 500 : seconds * 1000);
+    schedule(isWanted ? 0 : seconds * 1000);
   };
   const refresh = () => {
-    if (!isBusy && !isWanted) {
-      clearTimeout(timer);
-      timer = setTimeout(run, 50);
-    }
+    if (!isBusy && !isWanted) schedule(50);
     isWanted = true;
   };
   polls.push(refresh);

@@ -1,10 +1,12 @@
-// What the UI knows about the cluster, and the status that it derives for hosts, instances, services and duties.
+// What the UI knows about the cluster, and the status that it derives for hosts and duties.
 //
 // The agent decides what is a problem (/v1/status). Nothing here is shown as a warning or as critical without one, except a
-// failed host. Loaders only change `cluster`; `redraw` updates the document once per frame.
+// failed host or a service without a healthy instance. Loaders only change `cluster` and `catalog`;
+// `redraw` updates the document once per frame.
 
 const EVENTS_MAX = 200;
 const CHECKS_LOADED_MAX = 12; // hosts; the check results of each cost the agent a few calls to other agents
+const DETAILS_PER_REQUEST = 25; // hosts, whose names must fit into a URL
 
 const cluster = {
   self: "",
@@ -12,12 +14,11 @@ const cluster = {
   events: [],         // newest first
   status: null,
   clockOffset: 0,     // of the browser against the agent, in milliseconds
-  instances: [],
-  instancesError: "",
-  areInstancesCurrent: false,
   duties: { duties: [], voters: [] },
   hostStatus: null,   // of the host that is being viewed
-  checks: new Map(),  // results for the service or host that is being viewed, by the `key` of each instance
+  shown: [],          // the visible rows of the table of instances
+  details: new Map(), // their own tags and why they are not serving, by the `key` of each instance
+  checks: new Map(),  // their check results, likewise
   info: null,
 };
 
@@ -28,9 +29,6 @@ const ago = (time) => (time ? `${duration((Date.now() - cluster.clockOffset - ne
 /** Kinds of problems whose subject is a service, or a duty. */
 const SERVICE_KINDS = ["unavailable", "service"];
 const DUTY_KINDS = ["nobody", "standby", "stuck", "duty", "conflict", "moves"];
-
-/** The agent names an instance `SERVICE` or `SERVICE:ID`. That label is unique on its host, and has no space. */
-const labelOf = ({ service, id }) => (id === service ? service : `${service}:${id}`);
 
 /** The service or duty that a problem is about, or else its whole subject. */
 const subjectName = ({ subject }) => subject.replace(/^service ([^:]*).*|^duty /, "$1");
@@ -56,6 +54,7 @@ function updateHost(member, time) {
 function onMembers({ self, members, recent }) {
   if (cluster.self !== self) cluster.hosts.clear(); // another agent listens at this address now
   cluster.self = self;
+  catalog.isCurrent = false;
   if (!cluster.hosts.size) recent.filter(({ type }) => type === "user" || type === "query").forEach(onMessage);
   const present = new Set(members.map(({ name }) => name));
   for (const name of cluster.hosts.keys()) if (!present.has(name)) cluster.hosts.delete(name);
@@ -69,29 +68,26 @@ function onMessage(message) {
     cluster.events.length = Math.min(cluster.events.length, EVENTS_MAX);
   } else {
     if (type === "members") onMembers(message);
+    else if (type === "service-change") onServiceChange(message);
     else if (type === "member-reap") message.members.forEach((member) => cluster.hosts.delete(member.name));
     else message.members?.forEach((member) => updateHost(member, time));
-    cluster.areInstancesCurrent = false;
     // A hidden tab refreshes too, because its title shows the headline.
     refreshStatus();
   }
   redrawSoon();
 }
 
-/** The list of instances is large, so it is loaded only after a change. */
 async function loadStatus() {
   const status = await getJson("/v1/status", STATUS_TIMEOUT_MS);
   if (status.error) return;
-  const failing = ({ faults }) =>
-    JSON.stringify(faults.filter(({ kind }) => kind === "service").map(({ subject, hosts }) => [subject, hosts]));
-  if (!cluster.areInstancesCurrent || !cluster.status || failing(status) !== failing(cluster.status)) {
-    cluster.areInstancesCurrent = true;
-    const { services, error = "" } = await getJson("/v1/services?reasons=true").catch(() => ({ error: "The request failed." }));
-    Object.assign(cluster, { instances: services ?? [], instancesError: error });
-    cluster.areInstancesCurrent &&= !error;
-  }
   Object.assign(cluster, { status, clockOffset: Date.now() - new Date(status.time) });
+  redrawSoon();
+  // An agent that cannot know its members refuses the list, and says why.
+  if (!catalog.isCurrent || status.verdict === "unsure") await loadCatalog();
 }
+
+/** The agent looks at all instances for a status, so a large cluster is asked less often: every 10 s with 100,000. */
+const statusPause = () => Math.max(POLL_PAUSE_MS, catalog.size / 10);
 
 async function loadDuties() {
   const duties = await getJson("/v1/duties");
@@ -100,23 +96,39 @@ async function loadDuties() {
 
 const getHostStatus = (name) => getJson(`/v1/status?node=${encodeURIComponent(name)}`);
 
-/** Loads what only the view of one host or service needs. */
+function wantDetails(shown) {
+  const isNew = shown.some((instance, index) => instance !== cluster.shown[index]);
+  cluster.shown = shown;
+  if (isNew) refreshDetails();
+}
+
+/** Loads what only the view of one host or service needs, and only for the hosts of the visible rows. */
 async function loadDetails() {
-  const { host, service } = view;
-  if (host) {
-    const status = await getHostStatus(host);
-    if (host !== view.host) return;
-    cluster.hostStatus = status;
-    assess();
-    noteChecks(cluster.hosts.get(host)?.instances ?? [], status);
-  } else if (service) {
-    const reachable = assess().services.get(service)?.instances.filter(({ state }) => state !== "failed") ?? [];
-    const hosts = [...groupBy(reachable, (instance) => instance.host)];
-    await Promise.all(hosts.slice(0, CHECKS_LOADED_MAX).map(async ([name, instances]) => {
-      const status = await getHostStatus(name);
-      if (service === view.service) noteChecks(instances, status);
-    }));
+  const [{ host, service }, { shown }] = [view, cluster];
+  const hostsOf = (instances) => [...new Set(instances.map((instance) => instance.host))];
+  const asked = host ? [host] : hostsOf(shown.filter(({ state }) => state !== "failed")).slice(0, CHECKS_LOADED_MAX);
+  // Reasons cost a status of the cluster, so they are only for the hosts that are not asked directly.
+  const reasons = shown.some((instance) => instance.isFailing && !asked.includes(instance.host));
+  const [details, waiting] = [new Map(), hostsOf(shown)];
+  while (waiting.length) {
+    const query = waiting.splice(0, DETAILS_PER_REQUEST).map((name) => `&host=${encodeURIComponent(name)}`).join("");
+    const { services = [] } = await getJson(`/v1/services${service && "/"}${encodeURIComponent(service)}?reasons=${reasons}${query}`);
+    for (const instance of services) details.set(keyOf(instance), { state: instance.state, why: instance.why, tags: ownTags(instance) });
   }
+  cluster.details = details;
+  redrawSoon();
+  await Promise.all(asked.map(async (name) => {
+    const status = await getHostStatus(name);
+    if (name === view.host) cluster.hostStatus = status;
+    noteChecks(instancesOn(name), status);
+  }));
+  for (const key of cluster.checks.keys()) if (!details.has(key)) cluster.checks.delete(key);
+}
+
+/** The tags of an instance without those of its host. */
+function ownTags({ host, tags }) {
+  const hostTags = cluster.hosts.get(host)?.tags ?? [];
+  return Object.entries(tags).map((tag) => tag.join("=")).filter((tag) => !hostTags.includes(tag) && !tag.startsWith("port="));
 }
 
 /** Takes the check results of instances from the status of their host. A result applies only while the state lasts. */
@@ -136,71 +148,21 @@ const HOST_LOOKS = {
   left: look("neutral", "Left"),
 };
 
-const INSTANCE_LOOKS = {
-  well: look("healthy", "Healthy"),
-  ill: look("neutral", "Inactive"),
-  starting: look("neutral", "Starting"),
-  drained: look("neutral", "Drained", "pause"),
-  out: look("neutral", "Out of service", "pause"),
-  failed: look("critical", "Host failed"),
-};
-
-/** An instance whose check fails without causing a problem is declared to fail normally, as on a database replica. */
-function assessService(name, listed) {
-  const own = problemsOf(SERVICE_KINDS, name);
-  const isDown = own.some(({ kind }) => kind === "unavailable");
-  const blamed = new Set(own.flatMap(({ hosts }) => hosts));
-  const instances = listed.map((instance) => {
-    const key = `${labelOf(instance)} ${instance.host}`;
-    const isFailing = instance.state === "ill" && (isDown || blamed.has(instance.host));
-    const usual = INSTANCE_LOOKS[instance.state] ?? INSTANCE_LOOKS.out;
-    return { ...instance, key, isFailing, sortName: sortable(`${instance.host} ${instance.id}`),
-      look: isFailing ? look(isDown ? "critical" : "warning", "Unhealthy") : usual };
-  });
-  // Failed hosts come last: there may be hundreds, and they have no check output.
-  instances.sort((a, b) => (a.state === "failed") - (b.state === "failed") || byTone(a, b) || compare(a.sortName, b.sortName));
-  const healthy = instances.filter(({ state }) => state === "well").length;
-  const failingHosts = new Set(problems().filter(({ kind }) => kind === "check").flatMap(({ hosts }) => hosts));
-  const isDegraded = own.length > 0
-    || instances.some(({ state, host }) => state === "failed" || (state === "out" && failingHosts.has(host)));
-  const status = isDown ? look("critical", "Down") : isDegraded ? look("warning", "Degraded") : healthy ? HOST_LOOKS.alive
-    : INSTANCE_LOOKS.ill;
-  const changed = instances.reduce((last, instance) => (instance.changed > last ? instance.changed : last), "");
-  return { name, instances, healthy, changed, look: status };
-}
-
-/** The instances of one service on one host as a whole: the worst of them if any fails, and else the best. */
-function groupLook(instances) {
-  const sorted = instances.toSorted(byTone);
-  const { look: shown } = sorted[0].isFailing ? sorted[0] : sorted.at(-1);
-  const states = [...groupBy(sorted, (one) => one.look.label)].map(([label, { length }]) => `${length} ${label.toLowerCase()}`);
-  return instances.length > 1 ? { ...shown, label: states.join(", ") } : shown;
-}
-
-/** Returns the services by name, and sets `instances`, `problems` and `look` of each host. */
-function assess() {
-  // Names ignore case. Like the agent, show the spelling that is nearest to lower case.
-  const groups = [...groupBy(cluster.instances, ({ service }) => service.toLowerCase()).values()];
-  const listed = new Map(groups.map((all) => [all.reduce((name, { service }) => (service > name ? service : name), ""), all]));
-  // A service without any instance is known only from its problem.
-  for (const problem of problems()) {
-    if (problem.kind === "unavailable" && !listed.has(subjectName(problem))) listed.set(subjectName(problem), []);
-  }
-  const services = new Map([...listed].map(([name, instances]) => [name, assessService(name, instances)]));
-  for (const host of cluster.hosts.values()) Object.assign(host, { instances: [], problems: [] });
-  for (const { instances } of services.values()) for (const instance of instances) cluster.hosts.get(instance.host)?.instances.push(instance);
+/** Sets the `failing` services, the `problems` and the `look` of each host. */
+function assessHosts(services) {
+  for (const host of cluster.hosts.values()) Object.assign(host, { failing: [], problems: [] });
+  for (const { failing } of services.values()) for (const { host, service } of failing) cluster.hosts.get(host)?.failing.push(service);
   for (const problem of problems().filter(({ kind }) => kind !== "failed")) {
     for (const name of problem.hosts) cluster.hosts.get(name)?.problems.push(problem);
   }
   for (const host of cluster.hosts.values()) {
     const isCritical = host.problems.some(({ weight }) => weight === "bad");
-    const hasProblem = host.problems.length > 0 || host.instances.some(({ isFailing }) => isFailing);
+    const hasProblem = host.problems.length > 0 || host.failing.length > 0;
     // Until the status has arrived, all that is known of a host is that it is alive.
     const usual = host.state === "alive" && (!cluster.status || cluster.status.verdict === "unsure") ? look("neutral", "Alive")
       : HOST_LOOKS[host.state];
     host.look = hasProblem && host.state !== "failed" ? severity({ weight: isCritical ? "bad" : "odd" }) : usual;
   }
-  return { services };
 }
 
 function dutyLook({ name, holders, stuck }) {

@@ -97,11 +97,15 @@ function fill(parent, data, create) {
 /** Items that one click adds to a list. Thousands at once would make every redraw slow. */
 const PAGE_ITEMS = 100;
 
-/** Like `fill`, but shows `limit` items until the user asks for more. `prepare` runs only for the visible ones. */
-function fillList(parent, data, create, { limit, empty, prepare = (datum) => datum }) {
+function visibleItems(parent, data, limit) {
   const room = limit + (parent.extra ?? 0);
   // One more item takes no more space than the button for it.
-  const shown = (data.length > room + 1 ? data.slice(0, room) : data).map(prepare);
+  return data.length > room + 1 ? data.slice(0, room) : data;
+}
+
+/** Like `fill`, but shows `limit` items until the user asks for more. `prepare` runs only for the visible ones. */
+function fillList(parent, data, create, { limit, empty, prepare = (datum) => datum }) {
+  const shown = visibleItems(parent, data, limit).map(prepare);
   const hidden = data.length - shown.length;
   const showMore = () => {
     parent.extra = (parent.extra ?? 0) + PAGE_ITEMS;
@@ -116,7 +120,27 @@ function fillList(parent, data, create, { limit, empty, prepare = (datum) => dat
   });
 }
 
+/** Gives a fieldset one radio button for each `[value, label]`. */
+function addFilters(fieldset, choices, onChoice) {
+  for (const [value, label] of choices) {
+    const input = Object.assign(make("input", "unseen"), { type: "radio", name: fieldset.id, value, onchange: () => onChoice(value) });
+    fieldset.append(make("label", "", input, label, make("b", "")));
+  }
+}
+
+/** Shows how many items each of those buttons selects, and hides the ones with none. */
+function drawFilters(fieldset, chosen, numberOf) {
+  for (const label of fieldset.querySelectorAll("label")) {
+    const input = label.firstChild;
+    const number = numberOf(input.value);
+    input.checked = input.value === chosen;
+    label.hidden = !number && !input.checked;
+    write(label.lastChild, count(number));
+  }
+}
+
 const count = (number) => number.toLocaleString("en");
+const countOf = (some, all) => (some < all ? `${count(some)} of ${count(all)}` : count(all));
 const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
 const truncate = (text, length) => (text.length > length ? `${text.slice(0, length)}…` : text);
 const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);

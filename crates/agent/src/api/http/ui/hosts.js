@@ -28,9 +28,10 @@ const SORT_KEYS = {
 function matches(host) {
   if (!FILTERS[view.state][1](host)) return false;
   if (!view.words.length) return true;
-  const tags = [...host.tags, ...host.instances.map(({ service }) => `service=${service}`)].map((tag) => tag.toLowerCase());
-  const text = [host.name, host.address, host.reason ?? "", ...tags, ...host.instances.map(({ id }) => id)].join(" ").toLowerCase();
-  return view.words.every((word) => (/.=./.test(word) ? tags.includes(word) : text.includes(word)));
+  const [tags, instances] = [host.tags.map((tag) => tag.toLowerCase()), instanceText(host.name)];
+  const text = [host.name, host.address, host.reason ?? "", ...tags].join(" ").toLowerCase();
+  return view.words.every((word) =>
+    (/.=./.test(word) ? tags.includes(word) || instances.includes(` ${word} `) : text.includes(word) || instances.includes(word)));
 }
 
 /** Replaces all but the first few failed hosts, and left ones, by one row each. */
@@ -49,14 +50,8 @@ function drawHosts() {
   const direction = view.isDescending ? -1 : 1;
   const shown = all.filter(matches).map((host) => [SORT_KEYS[view.sort](host), host])
     .sort(([a, one], [b, other]) => direction * compare(a, b) || compare(one.sortName, other.sortName)).map(([, host]) => host);
-  write($("matching"), shown.length < all.length ? `${count(shown.length)} of ${count(all.length)}` : count(all.length));
-  for (const label of $("filters").querySelectorAll("label")) {
-    const input = label.firstChild;
-    const number = all.filter(FILTERS[input.value][1]).length;
-    input.checked = input.value === view.state;
-    label.hidden = !number && !input.checked;
-    write(label.lastChild, count(number));
-  }
+  write($("matching"), countOf(shown.length, all.length));
+  drawFilters($("filters"), view.state, (state) => all.filter(FILTERS[state][1]).length);
   for (const { dataset, parentElement } of document.querySelectorAll("[data-sort]")) {
     parentElement.ariaSort = dataset.sort !== view.sort ? null : view.isDescending ? "descending" : "ascending";
   }
@@ -69,10 +64,9 @@ function hostCells(host) {
   if (host.folded) return host;
   const { name, state, address, tags, look: status } = host;
   const isGone = state === "failed" || state === "left";
-  const causes = [...host.problems.map((problem) => (problem.subject === name ? problem.kind : subjectName(problem))),
-    ...host.instances.filter(({ isFailing }) => isFailing).map(({ service }) => service)];
+  const causes = [...host.problems.map((problem) => (problem.subject === name ? problem.kind : subjectName(problem))), ...host.failing];
   const detail = isGone ? ago(host.since) : state === "out" ? localTimes(host.reason) : [...new Set(causes)].join(", ");
-  const services = [...groupBy(host.instances, ({ service }) => service)].map(([service, instances]) =>
+  const services = [...groupBy(instancesOn(name), ({ service }) => service)].map(([service, instances]) =>
     ({ service, number: instances.length, look: isGone ? look("neutral", "Host failed") : groupLook(instances) }))
     .sort((a, b) => byTone(a, b) || compare(sortable(a.service), sortable(b.service)));
   return { name, status, detail, address, tags, services, trip: name === cluster.self || isGone ? "" : milliseconds(host.trip) };
@@ -95,18 +89,12 @@ function hostRow({ folded, state, name, status, detail, address, tags, services,
 }
 
 function filter(change) {
-  Object.assign(view, change);
-  $("hosts").extra = 0;
-  writeUrl();
-  redrawSoon();
+  changeView(change, $("hosts"));
   announce("filter", `${plural([...cluster.hosts.values()].filter(matches).length, "host")} shown.`);
 }
 
 function initHosts() {
-  for (const [state, [label]] of Object.entries(FILTERS)) {
-    const input = Object.assign(make("input", "unseen"), { type: "radio", name: "state", value: state, onchange: () => filter({ state }) });
-    $("filters").append(make("label", "", input, label, make("b", "")));
-  }
+  addFilters($("filters"), Object.entries(FILTERS).map(([state, [label]]) => [state, label]), (state) => filter({ state }));
   $("words").oninput = () => filter({ words: wordsOf($("words").value) });
   for (const header of document.querySelectorAll("[data-sort]")) {
     const { sort } = header.dataset;

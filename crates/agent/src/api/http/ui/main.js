@@ -1,13 +1,15 @@
 // The URL, the redraw, and the start.
 
 /** The host or service is in the fragment, and the search, filter and order in the query, so a link shows the same view. */
-const view = { host: "", service: "", words: [], state: "", sort: "state", isDescending: false };
+const view = { host: "", service: "", serviceWords: [], health: "", words: [], state: "", sort: "state", isDescending: false };
 const wordsOf = (text) => text.toLowerCase().split(/\s+/).filter(Boolean);
 
 function readUrl() {
   const query = new URLSearchParams(location.search);
-  const [sort, state] = ["sort", "state"].map((key) => query.get(key) ?? "");
+  const [sort, state, health] = ["sort", "state", "health"].map((key) => query.get(key) ?? "");
   $("words").value = query.get("q") ?? "";
+  $("service-words").value = query.get("service") ?? "";
+  $("instance-words").value = "";
   const isService = location.hash.startsWith(SERVICE_PREFIX);
   let name = location.hash.slice(isService ? SERVICE_PREFIX.length : 1);
   try {
@@ -16,12 +18,14 @@ function readUrl() {
   Object.assign(view, {
     host: isService ? "" : name,
     service: isService ? name : "",
+    serviceWords: wordsOf($("service-words").value),
+    health: Object.hasOwn(SERVICE_LOOKS, health) ? health : "",
     words: wordsOf($("words").value),
     state: Object.hasOwn(FILTERS, state) ? state : "",
     sort: Object.keys(SORT_KEYS).find((known) => sort.endsWith(known)) ?? "state",
     isDescending: sort.startsWith("-"),
   });
-  Object.assign(cluster, { hostStatus: null, checks: new Map() });
+  Object.assign(cluster, { hostStatus: null, shown: [] });
   $("instances").extra = 0;
   if (name) scrollTo(0, 0);
   refreshDetails();
@@ -30,9 +34,27 @@ function readUrl() {
 
 function writeUrl() {
   const sort = `${view.isDescending ? "-" : ""}${view.sort}`;
-  const parts = Object.entries({ q: $("words").value.trim(), state: view.state, sort: sort === "state" ? "" : sort });
+  const parts = Object.entries({
+    service: $("service-words").value.trim(), health: view.health,
+    q: $("words").value.trim(), state: view.state, sort: sort === "state" ? "" : sort,
+  });
   const query = String(new URLSearchParams(parts.filter(([, value]) => value)));
   history.replaceState(null, "", `${location.pathname}${query && "?"}${query}${location.hash}`);
+}
+
+/** Applies a new search, filter or order to `list`. */
+function changeView(change, list) {
+  Object.assign(view, change);
+  list.extra = 0;
+  writeUrl();
+  redrawSoon();
+}
+
+/** The key "/" goes to the first search box. */
+function onKey(event) {
+  if (event.key !== "/" || event.ctrlKey || event.metaKey || event.target.matches("input:not([type=radio])")) return;
+  event.preventDefault();
+  [...document.querySelectorAll("[type=search]")].find((box) => box.offsetParent)?.focus();
 }
 
 let isRedrawPending = false;
@@ -52,10 +74,11 @@ function redraw() {
   const parts = { main: true, overview: isOverview, breadcrumb: !isOverview, host: view.host, service: !isOverview };
   for (const [id, isShown] of Object.entries(parts)) $(id).hidden = !isShown;
   write($("here"), visible(view.host ? `Host ${view.host}` : `Service ${view.service}`));
-  const { services } = assess();
+  const services = assessServices();
+  assessHosts(services);
   drawAgent();
   if (view.host) return drawHost();
-  if (view.service) return drawService(services.get(view.service));
+  if (view.service) return drawService(services.get(view.service.toLowerCase()));
   drawStatus(cluster.status);
   drawServices(services);
   drawDuties();
@@ -64,11 +87,7 @@ function redraw() {
   drawMap();
 }
 
-const refreshStatus = poll(2, async () => {
-  const instances = cluster.instances;
-  await loadStatus();
-  if ((view.service || view.host) && instances !== cluster.instances) refreshDetails();
-});
+const refreshStatus = poll(2, loadStatus, statusPause);
 const refreshDetails = poll(5, loadDetails);
 poll(5, loadDuties);
 poll(10, async () => {
@@ -77,8 +96,10 @@ poll(10, async () => {
 });
 poll(30, async () => onCoordinates(await getJson("/v1/coordinates")));
 
+initServices();
 initHosts();
 initMap();
+document.onkeydown = onKey;
 window.onhashchange = readUrl;
 document.onvisibilitychange = () => {
   redraw();

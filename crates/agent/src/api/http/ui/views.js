@@ -1,4 +1,4 @@
-// The headline, problems, services, duties and activity, and the views of one service and of one host.
+// The headline, problems, duties and activity, and the view of one host.
 
 const PROBLEM_CHARS_MAX = 160; // until the user expands it; a load balancer's error can fill a phone's screen
 const SENTENCE_CHARS_MAX = 160;
@@ -83,83 +83,6 @@ function problemSubject(problem) {
 const withCommands = (text) => text.split(/\B'([^']+)'\B/)
   .map((part, index) => (index % 2 ? make("code", "", untrusted(part)) : visible(part)));
 
-// ---- Services ----
-
-/** One segment for each instance, or for each colour if there are many. */
-function healthBar(tones) {
-  const segments = tones.flatMap(([tone, number]) =>
-    (tones.some(([, many]) => many > 8) ? [[tone, number]] : Array(number).fill([tone, 1])));
-  return make("span", "bar", segments.map(([tone, number]) => Object.assign(make("span", tone), { style: `flex: ${number}` })));
-}
-
-/** The instances that are not healthy, as in "web2, shop-1 on web3 unhealthy; 12 drained". */
-function notServing(instances) {
-  const groups = groupBy(instances.filter(({ state }) => state !== "well"), ({ state, look: { label } }) =>
-    (state === "failed" ? "failed" : label));
-  const name = ({ service, id, host }) => (id === service ? host : `${id} on ${host}`);
-  return [...groups].map(([label, group]) =>
-    `${group.length > 2 ? count(group.length) : group.map(name).join(", ")} ${label.toLowerCase()}`);
-}
-
-function drawServices(services) {
-  const sorted = [...services.values()].sort((a, b) => byTone(a, b) || compare(sortable(a.name), sortable(b.name)));
-  const prepare = ({ name, look: status, instances, healthy, changed }) => ({
-    name, status, age: ago(changed), ratio: `${count(healthy)}/${count(instances.length)} healthy`,
-    tones: TONES.toReversed().map((tone) => [tone, instances.filter((one) => one.look.tone === tone).length])
-      .filter(([, number]) => number),
-    detail: instances.length ? notServing(instances).join("; ") : "No host offers it",
-  });
-  const create = ({ name, status, age, ratio, tones, detail }) => row(
-    ["name", anchor(serviceUrl(name), "", untrusted(name))], ["", badge(status)], ["", healthBar(tones), ratio],
-    ["quiet small", detail && untrusted(detail)], ["end quiet", age]);
-  $("services-card").hidden = !sorted.length && !cluster.instancesError;
-  write($("services-summary"), sorted.length ? count(sorted.length) : "");
-  fillList($("services"), sorted, create, { limit: 12, prepare, empty: `Services are unknown. ${cluster.instancesError}` });
-}
-
-function drawService(service) {
-  const { instances = [], healthy = 0, look: status } = service ?? {};
-  const unknown = cluster.status ? cluster.instancesError || `No host offers the service ${view.service}.` : "Loading…";
-  drawHeadline(service ? `${view.service}: ${count(healthy)}/${count(instances.length)} healthy` : unknown, status?.tone ?? "neutral");
-  drawProblems(problemsOf(SERVICE_KINDS, view.service));
-  const hosts = new Set(instances.map(({ host }) => host)).size;
-  write($("instances-summary"), `${count(instances.length)}${hosts < instances.length ? ` on ${plural(hosts, "host")}` : ""}`);
-  // A proxy's labels are long, and the same on every replica.
-  const shared = instances.length > 1 ? ownTags(instances[0]).filter((tag) => instances.every((one) => ownTags(one).includes(tag))) : [];
-  const limit = Math.min(50, instances.filter(({ state }) => state !== "failed").length + 3);
-  drawInstances(instances, { limit, shared, tagsOf: (instance) => ownTags(instance).filter((tag) => !shared.includes(tag)) });
-}
-
-/** The tags of an instance without those of its host. */
-function ownTags({ host, tags }) {
-  const hostTags = cluster.hosts.get(host)?.tags ?? [];
-  return Object.entries(tags).map((tag) => tag.join("=")).filter((tag) => !hostTags.includes(tag) && !tag.startsWith("port="));
-}
-
-/** The table of instances, in the view of a service or of a host. `shared` are the tags that all of them have. */
-function drawInstances(instances, { limit, shared = [], tagsOf = () => [] }) {
-  write($("instances-of"), view.host ? "Service and ID" : "Host and ID");
-  const prepare = (instance) => {
-    const check = cluster.checks.get(instance.key);
-    const result = (check?.state === instance.state && check.result) || "";
-    // The result of a failing check repeats the reason, and so does the status "Drained".
-    const why = (result && instance.state === "ill") || instance.why === "drained" ? "" : instance.why;
-    return { ...instance, isOfHost: Boolean(view.host), tags: tagsOf(instance), why, result, age: ago(instance.changed) };
-  };
-  const create = ({ service, id, host, isOfHost, look: shown, address, port, tags, why, result, age }) => row(
-    ["name", isOfHost ? anchor(serviceUrl(service), "", untrusted(service)) : hostLink(host),
-      id !== service && make("p", "id", untrusted(id))],
-    ["", badge(shown)],
-    ["quiet", untrusted(`${address.includes(":") ? `[${address}]` : address}:${port}`), tags.length > 0
-      && make("small", "", untrusted(tags.join(" ")))],
-    ["", why && make("p", "quiet", untrusted(capitalize(localTimes(why)))), result && make("p", "output", untrusted(localTimes(result)))],
-    ["end quiet", age]);
-  fillList($("instances"), instances, create, { limit, prepare, empty: "No instances." });
-  $("shared-tags").hidden = !shared.length;
-  fill($("shared-tags"), [shared], () =>
-    [make("b", "", "Tags of all instances "), make("span", "chips", shared.map((tag) => make("span", "chip tag", untrusted(tag))))]);
-}
-
 // ---- Duties ----
 
 function drawDuties() {
@@ -227,11 +150,10 @@ const titleOf = (key) => visible(capitalize(key.replaceAll("_", " ")));
 
 function drawHost() {
   drawStatus(cluster.hostStatus);
-  const { instances = [] } = cluster.hosts.get(view.host) ?? {};
+  const instances = instancesOn(view.host);
   $("service").hidden = !instances.length;
-  write($("instances-summary"), count(instances.length));
   const sorted = instances.toSorted((a, b) => byTone(a, b) || compare(sortable(a.key), sortable(b.key)));
-  drawInstances(sorted, { limit: HOST_INSTANCES_SHOWN });
+  drawInstances(sorted, HOST_INSTANCES_SHOWN);
   // The evidence of a failure spans seconds.
   const timed = (key, item) => (key === "evidence" ? { ...item, time: moment(new Date(item.time)) } : withMinute(item));
   const lists = Object.entries(cluster.hostStatus?.lists ?? {}).filter(([key]) => key !== "services" || !instances.length)
