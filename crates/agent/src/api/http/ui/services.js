@@ -17,7 +17,7 @@ function describeNotServing(instances) {
     const hosts = [...new Set(group.map(({ host }) => host))].sort();
     if (hosts.length > 2) return count(group.length);
     if (group.every(({ service, id }) => id === service)) return hosts.join(", ");
-    return `${group.length > 1 ? count(group.length) : group[0].id} on ${hosts.join(", ")}`;
+    return `${group.length > 1 || group[0].state === "failed" ? count(group.length) : group[0].id} on ${hosts.join(", ")}`;
   };
   return [...groups].sort(([a], [b]) => compare(b, a)).map(([label, group]) => `${names(group)} ${label}`).join("; ");
 }
