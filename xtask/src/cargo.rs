@@ -1,6 +1,7 @@
 //! Runs cargo and other commands in the workspace, and shows what is run.
 
 use std::io::{self, BufRead, BufReader, Write};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::thread;
@@ -20,6 +21,17 @@ pub(crate) fn command(arguments: &[&str]) -> Command {
         }
     }
     command
+}
+
+/// Makes a command, and all that it starts, use the `cargo` and `rustc` in `directory`.
+pub(crate) fn select_toolchain(command: &mut Command, directory: &Path) -> Result<(), String> {
+    let inherited = std::env::var_os("PATH").unwrap_or_default();
+    let path =
+        std::env::join_paths([directory.to_owned()].into_iter().chain(std::env::split_paths(&inherited)));
+    command.env("PATH", path.map_err(|error| format!("{}: {error}", directory.display()))?);
+    // These would select the toolchain that has built this task.
+    command.env_remove("CARGO").env_remove("RUSTC").env_remove("RUSTDOC");
+    Ok(())
 }
 
 /// Like [`command`], and prints the command line.

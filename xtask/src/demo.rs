@@ -3,9 +3,12 @@
 //! Prints things to try, then reports every change of the DNS answer and of the leader. It needs no privileges, and no
 //! tools but a shell. Invariant: every indented line of the output is a command that works when pasted.
 
+mod check;
 mod cluster;
 mod dns;
 mod web;
+
+pub(crate) use check::check;
 
 use cluster::{Cluster, NODES, Ports, address};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
@@ -30,30 +33,22 @@ pub(crate) fn build_and_run() -> Result<(), String> {
 
 /// Runs the demo until it is interrupted.
 pub(crate) fn run(binary: &Path) -> Result<(), String> {
-    let interrupted = Arc::new(AtomicBool::new(false));
-    for signal in [SIGINT, SIGTERM, SIGHUP, SIGQUIT] {
-        signal_hook::flag::register(signal, Arc::clone(&interrupted))
-            .map_err(|error| format!("cannot handle signal {signal}: {error}"))?;
-    }
-    let keep_going = || {
-        std::thread::sleep(POLL_INTERVAL);
-        !interrupted.load(Ordering::Relaxed)
-    };
+    let interrupt = Interrupt::watch()?;
     let mut cluster = Cluster::start(binary)?;
     println!("\nStarting three agents and electing a leader...");
     let started = Instant::now();
     let mut view = View::default();
     while !view.is_ready() {
-        if !keep_going() {
+        if !interrupt.keep_going() {
             return Ok(());
         }
-        cluster.check_started(started.elapsed() > START_TIMEOUT)?;
+        cluster.check_progress(started.elapsed() > START_TIMEOUT)?;
         view = View::of(&cluster, &view);
     }
     println!("{}", instructions(cluster.dir(), cluster.ports));
 
     let (started, mut shown) = (Instant::now(), View::default());
-    while keep_going() {
+    while interrupt.keep_going() {
         view = View::of(&cluster, &shown);
         for change in cluster.supervise()?.into_iter().chain(view.changes_since(&shown)) {
             let seconds = started.elapsed().as_secs();
@@ -64,6 +59,26 @@ pub(crate) fn run(binary: &Path) -> Result<(), String> {
     drop(cluster);
     println!("\nStopped the agents and removed their files.");
     Ok(())
+}
+
+/// Catches the signals that end the demo, so that it can clean up.
+struct Interrupt(Arc<AtomicBool>);
+
+impl Interrupt {
+    fn watch() -> Result<Interrupt, String> {
+        let interrupted = Arc::new(AtomicBool::new(false));
+        for signal in [SIGINT, SIGTERM, SIGHUP, SIGQUIT] {
+            signal_hook::flag::register(signal, Arc::clone(&interrupted))
+                .map_err(|error| format!("cannot handle signal {signal}: {error}"))?;
+        }
+        Ok(Interrupt(interrupted))
+    }
+
+    /// Sleeps until the next poll, and returns false if a signal has arrived.
+    fn keep_going(&self) -> bool {
+        std::thread::sleep(POLL_INTERVAL);
+        !self.0.load(Ordering::Relaxed)
+    }
 }
 
 /// The cluster as its clients see it.

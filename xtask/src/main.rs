@@ -1,5 +1,6 @@
 //! Development tasks: `cargo xtask <command>`.
 
+mod arm64;
 mod cargo;
 mod ci;
 mod citations;
@@ -36,6 +37,8 @@ Check it:
     tidy                      Check file and function lengths, layering, names, leftovers and links
     api [record VERSION]      Check that the public Rust API is compatible with every release
     portability [DIR]         Check the library for macOS, and test it with its oldest Rust, from rustup or DIR
+    arm64 [DIR]               Cross-build the arm64 package, with the Rust in DIR, and check it under qemu-user
+    demo --check PATH         Check a binary with the demo's cluster, and exit
     ci [LANE ...]             Run all checks that a change must pass, or some lanes of them
     sim [SCENARIO ...]        Simulate thousands of nodes; without arguments, list the scenarios
     bench [SCENARIO ...]      Benchmark Villein against Serf on this machine; see --help
@@ -48,16 +51,20 @@ fn main() -> ExitCode {
     let line: Vec<String> = std::env::args().skip(1).collect();
     let line: Vec<&str> = line.iter().map(String::as_str).collect();
     let passed = match line[..] {
-        ["help" | "--help" | "-h"] | ["test" | "ci" | "portability", .., "--help" | "-h"] => {
+        ["help" | "--help" | "-h"] | ["test" | "ci" | "portability" | "arm64", .., "--help" | "-h"] => {
             println!("{}", help());
             true
         }
         ["api", ref arguments @ ..] => cargo::run_package(&[], "villein-api", arguments),
+        ["arm64"] => report(arm64::run(None)),
+        ["arm64", arm64::IN_NAMESPACE] => report(arm64::run_in_namespace()),
+        ["arm64", directory] => report(arm64::run(Some(directory))),
         ["bench", ref arguments @ ..] => cargo::run_package(OPTIMISED, "villein-bench", arguments),
         ["ci", ref lanes @ ..] => report(ci::run(lanes)),
         ["deb"] => report(release::deb()),
         ["demo"] => report(demo::build_and_run()),
         ["demo", "--villein", binary] => report(demo::run(Path::new(binary))),
+        ["demo", "--check", binary] => report(demo::check(Path::new(binary))),
         ["dist"] => report(release::dist()),
         ["fuzz", ..] => cargo::run_package(&[], "villein-sim", &line),
         ["image", ref tags @ ..] => report(release::image(tags)),

@@ -3,9 +3,9 @@
 //! That needs a second toolchain and a second build, so it is not part of `ci`. Nothing is linked or run for macOS.
 
 use crate::cargo;
+use std::fs;
 use std::path::{self, PathBuf};
 use std::process::Command;
-use std::{env, fs};
 
 const MACOS: &str = "aarch64-apple-darwin";
 
@@ -17,9 +17,6 @@ pub(crate) fn run(directory: Option<&str>) -> Result<(), String> {
             "cannot find Rust {version}: run `rustup toolchain install {version} --target {MACOS}`, or name the directory of its rustc"
         )
     })?;
-    let inherited = env::var_os("PATH").unwrap_or_default();
-    let path = env::join_paths([toolchain.clone()].into_iter().chain(env::split_paths(&inherited)))
-        .map_err(|error| error.to_string())?;
     let steps: [&[&str]; 4] = [
         &["check", "--target", MACOS, "--no-default-features"],
         &["check", "--target", MACOS],
@@ -30,10 +27,9 @@ pub(crate) fn run(directory: Option<&str>) -> Result<(), String> {
         let arguments = [step, &["--package=villein", "--locked"]].concat();
         eprintln!("\n$ cargo +{version} {}", arguments.join(" "));
         let mut command = Command::new(toolchain.join("cargo"));
-        command.args(arguments).current_dir(crate::root()).env("PATH", &path);
+        command.args(arguments).current_dir(crate::root());
         command.env("CARGO_TARGET_DIR", crate::target_dir().join("portability"));
-        // These would select the toolchain that has built this task.
-        command.env_remove("CARGO").env_remove("RUSTC").env_remove("RUSTDOC");
+        cargo::select_toolchain(&mut command, &toolchain)?;
         if !cargo::succeeds(&mut command) {
             return Err(format!("cargo {} failed with Rust {version}", step.join(" ")));
         }

@@ -19,10 +19,18 @@ const REQUIREMENTS: &str = "crates/dist/zig.txt";
 /// runs for only a moment, and without optimisation that step takes seconds instead of minutes.
 const PACKAGER_FLAGS: [&str; 2] = ["-Copt-level=0", "-Clto=thin"];
 
+/// The programs that a build needs, each with its Debian package.
+const TOOLS: [(&str, &str); 3] = [("dpkg-deb", "dpkg"), ("objcopy", "binutils"), ("git", "git")];
+
 /// Builds the Debian package.
 pub(crate) fn deb() -> Result<(), String> {
-    let build = Build::new()?;
-    check_tools()?;
+    deb_for(ARCH)
+}
+
+/// Builds the Debian package for an architecture whose programs this process can run, if only in an emulator.
+pub(crate) fn deb_for(arch: &str) -> Result<(), String> {
+    let build = Build::new(arch)?;
+    require(&TOOLS)?;
     build.install_zig()?;
     build.compile_binary_and_packager()?;
     build.package(&["deb"])
@@ -30,8 +38,8 @@ pub(crate) fn deb() -> Result<(), String> {
 
 /// Builds every release artefact.
 pub(crate) fn dist() -> Result<(), String> {
-    let build = Build::new()?;
-    check_tools()?;
+    let build = Build::new(ARCH)?;
+    require(&TOOLS)?;
     build.install_zig()?;
     build.compile_static_binary()?;
     build.compile_binary_and_packager()?;
@@ -40,7 +48,7 @@ pub(crate) fn dist() -> Result<(), String> {
 
 /// Builds the container image from the results of [`dist`], and compiles nothing.
 pub(crate) fn image(tags: &[&str]) -> Result<(), String> {
-    let build = Build::new()?;
+    let build = Build::new(ARCH)?;
     if !build.output("villein-dist").exists() {
         return Err("there is no release build: run `cargo xtask dist` first".to_owned());
     }
@@ -63,11 +71,12 @@ fn triple(os: &str, arch: &str) -> Result<String, String> {
 struct Build {
     target_dir: PathBuf,
     triple: String,
+    is_cross: bool,
 }
 
 impl Build {
-    fn new() -> Result<Build, String> {
-        Ok(Build { target_dir: crate::target_dir(), triple: triple(OS, ARCH)? })
+    fn new(arch: &str) -> Result<Build, String> {
+        Ok(Build { target_dir: crate::target_dir(), triple: triple(OS, arch)?, is_cross: arch != ARCH })
     }
 
     fn output(&self, name: &str) -> PathBuf {
@@ -115,6 +124,8 @@ impl Build {
         let tools = self.target_dir.join("zig/bin");
         let mut cargo = Command::new(tools.join("cargo-zigbuild"));
         cargo.args(["rustc", "--package", package, "--bin", binary, "--release", "--locked"]);
+        // Outside rustup, the toolchain that has another target may be a release behind the workspace's.
+        cargo.args(self.is_cross.then_some("--ignore-rust-version"));
         cargo.arg(format!("--target={}.{GLIBC}", self.triple)).arg("--").args(flags);
         cargo.env("PATH", format!("{}:{}", tools.display(), std::env::var("PATH").unwrap_or_default()));
         cargo.env("CARGO_ENCODED_RUSTFLAGS", rustflags());
@@ -129,8 +140,8 @@ impl Build {
 }
 
 /// Reports a missing tool before the build, which takes minutes, and not after it.
-fn check_tools() -> Result<(), String> {
-    for (tool, package) in [("dpkg-deb", "dpkg"), ("objcopy", "binutils"), ("git", "git")] {
+pub(crate) fn require(tools: &[(&str, &str)]) -> Result<(), String> {
+    for (tool, package) in tools {
         if Command::new(tool).arg("--version").output().is_err() {
             return Err(format!("{tool} not found: install the package {package}"));
         }

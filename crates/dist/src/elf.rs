@@ -34,7 +34,9 @@ pub fn unmet_requirement(
 /// binutils fail, or the binary has no symbols.
 pub(crate) fn stripped(binary: &Path) -> Result<Vec<u8>, String> {
     let copy = binary.with_extension("stripped");
-    tools::output(Command::new("objcopy").arg("--strip-debug").args([binary, &copy]))?;
+    // Unlike readelf, objcopy handles only the architecture that it was built for.
+    let objcopy = std::env::var_os("OBJCOPY").unwrap_or_else(|| "objcopy".into());
+    tools::output(Command::new(objcopy).arg("--strip-debug").args([binary, &copy]))?;
     let sections = tools::output(Command::new("readelf").args(["--wide", "--sections"]).arg(&copy))?;
     if !sections.contains(".symtab") {
         return Err(format!("{} was linked without symbols", binary.display()));

@@ -1,6 +1,6 @@
 //! The supported architectures, and what Rust, Debian, ELF and glibc call each of them.
 //!
-//! Invariant: everything is built for the machine that builds it, so the results can be run and checked there.
+//! Invariant: the packager has the architecture of the binary, so it can run and check it. A cross-build emulates both.
 
 use std::path::PathBuf;
 

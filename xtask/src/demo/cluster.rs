@@ -71,13 +71,13 @@ impl Cluster {
     /// Starts the web services and the agents in a new temporary directory.
     pub(super) fn start(binary: &Path) -> Result<Cluster, String> {
         let binary = binary.canonicalize().map_err(|error| format!("{}: {error}", binary.display()))?;
-        let ports = Ports::find()?;
+        let (ports, key) = (Ports::find()?, generate_key(&binary)?);
         let dir = std::env::temp_dir().join(format!("villein-demo-{}", std::process::id()));
         let created = DirBuilder::new().mode(0o700).create(&dir).and_then(|()| dir.canonicalize());
         let dir = created.map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
         let mut cluster = Cluster { ports, binary, dir, agents: Vec::new() };
         cluster
-            .write_files()
+            .write_files(&key)
             .map_err(|error| format!("cannot write to {}: {error}", cluster.dir.display()))?;
         for (node, name) in NODES.into_iter().enumerate() {
             let socket = (address(node), ports.web);
@@ -100,19 +100,33 @@ impl Cluster {
         name.strip_suffix('\n').map(str::to_owned)
     }
 
-    /// Fails if an agent has exited, or if the start `is_overdue`. The error includes the log, which is about to be removed.
-    pub(super) fn check_started(&mut self, is_overdue: bool) -> Result<(), String> {
+    /// Fails if an agent has exited, or if a wait `is_overdue`. The error includes the log, which is about to be removed.
+    pub(super) fn check_progress(&mut self, is_overdue: bool) -> Result<(), String> {
         let log = |name: &str| fs::read_to_string(self.dir.join(format!("{name}.log"))).unwrap_or_default();
         for (agent, name) in self.agents.iter_mut().zip(NODES) {
             if let Agent::Running(child) = agent
                 && let Ok(Some(status)) = child.try_wait()
             {
-                return Err(format!("the agent of {name} failed to start ({status}):\n{}", log(name)));
+                return Err(format!("the agent of {name} has exited ({status}):\n{}", log(name)));
             }
         }
         if is_overdue {
-            return Err(format!("the cluster did not become ready:\n{}", NODES.map(log).join("\n")));
+            return Err(format!("the wait for the cluster timed out:\n{}", NODES.map(log).join("\n")));
         }
+        Ok(())
+    }
+
+    /// Ends an agent with SIGKILL.
+    pub(super) fn kill(&mut self, node: usize) {
+        if let Agent::Running(child) = &mut self.agents[node] {
+            let _ = child.kill().and_then(|()| child.wait());
+            self.agents[node] = Agent::DownSince(Instant::now());
+        }
+    }
+
+    /// Starts an agent that is down.
+    pub(super) fn restart(&mut self, node: usize) -> Result<(), String> {
+        self.agents[node] = self.spawn(NODES[node])?;
         Ok(())
     }
 
@@ -130,7 +144,7 @@ impl Cluster {
                     }
                 }
                 Agent::DownSince(since) if since.elapsed() >= DOWNTIME => {
-                    self.agents[node] = self.spawn(name)?;
+                    self.restart(node)?;
                     news.push(format!("{name}: restarted the agent"));
                 }
                 Agent::DownSince(_) => {}
@@ -140,10 +154,12 @@ impl Cluster {
     }
 
     /// Writes each node's configuration, and `villein`, a script that runs commands against the first node by default.
-    fn write_files(&self) -> io::Result<()> {
+    fn write_files(&self, key: &str) -> io::Result<()> {
         for (node, name) in NODES.into_iter().enumerate() {
             DirBuilder::new().mode(0o700).create(self.dir.join(format!("{name}.state")))?;
-            fs::write(self.dir.join(format!("{name}.json")), configuration(node, self.ports))?;
+            let file = self.dir.join(format!("{name}.json"));
+            fs::write(&file, configuration(node, self.ports, key))?;
+            fs::set_permissions(file, fs::Permissions::from_mode(0o600))?;
         }
         let (rpc, binary) = (format!("{}:{}", address(0), self.ports.rpc), quoted(&self.binary));
         let script = self.dir.join("villein");
@@ -186,10 +202,8 @@ impl Cluster {
 impl Drop for Cluster {
     /// Kills everything: with the whole cluster going away, there is nobody to notify of a graceful leave.
     fn drop(&mut self) {
-        for agent in &mut self.agents {
-            if let Agent::Running(child) = agent {
-                let _ = child.kill().and_then(|()| child.wait());
-            }
+        for node in 0..self.agents.len() {
+            self.kill(node);
         }
         // A duty and its guard outlive their agent by design. They may fork while being killed, hence the rounds.
         for _ in 0..100 {
@@ -206,8 +220,19 @@ impl Drop for Cluster {
     }
 }
 
+/// `villein init`, and with it the store, needs an encrypted cluster.
+fn generate_key(binary: &Path) -> Result<String, String> {
+    match Command::new(binary).arg("keygen").stderr(Stdio::inherit()).output() {
+        Ok(output) if output.status.success() => {
+            Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+        }
+        Ok(output) => Err(format!("{} keygen failed with {}", binary.display(), output.status)),
+        Err(error) => Err(format!("cannot run {}: {error}", binary.display())),
+    }
+}
+
 /// Paths are relative to the demo's directory.
-fn configuration(node: usize, ports: Ports) -> String {
+fn configuration(node: usize, ports: Ports, key: &str) -> String {
     let (name, ip, priority) = (NODES[node], address(node), node + 1);
     let Ports { gossip, rpc, http, dns, web } = ports;
     let peers: Vec<String> =
@@ -219,6 +244,8 @@ fn configuration(node: usize, ports: Ports) -> String {
   "rpc_addr": "{ip}:{rpc}",
   "http_addr": ["{ip}:{http}"],
   "dns_addr": "{ip}:{dns}",
+  "encrypt_key": "{key}",
+  "keyring_file": "{name}.state/keyring.json",
   "retry_join": {peers:?},
   "retry_interval": "1s",
   "snapshot_path": "{name}.state/snapshot",
