@@ -1,7 +1,8 @@
 //! The agent: the only place that knows the node, all features, the operations and the client protocols.
 //!
-//! It decides nothing itself. Each input goes to its owner (`inputs`, `routing`, `requests`), the resulting effects are
-//! applied in order until none is left (`effects`), and then whoever is due gets a tick (`ticks`).
+//! It decides which part learns of what, and in which order. Each input goes to its owner (`inputs`, `routing`, `requests`),
+//! the resulting effects are applied in order until none is left (`effects`), and then each part that is due gets a tick
+//! (`ticks`). `node` and `services` pass on the changes of members and instances.
 
 use self::capabilities::Capabilities;
 use self::observer::{Heard, Observer};

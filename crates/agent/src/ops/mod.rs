@@ -1,4 +1,9 @@
-//! Operations that span features: `status`, `doctor`, `why`, the barrier of `drain`, and the records that they read.
+//! Operations that span features.
+//!
+//! - `status`, `doctor`, `why` and `drain` (its barrier) answer the commands of those names.
+//! - `discovery` tracks the indexes and readers of the Consul API.
+//! - `service_events` and `catch_up` bring handlers and event streams up to date with services and members.
+//! - `catalog_file` and `history_file` keep their records across a restart.
 //!
 //! They read the reports of features and make the sentences for people. No feature knows of them. As with features, there is
 //! one list ([`Ops`]), and each part that has timers or a file has `handle(input, cx)` and `deadline()`. The agent routes
