@@ -19,6 +19,7 @@ mod graph;
 mod merge;
 mod minority_check;
 mod moving;
+mod notice;
 mod other_keys;
 mod probe;
 mod relay;
@@ -33,6 +34,7 @@ mod verify;
 
 pub(crate) use self::compare::{Extent, Sums, group};
 pub(crate) use self::exchange::Purpose;
+pub(crate) use self::notice::Notice;
 pub use self::rules::State;
 pub(crate) use self::table::{Entry, MemberIdx, Table};
 pub(crate) use self::verify::admit;
@@ -57,7 +59,6 @@ use crate::broadcast::{Broadcasts, COMPOUND_ENTRY, Encoded, Token};
 use crate::config::{Config, Profile};
 use crate::crypto::Key;
 use crate::cx::Cx;
-use crate::exchange_error::ExchangeError;
 use crate::identity::Identity;
 use crate::io::StreamId;
 use crate::limits;
@@ -76,77 +77,6 @@ use std::net::SocketAddr;
 
 /// Bytes that a message for the layer above needs in a datagram of its own, in addition to its body and the overhead.
 pub(crate) const USER_KIND: usize = 1;
-
-/// Reports to the layer above.
-#[derive(Debug, PartialEq)]
-pub(crate) enum Notice {
-    /// A node joined or came back.
-    Joined(MemberIdx),
-    /// A node is dead or has left.
-    Gone(MemberIdx),
-    /// The metadata or the versions of a live node changed.
-    Updated(MemberIdx),
-    /// A node claims a name of the table for another address, and the known address answers too. If the name is this
-    /// node's own, the other claimant has answered.
-    Conflict {
-        /// The name.
-        node: Text,
-        /// Address of the other node.
-        addr: WireAddr,
-        /// Port of the other node.
-        port: u16,
-        /// Address of the peer that reported the claim, if it was asked for its state.
-        asked: Option<SocketAddr>,
-    },
-    /// Nobody answers at the address at which others know this node's name.
-    ClaimantSilent {
-        /// The address.
-        at: SocketAddr,
-    },
-    /// A peer waits for the state of the layer above; [`Swim::send_state`] must answer it.
-    StateWanted {
-        /// Stream on which the peer waits.
-        stream: StreamId,
-        /// Part of the state that is needed.
-        extent: Extent,
-    },
-    /// The node at this address knows these nodes. The exchange has not been made.
-    Peeked { purpose: Purpose, to: SocketAddr, nodes: Vec<(Text, SocketAddr)> },
-    /// State from a peer's layer above. The nodes of that peer have already been merged.
-    RemoteState {
-        /// The encoded state; not empty.
-        state: Vec<u8>,
-        /// Whether this was part of a join.
-        join: bool,
-    },
-    /// A peer joins that encrypts with another installed key than this node, and perhaps has no other.
-    OldKey {
-        /// The key.
-        key: Key,
-        /// Gossip addresses at which the peer may be; not empty.
-        to: Vec<SocketAddr>,
-    },
-    /// A message for the layer above that came on a stream.
-    User(Vec<u8>),
-    /// A [knock](Swim::ping_for_serf) is over.
-    Knocked {
-        /// Name of the node that was asked for.
-        node: Text,
-        /// Whether it has answered.
-        result: Result<(), ExchangeError>,
-    },
-    /// A [probe of a remembered address](Swim::sweep) is over.
-    Swept { node: Text, result: Result<(), ExchangeError> },
-    /// A join or reconnect is over.
-    ExchangeDone {
-        /// Purpose that was given to [`Swim::exchange`].
-        purpose: Purpose,
-        /// Address of the peer.
-        to: SocketAddr,
-        /// Whether the states were exchanged and merged here.
-        result: Result<(), ExchangeError>,
-    },
-}
 
 /// Deadlines of this layer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
