@@ -96,10 +96,10 @@ fn collect(dir: &Path, sources: &mut Vec<PathBuf>) {
     }
 }
 
-/// The part of a file before its tests.
+/// The part of a file before its inline tests. The declaration `mod tests;` may be anywhere, and ends nothing.
 fn before_tests(text: &str) -> &str {
     let starts =
-        ["#[cfg(test)]\nmod tests", "#[cfg(test)]\npub(crate) mod tests"].map(|start| text.find(start));
+        ["#[cfg(test)]\nmod tests {", "#[cfg(test)]\npub(crate) mod tests {"].map(|start| text.find(start));
     &text[..starts.into_iter().flatten().min().unwrap_or(text.len())]
 }
 
@@ -241,6 +241,16 @@ mod tests {
         let mut problems = Vec::new();
         check("crates/core/tests/a.rs", &format!("{SLOW}\n#[ignore = \"flaky\"]\n"), &mut problems);
         assert_eq!(problems, ["crates/core/tests/a.rs:2: #[ignore"]);
+    }
+
+    #[test]
+    fn code_after_declaration_of_tests_is_checked() {
+        for declaration in ["mod tests;", "pub(crate) mod tests;"] {
+            let text = format!("//! Head.\n#[cfg(test)]\n{declaration}\n{}", "// a\n".repeat(FILE_LINES));
+            let mut problems = Vec::new();
+            check("crates/core/src/a.rs", &text, &mut problems);
+            assert_eq!(problems, ["crates/core/src/a.rs: 603 lines before the tests, at most 600"]);
+        }
     }
 
     #[test]
