@@ -103,7 +103,10 @@ impl Build {
 
     fn compile_binary_and_packager(&self) -> Result<(), String> {
         self.compile("villein-cli", "villein", &[])?;
-        self.compile("villein-dist", "villein-dist", &PACKAGER_FLAGS)
+        // A quick build without link-time optimisation has no bitcode, and rustc then refuses `-Clto`.
+        let lacks_bitcode =
+            matches!(std::env::var("CARGO_PROFILE_RELEASE_LTO").as_deref(), Ok("off" | "false"));
+        self.compile("villein-dist", "villein-dist", if lacks_bitcode { &[] } else { &PACKAGER_FLAGS })
     }
 
     /// Links the same crates once more, statically. The host's linker does it, because zig has no static glibc. Few
