@@ -243,11 +243,12 @@ impl<L: EventLoop> Links<L> {
         let _ = link.waiting.try_send(Waiting::Bytes(bytes.to_vec()));
     }
 
-    /// Whether all written bytes have left already. If not, [`ConnArrival::Drained`] follows.
+    /// Whether all written bytes are known to have left. If not, [`ConnArrival::Drained`] follows.
     pub(crate) fn drain(&self, conn: Conn) -> bool {
         let open = self.open.borrow();
         let Some(link) = open.get(&conn) else { return false };
-        let has_left = link.share.bytes.get() == 0;
+        // An HTTP response is encoded as it drains. Its turn comes through the inbox, or a fast reader would starve all others.
+        let has_left = link.share.bytes.get() == 0 && !matches!(conn, Conn::Http(_));
         if !has_left {
             let _ = link.waiting.try_send(Waiting::Drain);
         }
