@@ -122,7 +122,7 @@ impl Ci {
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 // The distribution is first, because its link uses only one core.
-                unless_failed("dist", &|| tasks(&[&["dist"]]));
+                unless_failed("dist", &|| tasks(&[&["dist", "--quick"]]));
                 unless_failed("sim", &|| tasks(&SIMULATIONS));
             });
             unless_failed("lint", &lint);

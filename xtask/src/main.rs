@@ -26,6 +26,7 @@ Try it:
 Package it, into target/dist:
     deb                       Build the Debian package
     dist                      Build the package, the archive, the static binary, man pages and completions
+    dist --quick              The same without optimising the static binary, as in CI
     image [NAME:TAG ...]      Build a container image from the output of `dist`
 
 Check it:
@@ -65,7 +66,8 @@ fn main() -> ExitCode {
         ["demo"] => report(demo::build_and_run()),
         ["demo", "--villein", binary] => report(demo::run(Path::new(binary))),
         ["demo", "--check", binary] => report(demo::check(Path::new(binary))),
-        ["dist"] => report(release::dist()),
+        ["dist"] => report(release::dist(false)),
+        ["dist", "--quick"] => report(release::dist(true)),
         ["fuzz", ..] => cargo::run_package(&[], "villein-sim", &line),
         ["image", ref tags @ ..] => report(release::image(tags)),
         ["portability"] => report(portability::run(None)),

@@ -36,12 +36,12 @@ pub(crate) fn deb_for(arch: &str) -> Result<(), String> {
     build.package(&["deb"])
 }
 
-/// Builds every release artefact.
-pub(crate) fn dist() -> Result<(), String> {
+/// Builds every release artefact. With `is_quick`, the static binary is fit only for tests.
+pub(crate) fn dist(is_quick: bool) -> Result<(), String> {
     let build = Build::new(ARCH)?;
     require(&TOOLS)?;
     build.install_zig()?;
-    build.compile_static_binary()?;
+    build.compile_static_binary(is_quick)?;
     build.compile_binary_and_packager()?;
     build.package(&["dist"])
 }
@@ -111,12 +111,10 @@ impl Build {
 
     /// Links the same crates once more, statically. The host's linker does it, because zig has no static glibc. Few
     /// hosts need this binary, so it gets the quicker kind of link-time optimisation.
-    fn compile_static_binary(&self) -> Result<(), String> {
-        self.compile(
-            "villein-cli",
-            "villein",
-            &["-Ctarget-feature=+crt-static", "-Clinker=cc", "-Clto=thin"],
-        )?;
+    fn compile_static_binary(&self, is_quick: bool) -> Result<(), String> {
+        let mut flags = vec!["-Ctarget-feature=+crt-static", "-Clinker=cc", "-Clto=thin"];
+        flags.extend(is_quick.then_some("-Copt-level=0"));
+        self.compile("villein-cli", "villein", &flags)?;
         let copy = self.output("villein-static");
         fs::copy(self.output("villein"), &copy).map_err(|error| format!("{}: {error}", copy.display()))?;
         Ok(())
