@@ -14,8 +14,10 @@ use std::{env, fs};
 pub(crate) const IN_NAMESPACE: &str = "--in-namespace";
 
 const TARGET: &str = "aarch64-unknown-linux-gnu";
-const QEMU: &str = "qemu-aarch64";
 const OBJCOPY: &str = "aarch64-linux-gnu-objcopy";
+
+/// The oldest qemu that is known to run a guard. Release 7 refuses `PR_SET_CHILD_SUBREAPER`.
+const QEMU_MAJOR: u32 = 10;
 
 /// Where Debian installs the C library for arm64.
 const SYSROOT: &str = "/usr/aarch64-linux-gnu";
@@ -24,7 +26,7 @@ const BINFMT_MISC: &str = "/proc/sys/fs/binfmt_misc";
 /// `directory` has the `cargo` and `rustc` to build with. Without it, those that have built this task are used.
 pub(crate) fn run(directory: Option<&str>) -> Result<(), String> {
     release::require(&[
-        (QEMU, "qemu-user"),
+        (&qemu(), "qemu-user"),
         (OBJCOPY, "binutils-aarch64-linux-gnu"),
         ("unshare", "util-linux"),
     ])?;
@@ -55,9 +57,31 @@ pub(crate) fn run_in_namespace() -> Result<(), String> {
     if !cargo::succeeds(Command::new("dpkg-deb").arg("--extract").args([&package, &unpacked])) {
         return Err(format!("cannot unpack {}", package.display()));
     }
+    // An older qemu runs the packager, so it is refused only now.
+    require_recent_qemu()?;
     demo::check(&unpacked.join("usr/bin/villein"))?;
-    println!("\nThe binary of {} has passed under {QEMU}.", package.display());
+    println!("\nThe binary of {} has passed under qemu-user.", package.display());
     Ok(())
+}
+
+/// The emulator: a name in `PATH`, or an absolute path.
+fn qemu() -> String {
+    env::var("VILLEIN_QEMU").unwrap_or_else(|_| "qemu-aarch64".to_owned())
+}
+
+fn require_recent_qemu() -> Result<(), String> {
+    let output = Command::new(qemu()).arg("--version").output();
+    let output = output.map_err(|error| format!("cannot run {}: {error}", qemu()))?;
+    if major_version(&String::from_utf8_lossy(&output.stdout)) >= Some(QEMU_MAJOR) {
+        return Ok(());
+    }
+    Err(format!(
+        "the package is built, but its check needs qemu {QEMU_MAJOR} or newer: set VILLEIN_QEMU to its path"
+    ))
+}
+
+fn major_version(banner: &str) -> Option<u32> {
+    banner.split_once(" version ")?.1.split('.').next()?.parse().ok()
 }
 
 fn require_standard_library() -> Result<(), String> {
@@ -79,9 +103,10 @@ fn register_qemu(dir: &Path) -> Result<(), String> {
     if !cargo::succeeds(Command::new("mount").args(["-t", "binfmt_misc", "none", BINFMT_MISC])) {
         return Err("cannot mount binfmt_misc in a user namespace, which needs Linux 6.7 or newer".to_owned());
     }
+    let qemu = demo::quoted(Path::new(&qemu()));
     // A rule cannot pass options, and `QEMU_LD_PREFIX` would not reach a program with a cleared environment.
     let script = format!(
-        "#!/bin/sh\npath=$1 name=$2\nshift 2\nexec {QEMU} -L {SYSROOT} -0 \"$name\" \"$path\" \"$@\"\n"
+        "#!/bin/sh\npath=$1 name=$2\nshift 2\nexec {qemu} -L {SYSROOT} -0 \"$name\" \"$path\" \"$@\"\n"
     );
     let interpreter = dir.join("emulate");
     fs::create_dir_all(dir)
@@ -102,6 +127,13 @@ fn maps_one_user(map: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn qemu_version_is_read_from_banner() {
+        assert_eq!(major_version("qemu-aarch64 version 7.2.22 (Debian 1:7.2+dfsg-7)"), Some(7));
+        assert_eq!(major_version("qemu-execve-aarch64 version 10.2.2"), Some(10));
+        assert_eq!(major_version("usage: qemu"), None);
+    }
 
     #[test]
     fn uid_map_of_machine_or_container_is_refused() {

@@ -9,6 +9,7 @@ mod dns;
 mod web;
 
 pub(crate) use check::check;
+pub(crate) use cluster::quoted;
 
 use cluster::{Cluster, NODES, Ports, address};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
@@ -121,7 +122,7 @@ impl View {
 }
 
 fn instructions(dir: &Path, ports: Ports) -> String {
-    let (dir, downtime) = (cluster::quoted(dir), cluster::DOWNTIME.as_secs());
+    let (dir, downtime) = (quoted(dir), cluster::DOWNTIME.as_secs());
     let [web1, web2, web3] = [0, 1, 2].map(address);
     let Ports { rpc, http, dns, web, .. } = ports;
     format!(

@@ -263,7 +263,7 @@ fn configuration(node: usize, ports: Ports, key: &str) -> String {
 }
 
 /// Quotes a path for the shell, if necessary.
-pub(super) fn quoted(path: &Path) -> String {
+pub(crate) fn quoted(path: &Path) -> String {
     let path = path.to_string_lossy();
     let is_plain = path.chars().all(|letter| letter.is_ascii_alphanumeric() || "/._-".contains(letter));
     if is_plain { path.into_owned() } else { format!("'{}'", path.replace('\'', r"'\''")) }
