@@ -85,7 +85,10 @@ impl Datagrams {
     pub(crate) fn next_error(&self) -> io::Result<Option<SocketAddr>> {
         let mut space = cmsg_space!(sock_extended_err, sockaddr_in6);
         let (socket, flags) = (self.socket.as_raw_fd(), MsgFlags::MSG_ERRQUEUE);
-        let message = recvmsg::<SockaddrStorage>(socket, &mut [], Some(&mut space), flags)?;
+        // The payload is not needed, but without a buffer qemu-user reports success and fills in nothing.
+        let mut payload = [0];
+        let mut slices = [io::IoSliceMut::new(&mut payload)];
+        let message = recvmsg::<SockaddrStorage>(socket, &mut slices, Some(&mut space), flags)?;
         let is_refused = message.cmsgs().is_ok_and(|mut all| {
             all.any(|about| match about {
                 ControlMessageOwned::Ipv4RecvErr(error, _) | ControlMessageOwned::Ipv6RecvErr(error, _) => {
