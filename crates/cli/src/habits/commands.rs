@@ -13,8 +13,28 @@ const HINTS: &[(&str, &str)] = &[
         "Run 'villein drain -reason=TEXT' to begin maintenance, and 'villein drain -off' to end it. Both take -service=NAME.",
     ),
     (
-        "catalog service",
+        "catalog service ps ls list list-units inspect is-active",
         "Run 'villein services [NAME]' for services and their instances, or 'villein members' for hosts.",
+    ),
+    (
+        "node nodes hosts",
+        "Run 'villein members' to list hosts, or 'villein drain' on one to take it out of service.",
+    ),
+    ("operator", "Run 'villein voters' to list, choose or recover the voters."),
+    (
+        "snapshot",
+        "Run 'villein kv export' to back up the keys, and 'villein kv import FILE' to restore them.",
+    ),
+    ("keyring", "Run 'villein keys -list', or give it -install, -use, -remove or -rotate."),
+    (
+        "watch",
+        "Run 'villein kv watch KEY' or 'villein members -watch'. For services, configure a service-change handler.",
+    ),
+    ("log logs", "Run 'villein monitor' to follow the agent's log."),
+    ("reload daemon-reload", "Run 'systemctl reload villein', or send SIGHUP to the agent."),
+    (
+        "start stop restart enable disable",
+        "Use systemctl or Docker for processes. 'villein drain -service=NAME' stops a service's traffic, and -off resumes it.",
     ),
     ("unlock", "A lock is released when its command exits. 'villein duties' shows the holder."),
 ];
@@ -22,7 +42,7 @@ const HINTS: &[(&str, &str)] = &[
 /// Words after `services` that were meant as an action, if no service has the name.
 const SERVICE_ACTIONS: &[(&str, &str)] = &[
     ("register add create", "To add one, run 'villein register -service=NAME -port=PORT'."),
-    ("deregister remove delete", "To remove an instance, run 'villein deregister ID'."),
+    ("deregister remove rm delete", "To remove an instance, run 'villein deregister ID'."),
 ];
 
 /// Replaces an alias at the start of a command line.
