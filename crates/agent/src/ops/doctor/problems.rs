@@ -11,6 +11,7 @@ use crate::model::contact::ConnectFailure;
 use crate::model::peer::{Examined, Got};
 use crate::model::problem::{self, CLUSTER_PREFIX, Severity, kind, listed};
 use crate::model::remedy::{self, Remedy};
+use crate::model::voters::is_present;
 use crate::ops::View;
 use crate::ops::why::absence;
 use std::net::SocketAddr;
@@ -86,7 +87,12 @@ pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Diagnosis {
     if let Some(failure) = absence::failure(&member.name, cx) {
         return Diagnosis::new(Severity::Critical, &member.name, &failure, remedy::failed_host());
     }
-    let what = "runs Serf or Villein before 0.2, so MTU, TCP and one-way connectivity were not tested";
+    // The snapshot does not say which agent a member runs.
+    let what = if is_present(member, cx.node) {
+        "runs Serf or Villein before 0.2, so MTU, TCP and one-way connectivity were not tested"
+    } else {
+        "has not answered since this agent started, so it was not tested"
+    };
     Diagnosis::new(Severity::Info, &member.name, what, Remedy::NONE)
 }
 

@@ -222,8 +222,8 @@ fn of_key_mismatches(cx: &Cx<'_>) -> Vec<Problem> {
         Problem::new(Severity::Critical, kind::KEY, what, remedy::missed_rotation())
     });
     let note = |ip: &IpAddr| {
-        let what = "is locked out, because it is not a member and lacks the encryption key";
-        Problem::new(Severity::Info, kind::KEY, what, remedy::locked_out()).of(format!("a sender at {ip}"))
+        let what = format!("locked out a sender at {ip}, which is not a member and lacks the encryption key");
+        Problem::new(Severity::Info, kind::KEY, what, remedy::locked_out())
     };
     critical.into_iter().chain(others.iter().take(PROBLEM_NAMES).map(note)).collect()
 }

@@ -325,7 +325,7 @@ pub(crate) const HEALTHY: &[Row] = &[
     (
         "a removed host is locked out",
         || with_locked_out(true),
-        "Nothing is wrong. All 5 hosts are alive.\nNotes: a sender at 127.0.0.6 on …: is locked out, …",
+        "Nothing is wrong. All 5 hosts are alive.\nNotes: … locked out a sender at 127.0.0.6, …",
         &[],
     ),
     (
