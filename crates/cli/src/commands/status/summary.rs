@@ -57,7 +57,9 @@ pub(super) fn services(items: &[StatusItem]) -> Option<Vec<String>> {
     let counted =
         |item| service_counts(item).map(|(healthy, total)| (u64::from(healthy), u64::from(total), item));
     let mut all: Vec<(u64, u64, &StatusItem)> = items.iter().map(counted).collect::<Option<_>>()?;
-    all.sort_by_key(|&(healthy, total, _)| (healthy << 32) / total.max(1));
+    all.sort_by_key(|&(healthy, total, _)| {
+        ((healthy << 32) / total.max(1), Reverse(total.saturating_sub(healthy)))
+    });
     if all.len() <= SERVICES {
         return Some(all.iter().map(|(.., item)| format!("{} {}", item.name, item.text)).collect());
     }
