@@ -460,7 +460,9 @@ mod tests {
                         Err(Fault::Diagnostic(line)) => assert!(line.starts_with(b"invalid "), "{line:?}"),
                         // The words or the choice of members are judged after clap has taken them.
                         Err(Fault::Refused(why))
-                            if why.contains(" takes no ") || why.contains("empty value") => {}
+                            if [" takes no ", "empty value", "has no value"]
+                                .iter()
+                                .any(|part| why.contains(part)) => {}
                         Err(fault) => panic!("{name} -{flag}: {fault:?}"),
                     }
                 }

@@ -6,7 +6,7 @@ use serde::{Serialize, Serializer};
 use villein_agent::internal::text::gojson::{self, Lossy, Object};
 use villein_rpc::response::Stats;
 
-use super::{Format, Outcome, connect_as_serf, failed, output_format, print_line};
+use super::{Format, Outcome, connect_as_serf, failed, print_line, serf_format};
 use crate::args::InfoArgs;
 use crate::output;
 use crate::terminal::{Colour, Terminal};
@@ -16,7 +16,7 @@ use villein_agent::internal::text::escape;
 
 pub(crate) fn run(args: &InfoArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let stats = connect_as_serf(&args.rpc)?.stats().map_err(failed("Error querying agent"))?;
-    match output_format(&args.format)? {
+    match serf_format(&args.format)? {
         Format::Json => print_line(out, &[gojson::pretty(&Sections(&stats)).as_bytes()])?,
         Format::Text => {
             let text = text(&stats)?;

@@ -16,7 +16,7 @@ use villein_rpc::response::{Listing, Member, incomplete};
 
 use self::screen::Screen;
 use super::{
-    Failure, Format, Outcome, connect_as_serf, failed, format_named, output_format, print_line, tag_filter,
+    Failure, Format, Outcome, connect_as_serf, failed, format_named, print_line, serf_format, tag_filter,
     warn,
 };
 use crate::args::MembersArgs;
@@ -59,7 +59,7 @@ pub(crate) fn run(
     let Listing { mut members, incomplete } =
         client.members_filtered(filter).map_err(failed("Error retrieving members"))?;
     members.sort_by(|a, b| (&a.name, &a.addr, a.port).cmp(&(&b.name, &b.addr, b.port)));
-    let text = match output_format(&args.format)? {
+    let text = match serf_format(&args.format)? {
         Format::Json => members::json(&members).into_bytes(),
         Format::Text => match screen {
             Some(screen) => screen.table(&members, &screen.gone(&members, &args.rpc), None).into_bytes(),

@@ -275,8 +275,12 @@ fn format_named(word: &[u8]) -> Option<Format> {
     }
 }
 
-/// Finds the format for a result that the agent has already sent.
 fn output_format(word: &[u8]) -> Result<Format, Failure> {
+    format_named(word).ok_or_else(|| Failure::Message("-format must be text or json.".into()))
+}
+
+/// The same with Serf's message, for a result that the agent has already sent.
+fn serf_format(word: &[u8]) -> Result<Format, Failure> {
     let unknown = || [&b"Encoding error: Invalid output format \""[..], word, b"\""].concat();
     Ok(format_named(word).ok_or_else(unknown)?)
 }

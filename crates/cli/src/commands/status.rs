@@ -51,6 +51,7 @@ fn show(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Res
             }
             Err(error @ RpcError::Refused(_)) if !node.is_empty() => {
                 suggest::propose(&mut client, std::slice::from_ref(node));
+                suggest::propose_service(&mut client, node);
                 return Err(failed("Error querying the agent")(error));
             }
             answer => answer.map_err(failed("Error querying the agent"))?,

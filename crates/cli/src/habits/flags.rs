@@ -55,6 +55,13 @@ const FLAGS: &[(&str, &str, Meaning)] = &[
         Hint("No shell is used. For one, make sh the command: villein lock NAME -- sh SCRIPT"),
     ),
     ("lock", "child-exit-code", Hint("Omit it: the exit status is always that of the command.")),
+    ("event", "name", Hint("Write 'villein event NAME [PAYLOAD]'.")),
+    ("members", "wan", Hint("Omit it: all members are in one gossip pool.")),
+    (
+        "event info join kv leave members services status",
+        "http-addr",
+        Hint("Commands use RPC: write -rpc-addr=HOST:7373."),
+    ),
     ("register", "name", Alias("service")),
     ("register", "interval", Alias("every")),
     ("register", "s p", Hint("Write -service=NAME and -port=PORT.")),

@@ -140,7 +140,8 @@ impl Guard {
         let duty = duty.and_then(|duty| DutySpec::decode(duty.as_bytes()));
         let network = Network::open(&duty.as_ref().map(|duty| duty.group.clone()).unwrap_or_default())
             .map_err(describe)?;
-        prctl::set_child_subreaper(true).map_err(|error| describe(error.into()))?;
+        prctl::set_child_subreaper(true)
+            .map_err(|error| format!("PR_SET_CHILD_SUBREAPER: {}", describe(error.into())))?;
         let client = connect(&rpc).map_err(|failure| match failure {
             Failure::Message(text) => String::from_utf8_lossy(&text).into_owned(),
             other => format!("{other:?}"),
