@@ -1,4 +1,4 @@
-//! Makes the state directory this agent's own before any part reads it, and logs if it is a copy of another host's.
+//! Makes the state directory this agent's own before any part reads it, and decides how a new or cloned host finds its cluster.
 //!
 //! Lease files and keys are never dropped: forgetting a vote is unsafe, and an image may hold the keys on purpose.
 
@@ -8,6 +8,7 @@ use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::internal::{Owner, Snapshot};
 use villein_core::note::Level;
+use villein_core::snapshot::Restored;
 
 pub(super) fn claim(snapshot: &mut Snapshot, settings: &mut Settings, machine: u64) {
     let node = &settings.node;
@@ -32,4 +33,13 @@ pub(super) fn claim(snapshot: &mut Snapshot, settings: &mut Settings, machine: u
         escape::line(&name)
     );
     settings.start_lines.push((Level::Warn, text));
+}
+
+/// Has a host that has not joined yet retry the token's addresses. Any other only checks them as seeds, because it may outlive them all.
+pub(super) fn add_token_seeds(settings: &mut Settings, restored: &Restored) {
+    let is_new =
+        restored.seeds.is_empty() && restored.alive.iter().all(|(name, _)| *name == settings.node.name);
+    if is_new || settings.is_state_copied {
+        settings.retry_join.extend(settings.enrollment.seeds());
+    }
 }

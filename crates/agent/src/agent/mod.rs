@@ -186,7 +186,7 @@ impl Agent {
         if let Some(machine_id) = machine_id {
             claim::claim(&mut snapshot, &mut settings, machine_id);
         }
-        cluster::add_token_seeds(&mut settings, &snapshot.restored);
+        claim::add_token_seeds(&mut settings, &snapshot.restored);
         let mut rng = Rng::new(seed);
         // Recordings depend on this order: a new seed goes at the end.
         let [node_seed, discovery, healing, events, doctor, leases, why, catalog_seed, index, store] =

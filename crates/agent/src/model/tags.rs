@@ -18,6 +18,16 @@ pub(crate) const SHORT: &str = "yes";
 /// instance that is not routable. It is never shown.
 pub(crate) const INSTANCE_TAG: &str = "villein_instance";
 
+/// The two parts of [`INSTANCE_TAG`].
+pub(crate) fn instance_parts(tags: &Tags) -> Option<(&str, &str)> {
+    str::from_utf8(tags.get(INSTANCE_TAG.as_bytes())?).ok()?.split_once(':')
+}
+
+/// `name` must have no colon.
+pub(crate) fn set_instance_parts(tags: &mut Tags, name: &str, rest: impl std::fmt::Display) {
+    tags.insert(INSTANCE_TAG.into(), format!("{name}:{rest}").into());
+}
+
 /// Whether only the agent sets the tag with this name.
 pub fn is_reserved(name: &[u8]) -> bool {
     [UNAVAILABLE_TAG, SERVICES, INSTANCE_TAG].iter().any(|tag| name == tag.as_bytes())

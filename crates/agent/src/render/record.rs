@@ -4,7 +4,7 @@
 
 use crate::model::records::octets;
 use crate::model::service::endpoint::Endpoint;
-use crate::model::tags::INSTANCE_TAG;
+use crate::model::tags::{INSTANCE_TAG, instance_parts, set_instance_parts};
 use villein_core::member::Tags;
 use villein_rpc::response::Member;
 
@@ -20,11 +20,11 @@ pub(super) fn of(endpoint: &Endpoint, member: &Member) -> Member {
 
 /// Service and ID of the instance that has these tags.
 pub(super) fn identity(tags: &Tags) -> Option<(&str, &str)> {
-    str::from_utf8(tags.get(INSTANCE_TAG.as_bytes())?).ok()?.split_once(':')
+    instance_parts(tags)
 }
 
 pub(super) fn set_identity(tags: &mut Tags, service: &str, id: &str) {
-    tags.insert(INSTANCE_TAG.into(), format!("{service}:{id}").into());
+    set_instance_parts(tags, service, id);
 }
 
 pub(crate) fn is_identity(tag: &[u8]) -> bool {

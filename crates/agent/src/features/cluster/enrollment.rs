@@ -13,7 +13,6 @@ use crate::model::join_token::{ClusterRef, JoinToken};
 use std::path::PathBuf;
 use villein_core::crypto::{Key, Keyring};
 use villein_core::member::Status;
-use villein_core::snapshot::Restored;
 use villein_core::text::Secret;
 use villein_rpc::internal::{AnyReply, Token};
 
@@ -35,15 +34,6 @@ pub(crate) enum EnrollmentChange {
 pub(super) struct Plan {
     pub(super) enrollment: Enrollment,
     pub(super) restart: Restart,
-}
-
-/// Has a host that has not joined yet retry the token's addresses. Any other only checks them as seeds, because it may outlive them all.
-pub(crate) fn add_token_seeds(settings: &mut Settings, restored: &Restored) {
-    let is_new =
-        restored.seeds.is_empty() && restored.alive.iter().all(|(name, _)| *name == settings.node.name);
-    if is_new || settings.is_state_copied {
-        settings.retry_join.extend(settings.enrollment.seeds());
-    }
 }
 
 /// Answers the request `token`.

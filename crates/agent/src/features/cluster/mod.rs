@@ -14,7 +14,7 @@ mod seeds;
 mod send_failures;
 
 pub(crate) use self::banner::details as banner;
-pub(crate) use self::enrollment::{EnrollmentChange, add_token_seeds};
+pub(crate) use self::enrollment::EnrollmentChange;
 pub(crate) use self::join::{JoinFailure, JoinFailureKind};
 pub(crate) use self::lifecycle::LifecycleState;
 pub use self::lifecycle::{EXIT_MISCONFIGURED, EXIT_RESTART};

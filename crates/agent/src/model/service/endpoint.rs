@@ -7,7 +7,7 @@ use super::check_state::Status;
 use super::tag::has_plain_labels;
 use super::{Service, ServiceName, State, is_name};
 use crate::limits::{HOST_NAME, INSTANCE_ID};
-use crate::model::tags::{INSTANCE_TAG, UNAVAILABLE_TAG, is_reserved};
+use crate::model::tags::{UNAVAILABLE_TAG, instance_parts, is_reserved, set_instance_parts};
 use std::net::IpAddr;
 use villein_core::internal::catalog::{self, Definition, Lists, Size};
 use villein_core::member::Tags;
@@ -86,7 +86,7 @@ pub(super) fn valid_service(listed: &catalog::Instance) -> Option<&str> {
 
 /// The host name and the real port of an entry with port 0.
 fn target(tags: &Tags) -> Option<(Option<String>, u16)> {
-    let (name, port) = str::from_utf8(tags.get(INSTANCE_TAG.as_bytes())?).ok()?.split_once(':')?;
+    let (name, port) = instance_parts(tags)?;
     match (name, port.parse().ok()?) {
         ("", 0) => Some((None, 0)),
         (name, port) => is_host_name(name).then(|| (Some(name.to_owned()), port)),
@@ -123,7 +123,7 @@ impl Endpoint {
         tags.extend(failure.as_deref().map(|why| (UNAVAILABLE_TAG.into(), why.into())));
         if !self.is_routable() {
             let name = host_name.as_deref().unwrap_or_default();
-            tags.insert(INSTANCE_TAG.into(), format!("{name}:{port}").into());
+            set_instance_parts(&mut tags, name, port);
         }
         catalog::Instance {
             id: id.as_str().into(),
