@@ -59,7 +59,7 @@ fn vague_or_outdated_remedy_is_rejected() {
         ("fix the host's 'check'", "no command"),
         ("run 'villein repair'", "no command repair"),
         ("run 'villein drain -gently'", "no flag gently"),
-        ("see 'uptime' and docs/load.md", "no page docs/load.md"),
+        ("see 'uptime' and docs/load", "no page docs/load"),
     ] {
         assert_eq!(check(text), Err(why.to_owned()));
     }
