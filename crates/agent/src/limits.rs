@@ -319,8 +319,8 @@ pub(crate) const CHECK_FLAPPING: (u32, u32) = (3, 30);
 /// Bytes of a response that an HTTP check reads. Health pages are shorter, and an endless stream must not occupy a core.
 pub(crate) const CHECK_RESPONSE: usize = 1 << 20;
 
-/// Shortest and longest pause between two queries for the listening sockets that no check needs. They only feed a warning.
-pub(crate) const LISTENERS_PAUSE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
+/// Shortest pause between two queries for the listening sockets that no check needs. They only feed a warning.
+pub(crate) const LISTENERS_PAUSE: Duration = Duration::from_secs(5);
 
 /// Pause after which generated files and state files that were not writable are tried again.
 pub(crate) const WRITABLE_RETRY: Duration = Duration::from_secs(10);

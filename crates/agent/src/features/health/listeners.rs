@@ -19,8 +19,6 @@ pub(super) struct Listeners {
     /// The latest query, until it is answered.
     awaited: Option<ChildId>,
     queried_at: Option<Instant>,
-    /// Whether the last two queries have found the same.
-    is_stable: bool,
     /// Output of the last query that was answered.
     output: Vec<u8>,
 }
@@ -29,7 +27,7 @@ impl Listeners {
     /// Sets the ports. A query that is under way may lack some, so no further check joins it.
     pub(super) fn watch(&mut self, ports: Vec<u16>) {
         if ports.iter().any(|port| !self.ports.contains(port)) {
-            (self.queried_at, self.is_stable) = (None, false);
+            self.queried_at = None;
         }
         self.ports = ports;
     }
@@ -47,14 +45,9 @@ impl Listeners {
         self.awaited
     }
 
-    /// Starts a query if the last one is old. It needs no deadline, because the checks cause ticks. A query costs as much as
-    /// several checks, so it is rare while nothing changes and nothing is wrong.
+    /// Starts a query if the last one is old. It needs no deadline, because the checks cause ticks.
     pub(super) fn refresh(&mut self, cx: &mut Cx<'_>) {
-        let (shortest, longest) = LISTENERS_PAUSE;
-        let age = self.queried_at.map_or(longest, |at| cx.clock.now.since(at));
-        let is_wrong = |port: &u16| !self.elsewhere(*port, cx.settings.node.addr.ip()).is_empty();
-        let is_old =
-            age >= longest || age >= shortest && (!self.is_stable || self.ports.iter().any(is_wrong));
+        let is_old = self.queried_at.is_none_or(|at| at + LISTENERS_PAUSE <= cx.clock.now);
         if is_old && !self.ports.is_empty() {
             self.query(cx);
         }
@@ -63,14 +56,8 @@ impl Listeners {
     /// Handles the exit of a child, which may be the query.
     pub(super) fn on_child(&mut self, id: ChildId, status: &ChildStatus, output: &[u8]) {
         if self.awaited.take_if(|awaited| *awaited == id).is_some() {
-            let output = if *status == ChildStatus::Exited(0) { output } else { &[] };
-            (self.is_stable, self.output) = (self.output == output, output.to_vec());
+            self.output = if *status == ChildStatus::Exited(0) { output.to_vec() } else { Vec::new() };
         }
-    }
-
-    /// A service whose health has changed may have been restarted on other addresses.
-    pub(super) fn on_health_changed(&mut self) {
-        self.is_stable = false;
     }
 
     /// The addresses on which a port listens, unless one of them serves `own`. A port without any socket may be forwarded

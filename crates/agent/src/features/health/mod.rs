@@ -253,7 +253,6 @@ impl Health {
             has_changed |= check.on_child(id, status, output, cx);
         }
         if has_changed {
-            self.listeners.on_health_changed();
             self.publish(cx);
         }
     }
