@@ -30,7 +30,7 @@ impl DrainReason {
     /// Longest reason, in bytes.
     pub const MAX: usize = DRAIN_REASON;
 
-    /// Takes any bytes. Control characters become spaces, and the excess is cut off.
+    /// Takes any bytes. Control characters become spaces, and the rest is truncated.
     pub fn new(text: &[u8]) -> DrainReason {
         let text = String::from_utf8_lossy(text).replace(char::is_control, " ");
         DrainReason(text[..text.floor_char_boundary(DRAIN_REASON)].trim().to_owned())
