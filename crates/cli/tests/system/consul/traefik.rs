@@ -28,8 +28,16 @@ pub(super) struct Traefik {
 impl Traefik {
     /// Listens on `front`, and reads the catalog from this host.
     pub(super) fn start(program: &Path, mode: Mode, front: &str, host: &Host) -> Traefik {
-        let block = GUIDE.split_once("```yaml\n").and_then(|(_, rest)| rest.split_once("```"));
-        let mut config = block.expect("the guide has a configuration").0.to_owned();
+        let dir = TempDir::new("traefik");
+        let guide = GUIDE.replace("/etc/traefik/", &dir.path("").to_string_lossy());
+        let mut blocks = guide.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
+        let mut config = blocks.next().expect("the guide has a configuration").to_owned();
+        let tls = blocks.next().expect("the guide has a default certificate");
+        fs::write(dir.path("tls.yml"), tls).expect("the directory is writable");
+        let openssl = guide.lines().find_map(|line| line.strip_prefix("lb1# openssl "));
+        let arguments = openssl.expect("the guide creates the certificate").split(' ');
+        let created = Command::new("openssl").args(arguments).output().expect("openssl is installed");
+        assert!(created.status.success(), "{created:?}");
         let mut replace = |old: &str, new: &str| {
             assert!(config.contains(old), "the guide lacks {old}");
             config = config.replace(old, new);
@@ -40,7 +48,6 @@ impl Traefik {
             // Long enough that a drain that does not wait for the next poll is noticed.
             replace("watch: true", "refreshInterval: 4s");
         }
-        let dir = TempDir::new("traefik");
         fs::write(dir.path("traefik.yml"), config).expect("the directory is writable");
         let mut command = Command::new(program);
         command.arg("--configfile").arg(dir.path("traefik.yml"));
