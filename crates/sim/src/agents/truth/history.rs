@@ -1,6 +1,7 @@
 //! When the agents of each host have worked, how they have ended, and what a host can therefore be expected to know.
 
 use super::HEALING;
+use crate::agents::plan::VOTERS;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
 use std::collections::BTreeMap;
@@ -129,10 +130,14 @@ impl SiteHost {
 
 impl SiteWorld<'_> {
     /// Time from a peer's first packet until a host has it as a member. A ping introduces nobody, so a host that has lost its
-    /// state needs a third one that knows the peer, or else the peer's next reconnection.
+    /// state needs a third one that knows the peer, or else the peer's next reconnection. It talks only to its members and to its
+    /// seeds, which are the voters.
     fn introduction(&self, host: &SiteHost, peer: &SiteHost) -> Duration {
         let knows_peer = |third: &SiteHost| {
-            third.id != peer.id && self.working(third.id).is_some() && third.must_know(peer, self.now)
+            third.id != peer.id
+                && (third.id.0 < VOTERS || host.must_know(third, self.now))
+                && self.working(third.id).is_some()
+                && third.must_know(peer, self.now)
         };
         if host.history.forgot_at <= peer.run.started || self.hosts.iter().any(knows_peer) {
             INTRODUCTION
