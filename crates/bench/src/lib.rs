@@ -29,6 +29,7 @@ pub use network::Network;
 use clap::Parser;
 use cluster::Program;
 use figures::{Figures, Results};
+use rustix::process::{getpriority_process, setpriority_process};
 use scenarios::{Run, Scenario};
 use serde_json::json;
 use std::ffi::OsString;
@@ -37,6 +38,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::{env, fs, io, thread};
 use villein_sim::report::Report;
+
+/// The nice level that a Villein agent gives itself. In a comparison, all programs and their clients get it.
+const AGENT_NICE: i32 = -15;
 
 /// Measures agents on this machine.
 #[derive(Debug, Parser)]
@@ -128,8 +132,11 @@ fn run(arguments: &Arguments) -> Result<(), String> {
     }
     let villeins = villeins(arguments)?;
     let _turn = turn().map_err(|error| format!("lock: {error}"))?;
+    let own_nice = getpriority_process(None).unwrap_or_default();
     let mut failures = Vec::new();
     for scenario in chosen {
+        // Children inherit the level. If this process may not raise its priority, neither may Villein.
+        let _ = setpriority_process(None, if scenario.references.is_empty() { own_nice } else { AGENT_NICE });
         let (mut programs, mut skipped) = (villeins.clone(), Vec::new());
         for name in scenario.references.iter().filter(|_| !arguments.alone) {
             match reference(name, arguments) {
