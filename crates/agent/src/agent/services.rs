@@ -37,7 +37,7 @@ impl Agent {
         if let Some(own) = member.as_mut().filter(|_| self.is_restarting && **name == *self.node.name()) {
             own.status = Status::Alive;
         }
-        let now = member.map(|member| Arc::new(self.provider(member)));
+        let now = member.map(|member| Arc::new(self.provider(member, before.as_ref())));
         let before = self
             .services
             .replace(name, now.as_ref())
@@ -50,14 +50,15 @@ impl Agent {
     }
 
     /// The new state of a host. One that has a list returns to service only when it has confirmed that list.
-    fn provider(&mut self, member: Member) -> Provider {
-        let is_in_service = |member: &Member| Health::of_host(member.status, &member.tags).gets_traffic();
-        let returning = self.services.provider(&member.name).filter(|known| {
-            matches!(known.health, Health::Drained | Health::Out)
-                && known.list().is_some()
-                && is_in_service(&member)
-        });
-        if returning.is_some_and(|known| !is_in_service(&known.member)) {
+    fn provider(&mut self, member: Member, before: Option<&Member>) -> Provider {
+        let health = |member: &Member| Health::of_host(member.status, &member.tags);
+        let is_out = |health| matches!(health, Health::Drained | Health::Out);
+        let (known, is_in_service) = (self.services.provider(&member.name), health(&member).gets_traffic());
+        let returning = known.filter(|known| is_in_service && is_out(known.health) && known.list().is_some());
+        let was_out = known.map(|known| &known.member).or(before).map(health).is_some_and(is_out);
+        // After a start, the old list may still be on its way from the disk or from another member.
+        let is_loading = self.catalog.is_syncing() || !self.ops.catalog_file.is_read();
+        if is_in_service && was_out && (returning.is_some() || is_loading) {
             self.catalog.reconfirm(self.clock.now, &member.name);
         }
         let lists = self.catalog.lists();
