@@ -13,12 +13,22 @@ const HINTS: &[(&str, &str)] = &[
         "Run 'villein drain -reason=TEXT' to begin maintenance, and 'villein drain -off' to end it. Both take -service=NAME.",
     ),
     (
-        "catalog service ps ls list list-units inspect is-active",
+        "catalog ps ls list list-units is-active",
         "Run 'villein services [NAME]' for services and their instances, or 'villein members' for hosts.",
     ),
     (
+        "service",
+        "Run 'villein services [NAME]' to list instances, 'villein register' to add one, or 'villein deregister' to remove it.",
+    ),
+    (
+        "cat describe inspect show",
+        "Run 'villein services -format=json NAME' for a service, or 'villein why NAME' for a host or a duty.",
+    ),
+    ("system", "Run 'villein status' for the cluster, or 'villein info' for this agent."),
+    (
         "node nodes hosts",
-        "Run 'villein members' to list hosts, or 'villein drain' on one to take it out of service.",
+        "Run 'villein members' to list hosts, or 'villein drain' on one to take it out of service.\n\
+         'villein force-leave HOST' removes a dead host, and 'villein voters set' chooses the voters.",
     ),
     ("operator", "Run 'villein voters' to list, choose or recover the voters."),
     (
@@ -34,7 +44,8 @@ const HINTS: &[(&str, &str)] = &[
     ("reload daemon-reload", "Run 'systemctl reload villein', or send SIGHUP to the agent."),
     (
         "start stop restart enable disable",
-        "Use systemctl or Docker for processes. 'villein drain -service=NAME' stops a service's traffic, and -off resumes it.",
+        "Use systemctl or Docker for processes. 'villein drain -service=NAME' stops a service's traffic, and -off resumes it.\n\
+         'villein duties -move=NAME' moves a duty to another host.",
     ),
     ("unlock", "A lock is released when its command exits. 'villein duties' shows the holder."),
 ];

@@ -55,6 +55,14 @@ const FLAGS: &[(&str, &str, Meaning)] = &[
         Hint("No shell is used. For one, make sh the command: villein lock NAME -- sh SCRIPT"),
     ),
     ("lock", "child-exit-code", Hint("Omit it: the exit status is always that of the command.")),
+    (
+        "exec",
+        "i t it interactive tty",
+        Hint(
+            "Commands get no terminal. Write 'villein exec -node=HOST -- COMMAND', with -stdin to pass input.",
+        ),
+    ),
+    ("duties services status", "no-pager l full", Hint("Omit it: there is no pager.")),
     ("event", "name", Hint("Write 'villein event NAME [PAYLOAD]'.")),
     ("members", "wan", Hint("Omit it: all members are in one gossip pool.")),
     (
