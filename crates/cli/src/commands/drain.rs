@@ -135,13 +135,18 @@ fn described(target: &Target) -> Option<String> {
 }
 
 fn warn_of_remaining(drain: &Target) {
+    let (subject, command) = how_to_end(drain);
+    warn(&format!("Warning: {subject} has a separate drain. To end it, run '{command}'."));
+}
+
+/// What is drained, and the command that ends that.
+pub(super) fn how_to_end(drain: &Target) -> (String, String) {
     let flag = match drain {
         Target::Service(name) => format!(" -service={}", escape::line(name)),
         Target::Instance(id) => format!(" -instance={}", escape::line(id)),
         Target::Host | Target::Shutdown => String::new(),
     };
-    let subject = described(drain).unwrap_or_else(|| "this host".to_owned());
-    warn(&format!("Warning: {subject} has a separate drain. To end it, run 'villein drain -off{flag}'."));
+    (described(drain).unwrap_or_else(|| "this host".to_owned()), format!("villein drain -off{flag}"))
 }
 
 /// Names the older agents, if a target has an instance that is not in the host's tag.

@@ -11,6 +11,7 @@ mod rollout;
 use std::io::Write;
 use std::net::IpAddr;
 
+use villein_agent::internal::client::drain::{Target, remaining};
 use villein_agent::internal::model::service::Health;
 use villein_agent::internal::text::escape;
 use villein_rpc::{Client, Text};
@@ -62,6 +63,15 @@ impl Agent {
     fn instances(&mut self) -> Result<Vec<(String, Health)>, Failure> {
         let catalog = Catalog::fetch(&mut self.client, &[]).map_err(failed("Error retrieving instances"))?;
         Ok(catalog.services.on(&self.name).map(|one| (one.id().to_owned(), one.health)).collect())
+    }
+
+    /// A drain of the host or of a service that covers one of these instances, and so would cover its successor too.
+    fn wider_drain(&mut self, ids: &[String]) -> Result<Option<Target>, Failure> {
+        let catalog = Catalog::fetch(&mut self.client, &[]).map_err(failed("Error retrieving instances"))?;
+        let own: Vec<_> = catalog.services.on(&self.name).collect();
+        let targets: Vec<_> = ids.iter().map(|id| Target::Instance(id.as_str().into())).collect();
+        let mut drains = targets.iter().flat_map(|target| remaining(&catalog.stats, &own, target, &[]));
+        Ok(drains.find(|drain| !matches!(drain, Target::Instance(_))))
     }
 }
 

@@ -87,7 +87,8 @@ impl<W: Write> Rollout<'_, W> {
     fn evaluate(&mut self, name: &str, is_named: bool) -> Result<Verdict, Failure> {
         let own: Vec<Container> =
             self.containers.iter().filter(|one| one.service() == name).cloned().collect();
-        let (service, is_announced) = (&self.definition.services[name], !self.instances(&own)?.is_empty());
+        let (service, instances) = (&self.definition.services[name], self.instances(&own)?);
+        let is_announced = !instances.is_empty();
         if !is_named && !is_announced && !own.iter().any(Container::is_running) {
             return Ok(Verdict::Skip("it is not running".to_owned()));
         }
@@ -118,7 +119,13 @@ impl<W: Write> Rollout<'_, W> {
             (&self.project.hash(name)?, image()["Id"].as_str().unwrap_or_default()),
             service.replicas(),
         );
-        let refusals = plan.refusals(service, self.args.shared_volumes);
+        let mut refusals = plan.refusals(service, self.args.shared_volumes);
+        if !plan.is_done()
+            && let Some(drain) = self.agent.wider_drain(&instances)?
+        {
+            let (subject, command) = drain::how_to_end(&drain);
+            refusals.push(format!("{subject} is drained: run '{command}' first"));
+        }
         Ok(if refusals.is_empty() || plan.is_done() && !is_named {
             Verdict::Apply(plan)
         } else {

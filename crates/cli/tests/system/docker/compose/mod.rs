@@ -73,13 +73,17 @@ fn guide_loses_no_request() {
 
     // The tests share Docker, so only this host's containers are restarted.
     two.follows_guide("villein drain");
+    two.set("VERSION=1.6");
+    let refused = two.exits(1, "villein compose rollout");
+    assert!(
+        refused.contains("shop: refused: this host is drained: run 'villein drain -off' first"),
+        "{refused}"
+    );
     two.exits(0, "docker compose restart");
     two.follows_guide("villein drain -off");
     serves(&client, &["1.4", "1.5"]);
 
-    for host in [&one, &two] {
-        host.set("VERSION=1.6");
-    }
+    one.set("VERSION=1.6");
     one.follows_guide(
         "villein exec -service=shop -at-once=1 -stop-after=1 -- villein compose rollout -dir=/srv/shop",
     );
