@@ -25,7 +25,7 @@ use self::next::NextChild;
 use self::orphans::Waited;
 use self::output::BoundedOutput;
 use self::probe::Exchange;
-use self::prober::Prober;
+use self::prober::{Check, Job, Prober, Task};
 use self::shell::ParentPipes;
 use crate::inbox::{Arrival, Sender};
 use crate::limits;
@@ -162,7 +162,7 @@ impl Children {
         if let villein_agent::io::Probe::Connect { host, port, request, longest } = probe
             && let Some(addr) = probe::literal(host, *port)
         {
-            return self.queue_probe(id, addr, Exchange::new(request, false), *longest);
+            return self.queue_check(id, addr, Exchange::new(request, false), *longest);
         }
         let probe = probe.clone();
         self.start_probe(id, move || probe::perform(&probe))
@@ -174,30 +174,28 @@ impl Children {
         probe: villein_agent::internal::io::UrlProbe,
     ) -> Result<(), String> {
         match probe::plain_address(&probe) {
-            Some(addr) => self.queue_probe(id, addr, Exchange::new(&probe.request, true), probe.longest),
+            Some(addr) => self.queue_check(id, addr, Exchange::new(&probe.request, true), probe.longest),
             None => self.start_probe(id, move || probe::perform_url(&probe)),
         }
     }
 
-    fn queue_probe(
+    fn queue_check(
         &mut self,
         id: ChildId,
         addr: std::net::SocketAddr,
         exchange: Exchange,
         longest: Duration,
     ) -> Result<(), String> {
+        self.queue(id, Task::Connect(Check { addr, exchange, end: Instant::now() + longest }))
+    }
+
+    fn queue(&mut self, id: ChildId, task: Task) -> Result<(), String> {
         self.has_room()?;
         let prober = match &mut self.prober {
             Some(prober) => prober,
             none => none.insert(Prober::start(self.shared.inbox.clone()).map_err(|error| os_words(&error))?),
         };
-        prober.push(prober::Job {
-            id,
-            addr,
-            exchange,
-            end: Instant::now() + longest,
-            _place: self.places.clone(),
-        });
+        prober.push(Job { id, task, place: self.places.clone() });
         Ok(())
     }
 
@@ -207,8 +205,8 @@ impl Children {
     }
 
     /// Lists the sockets that listen on these ports, as a probe.
-    pub(crate) fn list_listeners(&self, id: ChildId, ports: Vec<u16>) -> Result<(), String> {
-        self.start_probe(id, move || probe::listeners(&ports, ToString::to_string))
+    pub(crate) fn list_listeners(&mut self, id: ChildId, ports: Vec<u16>) -> Result<(), String> {
+        self.queue(id, Task::ListListeners(ports))
     }
 
     /// Finds out whether a server keeps a connection open, as a probe.

@@ -1,9 +1,9 @@
-//! One thread for all probes that need neither a name lookup nor TLS.
+//! One thread for all probes that need neither a name lookup nor TLS, and for the list of listening sockets.
 //!
 //! A host's checks are due together, and waking a thread for each costs more than its connection. They stay off the
 //! agent's thread, where a long turn would use up their time.
 //!
-//! Invariants: a probe never waits for another one, and the thread sleeps while none runs.
+//! Invariants: a probe never waits for another one's server, and the thread sleeps while none runs.
 
 use super::probe::{self, Exchange};
 use crate::inbox::Sender;
@@ -21,11 +21,23 @@ use villein_rpc::system::os_words;
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) id: ChildId,
+    pub(super) task: Task,
+    /// Counts it among the children, which also bounds the queue.
+    pub(super) place: Arc<()>,
+}
+
+#[derive(Debug)]
+pub(super) enum Task {
+    Connect(Check),
+    /// Lists the sockets that listen on these ports. The kernel answers at once.
+    ListListeners(Vec<u16>),
+}
+
+#[derive(Debug)]
+pub(super) struct Check {
     pub(super) addr: SocketAddr,
     pub(super) exchange: Exchange,
     pub(super) end: Instant,
-    /// Counts it among the children, which also bounds the queue.
-    pub(super) _place: Arc<()>,
 }
 
 /// The thread ends when this is dropped.
@@ -57,7 +69,9 @@ impl Prober {
 }
 
 struct Running {
-    job: Job,
+    id: ChildId,
+    check: Check,
+    _place: Arc<()>,
     stream: TcpStream,
     /// Whether an operation on the stream may succeed.
     is_ready: bool,
@@ -66,9 +80,9 @@ struct Running {
 impl Running {
     /// Does what needs no waiting. `WouldBlock` if there is more to do.
     fn advance(&mut self) -> io::Result<()> {
-        if self.job.exchange.has_request() {
+        if self.check.exchange.has_request() {
             // The first write reports the result of the connection attempt.
-            return self.job.exchange.advance(&mut self.stream);
+            return self.check.exchange.advance(&mut self.stream);
         }
         match self.stream.take_error()? {
             // Only an established connection is reset.
@@ -84,7 +98,7 @@ impl Running {
         let is_final =
             |result: &io::Result<()>| !matches!(result, Err(error) if error.kind() == ErrorKind::WouldBlock);
         let result = self.is_ready.then(|| self.advance()).filter(is_final);
-        result.or_else(|| (self.job.end <= now).then(|| Err(ErrorKind::TimedOut.into())))
+        result.or_else(|| (self.check.end <= now).then(|| Err(ErrorKind::TimedOut.into())))
     }
 }
 
@@ -96,22 +110,29 @@ fn serve(mut woken: &PipeReader, queue: &mpsc::Receiver<Job>, inbox: &Sender) {
             if let Ok(0) = woken.read(&mut [0; 64]) {
                 return;
             }
-            for job in queue.try_iter() {
-                match connect(job.addr) {
-                    // A connection within this host is established already.
-                    Ok(stream) => running.push(Running { job, stream, is_ready: true }),
-                    Err(error) => ended.push((job, Err(error))),
+            for Job { id, task, place } in queue.try_iter() {
+                match task {
+                    Task::ListListeners(ports) => {
+                        ended.push((id, probe::listeners(&ports, ToString::to_string)))
+                    }
+                    Task::Connect(check) => match connect(check.addr) {
+                        // A connection within this host is established already.
+                        Ok(stream) => {
+                            running.push(Running { id, check, _place: place, stream, is_ready: true })
+                        }
+                        Err(error) => ended.push((id, output(check, Err(error)))),
+                    },
                 }
             }
         }
         let now = Instant::now();
         for mut probe in std::mem::take(&mut running) {
             match probe.result(now) {
-                Some(result) => ended.push((probe.job, result)),
+                Some(result) => ended.push((probe.id, output(probe.check, result))),
                 None => running.push(probe),
             }
         }
-        let arrivals = ended.into_iter().map(|(job, result)| probe::arrival(job.id, output(job, result)));
+        let arrivals = ended.into_iter().map(|(id, result)| probe::arrival(id, result));
         if inbox.put_all_blocking(arrivals).is_err() {
             return;
         }
@@ -121,10 +142,10 @@ fn serve(mut woken: &PipeReader, queue: &mpsc::Receiver<Job>, inbox: &Sender) {
 /// Waits for a stream, a timeout or the pipe, and returns whether the pipe is ready.
 fn wait(woken: &PipeReader, running: &mut [Running]) -> bool {
     let interest =
-        |probe: &Running| if probe.job.exchange.awaits_response() { PollFlags::IN } else { PollFlags::OUT };
+        |probe: &Running| if probe.check.exchange.awaits_response() { PollFlags::IN } else { PollFlags::OUT };
     let streams = running.iter().map(|probe| PollFd::new(&probe.stream, interest(probe)));
     let mut all: Vec<_> = streams.chain([PollFd::new(woken, PollFlags::IN)]).collect();
-    let end = running.iter().map(|probe| probe.job.end).min();
+    let end = running.iter().map(|probe| probe.check.end).min();
     let left = end.and_then(|end| Timespec::try_from(end.saturating_duration_since(Instant::now())).ok());
     // After a signal nothing is ready, and the next round waits again.
     let _ = poll(&mut all, left.as_ref());
@@ -143,11 +164,11 @@ fn connect(addr: SocketAddr) -> io::Result<TcpStream> {
     }
 }
 
-fn output(job: Job, result: io::Result<()>) -> Result<Vec<u8>, String> {
+fn output(check: Check, result: io::Result<()>) -> Result<Vec<u8>, String> {
     match result {
-        Ok(()) => job.exchange.finish(),
-        Err(error) if job.exchange.awaits_response() => Err(os_words(&error)),
-        Err(error) => Err(format!("{}: {}", job.addr, os_words(&error))),
+        Ok(()) => check.exchange.finish(),
+        Err(error) if check.exchange.awaits_response() => Err(os_words(&error)),
+        Err(error) => Err(format!("{}: {}", check.addr, os_words(&error))),
     }
 }
 
@@ -164,7 +185,11 @@ mod tests {
 
     fn begin(prober: &mut Prober, id: u64, addr: SocketAddr, request: &str, time: Duration) {
         let (exchange, end) = (Exchange::new(request, false), Instant::now() + time);
-        prober.push(Job { id: ChildId(id), addr, exchange, end, _place: Arc::default() });
+        push(prober, id, Task::Connect(Check { addr, exchange, end }));
+    }
+
+    fn push(prober: &mut Prober, id: u64, task: Task) {
+        prober.push(Job { id: ChildId(id), task, place: Arc::default() });
         prober.wake();
     }
 
@@ -195,6 +220,8 @@ mod tests {
         }
         begin(&mut prober, 4, addr, "?", Duration::from_millis(50));
         assert!(matches!(next(&mut inbox), (4, false, why) if why.contains("time")));
+        push(&mut prober, 5, Task::ListListeners(vec![addr.port()]));
+        assert!(matches!(next(&mut inbox), (5, true, all) if all.contains(&format!("{addr}\n"))));
 
         stalled.write_all(b"k").expect("the probe reads");
         assert_eq!(next(&mut inbox), (1, true, "HTTP/1.1 200 OK".to_owned()));

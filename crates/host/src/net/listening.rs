@@ -44,7 +44,7 @@ pub(crate) fn on_ports(ports: &[u16]) -> io::Result<BTreeSet<SocketAddr>> {
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
     let open =
         || socket(AddressFamily::Netlink, SockType::Datagram, flags, SockProtocol::NetlinkSockDiag).ok();
-    let mut all = BTreeSet::new();
+    let (mut all, mut kernel, mut buffer) = (BTreeSet::new(), None, vec![0; limits::SOCKET_DUMP]);
     for table in &TABLES {
         let mut add = |addr: SocketAddr, is_v6_only: bool| {
             if ports.contains(&addr.port()) && all.len() < limits::LISTENERS {
@@ -54,8 +54,11 @@ pub(crate) fn on_ports(ports: &[u16]) -> io::Result<BTreeSet<SocketAddr>> {
                 }
             }
         };
+        // A socket serves the next table too, unless a failed dump may have left messages in it.
+        kernel =
+            kernel.or_else(open).filter(|kernel| dump(kernel, &mut buffer, table, ports, &mut add).is_some());
         // The kernel may lack the module for one protocol, and a sandbox may forbid netlink.
-        if open().and_then(|kernel| dump(&kernel, table, ports, &mut add)).is_none() {
+        if kernel.is_none() {
             read_proc(table, &mut add)?;
         }
     }
@@ -64,16 +67,16 @@ pub(crate) fn on_ports(ports: &[u16]) -> io::Result<BTreeSet<SocketAddr>> {
 
 fn dump(
     kernel: &OwnedFd,
+    buffer: &mut [u8],
     table: &Table,
     ports: &[u16],
     add: &mut impl FnMut(SocketAddr, bool),
 ) -> Option<()> {
     let request = request(table, *ports.iter().min()?, *ports.iter().max()?);
     send(kernel.as_raw_fd(), &request, MsgFlags::empty()).ok()?;
-    let mut buffer = vec![0; limits::SOCKET_DUMP];
     loop {
         // The kernel fills the next datagram before `send` or `recv` returns.
-        let length = recv(kernel.as_raw_fd(), &mut buffer, MsgFlags::empty()).ok()?;
+        let length = recv(kernel.as_raw_fd(), buffer, MsgFlags::empty()).ok()?;
         let mut rest = &buffer[..length];
         while !rest.is_empty() {
             let length = u32::from_ne_bytes(field(rest, 0)?) as usize;
