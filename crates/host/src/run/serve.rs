@@ -127,10 +127,17 @@ async fn read_datagrams<L: EventLoop>(role: Socket, socket: Rc<Datagrams>, watch
     let mut is_woken = false;
     let mut in_a_row = 0;
     loop {
+        let mut count = 0;
         let received = socket.receive(|from, bytes| {
             inbox.datagram(role, from, bytes);
-            in_a_row += 1;
+            count += 1;
         });
+        // A busy server has new queries by the time it has answered these, and a read costs less than a wait.
+        if role == Socket::Dns && count > 1 {
+            (is_woken, in_a_row) = (false, 0);
+            future::yield_now().await;
+            continue;
+        }
         let is_empty = |error: &io::Error| error.kind() == io::ErrorKind::WouldBlock;
         let may_have_more = match received {
             Err(error) if (is_woken || !is_empty(&error)) && take_errors(&socket, &inbox) => Ok(true),
@@ -143,7 +150,7 @@ async fn read_datagrams<L: EventLoop>(role: Socket, socket: Rc<Datagrams>, watch
             L::sleep(limits::ACCEPT_BACKOFF.0).await;
         }
         // A flood of errors must yield too.
-        in_a_row += 1;
+        in_a_row += count + 1;
         if in_a_row >= IN_A_ROW {
             in_a_row = 0;
             future::yield_now().await;
