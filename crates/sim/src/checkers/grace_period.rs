@@ -38,7 +38,14 @@ impl Checker for GracePeriod {
             }
             return Ok(());
         };
-        let name = scene.world.host(*host).name();
+        let (name, way) = (scene.world.host(*host).name(), scene.world.network().longest_way());
+        // Once a frozen process is killed, its host refuses everything.
+        if matches!(sight, Sight::Deed(Deed::Kill(_)))
+            && scene.world.host(*host).is_paused()
+            && let Some(until) = self.silent.get_mut(name)
+        {
+            *until = (now + REFUSAL.saturating_sub(way)).min(*until);
+        }
         let is_trusted = |other| scene.opinion(other, name).is_none_or(|known| known.state == State::Alive);
         let was_healthy = scene.world.host(*host).is_well() && scene.past.only(name).is_some();
         if !was_healthy || self.stormy + scene.past.bounds().probe() > now || !scene.running().all(is_trusted)
@@ -53,7 +60,7 @@ impl Checker for GracePeriod {
         let forgiven = least.min().unwrap_or_default();
         let time = if matches!(sight, Sight::Deed(Deed::Kill(_))) { forgiven.min(REFUSAL) } else { forgiven };
         // A ping that is under way goes unanswered too.
-        self.silent.insert(name.clone(), now + time.saturating_sub(scene.world.network().longest_way()));
+        self.silent.insert(name.clone(), now + time.saturating_sub(way));
         Ok(())
     }
 
@@ -102,5 +109,20 @@ mod tests {
         }
         trial.see(&mut rule, &Sight::Deed(&Deed::Resume(trial.hosts[1]))).unwrap();
         assert_eq!((dies(&trial, &mut rule, "b"), rule.judged()), (Ok(()), 9));
+    }
+
+    #[test]
+    fn frozen_process_that_is_killed_has_only_the_time_to_start_again() {
+        let (mut trial, mut rule) = (Trial::new(&["a", "b"]), GracePeriod::default());
+        trial.pass(trial.past.bounds().probe());
+        trial.see(&mut rule, &Sight::Deed(&Deed::Pause(trial.hosts[1]))).unwrap();
+        trial.world.act(Deed::Pause(trial.hosts[1]));
+        trial.pass(Duration::from_millis(100));
+        trial.see(&mut rule, &Sight::Deed(&Deed::Kill(trial.hosts[1]))).unwrap();
+        for (millis, is_too_early) in [(900, true), (200, false)] {
+            trial.pass(Duration::from_millis(millis));
+            let verdict = trial.weigh(&mut rule, "b", Some((Suspect, 1)), Some((Dead, 1)));
+            assert_eq!(verdict.is_err(), is_too_early, "{millis}");
+        }
     }
 }
