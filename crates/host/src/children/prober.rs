@@ -113,12 +113,12 @@ fn serve(mut woken: &PipeReader, queue: &mpsc::Receiver<Job>, inbox: &Sender) {
             for Job { id, task, place } in queue.try_iter() {
                 match task {
                     Task::ListListeners(ports) => {
-                        ended.push((id, probe::listeners(&ports, ToString::to_string)))
+                        ended.push((id, probe::listeners(&ports, ToString::to_string)));
                     }
                     Task::Connect(check) => match connect(check.addr) {
                         // A connection within this host is established already.
                         Ok(stream) => {
-                            running.push(Running { id, check, _place: place, stream, is_ready: true })
+                            running.push(Running { id, check, _place: place, stream, is_ready: true });
                         }
                         Err(error) => ended.push((id, output(check, Err(error)))),
                     },
