@@ -47,6 +47,8 @@ pub(super) struct Announcement {
     cause: Cause,
     /// Whether this is a restart that only the snapshot vouches for.
     pub(super) is_restored: bool,
+    /// Whether the membership layer has found the member anew since. It does not if it has never lost the member.
+    pub(super) is_found: bool,
     /// Time by which the member is to be back.
     pub(super) until: Instant,
     /// Time of the next step: a [knock](super::restart_probe), or the end of the wait.
@@ -73,10 +75,10 @@ impl Absences {
 
     fn put(&mut self, name: &[u8], (ltime, cause): (u64, Cause), until: Instant) {
         self.plan(name, None);
-        self.words.insert(
-            name.into(),
-            Announcement { ltime, cause, is_restored: false, until, due: None, silent: 0, answered: 0 },
-        );
+        let (is_restored, is_found) = (false, false);
+        let word =
+            Announcement { ltime, cause, is_restored, is_found, until, due: None, silent: 0, answered: 0 };
+        self.words.insert(name.into(), word);
     }
 
     /// Sets the time of a member's next step, which is never after its time is over.
@@ -264,7 +266,7 @@ impl Serf {
 
     /// Ends the absence of a member that is here and has said so since. A program that knows no absences cannot be the
     /// one that announced it. A member is not told of a restored restart, so it would never say that this is over.
-    pub(super) fn notice_return(&mut self, name: &[u8], now: Instant) {
+    pub(super) fn notice_return(&mut self, name: &[u8], cx: &mut Cx<'_>) {
         let Some(word) = self.absences.words.get_mut(name) else { return };
         let Some((identity, entry)) = self.members.entry(name) else { return };
         let is_here = entry.plain.is_here() && entry.memory == Memory::Found;
@@ -273,12 +275,19 @@ impl Serf {
         if !(entry.phase.is_open() && is_here && is_another) {
             return;
         }
+        // The next process has come before the failure of the last one was detected, so this is the only sign of it.
+        if !word.is_found
+            && matches!(entry.phase, Phase::Restarting | Phase::Going)
+            && *name != *self.home.name
+        {
+            cx.note(Note::MemberRestarted { name: name.into() });
+        }
         if entry.phase == Phase::Restarting {
-            self.members.set_phase(name, Phase::Returning, now);
-            word.until = now + self.settings.probe_interval.saturating_mul(RETURN);
+            self.members.set_phase(name, Phase::Returning, cx.now);
+            word.until = cx.now + self.settings.probe_interval.saturating_mul(RETURN);
             self.plan_step(name, Instant::NEVER);
         } else {
-            self.members.set_phase(name, Phase::Back, now);
+            self.members.set_phase(name, Phase::Back, cx.now);
             self.absences.plan(name, None);
         }
     }

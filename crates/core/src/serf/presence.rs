@@ -47,6 +47,9 @@ impl Serf {
             self.tenure.since.get_or_insert(cx.now);
         }
         let was_restarted = self.members.phase(name) == Phase::Restarting && !self.awaits(name);
+        if let Some(announcement) = self.absences.get_mut(name) {
+            announcement.is_found = true;
+        }
         if !self.changing(name, cx, |serf, cx| serf.members.appear(node.clone(), cx.now)) {
             return cx.note(Note::MembersFull { name: name.into() });
         }
@@ -85,7 +88,7 @@ impl Serf {
         // The application has not heard of a member of an earlier life.
         let before = self.members.seen(name).filter(|_| !self.awaits(name));
         let result = change(self, cx);
-        self.notice_return(name, cx.now);
+        self.notice_return(name, cx);
         let Some(seen) = self.members.seen(name) else { return result };
         if !self.awaits(name) {
             let unknown = || MemberSnapshot { status: Status::None, ..seen.clone() };

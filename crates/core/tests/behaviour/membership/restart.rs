@@ -122,6 +122,35 @@ fn quick_restart_clears_the_absence() {
     });
 }
 
+/// The application depends on the note to tell the new process what it cannot know.
+#[test]
+fn restart_of_any_length_is_reported_once() {
+    for leaves in [true, false] {
+        for seconds in 0..12 {
+            let mut lab = cluster(&[Current, Current, Current, Serf]);
+            end(&mut lab, 2, Outage::Restart, leaves);
+            lab.run_for(seconds * SECOND);
+            let again = lab.restart(2, current(2));
+            lab.run_for(20 * SECOND);
+            let reports = [0, 1, 2, again].map(|index| lab.noted(index, "MemberRestarted"));
+            assert_eq!(reports, [1, 1, 0, 0], "down for {seconds} s, leaves: {leaves}");
+        }
+    }
+}
+
+#[test]
+fn reboot_is_reported_as_a_join_or_else_as_a_restart() {
+    for (seconds, joins, restarts) in [(0, 0, 1), (20, 1, 0)] {
+        let mut lab = cluster(&[Current; 3]);
+        end(&mut lab, 2, Outage::Shutdown(AWAY), false);
+        lab.run_for(seconds * SECOND);
+        lab.restart(2, current(2));
+        lab.run_for(20 * SECOND);
+        let reports = ["MemberJoined", "MemberRestarted"].map(|note| lab.noted(0, note));
+        assert_eq!(reports, [joins, restarts], "down for {seconds} s");
+    }
+}
+
 #[test]
 fn restarting_member_fails_after_30_s_of_refusals_or_the_usual_silence() {
     for leaves in [true, false] {
