@@ -298,6 +298,27 @@ fn phone_shows_a_host_with_100_instances() {
 }
 
 #[test]
+fn hosts_that_share_a_problem_each_show_its_kind() {
+    if !can_run(&[("chromium", "chromium")]) {
+        return;
+    }
+    let (net, dir) = (Net::new("shared"), TempDir::new("shared"));
+    let http = "-http-addr=127.0.0.1:7380";
+    let _agents = [
+        net.agent("app1", "127.0.0.1", &[http]),
+        net.agent("app2", "127.0.0.2", &[http, "-join=127.0.0.1"]),
+        net.agent("app3", "127.0.0.3", &[http, "-join=127.0.0.1"]),
+    ];
+    let mut browser = Browser::open(&net, &dir, "http://127.0.0.1:7380/");
+    browser.wait_for("(app2 and app3)");
+    let with_kind = "[...hosts.rows].filter((row) => /\\bport\\b/.test(row.innerText))";
+    browser.wait_until_equal(
+        &format!("{with_kind}.map((row) => row.querySelector('a').innerText)"),
+        "app2,app3",
+    );
+}
+
+#[test]
 fn services_sort_by_severity_and_follow_events_without_reloading() {
     if !can_run(&[("chromium", "chromium")]) {
         return;

@@ -64,7 +64,9 @@ function hostCells(host) {
   if (host.folded) return host;
   const { name, state, address, tags, look: status } = host;
   const isGone = state === "failed" || state === "left";
-  const causes = [...host.problems.map((problem) => (problem.subject === name ? problem.kind : subjectName(problem))), ...host.failing];
+  // The subject of a problem of whole hosts is the host's name, or their number.
+  const isOfHosts = ({ subject, hosts }) => subject === name || subject === `${hosts.length} hosts`;
+  const causes = [...host.problems.map((problem) => (isOfHosts(problem) ? problem.kind : subjectName(problem))), ...host.failing];
   const detail = isGone ? ago(host.since) : state === "out" ? localTimes(host.reason) : [...new Set(causes)].join(", ");
   const services = [...groupBy(instancesOn(name), ({ service }) => service)].map(([service, instances]) =>
     ({ service, number: instances.length, look: isGone ? look("neutral", "Host failed") : groupLook(instances) }))
