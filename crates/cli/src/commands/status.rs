@@ -176,7 +176,7 @@ mod tests {
             _ => "9/10 healthy",
         };
         let expected = "\
-Services: 1 down, 38 degraded, 1 healthy (349/400 instances)
+Services: 1 down, 38 partly healthy, 1 healthy (349/400 instances)
           worst: name39 0/10, name30 6/10, name1 9/10, name2 9/10, name3 9/10 and 34 more
 ";
         assert_eq!(shown(40, outage), expected);

@@ -69,7 +69,8 @@ pub(super) fn services(items: &[StatusItem]) -> Option<Vec<String>> {
         .filter(|(healthy, total, _)| *healthy == 0 || healthy < total)
         .map(|(healthy, total, item)| format!("{} {healthy}/{total}", item.name).into())
         .collect();
-    let states = [(down, "down"), (worst.len() - down, "degraded"), (all.len() - worst.len(), "healthy")];
+    let states =
+        [(down, "down"), (worst.len() - down, "partly healthy"), (all.len() - worst.len(), "healthy")];
     let states: Vec<String> = states
         .iter()
         .filter(|(count, _)| *count > 0)
