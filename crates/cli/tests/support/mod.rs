@@ -3,6 +3,7 @@
 pub(crate) mod host;
 pub(crate) mod library;
 mod runtime;
+pub(crate) mod terminal;
 pub(crate) mod transcript;
 
 pub(crate) use self::runtime::Runtime;

@@ -4,12 +4,12 @@
 mod mock_agent;
 
 use self::mock_agent::{Agent, LONG, Terms, now};
+use crate::support::terminal::{DEFAULT_SIGNALS, Terminal};
 use crate::support::{PATIENCE, TempDir, is_running, parent};
-use nix::pty::openpty;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs::{self, File};
-use std::io::{Read, Write};
+use std::io::Write;
 use std::process::{Child, Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -36,9 +36,6 @@ impl TempDir {
         Pid::from_raw(self.line(name).parse().expect("it is a number"))
     }
 }
-
-/// Makes `env` restore signals that the test runner may ignore, as it does in the background of a shell.
-const DEFAULT_SIGNALS: &str = "--default-signal=INT,QUIT,HUP,TERM";
 
 /// `villein lock` in this directory, with these flags, for a script.
 fn lock(agent: &Agent, dir: &TempDir, flags: &[&str], script: &str) -> Command {
@@ -430,43 +427,6 @@ fn new_guard_stops_leftovers_of_a_dead_one() {
     assert_eq!(dir.read("stops"), "\n\n\n", "the second one has ended in order");
     kill(front(&third), Signal::SIGTERM).expect("it runs");
     finish(third);
-}
-
-/// A terminal of its own for `villein lock`.
-struct Terminal {
-    keys: File,
-    shown: String,
-    child: Child,
-}
-
-impl Terminal {
-    fn new(mut locked: Command) -> Terminal {
-        let pty = openpty(None, None).expect("there are terminals");
-        let end = || Stdio::from(pty.slave.try_clone().expect("it is open"));
-        let mut command = Command::new("setsid");
-        command
-            .args(["--ctty", "--wait", "env", DEFAULT_SIGNALS])
-            .arg(locked.get_program())
-            .args(locked.get_args());
-        command.current_dir(locked.get_current_dir().expect("it has one"));
-        command.stdin(end()).stdout(end()).stderr(end());
-        locked.stdin(Stdio::null());
-        let child = command.spawn().expect("it starts");
-        Terminal { keys: pty.master.into(), shown: String::new(), child }
-    }
-
-    fn type_in(&mut self, keys: &str) {
-        self.keys.write_all(keys.as_bytes()).expect("the terminal is open");
-    }
-
-    /// Reads until the terminal shows this text.
-    fn wait(&mut self, text: &str) {
-        let mut chunk = [0; 1024];
-        while !self.shown.contains(text) {
-            let length = self.keys.read(&mut chunk).unwrap_or_else(|error| panic!("{error}: {}", self.shown));
-            self.shown.push_str(&String::from_utf8_lossy(&chunk[..length]));
-        }
-    }
 }
 
 #[test]
