@@ -30,6 +30,7 @@ mod member_filter;
 mod mistyped;
 mod output;
 mod overview;
+mod prompt;
 mod replica;
 mod terminal;
 

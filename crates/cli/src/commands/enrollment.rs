@@ -4,8 +4,9 @@
 
 use super::{Failure, Outcome, connect, connect_quietly, failed, keygen, token, warn};
 use crate::args::RpcArgs;
+use crate::prompt;
 use std::fs::File;
-use std::io::{self, BufRead, IsTerminal, Read, Write};
+use std::io::{self, IsTerminal, Read, Write};
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -51,7 +52,10 @@ pub(super) fn join(rpc: &RpcArgs, path: &Path, out: &mut impl Write) -> Outcome 
     }
     let why = match joined {
         Ok(_) if count("failed") == 0 && token::fetch(&mut client).is_ok() => {
-            return Ok(writeln!(out, "This host is the only member of the cluster.")?);
+            return Ok(writeln!(
+                out,
+                "This host is a member of the cluster already, and so far the only member."
+            )?);
         }
         Ok(_) => "no other member was found; check that this host's node_name is unique".to_owned(),
         Err(RpcError::Refused(why)) => String::from_utf8_lossy(why.trim_ascii_end()).into_owned(),
@@ -98,8 +102,7 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
     if path.as_os_str() != "-" {
         File::open(path)?.take(limit).read_to_end(&mut text)?;
     } else if io::stdin().is_terminal() {
-        warn("Paste the join token, and press Enter:");
-        io::stdin().lock().take(limit).read_until(b'\n', &mut text)?;
+        text = prompt::read_secret(|| warn("Paste the join token, and press Enter. It will not be shown."))?;
     } else {
         io::stdin().take(limit).read_to_end(&mut text)?;
     }

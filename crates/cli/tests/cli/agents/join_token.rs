@@ -1,7 +1,9 @@
 //! Hosts that join with a token, and the restarts in place that this needs.
 
 use crate::support::host::{Host, succeeds, villein};
+use crate::support::terminal::Terminal;
 use crate::support::{Printed, Program, Runtime, first, run};
+use nix::sys::termios::{LocalFlags, tcgetattr};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -9,6 +11,7 @@ use std::process::Command;
 
 agent_tests! {
     joined_host_keeps_its_process_and_rejoins_after_a_leave,
+    pasted_token_is_hidden_and_the_terminal_is_restored,
     stale_token_is_replaced_by_a_fresh_one,
     host_of_another_cluster_joins_only_after_a_reset,
     configured_token_yields_to_the_stored_keyring,
@@ -63,6 +66,24 @@ fn joined_host_keeps_its_process_and_rejoins_after_a_leave(runtime: Runtime) {
     assert_eq!(fs::metadata(new.dir.path("keyring.json")).expect("it exists").mode() & 0o777, 0o600);
     new.restart("INT");
     wait_for_pair(&new);
+}
+
+fn pasted_token_is_hidden_and_the_terminal_is_restored(runtime: Runtime) {
+    let (_founder, token) = founder(runtime, 9);
+    let (new, token) = (host(runtime, 9, 2, json!({})), token.trim());
+    for (end, outcome) in [("\x03", "status 130"), ("\n", "2 live members.\r\nstatus 0")] {
+        let mut shell = Command::new("sh");
+        let script = r#""$0" join -token-file=- -rpc-addr="$1"; echo status $?"#;
+        shell.args(["-c", script, Program::Villein.path(), &new.agent.rpc]).current_dir(new.dir.root());
+        let mut terminal = Terminal::new(shell);
+        terminal.wait("Paste the join token");
+        terminal.type_in(&format!("{token}{end}"));
+        terminal.wait(outcome);
+        assert!(!terminal.shown.contains(token), "{}", terminal.shown);
+        let modes = tcgetattr(&terminal.keys).expect("it is a terminal").local_flags;
+        assert!(modes.contains(LocalFlags::ECHO | LocalFlags::ISIG), "{modes:?}");
+        assert!(terminal.child.wait().expect("it is ours").success());
+    }
 }
 
 fn stale_token_is_replaced_by_a_fresh_one(runtime: Runtime) {
