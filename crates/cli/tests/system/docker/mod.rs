@@ -186,6 +186,30 @@ fn stopped_container_is_removed_and_crashed_one_stays() {
 }
 
 #[test]
+fn stop_that_begins_while_the_agent_is_disconnected_is_noticed() {
+    if !can_run() {
+        return;
+    }
+    let mut site = Site::new(17, Runtime::Smol, |_| json!({}));
+    for name in ["one", "two", "restarted"] {
+        site.run(name, &format!("-e SLOW=1 --stop-signal=WINCH {WEB}"));
+    }
+    site.docker("restart -t 0", "restarted");
+    site.sees("one=well restarted=well two=well");
+    site.relay.close();
+    site.docker("kill -s TERM", "one");
+    site.relay.open();
+    site.sees("restarted=well two=well");
+
+    // The next agent does not know the stop signal until it has inspected the container.
+    site.relay.close();
+    site.host.restart("TERM");
+    site.docker("kill -s WINCH", "two");
+    site.relay.open();
+    site.sees("restarted=well");
+}
+
+#[test]
 fn inherited_and_invalid_labels_are_ignored() {
     if !can_run() {
         return;

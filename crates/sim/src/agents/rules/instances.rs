@@ -1,7 +1,7 @@
 //! The rules about containers and registrations.
 
 use super::rest::expected;
-use super::{Oracle, Rule, SLACK, Verdict};
+use super::{Oracle, Rule, Verdict};
 use crate::agents::plan::{APP, BATCH_SLOT, Scope, Service, name};
 use crate::agents::site::docker::State as Run;
 use crate::agents::site::machine::SNAPSHOT;
@@ -92,7 +92,6 @@ impl Oracle {
         now: Instant,
     ) -> Verdict {
         let has_published = lists(&host.agent).version(name(host.id).as_bytes()) > 0;
-        let watching = host.watches_docker_since();
 
         for container in host.docker.containers.values() {
             let (port, state) = (container.port, own.get(&container.port));
@@ -105,7 +104,7 @@ impl Oracle {
                         format!("{} has dropped its running container at port {port}", name(host.id))
                     })?;
                 }
-            } else if container.since > watching && now > container.since + SLACK {
+            } else if host.notices_end_at(container).is_some_and(|noticed| now > noticed) {
                 self.require(Rule::StoppedIsOut, state != Some(&State::Well), || {
                     format!(
                         "the container of {} at port {port} is {:?}, and healthy",

@@ -22,6 +22,8 @@ pub(in crate::agents) struct Docker {
     pub(in crate::agents) down_until: Instant,
     /// The run of the agent that reads events, and the number of its request.
     stream: Option<(u64, u64)>,
+    /// The events since the daemon has started, which a new stream can ask for.
+    log: Vec<Value>,
     last_port: u16,
     /// Number of the containers of each name that were removed. It is part of the ID.
     removals: BTreeMap<&'static str, u32>,
@@ -68,6 +70,7 @@ impl Docker {
 
     /// Ends all containers. The one that does not start with a boot is removed.
     pub(super) fn power_off(&mut self, now: Instant) {
+        self.log.clear();
         self.remove(container_name(SLOTS - 1), now);
         for container in std::mem::take(&mut self.containers).into_values() {
             self.ended.entry(container.port).or_insert(now);
@@ -175,22 +178,26 @@ impl SiteWorld<'_> {
     pub(super) fn interrupt_docker(&mut self, id: HostId, time: Duration) {
         let host = &mut self.hosts[id.index()];
         host.docker.down_until = host.docker.down_until.max(self.now + time);
+        host.docker.log.clear();
         if let Some((_, request)) = host.docker.stream.take().filter(|(run, _)| *run == host.run.number) {
             self.post(id, Duration::ZERO, Input::UnixEnd { id: request, error: None });
         }
     }
 
     fn emit(&mut self, id: HostId, name: &str, actions: &[&str]) {
-        let host = &self.hosts[id.index()];
-        let stream = host
-            .docker
-            .stream
-            .filter(|(run, _)| *run == host.run.number && !self.has(Fault::LostDockerEvents));
-        let Some((_, request)) = stream else { return };
-        let container = host.docker.id(name);
+        let (time, is_lost) = (self.clock(id).unix_seconds, self.has(Fault::LostDockerEvents));
+        if is_lost || self.now < self.hosts[id.index()].docker.down_until {
+            return;
+        }
         for action in actions {
-            let event = json!({"Action": action, "Actor": {"ID": container, "Attributes": {"signal": "15"}}});
-            self.post(id, Duration::ZERO, data(request, format!("{event}\n")));
+            let host = &mut self.hosts[id.index()];
+            let actor = json!({"ID": host.docker.id(name), "Attributes": {"signal": "15"}});
+            let event = json!({"Action": action, "Actor": actor, "time": time});
+            let line = format!("{event}\n");
+            host.docker.log.push(event);
+            if let Some((_, request)) = host.docker.stream.filter(|(run, _)| *run == host.run.number) {
+                self.post(id, Duration::ZERO, data(request, line));
+            }
         }
     }
 
@@ -207,7 +214,12 @@ impl SiteWorld<'_> {
             error = Some("connection refused".to_owned());
         } else if path.starts_with("/events") {
             host.docker.stream = Some((host.run.number, number));
-            return self.post(id, Duration::ZERO, data(number, "HTTP/1.0 200 OK\r\n\r\n".to_owned()));
+            let since = path.split_once("&since=").and_then(|(_, since)| since.parse().ok());
+            let past =
+                host.docker.log.iter().skip_while(|event| since.is_none() || event["time"].as_i64() < since);
+            let response =
+                past.fold("HTTP/1.0 200 OK\r\n\r\n".to_owned(), |text, event| format!("{text}{event}\n"));
+            return self.post(id, Duration::ZERO, data(number, response));
         } else {
             let response = match host.docker.get(path) {
                 Some(body) => format!("HTTP/1.0 200 OK\r\n\r\n{body}"),

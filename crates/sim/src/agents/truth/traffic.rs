@@ -5,7 +5,7 @@
 use super::history::End;
 use super::instances::{Instance, Target, registered_port};
 use crate::agents::plan::{BATCH_SLOT, REPORTING, SLOTS, Scope, Service};
-use crate::agents::site::docker::State as Run;
+use crate::agents::site::docker::{Container, State as Run};
 use crate::agents::site::machine::{CHECK_EVERY, CHECK_FAILURES, CHECK_TIMEOUTS};
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
@@ -55,6 +55,17 @@ impl SiteHost {
             .max(self.run.started + SLACK)
             .max(self.run.frozen_until)
             .max(self.slow_until + SLACK * 5)
+    }
+
+    /// Time by which its agent knows that this container has crashed or is stopping; `None` if Docker cannot tell it.
+    pub(in crate::agents) fn notices_end_at(&self, container: &Container) -> Option<Instant> {
+        if container.since > self.watches_docker_since() {
+            return Some(container.since + SLACK);
+        }
+        let is_replayed = container.since > self.docker.down_until && !self.history.has_stepped_clock;
+        let subscribed =
+            self.watches_docker_since().max(self.has_files_at()).max(self.slow_until + SLACK * 10);
+        is_replayed.then(|| subscribed + SLACK)
     }
 
     /// Time by which its agent has read its state files.

@@ -17,7 +17,10 @@ const EVENTS: [&str; 10] =
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Query {
     Ping,
-    Events,
+    /// The stream of events. It begins with those that the daemon still has of this Unix time or later.
+    Events {
+        since: Option<i64>,
+    },
     List,
     Container(String),
     Image(String),
@@ -56,9 +59,10 @@ impl Query {
         let path = match self {
             Query::Ping => "/_ping".to_owned(),
             Query::Libpod(id) => format!("/v4.0.0/libpod/containers/{}/json", encoded(id)),
-            Query::Events => {
+            Query::Events { since } => {
                 let filters = serde_json::json!({"type": ["container"], "event": EVENTS}).to_string();
-                format!("{prefix}/events?filters={}", encoded(&filters))
+                let since = since.map(|since| format!("&since={since}")).unwrap_or_default();
+                format!("{prefix}/events?filters={}{since}", encoded(&filters))
             }
             Query::List => format!("{prefix}/containers/json?all=1"),
             Query::Container(id) => format!("{prefix}/containers/{}/json", encoded(id)),
@@ -187,6 +191,7 @@ objects! {
     Event {
         action: String = "Action",
         actor: Actor = "Actor",
+        unix_seconds: i64 = "time",
     }
     Actor {
         id: String = "ID",

@@ -89,6 +89,8 @@ pub(super) struct Container {
     notes: Vec<Note>,
     pub(super) unreadable: Option<Unreadable>,
     stop_signal: u8,
+    /// The signals that this run has got, until an inspection says which one stops it.
+    signals: BTreeSet<u8>,
     /// Whether Docker has been told to stop this run.
     is_stopped: bool,
     /// Until when it is expected to exit, after a signal.
@@ -147,8 +149,20 @@ impl Container {
         })
     }
 
-    pub(super) fn on_event(&mut self, event: &Event, now: Instant) {
+    /// Takes an event that may have been seen before, or be outdated by the next one. Only its signal counts.
+    pub(super) fn on_past_event(&mut self, event: &Event) {
         self.signature.clear();
+        match &*event.action {
+            "start" => self.signals.clear(),
+            "kill" => self
+                .signals
+                .extend(Some(signal_number(&event.actor.attributes.signal)).filter(|signal| *signal > 0)),
+            _ => {}
+        }
+    }
+
+    pub(super) fn on_event(&mut self, event: &Event, now: Instant) {
+        self.on_past_event(event);
         match &*event.action {
             "start" => {
                 // Its ports are not known yet, and the old ones may be another container's by now.
@@ -216,6 +230,10 @@ impl Container {
         details.name.trim_start_matches('/').clone_into(&mut self.name);
         self.run.clone_from(&state.started_at);
         self.stop_signal = signal_number(&details.config.stop_signal);
+        let is_stop = |signal: &u8| [SIGTERM, self.stop_signal].contains(signal) && *signal != SIGKILL;
+        if std::mem::take(&mut self.signals).iter().any(is_stop) && !self.is_stopped {
+            self.on_stopping(cx.clock.now);
+        }
         let (all, labels) =
             (Labels::of(&details.config, None), Labels::of(&details.config, image.unwrap_or_default()));
         let is_running = ["running", "paused"].contains(&&*state.status);

@@ -1,7 +1,8 @@
 //! The containers of one daemon, Docker or Podman, from its Engine API.
 //!
 //! The list of containers is the truth. An event, a timer or a new connection prompts a round: a listing, and then an
-//! inspection of each container that has changed. Events only add what the list cannot say: that a stop has begun.
+//! inspection of each container that has changed. Events only add what the list cannot say: that a stop has begun. For
+//! that alone, a new stream also replays the events of the last minutes.
 //!
 //! Invariants: one request is under way beside the stream of events. While the daemon does not answer, its containers stay,
 //! but are not verified.
@@ -10,7 +11,9 @@ use super::api::{self, Config, Daemon, Details, Event, Image, LibpodDetails, Que
 use super::container::Container;
 use super::labels::{self, Labels};
 use crate::cx::Cx;
-use crate::limits::{DOCKER_LISTING, DOCKER_RESPONSE, DOCKER_RETRY, DOCKER_TIMEOUT, PODMAN_LISTING};
+use crate::limits::{
+    DOCKER_LISTING, DOCKER_RESPONSE, DOCKER_RETRY, DOCKER_STOPPING, DOCKER_TIMEOUT, PODMAN_LISTING,
+};
 use crate::model::drain::{Removal, fingerprint};
 use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +33,8 @@ pub(super) struct Engine {
     /// The stream of events or the ping before it, or the time to open it.
     events: Option<Exchange>,
     next_events: Instant,
+    /// The Unix time at which the stream was requested, if it begins with earlier events.
+    replays_until: Option<i64>,
     request: Option<Exchange>,
     /// The containers that the present round has yet to inspect, with their signatures, and one that waits for its image.
     queue: Vec<(String, String)>,
@@ -149,7 +154,7 @@ impl Engine {
         exchange.bytes.extend_from_slice(bytes);
         if exchange.bytes.len() > DOCKER_RESPONSE {
             self.abort(id, &format!("its answer is longer than {} MiB", DOCKER_RESPONSE >> 20), cx);
-        } else if exchange.query == Query::Events && bytes.contains(&b'\n') {
+        } else if matches!(exchange.query, Query::Events { .. }) && bytes.contains(&b'\n') {
             self.read_events(cx);
         }
     }
@@ -168,10 +173,14 @@ impl Engine {
             self.on_gap();
             self.set_failure(1, None, cx);
         }
+        // After the clock has been set back, new events have earlier times too.
+        let past = 1..self.replays_until.filter(|until| *until <= cx.clock.unix_seconds).unwrap_or(0);
         for event in
             lines.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice::<Event>(line).ok())
         {
-            if event.action == "destroy" || event.action == "remove" {
+            if past.contains(&event.unix_seconds) {
+                self.containers.entry(event.actor.id.clone()).or_default().on_past_event(&event);
+            } else if event.action == "destroy" || event.action == "remove" {
                 self.forget(&event.actor.id);
                 self.removed.push(Removal::Container(fingerprint(&event.actor.id)));
             } else {
@@ -212,7 +221,12 @@ impl Engine {
             let response = api::split(&bytes).filter(|_| until.is_some());
             if query == Query::Ping && response.is_some() {
                 self.daemon = Daemon::read(&bytes);
-                self.events = Some(self.send(Query::Events, cx));
+                // Podman would read its whole log, and its list shows a stop anyway.
+                self.replays_until = self.daemon.podman.is_none().then_some(cx.clock.unix_seconds);
+                let since = self
+                    .replays_until
+                    .map(|now| now.saturating_sub_unsigned(DOCKER_STOPPING.as_secs()).max(1));
+                self.events = Some(self.send(Query::Events { since }, cx));
                 return;
             }
             // A socket proxy may deny events and still allow listings.
@@ -286,7 +300,7 @@ impl Engine {
                         || is_unknown && state.may_be_stopped();
                 }
             }
-            Query::Ping | Query::Events => {}
+            Query::Ping | Query::Events { .. } => {}
         }
         if self.follow_up().is_none()
             && let Some((id, details)) = self.inspected.take()

@@ -22,6 +22,8 @@ struct Site {
     ping_header: &'static str,
     is_stopped_by_user: bool,
     stream: Option<u64>,
+    /// The past events with which a new stream begins if it asks for them, as steps of `run`.
+    past: &'static str,
     answered: u64,
 }
 
@@ -60,6 +62,7 @@ impl Site {
             ping_header: "",
             is_stopped_by_user: false,
             stream: None,
+            past: "",
             answered: 0,
         };
         site.serve();
@@ -103,9 +106,12 @@ impl Site {
                 ["v4.0.0", "libpod", ..] => {
                     Some(json!({"State": {"StoppedByUser": self.is_stopped_by_user}}))
                 }
-                ["events", _] => {
+                ["events", query] => {
                     self.stream = Some(id);
                     self.host.give(Input::DockerData(id, b"HTTP/1.0 200 OK\r\n\r\n"));
+                    for step in self.past.split_whitespace().filter(|_| query.ends_with("&since=1")) {
+                        self.send_event(id, step, 1);
+                    }
                     continue;
                 }
                 ["containers", "json", _] => Some(self.containers.iter().map(summary).collect()),
@@ -120,6 +126,13 @@ impl Site {
             }
             self.host.give(Input::DockerEnd(id, None));
         }
+    }
+
+    fn send_event(&mut self, stream: u64, step: &str, time: i64) {
+        let (action, value) = step.split_once(':').unwrap_or((step, ""));
+        let actor = json!({"ID": "a", "Attributes": {"signal": value, "exitCode": value}});
+        let event = json!({"Action": action, "Actor": actor, "time": time});
+        self.host.give(Input::DockerData(stream, format!("{event}\n").as_bytes()));
     }
 
     fn pass(&mut self, seconds: u64) {
@@ -159,8 +172,7 @@ impl Site {
                 self.host.give(Input::DockerEnd(id, None));
             }
             if let Some(id) = self.stream.filter(|_| !["agent", "wait", "stopping"].contains(&action)) {
-                let event = json!({"Action": action, "Actor": {"ID": "a", "Attributes": {"signal": value, "exitCode": value}}});
-                self.host.give(Input::DockerData(id, format!("{event}\n").as_bytes()));
+                self.send_event(id, step, self.host.test.clock.unix_seconds);
             }
             self.pass(u64::from(action == "up"));
         }
@@ -227,6 +239,39 @@ fn a_stopped_container_is_gone_and_a_crashed_one_stays() {
     ] {
         assert_eq!(Site::web().run(steps), expected, "{steps}");
     }
+}
+
+#[test]
+fn past_events_reveal_a_stop_and_change_nothing_else() {
+    let (running, crashed) =
+        ("web:a 9000 Running", r#"web:a 9000 Unhealthy("the container exited with status 3")"#);
+    for (past, before, after, expected) in [
+        ("start kill:15", "", "", ""),
+        ("kill:3", "", "", ""),
+        ("kill:3 kill:1", "", "", ""),
+        ("kill:1", "", "", running),
+        ("kill:15", "", "wait:300", running),
+        ("kill:15", "", "exit:0 start", "web:a 9001 Running"),
+        ("kill:15 die stop start", "", "", running),
+        ("kill:15 die stop start die:3", "exit:3", "", crashed),
+    ] {
+        for gap in ["down", "down agent:1"] {
+            let mut site = Site::web();
+            site.containers.get_mut("a").unwrap()["Config"]["StopSignal"] = json!("SIGQUIT");
+            site.run(&format!("{before} {gap} wait:2"));
+            site.past = past;
+            assert_eq!(site.run(&format!("up {after}")), expected, "{past}, {gap}");
+        }
+    }
+}
+
+#[test]
+fn new_events_count_after_the_clock_is_set_back() {
+    let mut site = Site::web();
+    site.run("down wait:100 up");
+    site.host.test.clock.unix_seconds = 50;
+    site.send_event(site.stream.unwrap(), "kill:15", 50);
+    assert_eq!(site.shown(), "");
 }
 
 #[test]
