@@ -140,7 +140,13 @@ impl Update {
             }
         }
         let change = Change::new(&self.name, self.before.as_deref(), self.now.as_deref());
-        events.extend(change.events().map(|event| (event, Audience::All)));
+        // A listener that ignores case takes a `gone` in an earlier spelling for that of the present instance.
+        let is_hit = |one: &Instance<'_>| {
+            events.iter().any(|(gone, _)| gone.addr() == one.addr() && gone.service() == one.service())
+                && !change.events().any(|event| event.is_at(*one))
+        };
+        let repeated: Vec<_> = self.now.iter().flat_map(|host| host.instances()).filter(is_hit).collect();
+        events.extend(change.events().chain(repeated).map(|event| (event, Audience::All)));
         events
     }
 
@@ -153,5 +159,26 @@ impl Update {
     fn changes<T: PartialEq>(&self, part: fn(&Provider) -> Option<&T>) -> bool {
         let stored = |host| part(host).map(|part| (part, host.member.addr.ip()));
         self.old().find_map(stored) != self.now.as_deref().and_then(stored)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::service::provider::tests::{provider, shown};
+
+    #[test]
+    fn late_gone_is_never_the_last_event_of_a_present_instance() {
+        for (listed, before, now, expected) in [
+            ("-web:web:80", "-web:80", "-web:80", ""),
+            ("-web:web:80", "-WEB:80", "-WEB:80", "web gone, WEB drained"),
+            ("-web:web:80", "-WEB:80", "+WEB:80", "web gone, WEB healthy"),
+            ("-web:web:81", "-WEB:80", "-WEB:80", "web gone"),
+        ] {
+            let [before, now] = [before, now].map(|tag| Some(Arc::new(provider(tag, ""))));
+            let inherited = vec![(provider("", listed), Audience::All)];
+            let update = Update { name: "h".into(), inherited, before, now };
+            assert_eq!(shown(update.events().into_iter().map(|(event, _)| event)), expected);
+        }
     }
 }
