@@ -2,10 +2,13 @@
 //!
 //! Lease files and keys are never dropped: forgetting a vote is unsafe, and an image may hold the keys on purpose.
 
+use super::Agent;
 use crate::config::Settings;
+use crate::cx::state_file::StateFile;
 use crate::features::health::without_drains;
 use crate::text::escape;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use villein_core::internal::{Owner, Snapshot};
 use villein_core::note::Level;
 use villein_core::snapshot::Restored;
@@ -33,6 +36,15 @@ pub(super) fn claim(snapshot: &mut Snapshot, settings: &mut Settings, machine: u
         escape::line(&name)
     );
     settings.start_lines.push((Level::Warn, text));
+}
+
+/// The state files of another host; `None` unless this agent's snapshot is a copy.
+///
+/// The driver removes them and empties the events file before the first input. Once the agent has rewritten the snapshot,
+/// nothing would tell the next agent that they are copies.
+pub fn copied_files(agent: &Agent) -> Option<Vec<PathBuf>> {
+    let paths = StateFile::PERSONAL.iter().filter_map(|file| file.path(&agent.settings));
+    agent.settings.is_state_copied.then(|| paths.collect())
 }
 
 /// Has a host that has not joined yet retry the token's addresses. Any other only checks them as seeds, because it may outlive them all.

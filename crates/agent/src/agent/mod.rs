@@ -151,7 +151,7 @@ macro_rules! sources {
 // They use the macros above.
 pub(crate) mod capabilities;
 pub(crate) mod catalog;
-mod claim;
+pub(crate) mod claim;
 mod effects;
 mod inputs;
 mod node;

@@ -82,6 +82,20 @@ enum Change {
 }
 
 impl StateFile {
+    /// The files that a clone must not use. It has the generated files too, so their list stays true.
+    pub(crate) const PERSONAL: [StateFile; 10] = [
+        StateFile::Catalog,
+        StateFile::Drains,
+        StateFile::Departures,
+        StateFile::History,
+        StateFile::Instances,
+        StateFile::Leaders,
+        StateFile::Members,
+        StateFile::Readers,
+        StateFile::Stream,
+        StateFile::Values,
+    ];
+
     /// The file's extension, and who gets the results of its operations.
     fn row(self) -> (&'static str, FileOwner) {
         match self {
@@ -111,12 +125,12 @@ impl StateFile {
 
     /// Begins to read the file if it is wanted, and returns whether an [`Outcome::Read`] follows. Call it before any write.
     ///
-    /// A file that was copied from another host is removed even if it is not wanted, because a later run would trust it.
+    /// The driver may have failed to remove a file that was copied from another host. That is retried even if the file is not
+    /// wanted, because a later run would trust it.
     pub(crate) fn open(self, is_wanted: bool, cx: &mut Cx<'_>) -> bool {
         let Some(path) = self.path(cx.settings) else { return false };
         let op = match self {
-            // A clone has the generated files too, so their list stays true.
-            _ if cx.settings.is_state_copied && self != StateFile::Files => FileOp::Remove,
+            _ if cx.settings.is_state_copied && StateFile::PERSONAL.contains(&self) => FileOp::Remove,
             _ if !is_wanted => return false,
             // It is written only at the exit, so after a crash it would lack events.
             StateFile::Stream => FileOp::Take,

@@ -62,7 +62,13 @@ fn copied_state_directory_starts_a_new_member() {
         assert_eq!(client(Program::Villein, &original, command).status, Some(0));
     }
     std::fs::copy(dir.path("original"), dir.path("copy")).expect("the directory can be written");
+    // This agent has no use for these files, but one with another configuration would read them.
+    let unused = ["copy.stream", "copy.values"].map(|name| dir.path(name));
+    for path in &unused {
+        std::fs::write(path, "of the original").expect("the directory can be written");
+    }
     let _copy = Agent::on_loopback(ours, "127.63.90.4", "copy", &[&snapshot("copy"), "-join=127.63.90.1"]);
+    assert_eq!(unused.map(|path| path.exists()), [false; 2]);
     let stored = || dir.read("copy");
     wait_until("the copy has joined", || stored().contains("alive: staging"), stored);
     assert!(stored().starts_with("# owner: copy ") && !stored().contains("original"), "{}", stored());

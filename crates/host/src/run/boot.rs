@@ -7,6 +7,7 @@ use crate::children::events_file;
 use crate::driver::console::Console;
 use crate::driver::writers::Writers;
 use crate::driver::{Driver, signals};
+use crate::fs::files;
 use crate::fs::recorder::{self, Recording};
 use crate::fs::snapshot::Snapshot;
 use crate::inbox::{Sender, inbox};
@@ -19,8 +20,9 @@ use crate::run::rebind::Rebinder;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, SocketAddrV6, UdpSocket};
+use villein_agent::Agent;
 use villein_agent::config::{Config, RecordedConfig};
-use villein_agent::internal::agent::new_extended;
+use villein_agent::internal::agent::{copied_files, new_extended};
 use villein_agent::internal::config::setup::Setup;
 use villein_agent::io::Socket;
 use villein_agent::recording::Header;
@@ -114,14 +116,15 @@ impl Boot {
         let (sender, inbox) = inbox();
         let console = console(sender.clone())?.with_format(setup.log_format());
         let mut outlets = Writers::new(kept.snapshot, kept.sinks, sender.clone())?;
-        kept.events.map_or(Ok(()), |events| outlets.keep_events(events))?;
         outlets.flags = setup.sources().flags.clone().into();
         if let Some((recording, recipe)) = kept.recording {
             let (build, snapshot) = (recorder::build()?, &kept.known[..]);
             let header = Header { build, recipe, seed, snapshot, clock: start };
             outlets.start_recording(recording, &header)?;
         }
-        let agent = new_extended(setup, seed, restored, start.now);
+        let (agent, mut events) = (new_extended(setup, seed, restored, start.now), kept.events);
+        discard_copied_state(&agent, events.as_mut());
+        events.map_or(Ok(()), |events| outlets.keep_events(events))?;
         let mut driver = Driver::new(agent, clock, (sender.clone(), inbox), console, outlets);
         driver.withhold(sockets.descriptors());
         Ok(Boot { driver, inbox: sender, sockets })
@@ -141,6 +144,17 @@ impl Boot {
     /// Way for sockets that are opened after the start.
     pub(crate) fn late(&self) -> Rebinder {
         Rebinder { sockets: self.driver.late_sockets(), inbox: self.inbox.clone() }
+    }
+}
+
+/// Removes what a clone has of its original. After a failure, the agent tries again and reports it.
+pub(super) fn discard_copied_state(agent: &Agent, events: Option<&mut events_file::Known>) {
+    let Some(paths) = copied_files(agent) else { return };
+    for path in paths {
+        let _ = files::remove(&path);
+    }
+    if let Some(events) = events {
+        let _ = events.file.replace(&[]);
     }
 }
 

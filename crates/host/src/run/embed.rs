@@ -17,7 +17,7 @@ use crate::net::sockets::{Late, Sockets};
 use crate::os::clock::Clock;
 use crate::os::{machine, process};
 use crate::port::Port;
-use crate::run::boot::{Boot, seed};
+use crate::run::boot::{Boot, discard_copied_state, seed};
 use crate::run::start::snapshot;
 use std::fs;
 use std::io::{self, Write};
@@ -91,6 +91,7 @@ pub fn embed(
     let mut writers = Writers::new(snapshot, Sinks::default(), sender.clone())?;
     writers.errors = Some(Console::unmonitored(log)?);
     let agent = new_extended(setup, seed()?, restored, clock.now());
+    discard_copied_state(&agent, None);
     let children = Children::without_reaping(sender.clone());
     let mut driver =
         Driver::with_children(agent, clock, (sender.clone(), inbox), (console, writers), children);

@@ -31,6 +31,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use villein_agent::Agent;
+use villein_agent::internal::agent::copied_files;
 use villein_agent::internal::api::CONSUL_CONN;
 use villein_agent::internal::features::duties::guard;
 use villein_agent::internal::io::{Action, Input};
@@ -262,6 +263,10 @@ impl<'a> SiteWorld<'a> {
         (host.ending, host.reloaded) = (None, self.now);
         let agent: Agent = host.agent(plan, (host.snapshot.bytes(), host.tags_file()), seed, self.now);
         let (boot, events) = (host.boot.to_string(), host.events.clone());
+        if let Some(paths) = copied_files(&agent) {
+            host.files.retain(|name, _| !paths.iter().any(|path| path == name));
+            host.events.clear();
+        }
         self.env.truth.on_configured(host);
         self.replace_agent(id, agent);
         let service = Some(io::Service { unit: operations::UNIT.to_owned(), is_of_user: false });
