@@ -183,6 +183,12 @@ impl Container {
         }
     }
 
+    /// Notes that events may be missed, such as the start of a run that has not had these signals.
+    pub(super) fn on_unwatched(&mut self) {
+        self.is_watched = false;
+        self.signals.clear();
+    }
+
     pub(super) fn on_stopping(&mut self, now: Instant) {
         (self.is_stopped, self.signaled_until) = (true, Some(now + DOCKER_STOPPING));
     }

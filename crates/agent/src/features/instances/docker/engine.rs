@@ -211,7 +211,8 @@ impl Engine {
     fn on_gap(&mut self) {
         for container in self.containers.values_mut() {
             container.signature.clear();
-            (container.is_watched, container.unreadable) = (false, None);
+            container.unreadable = None;
+            container.on_unwatched();
         }
     }
 
@@ -235,7 +236,7 @@ impl Engine {
             }
             let refusal = response.map(|(code, body)| api::refusal(code, body));
             self.next_events = cx.clock.now + DOCKER_RETRY;
-            self.containers.values_mut().for_each(|container| container.is_watched = false);
+            self.containers.values_mut().for_each(Container::on_unwatched);
             self.set_failure(
                 1,
                 error.or(refusal).or_else(|| Some("it closed the connection".to_owned())),

@@ -265,6 +265,15 @@ fn past_events_reveal_a_stop_and_change_nothing_else() {
     }
 }
 
+/// A daemon that shuts down stops its containers, and no longer answers inspections.
+#[test]
+fn signal_before_a_gap_does_not_stop_the_next_run() {
+    let mut site = Site::web();
+    site.is_up = false;
+    site.send_event(site.stream.unwrap(), "kill:15", 0);
+    assert_eq!(site.run("down exit:0 start up"), "web:a 9001 Running");
+}
+
 #[test]
 fn new_events_count_after_the_clock_is_set_back() {
     let mut site = Site::web();
