@@ -1,5 +1,7 @@
 //! The formats of the file and of packets. `cargo xtask sim store` tests replicas together.
 
+mod released;
+
 use crate::file::{Cursor, DiskOp, Header, Unreadable, read};
 use crate::log::Log;
 use crate::replica::{Action, Input, Replica};

@@ -1,5 +1,7 @@
 //! The decoders of the store. `cargo xtask sim store` tests the link.
 
+mod released;
+
 use super::kv;
 use villein_core::internal::store::{
     Body, Envelope, Frames, LogId, Notice, Phase, Poll, Presence, Refusal, Request, Role, SEATS, Seat, Stamp,

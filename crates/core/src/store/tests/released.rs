@@ -1,0 +1,227 @@
+//! Every kind of message about the store, as release 0.5.0 has sent it.
+//!
+//! The format is positional, so any change to a type in a message changes it. Never rewrite `tests/released/store-0.5.0`: a
+//! failure here means that agents of that release no longer understand this one.
+
+use super::{envelope, list};
+use std::fmt::Write as _;
+use villein_core::internal::store::kv::{
+    Answer, Answers, Ask, Asks, Change, Conflict, Entry, Error, Found, Item, Limit, Op, Page, Query, Read,
+    Scope, Session, Usage, Verb, Write,
+};
+use villein_core::internal::store::{
+    Body, Envelope, Poll, Presence, Progress, Refusal, Request, Standing, Status, Step, encode,
+};
+use villein_core::text::Text;
+use villein_core::time::Duration;
+
+/// One message in each line: its name, a space, and its bytes in hexadecimal.
+const MESSAGES: &str = include_str!("../../../tests/released/store-0.5.0");
+
+fn names() -> Vec<Text> {
+    vec!["b".into(), "c".into()]
+}
+
+/// The reports of a host. Each has another flag set, so that two flags cannot change places unnoticed.
+fn reports() -> [Presence; 6] {
+    let standing = Standing {
+        list: 21,
+        votes: false,
+        is_ready: false,
+        ballot: 22,
+        earlier: Duration::from_millis(23),
+        longest: Duration::from_secs(24),
+    };
+    let replica = Status {
+        id: 9,
+        log: list().stamp.log,
+        position: (25, 26),
+        leader: Some(27),
+        usage: Usage { keys: 28, bytes: 29, sessions: 30 },
+        lagging: Some(31),
+    };
+    let report = Presence {
+        run: 32,
+        id: Some(9),
+        stored: Some(list().stamp),
+        confirms: Some(33),
+        replica: Some(replica),
+        standing,
+        since: 34,
+        static_list: Some((names(), Duration::from_secs(35))),
+        ..Presence::default()
+    };
+    [
+        Presence { is_eligible: true, ..report.clone() },
+        Presence { is_ephemeral: true, ..report.clone() },
+        Presence { yields: true, ..report.clone() },
+        Presence { is_founding: true, ..report.clone() },
+        Presence { standing: Standing { votes: true, ..standing }, ..report.clone() },
+        Presence { standing: Standing { is_ready: true, ..standing }, ..report },
+    ]
+}
+
+fn responses() -> Vec<Result<Progress, Refusal>> {
+    let steps =
+        [Step::Preparing(names()), Step::Confirming(names()), Step::Expiring(Duration::from_secs(41))];
+    let progress = |step| Ok(Progress { silent: vec![(42, Duration::from_millis(43))], step: Some(step) });
+    let refusals = [
+        Refusal::NoStore,
+        Refusal::Invited,
+        Refusal::Ineligible("b".into()),
+        Refusal::Unreachable(names()),
+        Refusal::ListsDiffer("b".into(), "c".into()),
+        Refusal::Busy("b".into()),
+        Refusal::Answers("b".into()),
+        Refusal::HasQuorum,
+        Refusal::Count,
+    ];
+    steps.map(progress).into_iter().chain(refusals.map(Err)).collect()
+}
+
+fn session() -> Box<Session> {
+    Box::new(Session {
+        id: 1 << 100,
+        name: "job".into(),
+        node: "b".into(),
+        ttl: Some(Duration::from_secs(51)),
+        lock_delay: Duration::from_millis(52),
+        deletes: true,
+        index: 53,
+    })
+}
+
+fn asks() -> Vec<Ask> {
+    let verbs = [
+        Verb::Set,
+        Verb::Cas(61),
+        Verb::Lock(62),
+        Verb::Unlock(63),
+        Verb::Delete,
+        Verb::DeleteCas(64),
+        Verb::DeleteTree,
+        Verb::Get,
+        Verb::GetOrEmpty,
+        Verb::GetTree,
+        Verb::CheckIndex(65),
+        Verb::CheckSession(66),
+        Verb::CheckNotExists,
+    ];
+    let ops = verbs.map(|verb| Op { verb, key: "key".into(), value: "value".into(), flags: 67 });
+    let read = |query| Ask::Read(Read { query, is_stale: true });
+    let write = |change| Ask::Write(Write { floor: 68, after: 69, change });
+    vec![
+        read(Query::Get(Scope::Key("key".into()))),
+        read(Query::Get(Scope::Tree("tree/".into()))),
+        read(Query::Get(Scope::Sessions)),
+        read(Query::Names { prefix: "tree".into(), separator: "/".into() }),
+        read(Query::Session(70)),
+        read(Query::Transaction(ops[7..].to_vec())),
+        write(Change::Transaction(ops.to_vec())),
+        write(Change::CreateSession(session())),
+        write(Change::DestroySession(71)),
+        Ask::Renew(72),
+        Ask::More { applied: 73, offset: 74 },
+        Ask::Watch(Scope::Sessions),
+        Ask::Ping(vec![(75, Some(76)), (77, None)]),
+    ]
+}
+
+fn errors() -> Vec<Error> {
+    let limits = [
+        Limit::Key,
+        Limit::Value,
+        Limit::Transaction,
+        Limit::Operations,
+        Limit::Result,
+        Limit::Keys,
+        Limit::Bytes,
+        Limit::Sessions,
+        Limit::Ttl,
+        Limit::Watches,
+        Limit::Requests,
+    ];
+    let conflicts = [
+        Conflict::Missing,
+        Conflict::Exists,
+        Conflict::Modified,
+        Conflict::NoSession,
+        Conflict::Locked,
+        Conflict::Delayed,
+        Conflict::NotHeld,
+    ];
+    let mut errors = vec![Error::NoStore, Error::NoQuorum, Error::Unknown, Error::InvalidKey];
+    errors.extend(limits.map(Error::Exceeds));
+    errors.extend(conflicts.map(|conflict| Error::Conflict(81, conflict)));
+    errors
+}
+
+fn answers() -> Vec<Answer> {
+    let entry = Entry {
+        value: "value".into(),
+        flags: 91,
+        create_index: 92,
+        modify_index: 93,
+        lock_index: 94,
+        session: Some(Box::new(95)),
+    };
+    let found = Found {
+        index: 96,
+        applied: 97,
+        items: vec![Item::Key("key".into(), entry), Item::Session(session())],
+    };
+    let mut answers = vec![
+        Answer::Page(Page { found, offset: 98, is_last: true }),
+        Answer::Lost,
+        Answer::Watching(99),
+        Answer::Changed(100),
+        Answer::Pong { missing: vec![101], has_quorum: true },
+    ];
+    answers.extend(errors().into_iter().map(Answer::Refused));
+    answers
+}
+
+fn every_message() -> Vec<(String, Envelope)> {
+    let mut messages = Vec::new();
+    let mut add = |name: &str, bodies: Vec<Body>| {
+        messages.extend(
+            bodies.into_iter().zip(1..).map(|(body, number)| (format!("{name}-{number}"), envelope(body))),
+        );
+    };
+    add("hello", vec![Body::Hello]);
+    add("list", vec![Body::List(list())]);
+    add("packet", vec![Body::Log("packet".into())]);
+    add("poll", [true, false].map(|invites| Body::Poll(Poll { invites, keeps: !invites })).into());
+    add("report", reports().map(Body::Presence).into());
+    add("report-request", vec![Body::Survey(11)]);
+    add("report-response", vec![Body::Surveyed(12, reports()[0].clone())]);
+    add("found", vec![Body::Found(13, list())]);
+    let requests = [Request::Describe, Request::Pin(names()), Request::Evict("b".into())];
+    add("request", requests.map(|request| Body::Request(14, request)).into());
+    add("response", responses().into_iter().map(|response| Body::Response(15, response)).collect());
+    let ask = |ask| Body::Asks(Asks { run: 16, asks: vec![(17, ask)] });
+    add("ask", asks().into_iter().map(ask).collect());
+    let answer = |answer| {
+        Body::Answers(Answers { run: 16, leads: Some(18), applied: 19, answers: vec![(17, answer)] })
+    };
+    add("answer", answers().into_iter().map(answer).collect());
+    messages
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
+}
+
+#[test]
+fn released_messages_decode_and_are_sent_unchanged() {
+    let messages = every_message();
+    assert_eq!(messages.len(), MESSAGES.lines().count());
+    for ((name, message), released) in messages.into_iter().zip(MESSAGES.lines()) {
+        let bytes = encode(&message);
+        assert_eq!(format!("{name} {}", hex(&bytes)), released);
+        assert_eq!(Envelope::decode(&bytes), Some(message), "{name}");
+    }
+}
