@@ -3,7 +3,7 @@
 //! One file has no states in between: a rename replaces the snapshot and the entries together. Invariant: a batch is written
 //! only after the one before it is synced. So a bad record is a torn write if nothing follows it, and damage otherwise.
 
-use crate::log::{Ballot, Log};
+use crate::log::{HardState, Log};
 use crate::state::{Entry, State};
 use serde::{Deserialize, Serialize};
 use villein_core::internal::store::{LogId, ReplicaId};
@@ -59,21 +59,21 @@ pub(crate) struct Cursor {
     pub(crate) appended: usize,
 }
 
-type Batch = (Ballot, Vec<Entry>);
+type Batch = (HardState, Vec<Entry>);
 
 impl Cursor {
     /// Replaces the file by one with the applied state and the entries after it. `salt` is random.
     pub(crate) fn rewrite(&mut self, header: &Header, log: &Log, salt: u64) -> Vec<DiskOp> {
         *self = Cursor::default();
         let record =
-            self.record(&(FORMAT, salt, header, &log.state, log.ballot, log.since(log.applied() + 1)));
+            self.record(&(FORMAT, salt, header, &log.state, log.hard_state, log.since(log.applied() + 1)));
         self.salt = salt;
         vec![DiskOp::Create, DiskOp::Append(record), DiskOp::Sync, DiskOp::Commit, DiskOp::SyncDirectory]
     }
 
-    /// Appends the ballot, and the entries from this index on.
+    /// Appends the hard state, and the entries from this index on.
     pub(crate) fn append(&mut self, log: &Log, index: u64) -> Vec<DiskOp> {
-        let record = self.record(&(log.ballot, log.since(index)));
+        let record = self.record(&(log.hard_state, log.since(index)));
         self.appended += record.len();
         vec![DiskOp::Append(record), DiskOp::Sync]
     }
@@ -140,16 +140,18 @@ fn replay(first: &[u8], mut cursor: Cursor, file: &[u8]) -> Option<(Header, Log)
     while let Some(body) = cursor.next(file) {
         add(&mut log, postcard::from_bytes(body).ok()?)?;
     }
-    log.apply(log.ballot.commit);
+    log.apply(log.hard_state.commit);
     (header.id != 0 && !cursor.is_followed(file)).then_some((header, log))
 }
 
 /// Returns `None` if no replica can have written this batch after those of the log.
-fn add(log: &mut Log, (ballot, entries): Batch) -> Option<()> {
+fn add(log: &mut Log, (hard_state, entries): Batch) -> Option<()> {
     if let Some(first) = entries.first() {
         let fits =
-            log.state.is_some() && (log.ballot.commit + 1..=log.position().1 + 1).contains(&first.index);
+            log.state.is_some() && (log.hard_state.commit + 1..=log.position().1 + 1).contains(&first.index);
         (fits && Entry::are_valid(&entries, first.index - 1)).then(|| log.append(entries))?;
     }
-    (log.ballot.commit..=log.position().1).contains(&ballot.commit).then(|| log.ballot = ballot)
+    (log.hard_state.commit..=log.position().1)
+        .contains(&hard_state.commit)
+        .then(|| log.hard_state = hard_state)
 }

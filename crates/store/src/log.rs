@@ -4,7 +4,7 @@
 //! without a gap, and the state is that of an index between the two ends.
 
 use crate::state::{Applied, Entry, State};
-use raft::eraftpb::{self, HardState, Snapshot};
+use raft::eraftpb::{self, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use serde::{Deserialize, Serialize};
 use villein_core::internal::store::encode;
@@ -12,7 +12,7 @@ use xxhash_rust::xxh64::xxh64;
 
 /// What a replica must remember beside its entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Ballot {
+pub(crate) struct HardState {
     pub(crate) term: u64,
     pub(crate) vote: u64,
     pub(crate) commit: u64,
@@ -25,7 +25,7 @@ pub struct Log {
     entries: Vec<Entry>,
     /// Weight of those that are applied. They are kept for followers that are a little behind.
     kept: usize,
-    pub(crate) ballot: Ballot,
+    pub(crate) hard_state: HardState,
     /// `None` until a new replica gets its first snapshot.
     pub(crate) state: Option<State>,
 }
@@ -34,8 +34,8 @@ impl Log {
     /// Replaces all entries by a snapshot.
     pub(crate) fn install(&mut self, state: State) {
         (self.entries, self.kept) = (Vec::new(), 0);
-        self.ballot.term = self.ballot.term.max(state.term);
-        self.ballot.commit = state.index;
+        self.hard_state.term = self.hard_state.term.max(state.term);
+        self.hard_state.commit = state.index;
         (self.base, self.state) = ((state.term, state.index), Some(state));
     }
 
@@ -95,9 +95,9 @@ impl Log {
 
 impl Storage for Log {
     fn initial_state(&self) -> raft::Result<RaftState> {
-        let Ballot { term, vote, commit } = self.ballot;
+        let HardState { term, vote, commit } = self.hard_state;
         let members = self.state.as_ref().map(State::members).unwrap_or_default();
-        Ok(RaftState::new(HardState { term, vote, commit, ..HardState::default() }, members))
+        Ok(RaftState::new(eraftpb::HardState { term, vote, commit, ..Default::default() }, members))
     }
 
     fn entries(

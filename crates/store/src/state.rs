@@ -16,7 +16,7 @@ pub(crate) struct Entry {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Command {
     /// The first entry of a term.
-    Nothing,
+    Noop,
     /// Replaces the list. It changes the role of at most one seat.
     Configure(Box<VoterList>),
     Write(Ticket, Write),
@@ -54,7 +54,7 @@ impl Entry {
         entries.iter().zip(1..).all(|(entry, offset)| {
             after.checked_add(offset) == Some(entry.index)
                 && match &entry.command {
-                    Command::Nothing | Command::EndSession(_) | Command::EndDelay(_) => true,
+                    Command::Noop | Command::EndSession(_) | Command::EndDelay(_) => true,
                     Command::Write(_, write) => write.change.check().is_ok(),
                     Command::Configure(list) => is_usable(list),
                 }
@@ -66,7 +66,7 @@ impl State {
     /// The first state of a log, with the keys and sessions of an earlier one.
     pub(crate) fn first(list: VoterList, earlier: Option<State>) -> State {
         let (mut data, mut receipts) = earlier.map(|state| (state.data, state.receipts)).unwrap_or_default();
-        let index = list.stamp.version;
+        let index = list.version.index;
         data.restart(index);
         receipts.restart(index);
         State { index, term: 1, list, data, receipts }
@@ -76,10 +76,10 @@ impl State {
         (self.index, self.term) = (index, term);
         let mut applied = Applied::default();
         match command {
-            Command::Nothing => {}
+            Command::Noop => {}
             Command::Configure(list) => {
                 self.list.clone_from(list);
-                self.list.stamp.version = index;
+                self.list.version.index = index;
             }
             Command::Write(ticket, write) => {
                 let apply = || {

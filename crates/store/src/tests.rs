@@ -8,7 +8,9 @@ use crate::replica::{Action, Input, Replica};
 use crate::state::{Command, Entry, State};
 use crate::wire::Packet;
 use raft::eraftpb::{Message, MessageType};
-use villein_core::internal::store::{LogId, Open, Order, Phase, Role, Seat, Stamp, VoterList, encode, kv};
+use villein_core::internal::store::{
+    ListVersion, LogId, Open, Phase, Role, Seat, ToReplica, VoterList, encode, kv,
+};
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
 
@@ -20,7 +22,7 @@ pub(crate) fn seat(name: &str) -> Seat {
 
 pub(crate) fn list() -> VoterList {
     VoterList {
-        stamp: Stamp { log: LogId { store: 1, epoch: 2, nonce: 3 }, version: 4 },
+        version: ListVersion { log: LogId { store: 1, epoch: 2, nonce: 3 }, index: 4 },
         generation: 5,
         phase: Phase::Joint,
         lease_time: Duration::from_secs(6),
@@ -34,7 +36,7 @@ pub(crate) fn list() -> VoterList {
 }
 
 fn header() -> Header {
-    Header { owner: "a".into(), id: 9, log: list().stamp.log }
+    Header { owner: "a".into(), id: 9, log: list().version.log }
 }
 
 fn state() -> State {
@@ -59,7 +61,7 @@ fn random_entries(first: u64, term: u64, rng: &mut Rng) -> Vec<Entry> {
     let count = rng.below(4);
     let mut command = || {
         if rng.below(2) == 0 {
-            Command::Nothing
+            Command::Noop
         } else {
             Command::Configure(VoterList { floor: rng.u64() >> 8, ..list() }.into())
         }
@@ -78,8 +80,9 @@ fn random_file(rng: &mut Rng) -> (Vec<u8>, Vec<(usize, Log)>) {
     for term in 2..6 {
         let first = between(&log, rng) + 1;
         log.append(random_entries(first, term, rng));
-        (log.ballot.term, log.ballot.vote, log.ballot.commit) = (term, rng.u64(), between(&log, rng));
-        log.apply(log.ballot.commit);
+        (log.hard_state.term, log.hard_state.vote, log.hard_state.commit) =
+            (term, rng.u64(), between(&log, rng));
+        log.apply(log.hard_state.commit);
         file.extend(written(cursor.append(&log, first)));
         history.push((file.len(), log.clone()));
     }
@@ -133,11 +136,11 @@ fn log_file_matches_golden_bytes() {
     let first = written(cursor.rewrite(&header(), &log, 77));
     let entry = |index, command| Entry { index, term: 2, command };
     log.append(vec![
-        entry(5, Command::Nothing),
+        entry(5, Command::Noop),
         entry(6, Command::Configure(list().into())),
         entry(7, write("b")),
     ]);
-    (log.ballot.term, log.ballot.vote) = (2, 9);
+    (log.hard_state.term, log.hard_state.vote) = (2, 9);
     assert_eq!([first, written(cursor.append(&log, 5))].concat(), GOLDEN);
     assert_eq!(read(GOLDEN), Ok((header(), log)));
 }
@@ -197,7 +200,7 @@ fn contradictory_packet_is_rejected() {
     for message in [
         Message { term: 0, ..message(MessageType::MsgHeartbeat) },
         Message { from: 9, ..message(MessageType::MsgHeartbeat) },
-        append(2, Command::Nothing),
+        append(2, Command::Noop),
         append(1, Command::Configure(VoterList { seats: Vec::new(), ..list() }.into())),
         append(1, write("")),
     ] {
@@ -214,7 +217,7 @@ fn replica_that_lost_its_last_batch_sets_log_aside() {
             Replica::open(&open, Some(&GOLDEN[..GOLDEN.len() - lost]), now, out).expect("it opens");
         replica.handle(now, Input::Written, out);
         let heartbeat = packet(&Message { commit: 6, ..message(MessageType::MsgHeartbeat) });
-        replica.handle(now, Input::Order(Order::Log("b".into(), heartbeat.into())), out);
+        replica.handle(now, Input::FromAgent(ToReplica::Log("b".into(), heartbeat.into())), out);
         assert_eq!(
             matches!(out.last(), Some(Action::Exit(ops, Err(_))) if ops[0] == DiskOp::SetAside),
             sets_aside

@@ -138,7 +138,7 @@ impl From<&Entry> for eraftpb::Entry {
 impl From<&eraftpb::Entry> for Entry {
     fn from(entry: &eraftpb::Entry) -> Entry {
         let command = match &entry.context[..] {
-            [] => Command::Nothing,
+            [] => Command::Noop,
             bytes => postcard::from_bytes(bytes).expect("this process has encoded it"),
         };
         Entry { index: entry.index, term: entry.term, command }

@@ -12,9 +12,9 @@ use villein_core::note::Level;
 impl Agent {
     /// Gives the store an input, after what it must know of other features.
     pub(super) fn send_to_store(&mut self, input: store::Input<'_>, out: &mut Outbox) {
-        let standing = self.features.duties.report().standing(self.clock.now);
+        let lease_status = self.features.duties.report().lease_status(self.clock.now);
         let is_drained = self.features.health.report().drained_at().is_some();
-        self.send(store::Input::Local { standing, is_drained }, out);
+        self.send(store::Input::Local { lease_status, is_drained }, out);
         self.send(input, out);
     }
 

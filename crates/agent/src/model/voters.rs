@@ -49,7 +49,7 @@ impl Voters {
 
     /// The ID of the cluster's store.
     pub(crate) fn store(&self) -> Option<u64> {
-        self.list.as_ref().map(|list| list.stamp.log.store)
+        self.list.as_ref().map(|list| list.version.log.store)
     }
 
     /// The store's list once it is in force, and this host's replica ID.

@@ -60,7 +60,7 @@ fn drive(mut replica: Replica, mut actions: Vec<Action>, mut agent: Agent, disk:
     loop {
         for action in actions.drain(..) {
             match action {
-                Action::Notice(notice) => agent.notices.extend(frame(&notice)),
+                Action::ToAgent(output) => agent.outputs.extend(frame(&output)),
                 Action::Disk(ops) => disk.submit(ops),
                 Action::Exit(ops, exit) => {
                     disk.submit(ops);
@@ -68,13 +68,13 @@ fn drive(mut replica: Replica, mut actions: Vec<Action>, mut agent: Agent, disk:
                 }
             }
         }
-        if agent.notices.len() >= BUFFER && !agent.flush() {
+        if agent.outputs.len() >= BUFFER && !agent.flush() {
             return Ok(());
         }
         if replica.deadline().is_some_and(|due| due <= now()) {
             replica.handle(now(), Input::Tick, &mut actions);
         } else if let Some(order) = agent.frames.pop()? {
-            replica.handle(now(), Input::Order(order), &mut actions);
+            replica.handle(now(), Input::FromAgent(order), &mut actions);
         } else if agent.flush() {
             if trim_at <= now() {
                 trim_at = now() + TRIM;
@@ -106,7 +106,7 @@ struct Agent {
     output: File,
     buffer: Vec<u8>,
     frames: Frames,
-    notices: Vec<u8>,
+    outputs: Vec<u8>,
 }
 
 impl Agent {
@@ -116,7 +116,7 @@ impl Agent {
             output: io::stdout().as_fd().try_clone_to_owned()?.into(),
             buffer: vec![0; BUFFER],
             frames: Frames::default(),
-            notices: Vec::new(),
+            outputs: Vec::new(),
         })
     }
 
@@ -133,6 +133,6 @@ impl Agent {
 
     /// Returns false once the agent is gone.
     fn flush(&mut self) -> bool {
-        self.output.write_all(&std::mem::take(&mut self.notices)).is_ok()
+        self.output.write_all(&std::mem::take(&mut self.outputs)).is_ok()
     }
 }

@@ -15,7 +15,7 @@ use xxhash_rust::xxh64::xxh64;
 
 /// What a change of voters must know of a host's leases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub struct LeaseStatus {
     /// Fingerprint of the list in use.
     pub list: u64,
     /// Whether the host is a voter under it.
@@ -30,7 +30,7 @@ pub struct Standing {
     pub longest: Duration,
 }
 
-impl Standing {
+impl LeaseStatus {
     pub(crate) fn is_valid(&self) -> bool {
         self.earlier.max(self.longest) <= LONGEST && self.ballot < 1 << 62
     }
@@ -97,10 +97,10 @@ pub fn adopt(
     leases.finish(output, Vec::new(), out);
 }
 
-pub fn standing(leases: &Leases, now: Instant) -> Standing {
+pub fn lease_status(leases: &Leases, now: Instant) -> LeaseStatus {
     let (ballot, ends_in) = leases.requester.extremes();
     let voter = leases.voter.as_ref();
-    Standing {
+    LeaseStatus {
         list: leases.terms.list,
         votes: leases.terms.seat.is_some(),
         is_ready: voter.is_some_and(|voter| voter.is_ready(now)) && !leases.lists.forbid(now),

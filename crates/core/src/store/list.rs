@@ -1,6 +1,6 @@
 //! The voter list: the replicas of the log, and which of them grant leases.
 //!
-//! Invariant: a list leaves a replica only once it is committed, so two lists with equal stamps are equal.
+//! Invariant: a list leaves a replica only once it is committed, so two lists with equal versions are equal.
 
 use crate::lease::TIMES;
 use crate::limits;
@@ -31,10 +31,10 @@ pub struct LogId {
 
 /// Orders the lists of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Stamp {
+pub struct ListVersion {
     pub log: LogId,
     /// Index of the list's entry in that log.
-    pub version: u64,
+    pub index: u64,
 }
 
 /// The part of a seat in the log's own consensus.
@@ -76,7 +76,7 @@ pub enum Phase {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoterList {
-    pub stamp: Stamp,
+    pub version: ListVersion,
     /// Grows whenever the quorums of leases change.
     pub generation: u64,
     pub phase: Phase,
@@ -133,7 +133,7 @@ impl VoterList {
 
     /// Identifies the quorums of leases.
     pub fn fingerprint(&self) -> u64 {
-        let LogId { store, epoch, nonce } = self.stamp.log;
+        let LogId { store, epoch, nonce } = self.version.log;
         [epoch.into(), nonce.into(), self.generation]
             .iter()
             .fold(store, |sum, part: &u64| xxh64(&part.to_le_bytes(), sum))
@@ -170,6 +170,6 @@ impl VoterList {
             && sizes.iter().all(|size| *size <= limits::LEASE_VOTERS)
             && (TIMES[0]..=TIMES[1]).contains(&self.lease_time)
             && !matches!(self.phase, Phase::Recovering(wait) if wait > LONGEST_WAIT)
-            && self.floor.max(self.stamp.version).max(self.generation) < 1 << 63
+            && self.floor.max(self.version.index).max(self.generation) < 1 << 63
     }
 }

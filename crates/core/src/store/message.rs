@@ -1,11 +1,11 @@
 //! Messages between agents about the store (store.md 6).
 //!
-//! Each carries the stamp of its sender's list, so any contact shows who is behind. All may be lost, repeated or reordered.
+//! Each carries the version of its sender's list, so any contact shows who is behind. All may be lost, repeated or reordered.
 
 use super::kv::{Answers, Asks};
-use super::list::{ReplicaId, Stamp, VoterList};
+use super::list::{ListVersion, ReplicaId, VoterList};
 use super::pipe::Status;
-use crate::lease::managed::Standing;
+use crate::lease::managed::LeaseStatus;
 use crate::limits;
 use crate::text::Text;
 use crate::time::Duration;
@@ -14,23 +14,23 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Envelope {
     pub from: Text,
-    pub stamp: Option<Stamp>,
+    pub version: Option<ListVersion>,
     pub body: Body,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Body {
-    /// Only the stamp. A receiver with a newer list sends it.
+    /// Only the version. A receiver with a newer list sends it.
     Hello,
     List(VoterList),
     /// From one replica to another.
     Log(Text),
-    /// From the log's leader, which gets a `Presence`.
+    /// From the log's leader, which gets a `HostReport`.
     Poll(Poll),
-    Presence(Presence),
+    HostReport(HostReport),
     /// From the agent that runs `init` or `recover`, with the number of that command.
-    Survey(u64),
-    Surveyed(u64, Presence),
+    ReportRequest(u64),
+    ReportResponse(u64, HostReport),
     /// Has the agent with this run ID begin a new log with this list.
     Found(u64, VoterList),
     /// To the log's leader, with the number of the command.
@@ -51,17 +51,17 @@ pub struct Poll {
 
 /// What an agent reports of itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Presence {
+pub struct HostReport {
     /// A random number that the agent draws when it starts.
     pub run: u64,
     /// The replica ID and the list that are on its disk.
     pub id: Option<ReplicaId>,
-    pub stored: Option<Stamp>,
+    pub stored: Option<ListVersion>,
     /// The fingerprint of that list, if its voter uses it too.
     pub confirms: Option<u64>,
     /// Set while that replica runs.
     pub replica: Option<Status>,
-    pub standing: Standing,
+    pub lease_status: LeaseStatus,
     pub is_eligible: bool,
     /// The host is not expected back after a shutdown.
     pub is_ephemeral: bool,
@@ -131,10 +131,10 @@ impl Envelope {
     pub fn decode(bytes: &[u8]) -> Option<Envelope> {
         let envelope: Envelope = postcard::from_bytes(bytes).ok()?;
         let is_valid = match &envelope.body {
-            Body::List(list) => list.is_valid() && envelope.stamp == Some(list.stamp),
+            Body::List(list) => list.is_valid() && envelope.version == Some(list.version),
             Body::Found(_, list) => list.is_valid(),
-            Body::Presence(presence) | Body::Surveyed(_, presence) => {
-                presence.standing.is_valid() && presence.id != Some(0)
+            Body::HostReport(report) | Body::ReportResponse(_, report) => {
+                report.lease_status.is_valid() && report.id != Some(0)
             }
             _ => true,
         };

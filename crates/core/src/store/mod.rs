@@ -13,11 +13,11 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
-pub use crate::lease::managed::{Standing, adopt, resume_leases, standing, uses_other_list};
+pub use crate::lease::managed::{LeaseStatus, adopt, lease_status, resume_leases, uses_other_list};
 pub use link::{Action, Command, Config, Input, Link, Local, Note, Outcome, Recovery};
-pub use list::{LogId, Phase, ReplicaId, Role, SEATS, Seat, Stamp, VoterList};
-pub use message::{Body, Envelope, Poll, Presence, Progress, Refusal, Request, Step};
-pub use pipe::{Frames, Host, Notice, Open, Order, Status, frame};
+pub use list::{ListVersion, LogId, Phase, ReplicaId, Role, SEATS, Seat, VoterList};
+pub use message::{Body, Envelope, HostReport, Poll, Progress, Refusal, Request, Step};
+pub use pipe::{Frames, Host, Open, Status, ToAgent, ToReplica, frame};
 pub use stored::Stored;
 
 /// The postcard encoding of a value.

@@ -1,8 +1,8 @@
 //! What an agent and its replica exchange. Both are the same binary, so the format carries no promise.
 
 use super::kv::{Answers, Asks, Usage};
-use super::list::{LogId, ReplicaId, Stamp, VoterList};
-use super::message::{Poll, Presence, Progress, Refusal, Request};
+use super::list::{ListVersion, LogId, ReplicaId, VoterList};
+use super::message::{HostReport, Poll, Progress, Refusal, Request};
 use crate::text::Text;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -32,7 +32,7 @@ pub struct Host {
 
 /// From an agent to its replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Order {
+pub enum ToReplica {
     /// Begin a new log with this list, and keep what else the old one has.
     Found(VoterList),
     /// Remove the files and exit.
@@ -41,19 +41,19 @@ pub enum Order {
     Log(Text, Text),
     Asks(Text, Asks),
     Hosts(Vec<Host>),
-    Presence(Text, Presence),
-    /// It changes something only if `stamp` is current, so that a late copy cannot undo a later request.
+    HostReport(Text, HostReport),
+    /// It changes something only if `version` is current, so that a late copy cannot undo a later request.
     Request {
         from: Text,
         number: u64,
-        stamp: Stamp,
+        version: ListVersion,
         request: Request,
     },
 }
 
 /// From a replica to its agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Notice {
+pub enum ToAgent {
     /// Comes first, after each change, and every few seconds. Its ID and its log are on the disk.
     Status(Status),
     List(VoterList),

@@ -4,8 +4,8 @@ mod released;
 
 use super::kv;
 use villein_core::internal::store::{
-    Body, Envelope, Frames, LogId, Notice, Phase, Poll, Presence, Refusal, Request, Role, SEATS, Seat, Stamp,
-    Stored, VoterList, encode, frame,
+    Body, Envelope, Frames, HostReport, ListVersion, LogId, Phase, Poll, Refusal, Request, Role, SEATS, Seat,
+    Stored, ToAgent, VoterList, encode, frame,
 };
 use villein_core::rng::Rng;
 use villein_core::time::Duration;
@@ -16,7 +16,7 @@ fn seat(id: u64) -> Seat {
 
 fn list() -> VoterList {
     VoterList {
-        stamp: Stamp { log: LogId { store: 1, epoch: 2, nonce: 3 }, version: 4 },
+        version: ListVersion { log: LogId { store: 1, epoch: 2, nonce: 3 }, index: 4 },
         generation: 5,
         phase: Phase::Joint,
         lease_time: Duration::from_secs(6),
@@ -40,7 +40,7 @@ fn random_bytes(rng: &mut Rng) -> Vec<u8> {
 }
 
 fn envelope(body: Body) -> Envelope {
-    Envelope { from: "a".into(), stamp: Some(list().stamp), body }
+    Envelope { from: "a".into(), version: Some(list().version), body }
 }
 
 fn stored(list: VoterList) -> Stored {
@@ -59,15 +59,15 @@ fn random_envelopes(rng: &mut Rng) -> [Envelope; 12] {
         offset: 0,
         is_last: true,
     });
-    let presence = Presence { run: rng.u64(), id: Some(rng.u64()), ..Presence::default() };
+    let report = HostReport { run: rng.u64(), id: Some(rng.u64()), ..HostReport::default() };
     [
         Body::Hello,
         Body::List(random_list(rng)),
         Body::Log(random_bytes(rng).into()),
         Body::Poll(Poll::default()),
-        Body::Presence(presence.clone()),
-        Body::Survey(rng.u64()),
-        Body::Surveyed(rng.u64(), presence),
+        Body::HostReport(report.clone()),
+        Body::ReportRequest(rng.u64()),
+        Body::ReportResponse(rng.u64(), report),
         Body::Found(rng.u64(), random_list(rng)),
         Body::Request(rng.u64(), Request::Evict(random_bytes(rng).into())),
         Body::Response(rng.u64(), Err(Refusal::Count)),
@@ -96,7 +96,7 @@ fn mutated_envelope_is_rejected_or_valid() {
             bytes[at] = rng.u64() as u8;
             let Some(decoded) = Envelope::decode(&bytes) else { continue };
             if let Body::List(list) = &decoded.body {
-                assert!(list.is_valid() && decoded.stamp == Some(list.stamp), "{decoded:?}");
+                assert!(list.is_valid() && decoded.version == Some(list.version), "{decoded:?}");
             }
             assert_eq!(Envelope::decode(&encode(&decoded)), Some(decoded));
         }
@@ -154,7 +154,7 @@ fn voter_file_matches_golden_bytes() {
 fn log_excludes_other_attempts_at_its_epoch() {
     let others = [(1, 2, 3), (1, 3, 0), (1, 2, 4), (1, 1, 9), (2, 3, 0)];
     let excluded =
-        others.map(|(store, epoch, nonce)| list().stamp.log.excludes(LogId { store, epoch, nonce }));
+        others.map(|(store, epoch, nonce)| list().version.log.excludes(LogId { store, epoch, nonce }));
     assert_eq!(excluded, [false, false, true, true, true]);
 }
 
@@ -162,8 +162,8 @@ fn log_excludes_other_attempts_at_its_epoch() {
 fn frames_survive_any_split() {
     let rng = &mut Rng::new([4; 32]);
     for _ in 0..100 {
-        let sent: Vec<Notice> = (0..5).map(|_| Notice::Log("a".into(), random_bytes(rng).into())).collect();
-        let (mut frames, mut received) = (Frames::default(), Vec::<Notice>::new());
+        let sent: Vec<ToAgent> = (0..5).map(|_| ToAgent::Log("a".into(), random_bytes(rng).into())).collect();
+        let (mut frames, mut received) = (Frames::default(), Vec::<ToAgent>::new());
         for piece in sent.iter().flat_map(frame).collect::<Vec<u8>>().chunks(1 + rng.below(300)) {
             frames.push(piece);
             received.extend(std::iter::from_fn(|| frames.pop().expect("the stream is valid")));
@@ -177,6 +177,6 @@ fn invalid_frame_is_an_error() {
     for (bytes, error) in [([255; 5], "a frame is too long"), ([1, 0, 0, 0, 99], "a frame is malformed")] {
         let mut frames = Frames::default();
         frames.push(&bytes);
-        assert_eq!(frames.pop::<Notice>(), Err(error));
+        assert_eq!(frames.pop::<ToAgent>(), Err(error));
     }
 }

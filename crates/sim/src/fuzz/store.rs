@@ -5,8 +5,8 @@
 use super::{Progress, SEPARATOR, pieces};
 use villein_agent::internal::features::cached_values;
 use villein_core::internal::store::{
-    Action, Body, Config, Envelope, Frames, Input, Link, Local, LogId, Notice, Open, Order, Phase, Poll,
-    Presence, Role, Seat, Stamp, Standing, Stored, VoterList, encode, frame, kv, resume_leases,
+    Action, Body, Config, Envelope, Frames, HostReport, Input, LeaseStatus, Link, ListVersion, Local, LogId,
+    Open, Phase, Poll, Role, Seat, Stored, ToAgent, ToReplica, VoterList, encode, frame, kv, resume_leases,
 };
 use villein_core::lease::Past;
 use villein_core::time::{Duration, Instant};
@@ -46,12 +46,12 @@ pub fn store(bytes: &[u8]) {
             }
             4 => {
                 frames.push(piece);
-                while let Ok(Some(_)) = frames.pop::<Order>() {}
+                while let Ok(Some(_)) = frames.pop::<ToReplica>() {}
             }
             6 => {
                 if let Some(Envelope { from, body: Body::Asks(asks), .. }) = Envelope::decode(piece) {
                     voter.give(now, log::Input::Tick);
-                    voter.give(now, log::Input::Order(Order::Asks(from, asks)));
+                    voter.give(now, log::Input::FromAgent(ToReplica::Asks(from, asks)));
                 }
             }
             _ => give(&mut link, now, Envelope::decode(piece).map_or(Input::Tick, Input::Message)),
@@ -87,7 +87,7 @@ impl Voter {
             ..Seat::new(open.name, voter.id, ([192, 0, 2, 1], 7946).into(), Role::Voter)
         };
         let list = VoterList {
-            stamp: Stamp { log: LogId::default(), version: 1 },
+            version: ListVersion { log: LogId::default(), index: 1 },
             generation: 1,
             phase: Phase::Stable,
             lease_time: Duration::from_secs(3),
@@ -98,7 +98,7 @@ impl Voter {
             size: 1,
             pins: Vec::new(),
         };
-        voter.give(now, log::Input::Order(Order::Found(list)));
+        voter.give(now, log::Input::FromAgent(ToReplica::Found(list)));
         voter
     }
 
@@ -107,8 +107,8 @@ impl Voter {
         self.replica.handle(now, input, &mut out);
         for action in out {
             match action {
-                log::Action::Notice(Notice::Status(status)) => self.id = status.id,
-                log::Action::Notice(_) => {}
+                log::Action::ToAgent(ToAgent::Status(status)) => self.id = status.id,
+                log::Action::ToAgent(_) => {}
                 log::Action::Disk(ops) => {
                     for op in ops {
                         match op {
@@ -155,12 +155,12 @@ fn give(link: &mut Link, now: Instant, input: Input<'_>) {
         unix_seconds: 1,
         is_ephemeral: false,
         is_drained: false,
-        standing: Standing::default(),
+        lease_status: LeaseStatus::default(),
     };
-    let (before, mut out) = (link.list().map(|list| list.stamp), Vec::new());
+    let (before, mut out) = (link.list().map(|list| list.version), Vec::new());
     link.handle(now, input, &local, &mut out);
     if let Some(before) = before {
-        let after = link.list().expect("a list stays").stamp;
+        let after = link.list().expect("a list stays").version;
         assert!(after >= before && after.log.store == before.log.store, "{after:?} follows {before:?}");
     }
     for action in out {
@@ -213,12 +213,12 @@ pub(super) fn seeds(voter_file: &[u8], log: &[u8]) -> Vec<Vec<u8>> {
     let bodies = [
         Body::List(list.clone()),
         Body::Poll(Poll { invites: true, keeps: false }),
-        Body::Survey(1),
-        Body::Presence(Presence::default()),
+        Body::ReportRequest(1),
+        Body::HostReport(HostReport::default()),
         Body::Found(1, list.clone()),
     ];
-    let messages =
-        bodies.map(|body| piece(13, &encode(&Envelope { from: "b".into(), stamp: Some(list.stamp), body })));
+    let messages = bodies
+        .map(|body| piece(13, &encode(&Envelope { from: "b".into(), version: Some(list.version), body })));
     // Each record has a head of 16 bytes, and the salt follows the format.
     let (first, batch) = log[16..].split_at(log[0].into());
     vec![
@@ -227,10 +227,10 @@ pub(super) fn seeds(voter_file: &[u8], log: &[u8]) -> Vec<Vec<u8>> {
         [piece(1, &[&[1, 0], &first[2..]].concat()), piece(1, &batch[16..])].join(SEPARATOR),
         piece(2, log),
         [6, 14, 254]
-            .map(|how| piece(how, &encode(&Envelope { from: "b".into(), stamp: None, body: asks() })))
+            .map(|how| piece(how, &encode(&Envelope { from: "b".into(), version: None, body: asks() })))
             .join(SEPARATOR),
         // An append with the entries of that batch.
         piece(3, &[&[0, 0, 1, 9, 2, 1, 4, 4, 0, 0, 0], &batch[19..]].concat()),
-        piece(4, &frame(&Order::Found(list))),
+        piece(4, &frame(&ToReplica::Found(list))),
     ]
 }

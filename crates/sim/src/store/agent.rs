@@ -5,7 +5,8 @@ use super::replica::ReplicaEvent;
 use super::world::{Scheduled, Service, World, address};
 use std::collections::BTreeMap;
 use villein_core::internal::store::{
-    Action, Command, Envelope, Host, Input, Link, Local, Notice, Order, kv, standing, uses_other_list,
+    Action, Command, Envelope, Host, Input, Link, Local, ToAgent, ToReplica, kv, lease_status,
+    uses_other_list,
 };
 use villein_core::lease::{self, Leases, WantId};
 use villein_core::text::Text;
@@ -44,7 +45,7 @@ pub(super) enum AgentEvent {
     Tick,
     /// The member list catches up with the truth.
     Gossip,
-    Notice(Notice),
+    ToAgent(ToAgent),
     ReplicaExited(String),
     Saved,
     SavedBound(u64),
@@ -181,7 +182,7 @@ impl World {
             }
             AgentEvent::Packet { from, is_lease, bytes } => self.on_packet(at, from, is_lease, &bytes),
             AgentEvent::Gossip => self.update_members(at),
-            AgentEvent::Notice(notice) => self.give_link(at, Input::Notice(notice)),
+            AgentEvent::ToAgent(output) => self.give_link(at, Input::FromReplica(output)),
             AgentEvent::ReplicaExited(why) => self.give_link(at, Input::ReplicaExited(&why)),
             AgentEvent::Saved => {
                 let (file, fails) = (agent.saving.take(), self.write_fails(at));
@@ -264,10 +265,15 @@ impl World {
             unix_seconds: self.unix_time().as_secs() as i64,
             is_ephemeral: self.machines[at].is_ephemeral,
             is_drained: self.machines[at].is_drained,
-            standing: self.agent(at).leases.as_ref().map(|leases| standing(leases, now)).unwrap_or_default(),
+            lease_status: self
+                .agent(at)
+                .leases
+                .as_ref()
+                .map(|leases| lease_status(leases, now))
+                .unwrap_or_default(),
         };
         if self.options.bug == Some(PlantedBug::IgnoreEarlierGrants) {
-            local.standing.earlier = Duration::ZERO;
+            local.lease_status.earlier = Duration::ZERO;
         }
         self.agent(at).link.handle(now, input, &local, &mut out);
         for action in out {
@@ -284,11 +290,11 @@ impl World {
                 }
                 Action::Changed => self.update_leases(at),
                 Action::StartReplica(open) => self.start_replica(at, open),
-                Action::Order(order) => {
-                    if let Order::Found(list) = &*order {
+                Action::ToReplica(order) => {
+                    if let ToReplica::Found(list) = &*order {
                         self.on_founding(at, list);
                     }
-                    self.pipe(at, ReplicaEvent::Order(order));
+                    self.pipe(at, ReplicaEvent::ToReplica(order));
                 }
                 Action::StopReplica => self.pipe(at, ReplicaEvent::Close),
                 Action::Done(_, outcome) => self.on_outcome(at, outcome),

@@ -70,12 +70,12 @@ impl World {
         let pause = [5, 100, 800][self.rng.below(3)];
         self.plan_within(pause, Scheduled::Clients);
         let Some(log) =
-            self.oracle.newest().filter(|list| self.oracle.is_current(list)).map(|list| list.stamp.log)
+            self.oracle.newest().filter(|list| self.oracle.is_current(list)).map(|list| list.version.log)
         else {
             return;
         };
         for at in self
-            .choose(|machine| machine.link().and_then(Link::list).is_some_and(|list| list.stamp.log == log))
+            .choose(|machine| machine.link().and_then(Link::list).is_some_and(|list| list.version.log == log))
         {
             if self.rng.below(3) == 0 {
                 self.use_store(at);

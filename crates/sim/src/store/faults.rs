@@ -167,7 +167,7 @@ impl World {
                 && machine
                     .stored()
                     .list
-                    .is_some_and(|list| Some(list.stamp.log) == newest.map(|list| list.stamp.log))
+                    .is_some_and(|list| Some(list.version.log) == newest.map(|list| list.version.log))
         };
         let has_heir = || self.machines.iter().enumerate().any(remembers);
         let is_leaving =
@@ -270,7 +270,7 @@ impl World {
             (Fault::WipeDisk, _) => (*files, config.static_voters) = (Files::default(), Vec::new()),
             _ => {
                 (files.voter, config.token_store) =
-                    (None, self.oracle.newest().map(|list| list.stamp.log.store));
+                    (None, self.oracle.newest().map(|list| list.version.log.store));
             }
         }
     }

@@ -35,7 +35,7 @@ impl World {
     /// Runs `init` until there is a store, and then starts the hosts that wait.
     pub(super) fn operate(&mut self) {
         let Some(list) = self.oracle.newest() else { return self.init() };
-        let (log, phase) = (list.stamp.log, list.phase);
+        let (log, phase) = (list.version.log, list.phase);
         for at in 0..self.machines.len() {
             match self.machines[at].service {
                 Service::Planned => self.machines[at].config.token_store = Some(log.store),
@@ -89,7 +89,7 @@ impl World {
 
     /// Asks for a recovery on a host that knows the newest epoch.
     pub(super) fn recover(&mut self) {
-        let log = |machine: &Machine| Some(machine.link()?.list()?.stamp.log);
+        let log = |machine: &Machine| Some(machine.link()?.list()?.version.log);
         let newest = self.machines.iter().filter_map(log).max();
         let hosts = self.choose(|machine| {
             machine.service == Service::Active && newest.is_some() && log(machine) == newest
@@ -119,12 +119,13 @@ impl World {
         if self.rng.below(3) == 0 {
             self.plan_fault(15, founder);
         }
-        let (epoch, oracle) = (list.stamp.log.epoch, &mut self.oracle);
+        let (epoch, oracle) = (list.version.log.epoch, &mut self.oracle);
         oracle.epoch = (epoch.max(oracle.epoch.0), epoch == 0 || epoch > oracle.epoch.0);
         if epoch == 0 {
             return;
         }
-        let has_granted = |known: &VoterList| known.stamp.log.epoch >= epoch && known.phase == Phase::Stable;
+        let has_granted =
+            |known: &VoterList| known.version.log.epoch >= epoch && known.phase == Phase::Stable;
         self.operator.is_beyond_limits |= oracle.lists.values().any(has_granted);
         let mut may_return = oracle.epoch == (1, true);
         self.end_clients();
@@ -158,7 +159,7 @@ impl World {
             .oracle
             .lists
             .values()
-            .filter(|list| Some(list.stamp) >= stored.list.as_ref().map(|own| own.stamp));
+            .filter(|list| Some(list.version) >= stored.list.as_ref().map(|own| own.version));
         machine.votes_statically()
             || lists.any(|list| list.log_spare(is_own).or(list.lease_spare(is_own)).is_some())
     }

@@ -5,7 +5,7 @@ use super::faults::{Fault, PlantedBug};
 use super::rules::Check;
 use super::world::{Scheduled, World};
 use std::collections::VecDeque;
-use villein_core::internal::store::{Notice, Open, Order, Stamp};
+use villein_core::internal::store::{ListVersion, Open, ToAgent, ToReplica};
 use villein_core::time::{Duration, Instant};
 use villein_store::internal::{Action, DiskOp, Input, Replica};
 
@@ -20,12 +20,12 @@ pub(super) struct Process {
     ops: VecDeque<DiskOp>,
     exit: Option<String>,
     /// The last list that it has published.
-    pub(super) published: Option<Stamp>,
+    pub(super) published: Option<ListVersion>,
 }
 
 pub(super) enum ReplicaEvent {
     Open(Open),
-    Order(Box<Order>),
+    ToReplica(Box<ToReplica>),
     Tick,
     Disk,
     Close,
@@ -80,7 +80,7 @@ impl World {
                 self.process(at).replica = Some(Box::new(replica));
                 self.on_replica_actions(at, out);
             }
-            ReplicaEvent::Order(order) => self.give_replica(at, Input::Order(*order)),
+            ReplicaEvent::ToReplica(order) => self.give_replica(at, Input::FromAgent(*order)),
             ReplicaEvent::Tick if self.now < process.tick_at => {}
             ReplicaEvent::Tick => {
                 process.tick_at = Instant::NEVER;
@@ -105,25 +105,26 @@ impl World {
         }
         self.on_replica_actions(at, out);
         // A replica without a deadline has begun a new log, and has not published it yet.
-        if let Some((stamp, digest)) = self.process(at).published.filter(|_| deadline.is_some()).zip(digest) {
-            self.oracle.on_applied(stamp, applied, digest);
+        if let Some((version, digest)) = self.process(at).published.filter(|_| deadline.is_some()).zip(digest)
+        {
+            self.oracle.on_applied(version, applied, digest);
         }
     }
 
     fn on_replica_actions(&mut self, at: usize, actions: Vec<Action>) {
         for action in actions {
             match action {
-                Action::Notice(notice) => {
-                    match &notice {
-                        Notice::List(list) => {
-                            self.process(at).published = Some(list.stamp);
+                Action::ToAgent(output) => {
+                    match &output {
+                        ToAgent::List(list) => {
+                            self.process(at).published = Some(list.version);
                             self.on_published(at, list);
                         }
-                        Notice::Status(status) => self.on_status(at, *status),
+                        ToAgent::Status(status) => self.on_status(at, *status),
                         _ => {}
                     }
                     let due = self.now + self.process(at).delay;
-                    self.notify(at, due, AgentEvent::Notice(notice));
+                    self.notify(at, due, AgentEvent::ToAgent(output));
                 }
                 Action::Disk(ops) => self.enqueue(at, ops),
                 Action::Exit(ops, result) => {

@@ -3,7 +3,7 @@
 use super::world::{Machine, World};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use villein_core::internal::store::{Phase, ReplicaId, Role, Seat, Stamp, Status, VoterList};
+use villein_core::internal::store::{ListVersion, Phase, ReplicaId, Role, Seat, Status, VoterList};
 use villein_core::time::{Duration, Instant};
 use villein_store::internal::read;
 
@@ -29,7 +29,7 @@ pub(super) struct Oracle {
     pub(super) broken: Option<String>,
     pub(super) checked: BTreeMap<Check, u64>,
     /// Every list that a replica has published.
-    pub(super) lists: BTreeMap<Stamp, VoterList>,
+    pub(super) lists: BTreeMap<ListVersion, VoterList>,
     /// The highest token of each lease.
     pub(super) tokens: [u64; 2],
     /// The newest epoch that a replica was ordered to begin, and whether only one was.
@@ -40,7 +40,7 @@ pub(super) struct Oracle {
     /// A committed index that was seen on the disk of each replica.
     stored: BTreeMap<ReplicaId, u64>,
     /// A hash of the state after each entry.
-    states: BTreeMap<Stamp, u64>,
+    states: BTreeMap<ListVersion, u64>,
 }
 
 pub(super) fn voters(list: &VoterList) -> usize {
@@ -48,8 +48,8 @@ pub(super) fn voters(list: &VoterList) -> usize {
 }
 
 pub(super) fn describe(list: &VoterList) -> String {
-    let VoterList { stamp: Stamp { log, version }, phase, pins, size, .. } = list;
-    let mut text = format!("list {}.{} {phase:?} of {size} {pins:?}:", log.epoch, *version as u32);
+    let VoterList { version: ListVersion { log, index }, phase, pins, size, .. } = list;
+    let mut text = format!("list {}.{} {phase:?} of {size} {pins:?}:", log.epoch, *index as u32);
     for seat in &list.seats {
         let flags = [(seat.votes, "+"), (seat.is_outgoing, "-"), (seat.is_evicted, "!")];
         let flags = flags.map(|(is_set, flag)| if is_set { flag } else { "" }).concat();
@@ -78,17 +78,17 @@ impl Oracle {
         self.lists.values().next_back()
     }
 
-    /// A replica with the list `stamp` has applied the entries up to `index`.
-    pub(super) fn on_applied(&mut self, stamp: Stamp, index: u64, digest: u64) {
-        let known = *self.states.entry(Stamp { version: index, ..stamp }).or_insert(digest);
+    /// A replica with the list `version` has applied the entries up to `index`.
+    pub(super) fn on_applied(&mut self, version: ListVersion, index: u64, digest: u64) {
+        let known = *self.states.entry(ListVersion { index, ..version }).or_insert(digest);
         self.check(Check::EqualStates, known == digest, || format!("replicas differ after entry {index}"));
-        let due = self.lists.range(..=Stamp { version: index, ..stamp }).next_back().map(|(due, _)| *due);
-        self.check(Check::CommitKept, due == Some(stamp), || format!("a replica has skipped {due:?}"));
+        let due = self.lists.range(..=ListVersion { index, ..version }).next_back().map(|(due, _)| *due);
+        self.check(Check::CommitKept, due == Some(version), || format!("a replica has skipped {due:?}"));
     }
 
     /// Whether no recovery gives replicas a reason to set this list's log aside.
     pub(super) fn is_current(&self, list: &VoterList) -> bool {
-        self.epoch == (list.stamp.log.epoch, true)
+        self.epoch == (list.version.log.epoch, true)
     }
 }
 
@@ -135,16 +135,16 @@ impl World {
     }
 
     pub(super) fn on_published(&mut self, at: usize, list: &VoterList) {
-        if let Some(known) = self.oracle.lists.get(&list.stamp) {
+        if let Some(known) = self.oracle.lists.get(&list.version) {
             return self.oracle.check(Check::EqualLists, known == list, || describe(list));
         }
         self.trace(at, || describe(list));
-        let (oracle, log) = (&mut self.oracle, list.stamp.log);
-        let is_same = oracle.newest().is_none_or(|newest| newest.stamp.log.store == log.store)
+        let (oracle, log) = (&mut self.oracle, list.version.log);
+        let is_same = oracle.newest().is_none_or(|newest| newest.version.log.store == log.store)
             && (log.epoch > 0 || oracle.lists.keys().next().is_none_or(|first| first.log == log));
         oracle.check(Check::OneStore, is_same, || describe(list));
-        if let Some(last) = oracle.lists.values().rfind(|known| known.stamp.log == log).cloned() {
-            oracle.check(Check::CommitKept, last.stamp < list.stamp, || describe(&last));
+        if let Some(last) = oracle.lists.values().rfind(|known| known.version.log == log).cloned() {
+            oracle.check(Check::CommitKept, last.version < list.version, || describe(&last));
             let wanted = if last.pins.is_empty() { last.size.into() } else { last.pins.len() };
             oracle.check(Check::NoShrinking, voters(list) >= voters(&last).min(wanted), || describe(list));
             match last.phase {
@@ -154,10 +154,10 @@ impl World {
                 Phase::Recovering(_) => oracle.count(Check::Recovery),
                 Phase::Stable => {}
             }
-            self.check_durability(&last, list.stamp);
+            self.check_durability(&last, list.version);
             self.check_evictions(list);
         }
-        self.oracle.lists.insert(list.stamp, list.clone());
+        self.oracle.lists.insert(list.version, list.clone());
         self.disturb_change(at, list);
     }
 
@@ -173,22 +173,22 @@ impl World {
     }
 
     /// An entry must survive a power loss of all machines from the moment of its commit.
-    fn check_durability(&mut self, before: &VoterList, stamp: Stamp) {
+    fn check_durability(&mut self, before: &VoterList, version: ListVersion) {
         let oracle = &mut self.oracle;
         let mut holders = oracle.destroyed.clone();
         for seat in before.seats.iter().filter(|seat| seat.role == Role::Voter) {
             let file = self.machines[oracle.homes[&seat.id]].files.store.durable_log();
             if let Some(Ok((header, log))) = file.map(read)
-                && header.log == stamp.log
+                && header.log == version.log
             {
                 oracle.stored.insert(header.id, log.applied());
-                holders.extend((log.position().1 >= stamp.version).then_some(header.id));
+                holders.extend((log.position().1 >= version.index).then_some(header.id));
             }
         }
         let is_durable =
             !oracle.is_current(before) || before.log_spare(|seat| holders.contains(&seat.id)).is_some();
         oracle.check(Check::CommitDurable, is_durable, || {
-            format!("no quorum has synced entry {}", stamp.version)
+            format!("no quorum has synced entry {}", version.index)
         });
     }
 

@@ -64,7 +64,7 @@ impl World {
     }
 
     fn known_list(&self) -> Option<&VoterList> {
-        self.links().filter_map(Link::list).max_by_key(|list| list.stamp)
+        self.links().filter_map(Link::list).max_by_key(|list| list.version)
     }
 
     fn running(&self, name: &Text) -> Option<&Machine> {
@@ -88,7 +88,7 @@ impl World {
         };
         // Replicas go by the lists that they know to be committed.
         let applied = self.machines.iter().filter_map(|machine| machine.replica.as_ref()?.published).max();
-        let mut lists = applied.map(|stamp| &self.oracle.lists[&stamp]).into_iter().chain([list]);
+        let mut lists = applied.map(|version| &self.oracle.lists[&version]).into_iter().chain([list]);
         !has_leases || lists.any(|list| list.log_spare(is_present).is_none())
     }
 
@@ -153,7 +153,7 @@ impl World {
             "a drained host leads",
         )?;
         let is_current = |machine: &&Machine| {
-            machine.replica.as_ref().is_some_and(|process| process.published == Some(list.stamp))
+            machine.replica.as_ref().is_some_and(|process| process.published == Some(list.version))
         };
         require(seated.iter().all(is_current), "a replica is behind")?;
         require(self.links().all(|link| link.list() == Some(list)), "a host has an old list")?;

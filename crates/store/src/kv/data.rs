@@ -108,7 +108,7 @@ impl Data {
         let held = self.locks.range((id, Text::default())..).take_while(|(holder, _)| *holder == id);
         for key in held.map(|(_, key)| key.clone()).collect::<Vec<_>>() {
             let kept = self.entries.get(&key).filter(|_| !session.deletes).cloned();
-            self.replace(&key, kept.map(|entry| Entry { session: None, modify_index: index, ..entry }));
+            self.replace(&key, kept.map(|entry| Entry { session: None, modify_index, ..entry }));
             if !session.lock_delay.is_zero() {
                 self.delays.insert(index, session.lock_delay);
                 self.delayed.insert(key.clone(), index);

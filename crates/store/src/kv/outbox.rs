@@ -4,7 +4,7 @@
 
 use super::Ticket;
 use std::collections::BTreeMap;
-use villein_core::internal::store::Notice;
+use villein_core::internal::store::ToAgent;
 use villein_core::internal::store::kv::{Answer, Answers, Error, Found, Page, batches, limits};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -95,11 +95,11 @@ impl Outbox {
         self.results.retain(|_, kept| now < kept.until);
     }
 
-    pub(super) fn take(&mut self, leads: Option<u64>, applied: u64) -> impl Iterator<Item = Notice> + use<> {
+    pub(super) fn take(&mut self, leads: Option<u64>, applied: u64) -> impl Iterator<Item = ToAgent> + use<> {
         std::mem::take(&mut self.answers).into_iter().flat_map(move |((host, run), answers)| {
-            let notice =
-                move |answers| Notice::Answers(host.clone(), Answers { run, leads, applied, answers });
-            batches(answers, Answer::weight).into_iter().map(notice)
+            let output =
+                move |answers| ToAgent::Answers(host.clone(), Answers { run, leads, applied, answers });
+            batches(answers, Answer::weight).into_iter().map(output)
         })
     }
 }

@@ -14,7 +14,7 @@ use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, ReadState, StateRole};
 use std::collections::BTreeMap;
 use villein_core::internal::store::kv::{Answer, Ask, Asks, Found, Query};
-use villein_core::internal::store::{Notice, encode};
+use villein_core::internal::store::{ToAgent, encode};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
@@ -199,7 +199,7 @@ impl Service {
         }
     }
 
-    pub(crate) fn take_answers(&mut self, applied: u64) -> impl Iterator<Item = Notice> + use<> {
+    pub(crate) fn take_answers(&mut self, applied: u64) -> impl Iterator<Item = ToAgent> + use<> {
         self.outbox.take(self.leader.as_ref().map(|leader| leader.term), applied)
     }
 }

@@ -70,8 +70,7 @@ impl Data {
             Verb::Delete | Verb::DeleteCas(_) => old.map(|_| op.key.clone()).into_iter().collect(),
             Verb::DeleteTree => below(&self.entries, &op.key).map(|(key, _)| key.clone()).collect(),
             verb if verb.writes() => {
-                let mut new =
-                    old.cloned().unwrap_or_else(|| Entry { create_index: index, ..Entry::default() });
+                let mut new = old.cloned().unwrap_or_else(|| Entry { create_index, ..Entry::default() });
                 (new.value, new.flags) = (op.value.clone(), op.flags);
                 match (verb, &new.session) {
                     (Verb::Lock(id), None) => {
@@ -82,10 +81,7 @@ impl Data {
                 }
                 // A write that changes nothing wakes no watcher.
                 if old != Some(&new) {
-                    undo.push((
-                        op.key.clone(),
-                        self.replace(&op.key, Some(Entry { modify_index: index, ..new })),
-                    ));
+                    undo.push((op.key.clone(), self.replace(&op.key, Some(Entry { modify_index, ..new }))));
                 }
                 return;
             }

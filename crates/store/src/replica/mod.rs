@@ -9,16 +9,16 @@ mod status;
 use self::status::Lag;
 use crate::file::{self, Cursor, DiskOp, Header, Unreadable};
 use crate::kv::Service;
-use crate::log::{Ballot, Log};
+use crate::log::{HardState, Log};
 use crate::state::{Command, State, is_usable};
 use crate::transfer::Transfers;
-use crate::voters::{Decision, Hosts, Manager, View};
+use crate::voters::{Decision, Hosts, Reconfiguration, View};
 use raft::eraftpb::{ConfChange, ConfChangeType, EntryType, Message, MessageType};
 use raft::{RawNode, StateRole};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use villein_core::internal::store::kv::limits;
-use villein_core::internal::store::{Notice, Open, Order, ReplicaId, Role, Status, VoterList, encode};
+use villein_core::internal::store::{Open, ReplicaId, Role, Status, ToAgent, ToReplica, VoterList, encode};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -48,14 +48,14 @@ const HELD: usize = 1024;
 #[expect(clippy::large_enum_variant, reason = "an input is handled at once, and most are orders")]
 pub enum Input {
     Tick,
-    Order(Order),
+    FromAgent(ToReplica),
     /// All operations of the last [`Action::Disk`] have succeeded.
     Written,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    Notice(Notice),
+    ToAgent(ToAgent),
     /// Perform these in order, and answer with [`Input::Written`]. If one fails, exit.
     Disk(Vec<DiskOp>),
     /// Finish the operations so far, perform these, and exit. An error is a message for the operator.
@@ -89,7 +89,7 @@ pub struct Replica {
     lag: Lag,
     hosts: Hosts,
     /// Set while this replica leads, with the term.
-    manager: Option<(u64, Manager)>,
+    reconfiguration: Option<(u64, Reconfiguration)>,
 }
 
 #[derive(Debug, Default)]
@@ -105,14 +105,14 @@ struct Batch {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Write {
     All,
-    /// The ballot, and the entries from this index on.
+    /// The hard state, and the entries from this index on.
     Since(u64),
     #[default]
     Nothing,
 }
 
 impl Batch {
-    fn store_ballot(&mut self) {
+    fn store_hard_state(&mut self) {
         self.write = self.write.min(Write::Since(u64::MAX));
     }
 }
@@ -141,7 +141,7 @@ impl Replica {
         let mut ops = Vec::new();
         let (header, log) = found.unwrap_or_else(|why| {
             ops.extend(why.map(|_| DiskOp::SetAside));
-            out.extend(why.map(|why| Action::Notice(Notice::SetAside(why.to_owned()))));
+            out.extend(why.map(|why| Action::ToAgent(ToAgent::SetAside(why.to_owned()))));
             (
                 Header { owner: open.name.clone(), id: rng.u64().max(1), log: open.log.unwrap_or_default() },
                 Log::default(),
@@ -153,7 +153,7 @@ impl Replica {
         out.push(Action::Disk(ops));
         Ok(Replica {
             stored_term: 0,
-            stored_commit: log.ballot.commit,
+            stored_commit: log.hard_state.commit,
             node: engine(header.id, log),
             header,
             rng,
@@ -172,7 +172,7 @@ impl Replica {
             service: Service::default(),
             lag: Lag::default(),
             hosts: Hosts::new(),
-            manager: None,
+            reconfiguration: None,
         })
     }
 
@@ -189,16 +189,18 @@ impl Replica {
     /// No input follows an [`Action::Exit`].
     pub fn handle(&mut self, now: Instant, input: Input, out: &mut Vec<Action>) {
         if now.since(self.tick_at) > STALL {
-            self.manager = None;
+            self.reconfiguration = None;
             self.service.on_stall();
         }
         let mut is_due = false;
         match input {
             Input::Written => self.on_written(now, out),
-            Input::Order(Order::Discard) => return out.push(Action::Exit(vec![DiskOp::Remove], Ok(()))),
+            Input::FromAgent(ToReplica::Discard) => {
+                return out.push(Action::Exit(vec![DiskOp::Remove], Ok(())));
+            }
             _ if self.reported.is_none() => {}
             Input::Tick => is_due = self.tick(now),
-            Input::Order(order) => {
+            Input::FromAgent(order) => {
                 if let Err(why) = self.on_order(now, order, out) {
                     return out.push(Action::Exit(
                         vec![DiskOp::SetAside, DiskOp::SyncDirectory],
@@ -207,19 +209,19 @@ impl Replica {
                 }
             }
         }
-        let milestone = |log: &Log| log.state.as_ref().map(|state| (state.term, state.list.stamp));
+        let milestone = |log: &Log| log.state.as_ref().map(|state| (state.term, state.list.version));
         let before = milestone(self.log());
         self.advance(now, out);
         is_due |= before != milestone(self.log());
         if is_due {
-            self.manage(now, out, Manager::step);
+            self.manage(now, out, Reconfiguration::step);
             self.advance(now, out);
         }
         self.offered = None;
         self.advance_transfers(now, out);
         let tail = if now < self.keeps_entries_until { self.log_bytes * TAIL } else { self.log_bytes / TAIL };
         self.node.mut_store().compact(tail);
-        out.extend(self.service.take_answers(self.log().applied()).map(Action::Notice));
+        out.extend(self.service.take_answers(self.log().applied()).map(Action::ToAgent));
         self.report(is_due, now, out);
     }
 
@@ -236,7 +238,7 @@ impl Replica {
     }
 
     fn publish(&self, out: &mut Vec<Action>) {
-        out.extend(self.list().cloned().map(Notice::List).map(Action::Notice));
+        out.extend(self.list().cloned().map(ToAgent::List).map(Action::ToAgent));
     }
 
     /// The engine asserts that a candidate's log is on the disk.
@@ -261,28 +263,33 @@ impl Replica {
         self.service.on_tick(&mut self.node, &self.hosts, now);
         self.lag.on_tick(&self.node, now);
         // Stale reads after a restart see only what is known to be committed.
-        if self.stored_commit < self.log().ballot.commit {
-            self.next.store_ballot();
+        if self.stored_commit < self.log().hard_state.commit {
+            self.next.store_hard_state();
         }
         true
     }
 
     /// An error means that the log has lost entries.
-    fn on_order(&mut self, now: Instant, order: Order, out: &mut Vec<Action>) -> Result<(), &'static str> {
+    fn on_order(
+        &mut self,
+        now: Instant,
+        order: ToReplica,
+        out: &mut Vec<Action>,
+    ) -> Result<(), &'static str> {
         match order {
-            Order::Discard => {}
-            Order::Found(list) => self.found(list),
-            Order::Hosts(hosts) => {
+            ToReplica::Discard => {}
+            ToReplica::Found(list) => self.found(list),
+            ToReplica::Hosts(hosts) => {
                 self.hosts = hosts.into_iter().map(|host| (host.name.clone(), host)).collect();
             }
-            Order::Log(host, bytes) => self.on_packet(now, host, &bytes)?,
-            Order::Asks(host, asks) => self.service.on_asks(&host, asks, &mut self.node, now),
-            Order::Presence(host, presence) => {
-                self.manage(now, out, |manager, view| manager.on_presence(&host, presence, view));
+            ToReplica::Log(host, bytes) => self.on_packet(now, host, &bytes)?,
+            ToReplica::Asks(host, asks) => self.service.on_asks(&host, asks, &mut self.node, now),
+            ToReplica::HostReport(host, report) => {
+                self.manage(now, out, |reconfiguration, view| reconfiguration.on_report(&host, report, view));
             }
-            Order::Request { from, number, stamp, request } => {
-                self.manage(now, out, |manager, view| {
-                    manager.on_request((from, number), stamp, request, view)
+            ToReplica::Request { from, number, version, request } => {
+                self.manage(now, out, |reconfiguration, view| {
+                    reconfiguration.on_request((from, number), version, request, view)
                 });
             }
         }
@@ -292,12 +299,12 @@ impl Replica {
     /// Begins a new log, with this replica as its only voter.
     fn found(&mut self, list: VoterList) {
         if !is_usable(&list)
-            || list.stamp.version == 0
-            || self.list().is_some() && self.header.log >= list.stamp.log
+            || list.version.index == 0
+            || self.list().is_some() && self.header.log >= list.version.log
         {
             return;
         }
-        (self.header.log, self.stored_term) = (list.stamp.log, 0);
+        (self.header.log, self.stored_term) = (list.version.log, 0);
         // An entry may have been acknowledged without this replica's knowledge.
         let (mut old, mut log) = (std::mem::take(self.node.mut_store()), Log::default());
         old.apply(u64::MAX);
@@ -308,14 +315,14 @@ impl Replica {
         if let Some((batch, _)) = &mut self.writing {
             *batch = Batch::default();
         }
-        (self.next, self.reported, self.manager) =
+        (self.next, self.reported, self.reconfiguration) =
             (Batch { write: Write::All, ..Batch::default() }, None, None);
     }
 
     fn on_written(&mut self, now: Instant, out: &mut Vec<Action>) {
         let Some((batch, _)) = self.writing.take() else { return };
         if self.reported.is_none() && batch.write == Write::All {
-            out.push(Action::Notice(Notice::Status(*self.reported.insert(self.status()))));
+            out.push(Action::ToAgent(ToAgent::Status(*self.reported.insert(self.status()))));
             self.publish(out);
             if self.log().state.as_ref().is_some_and(|state| state.members().voters == [self.header.id]) {
                 self.node.campaign().expect("a voter can campaign");
@@ -367,7 +374,7 @@ impl Replica {
                 }
             };
             out.push(Action::Disk(ops));
-            (self.writing, self.stored_commit) = (Some((batch, now)), self.log().ballot.commit);
+            (self.writing, self.stored_commit) = (Some((batch, now)), self.log().hard_state.commit);
         }
     }
 
@@ -388,15 +395,15 @@ impl Replica {
             let (term, vote, commit) = (hard.term, hard.vote, hard.commit);
             // The commit of a write can wait for the next batch. That of a list decides who votes after a restart.
             let mut committed =
-                log.since(log.ballot.commit + 1).iter().take_while(|entry| entry.index <= commit);
-            if (term, vote) != (log.ballot.term, log.ballot.vote)
+                log.since(log.hard_state.commit + 1).iter().take_while(|entry| entry.index <= commit);
+            if (term, vote) != (log.hard_state.term, log.hard_state.vote)
                 || committed.any(|entry| matches!(entry.command, Command::Configure(_)))
             {
-                next.store_ballot();
+                next.store_hard_state();
             }
-            log.ballot = Ballot { term, vote, commit };
+            log.hard_state = HardState { term, vote, commit };
         }
-        (next.number, next.term) = (ready.number(), log.ballot.term);
+        (next.number, next.term) = (ready.number(), log.hard_state.term);
         for message in ready.take_messages().into_iter().chain(ready.take_persisted_messages()) {
             match message.msg_type {
                 MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse => {
@@ -428,7 +435,7 @@ impl Replica {
     fn apply_list(&mut self, index: u64, out: &mut Vec<Action>) {
         let before = self.list().cloned().expect("entries follow a snapshot");
         self.node.mut_store().apply(index);
-        let Some(after) = self.list().filter(|list| list.stamp != before.stamp) else { return };
+        let Some(after) = self.list().filter(|list| list.version != before.version) else { return };
         let role = |list: &VoterList, id| list.seat(id).map(|seat| seat.role);
         let changed = before
             .seats
@@ -453,16 +460,16 @@ impl Replica {
         self.publish(out);
     }
 
-    /// Lets the manager work if this replica leads, and carries out its decision.
+    /// Lets the reconfiguration work if this replica leads, and carries out its decision.
     fn manage(
         &mut self,
         now: Instant,
         out: &mut Vec<Action>,
-        work: impl FnOnce(&mut Manager, &mut View<'_>) -> Option<Decision>,
+        work: impl FnOnce(&mut Reconfiguration, &mut View<'_>) -> Option<Decision>,
     ) {
         let raft = &self.node.raft;
         let leads = raft.state == StateRole::Leader;
-        self.manager.take_if(|(term, _)| !leads || *term != raft.term);
+        self.reconfiguration.take_if(|(term, _)| !leads || *term != raft.term);
         let Some(State { list, term, .. }) = raft.store().state.as_ref().filter(|_| leads) else { return };
         let mut view = View {
             now,
@@ -473,12 +480,13 @@ impl Replica {
             is_disk_slow: self.writing.as_ref().is_some_and(|(_, since)| now.since(*since) >= SLOW_DISK),
             // A new leader knows the newest list only once it has applied an entry of its own term.
             is_settled: *term == raft.term && !raft.has_pending_conf(),
-            notices: Vec::new(),
+            outputs: Vec::new(),
         };
-        let (_, manager) = self.manager.get_or_insert_with(|| (raft.term, Manager::default()));
-        manager.follow(&view);
-        let decision = work(manager, &mut view);
-        out.extend(view.notices.into_iter().map(Action::Notice));
+        let (_, reconfiguration) =
+            self.reconfiguration.get_or_insert_with(|| (raft.term, Reconfiguration::default()));
+        reconfiguration.follow(&view);
+        let decision = work(reconfiguration, &mut view);
+        out.extend(view.outputs.into_iter().map(Action::ToAgent));
         match decision {
             // The engine drops a proposal during a transfer. The next leader decides anew.
             Some(Decision::Propose(list)) if view.is_settled && list.is_valid() => {

@@ -4,7 +4,7 @@ use super::{Action, CATCH_UP, Replica};
 use crate::wire::{Packet, Part};
 use raft::eraftpb::{Message, MessageType};
 use raft::{ProgressState, SnapshotStatus};
-use villein_core::internal::store::{Notice, ReplicaId, SEATS, encode};
+use villein_core::internal::store::{ReplicaId, SEATS, ToAgent, encode};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
@@ -46,10 +46,10 @@ impl Replica {
             self.senders.clear();
         }
         self.senders.insert(message.from, host);
-        if let Some((_, manager)) = &mut self.manager
+        if let Some((_, reconfiguration)) = &mut self.reconfiguration
             && matches!(message.msg_type, MessageType::MsgHeartbeatResponse | MessageType::MsgAppendResponse)
         {
-            manager.on_answer(message.from, now);
+            reconfiguration.on_answer(message.from, now);
             self.lag.on_answer(message.from);
         }
         // The engine refuses the responses of replicas that were removed.
@@ -59,9 +59,9 @@ impl Replica {
 
     pub(super) fn send(&mut self, now: Instant, message: &Message, out: &mut Vec<Action>) {
         if let Some(packet) = Packet::of(message) {
-            let notice =
-                if message.msg_type == MessageType::MsgAppend { Notice::Append } else { Notice::Log };
-            out.extend(self.address(message.to, &packet, notice));
+            let output =
+                if message.msg_type == MessageType::MsgAppend { ToAgent::Append } else { ToAgent::Log };
+            out.extend(self.address(message.to, &packet, output));
         } else if let Some(state) = &self.node.store().state
             && (message.msg_type, message.term) == (MessageType::MsgSnapshot, self.node.raft.term)
         {
@@ -84,13 +84,13 @@ impl Replica {
             self.keeps_entries_until = now + CATCH_UP;
         }
         for (to, packet) in std::mem::take(&mut self.transfers.out) {
-            out.extend(self.address(to, &packet, Notice::Log));
+            out.extend(self.address(to, &packet, ToAgent::Log));
         }
     }
 
-    fn address(&self, to: ReplicaId, packet: &Packet, notice: fn(Text, Text) -> Notice) -> Option<Action> {
+    fn address(&self, to: ReplicaId, packet: &Packet, output: fn(Text, Text) -> ToAgent) -> Option<Action> {
         let seat = self.list().and_then(|list| list.seat(to));
         let host = seat.map(|seat| &seat.name).or(self.senders.get(&to))?;
-        Some(Action::Notice(notice(host.clone(), encode(packet).into())))
+        Some(Action::ToAgent(output(host.clone(), encode(packet).into())))
     }
 }

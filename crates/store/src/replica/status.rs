@@ -4,7 +4,7 @@ use super::{Action, Replica};
 use crate::log::Log;
 use raft::{RawNode, StateRole};
 use std::collections::BTreeSet;
-use villein_core::internal::store::{Notice, ReplicaId, Status};
+use villein_core::internal::store::{ReplicaId, Status, ToAgent};
 use villein_core::time::{Duration, Instant};
 
 /// Pause between two reports of an unchanged status, by which the agent's host tells that this process still works.
@@ -62,7 +62,7 @@ impl Replica {
         let is_news = |old: Status| old.leader != status.leader || is_due && old != status;
         if self.reported.is_some_and(|old| is_news(old) || self.report_at <= now) {
             (self.reported, self.report_at) = (Some(status), now + KEEPALIVE);
-            out.push(Action::Notice(Notice::Status(status)));
+            out.push(Action::ToAgent(ToAgent::Status(status)));
         }
     }
 }

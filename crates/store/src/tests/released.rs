@@ -5,7 +5,7 @@
 
 use super::{header, list, written};
 use crate::file::{Cursor, read};
-use crate::log::{Ballot, Log};
+use crate::log::{HardState, Log};
 use crate::state::{Command, Entry, State};
 use crate::transfer::Transfers;
 use crate::wire::{Packet, Part};
@@ -34,10 +34,10 @@ impl Script {
 
     fn commit(&mut self, command: Command) -> u64 {
         let index = self.next_index();
-        let entry = Entry { index, term: self.log.ballot.term, command };
+        let entry = Entry { index, term: self.log.hard_state.term, command };
         self.entries.push(entry.clone());
         self.log.append(vec![entry]);
-        self.log.ballot.commit = index;
+        self.log.hard_state.commit = index;
         self.log.apply(index);
         index
     }
@@ -63,7 +63,7 @@ impl Script {
     fn every_command(&mut self, prefix: &str, first_session: SessionId) {
         let key = |name: &str| format!("{prefix}/{name}");
         let [holder, expired, destroyed] = [0, 1, 2].map(|offset| first_session + offset);
-        self.commit(Command::Nothing);
+        self.commit(Command::Noop);
         for list in every_list() {
             self.commit(Command::Configure(list.into()));
         }
@@ -118,18 +118,18 @@ fn scripted_file() -> (Vec<u8>, Script) {
     let mut script = Script { log: Log::default(), entries: Vec::new() };
     let mut cursor = Cursor::default();
     script.log.install(State::first(list(), None));
-    script.log.ballot = Ballot { term: 2, vote: 9, ..script.log.ballot };
+    script.log.hard_state = HardState { term: 2, vote: 9, ..script.log.hard_state };
     script.every_command("snapshot", 1 << 100);
     let mut file = written(cursor.rewrite(&header(), &script.log, 0x5a17));
 
     let first = script.next_index();
-    script.log.ballot.term = 3;
+    script.log.hard_state.term = 3;
     script.every_command("entries", 1 << 101);
     file.extend(written(cursor.append(&script.log, first)));
 
     let index = script.next_index();
-    for (term, command) in [(3, Command::EndSession(1 << 100)), (4, Command::Nothing)] {
-        script.log.ballot.term = term;
+    for (term, command) in [(3, Command::EndSession(1 << 100)), (4, Command::Noop)] {
+        script.log.hard_state.term = term;
         script.log.append(vec![Entry { index, term, command }]);
         file.extend(written(cursor.append(&script.log, index)));
     }
@@ -196,10 +196,10 @@ fn released_packet(name: &str) -> Vec<u8> {
 fn released_log_opens_with_all_its_contents() {
     let (found_header, log) = read(LOG).expect("the log is intact");
     let (_, script) = scripted_file();
-    assert_eq!((found_header, log.ballot), (header(), script.log.ballot));
+    assert_eq!((found_header, log.hard_state), (header(), script.log.hard_state));
     assert_eq!(
         log.since(log.applied() + 1),
-        [Entry { index: log.applied() + 1, term: 4, command: Command::Nothing }]
+        [Entry { index: log.applied() + 1, term: 4, command: Command::Noop }]
     );
     assert_eq!(log.state, script.log.state);
 

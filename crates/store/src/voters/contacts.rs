@@ -2,7 +2,7 @@
 
 use super::View;
 use std::collections::BTreeMap;
-use villein_core::internal::store::{Notice, Poll, Presence, Seat};
+use villein_core::internal::store::{HostReport, Poll, Seat, ToAgent};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
@@ -27,7 +27,7 @@ pub(super) struct Contacts(BTreeMap<Text, Contact>);
 
 #[derive(Debug, Default)]
 struct Contact {
-    presence: Option<Presence>,
+    report: Option<HostReport>,
     asked: Option<Instant>,
     unanswered: u32,
     awaited_since: Option<Instant>,
@@ -36,22 +36,22 @@ struct Contact {
 
 impl Contacts {
     /// Returns whether the host has changed its mind about voting or leading.
-    pub(super) fn on_presence(&mut self, host: &Text, presence: Presence) -> bool {
+    pub(super) fn on_report(&mut self, host: &Text, report: HostReport) -> bool {
         let Some(contact) = self.0.get_mut(host) else { return false };
-        let attitude = |presence: &Presence| (presence.is_eligible, presence.yields);
-        let has_changed = contact.presence.as_ref().is_some_and(|old| attitude(old) != attitude(&presence));
-        (contact.presence, contact.unanswered) = (Some(presence), 0);
+        let attitude = |report: &HostReport| (report.is_eligible, report.yields);
+        let has_changed = contact.report.as_ref().is_some_and(|old| attitude(old) != attitude(&report));
+        (contact.report, contact.unanswered) = (Some(report), 0);
         has_changed
     }
 
     /// The last answer of a host that still answers.
-    pub(super) fn of_host(&self, host: &Text) -> Option<&Presence> {
-        self.0.get(host).filter(|contact| contact.unanswered < TRIES)?.presence.as_ref()
+    pub(super) fn of_host(&self, host: &Text) -> Option<&HostReport> {
+        self.0.get(host).filter(|contact| contact.unanswered < TRIES)?.report.as_ref()
     }
 
     /// The last answer of the agent that has this seat, however old.
-    pub(super) fn of_seat(&self, seat: &Seat) -> Option<&Presence> {
-        self.0.get(&seat.name)?.presence.as_ref().filter(|presence| presence.id == Some(seat.id))
+    pub(super) fn of_seat(&self, seat: &Seat) -> Option<&HostReport> {
+        self.0.get(&seat.name)?.report.as_ref().filter(|report| report.id == Some(seat.id))
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &Text> {
@@ -60,7 +60,7 @@ impl Contacts {
 
     /// Whether the first answer of a host may still come.
     pub(super) fn is_pending(&self, host: &Text) -> bool {
-        self.0.get(host).is_none_or(|contact| contact.presence.is_none() && contact.unanswered < TRIES)
+        self.0.get(host).is_none_or(|contact| contact.report.is_none() && contact.unanswered < TRIES)
     }
 
     pub(super) fn is_shunned(&self, host: &Text, now: Instant) -> bool {
@@ -70,9 +70,9 @@ impl Contacts {
     /// Polls a host, unless it was polled within this pause.
     pub(super) fn poll(&mut self, host: &Text, poll: Poll, pause: Duration, view: &mut View<'_>) {
         let contact = self.0.entry(host.clone()).or_default();
-        if contact.asked.is_none_or(|asked| view.now.since(asked) >= pause) && view.notices.len() < BATCH {
+        if contact.asked.is_none_or(|asked| view.now.since(asked) >= pause) && view.outputs.len() < BATCH {
             (contact.asked, contact.unanswered) = (Some(view.now), contact.unanswered.saturating_add(1));
-            view.notices.push(Notice::Poll(host.clone(), poll));
+            view.outputs.push(ToAgent::Poll(host.clone(), poll));
         }
     }
 
@@ -89,7 +89,7 @@ impl Contacts {
     pub(super) fn await_only(&mut self, hosts: &[Text], view: &View<'_>) {
         for (host, contact) in &mut self.0 {
             let abstention =
-                contact.presence.as_ref().map_or(Duration::ZERO, |presence| presence.standing.longest);
+                contact.report.as_ref().map_or(Duration::ZERO, |report| report.lease_status.longest);
             contact.awaited_since = contact.awaited_since.or(Some(view.now)).filter(|_| hosts.contains(host));
             if contact.awaited_since.take_if(|since| view.now.since(*since) > PATIENCE + abstention).is_some()
             {

@@ -14,7 +14,7 @@ use self::selection::{Candidate, select};
 use self::steps::Confirmations;
 use std::collections::BTreeMap;
 use villein_core::internal::store::{
-    Host, Notice, Phase, Poll, Presence, ReplicaId, Role, Seat, Step, VoterList,
+    Host, HostReport, Phase, Poll, ReplicaId, Role, Seat, Step, ToAgent, VoterList,
 };
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -43,7 +43,7 @@ pub(crate) struct View<'a> {
     pub(crate) is_disk_slow: bool,
     /// Whether the log has no later list.
     pub(crate) is_settled: bool,
-    pub(crate) notices: Vec<Notice>,
+    pub(crate) outputs: Vec<ToAgent>,
 }
 
 #[derive(Debug)]
@@ -54,7 +54,7 @@ pub(crate) enum Decision {
 
 /// The knowledge of one leader in one term.
 #[derive(Debug, Default)]
-pub(crate) struct Manager {
+pub(crate) struct Reconfiguration {
     peers: BTreeMap<ReplicaId, Peer>,
     contacts: Contacts,
     confirmations: Confirmations,
@@ -85,13 +85,13 @@ impl View<'_> {
     }
 }
 
-impl Manager {
+impl Reconfiguration {
     /// Comes before every other call with this view.
     pub(crate) fn follow(&mut self, view: &View<'_>) {
         self.peers.retain(|id, _| view.matched.contains_key(id));
         for id in view.matched.keys() {
             self.peers.entry(*id).or_insert(Peer {
-                seated: view.list.stamp.version,
+                seated: view.list.version.index,
                 heard: view.now,
                 has_answered: false,
             });
@@ -107,14 +107,14 @@ impl Manager {
         }
     }
 
-    pub(crate) fn on_presence(
+    pub(crate) fn on_report(
         &mut self,
         host: &Text,
-        presence: Presence,
+        report: HostReport,
         view: &mut View<'_>,
     ) -> Option<Decision> {
-        self.confirmations.on_presence(host, &presence, view);
-        self.contacts.on_presence(host, presence).then(|| self.step(view))?
+        self.confirmations.on_report(host, &report, view);
+        self.contacts.on_report(host, report).then(|| self.step(view))?
     }
 
     pub(crate) fn step(&mut self, view: &mut View<'_>) -> Option<Decision> {
@@ -157,23 +157,25 @@ impl Manager {
     }
 
     /// Whether an agent has stored a list with this seat.
-    fn has_stored(&self, seat: &Seat, presence: &Presence, view: &View<'_>) -> bool {
-        let known = presence.stored.zip(self.peers.get(&seat.id));
-        known.is_some_and(|(stamp, peer)| stamp.log == view.list.stamp.log && stamp.version >= peer.seated)
+    fn has_stored(&self, seat: &Seat, report: &HostReport, view: &View<'_>) -> bool {
+        let known = report.stored.zip(self.peers.get(&seat.id));
+        known.is_some_and(|(version, peer)| {
+            version.log == view.list.version.log && version.index >= peer.seated
+        })
     }
 
     /// The voters, and the learners and hosts that could become one.
     fn candidates<'a>(&self, view: &View<'a>) -> Vec<Candidate<'a>> {
         let (list, hosts, now) = (view.list, view.hosts, view.now);
-        let candidate = |name: &'a Text, seat: Option<&'a Seat>, presence: Option<&Presence>| Candidate {
+        let candidate = |name: &'a Text, seat: Option<&'a Seat>, report: Option<&HostReport>| Candidate {
             name,
             zone: hosts.get(name).map_or(&[], |host| &host.zone),
             seat,
             is_unfit: seat.is_some_and(|seat| seat.is_evicted)
-                || presence.is_some_and(|presence| !presence.is_eligible),
+                || report.is_some_and(|report| !report.is_eligible),
             is_silent: seat.is_some_and(|seat| self.silence(seat, now) >= SILENT),
-            is_ephemeral: presence.is_some_and(|presence| presence.is_ephemeral),
-            since: presence.map(|presence| presence.since).filter(|since| *since != 0).unwrap_or(i64::MAX),
+            is_ephemeral: report.is_some_and(|report| report.is_ephemeral),
+            since: report.map(|report| report.since).filter(|since| *since != 0).unwrap_or(i64::MAX),
         };
         let counts = |one: &Candidate<'_>| {
             one.votes() || !(one.is_unfit || one.is_silent || self.contacts.is_shunned(one.name, now))
@@ -184,11 +186,11 @@ impl Manager {
             .filter(counts)
             .collect();
         let unseated = self.contacts.names().filter_map(|name| {
-            let (host, presence) =
+            let (host, report) =
                 (hosts.get(name).filter(|host| host.is_alive)?, self.contacts.of_host(name)?);
-            let has_seat = presence.id.is_some_and(|id| list.seat(id).is_some())
+            let has_seat = report.id.is_some_and(|id| list.seat(id).is_some())
                 || seated.iter().any(|one| one.name == name && !one.is_unfit);
-            (!has_seat).then(|| candidate(&host.name, None, Some(presence)))
+            (!has_seat).then(|| candidate(&host.name, None, Some(report)))
         });
         // A host that has restarted does not know the zone of a dead voter. Two leaders could then each find itself surplus,
         // and pass the leadership back and forth.
@@ -204,7 +206,7 @@ impl Manager {
             self.contacts.poll(candidate.name, Poll { invites: true, keeps: false }, URGENT, view);
         }
         for seat in &view.list.seats {
-            let resigns = self.contacts.of_seat(seat).is_some_and(|presence| !presence.is_eligible);
+            let resigns = self.contacts.of_seat(seat).is_some_and(|report| !report.is_eligible);
             let stays = |target: &[Candidate<'_>]| {
                 target.is_empty() || target.iter().any(|one| one.seat == Some(seat))
             };
@@ -224,9 +226,10 @@ impl Manager {
             list.leader = view.own;
             for seat in &mut list.seats {
                 // A late answer may be from before the replica existed.
-                let has_other_id = self.contacts.of_host(&seat.name).is_some_and(|presence| {
-                    presence.id != Some(seat.id) && self.has_stored(seat, presence, view)
-                });
+                let has_other_id = self
+                    .contacts
+                    .of_host(&seat.name)
+                    .is_some_and(|report| report.id != Some(seat.id) && self.has_stored(seat, report, view));
                 let patience = if has_other_id { SILENT } else { AWAY };
                 let is_up = self.is_up(seat, view.now);
                 seat.is_evicted = !is_up && (seat.is_evicted || self.silence(seat, view.now) >= patience);
@@ -238,7 +241,7 @@ impl Manager {
     }
 
     fn yields(&self, seat: &Seat) -> Option<bool> {
-        self.contacts.of_seat(seat).map(|presence| presence.yields)
+        self.contacts.of_seat(seat).map(|report| report.yields)
     }
 
     fn yield_leadership(&mut self, target: &[Candidate<'_>], view: &View<'_>) -> Option<Decision> {
@@ -254,7 +257,7 @@ impl Manager {
             seat.id != view.own
                 && seat.role == Role::Voter
                 && self.is_up(seat, view.now)
-                && view.matched.get(&seat.id) >= Some(&view.list.stamp.version)
+                && view.matched.get(&seat.id) >= Some(&view.list.version.index)
         };
         target
             .iter()
@@ -309,9 +312,9 @@ mod tests {
                 matched: BTreeMap::new(),
                 is_disk_slow: false,
                 is_settled: true,
-                notices: Vec::new(),
+                outputs: Vec::new(),
             };
-            let chosen = select(&list, Manager::default().candidates(&view));
+            let chosen = select(&list, Reconfiguration::default().candidates(&view));
             assert_eq!(chosen.iter().map(|one| one.name.to_string()).collect::<String>(), "abc");
         }
     }

@@ -1,9 +1,9 @@
 //! The leader's answers to operators. A request is repeated until the committed list satisfies it.
 
-use super::{Decision, Manager, SILENT, View};
+use super::{Decision, Reconfiguration, SILENT, View};
 use std::collections::VecDeque;
 use villein_core::internal::store::{
-    Notice, Phase, Progress, Refusal, Request, Role, Seat, Stamp, VoterList,
+    ListVersion, Phase, Progress, Refusal, Request, Role, Seat, ToAgent, VoterList,
 };
 use villein_core::limits::LEASE_VOTERS;
 use villein_core::text::Text;
@@ -28,7 +28,7 @@ pub(super) struct Served {
 impl Served {
     pub(super) fn follow(&mut self, view: &View<'_>) {
         if let Some((number, list)) = self.proposed.take_if(|_| view.is_settled)
-            && *view.list == (VoterList { stamp: view.list.stamp, ..list })
+            && *view.list == (VoterList { version: view.list.version, ..list })
         {
             self.committed.push_front(number);
             self.committed.truncate(REMEMBERED);
@@ -36,11 +36,11 @@ impl Served {
     }
 }
 
-impl Manager {
+impl Reconfiguration {
     pub(crate) fn on_request(
         &mut self,
         (from, number): (Text, u64),
-        stamp: Stamp,
+        version: ListVersion,
         request: Request,
         view: &mut View<'_>,
     ) -> Option<Decision> {
@@ -53,12 +53,12 @@ impl Manager {
         };
         let response = match wanted.transpose()? {
             Ok(list) if list != *view.list => {
-                self.served.proposed = (stamp == list.stamp).then_some((number, list));
+                self.served.proposed = (version == list.version).then_some((number, list));
                 return self.served.proposed.clone().map(|(_, list)| Decision::Propose(list));
             }
             result => result.map(|_| self.progress(view)),
         };
-        view.notices.push(Notice::Response(from, number, response));
+        view.outputs.push(ToAgent::Response(from, number, response));
         None
     }
 
@@ -98,9 +98,8 @@ impl Manager {
             if down.len() > pins.len() / 2 || down.iter().any(|name| voter(name).is_none()) {
                 return Err(Refusal::Unreachable(down));
             }
-            if let Some(name) = pins
-                .iter()
-                .find(|name| self.contacts.of_host(name).is_some_and(|presence| !presence.is_eligible))
+            if let Some(name) =
+                pins.iter().find(|name| self.contacts.of_host(name).is_some_and(|report| !report.is_eligible))
             {
                 return Err(Refusal::Ineligible(name.clone()));
             }

@@ -4,10 +4,10 @@
 //! earlier grants have ended. No step leaves the log or the leases without a quorum of replicas that answer.
 
 use super::selection::Candidate;
-use super::{Decision, Manager, View};
+use super::{Decision, Reconfiguration, View};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use villein_core::internal::store::{Phase, Presence, Role, Seat, Step, VoterList};
+use villein_core::internal::store::{HostReport, Phase, Role, Seat, Step, VoterList};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
@@ -31,27 +31,22 @@ impl Confirmations {
         }
     }
 
-    pub(super) fn on_presence(
-        &mut self,
-        host: &Text,
-        presence: &Presence,
-        View { list, now, .. }: &View<'_>,
-    ) {
+    pub(super) fn on_report(&mut self, host: &Text, report: &HostReport, View { list, now, .. }: &View<'_>) {
         let is_sender =
-            |seat: &Seat| seat.name == *host && (seat.role == Role::Survivor || presence.id == Some(seat.id));
-        if presence.confirms == Some(list.fingerprint())
+            |seat: &Seat| seat.name == *host && (seat.role == Role::Survivor || report.id == Some(seat.id));
+        if report.confirms == Some(list.fingerprint())
             && list.seats.iter().any(|seat| is_old(seat) && is_sender(seat))
         {
             let lost_grants = if let Phase::Recovering(wait) = list.phase { wait } else { Duration::ZERO };
             // The voter's clock may be slow, and this one fast.
-            let end = *now + lost_grants.max(presence.standing.earlier * 5 / 4);
+            let end = *now + lost_grants.max(report.lease_status.earlier * 5 / 4);
             self.ends.entry(host.clone()).and_modify(|known| *known = end.min(*known)).or_insert(end);
-            self.ballot = self.ballot.max(presence.standing.ballot);
+            self.ballot = self.ballot.max(report.lease_status.ballot);
         }
     }
 }
 
-impl Manager {
+impl Reconfiguration {
     /// Steps 1 and 2: seats the target, changes the log's voters one by one, and proposes the joint list.
     pub(super) fn begin_change(&mut self, target: &[Candidate<'_>], view: &View<'_>) -> Option<Decision> {
         let list = view.list;
@@ -134,20 +129,20 @@ impl Manager {
     /// The seat for a host, once its replica runs.
     fn learner(&self, host: &Text, view: &View<'_>) -> Option<Seat> {
         let replica =
-            self.contacts.of_host(host)?.replica.filter(|status| status.log == view.list.stamp.log)?;
+            self.contacts.of_host(host)?.replica.filter(|status| status.log == view.list.version.log)?;
         Some(Seat::new(host.clone(), replica.id, view.hosts.get(host)?.addr, Role::Learner))
     }
 
     /// Whether a replica has caught up, and its agent has stored the seat and could grant a lease.
     fn is_ready(&self, seat: &Seat, view: &View<'_>) -> bool {
-        let Some((peer, presence)) = self.peers.get(&seat.id).zip(self.contacts.of_seat(seat)) else {
+        let Some((peer, report)) = self.peers.get(&seat.id).zip(self.contacts.of_seat(seat)) else {
             return false;
         };
         self.is_up(seat, view.now)
             && view.matched.get(&seat.id) >= Some(&peer.seated)
-            && self.has_stored(seat, presence, view)
+            && self.has_stored(seat, report, view)
             // An adoption changes no quorum, and a host that has lost its file votes only afterwards.
-&& (presence.standing.is_ready || view.list.phase == Phase::Adopting)
+&& (report.lease_status.is_ready || view.list.phase == Phase::Adopting)
     }
 }
 

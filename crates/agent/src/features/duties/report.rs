@@ -7,7 +7,7 @@ use crate::model::leaders::Table;
 use crate::model::peer::{KnownLeases, Offer, PeerMessage};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use villein_core::internal::store::{Standing, standing, uses_other_list};
+use villein_core::internal::store::{LeaseStatus, lease_status, uses_other_list};
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::Instant;
@@ -105,11 +105,11 @@ impl<'a> Report<'a> {
     }
 
     /// What a change of voters must know of this host.
-    pub(crate) fn standing(self, now: Instant) -> Standing {
+    pub(crate) fn lease_status(self, now: Instant) -> LeaseStatus {
         self.0
             .leases
             .as_ref()
-            .map(|leases| standing(leases, now + self.0.ahead.unwrap_or_default()))
+            .map(|leases| lease_status(leases, now + self.0.ahead.unwrap_or_default()))
             .unwrap_or_default()
     }
 

@@ -90,7 +90,7 @@ pub(super) fn voters(list: Option<&VoterList>, progress: Option<&Progress>, cx: 
     let spare = if list.is_in_force() { list.lease_spare(is_up) } else { cx.voters.spare(cx.node) };
     let step = progress.and_then(|progress| progress.step.as_ref());
     Voters {
-        store: format!("{:016x}", list.stamp.log.store).into(),
+        store: format!("{:016x}", list.version.log.store).into(),
         leader: progress.and(list.seat(list.leader)).map(|seat| seat.name.clone()).unwrap_or_default(),
         voters,
         pinned: if list.is_in_force() { list.pins.clone() } else { Vec::new() },

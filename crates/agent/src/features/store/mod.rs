@@ -28,7 +28,7 @@ use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::Reply;
 use villein_core::internal::store::{
-    self, Action, Config, Envelope, Frames, Host, Link, Local, Standing, frame, kv,
+    self, Action, Config, Envelope, Frames, Host, LeaseStatus, Link, Local, frame, kv,
 };
 use villein_core::internal::{earliest, knows_store};
 use villein_core::io::StreamId;
@@ -49,7 +49,7 @@ pub(crate) enum Input<'a> {
     ProcessStarted,
     /// What other features know. It precedes each input that may need it.
     Local {
-        standing: Standing,
+        lease_status: LeaseStatus,
         is_drained: bool,
     },
     File(&'a Result<Option<FileContents>, &'a str>),
@@ -79,7 +79,7 @@ pub(crate) struct Store {
     link: Option<Box<Link>>,
     /// Set after a failed read: when to try again, and the error.
     unreadable: Option<(Instant, String)>,
-    standing: Standing,
+    lease_status: LeaseStatus,
     is_drained: bool,
     transport: Transport,
     frames: Frames,
@@ -116,7 +116,7 @@ impl Store {
             rng: Rng::new(seed),
             link: None,
             unreadable: None,
-            standing: Standing::default(),
+            lease_status: LeaseStatus::default(),
             is_drained: false,
             transport: Transport::default(),
             frames: Frames::default(),
@@ -134,8 +134,8 @@ impl Store {
             Input::Start | Input::Reload | Input::Stop => {}
             Input::Tick => self.on_tick(cx),
             Input::ProcessStarted => self.read(cx),
-            Input::Local { standing, is_drained } => {
-                (self.standing, self.is_drained) = (standing, is_drained);
+            Input::Local { lease_status, is_drained } => {
+                (self.lease_status, self.is_drained) = (lease_status, is_drained);
             }
             Input::File(result) => self.on_file(result, cx),
             // A store needs encryption, and a forged list would end the static one for good.
@@ -239,8 +239,8 @@ impl Store {
     fn on_replica_data(&mut self, bytes: &[u8], cx: &mut Cx<'_>) {
         self.frames.push(bytes);
         while let Some(frame) = self.frames.pop().transpose() {
-            let Ok(notice) = frame else { return cx.out.stop_replica() };
-            self.drive(store::Input::Notice(notice), cx);
+            let Ok(output) = frame else { return cx.out.stop_replica() };
+            self.drive(store::Input::FromReplica(output), cx);
         }
     }
 
@@ -302,7 +302,7 @@ impl Store {
             unix_seconds: cx.clock.unix_seconds,
             is_ephemeral: is_ephemeral(cx),
             is_drained: self.is_drained,
-            standing: self.standing,
+            lease_status: self.lease_status,
         };
         let (mut actions, mut is_saved) = (Vec::new(), false);
         link.handle(cx.clock.now, input, &local, &mut actions);
@@ -319,7 +319,7 @@ impl Store {
                     cx.out.start_replica(cx.settings.state_file("store").unwrap_or_default());
                     cx.out.write_replica(frame(&open));
                 }
-                Action::Order(order) => cx.out.write_replica(frame(&order)),
+                Action::ToReplica(order) => cx.out.write_replica(frame(&order)),
                 Action::StopReplica => cx.out.stop_replica(),
                 Action::Done(number, outcome) => self.requests.finish(number, &outcome, link, cx),
                 Action::Note(note) => cx.log(Level::Warn, "agent", &describe::note(&note)),

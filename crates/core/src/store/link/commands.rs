@@ -3,9 +3,9 @@
 //! `init` and `recover` first survey all members. A host reports that it runs one from before its first question on, so of
 //! two that overlap, at least one sees the other and refuses.
 
-use super::founding::{self, Recovery, Survey};
+use super::founding::{self, Recovery, Reports};
 use super::{Action, Cx, Link};
-use crate::store::{Body, Host, Presence, Progress, Refusal, Request, VoterList};
+use crate::store::{Body, Host, HostReport, Progress, Refusal, Request, VoterList};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 
@@ -58,7 +58,7 @@ pub(super) struct Pending {
 
 #[derive(Debug)]
 enum Stage {
-    Surveying { purpose: Purpose, survey: Survey, unasked: Vec<Text>, round: u32 },
+    Surveying { purpose: Purpose, survey: Reports, unasked: Vec<Text>, round: u32 },
     Founding { host: Text, run: u64, list: VoterList },
     Asking(Request),
 }
@@ -104,11 +104,11 @@ impl Link {
         }
     }
 
-    pub(super) fn on_surveyed(&mut self, number: u64, from: &Text, presence: Presence) {
+    pub(super) fn on_report_response(&mut self, number: u64, from: &Text, report: HostReport) {
         if let Some(Pending { stage: Stage::Surveying { survey, .. }, .. }) = self.commands.get_mut(&number)
             && let Some((_, answer)) = survey.get_mut(from)
         {
-            *answer = Some(presence);
+            *answer = Some(report);
         }
     }
 
@@ -134,13 +134,13 @@ impl Link {
         pending: &mut Pending,
         cx: &mut Cx<'_>,
     ) -> Result<(), Outcome> {
-        let epoch = self.stamp().map(|stamp| stamp.log.epoch);
+        let epoch = self.version().map(|version| version.log.epoch);
         let mut pause = REPEAT;
         match &mut pending.stage {
             Stage::Surveying { purpose: Purpose::Init, .. } if epoch.is_some() => {
                 return Err(Outcome::Founded);
             }
-            Stage::Founding { list, .. } if epoch >= Some(list.stamp.log.epoch) => {
+            Stage::Founding { list, .. } if epoch >= Some(list.version.log.epoch) => {
                 return Err(Outcome::Founded);
             }
             _ if pending.until <= cx.now => return Err(Outcome::TimedOut),
@@ -161,7 +161,7 @@ impl Link {
                     return self.advance_command(number, pending, cx);
                 }
                 for name in unasked.split_off(unasked.len().saturating_sub(BATCH)) {
-                    self.send(&name, Body::Survey(number), cx);
+                    self.send(&name, Body::ReportRequest(number), cx);
                 }
                 pause = if unasked.is_empty() { REPEAT } else { BATCH_PAUSE };
             }
@@ -170,10 +170,10 @@ impl Link {
         Ok(())
     }
 
-    fn conclude(&mut self, purpose: &Purpose, survey: &Survey, cx: &Cx<'_>) -> Result<Stage, Outcome> {
+    fn conclude(&mut self, purpose: &Purpose, survey: &Reports, cx: &Cx<'_>) -> Result<Stage, Outcome> {
         let own = &self.config.name;
         if let Some((name, _)) =
-            founding::answers(survey).find(|(name, presence)| presence.is_founding && *name != own)
+            founding::answers(survey).find(|(name, report)| report.is_founding && *name != own)
         {
             return Err(Outcome::Refused(Refusal::Busy(name.clone())));
         }

@@ -13,8 +13,8 @@ pub use self::commands::{Command, Outcome};
 pub use self::founding::Recovery;
 use self::supervisor::Supervisor;
 use super::{
-    Body, Envelope, Host, Notice, Open, Order, Poll, Presence, ReplicaId, Role, Seat, Stamp, Standing,
-    Status, Stored, VoterList, encode, kv,
+    Body, Envelope, Host, HostReport, LeaseStatus, ListVersion, Open, Poll, ReplicaId, Role, Seat, Status,
+    Stored, ToAgent, ToReplica, VoterList, encode, kv,
 };
 use crate::rng::Rng;
 use crate::text::Text;
@@ -56,7 +56,7 @@ pub struct Local {
     pub unix_seconds: i64,
     pub is_ephemeral: bool,
     pub is_drained: bool,
-    pub standing: Standing,
+    pub lease_status: LeaseStatus,
 }
 
 #[derive(Debug)]
@@ -71,7 +71,7 @@ pub enum Input<'a> {
     Hosts(Vec<Host>),
     /// Whether the last [`Action::Save`] has succeeded.
     Saved(bool),
-    Notice(Notice),
+    FromReplica(ToAgent),
     /// The replica's process has ended, with this explanation. Comes once for each start.
     ReplicaExited(&'a str),
     /// A command, with a number that comes back in [`Action::Done`].
@@ -104,7 +104,7 @@ pub enum Action {
     /// [`Link::list`] or [`Link::id`] has changed, and the leases must [adopt](super::adopt) them.
     Changed,
     StartReplica(Open),
-    Order(Box<Order>),
+    ToReplica(Box<ToReplica>),
     /// Close the replica's pipe.
     StopReplica,
     Done(u64, Outcome),
@@ -199,10 +199,10 @@ impl Link {
             Input::Message(envelope) => self.on_envelope(envelope, cx),
             Input::Joined(_) if self.seat().is_none() => {}
             Input::Meet(name) | Input::Joined(name) => self.send(&name.into(), self.introduction(), cx),
-            Input::Hosts(hosts) => self.order(Order::Hosts(hosts), cx),
+            Input::Hosts(hosts) => self.order(ToReplica::Hosts(hosts), cx),
             Input::Saved(true) => self.saved = self.saving.take().unwrap_or_else(|| self.saved.clone()),
             Input::Saved(false) => (self.saving, self.save_at) = (None, now + SAVE_RETRY),
-            Input::Notice(notice) => self.on_notice(notice, cx),
+            Input::FromReplica(output) => self.on_replica_message(output, cx),
             Input::ReplicaExited(why) => self.supervisor.on_exit(why, cx),
             Input::Command(id, command) => self.begin_command(id, command, cx),
             Input::Request(id, request) => self.begin_request(id, request, cx),
@@ -213,7 +213,7 @@ impl Link {
             self.advance_commands(cx);
             self.advance_client(cx);
             let Some(body) = self.loopback.pop_front() else { break };
-            self.on_body(self.config.name.clone(), self.stamp(), body, cx);
+            self.on_body(self.config.name.clone(), self.version(), body, cx);
         }
         self.supervise(cx);
         self.announce(cx);
@@ -265,8 +265,8 @@ impl Link {
         self.departure.is_some_and(|departure| departure.is_over)
     }
 
-    fn stamp(&self) -> Option<Stamp> {
-        self.list().map(|list| list.stamp)
+    fn version(&self) -> Option<ListVersion> {
+        self.list().map(|list| list.version)
     }
 
     fn seat(&self) -> Option<&Seat> {
@@ -274,7 +274,7 @@ impl Link {
     }
 
     fn save_deadline(&self) -> Option<Instant> {
-        let key = |stored: &Stored| (stored.id, stored.list.as_ref().map(|list| list.stamp));
+        let key = |stored: &Stored| (stored.id, stored.list.as_ref().map(|list| list.version));
         (self.saving.is_none() && key(&self.saved) != key(&self.state)).then_some(self.save_at)
     }
 
@@ -283,7 +283,7 @@ impl Link {
     }
 
     fn seal(&self, body: Body) -> Vec<u8> {
-        encode(&Envelope { from: self.config.name.clone(), stamp: self.stamp(), body })
+        encode(&Envelope { from: self.config.name.clone(), version: self.version(), body })
     }
 
     fn send(&mut self, to: &Text, body: Body, cx: &mut Cx<'_>) {
@@ -302,11 +302,11 @@ impl Link {
         }
     }
 
-    fn on_envelope(&mut self, Envelope { from, stamp, body }: Envelope, cx: &mut Cx<'_>) {
-        let own = self.stamp();
+    fn on_envelope(&mut self, Envelope { from, version, body }: Envelope, cx: &mut Cx<'_>) {
+        let own = self.version();
         let store = own.map(|own| own.log.store).or(self.config.token_store);
         let is_list = matches!(body, Body::List(_));
-        if stamp.zip(store).is_some_and(|(theirs, store)| theirs.log.store != store) {
+        if version.zip(store).is_some_and(|(theirs, store)| theirs.log.store != store) {
             if self.foreign(cx.now).is_none() {
                 cx.out.push(Action::Note(Note::Foreign(from.clone())));
             }
@@ -317,36 +317,36 @@ impl Link {
             return;
         }
         self.foreign.take_if(|(name, _)| *name == from);
-        if stamp < own {
+        if version < own {
             self.send(&from, self.introduction(), cx);
-        } else if stamp > own && !is_list {
+        } else if version > own && !is_list {
             self.send(&from, Body::Hello, cx);
         }
-        self.on_body(from, stamp, body, cx);
+        self.on_body(from, version, body, cx);
     }
 
-    fn on_body(&mut self, from: Text, stamp: Option<Stamp>, body: Body, cx: &mut Cx<'_>) {
-        let shared = stamp.filter(|theirs| self.stamp().is_some_and(|own| own.log == theirs.log));
+    fn on_body(&mut self, from: Text, version: Option<ListVersion>, body: Body, cx: &mut Cx<'_>) {
+        let shared = version.filter(|theirs| self.version().is_some_and(|own| own.log == theirs.log));
         match (body, shared) {
             (Body::List(list), _) => self.accept(list, cx),
-            (Body::Survey(number), _) => {
-                let mut presence = self.presence(cx);
+            (Body::ReportRequest(number), _) => {
+                let mut report = self.report(cx);
                 // A join token proves that a store exists, so its host does not consent to an `init`.
-                presence.is_founding |= stamp.is_none() && self.config.token_store.is_some();
-                self.send(&from, Body::Surveyed(number, presence), cx);
+                report.is_founding |= version.is_none() && self.config.token_store.is_some();
+                self.send(&from, Body::ReportResponse(number, report), cx);
             }
             // An answer counts only once this host has the list that it refers to.
-            (Body::Surveyed(..) | Body::Response(..), _) if stamp > self.stamp() => {}
-            (Body::Surveyed(number, presence), _) => self.on_surveyed(number, &from, presence),
+            (Body::ReportResponse(..) | Body::Response(..), _) if version > self.version() => {}
+            (Body::ReportResponse(number, report), _) => self.on_report_response(number, &from, report),
             (Body::Found(run, list), _) if run == self.run => self.begin_founding(list, cx),
             (Body::Hello | Body::Found(..), _) | (_, None) => {}
-            (Body::Log(bytes), _) => self.order(Order::Log(from, bytes), cx),
-            (Body::Asks(asks), _) => self.order(Order::Asks(from, asks), cx),
+            (Body::Log(bytes), _) => self.order(ToReplica::Log(from, bytes), cx),
+            (Body::Asks(asks), _) => self.order(ToReplica::Asks(from, asks), cx),
             (Body::Answers(answers), _) => self.client.on_answers(&from, answers, cx.now),
             (Body::Poll(poll), _) => self.on_poll(&from, poll, cx),
-            (Body::Presence(presence), _) => self.order(Order::Presence(from, presence), cx),
-            (Body::Request(number, request), Some(stamp)) => {
-                self.order(Order::Request { from, number, stamp, request }, cx);
+            (Body::HostReport(report), _) => self.order(ToReplica::HostReport(from, report), cx),
+            (Body::Request(number, request), Some(version)) => {
+                self.order(ToReplica::Request { from, number, version, request }, cx);
             }
             (Body::Response(number, result), _) => self.on_response(number, result, cx),
         }
@@ -354,15 +354,15 @@ impl Link {
 
     /// Applies a list if it is newer. A crash before it is stored does no harm, because the voter then abstains.
     fn accept(&mut self, list: VoterList, cx: &mut Cx<'_>) {
-        match self.stamp() {
-            Some(own) if own.log.store != list.stamp.log.store || own >= list.stamp => return,
+        match self.version() {
+            Some(own) if own.log.store != list.version.log.store || own >= list.version => return,
             Some(_) => {}
             None => self.state.since = cx.local.unix_seconds,
         }
         if Some(list.leader) == self.state.id {
             self.announcement = (self.announcement.0.min(cx.now + ANNOUNCEMENTS[0]), 0);
         }
-        if self.list().is_some_and(|old| (old.stamp.log, old.leader) != (list.stamp.log, list.leader)) {
+        if self.list().is_some_and(|old| (old.version.log, old.leader) != (list.version.log, list.leader)) {
             self.client.on_election(cx.now);
         }
         self.state.list = Some(list);
@@ -382,17 +382,17 @@ impl Link {
         self.config.may_vote && !self.departure.is_some_and(|departure| departure.for_good)
     }
 
-    fn presence(&self, cx: &Cx<'_>) -> Presence {
-        let (standing, list) = (cx.local.standing, self.saved.list.as_ref());
+    fn report(&self, cx: &Cx<'_>) -> HostReport {
+        let (lease_status, list) = (cx.local.lease_status, self.saved.list.as_ref());
         let id = self.saved.id.filter(|_| self.saved.id == self.state.id);
         let has_static_list = self.list().is_none() && !self.config.static_voters.is_empty();
-        Presence {
+        HostReport {
             run: self.run,
             id,
-            stored: list.map(|list| list.stamp),
-            confirms: list.map(VoterList::fingerprint).filter(|list| *list == standing.list),
+            stored: list.map(|list| list.version),
+            confirms: list.map(VoterList::fingerprint).filter(|list| *list == lease_status.list),
             replica: self.replica().filter(|status| Some(status.id) == id),
-            standing,
+            lease_status,
             is_eligible: self.is_eligible(),
             is_ephemeral: cx.local.is_ephemeral,
             yields: cx.local.is_drained || self.departure.is_some(),
@@ -409,14 +409,14 @@ impl Link {
         if let Some(departure) = &mut self.departure {
             departure.hope = if poll.keeps { cx.now } else { cx.now + LEADER_SILENCE };
         }
-        self.send(leader, Body::Presence(self.presence(cx)), cx);
+        self.send(leader, Body::HostReport(self.report(cx)), cx);
     }
 
     fn depart(&mut self, for_good: bool, cx: &mut Cx<'_>) {
         self.departure =
             Some(Departure { for_good, since: cx.now, hope: cx.now + LEADER_SILENCE, is_over: false });
         if self.seat().is_some() {
-            self.send_to_leader(&Body::Presence(self.presence(cx)), cx);
+            self.send_to_leader(&Body::HostReport(self.report(cx)), cx);
         }
     }
 

@@ -4,7 +4,7 @@
 //! voluntarily only while the list lacks it. The leader promotes no replica whose agent has not stored its seat.
 
 use super::{Action, Cx, Link, Note};
-use crate::store::{Body, Notice, Open, Order, Phase, Role, Seat, Status, VoterList};
+use crate::store::{Body, Open, Phase, Role, Seat, Status, ToAgent, ToReplica, VoterList};
 use crate::time::{Duration, Instant};
 
 /// Time for which a replica without a seat waits for one.
@@ -69,7 +69,7 @@ impl Link {
     /// The replica's status, while it runs on the log of this host's list.
     pub fn replica(&self) -> Option<Status> {
         let Process::Running(status) = self.supervisor.process else { return None };
-        (self.stamp()?.log == status.log).then_some(status)
+        (self.version()?.log == status.log).then_some(status)
     }
 
     /// Why the replica has failed, until it has run for a while again.
@@ -89,30 +89,30 @@ impl Link {
         self.supervisor.founding.is_some() || self.coordinates() || is_unknown && self.list().is_none()
     }
 
-    pub(super) fn order(&self, order: Order, cx: &mut Cx<'_>) {
+    pub(super) fn order(&self, order: ToReplica, cx: &mut Cx<'_>) {
         if self.replica().is_some() {
-            cx.out.push(Action::Order(order.into()));
+            cx.out.push(Action::ToReplica(order.into()));
         }
     }
 
     pub(super) fn begin_founding(&mut self, mut list: VoterList, cx: &Cx<'_>) {
         if self.supervisor.founding.is_none() && self.is_next_log(&list) {
             // No other replica can have this ID, however often the request was repeated.
-            list.stamp.log.nonce = self.rng.u64() as u32;
+            list.version.log.nonce = self.rng.u64() as u32;
             self.supervisor.founding = Some(Founding { list, is_ordered: false });
             self.supervisor.invite(cx.now);
         }
     }
 
     fn is_next_log(&self, list: &VoterList) -> bool {
-        let new = list.stamp.log;
-        self.stamp().map_or(new.epoch == 0, |own| own.log.store == new.store && own.log.epoch < new.epoch)
+        let new = list.version.log;
+        self.version().map_or(new.epoch == 0, |own| own.log.store == new.store && own.log.epoch < new.epoch)
     }
 
-    pub(super) fn on_notice(&mut self, notice: Notice, cx: &mut Cx<'_>) {
-        match notice {
+    pub(super) fn on_replica_message(&mut self, output: ToAgent, cx: &mut Cx<'_>) {
+        match output {
             _ if self.supervisor.process == Process::Stopping => {}
-            Notice::Status(status) => {
+            ToAgent::Status(status) => {
                 let supervisor = &mut self.supervisor;
                 if std::mem::replace(&mut supervisor.process, Process::Running(status)) == Process::Starting {
                     // Its list, which follows, may be newer than the agent's.
@@ -124,16 +124,16 @@ impl Link {
                     cx.out.push(Action::Changed);
                 }
             }
-            Notice::List(list) => self.accept(list, cx),
-            Notice::SetAside(why) => cx.out.push(Action::Note(Note::SetAside(why))),
+            ToAgent::List(list) => self.accept(list, cx),
+            ToAgent::SetAside(why) => cx.out.push(Action::Note(Note::SetAside(why))),
             _ if self.replica().is_none() => {}
-            Notice::Log(to, bytes) => self.send(&to, Body::Log(bytes), cx),
-            Notice::Append(to, bytes) => {
+            ToAgent::Log(to, bytes) => self.send(&to, Body::Log(bytes), cx),
+            ToAgent::Append(to, bytes) => {
                 cx.out.push(Action::SendInOrder { to, bytes: self.seal(Body::Log(bytes)) });
             }
-            Notice::Answers(to, answers) => self.send(&to, Body::Answers(answers), cx),
-            Notice::Poll(to, poll) => self.send(&to, Body::Poll(poll), cx),
-            Notice::Response(to, number, result) => self.send(&to, Body::Response(number, result), cx),
+            ToAgent::Answers(to, answers) => self.send(&to, Body::Answers(answers), cx),
+            ToAgent::Poll(to, poll) => self.send(&to, Body::Poll(poll), cx),
+            ToAgent::Response(to, number, result) => self.send(&to, Body::Response(number, result), cx),
         }
     }
 
@@ -147,7 +147,7 @@ impl Link {
         {
             self.supervisor.founding = None;
         }
-        let log = self.stamp().map(|stamp| stamp.log);
+        let log = self.version().map(|version| version.log);
         let is_idle = self.seat().is_none()
             && self.supervisor.invited_until.is_none()
             && self.supervisor.founding.is_none();
@@ -174,7 +174,7 @@ impl Link {
             }
             Process::Running(_) if is_idle => {
                 self.supervisor.process = Process::Stopping;
-                cx.out.push(Action::Order(Order::Discard.into()));
+                cx.out.push(Action::ToReplica(ToReplica::Discard.into()));
                 self.retire(cx);
             }
             Process::Running(status) => {
@@ -196,7 +196,7 @@ impl Link {
             let seat = Seat::new(self.config.name.clone(), id, cx.local.addr, Role::Voter);
             list.seats.push(Seat { votes: list.phase == Phase::Stable, ..seat });
             (list.leader, *is_ordered) = (id, true);
-            cx.out.push(Action::Order(Order::Found(list.clone()).into()));
+            cx.out.push(Action::ToReplica(ToReplica::Found(list.clone()).into()));
         }
     }
 

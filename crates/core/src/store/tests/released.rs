@@ -10,7 +10,7 @@ use villein_core::internal::store::kv::{
     Scope, Session, Usage, Verb, Write,
 };
 use villein_core::internal::store::{
-    Body, Envelope, Poll, Presence, Progress, Refusal, Request, Standing, Status, Step, encode,
+    Body, Envelope, HostReport, LeaseStatus, Poll, Progress, Refusal, Request, Status, Step, encode,
 };
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -23,8 +23,8 @@ fn names() -> Vec<Text> {
 }
 
 /// The reports of a host. Each has another flag set, so that two flags cannot change places unnoticed.
-fn reports() -> [Presence; 6] {
-    let standing = Standing {
+fn reports() -> [HostReport; 6] {
+    let lease_status = LeaseStatus {
         list: 21,
         votes: false,
         is_ready: false,
@@ -34,30 +34,30 @@ fn reports() -> [Presence; 6] {
     };
     let replica = Status {
         id: 9,
-        log: list().stamp.log,
+        log: list().version.log,
         position: (25, 26),
         leader: Some(27),
         usage: Usage { keys: 28, bytes: 29, sessions: 30 },
         lagging: Some(31),
     };
-    let report = Presence {
+    let report = HostReport {
         run: 32,
         id: Some(9),
-        stored: Some(list().stamp),
+        stored: Some(list().version),
         confirms: Some(33),
         replica: Some(replica),
-        standing,
+        lease_status,
         since: 34,
         static_list: Some((names(), Duration::from_secs(35))),
-        ..Presence::default()
+        ..HostReport::default()
     };
     [
-        Presence { is_eligible: true, ..report.clone() },
-        Presence { is_ephemeral: true, ..report.clone() },
-        Presence { yields: true, ..report.clone() },
-        Presence { is_founding: true, ..report.clone() },
-        Presence { standing: Standing { votes: true, ..standing }, ..report.clone() },
-        Presence { standing: Standing { is_ready: true, ..standing }, ..report },
+        HostReport { is_eligible: true, ..report.clone() },
+        HostReport { is_ephemeral: true, ..report.clone() },
+        HostReport { yields: true, ..report.clone() },
+        HostReport { is_founding: true, ..report.clone() },
+        HostReport { lease_status: LeaseStatus { votes: true, ..lease_status }, ..report.clone() },
+        HostReport { lease_status: LeaseStatus { is_ready: true, ..lease_status }, ..report },
     ]
 }
 
@@ -192,9 +192,9 @@ fn every_message() -> Vec<(String, Envelope)> {
     add("list", vec![Body::List(list())]);
     add("packet", vec![Body::Log("packet".into())]);
     add("poll", [true, false].map(|invites| Body::Poll(Poll { invites, keeps: !invites })).into());
-    add("report", reports().map(Body::Presence).into());
-    add("report-request", vec![Body::Survey(11)]);
-    add("report-response", vec![Body::Surveyed(12, reports()[0].clone())]);
+    add("report", reports().map(Body::HostReport).into());
+    add("report-request", vec![Body::ReportRequest(11)]);
+    add("report-response", vec![Body::ReportResponse(12, reports()[0].clone())]);
     add("found", vec![Body::Found(13, list())]);
     let requests = [Request::Describe, Request::Pin(names()), Request::Evict("b".into())];
     add("request", requests.map(|request| Body::Request(14, request)).into());

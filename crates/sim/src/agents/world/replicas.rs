@@ -38,7 +38,7 @@ impl<E: Environment> World<E> {
                 if let Some(replica) = &mut process.replica {
                     replica.handle(
                         self.now,
-                        store::Input::Order(frames.pop().ok().flatten().expect("it is an order")),
+                        store::Input::FromAgent(frames.pop().ok().flatten().expect("it is an order")),
                         &mut out,
                     );
                 } else {
@@ -90,8 +90,8 @@ impl<E: Environment> World<E> {
         *tick = replica.deadline();
         for action in actions {
             match action {
-                store::Action::Notice(notice) => {
-                    self.post(id, Duration::ZERO, Input::ReplicaData(FileContents(frame(&notice))));
+                store::Action::ToAgent(output) => {
+                    self.post(id, Duration::ZERO, Input::ReplicaData(FileContents(frame(&output))));
                 }
                 store::Action::Disk(ops) => {
                     let done = self.now + self.quick() + self.hosts[id.index()].log_delay;
