@@ -59,21 +59,36 @@ pub(crate) struct Cursor {
     pub(crate) appended: usize,
 }
 
-type Batch = (HardState, Vec<Entry>);
+/// What one sync adds to the file. The entries replace those from their first index on.
+#[derive(Serialize, Deserialize)]
+struct Batch<Entries> {
+    hard_state: HardState,
+    entries: Entries,
+}
+
+/// The body of the first record, after its format.
+#[derive(Deserialize)]
+struct FirstRecord {
+    salt: u64,
+    header: Header,
+    snapshot: Option<State>,
+    batch: Batch<Vec<Entry>>,
+}
 
 impl Cursor {
     /// Replaces the file by one with the applied state and the entries after it. `salt` is random.
     pub(crate) fn rewrite(&mut self, header: &Header, log: &Log, salt: u64) -> Vec<DiskOp> {
         *self = Cursor::default();
-        let record =
-            self.record(&(FORMAT, salt, header, &log.state, log.hard_state, log.since(log.applied() + 1)));
+        let batch = Batch { hard_state: log.hard_state, entries: log.since(log.applied() + 1) };
+        // These are the fields of `FirstRecord`. The salt applies from the next record on, because a reader finds it here.
+        let record = self.record(&(FORMAT, salt, header, &log.state, batch));
         self.salt = salt;
         vec![DiskOp::Create, DiskOp::Append(record), DiskOp::Sync, DiskOp::Commit, DiskOp::SyncDirectory]
     }
 
     /// Appends the hard state, and the entries from this index on.
     pub(crate) fn append(&mut self, log: &Log, index: u64) -> Vec<DiskOp> {
-        let record = self.record(&(log.hard_state, log.since(index)));
+        let record = self.record(&Batch { hard_state: log.hard_state, entries: log.since(index) });
         self.appended += record.len();
         vec![DiskOp::Append(record), DiskOp::Sync]
     }
@@ -82,9 +97,11 @@ impl Cursor {
         let mut record = vec![0; HEAD];
         villein_core::wire::native::append(value, &mut record);
         let (head, body) = record.split_at_mut(HEAD);
-        let length = (body.len() as u32).to_le_bytes();
+        let length =
+            u32::try_from(body.len()).expect("the store's limits keep a record below 4 GiB").to_le_bytes();
         let check = self.length_check(self.offset, length);
-        (self.offset, self.chain) = (self.offset + HEAD + body.len(), xxh64(body, self.chain));
+        self.offset += HEAD + body.len();
+        self.chain = xxh64(body, self.chain);
         head.copy_from_slice(&[&length[..], &check, &self.chain.to_le_bytes()].concat());
         record
     }
@@ -104,8 +121,13 @@ impl Cursor {
     fn next<'a>(&mut self, file: &'a [u8]) -> Option<&'a [u8]> {
         let length = self.length_at(file, self.offset)?;
         let (sum, rest) = file[self.offset + HEAD / 2..].split_first_chunk()?;
-        let body = rest.get(..length).filter(|body| xxh64(body, self.chain) == u64::from_le_bytes(*sum))?;
-        (self.offset, self.chain) = (self.offset + HEAD + length, u64::from_le_bytes(*sum));
+        let body = rest.get(..length)?;
+        let sum = u64::from_le_bytes(*sum);
+        if xxh64(body, self.chain) != sum {
+            return None;
+        }
+        self.offset += HEAD + length;
+        self.chain = sum;
         Some(body)
     }
 
@@ -128,30 +150,50 @@ pub fn read(file: &[u8]) -> Result<(Header, Log), Unreadable> {
     }
 }
 
+/// Returns `None` if the file is damaged.
 fn replay(first: &[u8], mut cursor: Cursor, file: &[u8]) -> Option<(Header, Log)> {
-    let (salt, header, state, batch): (u64, Header, Option<State>, Batch) =
-        postcard::from_bytes(first).ok()?;
+    let FirstRecord { salt, header, snapshot, batch } = postcard::from_bytes(first).ok()?;
+    if header.id == 0 {
+        return None;
+    }
     cursor.salt = salt;
     let mut log = Log::default();
-    if let Some(state) = state {
-        state.is_valid().then(|| log.install(state))?;
+    if let Some(state) = snapshot {
+        if !state.is_valid() {
+            return None;
+        }
+        log.install(state);
     }
     add(&mut log, batch)?;
     while let Some(body) = cursor.next(file) {
         add(&mut log, postcard::from_bytes(body).ok()?)?;
     }
+    // A bad record that is followed by another was synced, so its entries may have been acknowledged.
+    if cursor.is_followed(file) {
+        return None;
+    }
     log.apply(log.hard_state.commit);
-    (header.id != 0 && !cursor.is_followed(file)).then_some((header, log))
+    Some((header, log))
 }
 
-/// Returns `None` if no replica can have written this batch after those of the log.
-fn add(log: &mut Log, (hard_state, entries): Batch) -> Option<()> {
+/// Returns `None` if no replica can have written this batch after those of the log. So no file reaches an assertion of [`Log`].
+fn add(log: &mut Log, Batch { hard_state, entries }: Batch<Vec<Entry>>) -> Option<()> {
     if let Some(first) = entries.first() {
-        let fits =
-            log.state.is_some() && (log.hard_state.commit + 1..=log.position().1 + 1).contains(&first.index);
-        (fits && Entry::are_valid(&entries, first.index - 1)).then(|| log.append(entries))?;
+        let replaces_committed = first.index <= log.hard_state.commit;
+        let leaves_gap = first.index > log.position().index + 1;
+        if log.state.is_none()
+            || replaces_committed
+            || leaves_gap
+            || !Entry::are_valid(&entries, first.index - 1)
+        {
+            return None;
+        }
+        log.append(entries);
     }
-    (log.hard_state.commit..=log.position().1)
-        .contains(&hard_state.commit)
-        .then(|| log.hard_state = hard_state)
+    let possible_commits = log.hard_state.commit..=log.position().index;
+    if !possible_commits.contains(&hard_state.commit) {
+        return None;
+    }
+    log.hard_state = hard_state;
+    Some(())
 }

@@ -1,75 +1,99 @@
 //! The log in memory, which the engine reads.
 //!
-//! The snapshot for a follower is always the newest state, so it names every learner. Invariant: `entries` follow `base`
-//! without a gap, and the state is that of an index between the two ends.
+//! The snapshot for a follower is always the newest state, so it names every learner.
+//!
+//! Invariants: `entries` follow `base` without a gap. The state is that of an index between the two ends, so an entry is
+//! neither replaced after it was applied, nor dropped before.
 
 use crate::state::{Applied, Entry, State};
 use raft::eraftpb::{self, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use serde::{Deserialize, Serialize};
-use villein_core::internal::store::encode;
+use villein_core::internal::store::{Position, encode};
 use xxhash_rust::xxh64::xxh64;
 
 /// What a replica must remember beside its entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HardState {
     pub(crate) term: u64,
+    /// The replica that has this one's vote in `term`, or 0.
     pub(crate) vote: u64,
+    /// The last entry that is known to be committed.
     pub(crate) commit: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Log {
-    /// Term and index of the last entry that was dropped.
-    base: (u64, u64),
+    /// The last entry that was dropped.
+    base: Position,
     entries: Vec<Entry>,
     /// Weight of those that are applied. They are kept for followers that are a little behind.
-    kept: usize,
+    applied_weight: usize,
     pub(crate) hard_state: HardState,
     /// `None` until a new replica gets its first snapshot.
     pub(crate) state: Option<State>,
 }
 
+impl HardState {
+    pub(crate) fn has_same_vote(self, other: HardState) -> bool {
+        self.term == other.term && self.vote == other.vote
+    }
+
+    /// Whether Raft allows a replica to go from `earlier` to this. A second vote in one term could elect two leaders.
+    pub(crate) fn may_follow(self, earlier: HardState) -> bool {
+        let keeps_vote = earlier.vote == raft::INVALID_ID || self.vote == earlier.vote;
+        let term_is_allowed = self.term > earlier.term || (self.term == earlier.term && keeps_vote);
+        term_is_allowed && self.commit >= earlier.commit
+    }
+}
+
 impl Log {
     /// Replaces all entries by a snapshot.
     pub(crate) fn install(&mut self, state: State) {
-        (self.entries, self.kept) = (Vec::new(), 0);
+        self.base = Position { term: state.term, index: state.index };
+        self.entries = Vec::new();
+        self.applied_weight = 0;
         self.hard_state.term = self.hard_state.term.max(state.term);
         self.hard_state.commit = state.index;
-        (self.base, self.state) = ((state.term, state.index), Some(state));
+        self.state = Some(state);
     }
 
     /// Adds entries, in place of those from their first index on.
     pub(crate) fn append(&mut self, entries: Vec<Entry>) {
-        if let Some(first) = entries.first() {
-            self.entries.truncate((first.index - self.base.1 - 1) as usize);
-            self.entries.extend(entries);
-        }
+        let Some(first) = entries.first() else { return };
+        assert!(self.state.is_some(), "entries follow a snapshot");
+        assert!(first.index > self.applied(), "an applied entry is never replaced");
+        assert!(first.index <= self.position().index + 1, "the log has no gap");
+        self.entries.truncate((first.index - self.base.index - 1) as usize);
+        self.entries.extend(entries);
     }
 
-    /// Applies the entries up to this index.
+    /// Applies the entries up to this index, as far as the log has them.
     pub(crate) fn apply(&mut self, index: u64) {
         while self.applied() < index && self.apply_next().is_some() {}
     }
 
+    /// Returns `None` if all entries are applied.
     pub(crate) fn apply_next(&mut self) -> Option<Applied> {
         let state = self.state.as_mut()?;
-        let entry = self.entries.get((state.index - self.base.1) as usize)?;
-        self.kept += entry.weight();
+        let entry = self.entries.get((state.index - self.base.index) as usize)?;
+        self.applied_weight += entry.weight();
         Some(state.apply(entry))
     }
 
     /// Drops the older half of the applied entries, if they weigh more than this.
-    pub(crate) fn compact(&mut self, most: usize) {
-        if self.kept <= most {
+    pub(crate) fn compact(&mut self, weight_max: usize) {
+        if self.applied_weight <= weight_max {
             return;
         }
         let mut count = 0;
-        while self.kept > most / 2 {
+        while self.applied_weight > weight_max / 2 {
             let entry = &self.entries[count];
-            (self.base, self.kept, count) =
-                ((entry.term, entry.index), self.kept - entry.weight(), count + 1);
+            self.base = Position { term: entry.term, index: entry.index };
+            self.applied_weight -= entry.weight();
+            count += 1;
         }
+        assert!(self.base.index <= self.applied(), "only applied entries are dropped");
         self.entries.drain(..count);
     }
 
@@ -83,11 +107,12 @@ impl Log {
         &self.entries[self.entries.partition_point(|entry| entry.index < index)..]
     }
 
-    /// Term and index of the last entry.
-    pub fn position(&self) -> (u64, u64) {
-        self.entries.last().map_or(self.base, |entry| (entry.term, entry.index))
+    /// The last entry.
+    pub fn position(&self) -> Position {
+        self.entries.last().map_or(self.base, |entry| Position { term: entry.term, index: entry.index })
     }
 
+    /// Index of the last entry that the state reflects.
     pub fn applied(&self) -> u64 {
         self.state.as_ref().map_or(0, |state| state.index)
     }
@@ -107,36 +132,39 @@ impl Storage for Log {
         max_size: impl Into<Option<u64>>,
         _: GetEntriesContext,
     ) -> raft::Result<Vec<eraftpb::Entry>> {
-        if low <= self.base.1 {
+        if low <= self.base.index {
             return Err(StorageError::Compacted.into());
         }
-        let (most, mut weight) = (max_size.into().unwrap_or(u64::MAX).max(1), 0);
-        let fits = |entry: &&Entry| {
-            let before = weight;
+        // The engine expects at least one entry, however large it is.
+        let weight_max = max_size.into().unwrap_or(u64::MAX).max(1);
+        let mut weight = 0;
+        let mut entries = Vec::new();
+        for entry in self.since(low) {
+            if entry.index >= high || weight >= weight_max {
+                break;
+            }
             weight += entry.weight() as u64;
-            entry.index < high && before < most
-        };
-        Ok(self.since(low).iter().take_while(fits).map(Into::into).collect())
+            entries.push(entry.into());
+        }
+        Ok(entries)
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {
-        match index.checked_sub(self.base.1) {
-            None => Err(StorageError::Compacted.into()),
-            Some(0) => Ok(self.base.0),
-            Some(_) => self
-                .since(index)
-                .first()
-                .map(|entry| entry.term)
-                .ok_or_else(|| StorageError::Unavailable.into()),
+        if index < self.base.index {
+            return Err(StorageError::Compacted.into());
         }
+        if index == self.base.index {
+            return Ok(self.base.term);
+        }
+        self.since(index).first().map(|entry| entry.term).ok_or_else(|| StorageError::Unavailable.into())
     }
 
     fn first_index(&self) -> raft::Result<u64> {
-        Ok(self.base.1 + 1)
+        Ok(self.base.index + 1)
     }
 
     fn last_index(&self) -> raft::Result<u64> {
-        Ok(self.position().1)
+        Ok(self.position().index)
     }
 
     fn snapshot(&self, _request_index: u64, _to: u64) -> raft::Result<Snapshot> {

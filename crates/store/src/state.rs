@@ -1,4 +1,6 @@
-//! The state machine: what all replicas have after the same entries. Applying an entry reads no clock.
+//! The state machine: what all replicas have after the same entries.
+//!
+//! Invariant: every entry is applied once, in the order of the log, and its effect depends on nothing but the state.
 
 use crate::kv::{Data, Receipts, Ticket};
 use raft::eraftpb::ConfState;
@@ -28,6 +30,7 @@ pub(crate) enum Command {
 /// What an entry has done.
 #[derive(Debug, Default)]
 pub(crate) struct Applied {
+    /// The outcome of a client's write.
     pub(crate) write: Option<(Ticket, Result<Found, Error>)>,
     pub(crate) changed: Vec<Scope>,
 }
@@ -52,13 +55,19 @@ impl Entry {
     /// Whether entries from a peer or a disk follow this index without a gap, and can be applied.
     pub(crate) fn are_valid(entries: &[Entry], after: u64) -> bool {
         entries.iter().zip(1..).all(|(entry, offset)| {
-            after.checked_add(offset) == Some(entry.index)
-                && match &entry.command {
-                    Command::Noop | Command::EndSession(_) | Command::EndDelay(_) => true,
-                    Command::Write(_, write) => write.change.check().is_ok(),
-                    Command::Configure(list) => is_usable(list),
-                }
+            let is_next = after.checked_add(offset) == Some(entry.index);
+            is_next && entry.command.is_valid()
         })
+    }
+}
+
+impl Command {
+    fn is_valid(&self) -> bool {
+        match self {
+            Command::Noop | Command::EndSession(_) | Command::EndDelay(_) => true,
+            Command::Write(_, write) => write.change.check().is_ok(),
+            Command::Configure(list) => is_usable(list),
+        }
     }
 }
 
@@ -73,7 +82,9 @@ impl State {
     }
 
     pub(crate) fn apply(&mut self, &Entry { index, term, ref command }: &Entry) -> Applied {
-        (self.index, self.term) = (index, term);
+        assert_eq!(index, self.index + 1, "entries are applied in order, and once");
+        self.index = index;
+        self.term = term;
         let mut applied = Applied::default();
         match command {
             Command::Noop => {}
@@ -100,11 +111,13 @@ impl State {
         ConfState::from((with(Role::Voter), with(Role::Learner)))
     }
 
+    /// Whether a snapshot from a peer or a disk keeps the invariants that applying an entry asserts.
     pub(crate) fn is_valid(&self) -> bool {
-        (1..1 << 63).contains(&self.index) && is_usable(&self.list)
+        (1..1 << 63).contains(&self.index) && is_usable(&self.list) && self.data.is_consistent()
     }
 }
 
+/// Whether the engine can work with this list.
 pub(crate) fn is_usable(list: &VoterList) -> bool {
     list.is_valid() && list.seats.iter().any(|seat| seat.role == Role::Voter)
 }

@@ -3,6 +3,7 @@
 mod released;
 
 use crate::file::{Cursor, DiskOp, Header, Unreadable, read};
+use crate::kv::Ticket;
 use crate::log::Log;
 use crate::replica::{Action, Input, Replica};
 use crate::state::{Command, Entry, State};
@@ -50,7 +51,7 @@ fn write(key: &str) -> Command {
         value: "v".into(),
         flags: 4,
     }]);
-    Command::Write((1, 2), kv::Write { floor: 1, after: 4, change })
+    Command::Write(Ticket { run: 1, number: 2 }, kv::Write { floor: 1, after: 4, change })
 }
 
 fn written(ops: Vec<DiskOp>) -> Vec<u8> {
@@ -76,7 +77,7 @@ fn random_file(rng: &mut Rng) -> (Vec<u8>, Vec<(usize, Log)>) {
     let mut file = written(cursor.rewrite(&header(), &log, rng.u64()));
     let mut history = vec![(file.len(), log.clone())];
     let between =
-        |log: &Log, rng: &mut Rng| log.applied() + rng.u64() % (log.position().1 - log.applied() + 1);
+        |log: &Log, rng: &mut Rng| log.applied() + rng.u64() % (log.position().index - log.applied() + 1);
     for term in 2..6 {
         let first = between(&log, rng) + 1;
         log.append(random_entries(first, term, rng));
@@ -217,10 +218,40 @@ fn replica_that_lost_its_last_batch_sets_log_aside() {
             Replica::open(&open, Some(&GOLDEN[..GOLDEN.len() - lost]), now, out).expect("it opens");
         replica.handle(now, Input::Written, out);
         let heartbeat = packet(&Message { commit: 6, ..message(MessageType::MsgHeartbeat) });
-        replica.handle(now, Input::FromAgent(ToReplica::Log("b".into(), heartbeat.into())), out);
+        replica.handle(
+            now,
+            Input::FromAgent(ToReplica::Packet { from: "b".into(), bytes: heartbeat.into() }),
+            out,
+        );
         assert_eq!(
             matches!(out.last(), Some(Action::Exit(ops, Err(_))) if ops[0] == DiskOp::SetAside),
             sets_aside
         );
+    }
+}
+
+/// The engine takes term 0 for that of every entry that it lacks, so it would accept these.
+#[test]
+fn entries_that_follow_no_entry_are_ignored() {
+    for (file, index) in [(None, 0), (Some(GOLDEN), 20)] {
+        let open = Open { name: "a".into(), id: Some(9), log: Some(header().log), seed: [6; 32] };
+        let (now, out) = (Instant::ORIGIN, &mut Vec::new());
+        let mut replica = Replica::open(&open, file, now, out).expect("it opens");
+        replica.handle(now, Input::Written, out);
+        let before = replica.log().clone();
+        let entries = vec![(&Entry { index: index + 1, term: 7, command: Command::Noop }).into()].into();
+        let append = Message {
+            to: replica.id(),
+            index,
+            entries,
+            commit: index + 1,
+            ..message(MessageType::MsgAppend)
+        };
+        replica.handle(
+            now,
+            Input::FromAgent(ToReplica::Packet { from: "b".into(), bytes: packet(&append).into() }),
+            out,
+        );
+        assert_eq!(*replica.log(), before);
     }
 }

@@ -6,7 +6,7 @@ use crate::state::State;
 use crate::wire::{Packet, Part};
 use std::collections::BTreeMap;
 use villein_core::internal::store::kv::limits;
-use villein_core::internal::store::{ReplicaId, encode};
+use villein_core::internal::store::{Position, ReplicaId, encode};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
@@ -19,30 +19,36 @@ const STALLED: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
-    outgoing: BTreeMap<ReplicaId, Transfer>,
-    incoming: Option<Transfer>,
+    /// By receiver.
+    outgoing: BTreeMap<ReplicaId, Outgoing>,
+    incoming: Option<Incoming>,
+    /// Packets to send, each with its receiver.
     pub(crate) out: Vec<(ReplicaId, Packet)>,
 }
 
 #[derive(Debug)]
-struct Transfer {
-    /// The part that is due.
-    part: Part,
-    bytes: Vec<u8>,
+struct Outgoing {
+    /// The part that the receiver waits for.
+    next: Part,
+    snapshot: Vec<u8>,
     progressed_at: Instant,
     send_at: Instant,
 }
 
+#[derive(Debug)]
+struct Incoming {
+    /// The part that this replica waits for.
+    next: Part,
+    received: Vec<u8>,
+    progressed_at: Instant,
+}
+
 impl Transfers {
-    pub(crate) fn begin(
-        &mut self,
-        (from, to, term): (ReplicaId, ReplicaId, u64),
-        state: &State,
-        now: Instant,
-    ) {
-        let bytes = encode(state);
-        let part = Part { from, to, term, index: state.index, length: bytes.len(), offset: 0 };
-        self.outgoing.insert(to, Transfer { part, bytes, progressed_at: now, send_at: now });
+    /// Begins to send this state, in place of any that is on its way to the same replica.
+    pub(crate) fn begin(&mut self, from: ReplicaId, to: ReplicaId, term: u64, state: &State, now: Instant) {
+        let snapshot = encode(state);
+        let next = Part { from, to, term, index: state.index, length: snapshot.len(), offset: 0 };
+        self.outgoing.insert(to, Outgoing { next, snapshot, progressed_at: now, send_at: now });
     }
 
     pub(crate) fn is_sending(&self) -> bool {
@@ -51,28 +57,32 @@ impl Transfers {
 
     /// The receiver has all that precedes this part.
     pub(crate) fn on_received(&mut self, part: Part, now: Instant) {
-        if let Some(transfer) = self.outgoing.get_mut(&part.to)
-            && transfer.part == (Part { offset: transfer.part.offset, ..part })
-            && transfer.part.offset < part.offset
-        {
-            (transfer.part, transfer.progressed_at, transfer.send_at) = (part, now, now);
+        let Some(transfer) = self.outgoing.get_mut(&part.to) else { return };
+        let is_same_snapshot = transfer.next == Part { offset: transfer.next.offset, ..part };
+        if is_same_snapshot && transfer.next.offset < part.offset {
+            transfer.next = part;
+            transfer.progressed_at = now;
+            transfer.send_at = now;
         }
     }
 
     /// Returns the state after its last part.
     pub(crate) fn on_part(&mut self, part: Part, bytes: &[u8], now: Instant) -> Option<State> {
-        let is_newer = |known: &Transfer| (known.part.term, known.part.index) < (part.term, part.index);
+        let is_newer = |known: &Incoming| known.next.position() < part.position();
         if part.offset == 0 && part.length <= LARGEST && self.incoming.as_ref().is_none_or(is_newer) {
-            self.incoming = Some(Transfer { part, bytes: Vec::new(), progressed_at: now, send_at: now });
+            self.incoming = Some(Incoming { next: part, received: Vec::new(), progressed_at: now });
         }
         let transfer = self.incoming.as_mut()?;
-        if transfer.part == part {
-            transfer.bytes.extend_from_slice(bytes);
-            (transfer.part.offset, transfer.progressed_at) = (transfer.bytes.len(), now);
+        if transfer.next == part {
+            assert_eq!(transfer.received.len(), part.offset, "parts are joined without a gap");
+            transfer.received.extend_from_slice(bytes);
+            transfer.next.offset = transfer.received.len();
+            transfer.progressed_at = now;
         }
-        self.out.push((part.from, Packet::Received(transfer.part)));
-        let whole = self.incoming.take_if(|transfer| transfer.bytes.len() >= transfer.part.length)?;
-        postcard::from_bytes(&whole.bytes).ok().filter(State::is_valid)
+        // Any other part is answered too, because the last acknowledgement may have been lost.
+        self.out.push((part.from, Packet::Received(transfer.next)));
+        let whole = self.incoming.take_if(|transfer| transfer.received.len() >= transfer.next.length)?;
+        postcard::from_bytes(&whole.received).ok().filter(State::is_valid)
     }
 
     /// Sends the parts that are due, and returns the replicas that it gives up.
@@ -82,16 +92,25 @@ impl Transfers {
         is_wanted: impl Fn(Part) -> bool,
         now: Instant,
     ) -> Vec<ReplicaId> {
-        let has_stalled = |transfer: &mut Transfer| now.since(transfer.progressed_at) >= STALLED;
-        self.incoming.take_if(has_stalled);
-        self.outgoing.retain(|_, transfer| is_wanted(transfer.part));
+        let has_stalled = |progressed_at: Instant| now.since(progressed_at) >= STALLED;
+        self.incoming.take_if(|transfer| has_stalled(transfer.progressed_at));
+        self.outgoing.retain(|_, transfer| is_wanted(transfer.next));
         for transfer in self.outgoing.values_mut().filter(|transfer| transfer.send_at <= now) {
+            assert_eq!(transfer.next.length, transfer.snapshot.len(), "all parts describe one snapshot");
             transfer.send_at = now + REPEAT;
-            let next =
-                transfer.bytes.get(transfer.part.offset..).and_then(|rest| rest.chunks(part_bytes).next());
-            self.out
-                .extend(next.map(|bytes| (transfer.part.to, Packet::Part(transfer.part, Text::from(bytes)))));
+            let rest = transfer.snapshot.get(transfer.next.offset..).unwrap_or_default();
+            if let Some(bytes) = rest.chunks(part_bytes).next() {
+                self.out.push((transfer.next.to, Packet::Part(transfer.next, Text::from(bytes))));
+            }
         }
-        self.outgoing.extract_if(.., |_, transfer| has_stalled(transfer)).map(|(id, _)| id).collect()
+        let stalled = self.outgoing.extract_if(.., |_, transfer| has_stalled(transfer.progressed_at));
+        stalled.map(|(id, _)| id).collect()
+    }
+}
+
+impl Part {
+    /// Orders snapshots: by the term of their sender, and then by their index.
+    fn position(self) -> Position {
+        Position { term: self.term, index: self.index }
     }
 }

@@ -42,7 +42,7 @@ pub struct Part {
     pub(crate) offset: usize,
 }
 
-/// A message of the engine.
+/// A message of the engine. Its fields have the meaning of those in `eraftpb::Message`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
     kind: u8,
@@ -66,15 +66,16 @@ impl Packet {
         let (Packet::Step(Step { from, to, term, index, .. })
         | Packet::Part(Part { from, to, term, index, .. }, _)
         | Packet::Received(Part { from, to, term, index, .. })) = packet;
-        let is_valid = (1..1 << 63).contains(&term)
-            && index < 1 << 63
-            && ![0, to].contains(&from)
-            && match &packet {
-                Packet::Step(step) => {
-                    usize::from(step.kind) < KINDS.len() && Entry::are_valid(&step.entries, index)
-                }
-                Packet::Part(..) | Packet::Received(_) => true,
-            };
+        // The engine adds to these numbers, and takes a message with term 0 or from itself for a local one.
+        let has_valid_numbers = (1..1 << 63).contains(&term) && index < 1 << 63;
+        let is_from_peer = from != raft::INVALID_ID && from != to;
+        let has_valid_body = match &packet {
+            Packet::Step(step) => {
+                usize::from(step.kind) < KINDS.len() && Entry::are_valid(&step.entries, index)
+            }
+            Packet::Part(..) | Packet::Received(_) => true,
+        };
+        let is_valid = has_valid_numbers && is_from_peer && has_valid_body;
         is_valid.then_some(packet)
     }
 
@@ -150,7 +151,8 @@ impl From<&State> for Snapshot {
     fn from(state: &State) -> Snapshot {
         let mut snapshot = Snapshot::default();
         let metadata = snapshot.mut_metadata();
-        (metadata.index, metadata.term) = (state.index, state.term);
+        metadata.index = state.index;
+        metadata.term = state.term;
         metadata.set_conf_state(state.members());
         snapshot
     }

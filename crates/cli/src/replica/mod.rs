@@ -19,7 +19,7 @@ use villein_core::time::{Duration, Instant};
 use villein_rpc::system::os_words;
 use villein_store::internal::{Action, Input, Replica};
 
-/// Bytes of one read, and of the notices that are collected for one write. Nothing else is queued in this process.
+/// Bytes of one read, and of the messages that are collected for one write. Nothing else is queued in this process.
 const BUFFER: usize = 64 << 10;
 
 /// Interval at which free memory is returned, such as that of deleted keys and of snapshots.
@@ -52,7 +52,7 @@ fn serve(directory: &Path) -> Exit {
     drive(replica, actions, agent, Worker::start(disk).map_err(|error| os_words(&error))?)
 }
 
-/// Handles all inputs that one poll has found, and then writes their notices together.
+/// Handles all inputs that one poll has found, and then writes their messages together.
 fn drive(mut replica: Replica, mut actions: Vec<Action>, mut agent: Agent, disk: Worker) -> Exit {
     let start = std::time::Instant::now();
     let now = || Instant::ORIGIN + start.elapsed();
@@ -60,7 +60,7 @@ fn drive(mut replica: Replica, mut actions: Vec<Action>, mut agent: Agent, disk:
     loop {
         for action in actions.drain(..) {
             match action {
-                Action::ToAgent(output) => agent.outputs.extend(frame(&output)),
+                Action::ToAgent(message) => agent.unsent.extend(frame(&message)),
                 Action::Disk(ops) => disk.submit(ops),
                 Action::Exit(ops, exit) => {
                     disk.submit(ops);
@@ -68,13 +68,13 @@ fn drive(mut replica: Replica, mut actions: Vec<Action>, mut agent: Agent, disk:
                 }
             }
         }
-        if agent.outputs.len() >= BUFFER && !agent.flush() {
+        if agent.unsent.len() >= BUFFER && !agent.flush() {
             return Ok(());
         }
         if replica.deadline().is_some_and(|due| due <= now()) {
             replica.handle(now(), Input::Tick, &mut actions);
-        } else if let Some(order) = agent.frames.pop()? {
-            replica.handle(now(), Input::FromAgent(order), &mut actions);
+        } else if let Some(message) = agent.frames.pop()? {
+            replica.handle(now(), Input::FromAgent(message), &mut actions);
         } else if agent.flush() {
             if trim_at <= now() {
                 trim_at = now() + TRIM;
@@ -84,8 +84,8 @@ fn drive(mut replica: Replica, mut actions: Vec<Action>, mut agent: Agent, disk:
             let mut sources = [PollFd::new(&agent.input, PollFlags::IN), PollFd::new(&disk, PollFlags::IN)];
             // After an interruption, neither is ready.
             let _ = poll(&mut sources, timeout.as_ref());
-            let [has_orders, has_result] = sources.map(|source| !source.revents().is_empty());
-            if has_orders && !agent.read() {
+            let [has_input, has_result] = sources.map(|source| !source.revents().is_empty());
+            if has_input && !agent.read() {
                 return Ok(());
             }
             if has_result {
@@ -106,7 +106,7 @@ struct Agent {
     output: File,
     buffer: Vec<u8>,
     frames: Frames,
-    outputs: Vec<u8>,
+    unsent: Vec<u8>,
 }
 
 impl Agent {
@@ -116,7 +116,7 @@ impl Agent {
             output: io::stdout().as_fd().try_clone_to_owned()?.into(),
             buffer: vec![0; BUFFER],
             frames: Frames::default(),
-            outputs: Vec::new(),
+            unsent: Vec::new(),
         })
     }
 
@@ -133,6 +133,6 @@ impl Agent {
 
     /// Returns false once the agent is gone.
     fn flush(&mut self) -> bool {
-        self.output.write_all(&std::mem::take(&mut self.outputs)).is_ok()
+        self.output.write_all(&std::mem::take(&mut self.unsent)).is_ok()
     }
 }

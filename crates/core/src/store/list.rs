@@ -98,7 +98,8 @@ impl LogId {
     /// Whether an agent that knows this log must not run a replica of that one. The founder of a recovery that was
     /// interrupted and repeated may still have the first attempt on its disk.
     pub fn excludes(self, other: LogId) -> bool {
-        self.store != other.store || self != other && self.epoch >= other.epoch
+        let is_superseded = self != other && self.epoch >= other.epoch;
+        self.store != other.store || is_superseded
     }
 }
 
@@ -119,6 +120,14 @@ impl VoterList {
 
     pub fn seat(&self, id: ReplicaId) -> Option<&Seat> {
         self.seats.iter().find(|seat| seat.id == id && seat.role != Role::Survivor)
+    }
+
+    /// The replicas whose role in the log differs in the other list, or which only one of the two has.
+    pub fn changed_roles(&self, other: &VoterList) -> Vec<ReplicaId> {
+        let role = |list: &VoterList, id| list.seat(id).map(|seat| seat.role);
+        let added = other.seats.iter().filter(|seat| self.seat(seat.id).is_none());
+        let ids = self.seats.iter().chain(added).map(|seat| seat.id);
+        ids.filter(|id| role(self, *id) != role(other, *id)).collect()
     }
 
     /// The seats that are asked for leases.
@@ -142,7 +151,8 @@ impl VoterList {
     /// How many more of the seats that are up may fail before these `members` lose their quorum; `None` if they have none.
     pub fn spare(&self, members: impl Fn(&Seat) -> bool, is_up: impl Fn(&Seat) -> bool) -> Option<usize> {
         let all = || self.seats.iter().filter(|seat| members(seat));
-        all().filter(|seat| is_up(seat)).count().checked_sub(all().count() / 2 + 1)
+        let quorum = all().count() / 2 + 1;
+        all().filter(|seat| is_up(seat)).count().checked_sub(quorum)
     }
 
     /// The same for the log.
@@ -165,11 +175,12 @@ impl VoterList {
         };
         let sizes =
             [count(|seat| seat.votes), count(|seat| seat.is_outgoing), self.pins.len(), self.size.into()];
-        self.seats.len() <= SEATS
-            && self.seats.iter().enumerate().all(has_own_id)
-            && sizes.iter().all(|size| *size <= limits::LEASE_VOTERS)
-            && (TIMES[0]..=TIMES[1]).contains(&self.lease_time)
-            && !matches!(self.phase, Phase::Recovering(wait) if wait > LONGEST_WAIT)
-            && self.floor.max(self.version.index).max(self.generation) < 1 << 63
+        let has_valid_seats = self.seats.len() <= SEATS && self.seats.iter().enumerate().all(has_own_id);
+        let has_valid_sizes = sizes.iter().all(|size| *size <= limits::LEASE_VOTERS);
+        let waits_too_long = matches!(self.phase, Phase::Recovering(wait) if wait > LONGEST_WAIT);
+        let has_valid_times = (TIMES[0]..=TIMES[1]).contains(&self.lease_time) && !waits_too_long;
+        // Each of these is added to, and must not overflow.
+        let has_valid_counters = self.floor.max(self.version.index).max(self.generation) < 1 << 63;
+        has_valid_seats && has_valid_sizes && has_valid_times && has_valid_counters
     }
 }

@@ -71,8 +71,15 @@ pub struct HostReport {
     pub is_founding: bool,
     /// When it first knew of the store, in seconds since 1970.
     pub since: i64,
-    /// Its static list, sorted, and its lease time, until it knows of a store.
-    pub static_list: Option<(Vec<Text>, Duration)>,
+    /// Set until it knows of a store.
+    pub static_list: Option<StaticList>,
+}
+
+/// The settings `lease_voters`, sorted, and `lease_time`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StaticList {
+    pub voters: Vec<Text>,
+    pub lease_time: Duration,
 }
 
 /// What an operator asks of the log's leader. Repeating one changes nothing.

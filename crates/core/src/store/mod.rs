@@ -16,8 +16,8 @@ mod tests;
 pub use crate::lease::managed::{LeaseStatus, adopt, lease_status, resume_leases, uses_other_list};
 pub use link::{Action, Command, Config, Input, Link, Local, Note, Outcome, Recovery};
 pub use list::{ListVersion, LogId, Phase, ReplicaId, Role, SEATS, Seat, VoterList};
-pub use message::{Body, Envelope, HostReport, Poll, Progress, Refusal, Request, Step};
-pub use pipe::{Frames, Host, Open, Status, ToAgent, ToReplica, frame};
+pub use message::{Body, Envelope, HostReport, Poll, Progress, Refusal, Request, StaticList, Step};
+pub use pipe::{Frames, Host, Open, Position, Status, ToAgent, ToReplica, frame};
 pub use stored::Stored;
 
 /// The postcard encoding of a value.

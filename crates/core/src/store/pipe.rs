@@ -38,10 +38,19 @@ pub enum ToReplica {
     /// Remove the files and exit.
     Discard,
     /// A message of the replica on this host.
-    Log(Text, Text),
-    Asks(Text, Asks),
+    Packet {
+        from: Text,
+        bytes: Text,
+    },
+    Asks {
+        from: Text,
+        asks: Asks,
+    },
     Hosts(Vec<Host>),
-    HostReport(Text, HostReport),
+    HostReport {
+        from: Text,
+        report: HostReport,
+    },
     /// It changes something only if `version` is current, so that a late copy cannot undo a later request.
     Request {
         from: Text,
@@ -57,12 +66,25 @@ pub enum ToAgent {
     /// Comes first, after each change, and every few seconds. Its ID and its log are on the disk.
     Status(Status),
     List(VoterList),
-    Log(Text, Text),
-    /// A message of the log that should not overtake earlier ones.
-    Append(Text, Text),
-    Answers(Text, Answers),
-    Poll(Text, Poll),
-    Response(Text, u64, Result<Progress, Refusal>),
+    /// A message for the replica on this host. One that `is_ordered` is wasted if it overtakes an earlier one.
+    Packet {
+        to: Text,
+        bytes: Text,
+        is_ordered: bool,
+    },
+    Answers {
+        to: Text,
+        answers: Answers,
+    },
+    Poll {
+        to: Text,
+        poll: Poll,
+    },
+    Response {
+        to: Text,
+        number: u64,
+        result: Result<Progress, Refusal>,
+    },
     /// The replica has set its files aside, for this reason.
     SetAside(String),
 }
@@ -71,15 +93,27 @@ pub enum ToAgent {
 pub struct Status {
     pub id: ReplicaId,
     pub log: LogId,
-    /// Term and index of the last entry; zero without any.
-    pub position: (u64, u64),
+    /// The last entry; zero without any.
+    pub position: Position,
     pub leader: Option<ReplicaId>,
     pub usage: Usage,
     /// Set on the leader: a voter that answers, but is seconds behind.
     pub lagging: Option<ReplicaId>,
 }
 
+/// Identifies an entry. The greater one is the more up to date, as in a Raft election.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Position {
+    pub term: u64,
+    pub index: u64,
+}
+
 impl Status {
+    /// Whether the replica has a copy of the log, however old.
+    pub fn has_entries(self) -> bool {
+        self.position.index > 0
+    }
+
     pub fn leads(self) -> bool {
         self.leader == Some(self.id)
     }

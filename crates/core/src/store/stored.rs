@@ -1,7 +1,7 @@
 //! The agent's own file about the store (store.md 5). With it, a voter grants leases even if its replica cannot start.
 
 use super::encode;
-use super::list::{ReplicaId, VoterList};
+use super::list::{ListVersion, ReplicaId, VoterList};
 use crate::text::Text;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh64::xxh64;
@@ -19,6 +19,10 @@ pub struct Stored {
 }
 
 impl Stored {
+    pub(super) fn version(&self) -> Option<ListVersion> {
+        self.list.as_ref().map(|list| list.version)
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         let body = encode(self);
         [MAGIC, &xxh64(&body, 0).to_le_bytes(), &body].concat()
@@ -28,9 +32,8 @@ impl Stored {
     pub fn decode(file: &[u8]) -> Option<Stored> {
         let (sum, body) = file.strip_prefix(MAGIC)?.split_first_chunk()?;
         let stored: Stored = postcard::from_bytes(body).ok()?;
-        (u64::from_le_bytes(*sum) == xxh64(body, 0)
-            && stored.id != Some(0)
-            && stored.list.iter().all(VoterList::is_valid))
-        .then_some(stored)
+        let is_intact = u64::from_le_bytes(*sum) == xxh64(body, 0);
+        let is_valid = stored.id != Some(0) && stored.list.iter().all(VoterList::is_valid);
+        (is_intact && is_valid).then_some(stored)
     }
 }

@@ -71,7 +71,10 @@ fn random_envelopes(rng: &mut Rng) -> [Envelope; 12] {
         Body::Found(rng.u64(), random_list(rng)),
         Body::Request(rng.u64(), Request::Evict(random_bytes(rng).into())),
         Body::Response(rng.u64(), Err(Refusal::Count)),
-        Body::Asks(kv::Asks { run: rng.u64(), asks: vec![(1, write), (2, kv::Ask::Ping(vec![(3, None)]))] }),
+        Body::Asks(kv::Asks {
+            run: rng.u64(),
+            asks: vec![(1, write), (2, kv::Ask::Ping(vec![kv::ListedWatch { number: 3, index: None }]))],
+        }),
         Body::Answers(kv::Answers { run: rng.u64(), leads: Some(1), applied: 2, answers: vec![(1, page)] }),
     ]
     .map(envelope)
@@ -162,7 +165,9 @@ fn log_excludes_other_attempts_at_its_epoch() {
 fn frames_survive_any_split() {
     let rng = &mut Rng::new([4; 32]);
     for _ in 0..100 {
-        let sent: Vec<ToAgent> = (0..5).map(|_| ToAgent::Log("a".into(), random_bytes(rng).into())).collect();
+        let sent: Vec<ToAgent> = (0..5)
+            .map(|_| ToAgent::Packet { to: "a".into(), bytes: random_bytes(rng).into(), is_ordered: false })
+            .collect();
         let (mut frames, mut received) = (Frames::default(), Vec::<ToAgent>::new());
         for piece in sent.iter().flat_map(frame).collect::<Vec<u8>>().chunks(1 + rng.below(300)) {
             frames.push(piece);

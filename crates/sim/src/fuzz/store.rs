@@ -51,7 +51,7 @@ pub fn store(bytes: &[u8]) {
             6 => {
                 if let Some(Envelope { from, body: Body::Asks(asks), .. }) = Envelope::decode(piece) {
                     voter.give(now, log::Input::Tick);
-                    voter.give(now, log::Input::FromAgent(ToReplica::Asks(from, asks)));
+                    voter.give(now, log::Input::FromAgent(ToReplica::Asks { from, asks }));
                 }
             }
             _ => give(&mut link, now, Envelope::decode(piece).map_or(Input::Tick, Input::Message)),
@@ -144,7 +144,7 @@ fn asks() -> Body {
         read(kv::Query::Names { prefix: "a".into(), separator: "/".into() }),
         kv::Ask::More { applied: 4, offset: 1 },
         kv::Ask::Renew(1),
-        kv::Ask::Ping(vec![(1, Some(1))]),
+        kv::Ask::Ping(vec![kv::ListedWatch { number: 1, index: Some(1) }]),
     ];
     Body::Asks(kv::Asks { run: 1, asks: (1..).zip(asks).collect() })
 }

@@ -111,10 +111,12 @@ impl World {
 
     pub(super) fn on_status(&mut self, at: usize, Status { id, position, leader, .. }: Status) {
         let short = (id as u16, leader.unwrap_or(0) as u16);
-        self.trace(at, || format!("replica, leader: {short:x?}, at {:?}", (position.0, position.1 as u32)));
+        self.trace(at, || {
+            format!("replica, leader: {short:x?}, at {:?}", (position.term, position.index as u32))
+        });
         let oracle = &mut self.oracle;
         let stored = oracle.stored.get(&id).copied().unwrap_or(0);
-        oracle.check(Check::CommitKept, position.1 >= stored, || {
+        oracle.check(Check::CommitKept, position.index >= stored, || {
             format!("machine {at} has lost entry {stored}")
         });
         let home = oracle.homes.insert(id, at);
@@ -182,7 +184,7 @@ impl World {
                 && header.log == version.log
             {
                 oracle.stored.insert(header.id, log.applied());
-                holders.extend((log.position().1 >= version.index).then_some(header.id));
+                holders.extend((log.position().index >= version.index).then_some(header.id));
             }
         }
         let is_durable =

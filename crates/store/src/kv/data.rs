@@ -1,6 +1,7 @@
 //! The keys, the sessions and their locks.
 //!
-//! Invariant: within one log, the index of a scope rises with each change in it, and never falls.
+//! Invariants: within one log, the index of a scope rises with each change in it, and never falls. `bytes` and `locks` follow
+//! from the keys, which only [`Data::replace`] changes.
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,40 +18,67 @@ pub(super) const TOMBSTONES: usize = 4096;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Data {
     pub(super) entries: BTreeMap<Text, Entry>,
-    /// Of their keys and values.
+    /// Bytes of all keys and values.
     bytes: usize,
-    /// When keys were deleted, and the last deletion that is forgotten.
+    /// The index at which each of the recently deleted keys was deleted.
     tombstones: BTreeMap<Text, u64>,
+    /// The last deletion that may be forgotten. No scope has a lower index, so forgetting never lowers one.
     floor: u64,
     pub(super) sessions: BTreeMap<SessionId, Session>,
+    /// The last change of `sessions`.
     sessions_index: u64,
-    locks: BTreeSet<(SessionId, Text)>,
-    /// The lock delays by the index at which they began, and the keys in each.
+    /// The locked keys, by their holders.
+    locks: BTreeSet<Lock>,
+    /// The length of each lock delay, by the index at which it began.
     pub(super) delays: BTreeMap<u64, Duration>,
+    /// The keys that cannot be locked, each with the index of its delay.
     pub(super) delayed: BTreeMap<Text, u64>,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Lock {
+    holder: SessionId,
+    key: Text,
+}
+
+impl Lock {
+    fn of(key: &Text, entry: &Entry) -> Option<Lock> {
+        let holder = entry.session.as_deref().copied()?;
+        Some(Lock { holder, key: key.clone() })
+    }
+}
+
 impl Data {
+    /// Whether what follows from the keys agrees with them.
+    pub(crate) fn is_consistent(&self) -> bool {
+        let bytes: usize = self.entries.iter().map(|(key, entry)| size(key, entry)).sum();
+        let locks: BTreeSet<Lock> =
+            self.entries.iter().filter_map(|(key, entry)| Lock::of(key, entry)).collect();
+        bytes == self.bytes && locks == self.locks
+    }
+
     /// Continues in a new log. Any key may have been lost before it.
     pub(crate) fn restart(&mut self, index: u64) {
-        (self.floor, self.sessions_index) = (index, index);
+        self.floor = index;
+        self.sessions_index = index;
     }
 
     pub(crate) fn usage(&self) -> Usage {
         Usage { keys: self.entries.len(), bytes: self.bytes, sessions: self.sessions.len() }
     }
 
+    /// The last change within a scope. A deletion counts, or a blocking query would miss it.
     pub(super) fn index(&self, scope: &Scope) -> u64 {
         match scope {
-            Scope::Key(key) => self.entries.get(key).map_or_else(
-                || self.tombstones.get(key).map_or(self.floor, |index| self.floor.max(*index)),
-                |entry| entry.modify_index,
-            ),
+            Scope::Key(key) => match (self.entries.get(key), self.tombstones.get(key)) {
+                (Some(entry), _) => entry.modify_index,
+                (None, Some(deleted)) => self.floor.max(*deleted),
+                (None, None) => self.floor,
+            },
             Scope::Tree(prefix) => {
-                let changed = below(&self.entries, prefix).map(|(_, entry)| entry.modify_index);
-                changed
-                    .chain(below(&self.tombstones, prefix).map(|(_, index)| *index))
-                    .fold(self.floor, u64::max)
+                let modified = below(&self.entries, prefix).map(|(_, entry)| entry.modify_index);
+                let deleted = below(&self.tombstones, prefix).map(|(_, index)| *index);
+                modified.chain(deleted).fold(self.floor, u64::max)
             }
             Scope::Sessions => self.sessions_index,
         }
@@ -101,20 +129,29 @@ impl Data {
         }
     }
 
+    /// Removes a session, and releases or deletes the keys that it holds.
     pub(crate) fn end_session(&mut self, id: SessionId, index: u64, changed: &mut Vec<Scope>) {
         let Some(session) = self.sessions.remove(&id) else { return };
         self.sessions_index = index;
         changed.push(Scope::Sessions);
-        let held = self.locks.range((id, Text::default())..).take_while(|(holder, _)| *holder == id);
-        for key in held.map(|(_, key)| key.clone()).collect::<Vec<_>>() {
-            let kept = self.entries.get(&key).filter(|_| !session.deletes).cloned();
-            self.replace(&key, kept.map(|entry| Entry { session: None, modify_index, ..entry }));
+        for key in self.keys_held_by(id).cloned().collect::<Vec<_>>() {
+            let entry = self.entries.get(&key).expect("a locked key exists");
+            let released =
+                (!session.deletes).then(|| Entry { session: None, modify_index: index, ..entry.clone() });
+            self.replace(&key, released);
+            // The holder may not know yet that its session has ended, so no other one gets the key at once.
             if !session.lock_delay.is_zero() {
                 self.delays.insert(index, session.lock_delay);
                 self.delayed.insert(key.clone(), index);
             }
             self.record(key, index, changed);
         }
+        assert!(self.keys_held_by(id).next().is_none(), "a session that has ended holds no key");
+    }
+
+    fn keys_held_by(&self, holder: SessionId) -> impl Iterator<Item = &Text> {
+        let first = Lock { holder, key: Text::default() };
+        self.locks.range(first..).take_while(move |lock| lock.holder == holder).map(|lock| &lock.key)
     }
 
     pub(crate) fn end_delay(&mut self, began: u64) {
@@ -124,18 +161,19 @@ impl Data {
 
     /// Sets or removes an entry, and returns the one before. Putting that back undoes it.
     pub(super) fn replace(&mut self, key: &Text, entry: Option<Entry>) -> Option<Entry> {
-        let size = |entry: &Option<Entry>| entry.as_ref().map_or(0, |entry| key.len() + entry.value.len());
-        let lock = |entry: &Option<Entry>| Some((**entry.as_ref()?.session.as_ref()?, key.clone()));
-        let (added, new_lock) = (size(&entry), lock(&entry));
-        let old = match entry {
-            Some(entry) => self.entries.insert(key.clone(), entry),
-            None => self.entries.remove(key),
-        };
-        self.bytes = self.bytes.saturating_sub(size(&old)).saturating_add(added);
-        if let Some(lock) = lock(&old) {
-            self.locks.remove(&lock);
+        let old = self.entries.remove(key);
+        if let Some(old) = &old {
+            self.bytes = self.bytes.checked_sub(size(key, old)).expect("every key is counted");
+            if let Some(lock) = Lock::of(key, old) {
+                let was_listed = self.locks.remove(&lock);
+                assert!(was_listed, "every lock is listed under its holder");
+            }
         }
-        self.locks.extend(new_lock);
+        if let Some(new) = entry {
+            self.bytes += size(key, &new);
+            self.locks.extend(Lock::of(key, &new));
+            self.entries.insert(key.clone(), new);
+        }
         old
     }
 
@@ -147,14 +185,25 @@ impl Data {
             self.tombstones.insert(key.clone(), index);
         }
         if self.tombstones.len() > TOMBSTONES {
-            let mut indexes: Vec<u64> = self.tombstones.values().copied().collect();
-            self.floor = self.floor.max(*indexes.select_nth_unstable(TOMBSTONES / 2).1);
-            self.tombstones.retain(|_, index| *index > self.floor);
+            self.forget_older_tombstones();
         }
         changed.push(Scope::Key(key));
     }
+
+    fn forget_older_tombstones(&mut self) {
+        let mut indexes: Vec<u64> = self.tombstones.values().copied().collect();
+        let (_, median, _) = indexes.select_nth_unstable(TOMBSTONES / 2);
+        self.floor = self.floor.max(*median);
+        self.tombstones.retain(|_, index| *index > self.floor);
+    }
 }
 
+/// The bytes of a key that count towards the store's limit.
+fn size(key: &Text, entry: &Entry) -> usize {
+    key.len() + entry.value.len()
+}
+
+/// The items whose keys begin with this prefix.
 pub(super) fn below<'a, T>(
     map: &'a BTreeMap<Text, T>,
     prefix: &'a [u8],

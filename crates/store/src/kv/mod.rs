@@ -15,8 +15,26 @@ pub(crate) use self::data::Data;
 pub(crate) use self::receipts::Receipts;
 pub(crate) use self::service::Service;
 
-/// Identifies a question: the run of its agent, and its number there.
-pub(crate) type Ticket = (u64, u64);
+use serde::{Deserialize, Serialize};
+
+/// Identifies a question of an agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Ticket {
+    /// The random number that the agent has drawn at its start.
+    pub(crate) run: u64,
+    /// Counts the questions of that run.
+    pub(crate) number: u64,
+}
+
+impl Ticket {
+    const MIN: Ticket = Ticket { run: 0, number: 0 };
+    const MAX: Ticket = Ticket { run: u64::MAX, number: u64::MAX };
+
+    /// The earlier tickets of the same run.
+    fn earlier(self) -> std::ops::Range<Ticket> {
+        Ticket { number: 0, ..self }..self
+    }
+}
 
 #[cfg(test)]
 mod tests;

@@ -17,12 +17,19 @@ const KEPT_FOR: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(super) struct Outbox {
-    /// By host and run.
-    answers: BTreeMap<(Text, u64), Vec<(u64, Answer)>>,
+    /// Each answer has the number of its question.
+    answers: BTreeMap<Recipient, Vec<(u64, Answer)>>,
     results: BTreeMap<Ticket, Kept>,
     pub(super) page_bytes: usize,
 }
 
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Recipient {
+    host: Text,
+    run: u64,
+}
+
+/// A result that an agent fetches page by page.
 #[derive(Debug)]
 struct Kept {
     found: Found,
@@ -39,11 +46,11 @@ impl Default for Outbox {
 impl Outbox {
     /// Has this agent get a message, if only an empty one.
     pub(super) fn to(&mut self, host: &Text, run: u64) -> &mut Vec<(u64, Answer)> {
-        self.answers.entry((host.clone(), run)).or_default()
+        self.answers.entry(Recipient { host: host.clone(), run }).or_default()
     }
 
-    pub(super) fn answer(&mut self, host: &Text, (run, number): Ticket, answer: Answer) {
-        self.to(host, run).push((number, answer));
+    pub(super) fn answer(&mut self, host: &Text, ticket: Ticket, answer: Answer) {
+        self.to(host, ticket.run).push((ticket.number, answer));
     }
 
     pub(super) fn finish(&mut self, host: &Text, ticket: Ticket, result: Result<Found, Error>, now: Instant) {
@@ -52,13 +59,9 @@ impl Outbox {
             Ok(found) if weight > self.page_bytes && found.items.len() > 1 => {
                 if self.results.values().map(|kept| kept.weight).sum::<usize>() < KEPT {
                     // After a repeated question, the agent may be fetching the first result already.
-                    let applied = self
-                        .results
-                        .entry(ticket)
-                        .or_insert(Kept { found, weight, until: now })
-                        .found
-                        .applied;
-                    self.page(host, ticket, (applied, 0), now);
+                    let kept = self.results.entry(ticket).or_insert(Kept { found, weight, until: now });
+                    let applied = kept.found.applied;
+                    self.page(host, ticket, applied, 0, now);
                 }
             }
             Ok(found) => self.answer(host, ticket, Answer::Page(Page { found, offset: 0, is_last: true })),
@@ -66,18 +69,15 @@ impl Outbox {
         }
     }
 
-    pub(super) fn page(
-        &mut self,
-        host: &Text,
-        ticket: Ticket,
-        (applied, offset): (u64, usize),
-        now: Instant,
-    ) {
+    /// Sends the items from `offset` on, if the result is still the one with this `applied`.
+    pub(super) fn page(&mut self, host: &Text, ticket: Ticket, applied: u64, offset: usize, now: Instant) {
         let Some(kept) = self.results.get_mut(&ticket).filter(|kept| kept.found.applied == applied) else {
             return self.answer(host, ticket, Answer::Lost);
         };
         kept.until = now + KEPT_FOR;
-        let (mut rest, mut items, mut weight) = (kept.found.items.iter().skip(offset), Vec::new(), 0);
+        let mut rest = kept.found.items.iter().skip(offset);
+        let mut items = Vec::new();
+        let mut weight = 0;
         while weight < self.page_bytes
             && let Some(item) = rest.next()
         {
@@ -96,10 +96,12 @@ impl Outbox {
     }
 
     pub(super) fn take(&mut self, leads: Option<u64>, applied: u64) -> impl Iterator<Item = ToAgent> + use<> {
-        std::mem::take(&mut self.answers).into_iter().flat_map(move |((host, run), answers)| {
-            let output =
-                move |answers| ToAgent::Answers(host.clone(), Answers { run, leads, applied, answers });
-            batches(answers, Answer::weight).into_iter().map(output)
+        std::mem::take(&mut self.answers).into_iter().flat_map(move |(Recipient { host, run }, answers)| {
+            let message = move |answers| ToAgent::Answers {
+                to: host.clone(),
+                answers: Answers { run, leads, applied, answers },
+            };
+            batches(answers, Answer::weight).into_iter().map(message)
         })
     }
 }

@@ -18,6 +18,7 @@ type Receipt = Result<Found, Error>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Receipts {
+    /// By run ID.
     agents: BTreeMap<u64, Agent>,
     outcomes: BTreeMap<Ticket, Receipt>,
     weight: usize,
@@ -27,7 +28,9 @@ pub(crate) struct Receipts {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Agent {
+    /// The agent waits for no write with a lower number, so those have no receipt.
     floor: u64,
+    /// Index of its last write.
     last_write: u64,
 }
 
@@ -45,23 +48,28 @@ impl Receipts {
         index: u64,
         apply: impl FnOnce() -> Receipt,
     ) -> Receipt {
-        let (run, number) = ticket;
         if let Some(receipt) = self.outcomes.get(&ticket) {
             return receipt.clone();
         }
-        let known = self.agents.get(&run).map(|agent| agent.floor);
-        if write.after < self.horizon || known > Some(number) {
+        // In both cases an earlier copy may have been applied, and its receipt dropped.
+        let known_floor = self.agents.get(&ticket.run).map(|agent| agent.floor);
+        let began_before_horizon = write.after < self.horizon;
+        let is_below_floor = known_floor.is_some_and(|floor| ticket.number < floor);
+        if began_before_horizon || is_below_floor {
             return Err(Error::Unknown);
         }
-        let floor = known.unwrap_or(0).max(write.floor);
-        self.agents.insert(run, Agent { floor, last_write: index });
-        let done = self.outcomes.extract_if((run, 0)..(run, floor), |_, _| true);
-        let freed = done.map(|(_, receipt)| weight(&receipt)).sum();
+
+        let floor = known_floor.unwrap_or(0).max(write.floor);
+        self.agents.insert(ticket.run, Agent { floor, last_write: index });
+        let finished = self.outcomes.extract_if(Ticket { number: floor, ..ticket }.earlier(), |_, _| true);
+        let freed = finished.map(|(_, receipt)| weight(&receipt)).sum();
+
         let outcome = apply();
         let receipt = if weight(&outcome) <= SINGLE { outcome.clone() } else { Err(Error::Unknown) };
-        let added = weight(&receipt) + if known.is_none() { OVERHEAD } else { 0 };
+        let added = weight(&receipt) + if known_floor.is_none() { OVERHEAD } else { 0 };
         self.weight = self.weight.saturating_sub(freed).saturating_add(added);
-        self.outcomes.insert(ticket, receipt);
+        let earlier = self.outcomes.insert(ticket, receipt);
+        assert!(earlier.is_none(), "a write is applied once");
         while self.weight > TOTAL {
             self.forget_older_half();
         }
@@ -70,9 +78,10 @@ impl Receipts {
 
     fn forget_older_half(&mut self) {
         let mut indexes: Vec<u64> = self.agents.values().map(|agent| agent.last_write).collect();
-        self.horizon = self.horizon.max(*indexes.select_nth_unstable((self.agents.len() - 1) / 2).1);
+        let (_, median, _) = indexes.select_nth_unstable((self.agents.len() - 1) / 2);
+        self.horizon = self.horizon.max(*median);
         self.agents.retain(|_, agent| agent.last_write > self.horizon);
-        self.outcomes.retain(|(run, _), _| self.agents.contains_key(run));
+        self.outcomes.retain(|ticket, _| self.agents.contains_key(&ticket.run));
         self.weight = self.agents.len() * OVERHEAD + self.outcomes.values().map(weight).sum::<usize>();
     }
 }

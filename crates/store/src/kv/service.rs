@@ -13,7 +13,7 @@ use crate::voters::Hosts;
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, ReadState, StateRole};
 use std::collections::BTreeMap;
-use villein_core::internal::store::kv::{Answer, Ask, Asks, Found, Query};
+use villein_core::internal::store::kv::{Answer, Ask, Asks, Found, Query, Write};
 use villein_core::internal::store::{ToAgent, encode};
 use villein_core::text::Text;
 use villein_core::time::Instant;
@@ -35,20 +35,79 @@ pub(crate) struct Service {
 struct Leader {
     term: u64,
     timers: Timers,
-    /// The host and the weight of each write that is not applied yet, and their total.
-    proposed: BTreeMap<Ticket, (Text, usize)>,
+    /// The writes that are not applied yet, and their total weight.
+    proposed: BTreeMap<Ticket, Proposal>,
     proposed_weight: usize,
+    /// The round whose `ReadIndex` request is under way, and the questions that have arrived since it began.
     confirming: Round,
     next: Round,
+}
+
+#[derive(Debug)]
+struct Proposal {
+    host: Text,
+    weight: usize,
+}
+
+#[derive(Debug)]
+struct Question {
+    host: Text,
+    ask: Ask,
 }
 
 /// The questions that share one confirmation.
 #[derive(Debug, Default)]
 struct Round {
-    asks: BTreeMap<Ticket, (Text, Ask)>,
+    questions: BTreeMap<Ticket, Question>,
     weight: usize,
     /// Set once it is confirmed: the entry that their answers must reflect.
-    index: Option<u64>,
+    read_index: Option<u64>,
+}
+
+impl Leader {
+    /// Returns the command for a write, unless it is in the log already or must wait.
+    fn admit(&mut self, host: &Text, ticket: Ticket, write: Write, weight: usize) -> Option<Command> {
+        if self.proposed_weight >= BACKLOG || self.proposed.contains_key(&ticket) {
+            return None;
+        }
+        self.proposed.insert(ticket, Proposal { host: host.clone(), weight });
+        self.proposed_weight += weight;
+        Some(Command::Write(ticket, write))
+    }
+
+    /// Returns the host that waits for a write which has been applied.
+    fn settle(&mut self, ticket: Ticket) -> Option<Text> {
+        let Proposal { host, weight } = self.proposed.remove(&ticket)?;
+        self.proposed_weight -= weight;
+        assert_eq!(
+            self.proposed.is_empty(),
+            self.proposed_weight == 0,
+            "the backlog is that of the open writes"
+        );
+        Some(host)
+    }
+
+    /// Takes the questions that a quorum has confirmed, once the state has all that was committed before.
+    fn take_confirmed(&mut self, applied: u64) -> Round {
+        let is_ready = self.confirming.read_index.is_some_and(|index| index <= applied);
+        if is_ready { std::mem::take(&mut self.confirming) } else { Round::default() }
+    }
+}
+
+impl Round {
+    fn add(&mut self, ticket: Ticket, question: Question) {
+        assert!(
+            self.read_index.is_none(),
+            "a confirmation counts only for the questions that came before it"
+        );
+        if self.weight >= BACKLOG {
+            return;
+        }
+        let weight = question.ask.weight();
+        if self.questions.insert(ticket, question).is_none() {
+            self.weight += weight;
+        }
+    }
 }
 
 impl Service {
@@ -68,27 +127,23 @@ impl Service {
         }
         // A lock that is requested after its delay must follow the end of that delay in the log.
         self.advance(node, now);
+        // Even an empty message tells the agent whether this replica leads.
         if asks.is_empty() || self.leader.is_none() {
             self.outbox.to(host, run);
         }
         let mut writes = Vec::new();
         for (number, ask) in asks.into_iter().filter(|(_, ask)| ask.check().is_ok()) {
-            let (ticket, weight) = ((run, number), ask.weight());
+            let ticket = Ticket { run, number };
+            let weight = ask.weight();
             match (ask, &mut self.leader) {
                 (Ask::Write(write), Some(leader)) => {
-                    if leader.proposed_weight < BACKLOG
-                        && !leader.proposed.contains_key(&ticket)
-                        && takes_entries(node)
-                    {
-                        writes.push(Command::Write(ticket, write));
-                        leader.proposed.insert(ticket, (host.clone(), weight));
-                        leader.proposed_weight += weight;
+                    if takes_entries(node) {
+                        writes.extend(leader.admit(host, ticket, write, weight));
                     }
                 }
-                (ask, Some(Leader { next, .. })) if ask.needs_leader() || matches!(ask, Ask::Ping(_)) => {
-                    if next.weight < BACKLOG && next.asks.insert(ticket, (host.clone(), ask)).is_none() {
-                        next.weight += weight;
-                    }
+                // The answer to a ping tells the agent that the store has a quorum.
+                (ask, Some(leader)) if ask.needs_leader() || matches!(ask, Ask::Ping(_)) => {
+                    leader.next.add(ticket, Question { host: host.clone(), ask });
                 }
                 (ask, _) if ask.needs_leader() => {}
                 (ask, _) => self.serve(host, ticket, ask, node.store(), now),
@@ -97,8 +152,14 @@ impl Service {
         propose(node, writes);
     }
 
+    /// Answers from the present state. A question that needs the leader has been confirmed.
     fn serve(&mut self, host: &Text, ticket: Ticket, ask: Ask, log: &Log, now: Instant) {
-        let Some(State { data, index: applied, .. }) = &log.state else { return };
+        let Some(State { data, index: applied, term, .. }) = &log.state else { return };
+        let is_current_leader = self.leader.as_ref().is_some_and(|leader| leader.term == *term);
+        assert!(
+            is_current_leader || !ask.needs_leader(),
+            "only a leader with all committed entries answers this"
+        );
         let query = match ask {
             Ask::Read(read) => read.query,
             Ask::Renew(id) if self.leader.as_mut().is_some_and(|leader| leader.timers.renew(id, now)) => {
@@ -106,7 +167,7 @@ impl Service {
             }
             // Whether that session has ended is open until the entry is committed.
             Ask::Renew(_) | Ask::Write(_) => return,
-            Ask::More { applied, offset } => return self.outbox.page(host, ticket, (applied, offset), now),
+            Ask::More { applied, offset } => return self.outbox.page(host, ticket, applied, offset, now),
             Ask::Watch(scope) => {
                 let index = data.index(&scope);
                 self.watchers.add(host, ticket, scope, index, now);
@@ -130,10 +191,12 @@ impl Service {
         );
     }
 
+    /// A quorum has answered the heartbeat of a `ReadIndex` request.
     pub(crate) fn on_confirmed(&mut self, state: &ReadState) {
-        if let Some(leader) = self.leader.as_mut().filter(|_| state.request_ctx == self.rounds.to_le_bytes())
-        {
-            leader.confirming.index = Some(state.index);
+        // An earlier round's heartbeat was sent before these questions arrived.
+        let is_current_round = state.request_ctx == self.rounds.to_le_bytes();
+        if is_current_round && let Some(leader) = &mut self.leader {
+            leader.confirming.read_index = Some(state.index);
         }
     }
 
@@ -141,17 +204,17 @@ impl Service {
         for (host, ticket) in changed.iter().flat_map(|scope| self.watchers.on_change(scope)) {
             self.outbox.answer(&host, ticket, Answer::Changed(index));
         }
-        if let Some((leader, (ticket, result))) = self.leader.as_mut().zip(write)
-            && let Some((host, weight)) = leader.proposed.remove(&ticket)
+        if let Some((ticket, result)) = write
+            && let Some(host) = self.leader.as_mut().and_then(|leader| leader.settle(ticket))
         {
-            leader.proposed_weight -= weight;
             self.outbox.finish(&host, ticket, result, now);
         }
     }
 
     /// A snapshot or a new log has replaced the state.
     pub(crate) fn on_replaced(&mut self) {
-        (self.leader, self.watchers) = (None, Watchers::default());
+        self.leader = None;
+        self.watchers = Watchers::default();
     }
 
     pub(crate) fn on_stall(&mut self) {
@@ -163,7 +226,8 @@ impl Service {
     pub(crate) fn on_tick(&mut self, node: &mut RawNode<Log>, hosts: &Hosts, now: Instant) {
         self.watchers.expire(now);
         self.outbox.expire(now);
-        if let Some((leader, state)) = self.leader.as_mut().zip(node.store().state.as_ref())
+        if let Some(leader) = &mut self.leader
+            && let Some(state) = &node.store().state
             && takes_entries(node)
         {
             let ended = leader.timers.ended_sessions(&state.data, hosts, now);
@@ -174,27 +238,25 @@ impl Service {
     /// Follows the engine, and may give it more to do.
     pub(crate) fn advance(&mut self, node: &mut RawNode<Log>, now: Instant) {
         let term = node.raft.term;
+        let leads = node.raft.state == StateRole::Leader;
         // A new leader knows all committed entries only once it has applied one of its own term.
-        let state = node
-            .store()
-            .state
-            .as_ref()
-            .filter(|state| state.term == term && node.raft.state == StateRole::Leader);
-        self.leader.take_if(|leader| state.is_none() || leader.term != term);
-        let Some(state) = state else { return };
+        let Some(state) = node.store().state.as_ref().filter(|state| leads && state.term == term) else {
+            self.leader = None;
+            return;
+        };
+        self.leader.take_if(|leader| leader.term != term);
         let leader = self.leader.get_or_insert_with(|| Leader { term, ..Leader::default() });
-        let is_confirmed = leader.confirming.index.is_some_and(|index| index <= state.index);
-        let confirmed = if is_confirmed { std::mem::take(&mut leader.confirming) } else { Round::default() };
+        let confirmed = leader.take_confirmed(state.index);
         if takes_entries(node) {
             let ended = leader.timers.ended_delays(&state.data, now);
             propose(node, ended);
         }
-        if leader.confirming.asks.is_empty() && !leader.next.asks.is_empty() {
+        if leader.confirming.questions.is_empty() && !leader.next.questions.is_empty() {
             leader.confirming = std::mem::take(&mut leader.next);
             self.rounds += 1;
             node.read_index(self.rounds.to_le_bytes().to_vec());
         }
-        for (ticket, (host, ask)) in confirmed.asks {
+        for (ticket, Question { host, ask }) in confirmed.questions {
             self.serve(&host, ticket, ask, node.store(), now);
         }
     }
@@ -204,6 +266,7 @@ impl Service {
     }
 }
 
+/// The engine drops proposals while it transfers the leadership.
 fn takes_entries(node: &RawNode<Log>) -> bool {
     node.raft.state == StateRole::Leader && node.raft.lead_transferee.is_none()
 }

@@ -3,7 +3,7 @@
 use super::data::TOMBSTONES;
 use super::receipts::TOTAL;
 use super::watchers::Watchers;
-use super::{Data, Receipts};
+use super::{Data, Receipts, Ticket};
 use std::collections::BTreeSet;
 use villein_core::internal::store::kv::{
     Change, Conflict, Error, Found, Limit, Op, Scope, Session, Verb, Write, limits,
@@ -106,11 +106,11 @@ fn ended_session_delays_only_the_keys_that_it_held() {
 #[test]
 fn write_is_not_applied_again_after_its_receipt_is_gone() {
     let (mut receipts, mut index) = (Receipts::default(), 0);
-    let mut write = |ticket, floor, after| {
+    let mut write = |(run, number), floor, after| {
         index += 1;
         let write = Write { floor, after, change: Change::DestroySession(0) };
         receipts
-            .once(ticket, &write, index, || Ok(Found { index, ..Found::default() }))
+            .once(Ticket { run, number }, &write, index, || Ok(Found { index, ..Found::default() }))
             .map(|found| found.index)
     };
     assert_eq!([write((0, 1), 1, 0), write((0, 2), 1, 0), write((0, 1), 1, 0)], [Ok(1), Ok(2), Ok(1)]);
@@ -133,10 +133,11 @@ fn change_ends_exactly_the_watches_that_it_is_in() {
                     .into_iter()
                     .chain((key == name).then_some((1, number))),
             );
-            watchers.add(&key, (0, number), Scope::Tree(name.clone()), 1, Instant::ORIGIN);
-            watchers.add(&key, (1, number), Scope::Key(name), 1, Instant::ORIGIN);
+            watchers.add(&key, Ticket { run: 0, number }, Scope::Tree(name.clone()), 1, Instant::ORIGIN);
+            watchers.add(&key, Ticket { run: 1, number }, Scope::Key(name), 1, Instant::ORIGIN);
         }
-        let ended = watchers.on_change(&Scope::Key(key)).into_iter().map(|(_, ticket)| ticket);
+        let ended =
+            watchers.on_change(&Scope::Key(key)).into_iter().map(|(_, ticket)| (ticket.run, ticket.number));
         assert_eq!(ended.collect::<BTreeSet<_>>(), expected);
     }
 }

@@ -6,7 +6,7 @@ use super::Data;
 use crate::state::Command;
 use crate::voters::Hosts;
 use std::collections::BTreeMap;
-use villein_core::internal::store::kv::{Session, SessionId};
+use villein_core::internal::store::kv::SessionId;
 use villein_core::time::{Duration, Instant};
 
 /// Time for which a session without a TTL outlasts its host.
@@ -39,36 +39,45 @@ impl Timers {
     /// The caller must append the commands to the log.
     pub(super) fn ended_sessions(&mut self, data: &Data, hosts: &Hosts, now: Instant) -> Vec<Command> {
         self.sessions.retain(|id, _| data.sessions.contains_key(id));
-        let has_ended = |session: &&Session| {
+        let mut ended = Vec::new();
+        for session in data.sessions.values() {
             let timer = self.sessions.entry(session.id).or_insert(Timer::Since(now));
-            if session.ttl.is_none()
-                && hosts.get(&session.node).map_or(hosts.is_empty(), |host| host.is_alive)
-            {
+            // A new leader knows no hosts until its agent has sent them.
+            let host_is_alive = || hosts.get(&session.node).map_or(hosts.is_empty(), |host| host.is_alive);
+            if session.ttl.is_none() && host_is_alive() {
                 timer.restart(now);
             }
             // Consul doubles a TTL, and Patroni relies on that.
-            timer.fires(session.ttl.map_or(ORPHANED, |ttl| with_drift(ttl.saturating_mul(2))), now)
-        };
-        data.sessions.values().filter(has_ended).map(|session| Command::EndSession(session.id)).collect()
+            let lifetime = session.ttl.map_or(ORPHANED, |ttl| with_drift(ttl.saturating_mul(2)));
+            if timer.fires(lifetime, now) {
+                ended.push(Command::EndSession(session.id));
+            }
+        }
+        ended
     }
 
     /// The same for lock delays.
     pub(super) fn ended_delays(&mut self, data: &Data, now: Instant) -> Vec<Command> {
         self.delays.retain(|index, _| data.delays.contains_key(index));
-        let has_ended = |(index, time): &(&u64, &Duration)| {
-            self.delays.entry(**index).or_insert(Timer::Since(now)).fires(with_drift(**time), now)
-        };
-        data.delays.iter().filter(has_ended).map(|(index, _)| Command::EndDelay(*index)).collect()
+        let mut ended = Vec::new();
+        for (&began, &length) in &data.delays {
+            if self.delays.entry(began).or_insert(Timer::Since(now)).fires(with_drift(length), now) {
+                ended.push(Command::EndDelay(began));
+            }
+        }
+        ended
     }
 }
 
 impl Timer {
+    /// Returns `false` if the timer has fired. Its end may be committed by now, so no renewal can be promised.
     fn restart(&mut self, now: Instant) -> bool {
         let Timer::Since(since) = self else { return false };
         *since = now;
         true
     }
 
+    /// Returns `true` once, when this time has passed.
     fn fires(&mut self, time: Duration, now: Instant) -> bool {
         let fires = matches!(*self, Timer::Since(since) if now.since(since) >= time);
         if fires {

@@ -4,12 +4,15 @@
 
 use super::data::{Data, below, item};
 use villein_core::internal::store::kv::{
-    Conflict, Entry, Error, Found, Item, Limit, Op, Scope, Verb, limits,
+    Conflict, Entry, Error, Found, Item, Limit, Op, Scope, Usage, Verb, limits,
 };
 use villein_core::text::Text;
 
-/// The keys that were changed, in order, each with its entry before.
-type Undo = Vec<(Text, Option<Entry>)>;
+/// What restores one key.
+struct Undo {
+    key: Text,
+    before: Option<Entry>,
+}
 
 impl Data {
     /// Runs operations that only read.
@@ -23,26 +26,27 @@ impl Data {
         index: u64,
         changed: &mut Vec<Scope>,
     ) -> Result<Vec<Item>, Error> {
-        let (before, mut undo) = (self.usage(), Undo::new());
+        let before = self.usage();
+        let mut undo_log = Vec::new();
         let result = run(ops, |op| {
             self.check(op)?;
-            self.perform(op, index, &mut undo);
+            self.perform(op, index, &mut undo_log);
             Ok(self.result(op))
         });
-        let result = result.and_then(|items| match self.usage() {
-            after if after.keys > before.keys.max(limits::KEYS) => Err(Error::Exceeds(Limit::Keys)),
-            after if after.bytes > before.bytes.max(limits::BYTES) => Err(Error::Exceeds(Limit::Bytes)),
-            _ => Ok(items),
-        });
-        for (key, old) in undo.into_iter().rev() {
-            match result {
-                Ok(_) => self.record(key, index, changed),
-                Err(_) => _ = self.replace(&key, old),
+        let result = result.and_then(|items| check_room(before, self.usage()).map(|()| items));
+        // A key may have changed several times, so its first entry must be restored last.
+        for Undo { key, before } in undo_log.into_iter().rev() {
+            if result.is_ok() {
+                self.record(key, index, changed);
+            } else {
+                self.replace(&key, before);
             }
         }
+        assert!(result.is_ok() || self.usage() == before, "a transaction that fails has changed nothing");
         result
     }
 
+    /// Whether the condition of an operation holds.
     fn check(&self, op: &Op) -> Result<(), Conflict> {
         let entry = self.entries.get(&op.key);
         let holder = entry.and_then(|entry| entry.session.as_deref().copied());
@@ -64,30 +68,26 @@ impl Data {
         })
     }
 
-    fn perform(&mut self, op: &Op, index: u64, undo: &mut Undo) {
+    /// Makes the change of an operation whose condition holds.
+    fn perform(&mut self, op: &Op, index: u64, undo_log: &mut Vec<Undo>) {
         let old = self.entries.get(&op.key);
-        let deleted: Vec<Text> = match op.verb {
-            Verb::Delete | Verb::DeleteCas(_) => old.map(|_| op.key.clone()).into_iter().collect(),
-            Verb::DeleteTree => below(&self.entries, &op.key).map(|(key, _)| key.clone()).collect(),
-            verb if verb.writes() => {
-                let mut new = old.cloned().unwrap_or_else(|| Entry { create_index, ..Entry::default() });
-                (new.value, new.flags) = (op.value.clone(), op.flags);
-                match (verb, &new.session) {
-                    (Verb::Lock(id), None) => {
-                        (new.session, new.lock_index) = (Some(id.into()), new.lock_index.saturating_add(1));
-                    }
-                    (Verb::Unlock(_), _) => new.session = None,
-                    _ => {}
-                }
+        let (keys, new) = match op.verb {
+            Verb::Delete | Verb::DeleteCas(_) if old.is_some() => (vec![op.key.clone()], None),
+            Verb::DeleteTree => (below(&self.entries, &op.key).map(|(key, _)| key.clone()).collect(), None),
+            Verb::Set | Verb::Cas(_) | Verb::Lock(_) | Verb::Unlock(_) => {
+                let new = written(old, op, index);
                 // A write that changes nothing wakes no watcher.
-                if old != Some(&new) {
-                    undo.push((op.key.clone(), self.replace(&op.key, Some(Entry { modify_index, ..new }))));
+                if old == Some(&new) {
+                    return;
                 }
-                return;
+                (vec![op.key.clone()], Some(Entry { modify_index: index, ..new }))
             }
             _ => return,
         };
-        undo.extend(deleted.into_iter().map(|key| (key.clone(), self.replace(&key, None))));
+        for key in keys {
+            let before = self.replace(&key, new.clone());
+            undo_log.push(Undo { key, before });
+        }
     }
 
     /// Only the verbs that get a value return one.
@@ -102,8 +102,41 @@ impl Data {
     }
 }
 
+/// The entry after an operation that stores a value, with the `modify_index` of the one before.
+fn written(old: Option<&Entry>, op: &Op, index: u64) -> Entry {
+    let mut new = old.cloned().unwrap_or_else(|| Entry { create_index: index, ..Entry::default() });
+    new.value = op.value.clone();
+    new.flags = op.flags;
+    match (op.verb, new.session.as_deref().copied()) {
+        (Verb::Lock(id), None) => {
+            new.session = Some(id.into());
+            new.lock_index = new.lock_index.saturating_add(1);
+        }
+        (Verb::Lock(id), Some(holder)) => assert_eq!(id, holder, "a lock is never taken from its holder"),
+        (Verb::Unlock(id), holder) => {
+            assert_eq!(Some(id), holder, "only its holder releases a lock");
+            new.session = None;
+        }
+        _ => {}
+    }
+    new
+}
+
+/// Only growth is refused, so that a full store can still be cleaned up.
+fn check_room(before: Usage, after: Usage) -> Result<(), Error> {
+    if after.keys > before.keys.max(limits::KEYS) {
+        return Err(Error::Exceeds(Limit::Keys));
+    }
+    if after.bytes > before.bytes.max(limits::BYTES) {
+        return Err(Error::Exceeds(Limit::Bytes));
+    }
+    Ok(())
+}
+
+/// Collects the results of all operations, up to the first that fails.
 fn run(ops: &[Op], mut perform: impl FnMut(&Op) -> Result<Vec<Item>, Conflict>) -> Result<Vec<Item>, Error> {
-    let (mut all, mut weight) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut weight = 0;
     for (at, op) in ops.iter().enumerate() {
         let items = perform(op).map_err(|conflict| Error::Conflict(at as u8, conflict))?;
         weight += items.iter().map(Item::weight).sum::<usize>();

@@ -4,7 +4,7 @@
 
 use super::Ticket;
 use std::collections::{BTreeMap, BTreeSet};
-use villein_core::internal::store::kv::Scope;
+use villein_core::internal::store::kv::{ListedWatch, Scope};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
@@ -25,6 +25,7 @@ pub(super) struct Watchers {
 struct Watch {
     host: Text,
     scope: Scope,
+    /// The index of the scope when the watch began.
     index: u64,
     heard_at: Instant,
 }
@@ -40,25 +41,24 @@ impl Watchers {
 
     fn remove(&mut self, ticket: Ticket) -> Option<Text> {
         let watch = self.watches.remove(&ticket)?;
-        self.by_scope.remove(&(watch.scope, ticket));
+        let was_listed = self.by_scope.remove(&(watch.scope, ticket));
+        assert!(was_listed, "every watch is found by its scope, or a change would not end it");
         Some(watch.host)
     }
 
-    /// Returns the numbers of the watches that are missing.
-    pub(super) fn on_ping(
-        &mut self,
-        (run, number): Ticket,
-        listed: &[(u64, Option<u64>)],
-        now: Instant,
-    ) -> Vec<u64> {
+    /// Keeps the listed watches, and ends the others that are older than the ping. Returns the numbers of the missing ones.
+    pub(super) fn on_ping(&mut self, ping: Ticket, listed: &[ListedWatch], now: Instant) -> Vec<u64> {
         let mut unlisted: BTreeSet<Ticket> =
-            self.watches.range((run, 0)..(run, number)).map(|(ticket, _)| *ticket).collect();
+            self.watches.range(ping.earlier()).map(|(ticket, _)| *ticket).collect();
         let mut missing = Vec::new();
-        for &(number, index) in listed {
-            unlisted.remove(&(run, number));
-            match (self.watches.get_mut(&(run, number)), index) {
-                (Some(watch), _) if index.is_none_or(|index| index == watch.index) => watch.heard_at = now,
-                (_, index) => missing.extend(index.map(|_| number)),
+        for &ListedWatch { number, index } in listed {
+            let ticket = Ticket { number, ..ping };
+            unlisted.remove(&ticket);
+            match self.watches.get_mut(&ticket) {
+                Some(watch) if index.is_none_or(|index| index == watch.index) => watch.heard_at = now,
+                // Without an index, the agent still repeats its question.
+                _ if index.is_none() => {}
+                _ => missing.push(number),
             }
         }
         for ticket in unlisted {
@@ -69,19 +69,20 @@ impl Watchers {
 
     /// Ends the watches that this key or the sessions are in, and returns them with their hosts.
     pub(super) fn on_change(&mut self, changed: &Scope) -> Vec<(Text, Ticket)> {
-        const LAST: Ticket = (u64::MAX, u64::MAX);
         if self.watches.is_empty() {
             return Vec::new();
         }
         let of = |scope: &Scope| {
-            self.by_scope.range((scope.clone(), (0, 0))..=(scope.clone(), LAST)).map(|(_, ticket)| *ticket)
+            self.by_scope
+                .range((scope.clone(), Ticket::MIN)..=(scope.clone(), Ticket::MAX))
+                .map(|(_, ticket)| *ticket)
         };
         let mut tickets: Vec<Ticket> = of(changed).collect();
         let mut rest = if let Scope::Key(key) = changed { Some(&key[..]) } else { None };
         // The last prefix that sorts before a key is one of its own, or shows how long those can be at most.
         while let Some(key) = rest
             && let Some((scope @ Scope::Tree(prefix), _)) =
-                self.by_scope.range(..=(Scope::Tree(key.into()), LAST)).next_back()
+                self.by_scope.range(..=(Scope::Tree(key.into()), Ticket::MAX)).next_back()
         {
             let common = key.iter().zip(prefix.iter()).take_while(|(one, other)| one == other).count();
             rest = Some(&key[..common]);

@@ -1,24 +1,30 @@
-//! One replica: drives the engine, and orders what it stores and sends.
+//! One replica: opens its log, and gives the engine its ticks and its agent's messages.
 //!
-//! Invariant: no vote and no acknowledgement leaves before the disk has everything that preceded it. Heartbeats overtake a write,
-//! so a slow disk causes no election. So do the entries of a leader whose term is stored, so that all disks work at once.
+//! `peers` exchanges packets with other replicas, `ready` carries out what the engine decides, `writes` orders the disk's work,
+//! and `status` reports to the agent. Invariant: a replica takes part in nothing until its ID is on its disk, and never uses a
+//! log under another ID than the one with which that log has voted.
 
 mod peers;
+mod ready;
 mod status;
+mod writes;
 
 use self::status::Lag;
-use crate::file::{self, Cursor, DiskOp, Header, Unreadable};
+use self::writes::{Extent, Writes};
+use crate::file::{self, DiskOp, Header, Unreadable};
 use crate::kv::Service;
-use crate::log::{HardState, Log};
+use crate::log::Log;
 use crate::state::{Command, State, is_usable};
 use crate::transfer::Transfers;
 use crate::voters::{Decision, Hosts, Reconfiguration, View};
-use raft::eraftpb::{ConfChange, ConfChangeType, EntryType, Message, MessageType};
+use raft::eraftpb::ConfChange;
 use raft::{RawNode, StateRole};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use villein_core::internal::store::kv::limits;
-use villein_core::internal::store::{Open, ReplicaId, Role, Status, ToAgent, ToReplica, VoterList, encode};
+use villein_core::internal::store::{
+    ListVersion, Open, ReplicaId, Status, ToAgent, ToReplica, VoterList, encode,
+};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -41,11 +47,8 @@ const LOG_BYTES: usize = 16 << 20;
 const TAIL: usize = 4;
 const CATCH_UP: Duration = Duration::from_secs(10);
 
-/// Messages that wait for the disk. The engine repeats those that are dropped.
-const HELD: usize = 1024;
-
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "an input is handled at once, and most are orders")]
+#[expect(clippy::large_enum_variant, reason = "an input is handled at once, and most are from the agent")]
 pub enum Input {
     Tick,
     FromAgent(ToReplica),
@@ -68,14 +71,8 @@ pub struct Replica {
     rng: Rng,
     election_ticks: usize,
     tick_at: Instant,
-    cursor: Cursor,
     log_bytes: usize,
-    /// What waits for the write under way, since when; and what waits for the next one.
-    writing: Option<(Batch, Instant)>,
-    next: Batch,
-    /// The term on the disk, and the commit index that is there or on its way.
-    stored_term: u64,
-    stored_commit: u64,
+    writes: Writes,
     /// What the agent knows; `None` until the header is on the disk.
     reported: Option<Status>,
     report_at: Instant,
@@ -88,33 +85,15 @@ pub struct Replica {
     service: Service,
     lag: Lag,
     hosts: Hosts,
-    /// Set while this replica leads, with the term.
-    reconfiguration: Option<(u64, Reconfiguration)>,
+    /// Set while this replica leads.
+    reconfiguration: Option<Reconfiguration>,
 }
 
-#[derive(Debug, Default)]
-struct Batch {
-    write: Write,
-    /// The engine's number for it.
-    number: u64,
-    term: u64,
-    messages: Vec<Message>,
-}
-
-/// What the disk lacks, the most first.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Write {
-    All,
-    /// The hard state, and the entries from this index on.
-    Since(u64),
-    #[default]
-    Nothing,
-}
-
-impl Batch {
-    fn store_hard_state(&mut self) {
-        self.write = self.write.min(Write::Since(u64::MAX));
-    }
+/// The changes of the state that the leader's next decision should follow at once.
+#[derive(PartialEq, Eq)]
+struct Milestone {
+    applied_term: u64,
+    list: ListVersion,
 }
 
 impl Replica {
@@ -126,43 +105,30 @@ impl Replica {
         out: &mut Vec<Action>,
     ) -> Result<Replica, String> {
         let mut rng = Rng::new(open.seed);
-        let found = match file.map(file::read) {
-            Some(Err(Unreadable::Format(format))) => {
-                return Err(format!("the log has format {format}, which needs a later release"));
-            }
-            Some(Err(Unreadable::Damaged)) => Err(Some("it is damaged")),
-            Some(Ok((header, log))) => match mismatch(open, &header) {
-                // An empty log must not replace one that was set aside before.
-                Some(why) => Err(log.state.and(Some(why))),
-                None => Ok((header, log)),
-            },
-            None => Err(None),
-        };
         let mut ops = Vec::new();
-        let (header, log) = found.unwrap_or_else(|why| {
-            ops.extend(why.map(|_| DiskOp::SetAside));
-            out.extend(why.map(|why| Action::ToAgent(ToAgent::SetAside(why.to_owned()))));
-            (
-                Header { owner: open.name.clone(), id: rng.u64().max(1), log: open.log.unwrap_or_default() },
-                Log::default(),
-            )
-        });
-        // After a crash or a failed sync, what was read may be only in the page cache.
-        let mut cursor = Cursor::default();
-        ops.extend(cursor.rewrite(&header, &log, rng.u64()));
+        let (header, log) = match inspect(open, file)? {
+            Found::Usable(header, log) => (header, *log),
+            unusable => {
+                if let Found::ToSetAside(why) = unusable {
+                    ops.push(DiskOp::SetAside);
+                    out.push(Action::ToAgent(ToAgent::SetAside(why.to_owned())));
+                }
+                // The old ID may have voted and acknowledged what this replica no longer remembers.
+                let id = rng.u64().max(1);
+                (Header { owner: open.name.clone(), id, log: open.log.unwrap_or_default() }, Log::default())
+            }
+        };
+        let (writes, rewrite) = Writes::open(&header, &log, rng.u64(), now);
+        ops.extend(rewrite);
         out.push(Action::Disk(ops));
         Ok(Replica {
-            stored_term: 0,
-            stored_commit: log.hard_state.commit,
             node: engine(header.id, log),
             header,
             rng,
             election_ticks: ELECTION.start,
             tick_at: now,
-            cursor,
             log_bytes: LOG_BYTES,
-            writing: Some((Batch { write: Write::All, ..Batch::default() }, now)),
-            next: Batch::default(),
+            writes,
             reported: None,
             report_at: now,
             senders: BTreeMap::new(),
@@ -192,29 +158,26 @@ impl Replica {
             self.reconfiguration = None;
             self.service.on_stall();
         }
-        let mut is_due = false;
+        let mut has_ticked = false;
         match input {
             Input::Written => self.on_written(now, out),
             Input::FromAgent(ToReplica::Discard) => {
                 return out.push(Action::Exit(vec![DiskOp::Remove], Ok(())));
             }
             _ if self.reported.is_none() => {}
-            Input::Tick => is_due = self.tick(now),
-            Input::FromAgent(order) => {
-                if let Err(why) = self.on_order(now, order, out) {
-                    return out.push(Action::Exit(
-                        vec![DiskOp::SetAside, DiskOp::SyncDirectory],
-                        Err(why.to_owned()),
-                    ));
+            Input::Tick => has_ticked = self.tick(now),
+            Input::FromAgent(message) => {
+                if let Err(why) = self.on_agent_message(now, message, out) {
+                    let ops = vec![DiskOp::SetAside, DiskOp::SyncDirectory];
+                    return out.push(Action::Exit(ops, Err(why.to_owned())));
                 }
             }
         }
-        let milestone = |log: &Log| log.state.as_ref().map(|state| (state.term, state.list.version));
-        let before = milestone(self.log());
+        let before = self.milestone();
         self.advance(now, out);
-        is_due |= before != milestone(self.log());
+        let is_due = has_ticked || before != self.milestone();
         if is_due {
-            self.manage(now, out, Reconfiguration::step);
+            self.reconfigure(now, out, Reconfiguration::step);
             self.advance(now, out);
         }
         self.offered = None;
@@ -229,6 +192,10 @@ impl Replica {
         self.reported.map(|_| self.tick_at)
     }
 
+    pub fn id(&self) -> ReplicaId {
+        self.header.id
+    }
+
     pub fn log(&self) -> &Log {
         self.node.store()
     }
@@ -237,13 +204,19 @@ impl Replica {
         self.log().state.as_ref().map(|state| &state.list)
     }
 
+    fn milestone(&self) -> Option<Milestone> {
+        let state = self.log().state.as_ref()?;
+        Some(Milestone { applied_term: state.term, list: state.list.version })
+    }
+
+    /// Sends the committed list to the agent.
     fn publish(&self, out: &mut Vec<Action>) {
         out.extend(self.list().cloned().map(ToAgent::List).map(Action::ToAgent));
     }
 
     /// The engine asserts that a candidate's log is on the disk.
     fn may_campaign(&self) -> bool {
-        self.node.raft.raft_log.persisted == self.log().position().1
+        self.node.raft.raft_log.persisted == self.log().position().index
     }
 
     /// Returns whether a tick was due.
@@ -263,33 +236,35 @@ impl Replica {
         self.service.on_tick(&mut self.node, &self.hosts, now);
         self.lag.on_tick(&self.node, now);
         // Stale reads after a restart see only what is known to be committed.
-        if self.stored_commit < self.log().hard_state.commit {
-            self.next.store_hard_state();
+        if self.writes.submitted_commit() < self.log().hard_state.commit {
+            self.writes.require(Extent::HardState);
         }
         true
     }
 
     /// An error means that the log has lost entries.
-    fn on_order(
+    fn on_agent_message(
         &mut self,
         now: Instant,
-        order: ToReplica,
+        message: ToReplica,
         out: &mut Vec<Action>,
     ) -> Result<(), &'static str> {
-        match order {
+        match message {
             ToReplica::Discard => {}
             ToReplica::Found(list) => self.found(list),
             ToReplica::Hosts(hosts) => {
                 self.hosts = hosts.into_iter().map(|host| (host.name.clone(), host)).collect();
             }
-            ToReplica::Log(host, bytes) => self.on_packet(now, host, &bytes)?,
-            ToReplica::Asks(host, asks) => self.service.on_asks(&host, asks, &mut self.node, now),
-            ToReplica::HostReport(host, report) => {
-                self.manage(now, out, |reconfiguration, view| reconfiguration.on_report(&host, report, view));
+            ToReplica::Packet { from, bytes } => self.on_packet(now, from, &bytes)?,
+            ToReplica::Asks { from, asks } => self.service.on_asks(&from, asks, &mut self.node, now),
+            ToReplica::HostReport { from, report } => {
+                self.reconfigure(now, out, |reconfiguration, view| {
+                    reconfiguration.on_report(&from, report, view)
+                });
             }
             ToReplica::Request { from, number, version, request } => {
-                self.manage(now, out, |reconfiguration, view| {
-                    reconfiguration.on_request((from, number), version, request, view)
+                self.reconfigure(now, out, |reconfiguration, view| {
+                    reconfiguration.on_request(from, number, version, request, view)
                 });
             }
         }
@@ -298,206 +273,110 @@ impl Replica {
 
     /// Begins a new log, with this replica as its only voter.
     fn found(&mut self, list: VoterList) {
-        if !is_usable(&list)
-            || list.version.index == 0
-            || self.list().is_some() && self.header.log >= list.version.log
-        {
+        // The agent repeats this message, and a second beginning would undo what the log has committed since.
+        let is_outdated = self.list().is_some() && self.header.log >= list.version.log;
+        if is_outdated || !is_usable(&list) || list.version.index == 0 {
             return;
         }
-        (self.header.log, self.stored_term) = (list.version.log, 0);
+        self.header.log = list.version.log;
         // An entry may have been acknowledged without this replica's knowledge.
-        let (mut old, mut log) = (std::mem::take(self.node.mut_store()), Log::default());
+        let mut old = std::mem::take(self.node.mut_store());
         old.apply(u64::MAX);
+        let mut log = Log::default();
         log.install(State::first(list, old.state));
+        self.node = engine(self.header.id, log);
         self.service.on_replaced();
         self.transfers = Transfers::default();
-        self.node = engine(self.header.id, log);
-        if let Some((batch, _)) = &mut self.writing {
-            *batch = Batch::default();
-        }
-        (self.next, self.reported, self.reconfiguration) =
-            (Batch { write: Write::All, ..Batch::default() }, None, None);
+        self.writes.restart();
+        self.reported = None;
+        self.reconfiguration = None;
     }
 
     fn on_written(&mut self, now: Instant, out: &mut Vec<Action>) {
-        let Some((batch, _)) = self.writing.take() else { return };
-        if self.reported.is_none() && batch.write == Write::All {
-            out.push(Action::ToAgent(ToAgent::Status(*self.reported.insert(self.status()))));
-            self.publish(out);
-            if self.log().state.as_ref().is_some_and(|state| state.members().voters == [self.header.id]) {
-                self.node.campaign().expect("a voter can campaign");
-            }
+        let Some(batch) = self.writes.on_written() else { return };
+        if self.reported.is_none() && batch.has_written_whole_file() {
+            self.start(out);
         }
-        self.complete(now, batch, out);
+        self.release(now, batch, out);
     }
 
-    /// Releases what has waited for a batch.
-    fn complete(&mut self, now: Instant, batch: Batch, out: &mut Vec<Action>) {
-        self.stored_term = self.stored_term.max(batch.term);
-        self.node.on_persist_ready(batch.number);
-        self.report_applied();
-        for message in batch.messages {
-            self.send(now, &message, out);
-        }
-    }
-
-    /// A snapshot counts as applied only once it is on the disk.
-    fn report_applied(&mut self) {
-        let applied = self.log().applied();
-        if applied <= self.node.raft.raft_log.persisted {
-            self.node.advance_apply_to(applied);
-        }
-    }
-
-    /// Takes all that the engine has to do, and keeps the disk busy with it.
-    fn advance(&mut self, now: Instant, out: &mut Vec<Action>) {
-        loop {
-            self.service.advance(&mut self.node, now);
-            while self.node.has_ready() {
-                self.take_ready(now, out);
-                self.service.advance(&mut self.node, now);
-            }
-            if self.writing.is_some() || self.next.write == Write::Nothing && self.next.number == 0 {
-                return;
-            }
-            let batch = std::mem::take(&mut self.next);
-            let ops = match batch.write {
-                Write::Nothing => {
-                    self.complete(now, batch, out);
-                    continue;
-                }
-                Write::Since(index) if self.cursor.appended < self.log_bytes => {
-                    self.cursor.append(self.node.store(), index)
-                }
-                Write::Since(_) | Write::All => {
-                    self.cursor.rewrite(&self.header, self.node.store(), self.rng.u64())
-                }
-            };
-            out.push(Action::Disk(ops));
-            (self.writing, self.stored_commit) = (Some((batch, now)), self.log().hard_state.commit);
-        }
-    }
-
-    fn take_ready(&mut self, now: Instant, out: &mut Vec<Action>) {
-        let mut ready = self.node.ready();
-        if !ready.snapshot().is_empty() {
-            self.node.mut_store().install(self.offered.take().expect("the engine was offered a snapshot"));
-            self.service.on_replaced();
-            self.next.write = Write::All;
-            self.publish(out);
-        }
-        let (log, next) = (self.node.mut_store(), &mut self.next);
-        if let Some(first) = ready.entries().first() {
-            next.write = next.write.min(Write::Since(first.index));
-            log.append(ready.entries().iter().map(Into::into).collect());
-        }
-        if let Some(hard) = ready.hs() {
-            let (term, vote, commit) = (hard.term, hard.vote, hard.commit);
-            // The commit of a write can wait for the next batch. That of a list decides who votes after a restart.
-            let mut committed =
-                log.since(log.hard_state.commit + 1).iter().take_while(|entry| entry.index <= commit);
-            if (term, vote) != (log.hard_state.term, log.hard_state.vote)
-                || committed.any(|entry| matches!(entry.command, Command::Configure(_)))
-            {
-                next.store_hard_state();
-            }
-            log.hard_state = HardState { term, vote, commit };
-        }
-        (next.number, next.term) = (ready.number(), log.hard_state.term);
-        for message in ready.take_messages().into_iter().chain(ready.take_persisted_messages()) {
-            match message.msg_type {
-                MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse => {
-                    self.send(now, &message, out);
-                }
-                MessageType::MsgAppend if message.term == self.stored_term => self.send(now, &message, out),
-                kind if self.next.messages.len() < HELD || kind == MessageType::MsgSnapshot => {
-                    self.next.messages.push(message);
-                }
-                _ => {}
-            }
-        }
-        for state in ready.read_states() {
-            self.service.on_confirmed(state);
-        }
-        let committed = ready.take_committed_entries();
-        self.node.advance_append_async(ready);
-        for entry in committed {
-            if entry.entry_type == EntryType::EntryConfChange {
-                self.apply_list(entry.index, out);
-            } else {
-                let applied = self.node.mut_store().apply_next().expect("a committed entry is in the log");
-                self.service.on_applied(entry.index, applied, now);
-            }
-        }
-        self.report_applied();
-    }
-
-    fn apply_list(&mut self, index: u64, out: &mut Vec<Action>) {
-        let before = self.list().cloned().expect("entries follow a snapshot");
-        self.node.mut_store().apply(index);
-        let Some(after) = self.list().filter(|list| list.version != before.version) else { return };
-        let role = |list: &VoterList, id| list.seat(id).map(|seat| seat.role);
-        let changed = before
-            .seats
-            .iter()
-            .chain(&after.seats)
-            .find(|seat| role(&before, seat.id) != role(after, seat.id));
-        if let Some(node_id) = changed.map(|seat| seat.id) {
-            let change_type = match role(after, node_id) {
-                Some(Role::Voter) => ConfChangeType::AddNode,
-                Some(_) => ConfChangeType::AddLearnerNode,
-                None => ConfChangeType::RemoveNode,
-            };
-            self.node
-                .apply_conf_change(&ConfChange { change_type, node_id, ..ConfChange::default() })
-                .expect("a list has a voter");
-        }
-        // A leader can inherit its own demotion from the previous one, and the engine would let it go on.
-        let raft = &mut self.node.raft;
-        if !raft.promotable() && raft.state != StateRole::Follower {
-            raft.become_follower(raft.term, raft::INVALID_ID);
-        }
+    /// The header is on the disk, so the agent and the other replicas may learn of it.
+    fn start(&mut self, out: &mut Vec<Action>) {
+        let status = self.status();
+        self.reported = Some(status);
+        out.push(Action::ToAgent(ToAgent::Status(status)));
         self.publish(out);
+        let is_only_voter =
+            self.log().state.as_ref().is_some_and(|state| state.members().voters == [self.header.id]);
+        if is_only_voter {
+            self.node.campaign().expect("a voter can campaign");
+        }
     }
 
-    /// Lets the reconfiguration work if this replica leads, and carries out its decision.
-    fn manage(
+    /// Lets the leader decide about the voters, if this replica is the leader, and carries out its decision.
+    fn reconfigure(
         &mut self,
         now: Instant,
         out: &mut Vec<Action>,
-        work: impl FnOnce(&mut Reconfiguration, &mut View<'_>) -> Option<Decision>,
+        decide: impl FnOnce(&mut Reconfiguration, &mut View<'_>) -> Option<Decision>,
     ) {
         let raft = &self.node.raft;
         let leads = raft.state == StateRole::Leader;
-        self.reconfiguration.take_if(|(term, _)| !leads || *term != raft.term);
-        let Some(State { list, term, .. }) = raft.store().state.as_ref().filter(|_| leads) else { return };
+        self.reconfiguration.take_if(|reconfiguration| !leads || reconfiguration.term() != raft.term);
+        let Some(state) = raft.store().state.as_ref().filter(|_| leads) else { return };
         let mut view = View {
             now,
             own: self.header.id,
-            list,
+            list: &state.list,
             hosts: &self.hosts,
             matched: raft.prs().iter().map(|(id, progress)| (*id, progress.matched)).collect(),
-            is_disk_slow: self.writing.as_ref().is_some_and(|(_, since)| now.since(*since) >= SLOW_DISK),
+            is_disk_slow: self.writes.busy_for(now) >= SLOW_DISK,
             // A new leader knows the newest list only once it has applied an entry of its own term.
-            is_settled: *term == raft.term && !raft.has_pending_conf(),
+            is_settled: state.term == raft.term && !raft.has_pending_conf(),
             outputs: Vec::new(),
         };
-        let (_, reconfiguration) =
-            self.reconfiguration.get_or_insert_with(|| (raft.term, Reconfiguration::default()));
+        let reconfiguration = self.reconfiguration.get_or_insert_with(|| Reconfiguration::new(raft.term));
         reconfiguration.follow(&view);
-        let decision = work(reconfiguration, &mut view);
+        let decision = decide(reconfiguration, &mut view);
         out.extend(view.outputs.into_iter().map(Action::ToAgent));
         match decision {
-            // The engine drops a proposal during a transfer. The next leader decides anew.
             Some(Decision::Propose(list)) if view.is_settled && list.is_valid() => {
-                let _ = self
-                    .node
-                    .propose_conf_change(encode(&Command::Configure(list.into())), ConfChange::default());
+                // Only then does every quorum of the old voters overlap every quorum of the new ones.
+                assert!(view.list.changed_roles(&list).len() <= 1, "the log's members change one at a time");
+                let command = encode(&Command::Configure(list.into()));
+                // The engine drops a proposal during a transfer. The next leader decides anew.
+                let _ = self.node.propose_conf_change(command, ConfChange::default());
             }
             Some(Decision::Transfer(id)) => self.node.transfer_leader(id),
-            _ => {}
+            Some(Decision::Propose(_)) | None => {}
         }
     }
+}
+
+/// What a replica finds on its disk.
+enum Found {
+    Usable(Header, Box<Log>),
+    /// A log that must not be used, for this reason.
+    ToSetAside(&'static str),
+    Nothing,
+}
+
+/// An error is a message for the operator.
+fn inspect(open: &Open, file: Option<&[u8]>) -> Result<Found, String> {
+    let (header, log) = match file.map(file::read) {
+        Some(Ok(contents)) => contents,
+        Some(Err(Unreadable::Format(format))) => {
+            return Err(format!("the log has format {format}, which needs a later release"));
+        }
+        Some(Err(Unreadable::Damaged)) => return Ok(Found::ToSetAside("it is damaged")),
+        None => return Ok(Found::Nothing),
+    };
+    Ok(match mismatch(open, &header) {
+        None => Found::Usable(header, log.into()),
+        // An empty log must not replace one that was set aside before.
+        Some(_) if log.state.is_none() => Found::Nothing,
+        Some(why) => Found::ToSetAside(why),
+    })
 }
 
 /// Why a file with this header must not be used.

@@ -1,4 +1,6 @@
 //! The packets that a replica exchanges with the others.
+//!
+//! The engine trusts its peers, and panics if they contradict its log. So this file drops or reports such a message first.
 
 use super::{Action, CATCH_UP, Replica};
 use crate::wire::{Packet, Part};
@@ -14,31 +16,36 @@ impl Replica {
         match Packet::decode(bytes) {
             Some(Packet::Step(step)) => return self.on_message(now, host, step.into_message()),
             Some(Packet::Received(part)) => self.transfers.on_received(part, now),
-            Some(Packet::Part(part @ Part { from, to, term, .. }, bytes))
-                if to == self.header.id && term >= self.node.raft.term =>
-            {
-                self.offered = self.transfers.on_part(part, &bytes, now);
-                if let Some(state) = &self.offered {
-                    let (msg_type, snapshot) = (MessageType::MsgSnapshot, Some(state.into()).into());
-                    return self.on_message(
-                        now,
-                        host,
-                        Message { msg_type, to, from, term, snapshot, ..Message::default() },
-                    );
-                }
-            }
-            _ => {}
+            Some(Packet::Part(part, bytes)) => return self.on_part(now, host, part, &bytes),
+            None => {}
         }
         Ok(())
     }
 
+    /// Gives the engine a snapshot once its last part has arrived.
+    fn on_part(&mut self, now: Instant, host: Text, part: Part, bytes: &[u8]) -> Result<(), &'static str> {
+        let Part { from, to, term, .. } = part;
+        if to != self.header.id || term < self.node.raft.term {
+            return Ok(());
+        }
+        self.offered = self.transfers.on_part(part, bytes, now);
+        let Some(state) = &self.offered else { return Ok(()) };
+        let snapshot = Some(state.into()).into();
+        let message =
+            Message { msg_type: MessageType::MsgSnapshot, to, from, term, snapshot, ..Message::default() };
+        self.on_message(now, host, message)
+    }
+
     fn on_message(&mut self, now: Instant, host: Text, message: Message) -> Result<(), &'static str> {
-        let (is_current, last) = (message.term >= self.node.raft.term, self.log().position().1);
+        let is_current = message.term >= self.node.raft.term;
         match message.msg_type {
             _ if message.to != self.header.id => return Ok(()),
-            MessageType::MsgHeartbeat if is_current && message.commit > last => {
+            // A heartbeat's commit index is at most what this replica has acknowledged.
+            MessageType::MsgHeartbeat if is_current && message.commit > self.log().position().index => {
                 return Err("the log lacks entries that it had stored, so it was set aside");
             }
+            // The engine takes term 0 for that of every entry that it lacks, and no leader's entries follow such a one.
+            MessageType::MsgAppend if message.log_term == 0 => return Ok(()),
             MessageType::MsgTimeoutNow if !self.may_campaign() => return Ok(()),
             _ => {}
         }
@@ -46,7 +53,7 @@ impl Replica {
             self.senders.clear();
         }
         self.senders.insert(message.from, host);
-        if let Some((_, reconfiguration)) = &mut self.reconfiguration
+        if let Some(reconfiguration) = &mut self.reconfiguration
             && matches!(message.msg_type, MessageType::MsgHeartbeatResponse | MessageType::MsgAppendResponse)
         {
             reconfiguration.on_answer(message.from, now);
@@ -58,15 +65,27 @@ impl Replica {
     }
 
     pub(super) fn send(&mut self, now: Instant, message: &Message, out: &mut Vec<Action>) {
+        let commits_to_term = matches!(
+            message.msg_type,
+            MessageType::MsgAppend
+                | MessageType::MsgAppendResponse
+                | MessageType::MsgRequestVote
+                | MessageType::MsgRequestVoteResponse
+        );
+        let is_durable = message.term <= self.writes.synced_term();
+        assert!(
+            is_durable || !commits_to_term,
+            "votes, entries and acknowledgements wait until their term is synced"
+        );
+
         if let Some(packet) = Packet::of(message) {
-            let output =
-                if message.msg_type == MessageType::MsgAppend { ToAgent::Append } else { ToAgent::Log };
-            out.extend(self.address(message.to, &packet, output));
-        } else if let Some(state) = &self.node.store().state
-            && (message.msg_type, message.term) == (MessageType::MsgSnapshot, self.node.raft.term)
+            self.send_packet(message.to, &packet, message.msg_type == MessageType::MsgAppend, out);
+        } else if message.msg_type == MessageType::MsgSnapshot
+            && message.term == self.node.raft.term
+            && let Some(state) = &self.node.store().state
         {
             // The state may be newer than the one that the engine has chosen, which does no harm.
-            self.transfers.begin((message.from, message.to, message.term), state, now);
+            self.transfers.begin(message.from, message.to, message.term, state, now);
         }
     }
 
@@ -84,13 +103,19 @@ impl Replica {
             self.keeps_entries_until = now + CATCH_UP;
         }
         for (to, packet) in std::mem::take(&mut self.transfers.out) {
-            out.extend(self.address(to, &packet, ToAgent::Log));
+            self.send_packet(to, &packet, false, out);
         }
     }
 
-    fn address(&self, to: ReplicaId, packet: &Packet, output: fn(Text, Text) -> ToAgent) -> Option<Action> {
+    /// A packet for a replica whose host is unknown is dropped.
+    fn send_packet(&self, to: ReplicaId, packet: &Packet, is_ordered: bool, out: &mut Vec<Action>) {
         let seat = self.list().and_then(|list| list.seat(to));
-        let host = seat.map(|seat| &seat.name).or(self.senders.get(&to))?;
-        Some(Action::ToAgent(output(host.clone(), encode(packet).into())))
+        if let Some(host) = seat.map(|seat| &seat.name).or(self.senders.get(&to)) {
+            out.push(Action::ToAgent(ToAgent::Packet {
+                to: host.clone(),
+                bytes: encode(packet).into(),
+                is_ordered,
+            }));
+        }
     }
 }

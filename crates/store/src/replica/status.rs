@@ -39,7 +39,8 @@ impl Lag {
             };
             self.lagging =
                 std::mem::take(&mut self.answered).into_iter().chain([node.raft.id]).find(is_behind);
-            (self.check_at, self.index) = (now + LAG, node.store().position().1);
+            self.check_at = now + LAG;
+            self.index = node.store().position().index;
         }
     }
 }
@@ -59,9 +60,10 @@ impl Replica {
     /// What changes with every write is reported only when that `is_due`.
     pub(super) fn report(&mut self, is_due: bool, now: Instant, out: &mut Vec<Action>) {
         let status = self.status();
-        let is_news = |old: Status| old.leader != status.leader || is_due && old != status;
+        let is_news = |old: Status| old.leader != status.leader || (is_due && old != status);
         if self.reported.is_some_and(|old| is_news(old) || self.report_at <= now) {
-            (self.reported, self.report_at) = (Some(status), now + KEEPALIVE);
+            self.reported = Some(status);
+            self.report_at = now + KEEPALIVE;
             out.push(Action::ToAgent(ToAgent::Status(status)));
         }
     }

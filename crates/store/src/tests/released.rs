@@ -5,6 +5,7 @@
 
 use super::{header, list, written};
 use crate::file::{Cursor, read};
+use crate::kv::Ticket;
 use crate::log::{HardState, Log};
 use crate::state::{Command, Entry, State};
 use crate::transfer::Transfers;
@@ -29,7 +30,7 @@ struct Script {
 
 impl Script {
     fn next_index(&self) -> u64 {
-        self.log.position().1 + 1
+        self.log.position().index + 1
     }
 
     fn commit(&mut self, command: Command) -> u64 {
@@ -44,7 +45,10 @@ impl Script {
 
     fn write(&mut self, change: Change) -> u64 {
         let number = self.next_index() + 100;
-        self.commit(Command::Write((0x1234_5678_9abc_def0, number), Write { floor: 101, after: 4, change }))
+        self.commit(Command::Write(
+            Ticket { run: 0x1234_5678_9abc_def0, number },
+            Write { floor: 101, after: 4, change },
+        ))
     }
 
     fn run(&mut self, verb: Verb, key: &str) -> u64 {

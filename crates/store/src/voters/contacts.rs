@@ -28,19 +28,22 @@ pub(super) struct Contacts(BTreeMap<Text, Contact>);
 #[derive(Debug, Default)]
 struct Contact {
     report: Option<HostReport>,
+    /// The last poll, and the polls since the last answer.
     asked: Option<Instant>,
     unanswered: u32,
+    /// Since when a change of voters has been waiting for this host.
     awaited_since: Option<Instant>,
-    shunned_until: Instant,
+    passed_over_until: Instant,
 }
 
 impl Contacts {
     /// Returns whether the host has changed its mind about voting or leading.
     pub(super) fn on_report(&mut self, host: &Text, report: HostReport) -> bool {
         let Some(contact) = self.0.get_mut(host) else { return false };
-        let attitude = |report: &HostReport| (report.is_eligible, report.yields);
-        let has_changed = contact.report.as_ref().is_some_and(|old| attitude(old) != attitude(&report));
-        (contact.report, contact.unanswered) = (Some(report), 0);
+        let differs = |old: &HostReport| old.is_eligible != report.is_eligible || old.yields != report.yields;
+        let has_changed = contact.report.as_ref().is_some_and(differs);
+        contact.report = Some(report);
+        contact.unanswered = 0;
         has_changed
     }
 
@@ -63,21 +66,27 @@ impl Contacts {
         self.0.get(host).is_none_or(|contact| contact.report.is_none() && contact.unanswered < TRIES)
     }
 
-    pub(super) fn is_shunned(&self, host: &Text, now: Instant) -> bool {
-        self.0.get(host).is_some_and(|contact| now < contact.shunned_until)
+    pub(super) fn is_passed_over(&self, host: &Text, now: Instant) -> bool {
+        self.0.get(host).is_some_and(|contact| now < contact.passed_over_until)
     }
 
     /// Polls a host, unless it was polled within this pause.
     pub(super) fn poll(&mut self, host: &Text, poll: Poll, pause: Duration, view: &mut View<'_>) {
         let contact = self.0.entry(host.clone()).or_default();
-        if contact.asked.is_none_or(|asked| view.now.since(asked) >= pause) && view.outputs.len() < BATCH {
-            (contact.asked, contact.unanswered) = (Some(view.now), contact.unanswered.saturating_add(1));
-            view.outputs.push(ToAgent::Poll(host.clone(), poll));
+        let is_due = contact.asked.is_none_or(|asked| view.now.since(asked) >= pause);
+        if is_due && view.outputs.len() < BATCH {
+            contact.asked = Some(view.now);
+            contact.unanswered = contact.unanswered.saturating_add(1);
+            view.outputs.push(ToAgent::Poll { to: host.clone(), poll });
         }
     }
 
     /// Polls those of these hosts that have not answered. Returns whether there are any.
-    pub(super) fn survey<'a>(&mut self, hosts: impl Iterator<Item = &'a Text>, view: &mut View<'_>) -> bool {
+    pub(super) fn poll_pending<'a>(
+        &mut self,
+        hosts: impl Iterator<Item = &'a Text>,
+        view: &mut View<'_>,
+    ) -> bool {
         let pending: Vec<&Text> = hosts.filter(|host| self.is_pending(host)).collect();
         for host in &pending {
             self.poll(host, Poll::default(), URGENT, view);
@@ -88,12 +97,16 @@ impl Contacts {
     /// Records which hosts a change waits for. One that takes too long makes way for another, since its disk may be full.
     pub(super) fn await_only(&mut self, hosts: &[Text], view: &View<'_>) {
         for (host, contact) in &mut self.0 {
+            if !hosts.contains(host) {
+                contact.awaited_since = None;
+                continue;
+            }
             let abstention =
                 contact.report.as_ref().map_or(Duration::ZERO, |report| report.lease_status.longest);
-            contact.awaited_since = contact.awaited_since.or(Some(view.now)).filter(|_| hosts.contains(host));
-            if contact.awaited_since.take_if(|since| view.now.since(*since) > PATIENCE + abstention).is_some()
-            {
-                contact.shunned_until = view.now + PATIENCE * 3;
+            let since = *contact.awaited_since.get_or_insert(view.now);
+            if view.now.since(since) > PATIENCE + abstention {
+                contact.awaited_since = None;
+                contact.passed_over_until = view.now + PATIENCE * 3;
             }
         }
     }
@@ -102,7 +115,7 @@ impl Contacts {
     pub(super) fn expire(&mut self, view: &View<'_>) {
         let fresh = FRESH + FRESH_PER_HOST * view.hosts.len() as u32;
         self.0.retain(|_, contact| {
-            view.now < contact.shunned_until
+            view.now < contact.passed_over_until
                 || contact.asked.is_some_and(|asked| view.now.since(asked) < fresh)
         });
     }

@@ -19,8 +19,10 @@ use villein_core::internal::store::{
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
-/// Silence after which a replica no longer counts towards a quorum, may be evicted, and is evicted.
+/// Silence after which a replica no longer counts towards a quorum.
 const DOWN: Duration = Duration::from_secs(1);
+
+/// Silence after which it may be evicted, and after which it is.
 const SILENT: Duration = Duration::from_secs(2);
 const AWAY: Duration = Duration::from_mins(10);
 
@@ -55,6 +57,7 @@ pub(crate) enum Decision {
 /// The knowledge of one leader in one term.
 #[derive(Debug, Default)]
 pub(crate) struct Reconfiguration {
+    term: u64,
     peers: BTreeMap<ReplicaId, Peer>,
     contacts: Contacts,
     confirmations: Confirmations,
@@ -66,18 +69,28 @@ pub(crate) struct Reconfiguration {
 
 #[derive(Clone, Copy, Debug)]
 struct Peer {
-    /// A version of the list that has its seat.
+    /// Index of a list that has its seat.
     seated: u64,
     /// Its last answer, or when this leader began to wait for one.
     heard: Instant,
     has_answered: bool,
 }
 
-impl View<'_> {
-    fn zone(&self, host: &Text) -> &[u8] {
+impl<'a> View<'a> {
+    fn zone(&self, host: &Text) -> &'a [u8] {
         self.hosts.get(host).map_or(&[], |host| &host.zone)
     }
 
+    fn is_alive(&self, host: &Text) -> bool {
+        self.hosts.get(host).is_some_and(|host| host.is_alive)
+    }
+
+    /// Whether this replica has stored the entry with this index.
+    fn has_matched(&self, seat: &Seat, index: u64) -> bool {
+        self.matched.get(&seat.id).is_some_and(|matched| *matched >= index)
+    }
+
+    /// Proposes the committed list with this change, unless that changes nothing.
     fn propose(&self, change: impl FnOnce(&mut VoterList)) -> Option<Decision> {
         let mut list = self.list.clone();
         change(&mut list);
@@ -86,6 +99,14 @@ impl View<'_> {
 }
 
 impl Reconfiguration {
+    pub(crate) fn new(term: u64) -> Reconfiguration {
+        Reconfiguration { term, ..Reconfiguration::default() }
+    }
+
+    pub(crate) fn term(&self) -> u64 {
+        self.term
+    }
+
     /// Comes before every other call with this view.
     pub(crate) fn follow(&mut self, view: &View<'_>) {
         self.peers.retain(|id, _| view.matched.contains_key(id));
@@ -103,7 +124,8 @@ impl Reconfiguration {
 
     pub(crate) fn on_answer(&mut self, id: ReplicaId, now: Instant) {
         if let Some(peer) = self.peers.get_mut(&id) {
-            (peer.heard, peer.has_answered) = (now, true);
+            peer.heard = now;
+            peer.has_answered = true;
         }
     }
 
@@ -114,23 +136,22 @@ impl Reconfiguration {
         view: &mut View<'_>,
     ) -> Option<Decision> {
         self.confirmations.on_report(host, &report, view);
-        self.contacts.on_report(host, report).then(|| self.step(view))?
+        let has_changed = self.contacts.on_report(host, report);
+        if has_changed { self.step(view) } else { None }
     }
 
     pub(crate) fn step(&mut self, view: &mut View<'_>) -> Option<Decision> {
         let list = view.list;
         self.contacts.expire(view);
         let candidates = self.candidates(view);
-        let worth_asking = list
-            .seats
-            .iter()
-            .map(|seat| &seat.name)
-            .filter(|name| view.hosts.get(*name).is_some_and(|host| host.is_alive));
-        let worth_asking: Vec<&Text> = worth_asking.chain(useful_hosts(&candidates, view)).collect();
-        let is_surveying = self.contacts.survey(worth_asking.into_iter(), view) || view.hosts.is_empty();
-        let target =
-            if matches!(list.phase, Phase::Recovering(_)) { Vec::new() } else { select(list, candidates) };
-        self.poll(Some(&target[..]).filter(|_| !is_surveying), view);
+        let seated = list.seats.iter().map(|seat| &seat.name).filter(|name| view.is_alive(name));
+        let worth_asking: Vec<&Text> = seated.chain(useful_hosts(&candidates, view)).collect();
+        // A choice among the first hosts that answer would be revised by the later ones.
+        let lacks_reports =
+            self.contacts.poll_pending(worth_asking.into_iter(), view) || view.hosts.is_empty();
+        let is_recovering = matches!(list.phase, Phase::Recovering(_));
+        let target = if is_recovering { Vec::new() } else { select(list, candidates) };
+        self.poll((!lacks_reports).then_some(&target[..]), view);
         if let Some(transfer) = self.yield_leadership(&target, view) {
             return Some(transfer);
         }
@@ -139,7 +160,7 @@ impl Reconfiguration {
         }
         let change = match list.phase {
             Phase::Joint | Phase::Recovering(_) => self.finish_change(view),
-            _ if is_surveying => {
+            _ if lacks_reports => {
                 self.step.get_or_insert(Step::Preparing(Vec::new()));
                 None
             }
@@ -158,46 +179,58 @@ impl Reconfiguration {
 
     /// Whether an agent has stored a list with this seat.
     fn has_stored(&self, seat: &Seat, report: &HostReport, view: &View<'_>) -> bool {
-        let known = report.stored.zip(self.peers.get(&seat.id));
-        known.is_some_and(|(version, peer)| {
-            version.log == view.list.version.log && version.index >= peer.seated
-        })
+        let (Some(stored), Some(peer)) = (report.stored, self.peers.get(&seat.id)) else { return false };
+        stored.log == view.list.version.log && stored.index >= peer.seated
     }
 
     /// The voters, and the learners and hosts that could become one.
     fn candidates<'a>(&self, view: &View<'a>) -> Vec<Candidate<'a>> {
-        let (list, hosts, now) = (view.list, view.hosts, view.now);
-        let candidate = |name: &'a Text, seat: Option<&'a Seat>, report: Option<&HostReport>| Candidate {
-            name,
-            zone: hosts.get(name).map_or(&[], |host| &host.zone),
-            seat,
-            is_unfit: seat.is_some_and(|seat| seat.is_evicted)
-                || report.is_some_and(|report| !report.is_eligible),
-            is_silent: seat.is_some_and(|seat| self.silence(seat, now) >= SILENT),
-            is_ephemeral: report.is_some_and(|report| report.is_ephemeral),
-            since: report.map(|report| report.since).filter(|since| *since != 0).unwrap_or(i64::MAX),
+        let is_available = |one: &Candidate<'_>| {
+            !one.is_unfit && !one.is_silent && !self.contacts.is_passed_over(one.name, view.now)
         };
-        let counts = |one: &Candidate<'_>| {
-            one.votes() || !(one.is_unfit || one.is_silent || self.contacts.is_shunned(one.name, now))
-        };
-        let seats = list.seats.iter().filter(|seat| seat.role != Role::Survivor);
-        let seated: Vec<_> = seats
-            .map(|seat| candidate(&seat.name, Some(seat), self.contacts.of_seat(seat)))
-            .filter(counts)
+        let seated: Vec<_> = view
+            .list
+            .seats
+            .iter()
+            .filter(|seat| seat.role != Role::Survivor)
+            .map(|seat| self.candidate(&seat.name, Some(seat), self.contacts.of_seat(seat), view))
+            .filter(|one| one.votes() || is_available(one))
             .collect();
         let unseated = self.contacts.names().filter_map(|name| {
-            let (host, report) =
-                (hosts.get(name).filter(|host| host.is_alive)?, self.contacts.of_host(name)?);
-            let has_seat = report.id.is_some_and(|id| list.seat(id).is_some())
-                || seated.iter().any(|one| one.name == name && !one.is_unfit);
-            (!has_seat).then(|| candidate(&host.name, None, Some(report)))
+            let host = view.hosts.get(name).filter(|host| host.is_alive)?;
+            let report = self.contacts.of_host(name)?;
+            // A rebuilt host gets a second seat, once its first is evicted.
+            let replica_has_seat = report.id.is_some_and(|id| view.list.seat(id).is_some());
+            let host_has_seat = seated.iter().any(|one| one.name == name && !one.is_unfit);
+            (!replica_has_seat && !host_has_seat)
+                .then(|| self.candidate(&host.name, None, Some(report), view))
         });
         // A host that has restarted does not know the zone of a dead voter. Two leaders could then each find itself surplus,
         // and pass the leadership back and forth.
-        let is_alive = |name| hosts.get(name).is_some_and(|host| host.is_alive);
-        let knows_zones = seated.iter().all(|one| !one.votes() || one.is_unfit || is_alive(one.name));
-        let all = unseated.filter(counts).chain(seated.iter().copied());
+        let knows_zones =
+            seated.iter().filter(|one| one.votes() && !one.is_unfit).all(|one| view.is_alive(one.name));
+        let all = unseated.filter(is_available).chain(seated.iter().copied());
         all.map(|one| if knows_zones { one } else { Candidate { zone: &[], ..one } }).collect()
+    }
+
+    fn candidate<'a>(
+        &self,
+        name: &'a Text,
+        seat: Option<&'a Seat>,
+        report: Option<&HostReport>,
+        view: &View<'a>,
+    ) -> Candidate<'a> {
+        let is_evicted = seat.is_some_and(|seat| seat.is_evicted);
+        let is_ineligible = report.is_some_and(|report| !report.is_eligible);
+        Candidate {
+            name,
+            zone: view.zone(name),
+            seat,
+            is_unfit: is_evicted || is_ineligible,
+            is_silent: seat.is_some_and(|seat| self.silence(seat, view.now) >= SILENT),
+            is_ephemeral: report.is_some_and(|report| report.is_ephemeral),
+            since: report.map(|report| report.since).filter(|since| *since != 0).unwrap_or(i64::MAX),
+        }
     }
 
     /// Polls the hosts with a seat, and invites the next voters once they are chosen.
@@ -240,15 +273,19 @@ impl Reconfiguration {
         })
     }
 
+    /// Whether the agent of this seat does not want to lead; `None` until it has answered.
     fn yields(&self, seat: &Seat) -> Option<bool> {
         self.contacts.of_seat(seat).map(|report| report.yields)
     }
 
+    /// Transfers the leadership if this replica should not have it, and another one is known to want it.
     fn yield_leadership(&mut self, target: &[Candidate<'_>], view: &View<'_>) -> Option<Decision> {
         let must_go = view.is_disk_slow || self.yields(view.list.seat(view.own)?) == Some(true);
-        let successor =
-            self.successor(target, view).filter(|seat| must_go && self.yields(seat) == Some(false))?;
-        self.transfer(successor, view.now)
+        if !must_go {
+            return None;
+        }
+        let successor = self.successor(target, view).filter(|seat| self.yields(seat) == Some(false))?;
+        self.transfer(successor, view)
     }
 
     /// The best next leader.
@@ -257,7 +294,7 @@ impl Reconfiguration {
             seat.id != view.own
                 && seat.role == Role::Voter
                 && self.is_up(seat, view.now)
-                && view.matched.get(&seat.id) >= Some(&view.list.version.index)
+                && view.has_matched(seat, view.list.version.index)
         };
         target
             .iter()
@@ -266,11 +303,13 @@ impl Reconfiguration {
             .min_by_key(|seat| (self.yields(seat) != Some(false), self.silence(seat, view.now)))
     }
 
-    fn transfer(&mut self, to: &Seat, now: Instant) -> Option<Decision> {
-        (now >= self.transfer_at).then(|| {
-            self.transfer_at = now + TRANSFER_PAUSE;
-            Decision::Transfer(to.id)
-        })
+    fn transfer(&mut self, to: &Seat, view: &View<'_>) -> Option<Decision> {
+        assert!(to.role == Role::Voter && to.id != view.own, "only another voter can take over the log");
+        if view.now < self.transfer_at {
+            return None;
+        }
+        self.transfer_at = view.now + TRANSFER_PAUSE;
+        Some(Decision::Transfer(to.id))
     }
 }
 

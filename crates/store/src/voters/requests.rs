@@ -21,13 +21,23 @@ const REMEMBERED: usize = 64;
 /// The requests that this leader has carried out. Two that contradict each other would otherwise take turns.
 #[derive(Debug, Default)]
 pub(super) struct Served {
-    proposed: Option<(u64, VoterList)>,
+    proposed: Option<Proposal>,
+    /// Their numbers, the latest first.
     committed: VecDeque<u64>,
+}
+
+/// The list that satisfies the request with this number.
+#[derive(Debug)]
+struct Proposal {
+    number: u64,
+    list: VoterList,
 }
 
 impl Served {
     pub(super) fn follow(&mut self, view: &View<'_>) {
-        if let Some((number, list)) = self.proposed.take_if(|_| view.is_settled)
+        // The engine may have dropped the proposal.
+        if view.is_settled
+            && let Some(Proposal { number, list }) = self.proposed.take()
             && *view.list == (VoterList { version: view.list.version, ..list })
         {
             self.committed.push_front(number);
@@ -39,7 +49,8 @@ impl Served {
 impl Reconfiguration {
     pub(crate) fn on_request(
         &mut self,
-        (from, number): (Text, u64),
+        from: Text,
+        number: u64,
         version: ListVersion,
         request: Request,
         view: &mut View<'_>,
@@ -51,14 +62,19 @@ impl Reconfiguration {
             Request::Pin(names) => self.pin(names, view),
             Request::Evict(name) => self.evict(name, view),
         };
-        let response = match wanted.transpose()? {
+        let result = match wanted.transpose()? {
             Ok(list) if list != *view.list => {
-                self.served.proposed = (version == list.version).then_some((number, list));
-                return self.served.proposed.clone().map(|(_, list)| Decision::Propose(list));
+                // A request that was made under another list may be a late copy, which must not undo a later one.
+                if version != view.list.version {
+                    self.served.proposed = None;
+                    return None;
+                }
+                self.served.proposed = Some(Proposal { number, list: list.clone() });
+                return Some(Decision::Propose(list));
             }
             result => result.map(|_| self.progress(view)),
         };
-        view.outputs.push(ToAgent::Response(from, number, response));
+        view.outputs.push(ToAgent::Response { to: from, number, result });
         None
     }
 
@@ -72,39 +88,43 @@ impl Reconfiguration {
     }
 
     fn pin(&mut self, pins: Vec<Text>, view: &mut View<'_>) -> Wanted {
-        let (list, hosts, now) = (view.list, view.hosts, view.now);
-        if pins.len() > LEASE_VOTERS
-            || pins.len().is_multiple_of(2) && !pins.is_empty()
-            || !pins.is_sorted_by(|a, b| a < b)
-        {
+        let list = view.list;
+        let is_odd_or_automatic = pins.is_empty() || !pins.len().is_multiple_of(2);
+        let are_distinct = pins.is_sorted_by(|a, b| a < b);
+        if pins.len() > LEASE_VOTERS || !is_odd_or_automatic || !are_distinct {
             return Err(Refusal::Count);
         }
-        if let (Phase::Adopting | Phase::Recovering(_), Some(own)) = (list.phase, list.seat(view.own)) {
+        let is_founding = matches!(list.phase, Phase::Adopting | Phase::Recovering(_));
+        if is_founding && let Some(own) = list.seat(view.own) {
             return Err(Refusal::Busy(own.name.clone()));
         }
         if pins != list.pins {
-            let is_alive = |name: &&Text| hosts.get(*name).is_some_and(|host| host.is_alive);
-            if self.contacts.survey(pins.iter().filter(is_alive), view) {
+            let alive: Vec<&Text> = pins.iter().filter(|name| view.is_alive(name)).collect();
+            if self.contacts.poll_pending(alive.into_iter(), view) {
                 return Ok(None);
             }
-            let voter = |name: &Text| list.seats.iter().find(|seat| seat.votes && seat.name == *name);
-            let answers = |name: &&Text| is_alive(name) && self.contacts.of_host(name).is_some();
-            let down: Vec<Text> = pins
-                .iter()
-                .filter(|name| !voter(name).map_or(answers(name), |seat| self.silence(seat, now) < SILENT))
-                .cloned()
-                .collect();
-            // A voter that is down may stay, unless that costs the quorum.
-            if down.len() > pins.len() / 2 || down.iter().any(|name| voter(name).is_none()) {
-                return Err(Refusal::Unreachable(down));
-            }
-            if let Some(name) =
-                pins.iter().find(|name| self.contacts.of_host(name).is_some_and(|report| !report.is_eligible))
-            {
-                return Err(Refusal::Ineligible(name.clone()));
-            }
+            self.check_pins(&pins, view)?;
         }
         Ok(Some(VoterList { size: VoterList::SIZE.max(pins.len() as u8), pins, ..list.clone() }))
+    }
+
+    /// Refuses voters that could not take over.
+    fn check_pins(&self, pins: &[Text], view: &View<'_>) -> Result<(), Refusal> {
+        let voter = |name: &Text| view.list.seats.iter().find(|seat| seat.votes && seat.name == *name);
+        let answers = |name: &Text| match voter(name) {
+            Some(seat) => self.silence(seat, view.now) < SILENT,
+            None => view.is_alive(name) && self.contacts.of_host(name).is_some(),
+        };
+        let down: Vec<Text> = pins.iter().filter(|name| !answers(name)).cloned().collect();
+        // A voter that is down may stay, unless that costs the quorum.
+        let costs_quorum = down.len() > pins.len() / 2;
+        let adds_host_that_is_down = down.iter().any(|name| voter(name).is_none());
+        if costs_quorum || adds_host_that_is_down {
+            return Err(Refusal::Unreachable(down));
+        }
+        let is_ineligible =
+            |name: &&Text| self.contacts.of_host(name).is_some_and(|report| !report.is_eligible);
+        pins.iter().find(is_ineligible).map_or(Ok(()), |name| Err(Refusal::Ineligible(name.clone())))
     }
 
     fn evict(&self, name: Text, view: &View<'_>) -> Wanted {

@@ -16,7 +16,23 @@ pub(super) struct Candidate<'a> {
     pub(super) is_unfit: bool,
     pub(super) is_silent: bool,
     pub(super) is_ephemeral: bool,
+    /// When it first knew of the store.
     pub(super) since: i64,
+}
+
+/// The lowest is the best next voter. Each field decides only if those before it are equal.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank<'a> {
+    is_unfit: bool,
+    is_ephemeral: bool,
+    chosen_in_zone: usize,
+    /// A change that has begun in the log counts for more than the present lease list, so that a new leader continues it.
+    lacks_log_vote: bool,
+    lacks_lease_vote: bool,
+    is_silent: bool,
+    lacks_seat: bool,
+    since: i64,
+    name: &'a Text,
 }
 
 impl Candidate<'_> {
@@ -24,37 +40,35 @@ impl Candidate<'_> {
         self.seat.is_some_and(|seat| seat.votes)
     }
 
-    /// The lowest is the best next voter. A change that has begun in the log counts for more than the present lease list,
-    /// so that a new leader continues it.
-    fn rank(&self, chosen: &[Candidate<'_>]) -> impl Ord + use<'_> {
-        let neighbours = chosen.iter().filter(|other| other.zone == self.zone).count();
-        let is_outside = self.seat.is_none_or(|seat| seat.role != Role::Voter);
-        (
-            self.is_unfit,
-            self.is_ephemeral,
-            neighbours,
-            is_outside,
-            !self.votes(),
-            self.is_silent,
-            self.seat.is_none(),
-            self.since,
-            self.name,
-        )
+    fn rank(&self, chosen: &[Candidate<'_>]) -> Rank<'_> {
+        Rank {
+            is_unfit: self.is_unfit,
+            is_ephemeral: self.is_ephemeral,
+            chosen_in_zone: chosen.iter().filter(|other| other.zone == self.zone).count(),
+            lacks_log_vote: self.seat.is_none_or(|seat| seat.role != Role::Voter),
+            lacks_lease_vote: !self.votes(),
+            is_silent: self.is_silent,
+            lacks_seat: self.seat.is_none(),
+            since: self.since,
+            name: self.name,
+        }
     }
 }
 
+/// The next voters, one for each host. The candidates include the present ones.
 pub(super) fn select<'a>(list: &VoterList, mut candidates: Vec<Candidate<'a>>) -> Vec<Candidate<'a>> {
     let present: BTreeSet<&Text> =
         list.seats.iter().filter(|seat| seat.votes).map(|seat| &seat.name).collect();
     let count = if list.pins.is_empty() {
-        let (size, fit) =
-            (usize::from(list.size), candidates.iter().filter(|candidate| !candidate.is_unfit).count());
-        present.len().min(size).max((fit.min(size).max(1) - 1) | 1)
+        let size = usize::from(list.size);
+        let fit = candidates.iter().filter(|candidate| !candidate.is_unfit).count();
+        // An even number of voters tolerates no more failures than the odd one below it.
+        present.len().min(size).max(odd_at_most(fit.min(size)))
     } else {
         // Until all pinned hosts are there, the present voters stay, and a wiped one is still taken back.
         let is_complete =
             list.pins.iter().all(|pin| candidates.iter().any(|candidate| candidate.name == pin));
-        let names = if is_complete { list.pins.iter().collect() } else { present };
+        let names = if is_complete { list.pins.iter().collect() } else { present.clone() };
         candidates.retain(|candidate| names.contains(candidate.name));
         names.len()
     };
@@ -65,7 +79,17 @@ pub(super) fn select<'a>(list: &VoterList, mut candidates: Vec<Candidate<'a>>) -
         candidates.retain(|candidate| candidate.name != best.name);
         chosen.push(best);
     }
+    let is_operators_choice = !list.pins.is_empty() || present.len() > usize::from(list.size);
+    assert!(
+        chosen.len() >= present.len() || is_operators_choice,
+        "the number of voters does not fall by itself"
+    );
     chosen
+}
+
+/// The largest odd number that is not above this one, or 1.
+fn odd_at_most(number: usize) -> usize {
+    number.saturating_sub(1) | 1
 }
 
 #[cfg(test)]

@@ -80,7 +80,8 @@ impl Channels {
         match (message, self.open.iter_mut().find(|(_, channel)| channel.call == Some(call))) {
             (Some(PeerMessage::Store(bytes)), None) => return self.on_message(call, bytes, cx),
             (Some(PeerMessage::StoreAck(bytes)), Some((_, channel))) => {
-                (channel.is_accepted, channel.active_at) = (true, cx.clock.now);
+                channel.is_accepted = true;
+                channel.active_at = cx.clock.now;
                 channel.unacknowledged = channel.unacknowledged.saturating_sub(bytes);
                 channel.flush(cx);
             }
@@ -117,7 +118,8 @@ impl Channels {
     }
 
     pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
-        let (now, is_crowded) = (cx.clock.now, !self.waiting.is_empty());
+        let now = cx.clock.now;
+        let is_crowded = !self.waiting.is_empty();
         if self.ack_at.take_if(|at| *at <= now).is_some() {
             for (call, count) in self.accepted.iter_mut().filter(|(_, count)| **count > 0) {
                 cx.send(*call, &PeerMessage::StoreAck(std::mem::take(count)));
@@ -125,7 +127,7 @@ impl Channels {
         }
         let ended = self
             .open
-            .extract_if(.., |_, channel| channel.end() <= now || is_crowded && channel.unacknowledged == 0);
+            .extract_if(.., |_, channel| channel.end() <= now || (is_crowded && channel.unacknowledged == 0));
         for call in ended.filter_map(|(_, channel)| channel.call) {
             cx.hang_up(call);
         }
@@ -135,6 +137,11 @@ impl Channels {
             self.waiting_bytes -= bytes.len();
             self.send(to, bytes, true, cx);
         }
+        debug_assert_eq!(
+            self.waiting.is_empty(),
+            self.waiting_bytes == 0,
+            "the limit counts the messages that wait"
+        );
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {

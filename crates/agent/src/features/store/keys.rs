@@ -44,6 +44,11 @@ impl Store {
             self.clients.last += 1;
             self.clients.numbers.insert(client.clone(), self.clients.last);
             self.clients.waiting.insert(self.clients.last, client);
+            debug_assert_eq!(
+                self.clients.numbers.len(),
+                self.clients.waiting.len(),
+                "a client has one request at a time"
+            );
             self.submit(self.clients.last, request, cx);
         }
     }

@@ -77,20 +77,42 @@ pub(crate) struct Store {
     rng: Rng,
     /// `None` until the file is read.
     link: Option<Box<Link>>,
-    /// Set after a failed read: when to try again, and the error.
-    unreadable: Option<(Instant, String)>,
+    unreadable: Option<FailedRead>,
     lease_status: LeaseStatus,
     is_drained: bool,
     transport: Transport,
     frames: Frames,
     requests: Requests,
     clients: Clients,
-    /// The version of the members that the leading replica has, and the earliest time for the next one.
-    hosts: Option<(u64, Instant)>,
+    /// Set while the replica leads.
+    hosts: Option<SentHosts>,
     hosts_due: Option<Instant>,
-    /// When a host that lacks its first list asks a member for it, and the pause after that.
-    search: Option<(Instant, Duration)>,
+    search: Option<Search>,
     is_departing: bool,
+}
+
+/// The link's file cannot be read.
+#[derive(Debug)]
+struct FailedRead {
+    /// [`Instant::NEVER`] while another attempt is under way.
+    retry_at: Instant,
+    reason: String,
+}
+
+/// The members that the leading replica has.
+#[derive(Clone, Copy, Debug)]
+struct SentHosts {
+    /// The node's count of changes at that time.
+    changes: u64,
+    /// The earliest time for an update.
+    next_at: Instant,
+}
+
+/// When a host that lacks its first list asks a member for it, and the pause after that.
+#[derive(Clone, Copy, Debug)]
+struct Search {
+    due: Instant,
+    pause: Duration,
 }
 
 /// State of the store feature.
@@ -135,7 +157,8 @@ impl Store {
             Input::Tick => self.on_tick(cx),
             Input::ProcessStarted => self.read(cx),
             Input::Local { lease_status, is_drained } => {
-                (self.lease_status, self.is_drained) = (lease_status, is_drained);
+                self.lease_status = lease_status;
+                self.is_drained = is_drained;
             }
             Input::File(result) => self.on_file(result, cx),
             // A store needs encryption, and a forged list would end the static one for good.
@@ -165,7 +188,7 @@ impl Store {
             Input::Disconnected(conn) => self.on_disconnected(conn, cx),
             Input::ForcedOut(name) => self.evict(name, cx),
             Input::Depart(Departure { ending, .. }) => {
-                let for_good = ending == Ending::Stop || ending == Ending::Shutdown && is_ephemeral(cx);
+                let for_good = ending == Ending::Stop || (ending == Ending::Shutdown && is_ephemeral(cx));
                 self.is_departing = self.link.is_some();
                 self.drive(store::Input::Depart { for_good }, cx);
             }
@@ -175,11 +198,11 @@ impl Store {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         earliest([
             self.link.as_deref().and_then(Link::deadline),
-            self.unreadable.as_ref().map(|(at, _)| *at).filter(|at| *at != Instant::NEVER),
+            self.unreadable.as_ref().map(|failed| failed.retry_at).filter(|at| *at != Instant::NEVER),
             self.transport.deadline(),
             self.clients.deadline(),
             self.hosts_due,
-            self.search.map(|(at, _)| at),
+            self.search.map(|search| search.due),
         ])
     }
 
@@ -187,7 +210,7 @@ impl Store {
         let link = self.link.as_deref();
         Report {
             link,
-            unreadable: self.unreadable.as_ref().map(|(_, why)| why.as_str()),
+            unreadable: self.unreadable.as_ref().map(|failed| failed.reason.as_str()),
             delays_exit: self.is_departing && !link.is_some_and(Link::may_exit),
         }
     }
@@ -208,7 +231,8 @@ impl Store {
         };
         let link = Link::new(config, self.rng.seed(), file, cx.clock.now);
         publish(&link, cx);
-        (self.link, self.unreadable) = (Some(link.into()), None);
+        self.link = Some(link.into());
+        self.unreadable = None;
     }
 
     fn on_file(&mut self, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
@@ -220,7 +244,7 @@ impl Store {
                 if self.unreadable.is_none() {
                     cx.log(Level::Err, "agent", &format!("cannot read the voter list, will retry: {why}"));
                 }
-                self.unreadable = Some((cx.clock.now + STORE_SEARCH[0], why));
+                self.unreadable = Some(FailedRead { retry_at: cx.clock.now + STORE_SEARCH[0], reason: why });
             }
             (None, Some(_)) => {
                 cx.faults.on_written(FailedFile::VoterList);
@@ -239,15 +263,15 @@ impl Store {
     fn on_replica_data(&mut self, bytes: &[u8], cx: &mut Cx<'_>) {
         self.frames.push(bytes);
         while let Some(frame) = self.frames.pop().transpose() {
-            let Ok(output) = frame else { return cx.out.stop_replica() };
-            self.drive(store::Input::FromReplica(output), cx);
+            let Ok(message) = frame else { return cx.out.stop_replica() };
+            self.drive(store::Input::FromReplica(message), cx);
         }
     }
 
     fn on_tick(&mut self, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
-        if let Some((at, _)) = self.unreadable.as_mut().filter(|(at, _)| *at <= now) {
-            *at = Instant::NEVER;
+        if let Some(failed) = self.unreadable.as_mut().filter(|failed| failed.retry_at <= now) {
+            failed.retry_at = Instant::NEVER;
             self.read(cx);
         }
         if self.link.as_deref().and_then(Link::deadline).is_some_and(|due| due <= now) {
@@ -261,16 +285,17 @@ impl Store {
 
     /// Keeps a leading replica informed of the members.
     fn send_hosts(&mut self, cx: &mut Cx<'_>) {
-        let (now, changes) = (cx.clock.now, cx.node.changes());
+        let now = cx.clock.now;
+        let changes = cx.node.changes();
         let leads = self.link.as_deref().is_some_and(Link::leads);
         self.hosts = self.hosts.filter(|_| leads);
         self.hosts_due = match self.hosts {
             _ if !leads => None,
-            Some((sent, next)) => (sent != changes).then_some(next),
+            Some(sent) => (sent.changes != changes).then_some(sent.next_at),
             None => Some(now),
         };
         if self.hosts_due.take_if(|due| *due <= now).is_some() {
-            self.hosts = Some((changes, now + STORE_HOSTS_PAUSE));
+            self.hosts = Some(SentHosts { changes, next_at: now + STORE_HOSTS_PAUSE });
             self.drive(store::Input::Hosts(hosts(cx)), cx);
         }
     }
@@ -283,10 +308,12 @@ impl Store {
             .link
             .as_ref()
             .is_some_and(|link| link.list().is_none() && (has_use || !link.allows_static_list()));
-        self.search = (lacks_list && cx.node.others_live())
-            .then(|| self.search.unwrap_or((cx.clock.now, STORE_SEARCH[0])));
-        let Some((_, pause)) = self.search.filter(|(at, _)| *at <= cx.clock.now) else { return };
-        self.search = Some((cx.clock.now + pause, (pause * 2).min(STORE_SEARCH[1])));
+        let first = Search { due: cx.clock.now, pause: STORE_SEARCH[0] };
+        self.search = (lacks_list && cx.node.others_live()).then(|| self.search.unwrap_or(first));
+        let Some(Search { pause, .. }) = self.search.filter(|search| search.due <= cx.clock.now) else {
+            return;
+        };
+        self.search = Some(Search { due: cx.clock.now + pause, pause: (pause * 2).min(STORE_SEARCH[1]) });
         let mut others = hosts(cx);
         others.retain(|host| host.is_alive && *host.name != *cx.node.name());
         if let Some(host) = others.get(self.rng.below(others.len().max(1))) {
@@ -304,7 +331,8 @@ impl Store {
             is_drained: self.is_drained,
             lease_status: self.lease_status,
         };
-        let (mut actions, mut is_saved) = (Vec::new(), false);
+        let mut actions = Vec::new();
+        let mut is_saved = false;
         link.handle(cx.clock.now, input, &local, &mut actions);
         for action in actions {
             match action {
@@ -315,11 +343,12 @@ impl Store {
                 Action::Save(bytes) => is_saved = file(FileOp::Keep(Contents(&bytes)), cx).is_none(),
                 Action::Changed => publish(link, cx),
                 Action::StartReplica(open) => {
-                    (self.frames, self.hosts) = (Frames::default(), None);
+                    self.frames = Frames::default();
+                    self.hosts = None;
                     cx.out.start_replica(cx.settings.state_file("store").unwrap_or_default());
                     cx.out.write_replica(frame(&open));
                 }
-                Action::ToReplica(order) => cx.out.write_replica(frame(&order)),
+                Action::ToReplica(message) => cx.out.write_replica(frame(&message)),
                 Action::StopReplica => cx.out.stop_replica(),
                 Action::Done(number, outcome) => self.requests.finish(number, &outcome, link, cx),
                 Action::Note(note) => cx.log(Level::Warn, "agent", &describe::note(&note)),

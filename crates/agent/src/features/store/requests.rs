@@ -106,7 +106,7 @@ impl Store {
 
     fn admit(&self, limit: usize) -> Result<(), String> {
         match (&self.link, &self.unreadable) {
-            (_, Some((_, why))) => Err(format!("cannot read the voter list: {why}")),
+            (_, Some(failed)) => Err(format!("cannot read the voter list: {}", failed.reason)),
             (None, _) => Err(villein_rpc::internal::VOTERS_UNKNOWN.to_owned()),
             _ if self.requests.waiting.len() >= limit => {
                 Err("too many requests wait for the voters; try again".to_owned())

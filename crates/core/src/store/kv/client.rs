@@ -13,17 +13,20 @@ use crate::time::{Duration, Instant, earlier};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// First and longest pause before a question is repeated.
-const REPEAT: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
+/// Pause before a question is repeated. It grows with the time that the question has waited.
+const REPEAT_MIN: Duration = Duration::from_millis(250);
+const REPEAT_MAX: Duration = Duration::from_secs(1);
 
 /// Pause between two looks at what is unanswered, while a client waits and otherwise. Each may ask all replicas who leads.
-const SWEEP: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
+const SWEEP_URGENT: Duration = Duration::from_millis(100);
+const SWEEP_IDLE: Duration = Duration::from_secs(1);
 
 /// Pause between two pings of an agent with watches.
 const PING: Duration = Duration::from_secs(2);
 
 /// With more open questions than this, new ones wait for the next answer, but no longer than this. They then share a message.
-const BATCHING: (usize, Duration) = (4, Duration::from_millis(1));
+const BATCH_THRESHOLD: usize = 4;
+const BATCH_DELAY: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
 pub(crate) enum Output {
@@ -61,8 +64,22 @@ struct Question {
     until: Instant,
     first_sent: Option<Instant>,
     repeat_at: Instant,
-    /// The pages so far, and their weight.
-    found: Option<(Found, usize)>,
+    pages: Option<Pages>,
+}
+
+/// The part of a result that has arrived.
+#[derive(Debug)]
+struct Pages {
+    found: Found,
+    weight: usize,
+}
+
+impl Pages {
+    /// Pages of another state of the store would mix two results.
+    fn is_followed_by(&self, page: &Page) -> bool {
+        let is_next = self.found.applied == page.found.applied && self.found.items.len() == page.offset;
+        is_next && self.weight <= Found::HEAVIEST
+    }
 }
 
 impl Client {
@@ -85,8 +102,10 @@ impl Client {
                 Ok(())
             }
         });
-        self.out.extend(begun.err().map(|error| Output::Done(id, Err(error))));
-        self.sweep_at = self.sweep_at.min(self.swept_at + SWEEP[0]);
+        if let Err(error) = begun {
+            self.out.push(Output::Done(id, Err(error)));
+        }
+        self.sweep_at = self.sweep_at.min(self.swept_at + SWEEP_URGENT);
     }
 
     /// Ends a read that waits for a change. Any other request runs its course.
@@ -96,7 +115,8 @@ impl Client {
 
     /// Another replica may lead now.
     pub(crate) fn on_election(&mut self, now: Instant) {
-        (self.target, self.sweep_at) = (None, now);
+        self.target = None;
+        self.sweep_at = now;
     }
 
     pub(crate) fn on_answers(&mut self, from: &Text, answers: Answers, now: Instant) {
@@ -106,7 +126,8 @@ impl Client {
         let sender = Target::new(from, &answers, now);
         if self.target.as_ref().is_none_or(|target| target.yields_to(&sender, now)) {
             let old = self.target.replace(sender);
-            if old.is_none_or(|old| (&old.host, old.leads) != (from, answers.leads)) {
+            // Another replica, or the same in another term, knows nothing of the open questions.
+            if old.is_none_or(|old| old.host != *from || old.leads != answers.leads) {
                 self.unsent.extend(self.open.keys());
                 self.watches.on_new_replica();
                 self.ping_at = now;
@@ -125,7 +146,9 @@ impl Client {
             Answer::Page(page) => self.on_page(number, page, now),
             Answer::Refused(error) => self.finish(number, &Err(error)),
             Answer::Lost => {
-                self.unsent.extend(question.and_then(|question| question.found.take()).map(|_| number));
+                if question.and_then(|question| question.pages.take()).is_some() {
+                    self.unsent.insert(number);
+                }
             }
             _ if !is_internal => {}
             Answer::Watching(index) => {
@@ -138,7 +161,10 @@ impl Client {
             }
             Answer::Pong { missing, has_quorum } => {
                 let sent = self.close(number).and_then(|question| question.first_sent);
-                self.contact = self.contact.max(sent.filter(|_| has_quorum).unwrap_or(self.contact));
+                // The quorum has confirmed the leader at some time after the ping was first sent.
+                if has_quorum && let Some(sent) = sent {
+                    self.contact = self.contact.max(sent);
+                }
                 for number in missing {
                     self.watches.on_ended(number);
                 }
@@ -146,25 +172,20 @@ impl Client {
         }
     }
 
-    fn on_page(&mut self, number: u64, Page { found: page, offset, is_last }: Page, now: Instant) {
+    fn on_page(&mut self, number: u64, page: Page, now: Instant) {
         let Some(question) = self.open.get_mut(&number) else { return };
-        match &mut question.found {
-            None if offset == 0 => {
-                let weight = page.weight();
-                question.found = Some((page, weight));
-            }
-            Some((found, weight))
-                if (found.applied, found.items.len()) == (page.applied, offset)
-                    && *weight <= Found::HEAVIEST =>
-            {
-                *weight += page.weight();
-                found.items.extend(page.items);
+        let weight = page.found.weight();
+        match &mut question.pages {
+            None if page.offset == 0 => question.pages = Some(Pages { found: page.found, weight }),
+            Some(pages) if pages.is_followed_by(&page) => {
+                pages.weight += weight;
+                pages.found.items.extend(page.found.items);
                 question.until = now + PATIENCE;
             }
             _ => return,
         }
-        match question.found.take_if(|_| is_last) {
-            Some((found, _)) => self.finish(number, &Ok(Arc::new(found))),
+        match question.pages.take_if(|_| page.is_last) {
+            Some(pages) => self.finish(number, &Ok(Arc::new(pages.found))),
             None => _ = self.unsent.insert(number),
         }
     }
@@ -176,7 +197,7 @@ impl Client {
         for (id, waiter) in std::mem::take(&mut self.watches.woken) {
             let since = if waiter.read.is_stale { now } else { waiter.since.max(self.contact) };
             self.ask(Ask::Read(waiter.read), Some(id), since + PATIENCE);
-            self.sweep_at = self.sweep_at.min(self.swept_at + SWEEP[0]);
+            self.sweep_at = self.sweep_at.min(self.swept_at + SWEEP_URGENT);
         }
         while let Some(scope) = self.watches.next_question(self.last_number + 1) {
             self.ask(Ask::Watch(scope), None, Instant::NEVER);
@@ -191,9 +212,12 @@ impl Client {
         if self.sweep_deadline().is_some_and(|due| due <= now) {
             self.sweep(now);
         }
-        if !self.unsent.is_empty() && (self.send_at <= now || self.open.len() <= BATCHING.0) {
+        if !self.unsent.is_empty() && (self.send_at <= now || self.open.len() <= BATCH_THRESHOLD) {
             self.send(now);
         }
+        let is_idle = self.open.is_empty() && self.watches.is_empty();
+        debug_assert!(!is_idle || self.deadline().is_none(), "without requests there is no timer");
+        debug_assert_eq!(self.open.is_empty(), self.weight == 0, "the weight is that of the open questions");
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
@@ -203,7 +227,8 @@ impl Client {
 
     fn sweep_deadline(&self) -> Option<Instant> {
         let has_leader = self.target.as_ref().is_some_and(|target| target.leads.is_some());
-        (!self.open.is_empty() || !self.watches.is_empty() && !has_leader).then_some(self.sweep_at)
+        let watches_need_leader = !self.watches.is_empty() && !has_leader;
+        (!self.open.is_empty() || watches_need_leader).then_some(self.sweep_at)
     }
 
     fn ask(&mut self, ask: Ask, client: Option<u64>, until: Instant) {
@@ -220,7 +245,7 @@ impl Client {
                 until,
                 first_sent: None,
                 repeat_at: Instant::NEVER,
-                found: None,
+                pages: None,
             }
         });
         question.clients.extend(client);
@@ -239,14 +264,18 @@ impl Client {
 
     /// Gives up or repeats what is unanswered, and looks for the leader if that may help.
     fn sweep(&mut self, now: Instant) {
-        let (mut failed, mut is_urgent) = (Vec::new(), self.watches.needs_quorum());
+        let mut failed = Vec::new();
+        let mut is_urgent = self.watches.needs_quorum();
         for (number, question) in &self.open {
             is_urgent |= !question.clients.is_empty();
             match question.ask {
                 Ask::Watch(_) if !self.watches.has(*number) => failed.push((*number, Error::NoQuorum)),
                 _ if now < question.until => {
-                    self.unsent.extend((question.repeat_at <= now).then_some(number));
+                    if question.repeat_at <= now {
+                        self.unsent.insert(*number);
+                    }
                 }
+                // A replica may have it, and commit it later.
                 Ask::Write(_) if question.first_sent.is_some() => failed.push((*number, Error::Unknown)),
                 _ => failed.push((*number, Error::NoQuorum)),
             }
@@ -257,31 +286,38 @@ impl Client {
         if !self.target.as_ref().is_some_and(|target| target.is_good(now)) {
             self.out.push(Output::SendToAll(Asks { run: self.run, asks: Vec::new() }));
         }
-        (self.swept_at, self.sweep_at) = (now, now + SWEEP[usize::from(!is_urgent)]);
+        self.swept_at = now;
+        self.sweep_at = now + if is_urgent { SWEEP_URGENT } else { SWEEP_IDLE };
     }
 
     /// What the target cannot serve waits for the next one.
     fn send(&mut self, now: Instant) {
         let unsent = std::mem::take(&mut self.unsent);
         self.new_reads.clear();
-        self.send_at = now + BATCHING.1;
+        self.send_at = now + BATCH_DELAY;
         let Some(target) = &mut self.target else { return };
-        let floor = self.open.iter().find(|(_, question)| matches!(question.ask, Ask::Write(_)));
-        let (floor, mut asks) = (floor.map_or(0, |(number, _)| *number), Vec::new());
+        let first_write = self.open.iter().find(|(_, question)| matches!(question.ask, Ask::Write(_)));
+        let floor = first_write.map_or(0, |(number, _)| *number);
+        let mut asks = Vec::new();
         for number in unsent {
             let Some(question) = self.open.get_mut(&number) else { continue };
-            let ask = match (&mut question.ask, &question.found) {
-                (_, Some((found, _))) => Ask::More { applied: found.applied, offset: found.items.len() },
+            let ask = match (&mut question.ask, &question.pages) {
+                (_, Some(Pages { found, .. })) => {
+                    Ask::More { applied: found.applied, offset: found.items.len() }
+                }
                 (ask, _) if ask.needs_leader() && target.leads.is_none() => continue,
                 (Ask::Watch(_), _) if !self.watches.has(number) => continue,
+                // Only the first copy sets `after`: a later index could be past the entry that has applied that copy.
                 (Ask::Write(write), _) if question.first_sent.is_none() => {
-                    (write.floor, write.after) = (floor, target.applied);
+                    debug_assert!(floor <= number, "no receipt is dropped while its write is open");
+                    write.floor = floor;
+                    write.after = target.applied;
                     Ask::Write(write.clone())
                 }
                 (ask, _) => ask.clone(),
             };
             let waited = now.since(*question.first_sent.get_or_insert(now));
-            question.repeat_at = now + waited.clamp(REPEAT[0], REPEAT[1]);
+            question.repeat_at = now + waited.clamp(REPEAT_MIN, REPEAT_MAX);
             asks.push((number, ask));
         }
         if !asks.is_empty() {

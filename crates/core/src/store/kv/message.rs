@@ -26,8 +26,16 @@ pub enum Ask {
     },
     /// The index of a scope now, and once more after its next change.
     Watch(Scope),
-    /// Keeps these watches, and ends older ones. Each has its number, and its index if that has arrived.
-    Ping(Vec<(u64, Option<u64>)>),
+    /// Keeps these watches, and ends older ones.
+    Ping(Vec<ListedWatch>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedWatch {
+    /// The number of its question.
+    pub number: u64,
+    /// The answer to that, if it has arrived.
+    pub index: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,14 +118,16 @@ impl Answer {
 
 /// Splits numbered parts into at least one message.
 pub fn batches<T>(parts: Vec<(u64, T)>, weight: fn(&T) -> usize) -> Vec<Vec<(u64, T)>> {
-    let (mut full, mut last, mut bytes) = (Vec::new(), Vec::new(), 0);
-    for part in parts {
+    let mut full = Vec::new();
+    let mut last = Vec::new();
+    let mut bytes = 0;
+    for (number, part) in parts {
         if bytes >= limits::MESSAGE {
             full.push(std::mem::take(&mut last));
             bytes = 0;
         }
-        bytes += weight(&part.1);
-        last.push(part);
+        bytes += weight(&part);
+        last.push((number, part));
     }
     full.push(last);
     full

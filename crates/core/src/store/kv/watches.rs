@@ -3,6 +3,7 @@
 //! A watch carries only an index. Invariant: a read that it wakes is then made like any other, so it is as consistent.
 
 use super::limits::{PATIENCE, REQUESTS, WATCHES};
+use super::message::ListedWatch;
 use super::request::{Block, Error, Limit, Read, Scope};
 use crate::time::Instant;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,8 +36,15 @@ struct Watch {
     number: u64,
     /// The answer to the question with that number.
     index: Option<u64>,
-    /// The most advanced answer so far: its place in the log, and its index.
-    newest: Option<(u64, u64)>,
+    /// The most advanced answer so far.
+    newest: Option<Observation>,
+}
+
+/// The index of a scope at a replica that has applied the log so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Observation {
+    applied: u64,
+    index: u64,
 }
 
 impl Watches {
@@ -55,7 +63,9 @@ impl Watches {
             Some(_) => {}
         }
         self.timeouts.insert((now + wait, id));
-        self.strict.extend((!read.is_stale).then_some((now, id)));
+        if !read.is_stale {
+            self.strict.insert((now, id));
+        }
         self.waiters.insert(id, Waiter { read, since: now, index, until: now + wait });
         let watch = self.scopes.entry(scope).or_default();
         watch.waiters.insert(id);
@@ -91,10 +101,14 @@ impl Watches {
             return;
         };
         // An index falls in a recovery, and a client may have brought a higher one from another store.
-        let has_changed = watch.newest.is_some_and(|newest| newest.0 <= applied && newest.1 != index);
-        (watch.index, watch.newest) = (Some(index), watch.newest.max(Some((applied, index))));
-        let is_due =
-            |id: &u64| self.waiters[id].index < index || has_changed && self.waiters[id].index != index;
+        let has_changed =
+            watch.newest.is_some_and(|newest| newest.applied <= applied && newest.index != index);
+        watch.index = Some(index);
+        watch.newest = watch.newest.max(Some(Observation { applied, index }));
+        let is_due = |id: &u64| {
+            let known = self.waiters[id].index;
+            known < index || (has_changed && known != index)
+        };
         for id in watch.waiters.iter().copied().filter(is_due).collect::<Vec<_>>() {
             self.wake(id);
         }
@@ -113,7 +127,8 @@ impl Watches {
     pub(super) fn next_question(&mut self, number: u64) -> Option<Scope> {
         let scope = self.unasked.pop_first()?;
         let watch = self.scopes.get_mut(&scope)?;
-        (watch.number, watch.index) = (number, None);
+        watch.number = number;
+        watch.index = None;
         self.numbers.insert(number, scope.clone());
         Some(scope)
     }
@@ -122,8 +137,9 @@ impl Watches {
         self.numbers.contains_key(&number)
     }
 
-    pub(super) fn listing(&self) -> Vec<(u64, Option<u64>)> {
-        self.scopes.values().map(|watch| (watch.number, watch.index)).collect()
+    pub(super) fn listing(&self) -> Vec<ListedWatch> {
+        debug_assert!(self.unasked.is_empty(), "every scope has a question, or the ping would end its watch");
+        self.scopes.values().map(|watch| ListedWatch { number: watch.number, index: watch.index }).collect()
     }
 
     /// Wakes those whose time is over, and returns those that have had no quorum since `contact` for too long.
@@ -142,6 +158,7 @@ impl Watches {
     }
 
     pub(super) fn deadline(&self, contact: Instant) -> Option<Instant> {
+        debug_assert_eq!(self.timeouts.len(), self.waiters.len(), "every read that waits has an end");
         let (until, _) = self.timeouts.first()?;
         Some(self.strict.first().map_or(*until, |(since, _)| (contact.max(*since) + PATIENCE).min(*until)))
     }

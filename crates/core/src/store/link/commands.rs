@@ -1,9 +1,9 @@
 //! The commands of operators: each repeats its messages until it has an outcome, or its time is over.
 //!
-//! `init` and `recover` first survey all members. A host reports that it runs one from before its first question on, so of
+//! `init` and `recover` first ask all members for a report. A host reports that it runs one from before its first question on, so of
 //! two that overlap, at least one sees the other and refuses.
 
-use super::founding::{self, Recovery, Reports};
+use super::founding::{self, Founder, Recovery, Reports, Respondent};
 use super::{Action, Cx, Link};
 use crate::store::{Body, Host, HostReport, Progress, Refusal, Request, VoterList};
 use crate::text::Text;
@@ -12,7 +12,7 @@ use crate::time::{Duration, Instant};
 /// Pause before a message is repeated.
 const REPEAT: Duration = Duration::from_millis(250);
 
-/// Members that a survey asks at once, the pause before the next ones, and how often it asks each.
+/// Members that are asked for a report at once, the pause before the next ones, and how often each is asked.
 const BATCH: usize = 128;
 const BATCH_PAUSE: Duration = Duration::from_millis(20);
 const ROUNDS: u32 = 12;
@@ -58,8 +58,18 @@ pub(super) struct Pending {
 
 #[derive(Debug)]
 enum Stage {
-    Surveying { purpose: Purpose, survey: Reports, unasked: Vec<Text>, round: u32 },
-    Founding { host: Text, run: u64, list: VoterList },
+    /// Collects the members' reports, in rounds.
+    Collecting {
+        purpose: Purpose,
+        reports: Reports,
+        unasked: Vec<Text>,
+        round: u32,
+    },
+    /// Waits until the founder has begun the log.
+    Founding {
+        founder: Founder,
+        list: VoterList,
+    },
     Asking(Request),
 }
 
@@ -82,9 +92,12 @@ impl Link {
     }
 
     pub(super) fn begin_command(&mut self, id: u64, command: Command, cx: &mut Cx<'_>) {
-        let survey = |purpose, hosts: Vec<Host>| {
-            let survey = hosts.into_iter().map(|host| (host.name, (host.addr, None))).collect();
-            Ok((Stage::Surveying { purpose, survey, unasked: Vec::new(), round: 0 }, Instant::NEVER))
+        let collect = |purpose, hosts: Vec<Host>| {
+            let reports = hosts
+                .into_iter()
+                .map(|host| (host.name, Respondent { addr: host.addr, report: None }))
+                .collect();
+            Ok((Stage::Collecting { purpose, reports, unasked: Vec::new(), round: 0 }, Instant::NEVER))
         };
         let begun = match (command, self.list()) {
             (Command::Init(_), Some(_)) => return cx.out.push(Action::Done(id, Outcome::Founded)),
@@ -93,8 +106,8 @@ impl Link {
             (Command::Ask(Request::Describe), _) => Ok((Stage::Asking(Request::Describe), cx.now + DESCRIBE)),
             (Command::Ask(request), _) => Ok((Stage::Asking(request), cx.now + CHANGE)),
             _ if self.is_founding() => Err(Refusal::Busy(self.config.name.clone())),
-            (Command::Init(hosts), _) => survey(Purpose::Init, hosts),
-            (Command::Recover { hosts, confirmed }, _) => survey(Purpose::Recover(confirmed), hosts),
+            (Command::Init(hosts), _) => collect(Purpose::Init, hosts),
+            (Command::Recover { hosts, confirmed }, _) => collect(Purpose::Recover(confirmed), hosts),
         };
         match begun {
             Ok((stage, until)) => {
@@ -105,10 +118,10 @@ impl Link {
     }
 
     pub(super) fn on_report_response(&mut self, number: u64, from: &Text, report: HostReport) {
-        if let Some(Pending { stage: Stage::Surveying { survey, .. }, .. }) = self.commands.get_mut(&number)
-            && let Some((_, answer)) = survey.get_mut(from)
+        if let Some(Pending { stage: Stage::Collecting { reports, .. }, .. }) = self.commands.get_mut(&number)
+            && let Some(respondent) = reports.get_mut(from)
         {
-            *answer = Some(report);
+            respondent.report = Some(report);
         }
     }
 
@@ -137,7 +150,7 @@ impl Link {
         let epoch = self.version().map(|version| version.log.epoch);
         let mut pause = REPEAT;
         match &mut pending.stage {
-            Stage::Surveying { purpose: Purpose::Init, .. } if epoch.is_some() => {
+            Stage::Collecting { purpose: Purpose::Init, .. } if epoch.is_some() => {
                 return Err(Outcome::Founded);
             }
             Stage::Founding { list, .. } if epoch >= Some(list.version.log.epoch) => {
@@ -146,18 +159,23 @@ impl Link {
             _ if pending.until <= cx.now => return Err(Outcome::TimedOut),
             _ if pending.send_at > cx.now => return Ok(()),
             Stage::Asking(request) => self.send_to_leader(&Body::Request(number, request.clone()), cx),
-            Stage::Founding { host, run, list } => self.send(host, Body::Found(*run, list.clone()), cx),
-            Stage::Surveying { purpose, survey, unasked, round } => {
+            Stage::Founding { founder, list } => {
+                self.send(&founder.name, Body::Found(founder.run, list.clone()), cx);
+            }
+            Stage::Collecting { purpose, reports, unasked, round } => {
                 if unasked.is_empty() {
-                    // The survey may have brought a newer list, with voters that are not among the members.
+                    // A report may have brought a newer list, with voters that are not among the members.
                     for seat in self.list().iter().flat_map(|list| &list.seats) {
-                        survey.entry(seat.name.clone()).or_insert((seat.addr, None));
+                        reports
+                            .entry(seat.name.clone())
+                            .or_insert(Respondent { addr: seat.addr, report: None });
                     }
-                    *unasked = founding::inconclusive(survey);
+                    *unasked = founding::inconclusive(reports);
                     *round += 1;
                 }
                 if unasked.is_empty() || *round > ROUNDS {
-                    (pending.stage, pending.until) = (self.conclude(purpose, survey, cx)?, cx.now + FOUND);
+                    pending.stage = self.conclude(purpose, reports, cx)?;
+                    pending.until = cx.now + FOUND;
                     return self.advance_command(number, pending, cx);
                 }
                 for name in unasked.split_off(unasked.len().saturating_sub(BATCH)) {
@@ -170,28 +188,29 @@ impl Link {
         Ok(())
     }
 
-    fn conclude(&mut self, purpose: &Purpose, survey: &Reports, cx: &Cx<'_>) -> Result<Stage, Outcome> {
+    fn conclude(&mut self, purpose: &Purpose, reports: &Reports, cx: &Cx<'_>) -> Result<Stage, Outcome> {
         let own = &self.config.name;
         if let Some((name, _)) =
-            founding::answers(survey).find(|(name, report)| report.is_founding && *name != own)
+            founding::answers(reports).find(|(name, report)| report.is_founding && *name != own)
         {
             return Err(Outcome::Refused(Refusal::Busy(name.clone())));
         }
-        let (host, run) = founding::founder(survey, own).map_err(Outcome::Refused)?;
+        let founder = founding::founder(reports, own).map_err(Outcome::Refused)?;
         let list = match (purpose, &self.state.list) {
             (Purpose::Recover(confirmed), Some(old)) => {
-                let (recovery, list) =
-                    founding::recover(old, survey, &host, cx.local.unix_seconds).map_err(Outcome::Refused)?;
-                if !confirmed
+                let (recovery, list) = founding::recover(old, reports, &founder.name, cx.local.unix_seconds)
+                    .map_err(Outcome::Refused)?;
+                // A lost voter that still runs could go on granting leases of the old epoch.
+                let are_all_off = confirmed
                     .as_ref()
-                    .is_some_and(|names| recovery.lost.iter().all(|name| names.contains(name)))
-                {
+                    .is_some_and(|names| recovery.lost.iter().all(|name| names.contains(name)));
+                if !are_all_off {
                     return Err(Outcome::Unconfirmed(recovery));
                 }
                 list
             }
-            _ => founding::init(self.rng.u64(), self.config.lease_time, survey).map_err(Outcome::Refused)?,
+            _ => founding::init(self.rng.u64(), self.config.lease_time, reports).map_err(Outcome::Refused)?,
         };
-        Ok(Stage::Founding { host, run, list })
+        Ok(Stage::Founding { founder, list })
     }
 }

@@ -1,6 +1,9 @@
 //! Derives the first list of a log from the answers of all members (store.md 3 and 4). The founder adds its own seat.
 
-use crate::store::{HostReport, ListVersion, LogId, Phase, Refusal, Role, SEATS, Seat, Status, VoterList};
+use crate::store::{
+    HostReport, ListVersion, LogId, Phase, Position, Refusal, Role, SEATS, Seat, StaticList, Status,
+    VoterList,
+};
 use crate::text::Text;
 use crate::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,8 +14,45 @@ use std::net::SocketAddr;
 const SKIPPED_TOKENS: u64 = 1 << 45;
 const SKIPPED_INDEXES: u64 = 1 << 32;
 
-/// The members that are asked, each with its address and its answer.
-pub(super) type Reports = BTreeMap<Text, (SocketAddr, Option<HostReport>)>;
+/// The members that are asked, by name.
+pub(super) type Reports = BTreeMap<Text, Respondent>;
+
+#[derive(Debug)]
+pub(super) struct Respondent {
+    pub(super) addr: SocketAddr,
+    /// `None` until it has answered.
+    pub(super) report: Option<HostReport>,
+}
+
+/// The agent that begins the log. After a restart it is another one, whose report may differ.
+#[derive(Debug)]
+pub(super) struct Founder {
+    pub(super) name: Text,
+    pub(super) run: u64,
+}
+
+/// How far a host's copy of the log reaches. The greatest has every committed entry that any of them has.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Reach {
+    log: LogId,
+    last: Position,
+}
+
+/// The greatest is the best founder. Each field decides only if those before it are equal.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct FounderRank {
+    reach: Option<Reach>,
+    grants_leases: bool,
+    is_permanent: bool,
+    is_coordinator: bool,
+}
+
+/// Why a recovery is needed.
+struct Damage<'a> {
+    lost_voters: BTreeSet<&'a Text>,
+    /// The wait of an earlier recovery that has not finished.
+    earlier_wait: Duration,
+}
 
 /// What an operator must know before a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,63 +65,70 @@ pub struct Recovery {
     pub wait: Duration,
 }
 
-pub(super) fn answers(survey: &Reports) -> impl Iterator<Item = (&Text, &HostReport)> {
-    survey.iter().filter_map(|(name, (_, answer))| Some((name, answer.as_ref()?)))
+pub(super) fn answers(reports: &Reports) -> impl Iterator<Item = (&Text, &HostReport)> {
+    reports.iter().filter_map(|(name, respondent)| Some((name, respondent.report.as_ref()?)))
 }
 
-fn answer<'a>(survey: &'a Reports, name: &Text) -> Option<&'a HostReport> {
-    survey.get(name)?.1.as_ref()
+fn answer<'a>(reports: &'a Reports, name: &Text) -> Option<&'a HostReport> {
+    reports.get(name)?.report.as_ref()
 }
 
 /// The hosts to ask again: those that have not answered, and all replicas until one of them leads.
-pub(super) fn inconclusive(survey: &Reports) -> Vec<Text> {
-    let has_leader = answers(survey).any(|(_, report)| report.replica.is_some_and(Status::leads));
+pub(super) fn inconclusive(reports: &Reports) -> Vec<Text> {
+    let has_leader = answers(reports).any(|(_, report)| report.replica.is_some_and(Status::leads));
     let is_open =
-        |name: &&Text| answer(survey, name).is_none_or(|report| !has_leader && reach(report).is_some());
-    survey.keys().filter(is_open).cloned().collect()
+        |name: &&Text| answer(reports, name).is_none_or(|report| !has_leader && reach(report).is_some());
+    reports.keys().filter(is_open).cloned().collect()
 }
 
-/// How far a host's log reaches, if it has one.
-fn reach(report: &HostReport) -> Option<(LogId, (u64, u64))> {
-    report.replica.filter(|status| status.position.1 > 0).map(|status| (status.log, status.position))
+fn reach(report: &HostReport) -> Option<Reach> {
+    let status = report.replica.filter(|status| status.has_entries())?;
+    Some(Reach { log: status.log, last: status.position })
 }
 
-/// The host that begins the log, and its run.
-pub(super) fn founder(survey: &Reports, own: &Text) -> Result<(Text, u64), Refusal> {
-    answers(survey)
+/// A host with a copy founds the log even if it may not vote, because its keys would otherwise be lost.
+pub(super) fn founder(reports: &Reports, own: &Text) -> Result<Founder, Refusal> {
+    let rank = |name: &Text, report: &HostReport| FounderRank {
+        reach: reach(report),
+        grants_leases: report.lease_status.votes,
+        is_permanent: !report.is_ephemeral,
+        is_coordinator: name == own,
+    };
+    answers(reports)
         .filter(|(_, report)| report.is_eligible || reach(report).is_some())
-        .max_by_key(|(name, report)| {
-            (reach(report), report.lease_status.votes, !report.is_ephemeral, *name == own)
-        })
-        .map(|(name, report)| (name.clone(), report.run))
+        .max_by_key(|(name, report)| rank(name, report))
+        .map(|(name, report)| Founder { name: name.clone(), run: report.run })
         .ok_or_else(|| Refusal::Ineligible(own.clone()))
 }
 
-fn highest_ballot(survey: &Reports) -> u64 {
-    answers(survey).map(|(_, report)| report.lease_status.ballot).max().unwrap_or(0)
+fn highest_ballot(reports: &Reports) -> u64 {
+    answers(reports).map(|(_, report)| report.lease_status.ballot).max().unwrap_or(0)
 }
 
-pub(super) fn init(store: u64, lease_time: Duration, survey: &Reports) -> Result<VoterList, Refusal> {
-    let mut lists = answers(survey).filter_map(|(name, report)| Some((name, report.static_list.as_ref()?)));
+pub(super) fn init(store: u64, lease_time: Duration, reports: &Reports) -> Result<VoterList, Refusal> {
+    let mut lists = answers(reports).filter_map(|(name, report)| Some((name, report.static_list.as_ref()?)));
     let first = lists.next();
     if let Some((one, list)) = first
         && let Some((other, _)) = lists.find(|(_, other)| *other != list)
     {
         return Err(Refusal::ListsDiffer(one.clone(), other.clone()));
     }
-    let (pins, lease_time) = first.map_or((Vec::new(), lease_time), |(_, list)| list.clone());
+    let StaticList { voters: pins, lease_time } =
+        first.map_or(StaticList { voters: Vec::new(), lease_time }, |(_, list)| list.clone());
+    // A host that has not answered may have a store already, or go on granting leases under its static list.
     let silent: BTreeSet<&Text> =
-        survey.keys().chain(&pins).filter(|name| answer(survey, name).is_none()).collect();
+        reports.keys().chain(&pins).filter(|name| answer(reports, name).is_none()).collect();
     if !silent.is_empty() {
         return Err(Refusal::Unreachable(silent.into_iter().cloned().collect()));
     }
-    if let Some((name, _)) = answers(survey).find(|(name, report)| pins.contains(name) && !report.is_eligible)
+    if let Some((name, _)) =
+        answers(reports).find(|(name, report)| pins.contains(name) && !report.is_eligible)
     {
         return Err(Refusal::Ineligible(name.clone()));
     }
     if let Some((one, _)) = first
         && let Some((other, _)) =
-            answers(survey).find(|(name, report)| pins.contains(name) && report.static_list.is_none())
+            answers(reports).find(|(name, report)| pins.contains(name) && report.static_list.is_none())
     {
         return Err(Refusal::ListsDiffer(one.clone(), other.clone()));
     }
@@ -90,7 +137,7 @@ pub(super) fn init(store: u64, lease_time: Duration, survey: &Reports) -> Result
         generation: 0,
         phase: if pins.is_empty() { Phase::Stable } else { Phase::Adopting },
         lease_time,
-        floor: highest_ballot(survey),
+        floor: highest_ballot(reports),
         first_token: 0,
         seats: Vec::new(),
         leader: 0,
@@ -99,13 +146,14 @@ pub(super) fn init(store: u64, lease_time: Duration, survey: &Reports) -> Result
     })
 }
 
-/// The voters that are lost, and the wait of an unfinished recovery. Refuses if nothing needs to be recovered.
-fn assess<'a>(old: &'a VoterList, survey: &Reports) -> Result<(BTreeSet<&'a Text>, Duration), Refusal> {
+/// Refuses if nothing needs to be recovered.
+fn assess<'a>(old: &'a VoterList, reports: &Reports) -> Result<Damage<'a>, Refusal> {
+    // A host that answers with another ID has forgotten the votes and grants of this seat.
     let holder = |seat: &Seat| {
-        answer(survey, &seat.name).filter(|report| seat.role == Role::Survivor || report.id == Some(seat.id))
+        answer(reports, &seat.name).filter(|report| seat.role == Role::Survivor || report.id == Some(seat.id))
     };
     let static_voters =
-        old.pins.iter().filter(|name| old.phase == Phase::Adopting && answer(survey, name).is_none());
+        old.pins.iter().filter(|name| old.phase == Phase::Adopting && answer(reports, name).is_none());
     let lost: BTreeSet<&Text> = old
         .seats
         .iter()
@@ -117,45 +165,44 @@ fn assess<'a>(old: &'a VoterList, survey: &Reports) -> Result<(BTreeSet<&'a Text
     // The replicas may not know that this list is committed, and still need the voters of the one before it.
     let has_leader = old.seats.iter().filter_map(replica).any(Status::leads);
     let has_log = has_leader && old.log_spare(|seat| replica(seat).is_some()).is_some();
-    let (has_leases, earlier_wait) = match old.phase {
-        Phase::Stable | Phase::Joint => {
-            (old.lease_spare(|seat| holder(seat).is_some()).is_some(), Duration::ZERO)
-        }
-        Phase::Adopting => (
-            old.pins.iter().all(|name| answer(survey, name).is_some_and(|report| report.is_eligible)),
-            Duration::ZERO,
-        ),
-        Phase::Recovering(wait) => (lost.is_empty(), wait),
+    let is_eligible = |name| answer(reports, name).is_some_and(|report| report.is_eligible);
+    let has_leases = match old.phase {
+        Phase::Stable | Phase::Joint => old.lease_spare(|seat| holder(seat).is_some()).is_some(),
+        Phase::Adopting => old.pins.iter().all(is_eligible),
+        Phase::Recovering(_) => lost.is_empty(),
     };
     if has_log && has_leases {
         return Err(Refusal::HasQuorum);
     }
-    Ok((lost, earlier_wait))
+    let earlier_wait = if let Phase::Recovering(wait) = old.phase { wait } else { Duration::ZERO };
+    Ok(Damage { lost_voters: lost, earlier_wait })
 }
 
 pub(super) fn recover(
     old: &VoterList,
-    survey: &Reports,
+    reports: &Reports,
     founder: &Text,
     unix_seconds: i64,
 ) -> Result<(Recovery, VoterList), Refusal> {
-    let (lost, earlier_wait) = assess(old, survey)?;
-    let longest = answers(survey)
+    let Damage { lost_voters, earlier_wait } = assess(old, reports)?;
+    // The lost voters may have granted a lease just before they were switched off. Clocks may differ by a quarter.
+    let longest = answers(reports)
         .map(|(_, report)| report.lease_status.longest)
         .fold(old.lease_time * 11 / 10, Duration::max);
     let wait = earlier_wait.max(longest * 5 / 4);
     let clock = u64::try_from(unix_seconds).unwrap_or(0).saturating_mul(1_000_000);
-    let floor = highest_ballot(survey).max(old.floor).max(clock).saturating_add(SKIPPED_TOKENS);
-    let source = answer(survey, founder).and_then(reach);
+    let floor = highest_ballot(reports).max(old.floor).max(clock).saturating_add(SKIPPED_TOKENS);
+    let source = answer(reports, founder).and_then(reach);
     let index =
-        source.map_or(0, |(_, (_, index))| index).max(old.version.index).saturating_add(SKIPPED_INDEXES);
+        source.map_or(0, |reach| reach.last.index).max(old.version.index).saturating_add(SKIPPED_INDEXES);
+    // Each host that may vote under an earlier list must confirm that it has stopped.
     let may_grant = |(name, report): &(&Text, &HostReport)| {
         *name == founder
             || report.id.is_some()
             || report.lease_status.votes
             || old.seats.iter().any(|seat| seat.name == **name)
     };
-    let survivor = |(name, _): (&Text, _)| Seat::new(name.clone(), 0, survey[name].0, Role::Survivor);
+    let survivor = |(name, _): (&Text, _)| Seat::new(name.clone(), 0, reports[name].addr, Role::Survivor);
     let list = VoterList {
         version: ListVersion {
             log: LogId { epoch: old.version.log.epoch.saturating_add(1), ..old.version.log },
@@ -166,13 +213,13 @@ pub(super) fn recover(
         lease_time: old.lease_time,
         floor,
         first_token: floor,
-        seats: answers(survey).filter(may_grant).take(SEATS - 1).map(survivor).collect(),
+        seats: answers(reports).filter(may_grant).take(SEATS - 1).map(survivor).collect(),
         leader: 0,
         size: old.size,
         pins: Vec::new(),
     };
-    Ok((
-        Recovery { lost: lost.into_iter().cloned().collect(), source: source.map(|_| founder.clone()), wait },
-        list,
-    ))
+    debug_assert!(list.lease_voters().next().is_none(), "a recovery grants nothing until its wait is over");
+    debug_assert!(list.first_token > old.floor, "fencing tokens rise across a recovery");
+    let lost = lost_voters.into_iter().cloned().collect();
+    Ok((Recovery { lost, source: source.map(|_| founder.clone()), wait }, list))
 }

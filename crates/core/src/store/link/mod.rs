@@ -13,8 +13,8 @@ pub use self::commands::{Command, Outcome};
 pub use self::founding::Recovery;
 use self::supervisor::Supervisor;
 use super::{
-    Body, Envelope, Host, HostReport, LeaseStatus, ListVersion, Open, Poll, ReplicaId, Role, Seat, Status,
-    Stored, ToAgent, ToReplica, VoterList, encode, kv,
+    Body, Envelope, Host, HostReport, LeaseStatus, ListVersion, Open, Poll, ReplicaId, Role, Seat,
+    StaticList, Status, Stored, ToAgent, ToReplica, VoterList, encode, kv,
 };
 use crate::rng::Rng;
 use crate::text::Text;
@@ -138,20 +138,33 @@ pub struct Link {
     supervisor: Supervisor,
     commands: BTreeMap<u64, Pending>,
     client: kv::Client,
-    /// The next announcement, and its place in [`ANNOUNCEMENTS`].
-    announcement: (Instant, usize),
-    foreign: Option<(Text, Instant)>,
+    announcement: Announcement,
+    foreign: Option<Foreign>,
     departure: Option<Departure>,
     /// Messages of this host to itself.
     loopback: VecDeque<Body>,
+}
+
+/// The next time that a voter sends its list to all members.
+#[derive(Clone, Copy, Debug)]
+struct Announcement {
+    due: Instant,
+    /// The place in [`ANNOUNCEMENTS`] of the pause before it.
+    pause: usize,
+}
+
+/// A member that belongs to another store.
+#[derive(Debug)]
+struct Foreign {
+    name: Text,
+    heard_at: Instant,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Departure {
     for_good: bool,
     since: Instant,
-    /// Until when a successor can be expected.
-    hope: Instant,
+    successor_expected_until: Instant,
     is_over: bool,
 }
 
@@ -184,7 +197,7 @@ impl Link {
             is_damaged,
             supervisor: Supervisor::default(),
             commands: BTreeMap::new(),
-            announcement: (now, 0),
+            announcement: Announcement { due: now, pause: 0 },
             foreign: None,
             departure: None,
             loopback: VecDeque::new(),
@@ -199,10 +212,13 @@ impl Link {
             Input::Message(envelope) => self.on_envelope(envelope, cx),
             Input::Joined(_) if self.seat().is_none() => {}
             Input::Meet(name) | Input::Joined(name) => self.send(&name.into(), self.introduction(), cx),
-            Input::Hosts(hosts) => self.order(ToReplica::Hosts(hosts), cx),
+            Input::Hosts(hosts) => self.send_to_replica(ToReplica::Hosts(hosts), cx),
             Input::Saved(true) => self.saved = self.saving.take().unwrap_or_else(|| self.saved.clone()),
-            Input::Saved(false) => (self.saving, self.save_at) = (None, now + SAVE_RETRY),
-            Input::FromReplica(output) => self.on_replica_message(output, cx),
+            Input::Saved(false) => {
+                self.saving = None;
+                self.save_at = now + SAVE_RETRY;
+            }
+            Input::FromReplica(message) => self.on_replica_message(message, cx),
             Input::ReplicaExited(why) => self.supervisor.on_exit(why, cx),
             Input::Command(id, command) => self.begin_command(id, command, cx),
             Input::Request(id, request) => self.begin_request(id, request, cx),
@@ -219,7 +235,12 @@ impl Link {
         self.announce(cx);
         self.advance_departure(cx);
         if self.save_deadline().is_some_and(|due| due <= now) {
-            cx.out.push(Action::Save(self.saving.insert(self.state.clone()).encode()));
+            debug_assert!(
+                self.saved.version() <= self.state.version(),
+                "the list on the disk never goes back"
+            );
+            cx.out.push(Action::Save(self.state.encode()));
+            self.saving = Some(self.state.clone());
         }
     }
 
@@ -227,7 +248,7 @@ impl Link {
         let own = [
             self.save_deadline(),
             self.supervisor_deadline(),
-            self.seat().map(|_| self.announcement.0),
+            self.seat().map(|_| self.announcement.due),
             self.exit_deadline(),
             self.client.deadline(),
         ];
@@ -257,7 +278,10 @@ impl Link {
 
     /// A member that belongs to another store.
     pub fn foreign(&self, now: Instant) -> Option<&Text> {
-        self.foreign.as_ref().filter(|(_, at)| now.since(*at) < FOREIGN).map(|(name, _)| name)
+        self.foreign
+            .as_ref()
+            .filter(|foreign| now.since(foreign.heard_at) < FOREIGN)
+            .map(|foreign| &foreign.name)
     }
 
     /// Whether a departure need not wait any longer.
@@ -266,7 +290,7 @@ impl Link {
     }
 
     fn version(&self) -> Option<ListVersion> {
-        self.list().map(|list| list.version)
+        self.state.version()
     }
 
     fn seat(&self) -> Option<&Seat> {
@@ -274,8 +298,8 @@ impl Link {
     }
 
     fn save_deadline(&self) -> Option<Instant> {
-        let key = |stored: &Stored| (stored.id, stored.list.as_ref().map(|list| list.version));
-        (self.saving.is_none() && key(&self.saved) != key(&self.state)).then_some(self.save_at)
+        let is_outdated = self.saved.id != self.state.id || self.saved.version() != self.state.version();
+        (is_outdated && self.saving.is_none()).then_some(self.save_at)
     }
 
     fn introduction(&self) -> Body {
@@ -306,17 +330,18 @@ impl Link {
         let own = self.version();
         let store = own.map(|own| own.log.store).or(self.config.token_store);
         let is_list = matches!(body, Body::List(_));
-        if version.zip(store).is_some_and(|(theirs, store)| theirs.log.store != store) {
+        let is_foreign = version.zip(store).is_some_and(|(theirs, store)| theirs.log.store != store);
+        if is_foreign {
             if self.foreign(cx.now).is_none() {
                 cx.out.push(Action::Note(Note::Foreign(from.clone())));
             }
             if is_list && own.is_some() {
                 self.send(&from, Body::Hello, cx);
             }
-            self.foreign = Some((from, cx.now));
+            self.foreign = Some(Foreign { name: from, heard_at: cx.now });
             return;
         }
-        self.foreign.take_if(|(name, _)| *name == from);
+        self.foreign.take_if(|foreign| foreign.name == from);
         if version < own {
             self.send(&from, self.introduction(), cx);
         } else if version > own && !is_list {
@@ -326,6 +351,7 @@ impl Link {
     }
 
     fn on_body(&mut self, from: Text, version: Option<ListVersion>, body: Body, cx: &mut Cx<'_>) {
+        // Indexes, terms and replica IDs mean something only within one log.
         let shared = version.filter(|theirs| self.version().is_some_and(|own| own.log == theirs.log));
         match (body, shared) {
             (Body::List(list), _) => self.accept(list, cx),
@@ -340,13 +366,13 @@ impl Link {
             (Body::ReportResponse(number, report), _) => self.on_report_response(number, &from, report),
             (Body::Found(run, list), _) if run == self.run => self.begin_founding(list, cx),
             (Body::Hello | Body::Found(..), _) | (_, None) => {}
-            (Body::Log(bytes), _) => self.order(ToReplica::Log(from, bytes), cx),
-            (Body::Asks(asks), _) => self.order(ToReplica::Asks(from, asks), cx),
+            (Body::Log(bytes), _) => self.send_to_replica(ToReplica::Packet { from, bytes }, cx),
+            (Body::Asks(asks), _) => self.send_to_replica(ToReplica::Asks { from, asks }, cx),
             (Body::Answers(answers), _) => self.client.on_answers(&from, answers, cx.now),
             (Body::Poll(poll), _) => self.on_poll(&from, poll, cx),
-            (Body::HostReport(report), _) => self.order(ToReplica::HostReport(from, report), cx),
+            (Body::HostReport(report), _) => self.send_to_replica(ToReplica::HostReport { from, report }, cx),
             (Body::Request(number, request), Some(version)) => {
-                self.order(ToReplica::Request { from, number, version, request }, cx);
+                self.send_to_replica(ToReplica::Request { from, number, version, request }, cx);
             }
             (Body::Response(number, result), _) => self.on_response(number, result, cx),
         }
@@ -360,9 +386,12 @@ impl Link {
             None => self.state.since = cx.local.unix_seconds,
         }
         if Some(list.leader) == self.state.id {
-            self.announcement = (self.announcement.0.min(cx.now + ANNOUNCEMENTS[0]), 0);
+            let due = self.announcement.due.min(cx.now + ANNOUNCEMENTS[0]);
+            self.announcement = Announcement { due, pause: 0 };
         }
-        if self.list().is_some_and(|old| (old.version.log, old.leader) != (list.version.log, list.leader)) {
+        let has_other_leader =
+            |old: &VoterList| old.version.log != list.version.log || old.leader != list.leader;
+        if self.list().is_some_and(has_other_leader) {
             self.client.on_election(cx.now);
         }
         self.state.list = Some(list);
@@ -370,10 +399,9 @@ impl Link {
     }
 
     fn announce(&mut self, cx: &mut Cx<'_>) {
-        let (due, place) = self.announcement;
-        if due <= cx.now && self.seat().is_some() {
-            let next = (place + 1).min(ANNOUNCEMENTS.len() - 1);
-            self.announcement = (cx.now + ANNOUNCEMENTS[next], next);
+        if self.announcement.due <= cx.now && self.seat().is_some() {
+            let pause = (self.announcement.pause + 1).min(ANNOUNCEMENTS.len() - 1);
+            self.announcement = Announcement { due: cx.now + ANNOUNCEMENTS[pause], pause };
             cx.out.push(Action::Broadcast(self.seal(self.introduction())));
         }
     }
@@ -383,14 +411,17 @@ impl Link {
     }
 
     fn report(&self, cx: &Cx<'_>) -> HostReport {
-        let (lease_status, list) = (cx.local.lease_status, self.saved.list.as_ref());
+        let lease_status = cx.local.lease_status;
+        // The leader relies on both after a crash of this host, so they come from the disk.
         let id = self.saved.id.filter(|_| self.saved.id == self.state.id);
+        let stored_fingerprint = self.saved.list.as_ref().map(VoterList::fingerprint);
         let has_static_list = self.list().is_none() && !self.config.static_voters.is_empty();
         HostReport {
             run: self.run,
             id,
-            stored: list.map(|list| list.version),
-            confirms: list.map(VoterList::fingerprint).filter(|list| *list == lease_status.list),
+            stored: self.saved.version(),
+            // Until the leases use that list too, they may add grants under the earlier one.
+            confirms: stored_fingerprint.filter(|fingerprint| *fingerprint == lease_status.list),
             replica: self.replica().filter(|status| Some(status.id) == id),
             lease_status,
             is_eligible: self.is_eligible(),
@@ -398,7 +429,10 @@ impl Link {
             yields: cx.local.is_drained || self.departure.is_some(),
             is_founding: self.is_founding(),
             since: self.state.since,
-            static_list: has_static_list.then(|| (self.config.static_voters.clone(), self.config.lease_time)),
+            static_list: has_static_list.then(|| StaticList {
+                voters: self.config.static_voters.clone(),
+                lease_time: self.config.lease_time,
+            }),
         }
     }
 
@@ -407,14 +441,18 @@ impl Link {
             self.supervisor.invite(cx.now);
         }
         if let Some(departure) = &mut self.departure {
-            departure.hope = if poll.keeps { cx.now } else { cx.now + LEADER_SILENCE };
+            departure.successor_expected_until = if poll.keeps { cx.now } else { cx.now + LEADER_SILENCE };
         }
         self.send(leader, Body::HostReport(self.report(cx)), cx);
     }
 
     fn depart(&mut self, for_good: bool, cx: &mut Cx<'_>) {
-        self.departure =
-            Some(Departure { for_good, since: cx.now, hope: cx.now + LEADER_SILENCE, is_over: false });
+        self.departure = Some(Departure {
+            for_good,
+            since: cx.now,
+            successor_expected_until: cx.now + LEADER_SILENCE,
+            is_over: false,
+        });
         if self.seat().is_some() {
             self.send_to_leader(&Body::HostReport(self.report(cx)), cx);
         }
@@ -422,17 +460,20 @@ impl Link {
 
     /// When a departure stops waiting, as things stand.
     fn exit_deadline(&self) -> Option<Instant> {
-        let Departure { for_good, since, hope, .. } =
-            self.departure.filter(|departure| !departure.is_over)?;
-        // The promotion of a learner may be under way.
-        let hands_over = for_good && self.seat().is_some();
+        let departure = self.departure.filter(|departure| !departure.is_over)?;
+        let mut deadline = departure.since;
+        // Even a learner waits, because its promotion may be under way.
+        if departure.for_good && self.seat().is_some() {
+            deadline = departure.successor_expected_until.min(departure.since + HANDOVER);
+        }
+        // This replica's vote is needed until the next leader is elected.
         let voters =
             self.list().map_or(0, |list| list.seats.iter().filter(|seat| seat.role == Role::Voter).count());
-        // Its vote is needed until the next leader is elected.
-        let transfers =
-            voters > 1 && self.replica().is_some_and(|status| status.leads() || status.leader.is_none());
-        let handover = if hands_over { hope.min(since + HANDOVER) } else { since };
-        Some(handover.max(if transfers { since + TRANSFER } else { since }))
+        let awaits_election = self.replica().is_some_and(|status| status.leads() || status.leader.is_none());
+        if voters > 1 && awaits_election {
+            deadline = deadline.max(departure.since + TRANSFER);
+        }
+        Some(deadline)
     }
 
     fn advance_departure(&mut self, cx: &mut Cx<'_>) {
@@ -440,8 +481,9 @@ impl Link {
             && let Some(departure) = &mut self.departure
         {
             departure.is_over = true;
-            cx.out
-                .extend((due == departure.since + HANDOVER).then_some(Action::Note(Note::HandoverTimedOut)));
+            if due == departure.since + HANDOVER {
+                cx.out.push(Action::Note(Note::HandoverTimedOut));
+            }
         }
     }
 }

@@ -10,8 +10,12 @@ use crate::time::{Duration, Instant};
 /// Time for which a replica without a seat waits for one.
 const INVITATION: Duration = Duration::from_secs(10);
 
-/// Shortest and longest pause before a replica that has failed starts again.
-const BACKOFF: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(16)];
+/// Pause before a replica that has failed starts again. It doubles with each failure.
+const BACKOFF_MIN: Duration = Duration::from_millis(250);
+const BACKOFF_MAX: Duration = Duration::from_secs(16);
+
+/// Failures in a row after which a replica that no list needs is given up without removing its files.
+const FAILURES_MAX: u32 = 2;
 
 /// Time after which a replica's earlier failures are forgotten.
 const STEADY: Duration = Duration::from_secs(30);
@@ -22,8 +26,7 @@ pub(super) struct Supervisor {
     /// The last start, or the earliest next one.
     start_at: Instant,
     invited_until: Option<Instant>,
-    /// Failures in a row, and the reason for the last one.
-    failures: Option<(u32, String)>,
+    failures: Option<Failures>,
     leaderless_since: Option<Instant>,
     founding: Option<Founding>,
 }
@@ -37,11 +40,19 @@ enum Process {
     Stopping,
 }
 
+/// The replica's failures in a row.
+#[derive(Debug, Default)]
+struct Failures {
+    count: u32,
+    last_reason: String,
+}
+
 /// The first list of a log that this host is to begin.
 #[derive(Debug)]
 struct Founding {
     list: VoterList,
-    is_ordered: bool,
+    /// Whether the replica has been asked to begin it.
+    is_sent: bool,
 }
 
 impl Supervisor {
@@ -51,17 +62,17 @@ impl Supervisor {
 
     pub(super) fn on_exit(&mut self, why: &str, cx: &mut Cx<'_>) {
         // The next replica shows whether the log was begun.
-        self.founding.take_if(|founding| founding.is_ordered);
+        self.founding.take_if(|founding| founding.is_sent);
         self.leaderless_since = None;
         if std::mem::take(&mut self.process) == Process::Stopping {
             return;
         }
-        let (count, earlier) = self.failures.take().unwrap_or_default();
-        if count == 0 || earlier != why {
+        let Failures { count, last_reason } = self.failures.take().unwrap_or_default();
+        if count == 0 || last_reason != why {
             cx.out.push(Action::Note(Note::ReplicaFailed(why.to_owned())));
         }
-        self.start_at = cx.now + (BACKOFF[0] * (1 << count.min(8))).min(BACKOFF[1]);
-        self.failures = Some((count.saturating_add(1), why.to_owned()));
+        self.start_at = cx.now + (BACKOFF_MIN * (1 << count.min(8))).min(BACKOFF_MAX);
+        self.failures = Some(Failures { count: count.saturating_add(1), last_reason: why.to_owned() });
     }
 }
 
@@ -74,7 +85,7 @@ impl Link {
 
     /// Why the replica has failed, until it has run for a while again.
     pub fn replica_failure(&self) -> Option<&str> {
-        self.supervisor.failures.as_ref().map(|(_, why)| why.as_str())
+        self.supervisor.failures.as_ref().map(|failures| failures.last_reason.as_str())
     }
 
     /// Since when the replica has had a seat but no leader.
@@ -84,14 +95,16 @@ impl Link {
 
     /// Whether this host may be about to publish a new log.
     pub(super) fn is_founding(&self) -> bool {
-        let is_empty = matches!(self.supervisor.process, Process::Running(status) if status.position.1 == 0);
-        let is_unknown = self.state.id.is_some() && !is_empty;
-        self.supervisor.founding.is_some() || self.coordinates() || is_unknown && self.list().is_none()
+        let is_empty = matches!(self.supervisor.process, Process::Running(status) if !status.has_entries());
+        // A replica may have begun a log before the agent's last run ended.
+        let may_have_unpublished_log = self.state.id.is_some() && !is_empty && self.list().is_none();
+        self.supervisor.founding.is_some() || self.coordinates() || may_have_unpublished_log
     }
 
-    pub(super) fn order(&self, order: ToReplica, cx: &mut Cx<'_>) {
+    /// Drops the message unless the replica runs on the log of this host's list.
+    pub(super) fn send_to_replica(&self, message: ToReplica, cx: &mut Cx<'_>) {
         if self.replica().is_some() {
-            cx.out.push(Action::ToReplica(order.into()));
+            cx.out.push(Action::ToReplica(message.into()));
         }
     }
 
@@ -99,7 +112,7 @@ impl Link {
         if self.supervisor.founding.is_none() && self.is_next_log(&list) {
             // No other replica can have this ID, however often the request was repeated.
             list.version.log.nonce = self.rng.u64() as u32;
-            self.supervisor.founding = Some(Founding { list, is_ordered: false });
+            self.supervisor.founding = Some(Founding { list, is_sent: false });
             self.supervisor.invite(cx.now);
         }
     }
@@ -109,99 +122,120 @@ impl Link {
         self.version().map_or(new.epoch == 0, |own| own.log.store == new.store && own.log.epoch < new.epoch)
     }
 
-    pub(super) fn on_replica_message(&mut self, output: ToAgent, cx: &mut Cx<'_>) {
-        match output {
+    pub(super) fn on_replica_message(&mut self, message: ToAgent, cx: &mut Cx<'_>) {
+        match message {
             _ if self.supervisor.process == Process::Stopping => {}
-            ToAgent::Status(status) => {
-                let supervisor = &mut self.supervisor;
-                if std::mem::replace(&mut supervisor.process, Process::Running(status)) == Process::Starting {
-                    // Its list, which follows, may be newer than the agent's.
-                    supervisor.invite(cx.now);
-                }
-                supervisor.leaderless_since =
-                    supervisor.leaderless_since.or(Some(cx.now)).filter(|_| status.leader.is_none());
-                if self.state.id.replace(status.id) != Some(status.id) {
-                    cx.out.push(Action::Changed);
-                }
-            }
+            ToAgent::Status(status) => self.on_status(status, cx),
             ToAgent::List(list) => self.accept(list, cx),
             ToAgent::SetAside(why) => cx.out.push(Action::Note(Note::SetAside(why))),
+            // Its messages would carry the version of a list from another log.
             _ if self.replica().is_none() => {}
-            ToAgent::Log(to, bytes) => self.send(&to, Body::Log(bytes), cx),
-            ToAgent::Append(to, bytes) => {
+            ToAgent::Packet { to, bytes, is_ordered: false } => self.send(&to, Body::Log(bytes), cx),
+            ToAgent::Packet { to, bytes, is_ordered: true } => {
                 cx.out.push(Action::SendInOrder { to, bytes: self.seal(Body::Log(bytes)) });
             }
-            ToAgent::Answers(to, answers) => self.send(&to, Body::Answers(answers), cx),
-            ToAgent::Poll(to, poll) => self.send(&to, Body::Poll(poll), cx),
-            ToAgent::Response(to, number, result) => self.send(&to, Body::Response(number, result), cx),
+            ToAgent::Answers { to, answers } => self.send(&to, Body::Answers(answers), cx),
+            ToAgent::Poll { to, poll } => self.send(&to, Body::Poll(poll), cx),
+            ToAgent::Response { to, number, result } => self.send(&to, Body::Response(number, result), cx),
+        }
+    }
+
+    fn on_status(&mut self, status: Status, cx: &mut Cx<'_>) {
+        let supervisor = &mut self.supervisor;
+        if supervisor.process == Process::Starting {
+            // Its list, which follows, may be newer than the agent's.
+            supervisor.invite(cx.now);
+        }
+        supervisor.process = Process::Running(status);
+        supervisor.leaderless_since = match status.leader {
+            Some(_) => None,
+            None => supervisor.leaderless_since.or(Some(cx.now)),
+        };
+        if self.state.id != Some(status.id) {
+            self.state.id = Some(status.id);
+            cx.out.push(Action::Changed);
         }
     }
 
     pub(super) fn supervise(&mut self, cx: &mut Cx<'_>) {
-        let has_expired = self.supervisor.invited_until.take_if(|until| *until <= cx.now).is_some();
-        if self
-            .supervisor
-            .founding
-            .as_ref()
-            .is_some_and(|founding| has_expired && !founding.is_ordered || !self.is_next_log(&founding.list))
-        {
-            self.supervisor.founding = None;
-        }
+        self.expire_invitation(cx.now);
         let log = self.version().map(|version| version.log);
-        let is_idle = self.seat().is_none()
-            && self.supervisor.invited_until.is_none()
-            && self.supervisor.founding.is_none();
+        let is_needed = self.seat().is_some()
+            || self.supervisor.invited_until.is_some()
+            || self.supervisor.founding.is_some();
+        // A replica that is not needed starts only to remove its files.
+        let is_hopeless = |failures: &Failures| failures.count > FAILURES_MAX || self.state.id.is_none();
         match self.supervisor.process {
-            Process::Stopped
-                if is_idle
-                    && self
-                        .supervisor
-                        .failures
-                        .as_ref()
-                        .is_some_and(|(count, _)| *count > 2 || self.state.id.is_none()) =>
-            {
+            Process::Stopped if !is_needed && self.supervisor.failures.as_ref().is_some_and(is_hopeless) => {
                 self.retire(cx);
             }
             Process::Stopped if self.start_deadline().is_some_and(|due| due <= cx.now) => {
-                (self.supervisor.process, self.supervisor.start_at) = (Process::Starting, cx.now);
-                let (name, id) = (self.config.name.clone(), self.state.id);
-                cx.out.push(Action::StartReplica(Open { name, id, log, seed: self.rng.seed() }));
+                self.supervisor.process = Process::Starting;
+                self.supervisor.start_at = cx.now;
+                let open =
+                    Open { name: self.config.name.clone(), id: self.state.id, log, seed: self.rng.seed() };
+                cx.out.push(Action::StartReplica(open));
             }
             Process::Running(status) if log.is_some_and(|log| log.excludes(status.log)) => {
                 // The next one sets the files aside.
                 self.supervisor.process = Process::Stopping;
                 cx.out.push(Action::StopReplica);
             }
-            Process::Running(_) if is_idle => {
+            Process::Running(_) if !is_needed => {
                 self.supervisor.process = Process::Stopping;
                 cx.out.push(Action::ToReplica(ToReplica::Discard.into()));
                 self.retire(cx);
             }
             Process::Running(status) => {
-                self.supervisor.failures.take_if(|_| cx.now.since(self.supervisor.start_at) >= STEADY);
-                self.order_founding(status, cx);
+                if cx.now.since(self.supervisor.start_at) >= STEADY {
+                    self.supervisor.failures = None;
+                }
+                self.send_first_list(status, cx);
             }
             Process::Stopped | Process::Starting | Process::Stopping => {}
         }
     }
 
-    fn order_founding(&mut self, Status { id, position, .. }: Status, cx: &mut Cx<'_>) {
-        // The last replica has begun a log before it died, and the list is about to arrive.
-        if position.1 > 0 && self.replica().is_none() {
-            return;
-        }
-        if let Some(Founding { list, is_ordered: is_ordered @ false }) = &mut self.supervisor.founding
-            && self.saved.id == Some(id)
-        {
-            let seat = Seat::new(self.config.name.clone(), id, cx.local.addr, Role::Voter);
-            list.seats.push(Seat { votes: list.phase == Phase::Stable, ..seat });
-            (list.leader, *is_ordered) = (id, true);
-            cx.out.push(Action::ToReplica(ToReplica::Found(list.clone()).into()));
+    /// Ends an invitation whose time is over, and a founding that has not begun by then or has been overtaken.
+    fn expire_invitation(&mut self, now: Instant) {
+        let has_expired = self.supervisor.invited_until.take_if(|until| *until <= now).is_some();
+        let Some(founding) = &self.supervisor.founding else { return };
+        let is_too_late = has_expired && !founding.is_sent;
+        if is_too_late || !self.is_next_log(&founding.list) {
+            self.supervisor.founding = None;
         }
     }
 
+    /// Has the replica begin the log that this host is to found, if there is one.
+    fn send_first_list(&mut self, status: Status, cx: &mut Cx<'_>) {
+        // The last replica has begun a log before it died, and the list is about to arrive.
+        if status.has_entries() && self.replica().is_none() {
+            return;
+        }
+        // After a crash, a log whose ID the agent has not stored would be set aside.
+        if self.saved.id != Some(status.id) {
+            return;
+        }
+        let Some(founding) = self.supervisor.founding.as_mut().filter(|founding| !founding.is_sent) else {
+            return;
+        };
+        let seat = Seat::new(self.config.name.clone(), status.id, cx.local.addr, Role::Voter);
+        // In the other phases, other hosts may still grant leases.
+        founding.list.seats.push(Seat { votes: founding.list.phase == Phase::Stable, ..seat });
+        founding.list.leader = status.id;
+        founding.is_sent = true;
+        let list = founding.list.clone();
+        debug_assert!(
+            self.is_next_log(&list),
+            "a host founds only the first log, or a later epoch of its own store"
+        );
+        cx.out.push(Action::ToReplica(ToReplica::Found(list).into()));
+    }
+
     fn retire(&mut self, cx: &mut Cx<'_>) {
-        (self.state.id, self.supervisor.failures) = (None, None);
+        debug_assert!(self.seat().is_none(), "an ID is given up only while the list lacks it");
+        self.state.id = None;
+        self.supervisor.failures = None;
         cx.out.push(Action::Changed);
     }
 

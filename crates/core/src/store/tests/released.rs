@@ -6,11 +6,12 @@
 use super::{envelope, list};
 use std::fmt::Write as _;
 use villein_core::internal::store::kv::{
-    Answer, Answers, Ask, Asks, Change, Conflict, Entry, Error, Found, Item, Limit, Op, Page, Query, Read,
-    Scope, Session, Usage, Verb, Write,
+    Answer, Answers, Ask, Asks, Change, Conflict, Entry, Error, Found, Item, Limit, ListedWatch, Op, Page,
+    Query, Read, Scope, Session, Usage, Verb, Write,
 };
 use villein_core::internal::store::{
-    Body, Envelope, HostReport, LeaseStatus, Poll, Progress, Refusal, Request, Status, Step, encode,
+    Body, Envelope, HostReport, LeaseStatus, Poll, Position, Progress, Refusal, Request, StaticList, Status,
+    Step, encode,
 };
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -35,7 +36,7 @@ fn reports() -> [HostReport; 6] {
     let replica = Status {
         id: 9,
         log: list().version.log,
-        position: (25, 26),
+        position: Position { term: 25, index: 26 },
         leader: Some(27),
         usage: Usage { keys: 28, bytes: 29, sessions: 30 },
         lagging: Some(31),
@@ -48,7 +49,7 @@ fn reports() -> [HostReport; 6] {
         replica: Some(replica),
         lease_status,
         since: 34,
-        static_list: Some((names(), Duration::from_secs(35))),
+        static_list: Some(StaticList { voters: names(), lease_time: Duration::from_secs(35) }),
         ..HostReport::default()
     };
     [
@@ -79,8 +80,8 @@ fn responses() -> Vec<Result<Progress, Refusal>> {
     steps.map(progress).into_iter().chain(refusals.map(Err)).collect()
 }
 
-fn session() -> Box<Session> {
-    Box::new(Session {
+fn session() -> Session {
+    Session {
         id: 1 << 100,
         name: "job".into(),
         node: "b".into(),
@@ -88,7 +89,7 @@ fn session() -> Box<Session> {
         lock_delay: Duration::from_millis(52),
         deletes: true,
         index: 53,
-    })
+    }
 }
 
 fn asks() -> Vec<Ask> {
@@ -118,12 +119,12 @@ fn asks() -> Vec<Ask> {
         read(Query::Session(70)),
         read(Query::Transaction(ops[7..].to_vec())),
         write(Change::Transaction(ops.to_vec())),
-        write(Change::CreateSession(session())),
+        write(Change::CreateSession(session().into())),
         write(Change::DestroySession(71)),
         Ask::Renew(72),
         Ask::More { applied: 73, offset: 74 },
         Ask::Watch(Scope::Sessions),
-        Ask::Ping(vec![(75, Some(76)), (77, None)]),
+        Ask::Ping(vec![ListedWatch { number: 75, index: Some(76) }, ListedWatch { number: 77, index: None }]),
     ]
 }
 
@@ -168,7 +169,7 @@ fn answers() -> Vec<Answer> {
     let found = Found {
         index: 96,
         applied: 97,
-        items: vec![Item::Key("key".into(), entry), Item::Session(session())],
+        items: vec![Item::Key("key".into(), entry), Item::Session(session().into())],
     };
     let mut answers = vec![
         Answer::Page(Page { found, offset: 98, is_last: true }),

@@ -38,7 +38,7 @@ impl<E: Environment> World<E> {
                 if let Some(replica) = &mut process.replica {
                     replica.handle(
                         self.now,
-                        store::Input::FromAgent(frames.pop().ok().flatten().expect("it is an order")),
+                        store::Input::FromAgent(frames.pop().ok().flatten().expect("it is a whole frame")),
                         &mut out,
                     );
                 } else {
