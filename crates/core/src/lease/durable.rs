@@ -3,15 +3,15 @@
 use crate::time::{Duration, Instant};
 
 /// Pause after a write that failed. Each ask would start another one.
-pub(super) const PAUSE: Duration = Duration::from_secs(1);
+pub(super) const WRITE_RETRY: Duration = Duration::from_secs(1);
 
 /// A number on the disk, and the one that is to take its place.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Durable<T> {
     /// What is on the disk, or less.
-    disk: T,
+    stored: T,
     /// What is being written.
-    asked: Option<T>,
+    in_flight: Option<T>,
     /// What the driver has yet to be told to write.
     to_write: Option<T>,
     retry_at: Instant,
@@ -19,21 +19,21 @@ pub(super) struct Durable<T> {
 
 /// Whether a number is on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reach {
-    Covered,
+pub(super) enum Durability {
+    Stored,
     /// It is being written.
-    Soon,
+    Pending,
     /// It could not be written.
-    Never,
+    Failed,
 }
 
 impl<T: Copy + Ord> Durable<T> {
-    pub(super) fn new(disk: T) -> Durable<T> {
-        Durable { disk, asked: None, to_write: None, retry_at: Instant::ORIGIN }
+    pub(super) fn new(stored: T) -> Durable<T> {
+        Durable { stored, in_flight: None, to_write: None, retry_at: Instant::ORIGIN }
     }
 
-    pub(super) fn disk(&self) -> T {
-        self.disk
+    pub(super) fn stored(&self) -> T {
+        self.stored
     }
 
     /// The number that the driver is to write now.
@@ -42,31 +42,31 @@ impl<T: Copy + Ord> Durable<T> {
     }
 
     /// Has a higher number written, unless one is on its way or has just failed.
-    pub(super) fn raise(&mut self, now: Instant, to: T) -> Reach {
+    pub(super) fn raise(&mut self, now: Instant, to: T) -> Durability {
         match () {
-            () if to <= self.disk => Reach::Covered,
-            () if self.asked.is_some() => Reach::Soon,
-            () if now < self.retry_at => Reach::Never,
+            () if to <= self.stored => Durability::Stored,
+            () if self.in_flight.is_some() => Durability::Pending,
+            () if now < self.retry_at => Durability::Failed,
             () => {
-                (self.asked, self.to_write) = (Some(to), Some(to));
-                Reach::Soon
+                (self.in_flight, self.to_write) = (Some(to), Some(to));
+                Durability::Pending
             }
         }
     }
 
     /// Has a lower number written. It counts from now on, because the disk may have it at any time.
     pub(super) fn lower(&mut self, to: T) {
-        if to < self.disk && self.asked.is_none() {
-            (self.disk, self.asked, self.to_write) = (to, Some(to), Some(to));
+        if to < self.stored && self.in_flight.is_none() {
+            (self.stored, self.in_flight, self.to_write) = (to, Some(to), Some(to));
         }
     }
 
     /// Takes note of what is on the disk after a write, which may have failed.
-    pub(super) fn on_saved(&mut self, now: Instant, disk: T) {
-        if self.asked.take().is_some_and(|asked| disk < asked) {
-            self.retry_at = now + PAUSE;
+    pub(super) fn on_saved(&mut self, now: Instant, stored: T) {
+        if self.in_flight.take().is_some_and(|in_flight| stored < in_flight) {
+            self.retry_at = now + WRITE_RETRY;
         }
-        self.disk = self.disk.max(disk);
+        self.stored = self.stored.max(stored);
     }
 }
 
@@ -76,20 +76,23 @@ mod tests {
 
     #[test]
     fn number_counts_only_once_saved() {
-        let now = Instant::ORIGIN + PAUSE;
+        let now = Instant::ORIGIN + WRITE_RETRY;
         let mut kept = Durable::new(5);
-        assert_eq!((kept.raise(now, 5), kept.take()), (Reach::Covered, None));
-        assert_eq!((kept.raise(now, 9), kept.take(), kept.take()), (Reach::Soon, Some(9), None));
-        assert_eq!((kept.raise(now, 12), kept.take(), kept.disk()), (Reach::Soon, None, 5));
+        assert_eq!((kept.raise(now, 5), kept.take()), (Durability::Stored, None));
+        assert_eq!((kept.raise(now, 9), kept.take(), kept.take()), (Durability::Pending, Some(9), None));
+        assert_eq!((kept.raise(now, 12), kept.take(), kept.stored()), (Durability::Pending, None, 5));
         kept.on_saved(now, 9);
-        assert_eq!((kept.raise(now, 9), kept.raise(now, 12)), (Reach::Covered, Reach::Soon));
+        assert_eq!((kept.raise(now, 9), kept.raise(now, 12)), (Durability::Stored, Durability::Pending));
         kept.on_saved(now, 9);
-        assert_eq!((kept.raise(now, 12), kept.raise(now + PAUSE, 12)), (Reach::Never, Reach::Soon));
+        assert_eq!(
+            (kept.raise(now, 12), kept.raise(now + WRITE_RETRY, 12)),
+            (Durability::Failed, Durability::Pending)
+        );
         kept.on_saved(now, 12);
         kept.take();
         kept.lower(3);
-        assert_eq!((kept.disk(), kept.take()), (3, Some(3)));
+        assert_eq!((kept.stored(), kept.take()), (3, Some(3)));
         kept.on_saved(now, 12);
-        assert_eq!(kept.disk(), 12, "the write has failed");
+        assert_eq!(kept.stored(), 12, "the write has failed");
     }
 }

@@ -15,24 +15,24 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Time after which a voter tells its list again, for members that have not heard it.
-const AGAIN: Duration = Duration::from_mins(1);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Time after which a voter that tells nothing any more is forgotten. Two messages may be lost.
-const SILENCE: Duration = Duration::from_secs(150);
+const ANNOUNCEMENT_TTL: Duration = Duration::from_secs(150);
 
 /// Times that a host repeats its list right after its start, before the first new lease can be granted.
 const REPEATS: u8 = 2;
 
 /// Knowledge about lists that outlives a restart in order.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Legacy {
+pub(super) struct ListMemory {
     /// End of that life of the agent.
     ended: Instant,
     /// End of its last grant under its list, and under earlier ones.
     granted: Instant,
     earlier: Instant,
     /// Time for which it would have granted nothing new if it had heard of no other list any more.
-    barred: Duration,
+    blocked_for: Duration,
     is_shared: bool,
 }
 
@@ -42,62 +42,62 @@ pub(super) struct VoterLists {
     /// Only lists that differ from the own one.
     received: BTreeMap<Text, (Roll, Instant)>,
     /// End of the time for which leases under lists that do not count any more may run.
-    runs_until: Instant,
+    blocked_until: Instant,
     /// End of the grants that this host gave under earlier lists.
     earlier: Instant,
     /// Time at which the own list is told again, and the repeats that are left.
-    speak_at: Instant,
+    announce_at: Instant,
     repeats: u8,
     /// Whether another host uses the own list too.
     is_shared: bool,
 }
 
-impl Legacy {
+impl ListMemory {
     /// Whether an agent can have written this before now.
-    pub(super) fn is_sound(&self, now: Instant) -> bool {
-        self.ended <= now && self.granted.max(self.earlier).since(now).max(self.barred / 2) <= LONGEST
+    pub(super) fn is_valid(&self, now: Instant) -> bool {
+        self.ended <= now && self.granted.max(self.earlier).since(now).max(self.blocked_for / 2) <= LONGEST
     }
 }
 
 impl VoterLists {
     /// `legacy` is that of the last life, with whether that had the same list.
-    pub(super) fn new(now: Instant, terms: &Terms, legacy: Option<(Legacy, bool)>) -> VoterLists {
-        let (mut runs_until, mut earlier, mut is_shared) = (Instant::ORIGIN, Instant::ORIGIN, false);
-        match legacy {
+    pub(super) fn new(now: Instant, terms: &Terms, list_memory: Option<(ListMemory, bool)>) -> VoterLists {
+        let (mut blocked_until, mut earlier, mut is_shared) = (Instant::ORIGIN, Instant::ORIGIN, false);
+        match list_memory {
             Some((last, true)) => {
                 // A voter of another list that started during a short absence still abstains, and both hear of each other
                 // in time. After a long one, this voter listens first.
                 let half = terms.time / 2;
                 let listens = if now.since(last.ended) > half { half } else { Duration::ZERO };
-                runs_until = now + last.barred.max(listens);
+                blocked_until = now + last.blocked_for.max(listens);
                 (earlier, is_shared) = (last.earlier, last.is_shared);
             }
             Some((last, false)) => earlier = last.earlier.max(last.granted),
             None => {}
         }
-        let runs_until = runs_until.max(earlier);
+        let blocked_until = blocked_until.max(earlier);
         VoterLists {
             received: BTreeMap::new(),
-            runs_until,
+            blocked_until,
             earlier,
-            speak_at: now,
+            announce_at: now,
             repeats: REPEATS,
             is_shared,
         }
     }
 
     /// Knowledge for the next life. `granted` is the end of the last grant of this one.
-    pub(super) fn into_legacy(mut self, now: Instant, granted: Instant) -> Legacy {
-        self.settle(now);
-        let VoterLists { runs_until, earlier, is_shared, .. } = self;
-        Legacy { ended: now, granted, earlier, barred: runs_until.since(now), is_shared }
+    pub(super) fn into_memory(mut self, now: Instant, granted: Instant) -> ListMemory {
+        self.extend_block(now);
+        let VoterLists { blocked_until, earlier, is_shared, .. } = self;
+        ListMemory { ended: now, granted, earlier, blocked_for: blocked_until.since(now), is_shared }
     }
 
     /// Ends all announcements, because a managed list has replaced the static ones.
     pub(super) fn retire(&mut self, now: Instant) {
-        self.settle(now);
+        self.extend_block(now);
         self.received.clear();
-        (self.speak_at, self.is_shared) = (Instant::NEVER, true);
+        (self.announce_at, self.is_shared) = (Instant::NEVER, true);
     }
 
     /// Whether grants that this host gave under an earlier list may still run.
@@ -109,16 +109,16 @@ impl VoterLists {
     pub(super) fn on_shared(&mut self, now: Instant) {
         if !self.is_shared {
             self.is_shared = true;
-            self.speak_at = self.speak_at.min(now);
+            self.announce_at = self.announce_at.min(now);
         }
     }
 
     /// Takes note of what a voter tells.
-    pub(super) fn on_voter_list(&mut self, now: Instant, from: &[u8], roll: Roll, own: u64) {
-        self.settle(now);
+    pub(super) fn on_announcement(&mut self, now: Instant, from: &[u8], roll: Roll, own: u64) {
+        self.extend_block(now);
         if roll.list == own {
             // The sender's clock may be slow, and this one fast.
-            self.runs_until = self.runs_until.max(now + Duration::from_millis(roll.earlier) * 5 / 4);
+            self.blocked_until = self.blocked_until.max(now + Duration::from_millis(roll.earlier) * 5 / 4);
             self.on_shared(now);
         }
         if roll.list == own || !roll.voters.iter().any(|voter| **voter == *from) {
@@ -131,57 +131,58 @@ impl VoterLists {
     /// Forgets the other list of a voter that has left the cluster, or uses the own list now.
     pub(super) fn forget(&mut self, now: Instant, node: &[u8]) {
         if self.received.contains_key(node) {
-            self.settle(now);
+            self.extend_block(now);
             self.received.remove(node);
         }
     }
 
     /// Does what is due. Returns what this host tells now: all members if it votes, and otherwise the voters.
     pub(super) fn tick(&mut self, now: Instant, terms: &Terms, longest: Duration) -> Option<Roll> {
-        if self.received.values().any(|(_, at)| *at + SILENCE <= now) {
-            self.settle(now);
-            self.received.retain(|_, (_, at)| *at + SILENCE > now);
+        if self.received.values().any(|(_, at)| *at + ANNOUNCEMENT_TTL <= now) {
+            self.extend_block(now);
+            self.received.retain(|_, (_, at)| *at + ANNOUNCEMENT_TTL > now);
         }
-        if self.speak_at > now {
+        if self.announce_at > now {
             return None;
         }
-        self.speak_at = now + if self.repeats > 0 { terms.resend() * 2 } else { AGAIN };
+        self.announce_at =
+            now + if self.repeats > 0 { terms.resend_interval() * 2 } else { ANNOUNCE_INTERVAL };
         self.repeats = self.repeats.saturating_sub(1);
-        (!terms.voters.is_empty()).then(|| self.own(now, terms, longest, true))
+        (!terms.voters.is_empty()).then(|| self.announcement(now, terms, longest, true))
     }
 
     /// What this host tells of itself. `longest` is the longest time of its grants.
-    pub(super) fn own(&self, now: Instant, terms: &Terms, longest: Duration, asks: bool) -> Roll {
-        let (list, voters) = (terms.list, terms.voters.clone());
+    pub(super) fn announcement(&self, now: Instant, terms: &Terms, longest: Duration, asks: bool) -> Roll {
+        let (list, voters) = (terms.fingerprint, terms.voters.clone());
         let earlier = self.earlier.since(now).as_nanos().div_ceil(1_000_000) as u64;
         Roll { list, voters, longest: longest.as_millis() as u64, earlier, is_shared: self.is_shared, asks }
     }
 
     pub(super) fn due(&self) -> Instant {
-        self.received.values().map(|(_, at)| *at + SILENCE).fold(self.speak_at, Instant::min)
+        self.received.values().map(|(_, at)| *at + ANNOUNCEMENT_TTL).fold(self.announce_at, Instant::min)
     }
 
     /// A voter of another list because of which nothing new may be granted.
     pub(super) fn rival(&self) -> Option<&Text> {
-        self.received.iter().find(|(_, (roll, _))| self.counts(roll)).map(|(voter, _)| voter)
+        self.received.iter().find(|(_, (roll, _))| self.is_active(roll)).map(|(voter, _)| voter)
     }
 
     /// Whether nothing new may be granted.
-    pub(super) fn forbid(&self, now: Instant) -> bool {
-        now < self.runs_until || self.rival().is_some()
+    pub(super) fn blocks_grants(&self, now: Instant) -> bool {
+        now < self.blocked_until || self.rival().is_some()
     }
 
     /// Remembers for how long leases may still run under lists that count now, before something changes.
-    fn settle(&mut self, now: Instant) {
+    fn extend_block(&mut self, now: Instant) {
         let longest =
-            self.received.values().filter(|(roll, _)| self.counts(roll)).map(|(roll, _)| roll.longest);
+            self.received.values().filter(|(roll, _)| self.is_active(roll)).map(|(roll, _)| roll.longest);
         if let Some(longest) = longest.max() {
-            self.runs_until = self.runs_until.max(now + Duration::from_millis(longest));
+            self.blocked_until = self.blocked_until.max(now + Duration::from_millis(longest));
         }
     }
 
     /// Whether a majority of a list's own voters has it.
-    fn counts(&self, list: &Roll) -> bool {
+    fn is_active(&self, list: &Roll) -> bool {
         let alike = self.received.values().filter(|(roll, _)| roll.list == list.list);
         let (count, is_shared) =
             alike.fold((0, false), |(count, is_shared), (roll, _)| (count + 1, is_shared || roll.is_shared));

@@ -4,9 +4,9 @@
 //! Invariant: an answer counts for a seat only if it comes from the replica ID of that seat.
 
 use super::message::{LONGEST, Message};
-use super::requester::{Cx, Output};
+use super::proposer::{Cx, Output};
 use super::voter::Voter;
-use super::{Action, Leases, Mask, Past, Terms};
+use super::{Action, Leases, Past, Terms, VoterSet};
 use crate::store::{Phase, ReplicaId, Seat, VoterList};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
@@ -43,16 +43,19 @@ impl Terms {
             seats
                 .clone()
                 .enumerate()
-                .fold(0, |side, (place, seat)| side | Mask::from(is_member(seat)) << place)
+                .fold(0, |side, (place, seat)| side | VoterSet::from(is_member(seat)) << place)
         };
         let new = side(|seat| seat.votes);
         Terms {
             voters: seats.clone().map(|seat| seat.name.clone()).collect(),
             time: list.lease_time,
-            list: fingerprint,
-            marks: seats.clone().map(|seat| xxh64(&seat.id.to_le_bytes(), fingerprint)).collect(),
+            fingerprint,
+            reply_fingerprints: seats
+                .clone()
+                .map(|seat| xxh64(&seat.id.to_le_bytes(), fingerprint))
+                .collect(),
             sides: [new, if list.phase == Phase::Joint { side(|seat| seat.is_outgoing) } else { new }],
-            seat: seats.clone().position(|seat| Some(seat.id) == id && seat.name == own),
+            own_index: seats.clone().position(|seat| Some(seat.id) == id && seat.name == own),
             identity: id.unwrap_or(0),
             is_managed: true,
             own,
@@ -88,7 +91,7 @@ pub fn adopt(
     let past = leases.past;
     leases.enter(list, id, &past);
     let mut output = Output::default();
-    leases.requester.restart(&mut Cx {
+    leases.proposer.restart(&mut Cx {
         now: leases.now,
         terms: &leases.terms,
         output: &mut output,
@@ -98,12 +101,12 @@ pub fn adopt(
 }
 
 pub fn lease_status(leases: &Leases, now: Instant) -> LeaseStatus {
-    let (ballot, ends_in) = leases.requester.extremes();
+    let (ballot, ends_in) = leases.proposer.extremes();
     let voter = leases.voter.as_ref();
     LeaseStatus {
-        list: leases.terms.list,
-        votes: leases.terms.seat.is_some(),
-        is_ready: voter.is_some_and(|voter| voter.is_ready(now)) && !leases.lists.forbid(now),
+        list: leases.terms.fingerprint,
+        votes: leases.terms.own_index.is_some(),
+        is_ready: voter.is_some_and(|voter| voter.is_ready(now)) && !leases.lists.blocks_grants(now),
         ballot: voter.map_or(0, Voter::next_ballot).max(ballot.saturating_add(1)),
         earlier: leases.earlier_until.since(now),
         longest: leases.longest().max(leases.past.longest).max(leases.terms.grant(ends_in)).min(LONGEST),
@@ -115,8 +118,8 @@ pub fn uses_other_list(leases: &Leases, message: &[u8]) -> bool {
     let terms = &leases.terms;
     terms.is_managed
         && Message::decode(message).is_some_and(|message| match message {
-            Message::Asks(letter) => letter.list != terms.list,
-            Message::Answers(letter) => letter.list != terms.list && letter.words.is_empty(),
+            Message::Asks(letter) => letter.list != terms.fingerprint,
+            Message::Answers(letter) => letter.list != terms.fingerprint && letter.words.is_empty(),
             Message::Tells(_) => true,
         })
 }
@@ -125,13 +128,13 @@ impl Leases {
     fn enter(&mut self, list: &VoterList, id: Option<ReplicaId>, past: &Past<'_>) {
         self.lists.retire(self.now);
         self.silent.fill(None);
-        self.requester.raise(list.floor);
+        self.proposer.raise(list.floor);
         // A learner's abstention runs while it catches up.
         if self.voter.is_none() && id.is_some() {
             self.voter = Some(Voter::new(&self.terms, past, self.now));
         }
         if let Some(voter) = &mut self.voter {
-            voter.is_barred = self.lists.forbid(self.now);
+            voter.is_blocked = self.lists.blocks_grants(self.now);
             self.earlier_until = voter.enter(self.now, &self.terms, list.floor, list.first_token);
         }
     }

@@ -2,10 +2,10 @@
 //!
 //! A voter that ends in order writes down what it has promised and granted, and the next one goes on as if it had only
 //! stood still. The invariant: a memory counts for the very next life, on the same boot of the same machine, under the
-//! same terms. Whatever differs, the voter abstains as after a crash. Only its [`Legacy`] also counts under other terms.
+//! same terms. Whatever differs, the voter abstains as after a crash. Only its [`ListMemory`] also counts under other terms.
 
 use super::Terms;
-use super::lists::Legacy;
+use super::lists::ListMemory;
 use super::voter::Votes;
 use crate::limits;
 use crate::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use crate::wire::native;
 use serde::{Deserialize, Serialize};
 
 /// First bytes, with the number of the form. What follows is postcard.
-const FORM: &[u8] = b"villein votes 2\n";
+const MAGIC: &[u8] = b"villein votes 2\n";
 
 /// What earlier lives of an agent have left.
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,7 +34,7 @@ pub struct Past<'a> {
 
 /// All that must be the same for a memory to count. What the voter knows stands behind it.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Head<'a> {
+struct Header<'a> {
     boot: &'a [u8],
     own: &'a [u8],
     /// Fingerprint of the static list, or the replica ID.
@@ -50,27 +50,31 @@ impl Past<'_> {
     }
 
     /// Head and legacy of a memory from this boot, and the bytes behind them.
-    fn open(&self, now: Instant) -> Option<(Head<'_>, Legacy, &[u8])> {
-        let bytes = self.memory.strip_prefix(FORM).filter(|bytes| bytes.len() <= limits::LEASE_MEMORY)?;
-        let ((head, legacy), rest) = postcard::take_from_bytes::<(Head<'_>, Legacy)>(bytes).ok()?;
-        (head.boot == self.boot && !self.boot.is_empty() && legacy.is_sound(now))
-            .then_some((head, legacy, rest))
+    fn open(&self, now: Instant) -> Option<(Header<'_>, ListMemory, &[u8])> {
+        let bytes = self.memory.strip_prefix(MAGIC).filter(|bytes| bytes.len() <= limits::LEASE_MEMORY)?;
+        let ((head, list_memory), rest) =
+            postcard::take_from_bytes::<(Header<'_>, ListMemory)>(bytes).ok()?;
+        (head.boot == self.boot && !self.boot.is_empty() && list_memory.is_valid(now)).then_some((
+            head,
+            list_memory,
+            rest,
+        ))
     }
 
     /// Knowledge of the last life about lists, and whether it had the same one.
-    pub(super) fn legacy(&self, terms: &Terms, now: Instant) -> Option<(Legacy, bool)> {
-        self.open(now).map(|(head, legacy, _)| (legacy, head.list == terms.identity))
+    pub(super) fn list_memory(&self, terms: &Terms, now: Instant) -> Option<(ListMemory, bool)> {
+        self.open(now).map(|(head, list_memory, _)| (list_memory, head.list == terms.identity))
     }
 
     /// What the last life knew, if that counts.
     pub(super) fn votes(&self, terms: &Terms, now: Instant) -> Option<Votes> {
-        let head = Head { boot: self.boot, own: &terms.own, list: terms.identity, bound: self.bound };
+        let head = Header { boot: self.boot, own: &terms.own, list: terms.identity, bound: self.bound };
         let (found, _, bytes) = self.open(now)?;
         if found != head || self.bound == 0 {
             return None;
         }
         let (votes, rest) = postcard::take_from_bytes::<Votes>(bytes).ok()?;
-        (rest.is_empty() && votes.are_sound(now)).then_some(votes)
+        (rest.is_empty() && votes.is_valid(now)).then_some(votes)
     }
 }
 
@@ -78,13 +82,13 @@ impl Past<'_> {
 pub(super) fn write(
     terms: &Terms,
     boot: &[u8],
-    legacy: Legacy,
+    list_memory: ListMemory,
     votes: Option<(u64, Votes)>,
 ) -> Option<Vec<u8>> {
     let bound = votes.as_ref().map_or(0, |(bound, _)| *bound);
-    let mut bytes = FORM.to_vec();
-    native::append(&Head { boot, own: &terms.own, list: terms.identity, bound }, &mut bytes);
-    native::append(&legacy, &mut bytes);
+    let mut bytes = MAGIC.to_vec();
+    native::append(&Header { boot, own: &terms.own, list: terms.identity, bound }, &mut bytes);
+    native::append(&list_memory, &mut bytes);
     let Some((_, mut votes)) = votes else { return Some(bytes) };
     let head = bytes.len();
     native::append(&votes, &mut bytes);

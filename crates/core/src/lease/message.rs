@@ -14,7 +14,7 @@ use crate::wire::native;
 use serde::{Deserialize, Serialize};
 
 /// Bytes that a word takes beside its names, at most.
-const WORD: usize = 42;
+const ENTRY_OVERHEAD: usize = 42;
 
 /// Upper bound of the time of any grant.
 pub(super) const LONGEST: Duration = TIMES[1].saturating_add(limits::LEASE_ENDS_IN).saturating_mul(2);
@@ -80,7 +80,7 @@ pub struct Ask {
 
 /// What stands behind a message for each of its words.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct More {
+struct TrailerEntry {
     /// Milliseconds.
     ends_in: u32,
     /// [`Ask::tries`], or [`Answer::may_rest`].
@@ -194,14 +194,14 @@ impl Answer {
 impl Message {
     /// Decodes a packet; `None` if it is malformed or beyond the bounds.
     pub fn decode(bytes: &[u8]) -> Option<Message> {
-        let (mut message, behind) =
+        let (mut message, trailer) =
             postcard::take_from_bytes(bytes).ok().filter(|_| bytes.len() <= limits::DATAGRAM)?;
-        if !behind.is_empty() {
-            message = with_more(message, postcard::from_bytes(behind).ok()?)?;
+        if !trailer.is_empty() {
+            message = with_trailer(message, postcard::from_bytes(trailer).ok()?)?;
         }
         let is_name = |name: &Text| (1..=limits::LEASE_NAME).contains(&name.len());
         let are_places = |of: u8, place: u8| of <= limits::LEASE_PLACES && place < of;
-        let is_sound = match &message {
+        let is_valid = match &message {
             Message::Asks(letter) => letter.words.iter().all(|ask| {
                 is_name(&ask.name)
                     && match ask.what {
@@ -216,40 +216,40 @@ impl Message {
                     && u128::from(roll.longest.max(roll.earlier)) <= LONGEST.as_millis()
             }
         };
-        is_sound.then_some(message)
+        is_valid.then_some(message)
     }
 
     /// The bytes of the message.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         native::append(self, &mut bytes);
-        let more = |ends_in, flag| More { ends_in: millis(ends_in), flag };
-        let behind: Vec<More> = match self {
+        let more = |ends_in, flag| TrailerEntry { ends_in: millis(ends_in), flag };
+        let trailer: Vec<TrailerEntry> = match self {
             Message::Asks(letter) => letter.words.iter().map(|ask| more(ask.ends_in, ask.tries)).collect(),
             Message::Answers(letter) => {
                 letter.words.iter().map(|word| more(word.ends_in, word.may_rest)).collect()
             }
             Message::Tells(_) => Vec::new(),
         };
-        if behind.iter().any(|more| *more != More::default()) {
-            native::append(&behind, &mut bytes);
+        if trailer.iter().any(|more| *more != TrailerEntry::default()) {
+            native::append(&trailer, &mut bytes);
         }
         bytes
     }
 }
 
 /// The message with what stood behind it, for each word; `None` if that does not fit.
-fn with_more(mut message: Message, behind: Vec<More>) -> Option<Message> {
+fn with_trailer(mut message: Message, trailer: Vec<TrailerEntry>) -> Option<Message> {
     let count = match &message {
         Message::Asks(letter) => letter.words.len(),
         Message::Answers(letter) => letter.words.len(),
         Message::Tells(_) => return Some(message),
     };
     let longest = millis(limits::LEASE_ENDS_IN);
-    if behind.len() != count || behind.iter().any(|more| more.ends_in > longest) {
+    if trailer.len() != count || trailer.iter().any(|more| more.ends_in > longest) {
         return None;
     }
-    for (place, More { ends_in, flag }) in behind.into_iter().enumerate() {
+    for (place, TrailerEntry { ends_in, flag }) in trailer.into_iter().enumerate() {
         let ends_in = Duration::from_millis(ends_in.into());
         match &mut message {
             Message::Asks(letter) => {
@@ -269,7 +269,7 @@ fn millis(time: Duration) -> u32 {
 }
 
 /// A word that can share a packet.
-pub(super) trait Word: Sized {
+pub(super) trait Entry: Sized {
     /// Most bytes that it may take.
     fn size(&self) -> usize;
 
@@ -277,9 +277,9 @@ pub(super) trait Word: Sized {
     fn message(letter: Letter<Self>) -> Message;
 }
 
-impl Word for Ask {
+impl Entry for Ask {
     fn size(&self) -> usize {
-        WORD + self.name.len()
+        ENTRY_OVERHEAD + self.name.len()
     }
 
     fn message(letter: Letter<Ask>) -> Message {
@@ -287,10 +287,10 @@ impl Word for Ask {
     }
 }
 
-impl Word for Answer {
+impl Entry for Answer {
     fn size(&self) -> usize {
         let by = if let Reply::Held { by } = &self.what { by.len() } else { 0 };
-        WORD + self.name.len() + by
+        ENTRY_OVERHEAD + self.name.len() + by
     }
 
     fn message(letter: Letter<Answer>) -> Message {
@@ -299,7 +299,7 @@ impl Word for Answer {
 }
 
 /// Puts words into as few packets as hold them.
-pub(super) fn packets<W: Word>(list: u64, run: u64, words: Vec<W>) -> Vec<Vec<u8>> {
+pub(super) fn packets<W: Entry>(list: u64, run: u64, words: Vec<W>) -> Vec<Vec<u8>> {
     let mut letters: Vec<Vec<W>> = Vec::new();
     let mut size = 0;
     for word in words {

@@ -16,8 +16,8 @@ pub(crate) mod managed;
 mod memory;
 mod message;
 mod name;
+mod proposer;
 mod request;
-mod requester;
 mod voter;
 mod want;
 
@@ -29,8 +29,8 @@ use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 use lists::VoterLists;
-use name::Party;
-use requester::{Cx, Output, Requester};
+use name::ProposerId;
+use proposer::{Cx, Output, Proposer};
 use std::collections::BTreeMap;
 use std::fmt;
 use voter::Voter;
@@ -49,8 +49,8 @@ const DRIFT: u32 = 10;
 pub const TIMES: [Duration; 2] = [Duration::from_secs(1), Duration::from_hours(1)];
 
 /// A set of voters, with one bit for each place. A joint list has up to fourteen.
-type Mask = u16;
-const PLACES: usize = 2 * limits::LEASE_VOTERS;
+type VoterSet = u16;
+const VOTERS_MAX: usize = 2 * limits::LEASE_VOTERS;
 
 /// Settings that all agents must have alike, and the name of this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,13 +59,13 @@ pub struct Terms {
     /// Sorted by name, so that the order of the configuration means nothing.
     voters: Vec<Text>,
     time: Duration,
-    list: u64,
+    fingerprint: u64,
     /// The fingerprint in the answers of each voter.
-    marks: Vec<u64>,
+    reply_fingerprints: Vec<u64>,
     /// A quorum is a majority of both. They differ only in a joint list.
-    sides: [Mask; 2],
+    sides: [VoterSet; 2],
     /// The place of this host, if it votes.
-    seat: Option<usize>,
+    own_index: Option<usize>,
     /// What the next run must share for this one's grants to count: the static list, or the replica ID.
     identity: u64,
     is_managed: bool,
@@ -109,14 +109,24 @@ impl Terms {
             return Err(TermsError::Time(time));
         }
         let list = voters.iter().fold(time.as_nanos() as u64, |sum, name| xxh64(name, sum));
-        let (marks, sides) = (vec![list; voters.len()], [(1 << voters.len()) - 1; 2]);
-        let seat = voters.iter().position(|voter| *voter == own);
-        Ok(Terms { own, voters, time, list, marks, sides, seat, identity: list, is_managed: false })
+        let (reply_fingerprints, sides) = (vec![list; voters.len()], [(1 << voters.len()) - 1; 2]);
+        let own_index = voters.iter().position(|voter| *voter == own);
+        Ok(Terms {
+            own,
+            voters,
+            time,
+            fingerprint: list,
+            reply_fingerprints,
+            sides,
+            own_index,
+            identity: list,
+            is_managed: false,
+        })
     }
 
     /// Fingerprint of the voters and the lease time.
     pub fn list(&self) -> u64 {
-        self.list
+        self.fingerprint
     }
 
     /// Time for which a voter is bound to a lease whose holder needs `ends_in` to end its work, on the voter's clock. It is
@@ -130,21 +140,21 @@ impl Terms {
         self.time * (100 - DRIFT) / 100
     }
 
-    fn is_quorum(&self, voters: Mask) -> bool {
+    fn is_quorum(&self, voters: VoterSet) -> bool {
         self.sides.iter().all(|side| (voters & side).count_ones() > side.count_ones() / 2)
     }
 
-    fn all(&self) -> Mask {
+    fn all(&self) -> VoterSet {
         self.sides[0] | self.sides[1]
     }
 
     /// Time after which a holder asks for more. A packet that is lost once does no harm.
-    fn renewal(&self) -> Duration {
+    fn renewal_interval(&self) -> Duration {
         self.time * 3 / 10
     }
 
     /// Time after the last extension at which a holder that gets no more time begins to stop.
-    fn calm(&self) -> Duration {
+    fn stop_after(&self) -> Duration {
         self.hold().saturating_sub(self.grace())
     }
 
@@ -159,11 +169,11 @@ impl Terms {
     }
 
     /// Time after which a voter that has not answered is asked again.
-    fn resend(&self) -> Duration {
+    fn resend_interval(&self) -> Duration {
         (self.time / 8).min(Duration::from_millis(250))
     }
 
-    fn place(&self, name: &[u8]) -> Option<usize> {
+    fn index_of(&self, name: &[u8]) -> Option<usize> {
         self.voters.iter().position(|voter| voter[..] == *name)
     }
 }
@@ -246,10 +256,10 @@ pub struct Leases {
     terms: Terms,
     now: Instant,
     voter: Option<Voter>,
-    requester: Requester,
+    proposer: Proposer,
     lists: VoterLists,
     /// Since when each voter has not answered, if it was asked.
-    silent: [Option<Instant>; PLACES],
+    silent: [Option<Instant>; VOTERS_MAX],
     /// Identifies the time for which this machine has been running.
     boot: Text,
     /// The numbers on the disk at the start, for a host that becomes a voter later.
@@ -262,15 +272,25 @@ impl Leases {
     /// A machine that has just started, with what its earlier lives have left: a [`Past`], or only its `bound`.
     pub fn new<'a>(terms: Terms, seed: [u8; 32], past: impl Into<Past<'a>>, now: Instant) -> Leases {
         let past = &past.into();
-        let voter = terms.seat.map(|_| Voter::new(&terms, past, now));
+        let voter = terms.own_index.map(|_| Voter::new(&terms, past, now));
         let boot = past.boot.into();
-        let (requester, lists) = (
-            Requester::new(Rng::new(seed), past.floor()),
-            VoterLists::new(now, &terms, past.legacy(&terms, now)),
+        let (proposer, lists) = (
+            Proposer::new(Rng::new(seed), past.floor()),
+            VoterLists::new(now, &terms, past.list_memory(&terms, now)),
         );
         let past =
             Past { bound: past.bound, clock: past.clock, longest: past.longest, boot: &[], memory: &[] };
-        Leases { now, voter, requester, lists, silent: [None; PLACES], boot, terms, past, earlier_until: now }
+        Leases {
+            now,
+            voter,
+            proposer,
+            lists,
+            silent: [None; VOTERS_MAX],
+            boot,
+            terms,
+            past,
+            earlier_until: now,
+        }
     }
 
     /// Promises and grants of this host, for [`Past::memory`]; nothing if it is no voter and none of its grants runs. It
@@ -281,7 +301,7 @@ impl Leases {
         }
         let votes = self.voter.map(Voter::into_votes);
         let granted = votes.as_ref().map_or(Instant::ORIGIN, |(_, votes)| votes.end());
-        memory::write(&self.terms, &self.boot, self.lists.into_legacy(self.now, granted), votes)
+        memory::write(&self.terms, &self.boot, self.lists.into_memory(self.now, granted), votes)
     }
 
     /// Handles an input, and appends the resulting actions in their order. No input makes it fail or panic.
@@ -289,7 +309,7 @@ impl Leases {
         self.now = self.now.max(now);
         let (mut output, mut answers) = (Output::default(), Vec::new());
         if let Some(voter) = &mut self.voter {
-            voter.is_barred = self.lists.forbid(self.now);
+            voter.is_blocked = self.lists.blocks_grants(self.now);
         }
         // Leases that have run out are removed before the input is handled.
         self.tick(&mut output, &mut answers);
@@ -297,25 +317,25 @@ impl Leases {
         match input {
             Input::Tick => {}
             Input::Joined(node) => {
-                if self.terms.place(node).is_some() {
+                if self.terms.index_of(node).is_some() {
                     // The voter may have forgotten who waits.
-                    self.requester.end_rests(&cx);
+                    self.proposer.end_rests(&cx);
                 }
-                if !self.terms.is_managed && (self.voter.is_some() || self.terms.place(node).is_some()) {
-                    let roll = self.lists.own(self.now, &self.terms, self.longest(), true);
+                if !self.terms.is_managed && (self.voter.is_some() || self.terms.index_of(node).is_some()) {
+                    let roll = self.lists.announcement(self.now, &self.terms, self.longest(), true);
                     out.push(Action::Send { to: node.into(), bytes: Message::Tells(roll).encode() });
                 }
             }
             Input::Left(node) => self.lists.forget(self.now, node),
             Input::Message { from, bytes } => self.on_message(from, bytes, &mut output, &mut answers, out),
-            Input::Want { id, want } => self.requester.want(id, want, &mut cx),
-            Input::Resume { id, want, grip } => self.requester.resume(id, want, grip, &mut cx),
-            Input::Extend => self.requester.extend(&mut cx),
-            Input::GiveBack { id } => self.requester.give_back(id, &mut cx),
-            Input::Abandon { id } => self.requester.abandon(id, &mut cx),
-            Input::Ended(receipt) => match self.requester.holder(&receipt) {
-                Some(id) => self.requester.give_back(id, &mut cx),
-                None => self.requester.release(receipt, &mut cx),
+            Input::Want { id, want } => self.proposer.want(id, want, &mut cx),
+            Input::Resume { id, want, grip } => self.proposer.resume(id, want, grip, &mut cx),
+            Input::Extend => self.proposer.extend(&mut cx),
+            Input::GiveBack { id } => self.proposer.give_back(id, &mut cx),
+            Input::Abandon { id } => self.proposer.abandon(id, &mut cx),
+            Input::Ended(receipt) => match self.proposer.holder(&receipt) {
+                Some(id) => self.proposer.give_back(id, &mut cx),
+                None => self.proposer.release(receipt, &mut cx),
             },
             Input::Saved(bound) => {
                 if let Some(voter) = &mut self.voter {
@@ -332,8 +352,8 @@ impl Leases {
     }
 
     /// Turns what the requester and the voter have decided into actions.
-    fn finish(&mut self, mut output: Output, mut answers: Vec<(Party, Answer)>, out: &mut Vec<Action>) {
-        while self.talk_to_itself(&mut output, &mut answers) {}
+    fn finish(&mut self, mut output: Output, mut answers: Vec<(ProposerId, Answer)>, out: &mut Vec<Action>) {
+        while self.deliver_locally(&mut output, &mut answers) {}
         if let Some(roll) = self.lists.tick(self.now, &self.terms, self.longest()) {
             let (bytes, own) = (Message::Tells(roll).encode(), &self.terms.own);
             if self.voter.is_some() {
@@ -348,29 +368,34 @@ impl Leases {
             out.extend(voter.longest.take().map(Action::SaveTime));
         }
         out.extend(output.events.into_iter().map(|(id, event)| Action::Event(id, event)));
-        for (voter, _, ask) in &output.asks {
+        for (voter, _, ask) in &output.outgoing {
             if !matches!(ask.what, Request::Withdraw) {
                 self.silent[*voter].get_or_insert(self.now);
             }
         }
-        let asks =
-            output.asks.into_iter().map(|(voter, run, ask)| ((self.terms.voters[voter].clone(), run), ask));
-        Leases::send(self.terms.list, asks, out);
-        let mark = self.terms.seat.map_or(self.terms.list, |seat| self.terms.marks[seat]);
+        let asks = output
+            .outgoing
+            .into_iter()
+            .map(|(voter, run, ask)| ((self.terms.voters[voter].clone(), run), ask));
+        Leases::send(self.terms.fingerprint, asks, out);
+        let mark = self
+            .terms
+            .own_index
+            .map_or(self.terms.fingerprint, |own_index| self.terms.reply_fingerprints[own_index]);
         Leases::send(mark, answers.into_iter().map(|(to, answer)| ((to.node, to.run), answer)), out);
     }
 
     /// A message for all voters which says that this lease has ended. A guard that outlives this agent can send it.
     pub fn farewell(&mut self, receipt: &Receipt) -> Vec<u8> {
         let what = Request::Release { number: receipt.number };
-        let ask = Ask { ballot: self.requester.ballot(), ..Ask::new(&receipt.name, what) };
-        Message::Asks(Letter { list: self.terms.list, life: receipt.life, words: vec![ask] }).encode()
+        let ask = Ask { ballot: self.proposer.new_ballot(), ..Ask::new(&receipt.name, what) };
+        Message::Asks(Letter { list: self.terms.fingerprint, life: receipt.life, words: vec![ask] }).encode()
     }
 
     /// Time at which [`Input::Tick`] is wanted next.
     pub fn deadline(&self) -> Instant {
         let voter = self.voter.as_ref().map_or(Instant::NEVER, Voter::due);
-        voter.min(self.requester.due(&self.terms)).min(self.lists.due())
+        voter.min(self.proposer.due(&self.terms)).min(self.lists.due())
     }
 
     /// The terms.
@@ -380,7 +405,7 @@ impl Leases {
 
     /// Knowledge of this node as a voter, by name; `None` if it is none.
     pub fn known(&self) -> Option<impl Iterator<Item = Known<'_>>> {
-        self.terms.seat.and(self.voter.as_ref()).map(Voter::known)
+        self.terms.own_index.and(self.voter.as_ref()).map(Voter::known)
     }
 
     /// Voters that have been asked and have not answered, each with the time since then.
@@ -403,12 +428,12 @@ impl Leases {
         self.voter.as_ref().is_some_and(|voter| voter.abstains(now))
     }
 
-    fn tick(&mut self, output: &mut Output, answers: &mut Vec<(Party, Answer)>) {
+    fn tick(&mut self, output: &mut Output, answers: &mut Vec<(ProposerId, Answer)>) {
         if let Some(voter) = &mut self.voter {
             voter.tick(self.now, answers);
         }
         let rival = self.lists.rival();
-        self.requester.tick(&mut Cx { now: self.now, terms: &self.terms, output, rival });
+        self.proposer.tick(&mut Cx { now: self.now, terms: &self.terms, output, rival });
     }
 
     fn on_message(
@@ -416,60 +441,65 @@ impl Leases {
         from: &[u8],
         bytes: &[u8],
         output: &mut Output,
-        answers: &mut Vec<(Party, Answer)>,
+        answers: &mut Vec<(ProposerId, Answer)>,
         out: &mut Vec<Action>,
     ) {
         match (Message::decode(bytes), &mut self.voter) {
             (Some(Message::Asks(Letter { list, life: run, words })), voter) => {
-                if list == self.terms.list {
+                if list == self.terms.fingerprint {
                     self.lists.on_shared(self.now);
                     self.lists.forget(self.now, from);
                 }
-                let party = Party { node: from.into(), run };
+                let party = ProposerId { node: from.into(), run };
                 // A guard may hold a release that was sealed under an earlier generation.
                 let is_release = self.terms.is_managed
                     && words.iter().all(|ask| matches!(ask.what, Request::Release { .. }));
                 match voter {
-                    Some(voter) if list == self.terms.list && self.terms.seat.is_some() || is_release => {
+                    Some(voter)
+                        if list == self.terms.fingerprint && self.terms.own_index.is_some() || is_release =>
+                    {
                         for ask in words {
-                            voter.hear(self.now, &party, ask, answers);
+                            voter.on_request(self.now, &party, ask, answers);
                         }
                     }
                     // The other agent learns from the fingerprint why it gets no vote.
                     _ => {
-                        let letter = Letter { list: self.terms.list, life: run, words: Vec::new() };
+                        let letter = Letter { list: self.terms.fingerprint, life: run, words: Vec::new() };
                         out.push(Action::Send { to: party.node, bytes: Message::Answers(letter).encode() });
                     }
                 }
             }
             (Some(Message::Answers(Letter { list, life: run, words })), _) => {
-                let mut seats = self.terms.voters.iter().zip(&self.terms.marks);
-                let seat = seats.position(|(name, mark)| **name == *from && *mark == list);
+                let mut seats = self.terms.voters.iter().zip(&self.terms.reply_fingerprints);
+                let own_index = seats.position(|(name, mark)| **name == *from && *mark == list);
                 // A managed voter with another list is about to get this one, and is then asked again.
-                let Some(voter) = seat.or(self.terms.place(from).filter(|_| !self.terms.is_managed)) else {
+                let Some(voter) = own_index.or(self.terms.index_of(from).filter(|_| !self.terms.is_managed))
+                else {
                     return;
                 };
                 self.silent[voter] = None;
                 let rival = self.lists.rival();
                 let mut cx = Cx { now: self.now, terms: &self.terms, output, rival };
-                if seat.is_some() {
+                if own_index.is_some() {
                     for answer in words {
-                        self.requester.hear(voter, run, answer, &mut cx);
+                        self.proposer.on_response(voter, run, answer, &mut cx);
                     }
                 } else {
-                    self.requester.on_other_list(voter, &mut cx);
+                    self.proposer.on_other_list(voter, &mut cx);
                 }
             }
             (Some(Message::Tells(roll)), voter) if !self.terms.is_managed => {
                 let (list, asks) = (roll.list, roll.asks);
-                self.lists.on_voter_list(self.now, from, roll, self.terms.list);
-                if asks && self.terms.place(from).is_some_and(|voter| self.silent[voter].is_some()) {
+                self.lists.on_announcement(self.now, from, roll, self.terms.fingerprint);
+                if asks && self.terms.index_of(from).is_some_and(|voter| self.silent[voter].is_some()) {
                     // The voter has probably just started, and missed the last asks.
                     let rival = self.lists.rival();
-                    self.requester.repeat(&mut Cx { now: self.now, terms: &self.terms, output, rival });
+                    self.proposer.repeat(&mut Cx { now: self.now, terms: &self.terms, output, rival });
                 }
-                if asks && (voter.is_some() && list != self.terms.list || self.lists.has_earlier(self.now)) {
-                    let roll = self.lists.own(self.now, &self.terms, self.longest(), false);
+                if asks
+                    && (voter.is_some() && list != self.terms.fingerprint || self.lists.has_earlier(self.now))
+                {
+                    let roll = self.lists.announcement(self.now, &self.terms, self.longest(), false);
                     out.push(Action::Send { to: from.into(), bytes: Message::Tells(roll).encode() });
                 }
             }
@@ -479,26 +509,26 @@ impl Leases {
 
     /// Does what is due now, and carries what the asker and the voter of this node have to say to each other. Returns
     /// whether there was something.
-    fn talk_to_itself(&mut self, output: &mut Output, answers: &mut Vec<(Party, Answer)>) -> bool {
+    fn deliver_locally(&mut self, output: &mut Output, answers: &mut Vec<(ProposerId, Answer)>) -> bool {
         self.tick(output, answers);
-        let Some((own, voter)) = self.terms.seat.zip(self.voter.as_mut()) else {
+        let Some((own, voter)) = self.terms.own_index.zip(self.voter.as_mut()) else {
             return false;
         };
-        let asks: Vec<_> = output.asks.extract_if(.., |(voter, ..)| *voter == own).collect();
+        let asks: Vec<_> = output.outgoing.extract_if(.., |(voter, ..)| *voter == own).collect();
         for (_, run, ask) in asks {
-            voter.hear(self.now, &Party { node: self.terms.own.clone(), run }, ask, answers);
+            voter.on_request(self.now, &ProposerId { node: self.terms.own.clone(), run }, ask, answers);
         }
         let heard: Vec<_> = answers.extract_if(.., |(to, _)| to.node == self.terms.own).collect();
         let mut cx = Cx { now: self.now, terms: &self.terms, output, rival: self.lists.rival() };
         let has_heard = !heard.is_empty();
         for (party, answer) in heard {
-            self.requester.hear(own, party.run, answer, &mut cx);
+            self.proposer.on_response(own, party.run, answer, &mut cx);
         }
         has_heard
     }
 
     /// Sends words, those for the same life of the same agent together.
-    fn send<W: message::Word>(
+    fn send<W: message::Entry>(
         list: u64,
         words: impl Iterator<Item = ((Text, u64), W)>,
         out: &mut Vec<Action>,

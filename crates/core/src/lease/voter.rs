@@ -11,10 +11,10 @@
 //! start it abstains until everything that it may have granted before has run out, unless it remembers that.
 
 use super::Terms;
-use super::durable::{Durable, PAUSE, Reach};
+use super::durable::{Durability, Durable, WRITE_RETRY};
 use super::memory::Past;
 use super::message::{Answer, Ask, Reply, Request};
-use super::name::{Grant, Lease, Party, TURN, Waiter};
+use super::name::{Grant, LeaseState, ProposerId, TURN, Waiter};
 use crate::limits;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
@@ -36,12 +36,12 @@ pub struct Known<'a> {
 #[derive(Clone, Debug, Hash, Serialize, Deserialize)]
 pub(super) struct Votes {
     /// End of the time in which this voter abstains.
-    silent_until: Instant,
+    abstains_until: Instant,
     /// Lowest ballot that is accepted for a name that the voter does not know.
     floor: u64,
     /// Highest ballot that was accepted.
-    top: u64,
-    leases: BTreeMap<Text, Lease>,
+    highest_ballot: u64,
+    leases: BTreeMap<Text, LeaseState>,
 }
 
 /// The voter of this node.
@@ -51,19 +51,19 @@ pub(super) struct Voter {
     /// Time for which a grant runs on this node's clock, if its holder needs no time to end its work.
     grant: Duration,
     /// Silence after which a host does not wait any more.
-    silence: Duration,
+    waiter_timeout: Duration,
     /// Longest rest of a host on this node's clock.
     rest: Duration,
     /// Bound of ballots; those from there on are not accepted.
     pub(super) bound: Durable<u64>,
     /// Proposals that wait until a higher bound is on the disk.
-    deferred: Vec<(Party, Ask)>,
+    deferred: Vec<(ProposerId, Ask)>,
     /// Longest time of a grant. After a crash, the next life abstains for that.
     pub(super) longest: Durable<Duration>,
     /// Whether it has yet to hear an ask after a crash.
-    is_new: bool,
+    has_crashed: bool,
     /// Whether another list of voters keeps it from granting anything new.
-    pub(super) is_barred: bool,
+    pub(super) is_blocked: bool,
     /// Leases with a lower fencing token have ended with a recovery.
     first_token: u64,
     /// Whether it is under a managed list.
@@ -74,23 +74,23 @@ pub(super) struct Voter {
 
 impl Votes {
     /// Whether what was read can be what a voter wrote.
-    pub(super) fn are_sound(&self, now: Instant) -> bool {
-        let is_sound = |(name, lease): (&Text, &Lease)| {
-            let places = lease.grants.iter().fold(0u64, |places, grant| places | 1 << (grant.place & 63));
+    pub(super) fn is_valid(&self, now: Instant) -> bool {
+        let is_valid = |(name, lease): (&Text, &LeaseState)| {
+            let slots = lease.grants.iter().fold(0u64, |slots, grant| slots | 1 << (grant.slot & 63));
             (1..=limits::LEASE_NAME).contains(&name.len())
                 && lease.waiting.len() <= limits::LEASE_WAITERS
-                && places.count_ones() as usize == lease.grants.len()
+                && slots.count_ones() as usize == lease.grants.len()
                 && lease.grants.iter().all(|grant| {
-                    grant.of <= limits::LEASE_PLACES && grant.place < grant.of && grant.since <= now
+                    grant.slots <= limits::LEASE_PLACES && grant.slot < grant.slots && grant.since <= now
                 })
         };
-        self.leases.len() <= limits::LEASES && self.leases.iter().all(is_sound)
+        self.leases.len() <= limits::LEASES && self.leases.iter().all(is_valid)
     }
 
     /// End of the last grant, also of those that a crash has wiped out.
     pub(super) fn end(&self) -> Instant {
         let grants = self.leases.values().flat_map(|lease| &lease.grants);
-        grants.map(|grant| grant.until).fold(self.silent_until, Instant::max)
+        grants.map(|grant| grant.until).fold(self.abstains_until, Instant::max)
     }
 
     /// Forgets who waits.
@@ -103,70 +103,71 @@ impl Voter {
     /// A voter that has just started, with what its earlier lives have left.
     pub(super) fn new(terms: &Terms, past: &Past<'_>, now: Instant) -> Voter {
         let (grant, floor) = (terms.grant(Duration::ZERO), past.floor().max(1));
-        let silent_until = now + grant.max(past.longest.min(terms.grant(limits::LEASE_ENDS_IN)));
+        let abstains_until = now + grant.max(past.longest.min(terms.grant(limits::LEASE_ENDS_IN)));
         let known = past.votes(terms, now);
-        let is_new = known.is_none();
-        let new = || Votes { silent_until, floor, top: floor - 1, leases: BTreeMap::new() };
+        let has_crashed = known.is_none();
+        let new = || Votes { abstains_until, floor, highest_ballot: floor - 1, leases: BTreeMap::new() };
         let mut voter = Voter {
             grant,
-            silence: terms.time * 3,
+            waiter_timeout: terms.time * 3,
             rest: terms.rest() * 5 / 4,
             bound: Durable::new(past.bound),
             longest: Durable::new(past.longest),
             deferred: Vec::new(),
-            is_new,
-            is_barred: false,
+            has_crashed,
+            is_blocked: false,
             first_token: 0,
             is_managed: false,
             due: Instant::ORIGIN,
             votes: known.unwrap_or_else(new),
         };
         // Whatever an earlier life has left does not count for a later one.
-        voter.bound.raise(now, floor.max(voter.votes.top).saturating_add(limits::BALLOTS_SAVED));
+        voter.bound.raise(now, floor.max(voter.votes.highest_ballot).saturating_add(limits::BALLOTS_SAVED));
         voter.longest.raise(now, grant);
         voter
     }
 
     /// Continues under a managed list, and accepts no ballot below its floor. Returns the end of all earlier grants.
     pub(super) fn enter(&mut self, now: Instant, terms: &Terms, floor: u64, first_token: u64) -> Instant {
-        (self.grant, self.silence, self.rest) =
+        (self.grant, self.waiter_timeout, self.rest) =
             (terms.grant(Duration::ZERO), terms.time * 3, terms.rest() * 5 / 4);
-        (self.votes.floor, self.votes.top) = (self.votes.floor.max(floor), self.votes.top.max(floor));
+        (self.votes.floor, self.votes.highest_ballot) =
+            (self.votes.floor.max(floor), self.votes.highest_ballot.max(floor));
         (self.first_token, self.is_managed) = (first_token, true);
         self.deferred.clear();
         for lease in self.votes.leases.values_mut() {
-            (lease.next, lease.promised) = (lease.next.max(floor), None);
+            (lease.min_ballot, lease.promised) = (lease.min_ballot.max(floor), None);
         }
-        self.keep_bound(now);
+        self.maintain_bound(now);
         self.longest.raise(now, self.grant);
         self.votes.end()
     }
 
     /// Raises the bound until it is on the disk. A learner gets no requests, which would do that.
-    fn keep_bound(&mut self, now: Instant) {
-        if self.is_managed && !self.is_saved(now, self.votes.top) {
-            self.due = self.due.min(now + PAUSE);
+    fn maintain_bound(&mut self, now: Instant) {
+        if self.is_managed && !self.observe_ballot(now, self.votes.highest_ballot) {
+            self.due = self.due.min(now + WRITE_RETRY);
         }
     }
 
     /// Whether it could grant a lease now.
     pub(super) fn is_ready(&self, now: Instant) -> bool {
-        !self.abstains(now) && self.votes.top < self.bound.disk()
+        !self.abstains(now) && self.votes.highest_ballot < self.bound.stored()
     }
 
     /// A ballot above all that it has accepted, also in earlier runs.
     pub(super) fn next_ballot(&self) -> u64 {
-        self.votes.top.saturating_add(1)
+        self.votes.highest_ballot.saturating_add(1)
     }
 
     /// Longest time for which it has granted something, or may do so at any time.
     pub(super) fn longest(&self) -> Duration {
-        self.longest.disk().max(self.grant)
+        self.longest.stored().max(self.grant)
     }
 
     /// What it knows, with the bound on the disk.
     pub(super) fn into_votes(self) -> (u64, Votes) {
-        (self.bound.disk(), self.votes)
+        (self.bound.stored(), self.votes)
     }
 
     /// Time at which something runs out or somebody's turn begins, or an earlier time.
@@ -176,152 +177,171 @@ impl Voter {
 
     /// Whether this voter still abstains.
     pub(super) fn abstains(&self, now: Instant) -> bool {
-        now < self.votes.silent_until
+        now < self.votes.abstains_until
     }
 
     /// Knowledge of this voter, by name.
     pub(super) fn known(&self) -> impl Iterator<Item = Known<'_>> {
         self.votes.leases.iter().map(|(name, lease)| Known {
             name,
-            holders: lease.grants.iter().map(|grant| (&grant.to.node, grant.number, grant.since)).collect(),
-            waiting: lease.waiting.iter().map(|waiter| &waiter.who.node).collect(),
+            holders: lease
+                .grants
+                .iter()
+                .map(|grant| (&grant.holder.node, grant.token, grant.since))
+                .collect(),
+            waiting: lease.waiting.iter().map(|waiter| &waiter.proposer.node).collect(),
         })
     }
 
     /// Forgets what has run out, and tells waiting hosts that it is their turn.
-    pub(super) fn tick(&mut self, now: Instant, out: &mut Vec<(Party, Answer)>) {
+    pub(super) fn tick(&mut self, now: Instant, out: &mut Vec<(ProposerId, Answer)>) {
         if now < self.due {
             return;
         }
         self.due = Instant::NEVER;
-        self.keep_bound(now);
+        self.maintain_bound(now);
         for name in self.votes.leases.keys().cloned().collect::<Vec<Text>>() {
             self.advance(now, &name, out);
         }
     }
 
     /// Brings what is known of one name up to date.
-    fn advance(&mut self, now: Instant, name: &Text, out: &mut Vec<(Party, Answer)>) {
+    fn advance(&mut self, now: Instant, name: &Text, out: &mut Vec<(ProposerId, Answer)>) {
         let Some(lease) = self.votes.leases.get_mut(name) else { return };
         let (held, waited) = (lease.grants.len(), lease.waiting.len());
         lease.grants.retain(|grant| grant.until > now);
-        lease.waiting.retain(|waiter| waiter.heard + self.silence > now);
+        lease.waiting.retain(|waiter| waiter.last_seen + self.waiter_timeout > now);
         if lease.grants.len() < held {
             lease.begin_turn(now);
         }
-        if now < self.votes.silent_until {
-            lease.begin_turn(self.votes.silent_until);
-            self.due = self.due.min(self.votes.silent_until);
+        if now < self.votes.abstains_until {
+            lease.begin_turn(self.votes.abstains_until);
+            self.due = self.due.min(self.votes.abstains_until);
         }
         // Where one host has died, those that rest may have too. They must show that they live before their turn comes.
         let awake = if lease.waiting.len() < waited { usize::MAX } else { lease.awake(now) };
-        for waiter in lease.waiting.iter_mut().take(awake).filter(|waiter| waiter.heard > now) {
-            waiter.heard = now;
-            out.push((waiter.who.clone(), Answer::new(name, 0, lease.next, Reply::Free)));
+        for waiter in lease.waiting.iter_mut().take(awake).filter(|waiter| waiter.last_seen > now) {
+            waiter.last_seen = now;
+            out.push((waiter.proposer.clone(), Answer::new(name, 0, lease.min_ballot, Reply::Free)));
         }
         let ends = lease.grants.iter().map(|grant| grant.until);
-        let silences = lease.waiting.iter().map(|waiter| waiter.heard + self.silence);
+        let silences = lease.waiting.iter().map(|waiter| waiter.last_seen + self.waiter_timeout);
         self.due = ends.chain(silences).fold(self.due, Instant::min);
         if lease.grants.is_empty() && lease.waiting.is_empty() {
             // Every name that is not known has the same lowest ballot.
-            self.votes.floor = self.votes.floor.max(lease.next);
+            self.votes.floor = self.votes.floor.max(lease.min_ballot);
             self.votes.leases.remove(name);
             return;
         }
-        let (admitted, free, next) = (lease.admitted(now), lease.free(), lease.next);
-        for (place, waiter) in lease.waiting.iter_mut().enumerate().filter(|(_, waiter)| !waiter.is_woken) {
-            if free == 0 || place >= admitted || now < self.votes.silent_until {
-                if free > 0 {
-                    self.due = self.due.min(lease.turn + TURN * (place + 1).saturating_sub(free) as u32);
+        let (admitted, free_slots, min_ballot) = (lease.admitted(now), lease.free_slots(), lease.min_ballot);
+        for (slot, waiter) in lease.waiting.iter_mut().enumerate().filter(|(_, waiter)| !waiter.is_notified) {
+            if free_slots == 0 || slot >= admitted || now < self.votes.abstains_until {
+                if free_slots > 0 {
+                    self.due = self.due.min(lease.turn + TURN * (slot + 1).saturating_sub(free_slots) as u32);
                 }
                 return;
             }
-            waiter.is_woken = true;
-            out.push((waiter.who.clone(), Answer::new(name, 0, next, Reply::Free)));
+            waiter.is_notified = true;
+            out.push((waiter.proposer.clone(), Answer::new(name, 0, min_ballot, Reply::Free)));
         }
     }
 
     /// Takes note of the bound on the disk, and answers the proposals that it covers, as if they came twice. An agent that
     /// was restarted begins above the bound, and its leases have little time left.
-    pub(super) fn on_saved(&mut self, now: Instant, bound: u64, out: &mut Vec<(Party, Answer)>) {
+    pub(super) fn on_saved(&mut self, now: Instant, bound: u64, out: &mut Vec<(ProposerId, Answer)>) {
         self.bound.on_saved(now, bound);
-        self.keep_bound(now);
+        self.maintain_bound(now);
         for (from, ask) in std::mem::take(&mut self.deferred) {
-            if ask.ballot < self.bound.disk() {
-                self.hear(now, &from, ask, out);
+            if ask.ballot < self.bound.stored() {
+                self.on_request(now, &from, ask, out);
             }
         }
     }
 
     /// Answers an ask.
-    pub(super) fn hear(&mut self, now: Instant, from: &Party, ask: Ask, out: &mut Vec<(Party, Answer)>) {
+    pub(super) fn on_request(
+        &mut self,
+        now: Instant,
+        from: &ProposerId,
+        ask: Ask,
+        out: &mut Vec<(ProposerId, Answer)>,
+    ) {
         // Only the last word counts: a proposal must not undo the release that followed it.
         self.deferred.retain(|(party, earlier)| (party, &earlier.name) != (from, &ask.name));
-        let is_early = matches!(ask.what, Request::Propose { .. }) && ask.ballot >= self.bound.disk();
+        let is_early = matches!(ask.what, Request::Propose { .. }) && ask.ballot >= self.bound.stored();
         if is_early && self.deferred.len() < limits::LEASES_WANTED {
             self.deferred.push((from.clone(), ask.clone()));
         }
-        self.answer(now, from, ask, out);
+        self.respond(now, from, ask, out);
     }
 
-    fn answer(&mut self, now: Instant, from: &Party, ask: Ask, out: &mut Vec<(Party, Answer)>) {
+    fn respond(&mut self, now: Instant, from: &ProposerId, ask: Ask, out: &mut Vec<(ProposerId, Answer)>) {
         let Ask { name, ballot, what, ends_in, tries } = ask;
         if !self.votes.leases.contains_key(&name) && self.votes.leases.len() >= limits::LEASES {
             return out.push((from.clone(), Answer::new(&name, ballot, self.votes.floor, Reply::Full)));
         }
         // Every ballot counts, also of asks that are refused: so the disk knows it before it matters.
-        let is_saved = self.is_saved(now, ballot);
+        let is_stored = self.observe_ballot(now, ballot);
         // The same goes for the time, which hosts tell when they begin to ask.
         let time = self.grant + ends_in * 5 / 4;
-        if self.is_new && !self.abstains(now) {
+        if self.has_crashed && !self.abstains(now) {
             // All that was granted before the crash has run out.
-            self.is_new = false;
+            self.has_crashed = false;
             self.longest.lower(time);
         }
-        let reach = if ends_in.is_zero() { Reach::Covered } else { self.longest.raise(now, time) };
-        let mut lease = self.votes.leases.remove(&name).unwrap_or_else(|| Lease::new(self.votes.floor, now));
+        let reach = if ends_in.is_zero() { Durability::Stored } else { self.longest.raise(now, time) };
+        let mut lease =
+            self.votes.leases.remove(&name).unwrap_or_else(|| LeaseState::new(self.votes.floor, now));
         let may_rest = !tries && lease.is_settled(from, now);
         let reply = match what {
-            Request::Prepare { of, priority, takes_back, waited } => {
+            Request::Prepare { of: slots, priority, takes_back: preempts, waited } => {
                 let since =
                     Instant::from_nanos(now.as_nanos().saturating_sub(waited.saturating_mul(1_000_000)));
-                let who = from.clone();
-                let waiter =
-                    Waiter { who, of, priority, takes_back, since, came: now, heard: now, is_woken: false };
+                let proposer = from.clone();
+                let waiter = Waiter {
+                    proposer,
+                    slots,
+                    priority,
+                    preempts,
+                    since,
+                    first_seen: now,
+                    last_seen: now,
+                    is_notified: false,
+                };
                 self.prepare(now, &mut lease, (ballot, tries), waiter)
             }
-            Request::Propose { of, place, number } => {
-                let (to, since) = (from.clone(), now);
+            Request::Propose { of: slots, place: slot, number: token } => {
+                let (holder, since) = (from.clone(), now);
                 let (until, ends_in) = match reach {
-                    Reach::Covered => (now + time, ends_in),
-                    Reach::Soon | Reach::Never => (now + self.grant, Duration::ZERO),
+                    Durability::Stored => (now + time, ends_in),
+                    Durability::Pending | Durability::Failed => (now + self.grant, Duration::ZERO),
                 };
-                let grant = Grant { to, of, place, number, ballot, since, until, ends_in };
+                let grant = Grant { holder, slots, slot, token, ballot, since, until, ends_in };
                 // Whoever gets no answer asks again, and may get the whole time then.
-                self.propose(now, &mut lease, grant, reach != Reach::Soon)
+                self.propose(now, &mut lease, grant, reach != Durability::Pending)
             }
-            Request::Release { number } => {
+            Request::Release { number: token } => {
                 let held = lease.grants.len();
-                lease.grants.retain(|grant| grant.to != *from || grant.number != number);
+                lease.grants.retain(|grant| grant.holder != *from || grant.token != token);
                 if lease.grants.len() < held {
                     lease.begin_turn(now);
                 }
                 // Asks of this lease that are still on their way come too late.
-                if is_saved {
-                    lease.next = lease.next.max(ballot + 1);
+                if is_stored {
+                    lease.min_ballot = lease.min_ballot.max(ballot + 1);
                 }
                 Some(Reply::Released)
             }
             Request::Withdraw => {
-                lease.waiting.retain(|waiter| waiter.who != *from);
+                lease.waiting.retain(|waiter| waiter.proposer != *from);
                 None
             }
         };
         if let Some(reply) = reply {
-            let mut answer = Answer::new(&name, ballot, lease.next, reply);
+            let mut answer = Answer::new(&name, ballot, lease.min_ballot, reply);
             match (what, &answer.what) {
                 (_, Reply::Grant { .. }) => answer.ends_in = lease.ends_in(from),
-                (Request::Prepare { .. }, Reply::Held { .. }) if may_rest && lease.free() == 0 => {
+                (Request::Prepare { .. }, Reply::Held { .. }) if may_rest && lease.free_slots() == 0 => {
                     answer.may_rest = lease.let_rest(from, now, now + self.rest);
                 }
                 _ => {}
@@ -335,86 +355,93 @@ impl Voter {
     fn prepare(
         &mut self,
         now: Instant,
-        lease: &mut Lease,
+        lease: &mut LeaseState,
         (ballot, tries): (u64, bool),
         waiter: Waiter,
     ) -> Option<Reply> {
-        let (who, of, since) = (waiter.who.clone(), waiter.of, waiter.since);
-        if lease.grants.iter().any(|grant| (&grant.to, grant.number) == (&who, ballot)) {
+        let (proposer, slots, since) = (waiter.proposer.clone(), waiter.slots, waiter.since);
+        if lease.grants.iter().any(|grant| (&grant.holder, grant.token) == (&proposer, ballot)) {
             // The ask came late. Its host holds the lease, and does not wait.
             return None;
         }
-        let place = lease.enlist(waiter);
-        let since = lease.waiting.get(place).map_or(since, |waiter| waiter.came.min(since));
-        if self.abstains(now) || self.is_barred {
+        let slot = lease.enqueue(waiter);
+        let since = lease.waiting.get(slot).map_or(since, |waiter| waiter.first_seen.min(since));
+        if self.abstains(now) || self.is_blocked {
             return Some(Reply::Abstain);
         }
-        if let Some(refusal) = lease.refusal(of, None) {
-            return Some(refusal);
+        if let Some(conflict) = lease.conflict(slots, None) {
+            return Some(conflict);
         }
         // Somebody else has begun after this host did, and has perhaps ended already.
         if tries
-            && of == 1
-            && let Some((by, _)) = lease.last.as_ref().filter(|(by, at)| *by != who.node && *at > since)
+            && slots == 1
+            && let Some((by, _)) =
+                lease.last_grant.as_ref().filter(|(by, at)| *by != proposer.node && *at > since)
         {
             return Some(Reply::Held { by: by.clone() });
         }
-        if place >= lease.admitted(now) {
+        if slot >= lease.admitted(now) {
             return Some(Reply::Turn);
         }
-        if let Some(waiter) = lease.waiting.get_mut(place) {
-            waiter.is_woken = true;
+        if let Some(waiter) = lease.waiting.get_mut(slot) {
+            waiter.is_notified = true;
         }
-        let promise = (ballot, who);
+        let promise = (ballot, proposer);
         if lease.promised.as_ref() != Some(&promise) {
-            if ballot < lease.next {
+            if ballot < lease.min_ballot {
                 return Some(Reply::Low);
             }
-            if ballot >= self.bound.disk() {
+            if ballot >= self.bound.stored() {
                 return None;
             }
             lease.promised = Some(promise);
-            lease.next = ballot + 1;
+            lease.min_ballot = ballot + 1;
         }
-        Some(Reply::Promise { taken: lease.taken() })
+        Some(Reply::Promise { taken: lease.taken_slots() })
     }
 
-    fn propose(&mut self, now: Instant, lease: &mut Lease, grant: Grant, may_grant: bool) -> Option<Reply> {
-        if self.abstains(now) || grant.number < self.first_token {
+    fn propose(
+        &mut self,
+        now: Instant,
+        lease: &mut LeaseState,
+        grant: Grant,
+        may_grant: bool,
+    ) -> Option<Reply> {
+        if self.abstains(now) || grant.token < self.first_token {
             return Some(Reply::Abstain);
         }
-        if self.is_managed && grant.ballot > grant.number {
+        if self.is_managed && grant.ballot > grant.token {
             // Only a holder renews, so earlier leases have ended. Their releases may have gone to other voters.
             lease
                 .grants
-                .retain(|old| old.number >= grant.number || old.of == grant.of && old.place != grant.place);
+                .retain(|old| old.token >= grant.token || old.slots == grant.slots && old.slot != grant.slot);
         }
-        let is_same = |known: &Grant| known.to == grant.to && known.number == grant.number;
+        let is_same = |known: &Grant| known.holder == grant.holder && known.token == grant.token;
         let known = lease.grants.iter().position(is_same);
         if known.is_none() {
-            if self.is_barred {
+            if self.is_blocked {
                 return Some(Reply::Abstain);
             }
-            if let Some(refusal) = lease.refusal(grant.of, Some(grant.place)) {
-                return Some(refusal);
+            if let Some(conflict) = lease.conflict(grant.slots, Some(grant.slot)) {
+                return Some(conflict);
             }
             let is_promised = lease
                 .promised
                 .as_ref()
-                .is_some_and(|(ballot, to)| (*ballot, to) == (grant.ballot, &grant.to));
-            if !is_promised && grant.ballot < lease.next {
+                .is_some_and(|(ballot, holder)| (*ballot, holder) == (grant.ballot, &grant.holder));
+            if !is_promised && grant.ballot < lease.min_ballot {
                 return Some(Reply::Low);
             }
         }
         let ballot = grant.ballot;
-        match known.map(|place| &mut lease.grants[place]) {
+        match known.map(|slot| &mut lease.grants[slot]) {
             // The answer was lost, or the ask came twice. The time goes on from the first one.
             Some(known) if known.ballot >= ballot => {
                 if known.ballot > ballot {
                     return None;
                 }
             }
-            _ if ballot >= self.bound.disk() || !may_grant => return None,
+            _ if ballot >= self.bound.stored() || !may_grant => return None,
             Some(known) => {
                 // What was granted before still counts for the holder, if it asks for less now.
                 let until = known.until.max(grant.until);
@@ -422,44 +449,44 @@ impl Voter {
             }
             None => {
                 lease.promised = None;
-                lease.last = Some((grant.to.node.clone(), now));
-                lease.waiting.retain(|waiter| waiter.who != grant.to);
+                lease.last_grant = Some((grant.holder.node.clone(), now));
+                lease.waiting.retain(|waiter| waiter.proposer != grant.holder);
                 lease.grants.push(grant);
             }
         }
-        lease.next = lease.next.max(ballot + 1);
-        let rivals = lease.waiting.iter().filter(|waiter| waiter.takes_back);
+        lease.min_ballot = lease.min_ballot.max(ballot + 1);
+        let rivals = lease.waiting.iter().filter(|waiter| waiter.preempts);
         Some(Reply::Grant { rival: rivals.map(|waiter| waiter.priority).max() })
     }
 
     /// Whether a ballot lies below the bound on the disk. The bound is raised long before it is reached.
-    fn is_saved(&mut self, now: Instant, ballot: u64) -> bool {
-        let reach = self.votes.top.saturating_add(limits::BALLOT_LEAP);
-        self.votes.top = self.votes.top.max(ballot.min(reach));
+    fn observe_ballot(&mut self, now: Instant, ballot: u64) -> bool {
+        let reach = self.votes.highest_ballot.saturating_add(limits::BALLOT_LEAP);
+        self.votes.highest_ballot = self.votes.highest_ballot.max(ballot.min(reach));
         let step = limits::BALLOTS_SAVED;
-        if self.votes.top.saturating_add(step / 2) > self.bound.disk() {
-            self.bound.raise(now, self.votes.top.saturating_add(step));
+        if self.votes.highest_ballot.saturating_add(step / 2) > self.bound.stored() {
+            self.bound.raise(now, self.votes.highest_ballot.saturating_add(step));
         }
-        ballot < self.bound.disk()
+        ballot < self.bound.stored()
     }
 
     /// Forgets what it has granted to all but one host.
     #[cfg(test)]
     pub(super) fn forget_others(&mut self, node: &Text) {
         for lease in self.votes.leases.values_mut() {
-            lease.grants.retain(|grant| grant.to.node == *node);
+            lease.grants.retain(|grant| grant.holder.node == *node);
         }
     }
 
     /// Forgets who waits, and what has run out, so that states differ only in what matters to grants.
     #[cfg(test)]
     pub(super) fn settle(&mut self, now: Instant) {
-        (self.due, self.votes.top) = (Instant::ORIGIN, 0);
+        (self.due, self.votes.highest_ballot) = (Instant::ORIGIN, 0);
         if !self.abstains(now) {
-            self.votes.silent_until = Instant::ORIGIN;
+            self.votes.abstains_until = Instant::ORIGIN;
         }
         for lease in self.votes.leases.values_mut() {
-            (lease.turn, lease.last) = (Instant::ORIGIN, None);
+            (lease.turn, lease.last_grant) = (Instant::ORIGIN, None);
             lease.waiting.clear();
             lease.grants.retain(|grant| grant.until > now);
             lease.grants.iter_mut().for_each(|grant| grant.since = Instant::ORIGIN);

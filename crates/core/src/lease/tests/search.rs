@@ -147,7 +147,7 @@ impl Book {
             Move::Starts => voter = self::voter(now),
             Move::TimePasses => {}
             Move::Hears { host, phase, ballot, number } => {
-                let party = Party { node: [b'x' + host][..].into(), run: u64::from(host) };
+                let party = ProposerId { node: [b'x' + host][..].into(), run: u64::from(host) };
                 let number = u64::from(number);
                 let what = match phase {
                     Phase::Prepares => Request::Prepare { of: 1, priority: 0, takes_back: false, waited: 0 },
@@ -157,8 +157,8 @@ impl Book {
                 if self.without == Without::Exclusion && phase == Phase::Proposes {
                     voter.forget_others(&party.node);
                 }
-                let mut answers: Vec<(Party, Answer)> = Vec::new();
-                voter.hear(
+                let mut answers: Vec<(ProposerId, Answer)> = Vec::new();
+                voter.on_request(
                     now,
                     &party,
                     Ask { ballot: u64::from(ballot), ..Ask::new(&"x".into(), what) },

@@ -5,9 +5,9 @@
 //! no answer that arrives after the end counts.
 
 use super::message::{Answer, Ask, Reply, Request};
-use super::request::{Hold, LeaseRequest, Round, SENDS, State};
+use super::request::{Hold, LeaseRequest, Round, SENDS_MAX, State};
 use super::want::{Event, Grip, Receipt, Want, WantId, Why};
-use super::{Mask, PLACES, Terms};
+use super::{Terms, VOTERS_MAX, VoterSet};
 use crate::limits;
 use crate::rng::Rng;
 use crate::text::Text;
@@ -16,38 +16,38 @@ use std::collections::BTreeMap;
 
 /// Ballots that are left out when a lease of an earlier life goes on: more than that life can have used after the last one
 /// that it told, and few beside [`limits::BALLOTS_SAVED`].
-const RESUMED: usize = 1 << 12;
+const RESUME_GAP: usize = 1 << 12;
 
 /// Shortest pause of a host that does not wait, and may get the lease all the same.
-const TRY: Duration = Duration::from_millis(100);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Longest first pause of a host whose ballot was too low, because another one asked at the same time.
-const DUEL: Duration = Duration::from_millis(20);
+const DUEL_BACKOFF: Duration = Duration::from_millis(20);
 
 /// A lease that has ended, as long as not all voters know it.
 #[derive(Clone, Debug, Hash)]
-struct Return {
+struct PendingRelease {
     name: Text,
     run: u64,
-    number: u64,
+    token: u64,
     round: Round,
 }
 
 /// Wishes and leases of this host.
 #[derive(Clone, Debug)]
-pub(super) struct Requester {
+pub(super) struct Proposer {
     run: u64,
     /// Highest ballot that was used or heard.
-    top: u64,
+    highest_ballot: u64,
     requests: BTreeMap<WantId, LeaseRequest>,
-    returns: Vec<Return>,
+    releases: Vec<PendingRelease>,
     rng: Rng,
 }
 
 /// Output of an asker: asks to voters by their places in the list, each in the name of a life, and events.
 #[derive(Debug, Default)]
 pub(super) struct Output {
-    pub(super) asks: Vec<(usize, u64, Ask)>,
+    pub(super) outgoing: Vec<(usize, u64, Ask)>,
     pub(super) events: Vec<(WantId, Event)>,
 }
 
@@ -60,19 +60,19 @@ pub(super) struct Cx<'a> {
     pub(super) rival: Option<&'a Text>,
 }
 
-impl Requester {
+impl Proposer {
     /// An asker that wants nothing.
-    pub(super) fn new(mut rng: Rng, top: u64) -> Requester {
-        Requester { run: rng.u64(), top, requests: BTreeMap::new(), returns: Vec::new(), rng }
+    pub(super) fn new(mut rng: Rng, highest_ballot: u64) -> Proposer {
+        Proposer { run: rng.u64(), highest_ballot, requests: BTreeMap::new(), releases: Vec::new(), rng }
     }
 
     /// Time at which something is due.
     pub(super) fn due(&self, terms: &Terms) -> Instant {
-        let returns = self.returns.iter().map(|back| back.round.resend_at);
+        let releases = self.releases.iter().map(|back| back.round.resend_at);
         self.requests
             .values()
             .map(|request| request.due(terms))
-            .chain(returns)
+            .chain(releases)
             .min()
             .unwrap_or(Instant::NEVER)
     }
@@ -99,7 +99,8 @@ impl Requester {
             (State::Queued, Some(behind))
         };
         let why = Why::Unreachable;
-        let request = LeaseRequest { want, since: cx.now, state, tries: 0, why, is_low: false, reported };
+        let request =
+            LeaseRequest { want, since: cx.now, state, failures: 0, why, is_ballot_low: false, reported };
         self.requests.insert(id, request);
     }
 
@@ -118,29 +119,32 @@ impl Requester {
 
     /// Goes on with a lease that an earlier life has got, and asks for more time.
     pub(super) fn resume(&mut self, id: WantId, want: Want, grip: Grip, cx: &mut Cx<'_>) {
-        let Grip { life: run, number, place, ballot, until } = grip;
-        let receipt = Receipt { name: want.name.clone(), number, life: run };
+        let Grip { life: run, number: token, place: slot, ballot, until } = grip;
+        let receipt = Receipt { name: want.name.clone(), number: token, life: run };
         // This very life may have it, for a client whose connection broke.
         let known = self.holder(&receipt).and_then(|known| self.requests.remove(&known));
-        let refusal = self.refusal(&want, cx).or((place >= want.at_most).then_some(Why::Invalid));
+        let refusal = self.refusal(&want, cx).or((slot >= want.at_most).then_some(Why::Invalid));
         if let Some(why) = refusal {
             return cx.output.events.push((id, Event::Refused(why)));
         }
         // The earlier life may have used higher ballots than the one that was told. One that is used again would be taken for
         // the same ask, and bring no time.
-        let drawn = 1 + self.rng.below(RESUMED) as u64;
-        self.top = self.top.max(ballot.saturating_add(RESUMED as u64)).saturating_add(drawn);
+        let drawn = 1 + self.rng.below(RESUME_GAP) as u64;
+        self.highest_ballot =
+            self.highest_ballot.max(ballot.saturating_add(RESUME_GAP as u64)).saturating_add(drawn);
         let until = match known {
             Some(LeaseRequest { state: State::Holding(hold), .. }) => hold.until,
             _ => until.min(cx.now + cx.terms.hold() + want.ends_in),
         };
         // The client itself knows when to begin to stop. This is the latest time.
         let stop = Instant::from_nanos(until.as_nanos().saturating_sub(cx.terms.grace().as_nanos() as u64));
-        let hold = Hold::new((run, number, place), (stop, until), Round::default(), cx.now);
+        let hold = Hold::new((run, token, slot), (stop, until), Round::default(), cx.now);
         let (since, why) = (cx.now, Why::Unreachable);
         let state = State::Holding(Hold { is_resumed: true, ..hold });
-        self.requests
-            .insert(id, LeaseRequest { want, since, state, tries: 0, why, is_low: false, reported: None });
+        self.requests.insert(
+            id,
+            LeaseRequest { want, since, state, failures: 0, why, is_ballot_low: false, reported: None },
+        );
     }
 
     /// Asks for more time for all leases now.
@@ -156,18 +160,18 @@ impl Requester {
 
     /// Begins all rounds again under a new list, in which the voters have other places.
     pub(super) fn restart(&mut self, cx: &mut Cx<'_>) {
-        let receipt = |Return { name, run, number, .. }| Receipt { name, number, life: run };
-        let mut ended: Vec<Receipt> = self.returns.drain(..).map(receipt).collect();
+        let receipt = |PendingRelease { name, run, token, .. }| Receipt { name, number: token, life: run };
+        let mut ended: Vec<Receipt> = self.releases.drain(..).map(receipt).collect();
         for request in self.requests.values_mut() {
             if let State::Proposing { round, .. } = &request.state {
                 ended.push(Receipt { name: request.want.name.clone(), number: round.ballot, life: self.run });
             }
             if let State::Holding(hold) = &mut request.state {
-                hold.round = Round { sends: SENDS, ..Round::default() };
+                hold.round = Round { sends: SENDS_MAX, ..Round::default() };
                 hold.renew_at = if hold.is_abandoned { Instant::NEVER } else { cx.now };
             } else if request.is_asking() {
                 // The holder gets to the new voters first.
-                let until = cx.now + TRY + self.rng.duration_below(cx.terms.resend());
+                let until = cx.now + RETRY_PAUSE + self.rng.duration_below(cx.terms.resend_interval());
                 request.state = State::Waiting { until, is_patient: false };
             }
         }
@@ -178,18 +182,21 @@ impl Requester {
 
     /// Uses no ballot below this one any more.
     pub(super) fn raise(&mut self, floor: u64) {
-        self.top = self.top.max(floor);
+        self.highest_ballot = self.highest_ballot.max(floor);
     }
 
     /// The highest ballot so far, and the longest time that any wanted lease has to stop.
     pub(super) fn extremes(&self) -> (u64, Duration) {
-        (self.top, self.requests.values().map(|request| request.want.ends_in).max().unwrap_or_default())
+        (
+            self.highest_ballot,
+            self.requests.values().map(|request| request.want.ends_in).max().unwrap_or_default(),
+        )
     }
 
     /// Sends the asks for more time again that have no majority yet.
     pub(super) fn repeat(&mut self, cx: &mut Cx<'_>) {
         for request in self.requests.values_mut() {
-            if matches!(&request.state, State::Holding(hold) if !hold.is_abandoned && !hold.round.has_majority(cx.terms))
+            if matches!(&request.state, State::Holding(hold) if !hold.is_abandoned && !hold.round.has_quorum(cx.terms))
             {
                 request.send(self.run, cx);
             }
@@ -200,16 +207,16 @@ impl Requester {
     pub(super) fn give_back(&mut self, id: WantId, cx: &mut Cx<'_>) {
         let Some(request) = self.requests.remove(&id) else { return };
         let name = request.want.name.clone();
-        let number = match &request.state {
+        let token = match &request.state {
             State::Proposing { round, .. } => Some(round.ballot),
-            State::Holding(Hold { number, .. }) | State::Lost { number, .. } => Some(*number),
+            State::Holding(Hold { token, .. }) | State::Lost { token, .. } => Some(*token),
             State::Queued | State::Waiting { .. } | State::Resting { .. } | State::Preparing { .. } => None,
         };
         if request.is_asking() {
-            Round::new(self.top, cx).broadcast(self.run, &Ask::new(&name, Request::Withdraw), cx);
+            Round::new(self.highest_ballot, cx).broadcast(self.run, &Ask::new(&name, Request::Withdraw), cx);
         }
-        if let Some(number) = number {
-            self.release(Receipt { name: name.clone(), number, life: request.run(self.run) }, cx);
+        if let Some(token) = token {
+            self.release(Receipt { name: name.clone(), number: token, life: request.run(self.run) }, cx);
         }
         self.promote(&name, cx.now);
     }
@@ -219,18 +226,18 @@ impl Requester {
         let Some(request) = self.requests.get_mut(&id) else { return };
         let State::Holding(hold) = &mut request.state else { return self.give_back(id, cx) };
         (hold.is_abandoned, hold.is_stopping, hold.renew_at) = (true, true, Instant::NEVER);
-        hold.round.sends = SENDS;
+        hold.round.sends = SENDS_MAX;
     }
 
     /// Tells the voters that a lease has ended. It may be one of an earlier life.
     pub(super) fn release(&mut self, receipt: Receipt, cx: &mut Cx<'_>) {
-        let Receipt { name, number, life: run } = receipt;
-        let round = Round::new(self.ballot(), cx);
-        round.broadcast(run, &Ask::new(&name, Request::Release { number }), cx);
-        if self.returns.len() >= limits::LEASES_RETURNED {
-            self.returns.remove(0);
+        let Receipt { name, number: token, life: run } = receipt;
+        let round = Round::new(self.new_ballot(), cx);
+        round.broadcast(run, &Ask::new(&name, Request::Release { number: token }), cx);
+        if self.releases.len() >= limits::LEASES_RETURNED {
+            self.releases.remove(0);
         }
-        self.returns.push(Return { name, run, number, round });
+        self.releases.push(PendingRelease { name, run, token, round });
     }
 
     /// The want that holds the lease of this receipt.
@@ -239,9 +246,9 @@ impl Requester {
     }
 
     /// A ballot that was never used.
-    pub(super) fn ballot(&mut self) -> u64 {
-        self.top = self.top.saturating_add(1);
-        self.top
+    pub(super) fn new_ballot(&mut self) -> u64 {
+        self.highest_ballot = self.highest_ballot.saturating_add(1);
+        self.highest_ballot
     }
 
     /// Lets the next want for this name ask, if none does.
@@ -265,11 +272,11 @@ impl Requester {
         for id in self.requests.keys().copied().collect::<Vec<WantId>>() {
             self.advance(id, cx);
         }
-        self.returns.retain_mut(|back| {
+        self.releases.retain_mut(|back| {
             let is_due = back.round.resend_at <= cx.now;
             let goes_on = !is_due || back.round.repeat(cx);
             if is_due && goes_on {
-                let ask = Ask::new(&back.name, Request::Release { number: back.number });
+                let ask = Ask::new(&back.name, Request::Release { number: back.token });
                 back.round.broadcast(back.run, &ask, cx);
             }
             goes_on
@@ -299,7 +306,7 @@ impl Requester {
                 self.promote(&name, now);
             }
             State::Holding(hold) if hold.until <= now => {
-                request.state = State::Lost { run: hold.run, number: hold.number };
+                request.state = State::Lost { run: hold.run, token: hold.token };
                 cx.output.events.push((id, Event::Lost));
             }
             State::Holding(hold) => {
@@ -308,7 +315,7 @@ impl Requester {
                     cx.output.events.push((id, Event::Stop { by: hold.until }));
                 }
                 let is_due = hold.round.resend_at <= now;
-                if hold.renew_at <= now + cx.terms.renewal() / 2 {
+                if hold.renew_at <= now + cx.terms.renewal_interval() / 2 {
                     self.renew(id, cx);
                 } else if is_due
                     && !hold.round.is_settled(cx.terms, request.want.ends_in)
@@ -323,19 +330,19 @@ impl Requester {
 
     /// Asks for promises.
     fn prepare(&mut self, id: WantId, cx: &mut Cx<'_>) {
-        let round = Round::new(self.ballot(), cx);
+        let round = Round::new(self.new_ballot(), cx);
         let Some(request) = self.requests.get_mut(&id) else { return };
-        (request.why, request.is_low) = (Why::Unreachable, false);
-        request.state = State::Preparing { round, taken: [0; PLACES] };
+        (request.why, request.is_ballot_low) = (Why::Unreachable, false);
+        request.state = State::Preparing { round, taken: [0; VOTERS_MAX] };
         request.send(self.run, cx);
     }
 
     /// Asks for more time.
     fn renew(&mut self, id: WantId, cx: &mut Cx<'_>) {
-        let round = Round::new(self.ballot(), cx);
+        let round = Round::new(self.new_ballot(), cx);
         let Some(request) = self.requests.get_mut(&id) else { return };
         if let State::Holding(hold) = &mut request.state {
-            (hold.round, hold.renew_at, hold.rivals) = (round, cx.now + cx.terms.renewal(), 0);
+            (hold.round, hold.renew_at, hold.preempting) = (round, cx.now + cx.terms.renewal_interval(), 0);
         }
         request.send(self.run, cx);
     }
@@ -348,48 +355,51 @@ impl Requester {
         let (name, why) = (request.want.name.clone(), request.why.clone());
         let time = cx.terms.time;
         // Whoever does not wait still asks until somebody holds the lease. What keeps it from that is over by then.
-        let is_open =
-            request.since + time * 3 > cx.now && request.round().is_some_and(|round| round.is_open(cx.terms));
-        if !request.is_low && !request.want.waits && !is_open {
+        let is_contended = request.since + time * 3 > cx.now
+            && request.round().is_some_and(|round| round.is_contended(cx.terms));
+        if !request.is_ballot_low && !request.want.waits && !is_contended {
             cx.output.events.push((id, Event::Refused(why)));
             return self.give_back(id, cx);
         }
-        request.tries = if request.is_low || why == Why::Unreachable { request.tries + 1 } else { 0 };
-        let grown = 1 << request.tries.min(6);
+        request.failures =
+            if request.is_ballot_low || why == Why::Unreachable { request.failures + 1 } else { 0 };
+        let grown = 1 << request.failures.min(6);
         // The refusal told this host the current ballots, so it may ask again at once. A second refusal means that another
         // host is asking too.
         let (pause, is_patient) = match why {
-            _ if request.is_low && request.tries == 1 => (Duration::ZERO, false),
-            _ if request.is_low => (self.rng.duration_below(DUEL * grown), false),
-            Why::Unreachable => (self.rng.duration_below((cx.terms.resend() * grown).min(time)), false),
-            _ if !request.want.waits => (TRY + self.rng.duration_below(TRY), false),
+            _ if request.is_ballot_low && request.failures == 1 => (Duration::ZERO, false),
+            _ if request.is_ballot_low => (self.rng.duration_below(DUEL_BACKOFF * grown), false),
+            Why::Unreachable => {
+                (self.rng.duration_below((cx.terms.resend_interval() * grown).min(time)), false)
+            }
+            _ if !request.want.waits => (RETRY_PAUSE + self.rng.duration_below(RETRY_PAUSE), false),
             _ => (time + self.rng.duration_below(time * 2 / 5), true),
         };
         request.state = match request.round() {
-            Some(round) if is_patient && round.yes == 0 && round.no == round.rest => {
+            Some(round) if is_patient && round.accepted == 0 && round.rejected == round.rest => {
                 State::Resting { until: cx.now + cx.terms.rest(), ballot: round.ballot }
             }
             _ => State::Waiting { until: cx.now + pause, is_patient },
         };
-        if !request.is_low && request.want.waits && request.reported.as_ref() != Some(&why) {
+        if !request.is_ballot_low && request.want.waits && request.reported.as_ref() != Some(&why) {
             request.reported = Some(why.clone());
             cx.output.events.push((id, Event::Waiting(why)));
         }
-        if let Some(number) = proposed {
-            self.release(Receipt { name, number, life: self.run }, cx);
+        if let Some(token) = proposed {
+            self.release(Receipt { name, number: token, life: self.run }, cx);
         }
     }
 
     /// Takes the answer of a voter to an ask of this life, or of an earlier one.
-    pub(super) fn hear(&mut self, voter: usize, run: u64, answer: Answer, cx: &mut Cx<'_>) {
+    pub(super) fn on_response(&mut self, voter: usize, run: u64, answer: Answer, cx: &mut Cx<'_>) {
         let Answer { name, ballot, next, what, ends_in, may_rest } = answer;
-        let reach = self.top.saturating_add(limits::BALLOT_LEAP);
-        self.top = self.top.max(next.saturating_sub(1).min(reach));
+        let reach = self.highest_ballot.saturating_add(limits::BALLOT_LEAP);
+        self.highest_ballot = self.highest_ballot.max(next.saturating_sub(1).min(reach));
         let bit = 1 << voter;
         if what == Reply::Released {
-            self.returns.retain_mut(|back| {
-                back.round.yes |= if (back.run, back.round.ballot) == (run, ballot) { bit } else { 0 };
-                back.round.yes != cx.terms.all()
+            self.releases.retain_mut(|back| {
+                back.round.accepted |= if (back.run, back.round.ballot) == (run, ballot) { bit } else { 0 };
+                back.round.accepted != cx.terms.all()
             });
             return;
         }
@@ -407,36 +417,36 @@ impl Requester {
         let asked =
             self.requests.iter_mut().find_map(|(id, request)| is_its(request).then_some((*id, request)));
         let Some((id, request)) = asked else { return };
-        let (priority, is_long) = (request.want.priority, ends_in >= request.want.ends_in);
+        let (priority, has_stop_time) = (request.want.priority, ends_in >= request.want.ends_in);
         match (&mut request.state, what) {
-            (State::Preparing { round, taken }, Reply::Promise { taken: places }) => {
-                round.agree(bit, false);
-                taken[voter] = places;
+            (State::Preparing { round, taken }, Reply::Promise { taken: slots }) => {
+                round.accept(bit, false);
+                taken[voter] = slots;
             }
-            (State::Proposing { round, .. }, Reply::Grant { .. }) => round.agree(bit, is_long),
+            (State::Proposing { round, .. }, Reply::Grant { .. }) => round.accept(bit, has_stop_time),
             (State::Holding(hold), Reply::Grant { rival }) => {
-                hold.round.agree(bit, is_long);
-                hold.rivals |= if rival.is_some_and(|rival| rival > priority) { bit } else { 0 };
+                hold.round.accept(bit, has_stop_time);
+                hold.preempting |= if rival.is_some_and(|rival| rival > priority) { bit } else { 0 };
             }
             (State::Preparing { round, .. }, Reply::Held { by }) if may_rest => {
                 round.rest |= bit;
-                return self.refuse(id, voter, Why::Held(by), cx);
+                return self.on_rejection(id, voter, Why::Held(by), cx);
             }
-            (_, Reply::Held { by }) => return self.refuse(id, voter, Why::Held(by), cx),
-            (_, Reply::Turn) => return self.refuse(id, voter, Why::Turn, cx),
+            (_, Reply::Held { by }) => return self.on_rejection(id, voter, Why::Held(by), cx),
+            (_, Reply::Turn) => return self.on_rejection(id, voter, Why::Turn, cx),
             (_, Reply::Abstain) => {
                 let why = cx.rival.map_or(Why::Abstaining, |rival| Why::TwoLists(rival.clone()));
-                return self.refuse(id, voter, why, cx);
+                return self.on_rejection(id, voter, why, cx);
             }
-            (_, Reply::Size { of }) => return self.refuse(id, voter, Why::Size(of), cx),
-            (_, Reply::Full) => return self.refuse(id, voter, Why::Full, cx),
+            (_, Reply::Size { of: slots }) => return self.on_rejection(id, voter, Why::Size(slots), cx),
+            (_, Reply::Full) => return self.on_rejection(id, voter, Why::Full, cx),
             (_, Reply::Low) => {
-                request.is_low = true;
-                return self.refuse(id, voter, Why::Unreachable, cx);
+                request.is_ballot_low = true;
+                return self.on_rejection(id, voter, Why::Unreachable, cx);
             }
             _ => return,
         }
-        self.count(id, cx);
+        self.tally(id, cx);
     }
 
     /// Lets all wishes that rest ask again soon.
@@ -458,7 +468,7 @@ impl Requester {
     /// Takes note that a voter has another list.
     pub(super) fn on_other_list(&mut self, voter: usize, cx: &mut Cx<'_>) {
         for id in self.requests.keys().copied().collect::<Vec<WantId>>() {
-            self.refuse(id, voter, Why::OtherList(cx.terms.voters[voter].clone()), cx);
+            self.on_rejection(id, voter, Why::OtherList(cx.terms.voters[voter].clone()), cx);
         }
     }
 
@@ -470,7 +480,7 @@ impl Requester {
                 State::Waiting { .. } | State::Resting { .. } => {
                     request.state = State::Waiting { until: cx.now, is_patient: false };
                 }
-                State::Preparing { round, .. } if round.no & 1 << voter != 0 => {
+                State::Preparing { round, .. } if round.rejected & 1 << voter != 0 => {
                     round.reopen(1 << voter);
                     request.send(run, cx);
                 }
@@ -482,63 +492,64 @@ impl Requester {
     }
 
     /// Counts a voter that does not agree to the present round.
-    fn refuse(&mut self, id: WantId, voter: usize, why: Why, cx: &mut Cx<'_>) {
+    fn on_rejection(&mut self, id: WantId, voter: usize, why: Why, cx: &mut Cx<'_>) {
         let (run, bit) = (self.run, 1 << voter);
         let Some(request) = self.requests.get_mut(&id) else { return };
-        let Some(round) = request.round().filter(|round| round.yes & bit == 0) else { return };
+        let Some(round) = request.round().filter(|round| round.accepted & bit == 0) else { return };
         if round.freed & bit != 0 {
             round.freed &= !bit;
             return request.send(run, cx);
         }
-        round.refuse(bit, &why);
+        round.reject(bit, &why);
         request.why = why.max(request.why.clone());
-        self.count(id, cx);
+        self.tally(id, cx);
     }
 
     /// Goes on if the present round has a majority, or cannot get one any more.
-    fn count(&mut self, id: WantId, cx: &mut Cx<'_>) {
+    fn tally(&mut self, id: WantId, cx: &mut Cx<'_>) {
         let Some(request) = self.requests.get_mut(&id) else { return };
         match &mut request.state {
             State::Preparing { round, taken } => {
-                let votes = |place: u8| {
-                    let free = |(voter, taken): (usize, &u64)| Mask::from(taken >> place & 1 == 0) << voter;
-                    round.yes & taken.iter().enumerate().map(free).sum::<Mask>()
+                let votes = |slot: u8| {
+                    let free =
+                        |(voter, taken): (usize, &u64)| VoterSet::from(taken >> slot & 1 == 0) << voter;
+                    round.accepted & taken.iter().enumerate().map(free).sum::<VoterSet>()
                 };
-                let (places, pending) = (|| 0..request.want.at_most, round.pending(cx.terms));
-                let won = places().filter(|place| cx.terms.is_quorum(votes(*place)));
-                if let Some(place) = won.min_by_key(|place| votes(*place).count_zeros()) {
+                let (slots, pending) = (|| 0..request.want.at_most, round.pending(cx.terms));
+                let won = slots().filter(|slot| cx.terms.is_quorum(votes(*slot)));
+                if let Some(slot) = won.min_by_key(|slot| votes(*slot).count_zeros()) {
                     // The clock of the lease starts here, before anybody is asked for it.
                     let round = Round::new(round.ballot, cx);
-                    request.state = State::Proposing { round, place };
+                    request.state = State::Proposing { round, slot };
                     request.send(self.run, cx);
-                } else if !places().any(|place| cx.terms.is_quorum(votes(place) | pending)) {
+                } else if !slots().any(|slot| cx.terms.is_quorum(votes(slot) | pending)) {
                     self.fail(id, cx);
                 }
             }
-            State::Proposing { round, place } => {
-                if round.has_majority(cx.terms) {
-                    let (round, place) = (round.clone(), *place);
-                    self.hold(id, round, place, cx);
-                } else if round.is_lost(cx.terms) {
+            State::Proposing { round, slot } => {
+                if round.has_quorum(cx.terms) {
+                    let (round, slot) = (round.clone(), *slot);
+                    self.acquire(id, round, slot, cx);
+                } else if round.is_rejected(cx.terms) {
                     self.fail(id, cx);
                 }
             }
             State::Holding(hold) => {
                 let round = hold.round.clone();
-                if round.has_majority(cx.terms) && hold.extend(&round, request.want.ends_in, cx.terms) {
+                if round.has_quorum(cx.terms) && hold.extend(&round, request.want.ends_in, cx.terms) {
                     cx.output.events.push((id, hold.event(&request.want.name)));
                 }
                 if hold.is_abandoned {
                     return;
                 }
-                if !hold.gives_way && cx.terms.is_quorum(hold.rivals) {
-                    hold.gives_way = true;
+                if !hold.is_yielding && cx.terms.is_quorum(hold.preempting) {
+                    hold.is_yielding = true;
                     cx.output.events.push((id, Event::GiveWay));
                 }
                 // A new voter does not know the lease yet, and may be needed because an old one is dead.
-                let needs_voter = cx.terms.is_managed && !round.has_majority(cx.terms);
-                if request.is_low && (needs_voter || round.is_lost(cx.terms)) {
-                    (request.is_low, hold.renew_at) = (false, cx.now);
+                let needs_voter = cx.terms.is_managed && !round.has_quorum(cx.terms);
+                if request.is_ballot_low && (needs_voter || round.is_rejected(cx.terms)) {
+                    (request.is_ballot_low, hold.renew_at) = (false, cx.now);
                 }
             }
             _ => {}
@@ -546,17 +557,17 @@ impl Requester {
     }
 
     /// Holds a lease that a majority has granted.
-    fn hold(&mut self, id: WantId, round: Round, place: u8, cx: &mut Cx<'_>) {
+    fn acquire(&mut self, id: WantId, round: Round, slot: u8, cx: &mut Cx<'_>) {
         let Some(request) = self.requests.get_mut(&id) else { return };
-        let times = (round.start + cx.terms.calm(), round.until(cx.terms, request.want.ends_in));
-        let renew_at = round.start + cx.terms.renewal();
-        let hold = Hold::new((self.run, round.ballot, place), times, round, renew_at);
+        let times = (round.start + cx.terms.stop_after(), round.until(cx.terms, request.want.ends_in));
+        let renew_at = round.start + cx.terms.renewal_interval();
+        let hold = Hold::new((self.run, round.ballot, slot), times, round, renew_at);
         if hold.stop <= cx.now {
             // The grants came so late that the lease would end before it began.
             return self.fail(id, cx);
         }
         cx.output.events.push((id, hold.event(&request.want.name)));
-        (request.state, request.tries, request.is_low, request.reported) =
+        (request.state, request.failures, request.is_ballot_low, request.reported) =
             (State::Holding(hold), 0, false, None);
     }
 }
