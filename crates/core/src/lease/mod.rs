@@ -18,6 +18,7 @@ mod message;
 mod name;
 mod proposer;
 mod request;
+mod terms;
 mod voter;
 mod want;
 
@@ -32,151 +33,17 @@ use lists::VoterLists;
 use name::ProposerId;
 use proposer::{Cx, Output, Proposer};
 use std::collections::BTreeMap;
-use std::fmt;
 use voter::Voter;
-use xxhash_rust::xxh64::xxh64;
 
 pub use memory::Past;
 pub use message::{Answer, Ask, Letter, Message, Reply, Request, Roll};
+pub use terms::{TIMES, Terms, TermsError};
 pub use voter::Known;
 pub use want::{Event, Grip, Receipt, Want, WantId, Why};
-
-/// Percent by which the clocks of two hosts may be too slow or too fast. A time server that corrects a clock lets it run up
-/// to 8.3 % faster or slower for a while.
-const DRIFT: u32 = 10;
-
-/// Shortest and longest time for which a lease is granted.
-pub const TIMES: [Duration; 2] = [Duration::from_secs(1), Duration::from_hours(1)];
 
 /// A set of voters, with one bit for each place. A joint list has up to fourteen.
 type VoterSet = u16;
 const VOTERS_MAX: usize = 2 * limits::LEASE_VOTERS;
-
-/// Settings that all agents must have alike, and the name of this one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Terms {
-    own: Text,
-    /// Sorted by name, so that the order of the configuration means nothing.
-    voters: Vec<Text>,
-    time: Duration,
-    fingerprint: u64,
-    /// The fingerprint in the answers of each voter.
-    reply_fingerprints: Vec<u64>,
-    /// A quorum is a majority of both. They differ only in a joint list.
-    sides: [VoterSet; 2],
-    /// The place of this host, if it votes.
-    own_index: Option<usize>,
-    /// What the next run must share for this one's grants to count: the static list, or the replica ID.
-    identity: u64,
-    is_managed: bool,
-}
-
-/// Why a list of voters is refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TermsError {
-    /// There must be 1, 3, 5 or 7 voters, or none.
-    Count(usize),
-    /// This name stands there twice.
-    Twice(Text),
-    /// The lease time is outside of [`TIMES`].
-    Time(Duration),
-}
-
-impl fmt::Display for TermsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            TermsError::Count(count) => write!(f, "there must be 1, 3, 5 or 7 voters, not {count}"),
-            TermsError::Twice(name) => write!(f, "the voter '{name}' is listed twice"),
-            TermsError::Time(time) => write!(f, "the lease time must be between 1 s and 1 h, not {time:?}"),
-        }
-    }
-}
-
-impl std::error::Error for TermsError {}
-
-impl Terms {
-    /// Terms under which the agent `own` asks these voters, and votes if it is one of them. All agents have the same
-    /// voters and the same lease time. Without voters there are no leases.
-    pub fn new(own: Text, mut voters: Vec<Text>, time: Duration) -> Result<Terms, TermsError> {
-        voters.sort();
-        if let Some(pair) = voters.windows(2).find(|pair| pair[0] == pair[1]) {
-            return Err(TermsError::Twice(pair[0].clone()));
-        }
-        if voters.len() > limits::LEASE_VOTERS || voters.len().is_multiple_of(2) && !voters.is_empty() {
-            return Err(TermsError::Count(voters.len()));
-        }
-        if time < TIMES[0] || time > TIMES[1] {
-            return Err(TermsError::Time(time));
-        }
-        let list = voters.iter().fold(time.as_nanos() as u64, |sum, name| xxh64(name, sum));
-        let (reply_fingerprints, sides) = (vec![list; voters.len()], [(1 << voters.len()) - 1; 2]);
-        let own_index = voters.iter().position(|voter| *voter == own);
-        Ok(Terms {
-            own,
-            voters,
-            time,
-            fingerprint: list,
-            reply_fingerprints,
-            sides,
-            own_index,
-            identity: list,
-            is_managed: false,
-        })
-    }
-
-    /// Fingerprint of the voters and the lease time.
-    pub fn list(&self) -> u64 {
-        self.fingerprint
-    }
-
-    /// Time for which a voter is bound to a lease whose holder needs `ends_in` to end its work, on the voter's clock. It is
-    /// not shorter than the lease on any clock that keeps to the allowed drift.
-    pub fn grant(&self, ends_in: Duration) -> Duration {
-        self.time * (100 + DRIFT) / 100 + ends_in * 5 / 4
-    }
-
-    /// Time for which a lease is held, on the holder's clock, beside the time that its work needs to end.
-    pub fn hold(&self) -> Duration {
-        self.time * (100 - DRIFT) / 100
-    }
-
-    fn is_quorum(&self, voters: VoterSet) -> bool {
-        self.sides.iter().all(|side| (voters & side).count_ones() > side.count_ones() / 2)
-    }
-
-    fn all(&self) -> VoterSet {
-        self.sides[0] | self.sides[1]
-    }
-
-    /// Time after which a holder asks for more. A packet that is lost once does no harm.
-    fn renewal_interval(&self) -> Duration {
-        self.time * 3 / 10
-    }
-
-    /// Time after the last extension at which a holder that gets no more time begins to stop.
-    fn stop_after(&self) -> Duration {
-        self.hold().saturating_sub(self.grace())
-    }
-
-    /// Time that a holder has to stop before its lease expires, in addition to what its work is known to need.
-    pub fn grace(&self) -> Duration {
-        self.time * 3 / 10
-    }
-
-    /// Time for which a host far back in the queue does not ask.
-    fn rest(&self) -> Duration {
-        self.time * 12
-    }
-
-    /// Time after which a voter that has not answered is asked again.
-    fn resend_interval(&self) -> Duration {
-        (self.time / 8).min(Duration::from_millis(250))
-    }
-
-    fn index_of(&self, name: &[u8]) -> Option<usize> {
-        self.voters.iter().position(|voter| voter[..] == *name)
-    }
-}
 
 /// Event that the driver reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
