@@ -1,11 +1,13 @@
-//! A number of which the disk must have a copy before it counts.
+//! A number that must be stored before it counts.
+//!
+//! Invariant: [`Durable::stored`] is never above what the next run finds on the disk.
 
 use crate::time::{Duration, Instant};
 
-/// Pause after a write that failed. Each ask would start another one.
+/// Pause after a write that failed. Each request would start another one.
 pub(super) const WRITE_RETRY: Duration = Duration::from_secs(1);
 
-/// A number on the disk, and the one that is to take its place.
+/// A number on the disk, and the one that is to replace it.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Durable<T> {
     /// What is on the disk, or less.
@@ -43,30 +45,39 @@ impl<T: Copy + Ord> Durable<T> {
 
     /// Has a higher number written, unless one is on its way or has just failed.
     pub(super) fn raise(&mut self, now: Instant, to: T) -> Durability {
-        match () {
-            () if to <= self.stored => Durability::Stored,
-            () if self.in_flight.is_some() => Durability::Pending,
-            () if now < self.retry_at => Durability::Failed,
-            () => {
-                (self.in_flight, self.to_write) = (Some(to), Some(to));
-                Durability::Pending
-            }
+        if to <= self.stored {
+            return Durability::Stored;
         }
+        if self.in_flight.is_some() {
+            return Durability::Pending;
+        }
+        if now < self.retry_at {
+            return Durability::Failed;
+        }
+        self.write(to);
+        Durability::Pending
     }
 
     /// Has a lower number written. It counts from now on, because the disk may have it at any time.
     pub(super) fn lower(&mut self, to: T) {
         if to < self.stored && self.in_flight.is_none() {
-            (self.stored, self.in_flight, self.to_write) = (to, Some(to), Some(to));
+            self.stored = to;
+            self.write(to);
         }
     }
 
-    /// Takes note of what is on the disk after a write, which may have failed.
+    /// Records what is on the disk after a write, which may have failed.
     pub(super) fn on_saved(&mut self, now: Instant, stored: T) {
-        if self.in_flight.take().is_some_and(|in_flight| stored < in_flight) {
+        let has_failed = self.in_flight.take().is_some_and(|written| stored < written);
+        if has_failed {
             self.retry_at = now + WRITE_RETRY;
         }
         self.stored = self.stored.max(stored);
+    }
+
+    fn write(&mut self, value: T) {
+        self.in_flight = Some(value);
+        self.to_write = Some(value);
     }
 }
 

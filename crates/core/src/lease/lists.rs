@@ -1,10 +1,10 @@
-//! Other lists of voters in the same cluster.
+//! Conflicting static voter lists in the same cluster (leases.md 2).
 //!
-//! Two lists can have majorities that do not know of each other, so each voter tells all members its list before it votes.
-//! Other hosts tell the voters, some of which may remember them as voters of an earlier list.
-//! The invariant: while a voter knows of another list that counts, and for as long as a lease under that list may still
-//! run, it grants nothing new. A list counts if a majority of its own voters has it, and not just a single host.
-//! A voter that changes its list leaves grants behind. It tells for how long they run, and the voters of the new list wait.
+//! Two lists can have disjoint quorums, so each voter announces its list to all members before it votes. Other hosts
+//! announce theirs to the voters, some of which may remember them as voters of an earlier list.
+//! The invariant: while a voter knows of another active list, and for as long as a lease under that list may still last,
+//! it grants nothing new. A list is active if a majority of its own voters has it, and not just a single host.
+//! A voter that changes its list leaves grants behind. It announces how long they last, and the voters of the new list wait.
 
 use super::Terms;
 use super::message::{LONGEST, Roll};
@@ -14,98 +14,121 @@ use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Time after which a voter tells its list again, for members that have not heard it.
+/// Time after which a host announces its list again, for members that have missed it.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_mins(1);
 
-/// Time after which a voter that tells nothing any more is forgotten. Two messages may be lost.
+/// Time for which an announcement is valid. Two messages may be lost.
 const ANNOUNCEMENT_TTL: Duration = Duration::from_secs(150);
 
 /// Times that a host repeats its list right after its start, before the first new lease can be granted.
 const REPEATS: u8 = 2;
 
-/// Knowledge about lists that outlives a restart in order.
+/// Knowledge about lists that outlives a graceful restart.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct ListMemory {
-    /// End of that life of the agent.
+    /// End of that run of the agent.
     ended: Instant,
-    /// End of its last grant under its list, and under earlier ones.
-    granted: Instant,
-    earlier: Instant,
-    /// Time for which it would have granted nothing new if it had heard of no other list any more.
+    /// End of its last grant under its own list.
+    granted_until: Instant,
+    /// End of its last grant under earlier lists.
+    earlier_until: Instant,
+    /// Time for which it would have stayed blocked without further announcements.
     blocked_for: Duration,
     is_shared: bool,
 }
 
-/// Lists that other voters have told, by their names, and when this one speaks.
+/// What the last run has left about lists.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LastRun {
+    pub(super) memory: ListMemory,
+    pub(super) had_same_list: bool,
+}
+
+/// The lists that other voters have announced, and when this host announces its own.
 #[derive(Clone, Debug)]
 pub(super) struct VoterLists {
-    /// Only lists that differ from the own one.
-    received: BTreeMap<Text, (Roll, Instant)>,
-    /// End of the time for which leases under lists that do not count any more may run.
+    /// By the sender's name. It has only lists that differ from the own one.
+    received: BTreeMap<Text, Received>,
+    /// End of the leases under lists that are not active any more.
     blocked_until: Instant,
     /// End of the grants that this host gave under earlier lists.
-    earlier: Instant,
-    /// Time at which the own list is told again, and the repeats that are left.
+    earlier_until: Instant,
     announce_at: Instant,
+    /// Early repeats of the announcement that are left.
     repeats: u8,
     /// Whether another host uses the own list too.
     is_shared: bool,
 }
 
+#[derive(Clone, Debug)]
+struct Received {
+    announcement: Roll,
+    expires: Instant,
+}
+
 impl ListMemory {
     /// Whether an agent can have written this before now.
     pub(super) fn is_valid(&self, now: Instant) -> bool {
-        self.ended <= now && self.granted.max(self.earlier).since(now).max(self.blocked_for / 2) <= LONGEST
+        let grants_left = self.granted_until.max(self.earlier_until).since(now);
+        self.ended <= now && grants_left <= LONGEST && self.blocked_for / 2 <= LONGEST
     }
 }
 
 impl VoterLists {
-    /// `legacy` is that of the last life, with whether that had the same list.
-    pub(super) fn new(now: Instant, terms: &Terms, list_memory: Option<(ListMemory, bool)>) -> VoterLists {
-        let (mut blocked_until, mut earlier, mut is_shared) = (Instant::ORIGIN, Instant::ORIGIN, false);
-        match list_memory {
-            Some((last, true)) => {
-                // A voter of another list that started during a short absence still abstains, and both hear of each other
-                // in time. After a long one, this voter listens first.
-                let half = terms.time / 2;
-                let listens = if now.since(last.ended) > half { half } else { Duration::ZERO };
-                blocked_until = now + last.blocked_for.max(listens);
-                (earlier, is_shared) = (last.earlier, last.is_shared);
-            }
-            Some((last, false)) => earlier = last.earlier.max(last.granted),
-            None => {}
-        }
-        let blocked_until = blocked_until.max(earlier);
-        VoterLists {
+    pub(super) fn new(now: Instant, terms: &Terms, last_run: Option<LastRun>) -> VoterLists {
+        let mut lists = VoterLists {
             received: BTreeMap::new(),
-            blocked_until,
-            earlier,
+            blocked_until: Instant::ORIGIN,
+            earlier_until: Instant::ORIGIN,
             announce_at: now,
             repeats: REPEATS,
-            is_shared,
+            is_shared: false,
+        };
+        let Some(LastRun { memory, had_same_list }) = last_run else { return lists };
+        if had_same_list {
+            // A voter of another list that started during a short absence still abstains, and both hear of each other in
+            // time. After a long one, this voter listens first.
+            let half = terms.time / 2;
+            let listens_for = if now.since(memory.ended) > half { half } else { Duration::ZERO };
+            lists.blocked_until = now + memory.blocked_for.max(listens_for);
+            lists.earlier_until = memory.earlier_until;
+            lists.is_shared = memory.is_shared;
+        } else {
+            lists.earlier_until = memory.earlier_until.max(memory.granted_until);
         }
+        // The quorums of this list do not know the holders of its earlier grants.
+        lists.block_until(lists.earlier_until);
+        lists
     }
 
-    /// Knowledge for the next life. `granted` is the end of the last grant of this one.
-    pub(super) fn into_memory(mut self, now: Instant, granted: Instant) -> ListMemory {
+    /// Knowledge for the next run. `granted_until` is the end of the last grant of this one.
+    pub(super) fn into_memory(mut self, now: Instant, granted_until: Instant) -> ListMemory {
         self.extend_block(now);
-        let VoterLists { blocked_until, earlier, is_shared, .. } = self;
-        ListMemory { ended: now, granted, earlier, blocked_for: blocked_until.since(now), is_shared }
+        let VoterLists { blocked_until, earlier_until, is_shared, .. } = self;
+        ListMemory {
+            ended: now,
+            granted_until,
+            earlier_until,
+            blocked_for: blocked_until.since(now),
+            is_shared,
+        }
     }
 
     /// Ends all announcements, because a managed list has replaced the static ones.
     pub(super) fn retire(&mut self, now: Instant) {
         self.extend_block(now);
         self.received.clear();
-        (self.announce_at, self.is_shared) = (Instant::NEVER, true);
+        self.announce_at = Instant::NEVER;
+        // This keeps `on_shared` from scheduling another announcement.
+        self.is_shared = true;
     }
 
-    /// Whether grants that this host gave under an earlier list may still run.
+    /// Whether grants that this host gave under an earlier list may still be live.
     pub(super) fn has_earlier(&self, now: Instant) -> bool {
-        now < self.earlier
+        now < self.earlier_until
     }
 
-    /// Takes note that another host uses the own list. A list of a single voter counts only then, and this voter says so.
+    /// Records that another host uses the own list. A list of a single voter is active only then, so that is announced.
     pub(super) fn on_shared(&mut self, now: Instant) {
         if !self.is_shared {
             self.is_shared = true;
@@ -113,18 +136,27 @@ impl VoterLists {
         }
     }
 
-    /// Takes note of what a voter tells.
-    pub(super) fn on_announcement(&mut self, now: Instant, from: &[u8], roll: Roll, own: u64) {
+    /// Records another host's announcement.
+    pub(super) fn on_announcement(
+        &mut self,
+        now: Instant,
+        from: &[u8],
+        announcement: Roll,
+        own_fingerprint: u64,
+    ) {
         self.extend_block(now);
-        if roll.list == own {
-            // The sender's clock may be slow, and this one fast.
-            self.blocked_until = self.blocked_until.max(now + Duration::from_millis(roll.earlier) * 5 / 4);
+        let is_own_list = announcement.list == own_fingerprint;
+        if is_own_list {
+            // The margin allows for a slow clock at the sender and a fast one here.
+            self.block_until(now + Duration::from_millis(announcement.earlier) * 5 / 4);
             self.on_shared(now);
         }
-        if roll.list == own || !roll.voters.iter().any(|voter| **voter == *from) {
+        let sender_votes = announcement.voters.iter().any(|voter| **voter == *from);
+        let has_room = self.received.len() < limits::LEASE_LISTS || self.received.contains_key(from);
+        if is_own_list || !sender_votes {
             self.received.remove(from);
-        } else if self.received.len() < limits::LEASE_LISTS || self.received.contains_key(from) {
-            self.received.insert(from.into(), (roll, now));
+        } else if has_room {
+            self.received.insert(from.into(), Received { announcement, expires: now + ANNOUNCEMENT_TTL });
         }
     }
 
@@ -136,35 +168,53 @@ impl VoterLists {
         }
     }
 
-    /// Does what is due. Returns what this host tells now: all members if it votes, and otherwise the voters.
+    /// Drops expired announcements. Returns this host's own if it is due.
     pub(super) fn tick(&mut self, now: Instant, terms: &Terms, longest: Duration) -> Option<Roll> {
-        if self.received.values().any(|(_, at)| *at + ANNOUNCEMENT_TTL <= now) {
+        if self.received.values().any(|received| received.expires <= now) {
             self.extend_block(now);
-            self.received.retain(|_, (_, at)| *at + ANNOUNCEMENT_TTL > now);
+            self.received.retain(|_, received| received.expires > now);
         }
         if self.announce_at > now {
             return None;
         }
-        self.announce_at =
-            now + if self.repeats > 0 { terms.resend_interval() * 2 } else { ANNOUNCE_INTERVAL };
+        let interval = if self.repeats > 0 { terms.resend_interval() * 2 } else { ANNOUNCE_INTERVAL };
+        self.announce_at = now + interval;
         self.repeats = self.repeats.saturating_sub(1);
-        (!terms.voters.is_empty()).then(|| self.announcement(now, terms, longest, true))
+        if terms.voters.is_empty() {
+            return None;
+        }
+        Some(self.announcement(now, terms, longest, true))
     }
 
-    /// What this host tells of itself. `longest` is the longest time of its grants.
-    pub(super) fn announcement(&self, now: Instant, terms: &Terms, longest: Duration, asks: bool) -> Roll {
-        let (list, voters) = (terms.fingerprint, terms.voters.clone());
-        let earlier = self.earlier.since(now).as_nanos().div_ceil(1_000_000) as u64;
-        Roll { list, voters, longest: longest.as_millis() as u64, earlier, is_shared: self.is_shared, asks }
+    /// This host's announcement. `longest` is its longest grant duration.
+    pub(super) fn announcement(
+        &self,
+        now: Instant,
+        terms: &Terms,
+        longest: Duration,
+        wants_reply: bool,
+    ) -> Roll {
+        Roll {
+            list: terms.fingerprint,
+            voters: terms.voters.clone(),
+            longest: longest.as_millis() as u64,
+            // It is rounded up, because the receiver must not stop waiting too early.
+            earlier: self.earlier_until.since(now).as_nanos().div_ceil(1_000_000) as u64,
+            is_shared: self.is_shared,
+            asks: wants_reply,
+        }
     }
 
     pub(super) fn due(&self) -> Instant {
-        self.received.values().map(|(_, at)| *at + ANNOUNCEMENT_TTL).fold(self.announce_at, Instant::min)
+        self.received.values().map(|received| received.expires).fold(self.announce_at, Instant::min)
     }
 
-    /// A voter of another list because of which nothing new may be granted.
+    /// A voter of another active list.
     pub(super) fn rival(&self) -> Option<&Text> {
-        self.received.iter().find(|(_, (roll, _))| self.is_active(roll)).map(|(voter, _)| voter)
+        self.received
+            .iter()
+            .find(|(_, received)| self.is_active(&received.announcement))
+            .map(|(voter, _)| voter)
     }
 
     /// Whether nothing new may be granted.
@@ -172,20 +222,29 @@ impl VoterLists {
         now < self.blocked_until || self.rival().is_some()
     }
 
-    /// Remembers for how long leases may still run under lists that count now, before something changes.
+    /// Blocks for as long as a lease may last that an active list grants now. This precedes each change of `received`,
+    /// because a list's leases outlive its announcements.
     fn extend_block(&mut self, now: Instant) {
-        let longest =
-            self.received.values().filter(|(roll, _)| self.is_active(roll)).map(|(roll, _)| roll.longest);
-        if let Some(longest) = longest.max() {
-            self.blocked_until = self.blocked_until.max(now + Duration::from_millis(longest));
+        let active = self.announcements().filter(|announcement| self.is_active(announcement));
+        if let Some(longest) = active.map(|announcement| announcement.longest).max() {
+            self.block_until(now + Duration::from_millis(longest));
         }
     }
 
-    /// Whether a majority of a list's own voters has it.
+    fn block_until(&mut self, end: Instant) {
+        self.blocked_until = self.blocked_until.max(end);
+    }
+
+    /// Whether a majority of a list's own voters has it, and at least two hosts.
     fn is_active(&self, list: &Roll) -> bool {
-        let alike = self.received.values().filter(|(roll, _)| roll.list == list.list);
-        let (count, is_shared) =
-            alike.fold((0, false), |(count, is_shared), (roll, _)| (count + 1, is_shared || roll.is_shared));
-        count > list.voters.len() / 2 && (count > 1 || is_shared)
+        let same_list = || self.announcements().filter(|announcement| announcement.list == list.list);
+        let voters = same_list().count();
+        let has_majority = voters > list.voters.len() / 2;
+        let has_two_hosts = voters > 1 || same_list().any(|announcement| announcement.is_shared);
+        has_majority && has_two_hosts
+    }
+
+    fn announcements(&self) -> impl Iterator<Item = &Roll> {
+        self.received.values().map(|received| &received.announcement)
     }
 }

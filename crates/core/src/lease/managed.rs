@@ -1,12 +1,12 @@
 //! Leases under a list that the store decides (store.md 2).
 //!
 //! A new list applies at once: voters keep their grants and refuse other generations, and holders renew with the same token.
-//! Invariant: an answer counts for a seat only if it comes from the replica ID of that seat.
+//! Invariant: a response counts for a seat only if it comes from the replica ID of that seat.
 
 use super::message::{LONGEST, Message};
-use super::proposer::{Cx, Output};
+use super::proposer::Cx;
 use super::voter::Voter;
-use super::{Action, Leases, Past, Terms, VoterSet};
+use super::{Action, Leases, Outbox, Past, Terms, VoterSet};
 use crate::store::{Phase, ReplicaId, Seat, VoterList};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
@@ -38,24 +38,24 @@ impl LeaseStatus {
 
 impl Terms {
     fn managed(own: Text, list: &VoterList, id: Option<ReplicaId>) -> Terms {
-        let (seats, fingerprint) = (list.lease_voters(), list.fingerprint());
+        let seats: Vec<&Seat> = list.lease_voters().collect();
+        let fingerprint = list.fingerprint();
         let side = |is_member: fn(&Seat) -> bool| {
-            seats
-                .clone()
-                .enumerate()
-                .fold(0, |side, (place, seat)| side | VoterSet::from(is_member(seat)) << place)
+            let members = seats.iter().enumerate().filter(|(_, seat)| is_member(seat));
+            members.fold(0, |side: VoterSet, (index, _)| side | (1 << index))
         };
-        let new = side(|seat| seat.votes);
+        let new_side = side(|seat| seat.votes);
+        let old_side = if list.phase == Phase::Joint { side(|seat| seat.is_outgoing) } else { new_side };
+        let reply_fingerprint = |seat: &&Seat| xxh64(&seat.id.to_le_bytes(), fingerprint);
+        // A host with the seat's name but another replica ID does not have that seat's grants.
+        let is_own = |seat: &&Seat| Some(seat.id) == id && seat.name == own;
         Terms {
-            voters: seats.clone().map(|seat| seat.name.clone()).collect(),
+            voters: seats.iter().map(|seat| seat.name.clone()).collect(),
             time: list.lease_time,
             fingerprint,
-            reply_fingerprints: seats
-                .clone()
-                .map(|seat| xxh64(&seat.id.to_le_bytes(), fingerprint))
-                .collect(),
-            sides: [new, if list.phase == Phase::Joint { side(|seat| seat.is_outgoing) } else { new }],
-            own_index: seats.clone().position(|seat| Some(seat.id) == id && seat.name == own),
+            reply_fingerprints: seats.iter().map(reply_fingerprint).collect(),
+            sides: [new_side, old_side],
+            own_index: seats.iter().position(is_own),
             identity: id.unwrap_or(0),
             is_managed: true,
             own,
@@ -87,21 +87,19 @@ pub fn adopt(
     if terms == leases.terms {
         return;
     }
-    (leases.now, leases.terms) = (leases.now.max(now), terms);
+    leases.now = leases.now.max(now);
+    leases.terms = terms;
     let past = leases.past;
     leases.enter(list, id, &past);
-    let mut output = Output::default();
-    leases.proposer.restart(&mut Cx {
-        now: leases.now,
-        terms: &leases.terms,
-        output: &mut output,
-        rival: None,
-    });
-    leases.finish(output, Vec::new(), out);
+    let mut outbox = Outbox::default();
+    let (proposer, cx) = leases.proposer(&mut outbox);
+    proposer.restart(&mut Cx { rival: None, ..cx });
+    leases.finish(outbox, out);
 }
 
 pub fn lease_status(leases: &Leases, now: Instant) -> LeaseStatus {
-    let (ballot, ends_in) = leases.proposer.extremes();
+    let ballot = leases.proposer.highest_ballot();
+    let ends_in = leases.proposer.longest_stop_time();
     let voter = leases.voter.as_ref();
     LeaseStatus {
         list: leases.terms.fingerprint,
@@ -118,8 +116,8 @@ pub fn uses_other_list(leases: &Leases, message: &[u8]) -> bool {
     let terms = &leases.terms;
     terms.is_managed
         && Message::decode(message).is_some_and(|message| match message {
-            Message::Asks(letter) => letter.list != terms.fingerprint,
-            Message::Answers(letter) => letter.list != terms.fingerprint && letter.words.is_empty(),
+            Message::Asks(batch) => batch.list != terms.fingerprint,
+            Message::Answers(batch) => batch.list != terms.fingerprint && batch.words.is_empty(),
             Message::Tells(_) => true,
         })
 }

@@ -1,8 +1,8 @@
 //! Messages of agents about leases, and their bytes.
 //!
-//! Hosts that want leases ask, and voters answer. All that one host has to say to another at a time shares a packet.
-//! The form is postcard, so a later release may add variants at the end of each enum; an agent that does not know one
-//! ignores the packet. Words that came later stand behind the message, where older agents do not look.
+//! Proposers send requests, and voters respond. All that one host has for another at a time shares a packet.
+//! The format is postcard, so a later release may add variants at the end of each enum; an agent that does not know one
+//! ignores the packet. Fields that came later are in a trailer after the message, which older agents do not read.
 //!
 //! Invariant: whatever [`Message::decode`] returns stays within the bounds of `limits.rs`.
 
@@ -13,10 +13,10 @@ use crate::time::Duration;
 use crate::wire::native;
 use serde::{Deserialize, Serialize};
 
-/// Bytes that a word takes beside its names, at most.
+/// Bytes that a request or response takes beside its names, at most.
 const ENTRY_OVERHEAD: usize = 42;
 
-/// Upper bound of the time of any grant.
+/// Upper bound of the duration of any grant.
 pub(super) const LONGEST: Duration = TIMES[1].saturating_add(limits::LEASE_ENDS_IN).saturating_mul(2);
 
 /// One packet.
@@ -30,14 +30,14 @@ pub enum Message {
     Tells(Roll),
 }
 
-/// A list of voters, as a host tells it.
+/// A list of voters, as a host announces it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roll {
     /// Fingerprint of the list.
     pub list: u64,
     /// Names of the voters.
     pub voters: Vec<Text>,
-    /// Longest time of a grant, in milliseconds.
+    /// Longest grant duration, in milliseconds.
     pub longest: u64,
     /// Milliseconds for which grants may still run that the host gave under an earlier list.
     pub earlier: u64,
@@ -47,38 +47,38 @@ pub struct Roll {
     pub asks: bool,
 }
 
-/// Words of one kind with what they have in common.
+/// A batch of requests or of responses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Letter<W> {
-    /// Fingerprint of the sender's list of voters. Only words under the receiver's own list count.
+    /// Fingerprint of the sender's list of voters. Only entries under the receiver's own list count.
     pub list: u64,
-    /// Random number of the asking agent's life. An answer returns it, so that nobody takes an answer to an earlier life
-    /// for one to this life.
+    /// Random number of the asking agent's run. An answer returns it, so that nobody takes an answer to an earlier run
+    /// for one to this run.
     pub life: u64,
-    /// The words; none if the sender of an answer has another list.
+    /// The entries; none if the sender of a response has another list.
     pub words: Vec<W>,
 }
 
-/// Question or statement about a lease.
+/// A request about a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Ask {
     /// Name of the lease.
     pub name: Text,
-    /// Ballot, which no other ask of this life has unless it is the same ask again.
+    /// Ballot, which no other request of this run has unless it is a duplicate.
     pub ballot: u64,
-    /// The question.
+    /// The request.
     pub what: Request,
-    /// Time that the host needs to end its work, in whole milliseconds. The lease is to last longer by that. It stands
-    /// behind the message, and older voters do not see it.
+    /// Time that the host needs to end its work, in whole milliseconds. The lease is to last longer by that. It is in
+    /// the trailer, and older voters do not see it.
     #[serde(skip)]
     pub ends_in: Duration,
-    /// Whether the host does not wait: it wants the lease only if nobody has had it since it began to ask. This stands there
-    /// too.
+    /// Whether the host does not wait: it wants the lease only if nobody has had it since it began to ask. This is in the
+    /// trailer too.
     #[serde(skip)]
     pub tries: bool,
 }
 
-/// What stands behind a message for each of its words.
+/// The part of a message's trailer for one request or response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct TrailerEntry {
     /// Milliseconds.
@@ -87,7 +87,7 @@ struct TrailerEntry {
     flag: bool,
 }
 
-/// Question to a voter.
+/// What a proposer requests of a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Request {
     /// Promise to ignore lower ballots. Whoever asks this waits in turn from then on.
@@ -101,30 +101,30 @@ pub enum Request {
         /// Milliseconds for which the host has wanted the lease.
         waited: u64,
     },
-    /// Grant a place, or grant it for longer.
+    /// Grant a slot, or grant it for longer.
     Propose {
         /// Number of hosts that may hold the name.
         of: u8,
-        /// Place, from 0 on.
+        /// Slot, from 0 on.
         place: u8,
-        /// Number of the lease: the ballot with which it began.
+        /// Fencing token: the ballot with which it began.
         number: u64,
     },
-    /// The lease with this number has ended, or will never begin.
+    /// The lease with this token has ended, or will never begin.
     Release {
-        /// Number of the lease.
+        /// Fencing token of the lease.
         number: u64,
     },
     /// The host does not wait any more.
     Withdraw,
 }
 
-/// Answer of a voter.
+/// A voter's response to a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
     /// Name of the lease.
     pub name: Text,
-    /// Ballot of the question.
+    /// Ballot of the request.
     pub ballot: u64,
     /// Lowest ballot that the voter accepts.
     pub next: u64,
@@ -140,15 +140,15 @@ pub struct Answer {
     pub may_rest: bool,
 }
 
-/// Answer of a voter.
+/// What a voter responds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
     /// Lower ballots are ignored from now on.
     Promise {
-        /// Places that somebody holds, one bit for each.
+        /// Slots that somebody holds, one bit for each.
         taken: u64,
     },
-    /// The place is granted.
+    /// The slot is granted.
     Grant {
         /// Highest priority of those who wait and want to take the lease back.
         rival: Option<i32>,
@@ -157,7 +157,7 @@ pub enum Reply {
     Released,
     /// The ballot is too low.
     Low,
-    /// All places are taken.
+    /// All slots are taken.
     Held {
         /// Name of a holder.
         by: Text,
@@ -173,19 +173,19 @@ pub enum Reply {
     },
     /// The voter knows too many leases.
     Full,
-    /// The receiver shall ask now: a place is free, or its rest is over. This answers no question.
+    /// The receiver shall ask now: a slot is free, or its rest is over. It is unsolicited.
     Free,
 }
 
 impl Ask {
-    /// An ask that needs no time. Its round sets the ballot.
+    /// A request without a stop time. Its round sets the ballot.
     pub fn new(name: &Text, what: Request) -> Ask {
         Ask { name: name.clone(), ballot: 0, what, ends_in: Duration::ZERO, tries: false }
     }
 }
 
 impl Answer {
-    /// An answer with nothing behind the message.
+    /// A response without a trailer.
     pub fn new(name: &Text, ballot: u64, next: u64, what: Reply) -> Answer {
         Answer { name: name.clone(), ballot, next, what, ends_in: Duration::ZERO, may_rest: false }
     }
@@ -194,72 +194,77 @@ impl Answer {
 impl Message {
     /// Decodes a packet; `None` if it is malformed or beyond the bounds.
     pub fn decode(bytes: &[u8]) -> Option<Message> {
-        let (mut message, trailer) =
-            postcard::take_from_bytes(bytes).ok().filter(|_| bytes.len() <= limits::DATAGRAM)?;
+        if bytes.len() > limits::DATAGRAM {
+            return None;
+        }
+        let (mut message, trailer) = postcard::take_from_bytes::<Message>(bytes).ok()?;
         if !trailer.is_empty() {
             message = with_trailer(message, postcard::from_bytes(trailer).ok()?)?;
         }
-        let is_name = |name: &Text| (1..=limits::LEASE_NAME).contains(&name.len());
-        let are_places = |of: u8, place: u8| of <= limits::LEASE_PLACES && place < of;
-        let is_valid = match &message {
-            Message::Asks(letter) => letter.words.iter().all(|ask| {
-                is_name(&ask.name)
-                    && match ask.what {
-                        Request::Prepare { of, .. } => are_places(of, 0),
-                        Request::Propose { of, place, .. } => are_places(of, place),
-                        Request::Release { .. } | Request::Withdraw => true,
-                    }
-            }),
-            Message::Answers(letter) => letter.words.iter().all(|answer| is_name(&answer.name)),
-            Message::Tells(roll) => {
-                (1..=limits::LEASE_VOTERS).contains(&roll.voters.len())
-                    && u128::from(roll.longest.max(roll.earlier)) <= LONGEST.as_millis()
-            }
-        };
-        is_valid.then_some(message)
+        message.is_valid().then_some(message)
     }
 
     /// The bytes of the message.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         native::append(self, &mut bytes);
-        let more = |ends_in, flag| TrailerEntry { ends_in: millis(ends_in), flag };
+        let entry = |ends_in, flag| TrailerEntry { ends_in: millis(ends_in), flag };
         let trailer: Vec<TrailerEntry> = match self {
-            Message::Asks(letter) => letter.words.iter().map(|ask| more(ask.ends_in, ask.tries)).collect(),
-            Message::Answers(letter) => {
-                letter.words.iter().map(|word| more(word.ends_in, word.may_rest)).collect()
+            Message::Asks(batch) => batch.words.iter().map(|ask| entry(ask.ends_in, ask.tries)).collect(),
+            Message::Answers(batch) => {
+                batch.words.iter().map(|answer| entry(answer.ends_in, answer.may_rest)).collect()
             }
             Message::Tells(_) => Vec::new(),
         };
-        if trailer.iter().any(|more| *more != TrailerEntry::default()) {
+        if trailer.iter().any(|entry| *entry != TrailerEntry::default()) {
             native::append(&trailer, &mut bytes);
         }
         bytes
     }
+
+    /// Whether it stays within the limits, on which the voter relies.
+    fn is_valid(&self) -> bool {
+        let is_name = |name: &Text| (1..=limits::LEASE_NAME).contains(&name.len());
+        let is_slot = |slot: u8, slots: u8| slots <= limits::LEASE_PLACES && slot < slots;
+        let has_valid_slots = |request: Request| match request {
+            Request::Prepare { of: slots, .. } => is_slot(0, slots),
+            Request::Propose { of: slots, place: slot, .. } => is_slot(slot, slots),
+            Request::Release { .. } | Request::Withdraw => true,
+        };
+        match self {
+            Message::Asks(batch) => {
+                batch.words.iter().all(|ask| is_name(&ask.name) && has_valid_slots(ask.what))
+            }
+            Message::Answers(batch) => batch.words.iter().all(|answer| is_name(&answer.name)),
+            Message::Tells(announcement) => {
+                let longest_ms = u128::from(announcement.longest.max(announcement.earlier));
+                (1..=limits::LEASE_VOTERS).contains(&announcement.voters.len())
+                    && longest_ms <= LONGEST.as_millis()
+            }
+        }
+    }
 }
 
-/// The message with what stood behind it, for each word; `None` if that does not fit.
+/// The message with the fields of its trailer; `None` if that does not fit it.
 fn with_trailer(mut message: Message, trailer: Vec<TrailerEntry>) -> Option<Message> {
-    let count = match &message {
-        Message::Asks(letter) => letter.words.len(),
-        Message::Answers(letter) => letter.words.len(),
-        Message::Tells(_) => return Some(message),
-    };
-    let longest = millis(limits::LEASE_ENDS_IN);
-    if trailer.len() != count || trailer.iter().any(|more| more.ends_in > longest) {
-        return None;
-    }
-    for (place, TrailerEntry { ends_in, flag }) in trailer.into_iter().enumerate() {
-        let ends_in = Duration::from_millis(ends_in.into());
-        match &mut message {
-            Message::Asks(letter) => {
-                (letter.words[place].ends_in, letter.words[place].tries) = (ends_in, flag);
+    let longest_ms = millis(limits::LEASE_ENDS_IN);
+    let is_within_limit = trailer.iter().all(|entry| entry.ends_in <= longest_ms);
+    let fits = |entries: usize| is_within_limit && entries == trailer.len();
+    match &mut message {
+        Message::Asks(batch) if fits(batch.words.len()) => {
+            for (ask, entry) in batch.words.iter_mut().zip(trailer) {
+                ask.ends_in = Duration::from_millis(entry.ends_in.into());
+                ask.tries = entry.flag;
             }
-            Message::Answers(letter) => {
-                (letter.words[place].ends_in, letter.words[place].may_rest) = (ends_in, flag);
-            }
-            Message::Tells(_) => {}
         }
+        Message::Answers(batch) if fits(batch.words.len()) => {
+            for (answer, entry) in batch.words.iter_mut().zip(trailer) {
+                answer.ends_in = Duration::from_millis(entry.ends_in.into());
+                answer.may_rest = entry.flag;
+            }
+        }
+        Message::Asks(_) | Message::Answers(_) => return None,
+        Message::Tells(_) => {}
     }
     Some(message)
 }
@@ -268,13 +273,13 @@ fn millis(time: Duration) -> u32 {
     u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
 }
 
-/// A word that can share a packet.
+/// A request or response, which can share a packet.
 pub(super) trait Entry: Sized {
     /// Most bytes that it may take.
     fn size(&self) -> usize;
 
-    /// The packet of these words.
-    fn message(letter: Letter<Self>) -> Message;
+    /// The packet of these entries.
+    fn message(batch: Letter<Self>) -> Message;
 }
 
 impl Entry for Ask {
@@ -282,8 +287,8 @@ impl Entry for Ask {
         ENTRY_OVERHEAD + self.name.len()
     }
 
-    fn message(letter: Letter<Ask>) -> Message {
-        Message::Asks(letter)
+    fn message(batch: Letter<Ask>) -> Message {
+        Message::Asks(batch)
     }
 }
 
@@ -293,24 +298,25 @@ impl Entry for Answer {
         ENTRY_OVERHEAD + self.name.len() + by
     }
 
-    fn message(letter: Letter<Answer>) -> Message {
-        Message::Answers(letter)
+    fn message(batch: Letter<Answer>) -> Message {
+        Message::Answers(batch)
     }
 }
 
-/// Puts words into as few packets as hold them.
-pub(super) fn packets<W: Entry>(list: u64, run: u64, words: Vec<W>) -> Vec<Vec<u8>> {
-    let mut letters: Vec<Vec<W>> = Vec::new();
+/// Puts entries into as few packets as hold them.
+pub(super) fn packets<E: Entry>(fingerprint: u64, run: u64, entries: Vec<E>) -> Vec<Vec<u8>> {
+    let mut batches: Vec<Vec<E>> = Vec::new();
     let mut size = 0;
-    for word in words {
-        size += word.size();
-        match letters.last_mut() {
-            Some(letter) if size <= limits::LEASE_PACKET => letter.push(word),
+    for entry in entries {
+        size += entry.size();
+        match batches.last_mut() {
+            Some(batch) if size <= limits::LEASE_PACKET => batch.push(entry),
             _ => {
-                size = word.size();
-                letters.push(vec![word]);
+                size = entry.size();
+                batches.push(vec![entry]);
             }
         }
     }
-    letters.into_iter().map(|words| W::message(Letter { list, life: run, words }).encode()).collect()
+    let encode = |words| E::message(Letter { list: fingerprint, life: run, words }).encode();
+    batches.into_iter().map(encode).collect()
 }

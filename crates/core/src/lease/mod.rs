@@ -1,9 +1,13 @@
-//! Leases: a name that one host holds at a time, or a stated number of hosts, because a majority of voters granted it.
+//! Leases: a name that one host holds at a time, or a stated number of hosts, because a quorum of voters granted it.
 //!
-//! [`Leases`] is a state machine with the same interface as the node, and stands beside it. Each agent has one: it asks
-//! for leases, and votes if its host is one of the voters. There is no leader and no log. A voter grants a place for a
-//! time, and nobody else the same place in that time; a host holds a lease while a majority of the voters is bound to
-//! it. `docs/protocol/leases.md` says what this promises and what it depends on.
+//! [`Leases`] is a state machine with the same interface as the node, and stands beside it. Each agent has one: it proposes
+//! leases, and votes if its host is one of the voters. The protocol is a variant of `PaxosLease`, without a leader or a log.
+//! A voter grants a slot for a time, and nobody else the same slot in that time; a host holds a lease while a quorum is
+//! bound to it. `docs/protocol/leases.md` says what this guarantees and what it depends on.
+//!
+//! Released names differ from the usual terms: an [`Ask`] is a request, an [`Answer`] a response, a [`Letter`] a batch of
+//! either, and a [`Roll`] the announcement of a voter list. `number` is the fencing token, `place` a slot, `of` the number
+//! of slots, `life` the run ID, and `list` a fingerprint.
 //!
 //! The driver gives a clock that also runs while the machine sleeps (`CLOCK_BOOTTIME`), read **after** what it gives has
 //! happened: after a message has arrived, after a command has been given. It starts nothing under a lease without a look
@@ -31,9 +35,9 @@ use crate::text::Text;
 use crate::time::{Duration, Instant};
 use lists::VoterLists;
 use name::ProposerId;
-use proposer::{Cx, Output, Proposer};
+use proposer::{Cx, Outgoing, Output, Proposer};
 use std::collections::BTreeMap;
-use voter::Voter;
+use voter::{Response, Voter};
 
 pub use memory::Past;
 pub use message::{Answer, Ask, Letter, Message, Reply, Request, Roll};
@@ -41,7 +45,7 @@ pub use terms::{TIMES, Terms, TermsError};
 pub use voter::Known;
 pub use want::{Event, Grip, Receipt, Want, WantId, Why};
 
-/// A set of voters, with one bit for each place. A joint list has up to fourteen.
+/// A set of voters, with one bit for each index in the list. A joint list has up to fourteen.
 type VoterSet = u16;
 const VOTERS_MAX: usize = 2 * limits::LEASE_VOTERS;
 
@@ -61,14 +65,14 @@ pub enum Input<'a> {
     Want {
         /// A number that was never used before.
         id: WantId,
-        /// The wish.
+        /// The request.
         want: Want,
     },
-    /// A lease that an earlier life of this agent got goes on: something is still done under it.
+    /// A lease that an earlier run of this agent got goes on: something is still done under it.
     Resume {
         /// A number that was never used before.
         id: WantId,
-        /// The wish.
+        /// The request.
         want: Want,
         /// The lease.
         grip: Grip,
@@ -89,7 +93,7 @@ pub enum Input<'a> {
     Joined(&'a [u8]),
     /// This member has left the cluster.
     Left(&'a [u8]),
-    /// Nothing is done any more under a lease that an earlier life of this agent held.
+    /// Nothing is done any more under a lease that an earlier run of this agent held.
     Ended(Receipt),
     /// This bound is on the disk now. If it could not be written, the driver tells the last one that was.
     Saved(u64),
@@ -125,7 +129,7 @@ pub struct Leases {
     voter: Option<Voter>,
     proposer: Proposer,
     lists: VoterLists,
-    /// Since when each voter has not answered, if it was asked.
+    /// For each voter, the time of the first request since its last response.
     silent: [Option<Instant>; VOTERS_MAX],
     /// Identifies the time for which this machine has been running.
     boot: Text,
@@ -135,78 +139,88 @@ pub struct Leases {
     earlier_until: Instant,
 }
 
+/// What the proposer and the voter have decided during one input.
+#[derive(Debug, Default)]
+struct Outbox {
+    proposer: Output,
+    responses: Vec<Response>,
+}
+
+/// Entries with the same destination share packets.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Destination {
+    node: Text,
+    /// The proposer's run, in both directions.
+    run: u64,
+}
+
 impl Leases {
-    /// A machine that has just started, with what its earlier lives have left: a [`Past`], or only its `bound`.
+    /// A machine that has just started, with what its earlier runs have left: a [`Past`], or only its `bound`.
     pub fn new<'a>(terms: Terms, seed: [u8; 32], past: impl Into<Past<'a>>, now: Instant) -> Leases {
-        let past = &past.into();
-        let voter = terms.own_index.map(|_| Voter::new(&terms, past, now));
-        let boot = past.boot.into();
-        let (proposer, lists) = (
-            Proposer::new(Rng::new(seed), past.floor()),
-            VoterLists::new(now, &terms, past.list_memory(&terms, now)),
-        );
-        let past =
-            Past { bound: past.bound, clock: past.clock, longest: past.longest, boot: &[], memory: &[] };
+        let past = past.into();
         Leases {
             now,
-            voter,
-            proposer,
-            lists,
+            voter: terms.own_index.is_some().then(|| Voter::new(&terms, &past, now)),
+            proposer: Proposer::new(Rng::new(seed), past.floor()),
+            lists: VoterLists::new(now, &terms, past.list_memory(&terms, now)),
             silent: [None; VOTERS_MAX],
-            boot,
-            terms,
-            past,
+            boot: past.boot.into(),
+            past: Past {
+                bound: past.bound,
+                clock: past.clock,
+                longest: past.longest,
+                boot: &[],
+                memory: &[],
+            },
             earlier_until: now,
+            terms,
         }
     }
 
-    /// Promises and grants of this host, for [`Past::memory`]; nothing if it is no voter and none of its grants runs. It
-    /// answers nobody any more.
+    /// Promises and grants of this host, for [`Past::memory`]; nothing if it is no voter and none of its grants is live. It
+    /// consumes the machine, because a later grant would be missing from them.
     pub fn memory(self) -> Option<Vec<u8>> {
         if self.voter.is_none() && !self.lists.has_earlier(self.now) {
             return None;
         }
-        let votes = self.voter.map(Voter::into_votes);
-        let granted = votes.as_ref().map_or(Instant::ORIGIN, |(_, votes)| votes.end());
-        memory::write(&self.terms, &self.boot, self.lists.into_memory(self.now, granted), votes)
+        let granted_until = self.voter.as_ref().map_or(Instant::ORIGIN, |voter| voter.votes().end());
+        memory::write(&self.terms, &self.boot, self.lists.into_memory(self.now, granted_until), self.voter)
     }
 
     /// Handles an input, and appends the resulting actions in their order. No input makes it fail or panic.
     pub fn handle(&mut self, now: Instant, input: Input<'_>, out: &mut Vec<Action>) {
         self.now = self.now.max(now);
-        let (mut output, mut answers) = (Output::default(), Vec::new());
+        let mut outbox = Outbox::default();
         if let Some(voter) = &mut self.voter {
             voter.is_blocked = self.lists.blocks_grants(self.now);
         }
-        // Leases that have run out are removed before the input is handled.
-        self.tick(&mut output, &mut answers);
-        let mut cx = Cx { now: self.now, terms: &self.terms, output: &mut output, rival: self.lists.rival() };
+        // Leases and grants expire before the input is handled, so that a late message cannot extend them.
+        self.tick(&mut outbox);
+        let (proposer, mut cx) = self.proposer(&mut outbox);
         match input {
             Input::Tick => {}
-            Input::Joined(node) => {
-                if self.terms.index_of(node).is_some() {
-                    // The voter may have forgotten who waits.
-                    self.proposer.end_rests(&cx);
-                }
-                if !self.terms.is_managed && (self.voter.is_some() || self.terms.index_of(node).is_some()) {
-                    let roll = self.lists.announcement(self.now, &self.terms, self.longest(), true);
-                    out.push(Action::Send { to: node.into(), bytes: Message::Tells(roll).encode() });
-                }
-            }
+            Input::Joined(node) => self.on_joined(node, &mut outbox, out),
             Input::Left(node) => self.lists.forget(self.now, node),
-            Input::Message { from, bytes } => self.on_message(from, bytes, &mut output, &mut answers, out),
-            Input::Want { id, want } => self.proposer.want(id, want, &mut cx),
-            Input::Resume { id, want, grip } => self.proposer.resume(id, want, grip, &mut cx),
-            Input::Extend => self.proposer.extend(&mut cx),
-            Input::GiveBack { id } => self.proposer.give_back(id, &mut cx),
-            Input::Abandon { id } => self.proposer.abandon(id, &mut cx),
-            Input::Ended(receipt) => match self.proposer.holder(&receipt) {
-                Some(id) => self.proposer.give_back(id, &mut cx),
-                None => self.proposer.release(receipt, &mut cx),
+            Input::Message { from, bytes } => match Message::decode(bytes) {
+                Some(Message::Asks(batch)) => self.on_requests(from, batch, &mut outbox, out),
+                Some(Message::Answers(batch)) => self.on_responses(from, batch, &mut outbox),
+                Some(Message::Tells(announcement)) => {
+                    self.on_announcement(from, announcement, &mut outbox, out)
+                }
+                None => {}
+            },
+            Input::Want { id, want } => proposer.want(id, want, &mut cx),
+            Input::Resume { id, want, grip } => proposer.resume(id, want, grip, &mut cx),
+            Input::Extend => proposer.extend(&mut cx),
+            Input::GiveBack { id } => proposer.give_back(id, &mut cx),
+            Input::Abandon { id } => proposer.abandon(id, &mut cx),
+            Input::Ended(receipt) => match proposer.holder(&receipt) {
+                Some(id) => proposer.give_back(id, &mut cx),
+                None => proposer.release(receipt, &mut cx),
             },
             Input::Saved(bound) => {
                 if let Some(voter) = &mut self.voter {
-                    voter.on_saved(self.now, bound, &mut answers);
+                    voter.on_saved(self.now, bound, &mut outbox.responses);
                 }
             }
             Input::SavedTime(time) => {
@@ -215,41 +229,7 @@ impl Leases {
                 }
             }
         }
-        self.finish(output, answers, out);
-    }
-
-    /// Turns what the requester and the voter have decided into actions.
-    fn finish(&mut self, mut output: Output, mut answers: Vec<(ProposerId, Answer)>, out: &mut Vec<Action>) {
-        while self.deliver_locally(&mut output, &mut answers) {}
-        if let Some(roll) = self.lists.tick(self.now, &self.terms, self.longest()) {
-            let (bytes, own) = (Message::Tells(roll).encode(), &self.terms.own);
-            if self.voter.is_some() {
-                out.push(Action::Spread(bytes));
-            } else {
-                let send = |to: &Text| Action::Send { to: to.clone(), bytes: bytes.clone() };
-                out.extend(self.terms.voters.iter().filter(|voter| *voter != own).map(send));
-            }
-        }
-        if let Some(voter) = &mut self.voter {
-            out.extend(voter.bound.take().map(Action::Save));
-            out.extend(voter.longest.take().map(Action::SaveTime));
-        }
-        out.extend(output.events.into_iter().map(|(id, event)| Action::Event(id, event)));
-        for (voter, _, ask) in &output.outgoing {
-            if !matches!(ask.what, Request::Withdraw) {
-                self.silent[*voter].get_or_insert(self.now);
-            }
-        }
-        let asks = output
-            .outgoing
-            .into_iter()
-            .map(|(voter, run, ask)| ((self.terms.voters[voter].clone(), run), ask));
-        Leases::send(self.terms.fingerprint, asks, out);
-        let mark = self
-            .terms
-            .own_index
-            .map_or(self.terms.fingerprint, |own_index| self.terms.reply_fingerprints[own_index]);
-        Leases::send(mark, answers.into_iter().map(|(to, answer)| ((to.node, to.run), answer)), out);
+        self.finish(outbox, out);
     }
 
     /// A message for all voters which says that this lease has ended. A guard that outlives this agent can send it.
@@ -275,19 +255,14 @@ impl Leases {
         self.terms.own_index.and(self.voter.as_ref()).map(Voter::known)
     }
 
-    /// Voters that have been asked and have not answered, each with the time since then.
+    /// Voters that have been asked and have not responded, each with the time since then.
     pub fn silent(&self) -> impl Iterator<Item = (&Text, Instant)> {
         self.terms.voters.iter().zip(self.silent).filter_map(|(voter, since)| Some((voter, since?)))
     }
 
-    /// A voter of another list that counts too, because of which nobody gets a new lease.
+    /// A voter of another active list, because of which nobody gets a new lease.
     pub fn rival(&self) -> Option<&Text> {
         self.lists.rival()
-    }
-
-    /// Longest time of a grant of this voter.
-    fn longest(&self) -> Duration {
-        self.voter.as_ref().map_or(Duration::ZERO, Voter::longest)
     }
 
     /// Whether this node is a voter that has just started, and does not vote yet.
@@ -295,116 +270,188 @@ impl Leases {
         self.voter.as_ref().is_some_and(|voter| voter.abstains(now))
     }
 
-    fn tick(&mut self, output: &mut Output, answers: &mut Vec<(ProposerId, Answer)>) {
-        if let Some(voter) = &mut self.voter {
-            voter.tick(self.now, answers);
-        }
-        let rival = self.lists.rival();
-        self.proposer.tick(&mut Cx { now: self.now, terms: &self.terms, output, rival });
+    /// Longest grant duration of this voter.
+    fn longest(&self) -> Duration {
+        self.voter.as_ref().map_or(Duration::ZERO, Voter::longest)
     }
 
-    fn on_message(
+    /// The proposer, and the context that its methods take.
+    fn proposer<'a>(&'a mut self, outbox: &'a mut Outbox) -> (&'a mut Proposer, Cx<'a>) {
+        let rival = self.lists.rival();
+        (&mut self.proposer, Cx { now: self.now, terms: &self.terms, output: &mut outbox.proposer, rival })
+    }
+
+    fn tick(&mut self, outbox: &mut Outbox) {
+        if let Some(voter) = &mut self.voter {
+            voter.tick(self.now, &mut outbox.responses);
+        }
+        let (proposer, mut cx) = self.proposer(outbox);
+        proposer.tick(&mut cx);
+    }
+
+    fn on_joined(&mut self, node: &[u8], outbox: &mut Outbox, out: &mut Vec<Action>) {
+        let is_voter = self.terms.index_of(node).is_some();
+        if is_voter {
+            // The voter may have forgotten who waits.
+            let (proposer, cx) = self.proposer(outbox);
+            proposer.end_rests(&cx);
+        }
+        let either_votes = is_voter || self.voter.is_some();
+        if either_votes && !self.terms.is_managed {
+            let announcement = self.lists.announcement(self.now, &self.terms, self.longest(), true);
+            out.push(Action::Send { to: node.into(), bytes: Message::Tells(announcement).encode() });
+        }
+    }
+
+    fn on_requests(&mut self, from: &[u8], batch: Letter<Ask>, outbox: &mut Outbox, out: &mut Vec<Action>) {
+        let Letter { list: fingerprint, life: run, words: requests } = batch;
+        let is_same_list = fingerprint == self.terms.fingerprint;
+        if is_same_list {
+            self.lists.on_shared(self.now);
+            self.lists.forget(self.now, from);
+        }
+        // A vote must count only towards the quorums of the voter's own list.
+        let may_vote = is_same_list && self.terms.own_index.is_some();
+        // A release is safe under any list, and a guard may hold one that was sealed under an earlier generation.
+        let is_release = |ask: &Ask| matches!(ask.what, Request::Release { .. });
+        let may_release = self.terms.is_managed && requests.iter().all(is_release);
+        let proposer = ProposerId { node: from.into(), run };
+        match &mut self.voter {
+            Some(voter) if may_vote || may_release => {
+                for ask in requests {
+                    voter.on_request(self.now, &proposer, ask, &mut outbox.responses);
+                }
+            }
+            // The other agent learns from the fingerprint why it gets no vote.
+            _ => {
+                let empty = Letter { list: self.terms.fingerprint, life: run, words: Vec::new() };
+                out.push(Action::Send { to: proposer.node, bytes: Message::Answers(empty).encode() });
+            }
+        }
+    }
+
+    fn on_responses(&mut self, from: &[u8], batch: Letter<Answer>, outbox: &mut Outbox) {
+        let Letter { list: fingerprint, life: run, words: responses } = batch;
+        if let Some(voter) = self.terms.index_of_responder(from, fingerprint) {
+            self.silent[voter] = None;
+            let (proposer, mut cx) = self.proposer(outbox);
+            for answer in responses {
+                proposer.on_response(voter, run, answer, &mut cx);
+            }
+            return;
+        }
+        if self.terms.is_managed {
+            // A managed voter with another list is about to get this one, and is then asked again.
+            return;
+        }
+        if let Some(voter) = self.terms.index_of(from) {
+            self.silent[voter] = None;
+            let (proposer, mut cx) = self.proposer(outbox);
+            proposer.on_other_list(voter, &mut cx);
+        }
+    }
+
+    fn on_announcement(
         &mut self,
         from: &[u8],
-        bytes: &[u8],
-        output: &mut Output,
-        answers: &mut Vec<(ProposerId, Answer)>,
+        announcement: Roll,
+        outbox: &mut Outbox,
         out: &mut Vec<Action>,
     ) {
-        match (Message::decode(bytes), &mut self.voter) {
-            (Some(Message::Asks(Letter { list, life: run, words })), voter) => {
-                if list == self.terms.fingerprint {
-                    self.lists.on_shared(self.now);
-                    self.lists.forget(self.now, from);
-                }
-                let party = ProposerId { node: from.into(), run };
-                // A guard may hold a release that was sealed under an earlier generation.
-                let is_release = self.terms.is_managed
-                    && words.iter().all(|ask| matches!(ask.what, Request::Release { .. }));
-                match voter {
-                    Some(voter)
-                        if list == self.terms.fingerprint && self.terms.own_index.is_some() || is_release =>
-                    {
-                        for ask in words {
-                            voter.on_request(self.now, &party, ask, answers);
-                        }
-                    }
-                    // The other agent learns from the fingerprint why it gets no vote.
-                    _ => {
-                        let letter = Letter { list: self.terms.fingerprint, life: run, words: Vec::new() };
-                        out.push(Action::Send { to: party.node, bytes: Message::Answers(letter).encode() });
-                    }
-                }
-            }
-            (Some(Message::Answers(Letter { list, life: run, words })), _) => {
-                let mut seats = self.terms.voters.iter().zip(&self.terms.reply_fingerprints);
-                let own_index = seats.position(|(name, mark)| **name == *from && *mark == list);
-                // A managed voter with another list is about to get this one, and is then asked again.
-                let Some(voter) = own_index.or(self.terms.index_of(from).filter(|_| !self.terms.is_managed))
-                else {
-                    return;
-                };
-                self.silent[voter] = None;
-                let rival = self.lists.rival();
-                let mut cx = Cx { now: self.now, terms: &self.terms, output, rival };
-                if own_index.is_some() {
-                    for answer in words {
-                        self.proposer.on_response(voter, run, answer, &mut cx);
-                    }
-                } else {
-                    self.proposer.on_other_list(voter, &mut cx);
-                }
-            }
-            (Some(Message::Tells(roll)), voter) if !self.terms.is_managed => {
-                let (list, asks) = (roll.list, roll.asks);
-                self.lists.on_announcement(self.now, from, roll, self.terms.fingerprint);
-                if asks && self.terms.index_of(from).is_some_and(|voter| self.silent[voter].is_some()) {
-                    // The voter has probably just started, and missed the last asks.
-                    let rival = self.lists.rival();
-                    self.proposer.repeat(&mut Cx { now: self.now, terms: &self.terms, output, rival });
-                }
-                if asks
-                    && (voter.is_some() && list != self.terms.fingerprint || self.lists.has_earlier(self.now))
-                {
-                    let roll = self.lists.announcement(self.now, &self.terms, self.longest(), false);
-                    out.push(Action::Send { to: from.into(), bytes: Message::Tells(roll).encode() });
-                }
-            }
-            (None | Some(Message::Tells(_)), _) => {}
+        if self.terms.is_managed {
+            return;
+        }
+        let is_other_list = announcement.list != self.terms.fingerprint;
+        let wants_reply = announcement.asks;
+        self.lists.on_announcement(self.now, from, announcement, self.terms.fingerprint);
+        if !wants_reply {
+            return;
+        }
+        let is_unresponsive_voter =
+            self.terms.index_of(from).is_some_and(|voter| self.silent[voter].is_some());
+        if is_unresponsive_voter {
+            // The voter has probably just started, and missed the last requests.
+            let (proposer, mut cx) = self.proposer(outbox);
+            proposer.repeat(&mut cx);
+        }
+        // The sender must learn of all grants that its own quorums may not know.
+        let votes_under_other_list = self.voter.is_some() && is_other_list;
+        if votes_under_other_list || self.lists.has_earlier(self.now) {
+            let reply = self.lists.announcement(self.now, &self.terms, self.longest(), false);
+            out.push(Action::Send { to: from.into(), bytes: Message::Tells(reply).encode() });
         }
     }
 
-    /// Does what is due now, and carries what the asker and the voter of this node have to say to each other. Returns
-    /// whether there was something.
-    fn deliver_locally(&mut self, output: &mut Output, answers: &mut Vec<(ProposerId, Answer)>) -> bool {
-        self.tick(output, answers);
-        let Some((own, voter)) = self.terms.own_index.zip(self.voter.as_mut()) else {
-            return false;
-        };
-        let asks: Vec<_> = output.outgoing.extract_if(.., |(voter, ..)| *voter == own).collect();
-        for (_, run, ask) in asks {
-            voter.on_request(self.now, &ProposerId { node: self.terms.own.clone(), run }, ask, answers);
+    /// Turns what the proposer and the voter have decided into actions.
+    fn finish(&mut self, mut outbox: Outbox, out: &mut Vec<Action>) {
+        while self.deliver_locally(&mut outbox) {}
+        self.announce(out);
+        if let Some(voter) = &mut self.voter {
+            if let Some(bound) = voter.bound.take() {
+                out.push(Action::Save(bound));
+            }
+            if let Some(longest) = voter.longest.take() {
+                out.push(Action::SaveTime(longest));
+            }
         }
-        let heard: Vec<_> = answers.extract_if(.., |(to, _)| to.node == self.terms.own).collect();
-        let mut cx = Cx { now: self.now, terms: &self.terms, output, rival: self.lists.rival() };
-        let has_heard = !heard.is_empty();
-        for (party, answer) in heard {
-            self.proposer.on_response(own, party.run, answer, &mut cx);
+        let Output { outgoing, events } = outbox.proposer;
+        out.extend(events.into_iter().map(|(id, event)| Action::Event(id, event)));
+        let mut requests = BTreeMap::<Destination, Vec<Ask>>::new();
+        for Outgoing { voter, run, ask } in outgoing {
+            let expects_response = !matches!(ask.what, Request::Withdraw);
+            if expects_response {
+                self.silent[voter].get_or_insert(self.now);
+            }
+            let node = self.terms.voters[voter].clone();
+            requests.entry(Destination { node, run }).or_default().push(ask);
         }
-        has_heard
+        send(self.terms.fingerprint, requests, out);
+        let mut responses = BTreeMap::<Destination, Vec<Answer>>::new();
+        for Response { to, answer } in outbox.responses {
+            responses.entry(Destination { node: to.node, run: to.run }).or_default().push(answer);
+        }
+        send(self.terms.own_reply_fingerprint(), responses, out);
     }
 
-    /// Sends words, those for the same life of the same agent together.
-    fn send<W: message::Entry>(
-        list: u64,
-        words: impl Iterator<Item = ((Text, u64), W)>,
-        out: &mut Vec<Action>,
-    ) {
-        let mut letters = BTreeMap::<(Text, u64), Vec<W>>::new();
-        words.for_each(|(to, word)| letters.entry(to).or_default().push(word));
-        for ((to, run), words) in letters {
-            let packets = message::packets(list, run, words);
-            out.extend(packets.into_iter().map(|bytes| Action::Send { to: to.clone(), bytes }));
+    /// Announces the own list if that is due: a voter to all members, and any other host to the voters.
+    fn announce(&mut self, out: &mut Vec<Action>) {
+        let Some(announcement) = self.lists.tick(self.now, &self.terms, self.longest()) else { return };
+        let bytes = Message::Tells(announcement).encode();
+        if self.voter.is_some() {
+            return out.push(Action::Spread(bytes));
+        }
+        for voter in self.terms.voters.iter().filter(|voter| **voter != self.terms.own) {
+            out.push(Action::Send { to: voter.clone(), bytes: bytes.clone() });
+        }
+    }
+
+    /// Does what is due now, and carries the messages between the proposer and the voter of this node. Returns whether the
+    /// proposer got a response, which may have led to further requests.
+    fn deliver_locally(&mut self, outbox: &mut Outbox) -> bool {
+        self.tick(outbox);
+        let Some(own_index) = self.terms.own_index else { return false };
+        let Some(voter) = &mut self.voter else { return false };
+        let own = &self.terms.own;
+        let is_local = |request: &mut Outgoing| request.voter == own_index;
+        for Outgoing { run, ask, .. } in outbox.proposer.outgoing.extract_if(.., is_local) {
+            voter.on_request(self.now, &ProposerId { node: own.clone(), run }, ask, &mut outbox.responses);
+        }
+        let responses: Vec<Response> =
+            outbox.responses.extract_if(.., |response| response.to.node == *own).collect();
+        let has_responses = !responses.is_empty();
+        let (proposer, mut cx) = self.proposer(outbox);
+        for Response { to, answer } in responses {
+            proposer.on_response(own_index, to.run, answer, &mut cx);
+        }
+        has_responses
+    }
+}
+
+/// Sends each batch in as few packets as hold it.
+fn send<E: message::Entry>(fingerprint: u64, batches: BTreeMap<Destination, Vec<E>>, out: &mut Vec<Action>) {
+    for (Destination { node, run }, entries) in batches {
+        for bytes in message::packets(fingerprint, run, entries) {
+            out.push(Action::Send { to: node.clone(), bytes });
         }
     }
 }

@@ -1,31 +1,36 @@
-//! A wish for a lease, and how far it has come: it waits, asks in one of two rounds, or holds the lease.
+//! A request for a lease, and how far it has come: it waits, runs one of the two phases, or holds the lease.
+//!
+//! Invariant: a lease rests on one round that a quorum has granted, and ends before the grants of that round do.
 
 use super::message::{Ask, Request};
-use super::proposer::Cx;
-use super::want::{Event, Receipt, Want, Why};
+use super::proposer::{Cx, Outgoing};
+use super::want::{Event, Grip, Receipt, Want, Why};
 use super::{Terms, VOTERS_MAX, VoterSet};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 
-/// Times that a round is sent to voters that do not answer.
+/// Times that a round is sent to voters that do not respond.
 pub(super) const SENDS_MAX: u32 = 3;
 
-/// An ask to all voters.
+/// One request to all voters, and their responses.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Round {
     pub(super) ballot: u64,
+    /// The clock reading from before it was first sent.
     pub(super) start: Instant,
-    /// Voters that agreed, one bit for each, and those that did not.
+    /// Voters that have promised or granted.
     pub(super) accepted: VoterSet,
-    pub(super) rejected: VoterSet,
-    /// Those of them that grant the time to end the work too.
+    /// Those of them that grant the stop time too.
     pub(super) with_stop_time: VoterSet,
-    /// Those that refused because somebody holds the lease, and because others come first.
+    /// Voters that have refused.
+    pub(super) rejected: VoterSet,
+    /// Those that refused because somebody holds the lease.
     pub(super) held: VoterSet,
+    /// Those that refused because others come first.
     pub(super) turn: VoterSet,
     /// Those that let the host rest.
     pub(super) rest: VoterSet,
-    /// Voters that said meanwhile that a place is free.
+    /// Voters that have said meanwhile that a slot is free.
     pub(super) freed: VoterSet,
     pub(super) sends: u32,
     pub(super) resend_at: Instant,
@@ -33,39 +38,43 @@ pub(super) struct Round {
 
 #[derive(Clone, Debug, Hash)]
 pub(super) enum State {
-    /// Another want of this host for the same name asks first.
+    /// Another request of this host for the same name goes first.
     Queued,
-    /// Asks again at this time, or some time before if other asks go out.
+    /// Prepares again at this time. A patient one goes earlier if it can share a packet with other requests.
     Waiting { until: Instant, is_patient: bool },
-    /// Is far back in the queue, as the answers to this ballot say, and asks again at this time unless a voter wakes it.
+    /// Is far back in the queue, as the responses to this ballot say, and prepares at this time unless a voter wakes it.
     Resting { until: Instant, ballot: u64 },
-    /// Collects promises, and which places are taken for each voter.
+    /// Phase 1: collects promises, each with the slots that are taken at its voter.
     Preparing { round: Round, taken: [u64; VOTERS_MAX] },
-    /// Collects grants.
+    /// Phase 2: collects grants.
     Proposing { round: Round, slot: u8 },
     /// Holds the lease.
     Holding(Hold),
-    /// The lease ended, and the driver has yet to say that it has stopped.
+    /// The lease has expired, and the driver has yet to say that its work has stopped.
     Lost { run: u64, token: u64 },
 }
 
+/// A lease that this host holds.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Hold {
-    /// Life of the agent that got the lease, under which the voters know it.
+    /// The run that acquired the lease, under which the voters know it.
     pub(super) run: u64,
     pub(super) token: u64,
     pub(super) slot: u8,
-    /// Time at which the driver must begin to stop, and the end.
+    /// Time at which the driver must begin to stop.
     pub(super) stop: Instant,
+    /// End of the lease.
     pub(super) until: Instant,
-    /// The last ask for more time.
+    /// The last proposal.
     pub(super) round: Round,
     pub(super) renew_at: Instant,
-    /// Voters that know a host which takes the lease back.
+    /// Voters that know a host which preempts this one.
     pub(super) preempting: VoterSet,
+    /// Whether [`Event::Stop`] was emitted, or is not needed.
     pub(super) is_stopping: bool,
+    /// Whether [`Event::GiveWay`] was emitted.
     pub(super) is_yielding: bool,
-    /// Whether it runs out and is not wanted any more.
+    /// Whether it is left to expire.
     pub(super) is_abandoned: bool,
     /// Whether `stop` is only the latest possible time, because the lease is resumed and has not been extended since.
     pub(super) is_resumed: bool,
@@ -76,12 +85,13 @@ pub(super) struct LeaseRequest {
     pub(super) want: Want,
     pub(super) since: Instant,
     pub(super) state: State,
-    /// Attempts in a row that ended for no reason but the ballots, or because too few voters answered.
+    /// Attempts in a row that failed only because of their ballots, or because too few voters responded.
     pub(super) failures: u32,
-    /// Why this round fails, and whether a higher ballot may help.
+    /// Why this round fails.
     pub(super) why: Why,
+    /// Whether a voter has refused the ballot, so that a higher one may help.
     pub(super) is_ballot_low: bool,
-    /// Last news for the driver.
+    /// The last reason that the driver was told.
     pub(super) reported: Option<Why>,
 }
 
@@ -96,77 +106,105 @@ impl Round {
         terms.is_quorum(self.accepted)
     }
 
-    /// Whether a majority grants the time to end the work too.
-    pub(super) fn has_stop_time(&self, terms: &Terms) -> bool {
+    /// Whether a quorum grants the stop time too.
+    fn has_stop_time(&self, terms: &Terms) -> bool {
         terms.is_quorum(self.with_stop_time)
     }
 
-    /// Whether a holder needs no further answers.
+    /// Whether a holder needs no further responses.
     pub(super) fn is_settled(&self, terms: &Terms, ends_in: Duration) -> bool {
         self.has_quorum(terms) && (ends_in.is_zero() || self.has_stop_time(terms))
     }
 
-    /// End of the lease that this round has got. It counts from before the round was sent.
-    pub(super) fn until(&self, terms: &Terms, ends_in: Duration) -> Instant {
-        self.start + terms.hold() + if self.has_stop_time(terms) { ends_in } else { Duration::ZERO }
+    /// End of the lease that this round has won. It counts from before the round was sent, because each voter counts from
+    /// a later moment, which the holder does not know.
+    fn lease_end(&self, terms: &Terms, ends_in: Duration) -> Instant {
+        // A voter of an earlier release, or one whose disk fails, grants no stop time.
+        let granted_stop_time = if self.has_stop_time(terms) { ends_in } else { Duration::ZERO };
+        self.start + terms.hold() + granted_stop_time
     }
 
-    /// Takes note of a voter that agrees, and whether it grants the time to end the work too.
+    /// Records a promise or a grant, and whether it includes the stop time.
     pub(super) fn accept(&mut self, voter: VoterSet, has_stop_time: bool) {
         self.accepted |= voter;
         self.rejected &= !voter;
-        self.with_stop_time |= if has_stop_time { voter } else { 0 };
-    }
-
-    /// Takes note of a voter that does not agree.
-    pub(super) fn reject(&mut self, voter: VoterSet, why: &Why) {
-        self.rejected |= voter;
-        self.held |= if matches!(why, Why::Held(_)) { voter } else { 0 };
-        self.turn |= if *why == Why::Turn { voter } else { 0 };
-    }
-
-    /// Takes back what a voter has said, because it may agree now.
-    pub(super) fn reopen(&mut self, voter: VoterSet) {
-        for bits in [&mut self.rejected, &mut self.held, &mut self.turn, &mut self.rest] {
-            *bits &= !voter;
+        if has_stop_time {
+            self.with_stop_time |= voter;
         }
     }
 
-    /// Whether a majority answers, and not because somebody holds the lease: each of a few hosts that ask at the same moment
-    /// may be the first one at some voters.
-    pub(super) fn is_contended(&self, terms: &Terms) -> bool {
-        terms.is_quorum(self.accepted | self.held | self.turn)
-            && !terms.sides.iter().any(|side| (self.held & side).count_ones() > side.count_ones() / 2)
+    /// Records a refusal.
+    pub(super) fn reject(&mut self, voter: VoterSet, why: &Why) {
+        self.rejected |= voter;
+        match why {
+            Why::Held(_) => self.held |= voter,
+            Why::Turn => self.turn |= voter,
+            _ => {}
+        }
     }
 
-    /// Whether too many voters have refused.
+    /// Forgets a voter's refusal, because it may accept now.
+    pub(super) fn reopen(&mut self, voter: VoterSet) {
+        self.rejected &= !voter;
+        self.held &= !voter;
+        self.turn &= !voter;
+        self.rest &= !voter;
+    }
+
+    /// Whether a quorum responds, but no majority reports a holder. Each of a few hosts that ask at the same moment may be
+    /// the first at some voters.
+    pub(super) fn is_contended(&self, terms: &Terms) -> bool {
+        let has_responded = terms.is_quorum(self.accepted | self.held | self.turn);
+        has_responded && !terms.is_majority_of_either_side(self.held)
+    }
+
+    /// Whether so many voters have refused that no quorum is left.
     pub(super) fn is_rejected(&self, terms: &Terms) -> bool {
         !terms.is_quorum(self.accepted | self.pending(terms))
     }
 
-    /// Voters that have not answered.
+    /// Whether every voter that has responded lets the host rest.
+    pub(super) fn allows_rest(&self) -> bool {
+        self.accepted == 0 && self.rejected == self.rest
+    }
+
+    /// Voters that have not responded.
     pub(super) fn pending(&self, terms: &Terms) -> VoterSet {
         terms.all() & !(self.accepted | self.rejected)
     }
 
-    /// Prepares to send the round once more; returns whether it was not sent often enough.
+    /// Counts another send, and returns whether it is allowed.
     pub(super) fn repeat(&mut self, cx: &Cx<'_>) -> bool {
         self.resend_at = cx.now + cx.terms.resend_interval() * (1 << self.sends);
         self.sends += 1;
         self.sends <= SENDS_MAX
     }
 
-    /// Says something to all voters that have not answered.
+    /// Sends a request with this round's ballot to all voters that have not responded.
     pub(super) fn broadcast(&self, run: u64, ask: &Ask, cx: &mut Cx<'_>) {
-        for voter in
-            (0..cx.terms.voters.len()).filter(|voter| (self.accepted | self.rejected) & 1 << voter == 0)
-        {
-            cx.output.outgoing.push((voter, run, Ask { ballot: self.ballot, ..ask.clone() }));
+        let responded = self.accepted | self.rejected;
+        for voter in 0..cx.terms.voters.len() {
+            if responded & (1 << voter) == 0 {
+                let ask = Ask { ballot: self.ballot, ..ask.clone() };
+                cx.output.outgoing.push(Outgoing { voter, run, ask });
+            }
         }
     }
 }
 
+impl State {
+    /// Prepares at this time, and no earlier.
+    pub(super) fn prepare_at(until: Instant) -> State {
+        State::Waiting { until, is_patient: false }
+    }
+}
+
 impl LeaseRequest {
+    pub(super) fn new(want: Want, state: State, now: Instant) -> LeaseRequest {
+        let why = Why::Unreachable;
+        LeaseRequest { want, since: now, state, failures: 0, why, is_ballot_low: false, reported: None }
+    }
+
     pub(super) fn round(&mut self) -> Option<&mut Round> {
         match &mut self.state {
             State::Preparing { round, .. } | State::Proposing { round, .. } => Some(round),
@@ -180,7 +218,7 @@ impl LeaseRequest {
         !self.is_held() && !matches!(self.state, State::Queued)
     }
 
-    /// Whether it holds a lease, or one that has ended and was not given back.
+    /// Whether it holds a lease, or one that has expired and was not given back.
     pub(super) fn is_held(&self) -> bool {
         matches!(self.state, State::Holding(_) | State::Lost { .. })
     }
@@ -192,89 +230,120 @@ impl LeaseRequest {
             State::Waiting { until, .. } | State::Resting { until, .. } => *until,
             State::Preparing { round, .. } | State::Proposing { round, .. } => round.resend_at,
             State::Holding(hold) => {
-                let stop = if hold.is_stopping { hold.until } else { hold.stop };
-                let is_settled =
+                let next_event = if hold.is_stopping { hold.until } else { hold.stop };
+                let is_done =
                     hold.round.is_settled(terms, self.want.ends_in) || hold.round.sends >= SENDS_MAX;
-                let resend_interval = if is_settled { Instant::NEVER } else { hold.round.resend_at };
-                stop.min(hold.renew_at).min(resend_interval)
+                let resend_at = if is_done { Instant::NEVER } else { hold.round.resend_at };
+                next_event.min(hold.renew_at).min(resend_at)
             }
         }
     }
 
-    /// Sends the present round to all voters that have not answered, in the name of this life, or of that which got the
-    /// lease.
-    pub(super) fn send(&mut self, run: u64, cx: &mut Cx<'_>) {
-        let Want { name, at_most: slots, priority, takes_back: preempts, ends_in, waits } = self.want.clone();
-        let run = self.run(run);
-        let (round, what) = match &self.state {
-            State::Preparing { round, .. } => {
-                let waited = cx.now.since(self.since).as_millis() as u64;
-                (round, Request::Prepare { of: slots, priority, takes_back: preempts, waited })
-            }
-            State::Proposing { round, slot } => {
-                (round, Request::Propose { of: slots, place: *slot, number: round.ballot })
-            }
-            State::Holding(Hold { round, slot, token, .. }) => {
-                (round, Request::Propose { of: slots, place: *slot, number: *token })
-            }
-            State::Queued | State::Waiting { .. } | State::Resting { .. } | State::Lost { .. } => return,
+    /// Sends the current round to all voters that have not responded.
+    pub(super) fn send(&self, own_run: u64, cx: &mut Cx<'_>) {
+        let Want { at_most: slots, priority, takes_back, ends_in, waits, .. } = self.want;
+        let waited = cx.now.since(self.since).as_millis() as u64;
+        let mut broadcast = |round: &Round, what: Request| {
+            let ask = Ask { ends_in, tries: !waits, ..Ask::new(&self.want.name, what) };
+            round.broadcast(self.run(own_run), &ask, cx);
         };
-        let ask = Ask { name, ballot: round.ballot, what, ends_in, tries: !waits };
-        round.broadcast(run, &ask, cx);
+        match &self.state {
+            State::Preparing { round, .. } => {
+                broadcast(round, Request::Prepare { of: slots, priority, takes_back, waited });
+            }
+            // The ballot of the first proposal becomes the fencing token.
+            State::Proposing { round, slot } => {
+                broadcast(round, Request::Propose { of: slots, place: *slot, number: round.ballot });
+            }
+            State::Holding(hold) => {
+                broadcast(&hold.round, Request::Propose { of: slots, place: hold.slot, number: hold.token });
+            }
+            State::Queued | State::Waiting { .. } | State::Resting { .. } | State::Lost { .. } => {}
+        }
     }
 
-    /// The life under which the voters know the lease; `own` is that of this agent.
-    pub(super) fn run(&self, own: u64) -> u64 {
+    /// The run under which the voters know this request: the one that acquired the lease, or else this agent's.
+    pub(super) fn run(&self, own_run: u64) -> u64 {
         match &self.state {
             State::Holding(Hold { run, .. }) | State::Lost { run, .. } => *run,
-            _ => own,
+            _ => own_run,
         }
     }
 
-    /// Whether it holds the lease of this receipt, or did until it ended.
+    /// Whether it holds the lease of this receipt, or did until that expired.
     pub(super) fn has(&self, receipt: &Receipt) -> bool {
         let (State::Holding(Hold { run, token, .. }) | State::Lost { run, token }) = &self.state else {
             return false;
         };
-        self.want.name == receipt.name && (*run, *token) == (receipt.life, receipt.number)
+        self.want.name == receipt.name && *run == receipt.life && *token == receipt.number
+    }
+
+    /// The lease that voters may have granted for this request, even if no quorum has.
+    pub(super) fn receipt(&self, own_run: u64) -> Option<Receipt> {
+        let token = match &self.state {
+            State::Proposing { round, .. } => round.ballot,
+            State::Holding(Hold { token, .. }) | State::Lost { token, .. } => *token,
+            State::Queued | State::Waiting { .. } | State::Resting { .. } | State::Preparing { .. } => {
+                return None;
+            }
+        };
+        Some(Receipt { name: self.want.name.clone(), number: token, life: self.run(own_run) })
     }
 }
 
 impl Hold {
-    /// A lease with its life, number and place, the times to stop and to end, and the round that got it.
-    pub(super) fn new(
-        (run, token, slot): (u64, u64, u8),
-        (stop, until): (Instant, Instant),
-        round: Round,
-        renew_at: Instant,
-    ) -> Hold {
-        let (is_stopping, is_yielding, is_abandoned) = (false, false, false);
+    /// The lease that a quorum has granted in this round.
+    pub(super) fn acquired(run: u64, slot: u8, round: Round, ends_in: Duration, terms: &Terms) -> Hold {
         Hold {
             run,
-            token,
+            token: round.ballot,
             slot,
-            stop,
-            until,
+            stop: round.start + terms.stop_after(),
+            until: round.lease_end(terms, ends_in),
+            renew_at: round.start + terms.renewal_interval(),
             round,
-            renew_at,
             preempting: 0,
-            is_stopping,
-            is_yielding,
-            is_abandoned,
+            is_stopping: false,
+            is_yielding: false,
+            is_abandoned: false,
             is_resumed: false,
         }
     }
 
-    /// Takes the time that a round has got, if it is more; returns whether it is.
-    pub(super) fn extend(&mut self, round: &Round, ends_in: Duration, terms: &Terms) -> bool {
-        let known = (self.stop, self.until);
-        let stop = round.start + terms.stop_after();
-        self.stop = if std::mem::take(&mut self.is_resumed) { stop } else { self.stop.max(stop) };
-        self.until = self.until.max(round.until(terms, ends_in));
-        known != (self.stop, self.until)
+    /// A lease of an earlier run that ends at `until`, and is renewed at once.
+    pub(super) fn resumed(grip: &Grip, until: Instant, cx: &Cx<'_>) -> Hold {
+        // The client itself knows when to begin to stop. This is the latest time.
+        let stop = Instant::from_nanos(until.as_nanos().saturating_sub(cx.terms.grace().as_nanos() as u64));
+        Hold {
+            run: grip.life,
+            token: grip.number,
+            slot: grip.place,
+            stop,
+            until,
+            renew_at: cx.now,
+            round: Round::default(),
+            preempting: 0,
+            is_stopping: false,
+            is_yielding: false,
+            is_abandoned: false,
+            is_resumed: true,
+        }
     }
 
-    /// The event that tells the driver of the lease.
+    /// Applies the current round, which a quorum has granted. Returns whether the lease's times have changed.
+    pub(super) fn extend(&mut self, ends_in: Duration, cx: &Cx<'_>) -> bool {
+        let round_stop = self.round.start + cx.terms.stop_after();
+        let stop = if self.is_resumed { round_stop } else { self.stop.max(round_stop) };
+        // Voters never shorten a grant, so an earlier round that won more time still counts.
+        let until = self.until.max(self.round.lease_end(cx.terms, ends_in));
+        let has_changed = stop != self.stop || until != self.until;
+        self.stop = stop;
+        self.until = until;
+        self.is_resumed = false;
+        has_changed
+    }
+
+    /// The event that reports the lease to the driver.
     pub(super) fn event(&self, name: &Text) -> Event {
         let receipt = Receipt { name: name.clone(), number: self.token, life: self.run };
         let Hold { slot, stop, until, .. } = *self;

@@ -1,4 +1,6 @@
 //! The voters, their quorums, and the durations that follow from the lease time.
+//!
+//! Invariant: a lease on the slowest allowed clock ends no later than its grant on the fastest one (leases.md 1 and 2).
 
 use super::VoterSet;
 use crate::limits;
@@ -22,11 +24,11 @@ pub struct Terms {
     pub(super) voters: Vec<Text>,
     pub(super) time: Duration,
     pub(super) fingerprint: u64,
-    /// The fingerprint in the answers of each voter.
+    /// The fingerprint in each voter's responses. Under a managed list it includes the voter's replica ID.
     pub(super) reply_fingerprints: Vec<u64>,
-    /// A quorum is a majority of both. They differ only in a joint list.
+    /// The new and the old voters. They differ only in a joint list.
     pub(super) sides: [VoterSet; 2],
-    /// The place of this host, if it votes.
+    /// The index of this host in `voters`, if it votes.
     pub(super) own_index: Option<usize>,
     /// What the next run must share for this one's grants to count: the static list, or the replica ID.
     pub(super) identity: u64,
@@ -38,7 +40,7 @@ pub struct Terms {
 pub enum TermsError {
     /// There must be 1, 3, 5 or 7 voters, or none.
     Count(usize),
-    /// This name stands there twice.
+    /// This name is listed twice.
     Twice(Text),
     /// The lease time is outside of [`TIMES`].
     Time(Duration),
@@ -64,25 +66,25 @@ impl Terms {
         if let Some(pair) = voters.windows(2).find(|pair| pair[0] == pair[1]) {
             return Err(TermsError::Twice(pair[0].clone()));
         }
-        if voters.len() > limits::LEASE_VOTERS || voters.len().is_multiple_of(2) && !voters.is_empty() {
+        let is_even = !voters.is_empty() && voters.len().is_multiple_of(2);
+        if is_even || voters.len() > limits::LEASE_VOTERS {
             return Err(TermsError::Count(voters.len()));
         }
         if time < TIMES[0] || time > TIMES[1] {
             return Err(TermsError::Time(time));
         }
-        let list = voters.iter().fold(time.as_nanos() as u64, |sum, name| xxh64(name, sum));
-        let (reply_fingerprints, sides) = (vec![list; voters.len()], [(1 << voters.len()) - 1; 2]);
-        let own_index = voters.iter().position(|voter| *voter == own);
+        let fingerprint = voters.iter().fold(time.as_nanos() as u64, |sum, name| xxh64(name, sum));
+        let all: VoterSet = (1 << voters.len()) - 1;
         Ok(Terms {
+            time,
+            fingerprint,
+            reply_fingerprints: vec![fingerprint; voters.len()],
+            sides: [all, all],
+            own_index: voters.iter().position(|voter| *voter == own),
+            identity: fingerprint,
+            is_managed: false,
             own,
             voters,
-            time,
-            fingerprint: list,
-            reply_fingerprints,
-            sides,
-            own_index,
-            identity: list,
-            is_managed: false,
         })
     }
 
@@ -102,15 +104,22 @@ impl Terms {
         self.time * (100 - DRIFT) / 100
     }
 
+    /// Whether these voters are a majority of both sides. So during a change of voters, a quorum overlaps each quorum of
+    /// the list before and of the list after.
     pub(super) fn is_quorum(&self, voters: VoterSet) -> bool {
-        self.sides.iter().all(|side| (voters & side).count_ones() > side.count_ones() / 2)
+        self.sides.iter().all(|side| is_majority(voters, *side))
+    }
+
+    /// Whether these voters overlap every quorum by being a majority of one side.
+    pub(super) fn is_majority_of_either_side(&self, voters: VoterSet) -> bool {
+        self.sides.iter().any(|side| is_majority(voters, *side))
     }
 
     pub(super) fn all(&self) -> VoterSet {
         self.sides[0] | self.sides[1]
     }
 
-    /// Time after which a holder asks for more. A packet that is lost once does no harm.
+    /// Time after which a holder renews. A packet that is lost once does no harm.
     pub(super) fn renewal_interval(&self) -> Duration {
         self.time * 3 / 10
     }
@@ -130,7 +139,7 @@ impl Terms {
         self.time * 12
     }
 
-    /// Time after which a voter that has not answered is asked again.
+    /// Time after which a voter that has not responded is asked again.
     pub(super) fn resend_interval(&self) -> Duration {
         (self.time / 8).min(Duration::from_millis(250))
     }
@@ -138,4 +147,19 @@ impl Terms {
     pub(super) fn index_of(&self, name: &[u8]) -> Option<usize> {
         self.voters.iter().position(|voter| voter[..] == *name)
     }
+
+    /// The voter for which a response counts. The name is not enough: a host that was rebuilt has forgotten its grants.
+    pub(super) fn index_of_responder(&self, name: &[u8], fingerprint: u64) -> Option<usize> {
+        let mut voters = self.voters.iter().zip(&self.reply_fingerprints);
+        voters.position(|(voter, expected)| **voter == *name && *expected == fingerprint)
+    }
+
+    /// The fingerprint in this host's responses.
+    pub(super) fn own_reply_fingerprint(&self) -> u64 {
+        self.own_index.map_or(self.fingerprint, |index| self.reply_fingerprints[index])
+    }
+}
+
+fn is_majority(voters: VoterSet, side: VoterSet) -> bool {
+    (voters & side).count_ones() > side.count_ones() / 2
 }

@@ -1,4 +1,4 @@
-//! Wishes of a host for leases, and their outcome.
+//! Requests of a host for leases, and their outcome.
 
 use crate::text::Text;
 use crate::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// Number by which the driver knows what it wanted. It uses none twice.
 pub type WantId = u64;
 
-/// Wish of a host for a lease.
+/// Request of a host for a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Want {
     /// Name of the lease: 1 to 128 bytes.
@@ -20,45 +20,45 @@ pub struct Want {
     pub takes_back: bool,
     /// Whether to wait until the lease can be had.
     pub waits: bool,
-    /// Time that the host needs to end its work, an hour at most. The lease lasts longer by that, if a majority of the
+    /// Time that the host needs to end its work, an hour at most. The lease lasts longer by that, if a quorum of the
     /// voters can do it.
     pub ends_in: Duration,
 }
 
-/// A lease that an earlier life of the agent got, and under which something is still done.
+/// A lease that an earlier run of the agent got, and under which something is still done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Grip {
-    /// Life of the agent that got it.
+    /// Run of the agent that got it.
     pub life: u64,
-    /// Number of the lease.
+    /// Fencing token of the lease.
     pub number: u64,
-    /// Place of the lease, as [`Event::Held`] told it last.
+    /// Slot of the lease, as [`Event::Held`] reported it last.
     pub place: u8,
-    /// Ballot, as [`Event::Held`] told it last.
+    /// Ballot, as [`Event::Held`] reported it last.
     pub ballot: u64,
-    /// End of the lease, as [`Event::Held`] told it last.
+    /// End of the lease, as [`Event::Held`] reported it last.
     pub until: Instant,
 }
 
-/// A lease that was got. Whoever has it can tell that the lease has ended, also in another life of the agent.
+/// A lease that was got. Whoever has it can tell that the lease has ended, also in another run of the agent.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Receipt {
     /// Name of the lease.
     pub name: Text,
-    /// Number of the lease. Later leases of this name have higher ones.
+    /// Fencing token of the lease. Later leases of this name have higher ones.
     pub number: u64,
-    /// Life of the agent that got it.
+    /// Run of the agent that got it.
     pub life: u64,
 }
 
-/// Outcome of a wish.
+/// Outcome of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
     /// This host holds the lease until this time on its clock. The event comes again whenever the time is extended.
     Held {
         /// Proof of the lease.
         receipt: Receipt,
-        /// Which one of the places that hosts may hold together, from 0 on.
+        /// Which one of the slots that hosts may hold together, from 0 on.
         place: u8,
         /// Ballot with which the lease was last extended.
         ballot: u64,
@@ -67,7 +67,7 @@ pub enum Event {
         /// End of the lease. What is done under it must have stopped by then, even if no event comes any more.
         until: Instant,
     },
-    /// A majority does not answer. What is done under the lease must stop, and have stopped by this time. If voters answer
+    /// No quorum responds. What is done under the lease must stop, and have stopped by this time. If voters answer
     /// again, [`Held`](Event::Held) gives it more time for that.
     Stop {
         /// End of the lease.
@@ -83,7 +83,7 @@ pub enum Event {
     Refused(Why),
 }
 
-/// Why a lease cannot be had now. Of several reasons the last one here is told.
+/// Why a lease cannot be had now. Of several reasons the last one here is reported.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Why {
     /// Too few voters answer.
@@ -94,7 +94,7 @@ pub enum Why {
     Full,
     /// Voters have just started, and grant nothing for one lease time.
     Abstaining,
-    /// All places are taken; this host, which may be the asking one, has one of them.
+    /// All slots are taken; this host, which may be the asking one, has one of them.
     Held(Text),
     /// This voter and others have another list of voters. Until a single list has a majority, nobody gets a new lease.
     TwoLists(Text),

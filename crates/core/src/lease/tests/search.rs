@@ -5,7 +5,7 @@
 //! at any time. So loss, delay, duplicates and frozen hosts are all in it. One voter restarts, and has lost its disk.
 
 use super::*;
-use crate::lease::message::{Answer, Ask, Reply, Request};
+use crate::lease::message::{Ask, Reply, Request};
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 
@@ -157,16 +157,16 @@ impl Book {
                 if self.without == Without::Exclusion && phase == Phase::Proposes {
                     voter.forget_others(&party.node);
                 }
-                let mut answers: Vec<(ProposerId, Answer)> = Vec::new();
+                let mut answers: Vec<Response> = Vec::new();
                 voter.on_request(
                     now,
                     &party,
                     Ask { ballot: u64::from(ballot), ..Ask::new(&"x".into(), what) },
                     &mut answers,
                 );
-                agrees = answers
-                    .iter()
-                    .any(|(_, answer)| matches!(answer.what, Reply::Promise { .. } | Reply::Grant { .. }));
+                agrees = answers.iter().any(|response| {
+                    matches!(response.answer.what, Reply::Promise { .. } | Reply::Grant { .. })
+                });
             }
         }
         let made = (self.place(voter, now), agrees);

@@ -1,22 +1,21 @@
-//! A voter: it promises, grants and forgets, and knows who waits.
+//! A voter, which Paxos calls an acceptor: its state, its start, and what expires. `requests.rs` has its responses.
 //!
-//! The invariant on which everything rests: while a grant runs, nobody else gets its place, whatever the ballot. Under a
+//! The invariant on which everything rests: while a grant is live, nobody else gets its slot, whatever the ballot. Under a
 //! managed list, a grant also ends when a later lease is renewed.
 //!
-//! The rest is about who gets a free place: ballots and promises keep hosts from getting a few votes each, and waiting hosts
-//! get their turn one after the other. Those far back in the queue rest until something changes, so that a voter's work follows
-//! the leases and not the number of hosts.
+//! Ballots and promises order the leases, so that fencing tokens rise. The queue decides who gets a free slot. Hosts far
+//! back in it rest until something changes, so that a voter's load follows the leases and not the number of hosts.
 //!
-//! A voter keeps two numbers on disk: a bound above all ballots that it accepted, and the longest time of a grant. After a
-//! start it abstains until everything that it may have granted before has run out, unless it remembers that.
+//! A voter stores two numbers: a bound above all ballots that it accepted, and the longest grant duration. After a start it
+//! abstains until everything that it may have granted has expired, unless the last run has handed its state over.
 
 mod requests;
 
 use super::Terms;
-use super::durable::{Durability, Durable, WRITE_RETRY};
+use super::durable::{Durable, WRITE_RETRY};
 use super::memory::Past;
-use super::message::{Answer, Ask, Reply, Request};
-use super::name::{Grant, LeaseState, ProposerId, TURN, Waiter};
+use super::message::{Answer, Ask, Reply};
+use super::name::{LeaseState, ProposerId, TURN};
 use crate::limits;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
@@ -28,7 +27,7 @@ use std::collections::BTreeMap;
 pub struct Known<'a> {
     /// Name of the lease.
     pub name: &'a Text,
-    /// Holders, each with the number of its lease and the time of its first grant on this voter's clock.
+    /// Holders, each with its fencing token and the time of its first grant on this voter's clock.
     pub holders: Vec<(&'a Text, u64, Instant)>,
     /// Hosts that wait, the next one first.
     pub waiting: Vec<&'a Text>,
@@ -37,11 +36,10 @@ pub struct Known<'a> {
 /// All that a voter has promised and granted.
 #[derive(Clone, Debug, Hash, Serialize, Deserialize)]
 pub(super) struct Votes {
-    /// End of the time in which this voter abstains.
     abstains_until: Instant,
     /// Lowest ballot that is accepted for a name that the voter does not know.
     floor: u64,
-    /// Highest ballot that was accepted.
+    /// No higher ballot was accepted, in this run or an earlier one.
     highest_ballot: u64,
     leases: BTreeMap<Text, LeaseState>,
 }
@@ -50,111 +48,130 @@ pub(super) struct Votes {
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Voter {
     votes: Votes,
-    /// Time for which a grant runs on this node's clock, if its holder needs no time to end its work.
-    grant: Duration,
-    /// Silence after which a host does not wait any more.
-    waiter_timeout: Duration,
-    /// Longest rest of a host on this node's clock.
-    rest: Duration,
-    /// Bound of ballots; those from there on are not accepted.
+    timeouts: Timeouts,
+    /// Only ballots below the stored bound are accepted. The next run begins at the bound, so it keeps all promises of this
+    /// one without knowing them.
     pub(super) bound: Durable<u64>,
-    /// Proposals that wait until a higher bound is on the disk.
-    deferred: Vec<(ProposerId, Ask)>,
-    /// Longest time of a grant. After a crash, the next life abstains for that.
+    /// Proposals that wait until a higher bound is stored.
+    deferred: Vec<Deferred>,
+    /// Longest grant duration. After a crash, the next run abstains for that long.
     pub(super) longest: Durable<Duration>,
-    /// Whether it has yet to hear an ask after a crash.
+    /// Whether it started without the last run's state, and has had no request since the end of its abstention.
     has_crashed: bool,
-    /// Whether another list of voters keeps it from granting anything new.
+    /// Whether a conflicting voter list keeps it from granting new leases.
     pub(super) is_blocked: bool,
     /// Leases with a lower fencing token have ended with a recovery.
     first_token: u64,
     /// Whether it is under a managed list.
     is_managed: bool,
-    /// Time at which something runs out, or an earlier one.
+    /// Nothing expires, and nobody's turn begins, before this time.
     due: Instant,
 }
 
+/// A response, and the proposer that gets it.
+#[derive(Debug)]
+pub(super) struct Response {
+    pub(super) to: ProposerId,
+    pub(super) answer: Answer,
+}
+
+/// Durations that follow from the lease time, on this voter's clock.
+#[derive(Clone, Debug, Hash)]
+struct Timeouts {
+    /// Duration of a grant whose holder needs no time to stop.
+    grant: Duration,
+    /// Silence after which a host is dropped from the queue.
+    waiter: Duration,
+    /// Longest rest of a host.
+    rest: Duration,
+}
+
+/// A proposal whose ballot is not below the stored bound yet.
+#[derive(Clone, Debug, Hash)]
+struct Deferred {
+    from: ProposerId,
+    ask: Ask,
+}
+
 impl Votes {
-    /// Whether what was read can be what a voter wrote.
+    /// The state of a voter that has lost its promises and grants.
+    fn after_crash(terms: &Terms, past: &Past<'_>, floor: u64, now: Instant) -> Votes {
+        // Any slot may still be granted to a holder that this voter has forgotten, so it outwaits the longest grant.
+        let stored = past.longest.min(terms.grant(limits::LEASE_ENDS_IN));
+        let abstention = stored.max(terms.grant(Duration::ZERO));
+        Votes { abstains_until: now + abstention, floor, highest_ballot: floor - 1, leases: BTreeMap::new() }
+    }
+
+    /// Whether a voter can have written this before now.
     pub(super) fn is_valid(&self, now: Instant) -> bool {
         let is_valid = |(name, lease): (&Text, &LeaseState)| {
-            let slots = lease.grants.iter().fold(0u64, |slots, grant| slots | 1 << (grant.slot & 63));
-            (1..=limits::LEASE_NAME).contains(&name.len())
-                && lease.waiting.len() <= limits::LEASE_WAITERS
-                && slots.count_ones() as usize == lease.grants.len()
-                && lease.grants.iter().all(|grant| {
-                    grant.slots <= limits::LEASE_PLACES && grant.slot < grant.slots && grant.since <= now
-                })
+            (1..=limits::LEASE_NAME).contains(&name.len()) && lease.is_valid(now)
         };
         self.leases.len() <= limits::LEASES && self.leases.iter().all(is_valid)
     }
 
-    /// End of the last grant, also of those that a crash has wiped out.
+    /// End of the last grant, including those that a crash has wiped out.
     pub(super) fn end(&self) -> Instant {
         let grants = self.leases.values().flat_map(|lease| &lease.grants);
         grants.map(|grant| grant.until).fold(self.abstains_until, Instant::max)
     }
 
-    /// Forgets who waits.
+    /// Empties all queues.
     pub(super) fn forget_waiting(&mut self) {
-        self.leases.values_mut().for_each(|lease| lease.waiting.clear());
+        for lease in self.leases.values_mut() {
+            lease.waiting.clear();
+        }
     }
 }
 
 impl Voter {
-    /// A voter that has just started, with what its earlier lives have left.
+    /// A voter that has just started, with what its earlier runs have left.
     pub(super) fn new(terms: &Terms, past: &Past<'_>, now: Instant) -> Voter {
-        let (grant, floor) = (terms.grant(Duration::ZERO), past.floor().max(1));
-        let abstains_until = now + grant.max(past.longest.min(terms.grant(limits::LEASE_ENDS_IN)));
-        let known = past.votes(terms, now);
-        let has_crashed = known.is_none();
-        let new = || Votes { abstains_until, floor, highest_ballot: floor - 1, leases: BTreeMap::new() };
+        let floor = past.floor().max(1);
+        let handed_over = past.votes(terms, now);
+        let has_crashed = handed_over.is_none();
         let mut voter = Voter {
-            grant,
-            waiter_timeout: terms.time * 3,
-            rest: terms.rest() * 5 / 4,
+            votes: handed_over.unwrap_or_else(|| Votes::after_crash(terms, past, floor, now)),
+            timeouts: Timeouts::new(terms),
             bound: Durable::new(past.bound),
-            longest: Durable::new(past.longest),
             deferred: Vec::new(),
+            longest: Durable::new(past.longest),
             has_crashed,
             is_blocked: false,
             first_token: 0,
             is_managed: false,
             due: Instant::ORIGIN,
-            votes: known.unwrap_or_else(new),
         };
-        // Whatever an earlier life has left does not count for a later one.
-        voter.bound.raise(now, floor.max(voter.votes.highest_ballot).saturating_add(limits::BALLOTS_SAVED));
-        voter.longest.raise(now, grant);
+        // Each run raises the bound. That also invalidates the state that was handed over, so no later run can use it.
+        let highest_ballot = floor.max(voter.votes.highest_ballot);
+        voter.bound.raise(now, highest_ballot.saturating_add(limits::BALLOTS_SAVED));
+        voter.longest.raise(now, voter.timeouts.grant);
         voter
     }
 
     /// Continues under a managed list, and accepts no ballot below its floor. Returns the end of all earlier grants.
     pub(super) fn enter(&mut self, now: Instant, terms: &Terms, floor: u64, first_token: u64) -> Instant {
-        (self.grant, self.waiter_timeout, self.rest) =
-            (terms.grant(Duration::ZERO), terms.time * 3, terms.rest() * 5 / 4);
-        (self.votes.floor, self.votes.highest_ballot) =
-            (self.votes.floor.max(floor), self.votes.highest_ballot.max(floor));
-        (self.first_token, self.is_managed) = (first_token, true);
+        self.timeouts = Timeouts::new(terms);
+        self.first_token = first_token;
+        self.is_managed = true;
+        // The new list's quorums need not overlap those that accepted earlier ballots. The floor keeps the tokens rising.
+        self.votes.floor = self.votes.floor.max(floor);
+        self.votes.highest_ballot = self.votes.highest_ballot.max(floor);
+        // Deferred proposals and promises belong to rounds under the old list, and a promise would let its ballot pass
+        // below the floor. Grants stay, because their holders rely on them.
         self.deferred.clear();
         for lease in self.votes.leases.values_mut() {
-            (lease.min_ballot, lease.promised) = (lease.min_ballot.max(floor), None);
+            lease.min_ballot = lease.min_ballot.max(floor);
+            lease.promised = None;
         }
         self.maintain_bound(now);
-        self.longest.raise(now, self.grant);
+        self.longest.raise(now, self.timeouts.grant);
         self.votes.end()
-    }
-
-    /// Raises the bound until it is on the disk. A learner gets no requests, which would do that.
-    fn maintain_bound(&mut self, now: Instant) {
-        if self.is_managed && !self.observe_ballot(now, self.votes.highest_ballot) {
-            self.due = self.due.min(now + WRITE_RETRY);
-        }
     }
 
     /// Whether it could grant a lease now.
     pub(super) fn is_ready(&self, now: Instant) -> bool {
-        !self.abstains(now) && self.votes.highest_ballot < self.bound.stored()
+        !self.abstains(now) && self.is_below_bound(self.votes.highest_ballot)
     }
 
     /// A ballot above all that it has accepted, also in earlier runs.
@@ -162,17 +179,22 @@ impl Voter {
         self.votes.highest_ballot.saturating_add(1)
     }
 
-    /// Longest time for which it has granted something, or may do so at any time.
+    /// Longest duration for which it has granted something, or may do so at any time.
     pub(super) fn longest(&self) -> Duration {
-        self.longest.stored().max(self.grant)
+        self.longest.stored().max(self.timeouts.grant)
     }
 
-    /// What it knows, with the bound on the disk.
-    pub(super) fn into_votes(self) -> (u64, Votes) {
-        (self.bound.stored(), self.votes)
+    /// All that it has promised and granted.
+    pub(super) fn votes(&self) -> &Votes {
+        &self.votes
     }
 
-    /// Time at which something runs out or somebody's turn begins, or an earlier time.
+    /// The same, for the next run.
+    pub(super) fn into_votes(self) -> Votes {
+        self.votes
+    }
+
+    /// Time at which something expires or somebody's turn begins, or an earlier time.
     pub(super) fn due(&self) -> Instant {
         self.due
     }
@@ -195,8 +217,8 @@ impl Voter {
         })
     }
 
-    /// Forgets what has run out, and tells waiting hosts that it is their turn.
-    pub(super) fn tick(&mut self, now: Instant, out: &mut Vec<(ProposerId, Answer)>) {
+    /// Drops what has expired, and notifies the waiting hosts whose turn has come.
+    pub(super) fn tick(&mut self, now: Instant, out: &mut Vec<Response>) {
         if now < self.due {
             return;
         }
@@ -207,68 +229,92 @@ impl Voter {
         }
     }
 
-    /// Brings what is known of one name up to date.
-    fn advance(&mut self, now: Instant, name: &Text, out: &mut Vec<(ProposerId, Answer)>) {
+    /// Does the same for one name.
+    fn advance(&mut self, now: Instant, name: &Text, out: &mut Vec<Response>) {
+        let abstains = self.abstains(now);
         let Some(lease) = self.votes.leases.get_mut(name) else { return };
-        let (held, waited) = (lease.grants.len(), lease.waiting.len());
-        lease.grants.retain(|grant| grant.until > now);
-        lease.waiting.retain(|waiter| waiter.last_seen + self.waiter_timeout > now);
-        if lease.grants.len() < held {
-            lease.begin_turn(now);
-        }
-        if now < self.votes.abstains_until {
+        lease.end_grants(now, |grant| grant.until <= now);
+        let queue_length = lease.waiting.len();
+        lease.waiting.retain(|waiter| waiter.last_seen + self.timeouts.waiter > now);
+        let has_dropped_waiter = lease.waiting.len() < queue_length;
+        if abstains {
             lease.begin_turn(self.votes.abstains_until);
             self.due = self.due.min(self.votes.abstains_until);
         }
         // Where one host has died, those that rest may have too. They must show that they live before their turn comes.
-        let awake = if lease.waiting.len() < waited { usize::MAX } else { lease.awake(now) };
-        for waiter in lease.waiting.iter_mut().take(awake).filter(|waiter| waiter.last_seen > now) {
-            waiter.last_seen = now;
-            out.push((waiter.proposer.clone(), Answer::new(name, 0, lease.min_ballot, Reply::Free)));
+        let awake = if has_dropped_waiter { usize::MAX } else { lease.awake(now) };
+        for waiter in lease.waiting.iter_mut().take(awake) {
+            if waiter.is_resting(now) {
+                waiter.last_seen = now;
+                out.push(Response::free(&waiter.proposer, name, lease.min_ballot));
+            }
         }
-        let ends = lease.grants.iter().map(|grant| grant.until);
-        let silences = lease.waiting.iter().map(|waiter| waiter.last_seen + self.waiter_timeout);
-        self.due = ends.chain(silences).fold(self.due, Instant::min);
+        let grant_ends = lease.grants.iter().map(|grant| grant.until);
+        let waiter_ends = lease.waiting.iter().map(|waiter| waiter.last_seen + self.timeouts.waiter);
+        self.due = grant_ends.chain(waiter_ends).fold(self.due, Instant::min);
         if lease.grants.is_empty() && lease.waiting.is_empty() {
-            // Every name that is not known has the same lowest ballot.
+            // The name is forgotten, but its promise is not: the floor applies to all unknown names.
             self.votes.floor = self.votes.floor.max(lease.min_ballot);
             self.votes.leases.remove(name);
             return;
         }
-        let (admitted, free_slots, min_ballot) = (lease.admitted(now), lease.free_slots(), lease.min_ballot);
-        for (slot, waiter) in lease.waiting.iter_mut().enumerate().filter(|(_, waiter)| !waiter.is_notified) {
-            if free_slots == 0 || slot >= admitted || now < self.votes.abstains_until {
-                if free_slots > 0 {
-                    self.due = self.due.min(lease.turn + TURN * (slot + 1).saturating_sub(free_slots) as u32);
-                }
+        let free_slots = lease.free_slots();
+        if free_slots == 0 {
+            return;
+        }
+        let admitted = if abstains { 0 } else { lease.admitted(now) };
+        for (position, waiter) in lease.waiting.iter_mut().enumerate() {
+            if waiter.is_notified {
+                continue;
+            }
+            if position >= admitted {
+                let turns_ahead = (position + 1).saturating_sub(free_slots) as u32;
+                self.due = self.due.min(lease.turn + TURN * turns_ahead);
                 return;
             }
             waiter.is_notified = true;
-            out.push((waiter.proposer.clone(), Answer::new(name, 0, min_ballot, Reply::Free)));
+            out.push(Response::free(&waiter.proposer, name, lease.min_ballot));
         }
     }
 
-    /// Takes note of the bound on the disk, and answers the proposals that it covers, as if they came twice. An agent that
-    /// was restarted begins above the bound, and its leases have little time left.
-    pub(super) fn on_saved(&mut self, now: Instant, bound: u64, out: &mut Vec<(ProposerId, Answer)>) {
+    /// Records the stored bound, and handles the deferred proposals below it as if they came again. An agent that was
+    /// restarted begins above the bound, and its leases have little time left.
+    pub(super) fn on_saved(&mut self, now: Instant, bound: u64, out: &mut Vec<Response>) {
         self.bound.on_saved(now, bound);
         self.maintain_bound(now);
-        for (from, ask) in std::mem::take(&mut self.deferred) {
-            if ask.ballot < self.bound.stored() {
+        for Deferred { from, ask } in std::mem::take(&mut self.deferred) {
+            if self.is_below_bound(ask.ballot) {
                 self.on_request(now, &from, ask, out);
             }
         }
     }
 
-    /// Whether a ballot lies below the bound on the disk. The bound is raised long before it is reached.
-    fn observe_ballot(&mut self, now: Instant, ballot: u64) -> bool {
-        let reach = self.votes.highest_ballot.saturating_add(limits::BALLOT_LEAP);
-        self.votes.highest_ballot = self.votes.highest_ballot.max(ballot.min(reach));
-        let step = limits::BALLOTS_SAVED;
-        if self.votes.highest_ballot.saturating_add(step / 2) > self.bound.stored() {
-            self.bound.raise(now, self.votes.highest_ballot.saturating_add(step));
-        }
+    /// Whether the stored bound covers a ballot, so that a promise or a grant with it survives a crash.
+    fn is_below_bound(&self, ballot: u64) -> bool {
         ballot < self.bound.stored()
+    }
+
+    /// Records a ballot, and has the bound raised long before the ballots reach it.
+    fn observe_ballot(&mut self, now: Instant, ballot: u64) {
+        // A single wrong message must not use up the range of ballots.
+        let plausible = ballot.min(self.votes.highest_ballot.saturating_add(limits::BALLOT_LEAP));
+        self.votes.highest_ballot = self.votes.highest_ballot.max(plausible);
+        let highest = self.votes.highest_ballot;
+        let is_bound_near = highest.saturating_add(limits::BALLOTS_SAVED / 2) > self.bound.stored();
+        if is_bound_near {
+            self.bound.raise(now, highest.saturating_add(limits::BALLOTS_SAVED));
+        }
+    }
+
+    /// Raises the bound until it is stored. A learner gets no requests, which would do that.
+    fn maintain_bound(&mut self, now: Instant) {
+        if !self.is_managed {
+            return;
+        }
+        self.observe_ballot(now, self.votes.highest_ballot);
+        if !self.is_below_bound(self.votes.highest_ballot) {
+            self.due = self.due.min(now + WRITE_RETRY);
+        }
     }
 
     /// Forgets what it has granted to all but one host.
@@ -279,18 +325,33 @@ impl Voter {
         }
     }
 
-    /// Forgets who waits, and what has run out, so that states differ only in what matters to grants.
+    /// Forgets who waits, and what has expired, so that states differ only in what matters to grants.
     #[cfg(test)]
     pub(super) fn settle(&mut self, now: Instant) {
-        (self.due, self.votes.highest_ballot) = (Instant::ORIGIN, 0);
+        self.due = Instant::ORIGIN;
+        self.votes.highest_ballot = 0;
         if !self.abstains(now) {
             self.votes.abstains_until = Instant::ORIGIN;
         }
         for lease in self.votes.leases.values_mut() {
-            (lease.turn, lease.last_grant) = (Instant::ORIGIN, None);
+            lease.turn = Instant::ORIGIN;
+            lease.last_grant = None;
             lease.waiting.clear();
             lease.grants.retain(|grant| grant.until > now);
             lease.grants.iter_mut().for_each(|grant| grant.since = Instant::ORIGIN);
         }
+    }
+}
+
+impl Response {
+    /// Tells a waiting host to prepare now.
+    fn free(to: &ProposerId, name: &Text, min_ballot: u64) -> Response {
+        Response { to: to.clone(), answer: Answer::new(name, 0, min_ballot, Reply::Free) }
+    }
+}
+
+impl Timeouts {
+    fn new(terms: &Terms) -> Timeouts {
+        Timeouts { grant: terms.grant(Duration::ZERO), waiter: terms.time * 3, rest: terms.rest() * 5 / 4 }
     }
 }

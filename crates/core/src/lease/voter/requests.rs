@@ -1,206 +1,255 @@
-//! How a voter responds to prepare, propose and release.
+//! How a voter responds to prepare, propose and release (leases.md 3).
+//!
+//! Prepare is phase 1 of Paxos, and propose is phase 2; a grant is an accepted proposal that expires. Unlike in Paxos, a
+//! higher ballot does not replace an accepted proposal, and a holder renews its grant without a new promise.
+//!
+//! Invariant: the lowest ballot that is accepted for a name never falls, and each promise and grant is below the stored bound.
 
-use super::*;
+use super::{Deferred, Response, Voter};
+use crate::lease::durable::Durability;
+use crate::lease::message::{Answer, Ask, Reply, Request};
+use crate::lease::name::{Grant, LastGrant, LeaseState, Promise, ProposerId, Waiter};
+use crate::limits;
+use crate::time::{Duration, Instant};
+use std::cmp::Ordering;
 
 impl Voter {
-    /// Answers an ask.
+    /// Handles a request.
     pub(in crate::lease) fn on_request(
         &mut self,
         now: Instant,
         from: &ProposerId,
         ask: Ask,
-        out: &mut Vec<(ProposerId, Answer)>,
+        out: &mut Vec<Response>,
     ) {
-        // Only the last word counts: a proposal must not undo the release that followed it.
-        self.deferred.retain(|(party, earlier)| (party, &earlier.name) != (from, &ask.name));
-        let is_early = matches!(ask.what, Request::Propose { .. }) && ask.ballot >= self.bound.stored();
-        if is_early && self.deferred.len() < limits::LEASES_WANTED {
-            self.deferred.push((from.clone(), ask.clone()));
+        // Only a proposer's last request counts: a deferred proposal must not undo the release that followed it.
+        let is_superseded = |deferred: &Deferred| deferred.from == *from && deferred.ask.name == ask.name;
+        self.deferred.retain(|deferred| !is_superseded(deferred));
+        let awaits_bound = matches!(ask.what, Request::Propose { .. }) && !self.is_below_bound(ask.ballot);
+        if awaits_bound && self.deferred.len() < limits::LEASES_WANTED {
+            self.deferred.push(Deferred { from: from.clone(), ask: ask.clone() });
         }
-        self.respond(now, from, ask, out);
-    }
-
-    fn respond(&mut self, now: Instant, from: &ProposerId, ask: Ask, out: &mut Vec<(ProposerId, Answer)>) {
-        let Ask { name, ballot, what, ends_in, tries } = ask;
-        if !self.votes.leases.contains_key(&name) && self.votes.leases.len() >= limits::LEASES {
-            return out.push((from.clone(), Answer::new(&name, ballot, self.votes.floor, Reply::Full)));
+        let is_full = self.votes.leases.len() >= limits::LEASES;
+        if is_full && !self.votes.leases.contains_key(&ask.name) {
+            let answer = Answer::new(&ask.name, ask.ballot, self.votes.floor, Reply::Full);
+            return out.push(Response { to: from.clone(), answer });
         }
-        // Every ballot counts, also of asks that are refused: so the disk knows it before it matters.
-        let is_stored = self.observe_ballot(now, ballot);
-        // The same goes for the time, which hosts tell when they begin to ask.
-        let time = self.grant + ends_in * 5 / 4;
-        if self.has_crashed && !self.abstains(now) {
-            // All that was granted before the crash has run out.
-            self.has_crashed = false;
-            self.longest.lower(time);
+        let known = self.votes.leases.remove(&ask.name);
+        let mut lease = known.unwrap_or_else(|| LeaseState::new(self.votes.floor, now));
+        if let Some(answer) = self.respond(now, &mut lease, from, &ask) {
+            out.push(Response { to: from.clone(), answer });
         }
-        let reach = if ends_in.is_zero() { Durability::Stored } else { self.longest.raise(now, time) };
-        let mut lease =
-            self.votes.leases.remove(&name).unwrap_or_else(|| LeaseState::new(self.votes.floor, now));
-        let may_rest = !tries && lease.is_settled(from, now);
-        let reply = match what {
-            Request::Prepare { of: slots, priority, takes_back: preempts, waited } => {
-                let since =
-                    Instant::from_nanos(now.as_nanos().saturating_sub(waited.saturating_mul(1_000_000)));
-                let proposer = from.clone();
-                let waiter = Waiter {
-                    proposer,
-                    slots,
-                    priority,
-                    preempts,
-                    since,
-                    first_seen: now,
-                    last_seen: now,
-                    is_notified: false,
-                };
-                self.prepare(now, &mut lease, (ballot, tries), waiter)
-            }
-            Request::Propose { of: slots, place: slot, number: token } => {
-                let (holder, since) = (from.clone(), now);
-                let (until, ends_in) = match reach {
-                    Durability::Stored => (now + time, ends_in),
-                    Durability::Pending | Durability::Failed => (now + self.grant, Duration::ZERO),
-                };
-                let grant = Grant { holder, slots, slot, token, ballot, since, until, ends_in };
-                // Whoever gets no answer asks again, and may get the whole time then.
-                self.propose(now, &mut lease, grant, reach != Durability::Pending)
-            }
-            Request::Release { number: token } => {
-                let held = lease.grants.len();
-                lease.grants.retain(|grant| grant.holder != *from || grant.token != token);
-                if lease.grants.len() < held {
-                    lease.begin_turn(now);
-                }
-                // Asks of this lease that are still on their way come too late.
-                if is_stored {
-                    lease.min_ballot = lease.min_ballot.max(ballot + 1);
-                }
-                Some(Reply::Released)
-            }
-            Request::Withdraw => {
-                lease.waiting.retain(|waiter| waiter.proposer != *from);
-                None
-            }
-        };
-        if let Some(reply) = reply {
-            let mut answer = Answer::new(&name, ballot, lease.min_ballot, reply);
-            match (what, &answer.what) {
-                (_, Reply::Grant { .. }) => answer.ends_in = lease.ends_in(from),
-                (Request::Prepare { .. }, Reply::Held { .. }) if may_rest && lease.free_slots() == 0 => {
-                    answer.may_rest = lease.let_rest(from, now, now + self.rest);
-                }
-                _ => {}
-            }
-            out.push((from.clone(), answer));
-        }
+        let name = ask.name;
         self.votes.leases.insert(name.clone(), lease);
         self.advance(now, &name, out);
     }
 
-    fn prepare(
+    /// Applies a request to the state of its name, and returns the response if there is one.
+    fn respond(
         &mut self,
         now: Instant,
         lease: &mut LeaseState,
-        (ballot, tries): (u64, bool),
-        waiter: Waiter,
-    ) -> Option<Reply> {
-        let (proposer, slots, since) = (waiter.proposer.clone(), waiter.slots, waiter.since);
-        if lease.grants.iter().any(|grant| (&grant.holder, grant.token) == (&proposer, ballot)) {
-            // The ask came late. Its host holds the lease, and does not wait.
-            return None;
-        }
-        let slot = lease.enqueue(waiter);
-        let since = lease.waiting.get(slot).map_or(since, |waiter| waiter.first_seen.min(since));
-        if self.abstains(now) || self.is_blocked {
-            return Some(Reply::Abstain);
-        }
-        if let Some(conflict) = lease.conflict(slots, None) {
-            return Some(conflict);
-        }
-        // Somebody else has begun after this host did, and has perhaps ended already.
-        if tries
-            && slots == 1
-            && let Some((by, _)) =
-                lease.last_grant.as_ref().filter(|(by, at)| *by != proposer.node && *at > since)
-        {
-            return Some(Reply::Held { by: by.clone() });
-        }
-        if slot >= lease.admitted(now) {
-            return Some(Reply::Turn);
-        }
-        if let Some(waiter) = lease.waiting.get_mut(slot) {
-            waiter.is_notified = true;
-        }
-        let promise = (ballot, proposer);
-        if lease.promised.as_ref() != Some(&promise) {
-            if ballot < lease.min_ballot {
-                return Some(Reply::Low);
+        from: &ProposerId,
+        ask: &Ask,
+    ) -> Option<Answer> {
+        // Requests that are refused count too, so that their ballot and their duration are stored before they matter.
+        self.observe_ballot(now, ask.ballot);
+        let duration = self.observe_duration(now, ask.ends_in);
+        // This is read first, because a prepare updates the host's entry in the queue.
+        let is_patient = !ask.tries && lease.is_settled(from, now);
+        let reply = match ask.what {
+            Request::Prepare { of: slots, priority, takes_back: preempts, waited } => {
+                let waited_nanos = waited.saturating_mul(1_000_000);
+                let waiter = Waiter {
+                    proposer: from.clone(),
+                    slots,
+                    priority,
+                    preempts,
+                    since: Instant::from_nanos(now.as_nanos().saturating_sub(waited_nanos)),
+                    first_seen: now,
+                    last_seen: now,
+                    is_notified: false,
+                };
+                self.prepare(now, lease, ask, waiter)?
             }
-            if ballot >= self.bound.stored() {
+            Request::Propose { of: slots, place: slot, number: token } => {
+                // The abstention after a crash covers only the stored duration, so no grant may be longer.
+                let ends_in = if duration == Durability::Stored { ask.ends_in } else { Duration::ZERO };
+                let proposal = Grant {
+                    holder: from.clone(),
+                    slots,
+                    slot,
+                    token,
+                    ballot: ask.ballot,
+                    since: now,
+                    until: now + self.grant_duration(ends_in),
+                    ends_in,
+                };
+                self.propose(now, lease, proposal, duration)?
+            }
+            Request::Release { number: token } => {
+                self.release(now, lease, from, token, ask.ballot);
+                Reply::Released
+            }
+            Request::Withdraw => {
+                lease.waiting.retain(|waiter| waiter.proposer != *from);
                 return None;
             }
+        };
+        let mut answer = Answer::new(&ask.name, ask.ballot, lease.min_ballot, reply);
+        let is_prepare = matches!(ask.what, Request::Prepare { .. });
+        match answer.what {
+            Reply::Grant { .. } => answer.ends_in = lease.ends_in(from),
+            Reply::Held { .. } if is_prepare && is_patient && lease.free_slots() == 0 => {
+                answer.may_rest = lease.let_rest(from, now, now + self.timeouts.rest);
+            }
+            _ => {}
+        }
+        Some(answer)
+    }
+
+    /// Phase 1: queues the host, and promises if it is the host's turn.
+    fn prepare(&self, now: Instant, lease: &mut LeaseState, ask: &Ask, waiter: Waiter) -> Option<Reply> {
+        let promise = Promise { ballot: ask.ballot, proposer: waiter.proposer.clone() };
+        if lease.grants.iter().any(|grant| grant.is_for(&promise.proposer, promise.ballot)) {
+            // The prepare came after its own proposal. Its host holds the lease, and does not wait.
+            return None;
+        }
+        let slots = waiter.slots;
+        let claimed_start = waiter.since;
+        let position = lease.enqueue(waiter);
+        if self.abstains(now) || self.is_blocked {
+            // A slot that looks free may be held, by a grant that a crash wiped out or by one of another list.
+            return Some(Reply::Abstain);
+        }
+        if let Some(refusal) = lease.conflict(slots, None) {
+            return Some(refusal);
+        }
+        // A non-blocking attempt fails if another host got the lease after it began, even if that lease has ended.
+        let is_exclusive_attempt = ask.tries && slots == 1;
+        let queued = lease.waiting.get(position);
+        let start = queued.map_or(claimed_start, |waiter| waiter.first_seen.min(claimed_start));
+        let has_overtaken = |last: &LastGrant| last.node != promise.proposer.node && last.at > start;
+        if is_exclusive_attempt
+            && let Some(last) = &lease.last_grant
+            && has_overtaken(last)
+        {
+            return Some(Reply::Held { by: last.node.clone() });
+        }
+        if position >= lease.admitted(now) {
+            return Some(Reply::Turn);
+        }
+        if let Some(waiter) = lease.waiting.get_mut(position) {
+            waiter.is_notified = true;
+        }
+        // A duplicate gets the same promise again, although its ballot is now below the lowest one.
+        if !lease.is_promised(&promise.proposer, promise.ballot) {
+            if promise.ballot < lease.min_ballot {
+                return Some(Reply::Low);
+            }
+            if !self.is_below_bound(promise.ballot) {
+                // A crash would break this promise. The host asks again.
+                return None;
+            }
+            // Two proposers can pick the same ballot, so the promise excludes an equal one too.
+            lease.min_ballot = promise.ballot + 1;
             lease.promised = Some(promise);
-            lease.min_ballot = ballot + 1;
         }
         Some(Reply::Promise { taken: lease.taken_slots() })
     }
 
+    /// Phase 2: grants a slot, or extends its grant. `duration` says whether the duration that was asked for is stored.
     fn propose(
-        &mut self,
+        &self,
         now: Instant,
         lease: &mut LeaseState,
-        grant: Grant,
-        may_grant: bool,
+        proposal: Grant,
+        duration: Durability,
     ) -> Option<Reply> {
-        if self.abstains(now) || grant.token < self.first_token {
+        let predates_recovery = proposal.token < self.first_token;
+        if self.abstains(now) || predates_recovery {
             return Some(Reply::Abstain);
         }
-        if self.is_managed && grant.ballot > grant.token {
+        if self.is_managed && proposal.is_renewal() {
             // Only a holder renews, so earlier leases have ended. Their releases may have gone to other voters.
-            lease
-                .grants
-                .retain(|old| old.token >= grant.token || old.slots == grant.slots && old.slot != grant.slot);
+            lease.grants.retain(|grant| !proposal.supersedes(grant));
         }
-        let is_same = |known: &Grant| known.holder == grant.holder && known.token == grant.token;
-        let known = lease.grants.iter().position(is_same);
-        if known.is_none() {
-            if self.is_blocked {
-                return Some(Reply::Abstain);
-            }
-            if let Some(conflict) = lease.conflict(grant.slots, Some(grant.slot)) {
-                return Some(conflict);
-            }
-            let is_promised = lease
-                .promised
-                .as_ref()
-                .is_some_and(|(ballot, holder)| (*ballot, holder) == (grant.ballot, &grant.holder));
-            if !is_promised && grant.ballot < lease.min_ballot {
-                return Some(Reply::Low);
-            }
-        }
-        let ballot = grant.ballot;
-        match known.map(|slot| &mut lease.grants[slot]) {
-            // The answer was lost, or the ask came twice. The time goes on from the first one.
-            Some(known) if known.ballot >= ballot => {
-                if known.ballot > ballot {
-                    return None;
+        let ballot = proposal.ballot;
+        // Nothing is granted that a crash would make the voter forget too soon. A host that gets no response asks again,
+        // and may then get the whole duration.
+        let is_durable = self.is_below_bound(ballot) && duration != Durability::Pending;
+        let known = lease.grants.iter_mut().find(|grant| grant.is_for(&proposal.holder, proposal.token));
+        if let Some(grant) = known {
+            // A renewal needs no promise: the live grant has kept everybody else out of the slot.
+            match ballot.cmp(&grant.ballot) {
+                // A later renewal has overtaken this one.
+                Ordering::Less => return None,
+                // The response was lost, or the proposal came twice. The time still counts from the first one.
+                Ordering::Equal => {}
+                Ordering::Greater if is_durable => {
+                    grant.extend(&proposal);
                 }
+                Ordering::Greater => return None,
             }
-            _ if ballot >= self.bound.stored() || !may_grant => return None,
-            Some(known) => {
-                // What was granted before still counts for the holder, if it asks for less now.
-                let until = known.until.max(grant.until);
-                (known.ballot, known.until, known.ends_in) = (ballot, until, grant.ends_in);
+        } else {
+            if let Some(refusal) = self.refuse_new_grant(lease, &proposal) {
+                return Some(refusal);
             }
-            None => {
-                lease.promised = None;
-                lease.last_grant = Some((grant.holder.node.clone(), now));
-                lease.waiting.retain(|waiter| waiter.proposer != grant.holder);
-                lease.grants.push(grant);
+            if !is_durable {
+                return None;
             }
+            lease.add_grant(proposal);
         }
+        // An accepted ballot binds the voter like a promise, so each later lease has a higher token.
         lease.min_ballot = lease.min_ballot.max(ballot + 1);
-        let rivals = lease.waiting.iter().filter(|waiter| waiter.preempts);
-        Some(Reply::Grant { rival: rivals.map(|waiter| waiter.priority).max() })
+        let preempting = lease.waiting.iter().filter(|waiter| waiter.preempts);
+        Some(Reply::Grant { rival: preempting.map(|waiter| waiter.priority).max() })
+    }
+
+    /// Why a lease that has no grant at this voter does not get one.
+    fn refuse_new_grant(&self, lease: &LeaseState, proposal: &Grant) -> Option<Reply> {
+        if self.is_blocked {
+            // The quorums of another list need not overlap ours, so the slot may be held there.
+            return Some(Reply::Abstain);
+        }
+        // Any two quorums share a voter. That voter's refusal here is what excludes a second holder.
+        if let Some(refusal) = lease.conflict(proposal.slots, Some(proposal.slot)) {
+            return Some(refusal);
+        }
+        let is_promised = lease.is_promised(&proposal.holder, proposal.ballot);
+        if proposal.ballot < lease.min_ballot && !is_promised {
+            return Some(Reply::Low);
+        }
+        None
+    }
+
+    /// Ends the grant of one lease.
+    fn release(&self, now: Instant, lease: &mut LeaseState, holder: &ProposerId, token: u64, ballot: u64) {
+        // The token must match too, or a late release would end a later lease of the same host.
+        lease.end_grants(now, |grant| grant.is_for(holder, token));
+        // Proposals of this lease that are still in flight have lower ballots, and must not revive it.
+        if self.is_below_bound(ballot) {
+            lease.min_ballot = lease.min_ballot.max(ballot + 1);
+        }
+    }
+
+    /// Duration of a grant whose holder needs `ends_in` to stop, as [`Terms::grant`](crate::lease::Terms::grant) has it.
+    fn grant_duration(&self, ends_in: Duration) -> Duration {
+        self.timeouts.grant + ends_in * 5 / 4
+    }
+
+    /// Has the duration stored that a grant with this stop time needs, and returns how far that has come.
+    fn observe_duration(&mut self, now: Instant, ends_in: Duration) -> Durability {
+        let duration = self.grant_duration(ends_in);
+        if self.has_crashed && !self.abstains(now) {
+            // All grants from before the crash have expired, so the next abstention need not cover them.
+            self.has_crashed = false;
+            self.longest.lower(duration);
+        }
+        if ends_in.is_zero() {
+            // Every abstention covers such a grant, whatever is stored.
+            return Durability::Stored;
+        }
+        self.longest.raise(now, duration)
     }
 }
