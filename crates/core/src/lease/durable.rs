@@ -76,6 +76,10 @@ impl<T: Copy + Ord> Durable<T> {
     }
 
     fn write(&mut self, value: T) {
+        debug_assert!(
+            self.in_flight.is_none(),
+            "writes do not overlap, so each result belongs to the last one"
+        );
         self.in_flight = Some(value);
         self.to_write = Some(value);
     }

@@ -183,6 +183,10 @@ impl Leases {
         if self.voter.is_none() && !self.lists.has_earlier(self.now) {
             return None;
         }
+        debug_assert!(
+            self.voter.as_ref().is_none_or(|voter| voter.votes().is_valid(self.now)),
+            "the next run accepts the state that this one hands over"
+        );
         let granted_until = self.voter.as_ref().map_or(Instant::ORIGIN, |voter| voter.votes().end());
         memory::write(&self.terms, &self.boot, self.lists.into_memory(self.now, granted_until), self.voter)
     }

@@ -171,6 +171,18 @@ impl LeaseState {
 
     /// Grants a free slot.
     pub(super) fn add_grant(&mut self, grant: Grant) {
+        debug_assert!(
+            self.grants.iter().all(|other| other.slot != grant.slot),
+            "a voter never has two grants of one slot"
+        );
+        debug_assert!(
+            self.grants.first().is_none_or(|first| first.slots == grant.slots),
+            "the holders of a name agree on its number of slots"
+        );
+        debug_assert!(
+            grant.ballot >= self.min_ballot || self.is_promised(&grant.holder, grant.ballot),
+            "a new grant breaks no promise"
+        );
         // A promise lets its ballot pass below the lowest one. After this grant, that could make the tokens fall.
         self.promised = None;
         self.last_grant = Some(LastGrant { node: grant.holder.node.clone(), at: grant.since });

@@ -119,8 +119,13 @@ impl Round {
     /// End of the lease that this round has won. It counts from before the round was sent, because each voter counts from
     /// a later moment, which the holder does not know.
     fn lease_end(&self, terms: &Terms, ends_in: Duration) -> Instant {
+        debug_assert!(self.has_quorum(terms), "a holder has grants from a majority of each side");
         // A voter of an earlier release, or one whose disk fails, grants no stop time.
         let granted_stop_time = if self.has_stop_time(terms) { ends_in } else { Duration::ZERO };
+        debug_assert!(
+            terms.grant_outlasts(terms.hold() + granted_stop_time, granted_stop_time),
+            "a lease ends before its grants do"
+        );
         self.start + terms.hold() + granted_stop_time
     }
 
@@ -332,10 +337,12 @@ impl Hold {
 
     /// Applies the current round, which a quorum has granted. Returns whether the lease's times have changed.
     pub(super) fn extend(&mut self, ends_in: Duration, cx: &Cx<'_>) -> bool {
+        debug_assert!(cx.now < self.until, "no response counts after the end of a lease");
         let round_stop = self.round.start + cx.terms.stop_after();
         let stop = if self.is_resumed { round_stop } else { self.stop.max(round_stop) };
         // Voters never shorten a grant, so an earlier round that won more time still counts.
         let until = self.until.max(self.round.lease_end(cx.terms, ends_in));
+        debug_assert!(stop <= until, "work begins to stop before its lease ends");
         let has_changed = stop != self.stop || until != self.until;
         self.stop = stop;
         self.until = until;

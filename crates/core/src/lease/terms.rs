@@ -104,6 +104,14 @@ impl Terms {
         self.time * (100 - DRIFT) / 100
     }
 
+    /// Whether a grant with this stop time outlasts a lease of this duration, if the voter's clock is as fast as allowed
+    /// and the holder's as slow.
+    pub(super) fn grant_outlasts(&self, lease: Duration, ends_in: Duration) -> bool {
+        // The durations are rounded down to whole nanoseconds.
+        let grant = self.grant(ends_in) + Duration::from_nanos(2);
+        lease * (100 + DRIFT) <= grant * (100 - DRIFT)
+    }
+
     /// Whether these voters are a majority of both sides. So during a change of voters, a quorum overlaps each quorum of
     /// the list before and of the list after.
     pub(super) fn is_quorum(&self, voters: VoterSet) -> bool {

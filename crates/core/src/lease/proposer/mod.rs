@@ -360,6 +360,8 @@ impl Proposer {
         let round = Round::new(self.new_ballot(), cx);
         let Some(request) = self.requests.get_mut(&id) else { return };
         if let State::Holding(hold) = &mut request.state {
+            debug_assert!(cx.now < hold.until, "an expired lease is not renewed");
+            debug_assert!(!hold.is_abandoned, "an abandoned lease is not renewed");
             hold.round = round;
             hold.renew_at = cx.now + cx.terms.renewal_interval();
             hold.preempting = 0;
@@ -370,6 +372,7 @@ impl Proposer {
     /// Ends an attempt that cannot succeed, and schedules the next one or refuses the request.
     fn fail(&mut self, id: WantId, cx: &mut Cx<'_>) {
         let Some(request) = self.requests.get_mut(&id) else { return };
+        debug_assert!(request.is_asking(), "a failed attempt releases no lease that is held");
         let why = request.why.clone();
         // A non-blocking request still asks until somebody holds the lease. Contention is over within three lease times.
         let is_recent = request.since + cx.terms.time * 3 > cx.now;

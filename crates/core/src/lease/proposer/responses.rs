@@ -156,6 +156,10 @@ impl Proposer {
                 let most_votes = won.min_by_key(|slot| votes(*slot).count_zeros());
                 let pending = round.pending(cx.terms);
                 if let Some(slot) = most_votes {
+                    debug_assert!(
+                        round.has_quorum(cx.terms),
+                        "a first proposal follows a quorum of promises"
+                    );
                     // The clock of the lease starts here, before any voter can grant it.
                     request.state = State::Proposing { round: Round::new(round.ballot, cx), slot };
                     request.send(self.run, cx);
@@ -179,6 +183,7 @@ impl Proposer {
             // The grants came so late that the work would have to stop before it began.
             return self.fail(id, cx);
         }
+        debug_assert!(cx.now < hold.until, "a lease begins before its end");
         let Some(request) = self.requests.get_mut(&id) else { return };
         cx.emit(id, hold.event(&request.want.name));
         request.state = State::Holding(hold);

@@ -36,9 +36,12 @@ impl Voter {
         }
         let known = self.votes.leases.remove(&ask.name);
         let mut lease = known.unwrap_or_else(|| LeaseState::new(self.votes.floor, now));
+        let min_ballot_before = lease.min_ballot;
         if let Some(answer) = self.respond(now, &mut lease, from, &ask) {
+            self.assert_backed(now, &lease, from, &answer);
             out.push(Response { to: from.clone(), answer });
         }
+        debug_assert!(lease.min_ballot >= min_ballot_before, "a promise never falls");
         let name = ask.name;
         self.votes.leases.insert(name.clone(), lease);
         self.advance(now, &name, out);
@@ -187,6 +190,7 @@ impl Voter {
                 // The response was lost, or the proposal came twice. The time still counts from the first one.
                 Ordering::Equal => {}
                 Ordering::Greater if is_durable => {
+                    self.assert_may_grant(now, &proposal);
                     grant.extend(&proposal);
                 }
                 Ordering::Greater => return None,
@@ -198,6 +202,8 @@ impl Voter {
             if !is_durable {
                 return None;
             }
+            self.assert_may_grant(now, &proposal);
+            debug_assert!(!self.is_blocked, "no new lease is granted while another voter list is active");
             lease.add_grant(proposal);
         }
         // An accepted ballot binds the voter like a promise, so each later lease has a higher token.
@@ -243,6 +249,7 @@ impl Voter {
         let duration = self.grant_duration(ends_in);
         if self.has_crashed && !self.abstains(now) {
             // All grants from before the crash have expired, so the next abstention need not cover them.
+            debug_assert!(self.votes.end() <= now, "the stored duration falls only while no grant is live");
             self.has_crashed = false;
             self.longest.lower(duration);
         }
@@ -251,5 +258,32 @@ impl Voter {
             return Durability::Stored;
         }
         self.longest.raise(now, duration)
+    }
+
+    /// Checks a grant that is about to be added or extended.
+    fn assert_may_grant(&self, now: Instant, grant: &Grant) {
+        debug_assert!(!self.abstains(now), "nothing is granted during an abstention");
+        debug_assert!(self.is_below_bound(grant.ballot), "a ballot is granted only below the stored bound");
+        debug_assert!(
+            grant.until <= now + self.longest(),
+            "a grant is no longer than the abstention after a crash"
+        );
+        debug_assert!(grant.token >= self.first_token, "a lease from before a recovery is not granted");
+    }
+
+    /// Checks that the voter is bound by what it responds.
+    fn assert_backed(&self, now: Instant, lease: &LeaseState, to: &ProposerId, answer: &Answer) {
+        match answer.what {
+            Reply::Promise { .. } => {
+                debug_assert!(!self.abstains(now), "nothing is promised during an abstention");
+                debug_assert!(lease.is_promised(to, answer.ballot), "a promise that is sent is recorded");
+            }
+            Reply::Grant { .. } => {
+                let backs =
+                    |grant: &Grant| grant.holder == *to && grant.ballot == answer.ballot && grant.until > now;
+                debug_assert!(lease.grants.iter().any(backs), "a grant that is sent is recorded and live");
+            }
+            _ => {}
+        }
     }
 }
