@@ -10,8 +10,8 @@ use villein_rpc::request::{Lock, LockState, Request, Stop};
 use villein_rpc::response::{Held, LeaseRecord};
 use villein_rpc::{Record, Response, Session};
 
-/// Difference between two readings of one clock that is no reason to doubt.
-const CLOCKS: Nanos = 2_000_000_000;
+/// Tolerance between the agent's and the guard's readings of the same clock.
+const CLOCK_TOLERANCE: Nanos = 2_000_000_000;
 
 /// The requests of one connection.
 #[derive(Debug)]
@@ -46,7 +46,8 @@ impl Conversation {
     /// Requests the lease.
     pub fn ask(&mut self, lock: Lock, now: Nanos) -> Vec<u8> {
         let mut bytes = Vec::new();
-        (self.asked, self.lease) = (now, self.session.ask(&Request::Lock(lock), &mut bytes));
+        self.asked = now;
+        self.lease = self.session.ask(&Request::Lock(lock), &mut bytes);
         bytes
     }
 
@@ -83,29 +84,30 @@ impl Conversation {
     }
 
     /// Appends the inputs that the bytes so far hold. `Err` says how the agent has broken the protocol.
-    pub fn read(&mut self, place: &Place, heard: &mut Vec<GuardInput>) -> Result<(), &'static str> {
+    pub fn read(&mut self, place: &Place, inputs: &mut Vec<GuardInput>) -> Result<(), &'static str> {
         while let Some((seq, response)) =
             self.session.response().map_err(|_| "it sent an invalid response")?
         {
             let input = match response {
                 Response::Record(Record::Log(order)) => {
                     // An order of a later release is ignored.
-                    heard.extend(serde_json::from_slice(&order).map(GuardInput::Order));
+                    if let Ok(order) = serde_json::from_slice(&order) {
+                        inputs.push(GuardInput::Order(order));
+                    }
                     continue;
                 }
                 Response::Record(Record::Lease(LeaseRecord::Held(held))) if seq == self.lease => {
                     self.hears_states |= !held.boot.is_empty();
-                    let doubt = remote_reason(&held, place, self.asked);
-                    Input::Lease(doubt.map_or(LeaseRecord::Held(held), |why| LeaseRecord::Quit(why.into())))
+                    // Deadlines on another host's clock mean nothing here.
+                    match remote_reason(&held, place, self.asked) {
+                        Some(why) => Input::Lease(LeaseRecord::Quit(why.into())),
+                        None => Input::Lease(LeaseRecord::Held(held)),
+                    }
                 }
-                Response::Record(Record::Lease(record))
-                    if seq == self.lease
-                        || seq == self.state
-                            && matches!(record, LeaseRecord::Quit(_) | LeaseRecord::Ended) =>
-                {
+                Response::Record(Record::Lease(record)) if self.is_current(seq, &record) => {
                     Input::Lease(record)
                 }
-                // It would say the same again.
+                // A retry would get the same error.
                 Response::Answer(error) if seq == self.lease && !error.is_empty() => {
                     Input::Lease(LeaseRecord::Quit(villein_rpc::internal::reworded(&error).into()))
                 }
@@ -113,16 +115,22 @@ impl Conversation {
                 // Records of an earlier lease may still be under way.
                 _ => continue,
             };
-            heard.push(input.into());
+            inputs.push(input.into());
         }
         Ok(())
+    }
+
+    /// Whether a record is about the current request, or is an order to the guard itself, which needs no request.
+    fn is_current(&self, seq: u64, record: &LeaseRecord) -> bool {
+        let is_order = matches!(record, LeaseRecord::Quit(_) | LeaseRecord::Ended);
+        seq == self.lease || (seq == self.state && is_order)
     }
 }
 
 /// Why the agent that has got this lease is on another host, if it is: a tunnel leads there. `asked` is the time of the
-/// request for the lease. Agents of release 0.2.0 tell neither boot nor clock.
+/// request for the lease. Agents of release 0.2.0 report neither boot nor clock.
 fn remote_reason(held: &Held, place: &Place, asked: Nanos) -> Option<String> {
-    let is_near = (asked.saturating_sub(CLOCKS)..=place.now + CLOCKS).contains(&held.clock);
+    let is_near = (asked.saturating_sub(CLOCK_TOLERANCE)..=place.now + CLOCK_TOLERANCE).contains(&held.clock);
     let what = match () {
         () if held.boot.is_empty() => return None,
         () if held.boot.as_bytes() != place.boot.as_bytes() => "is on another host",

@@ -11,24 +11,24 @@ use villein_core::wire::native;
 use villein_rpc::request::{Lock, Resume};
 use villein_rpc::response::Held;
 
-/// First word of the command line of a guard. The name of the lease follows, and then the command if there is one.
+/// First argument of a guard. The name of the lease follows, and then the command if there is one.
 pub const GUARD: &str = "lock-guard";
 
-/// Variable with the order.
+/// The environment variable with the [`GuardSpec`].
 pub const ORDER: &str = "VILLEIN_GUARD_ORDER";
 
-/// Order of a guard. It holds a token, so it has no `Debug`.
+/// The parameters of a guard. It holds a token, so it has no `Debug`.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct GuardSpec {
     /// Fingerprint of the duty as configured; 0 for `villein lock`.
     pub duty: u64,
-    /// Whether to end what a dead guard has left, and nothing more.
+    /// Whether to stop what a dead guard has left, and nothing more.
     pub only_clears: bool,
-    /// Whether to wait until the lease can be had.
+    /// Whether to wait until the lease is available.
     pub waits: bool,
-    /// Whether nothing is said when another host has the lease.
+    /// Whether nothing is logged when another host has the lease.
     pub is_quiet: bool,
-    /// Whether a holder of lower priority shall give way.
+    /// Whether a holder of lower priority is preempted.
     pub takes_back: bool,
     /// Number of hosts that may hold the lease together.
     pub at_most: u8,
@@ -46,7 +46,7 @@ pub struct GuardSpec {
     pub check_interval: Nanos,
     /// Time between SIGTERM and SIGKILL.
     pub grace: Nanos,
-    /// Time by which the lease is longer, because what runs under it needs that to end.
+    /// Time by which the lease is longer, because what runs under it needs that to stop.
     pub ends_in: Nanos,
     /// Shortest time for which the lease is kept.
     pub at_least: Nanos,
