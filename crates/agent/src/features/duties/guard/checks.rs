@@ -1,4 +1,6 @@
 //! Schedules a guard's checks, one at a time, and turns their results into verdicts.
+//!
+//! What a verdict means for the lease is not its concern. Invariant: the result of a cancelled check never counts.
 
 use super::protocol::{CheckMethod, GuardSettings};
 use super::{Action, Job, Nanos};
@@ -39,10 +41,16 @@ struct Check {
 }
 
 #[derive(Clone, Copy, Debug)]
+struct NextCheck {
+    due: Nanos,
+    kind: CheckKind,
+}
+
+#[derive(Clone, Copy, Debug)]
 struct Run {
     kind: CheckKind,
-    began: Nanos,
-    until: Nanos,
+    started_at: Nanos,
+    timeout_at: Nanos,
     killed: Option<Killed>,
 }
 
@@ -53,18 +61,24 @@ enum Killed {
 }
 
 impl Checks {
-    /// Starts or stops a check. One that starts while the work runs counts as passing until it has failed often enough.
-    pub(super) fn enable(&mut self, kind: CheckKind, due: Option<Nanos>, is_working: bool) {
-        let check = &mut self.by_kind[kind as usize];
-        *check = due.map(|due| {
-            check.take().unwrap_or(Check { due, verdict: is_working.then_some(Ok(())), contrary: 0 })
-        });
+    /// Schedules a check for `due`, unless it is enabled already. One that is enabled while the work runs counts as passing
+    /// until it has failed often enough.
+    pub(super) fn enable(&mut self, kind: CheckKind, due: Nanos, is_working: bool) {
+        let verdict = if is_working { Some(Ok(())) } else { None };
+        self.by_kind[kind as usize].get_or_insert(Check { due, verdict, contrary: 0 });
+    }
+
+    /// Forgets a check and its verdict.
+    pub(super) fn disable(&mut self, kind: CheckKind) {
+        self.by_kind[kind as usize] = None;
     }
 
     /// Runs the checks again now, because their settings have changed. Their verdicts stay.
     pub(super) fn restart(&mut self, out: &mut Vec<Action>) {
         self.cancel(out);
-        self.by_kind.iter_mut().flatten().for_each(|check| check.due = 0);
+        for check in self.by_kind.iter_mut().flatten() {
+            check.due = 0;
+        }
     }
 
     /// Whether `check` has had no result yet.
@@ -84,12 +98,12 @@ impl Checks {
     /// Runs a check that is due, and kills one that takes too long. Returns whether one has started.
     pub(super) fn poll(&mut self, now: Nanos, timeout: Nanos, out: &mut Vec<Action>) -> bool {
         match (self.running, self.next()) {
-            (None, Some((due, kind))) if now >= due => {
-                self.running = Some(Run { kind, began: now, until: now + timeout, killed: None });
+            (None, Some(NextCheck { due, kind })) if now >= due => {
+                self.running = Some(Run { kind, started_at: now, timeout_at: now + timeout, killed: None });
                 out.push(Action::Run(Job::Check));
                 return true;
             }
-            (Some(run), _) if now >= run.until => self.kill(Killed::TimedOut, out),
+            (Some(run), _) if now >= run.timeout_at => self.kill(Killed::TimedOut, out),
             _ => {}
         }
         false
@@ -101,7 +115,9 @@ impl Checks {
     }
 
     fn kill(&mut self, why: Killed, out: &mut Vec<Action>) {
-        if let Some(run) = self.running.as_mut().filter(|run| run.killed.is_none()) {
+        if let Some(run) = &mut self.running
+            && run.killed.is_none()
+        {
             run.killed = Some(why);
             out.push(Action::KillCheck);
         }
@@ -113,20 +129,20 @@ impl Checks {
         result: Result<(), CheckFailure>,
         settings: &GuardSettings,
     ) -> Option<CheckKind> {
-        let Run { kind, began, killed, .. } = self.running.take()?;
+        let Run { kind, started_at, killed, .. } = self.running.take()?;
         let check = self.by_kind[kind as usize].as_mut()?;
         let result = match killed {
             Some(Killed::Cancelled) => return None,
             Some(Killed::TimedOut) => Err(CheckFailure::TimedOut),
             None => result,
         };
-        check.due = began + settings.every;
+        check.due = started_at + settings.every;
         let is_contrary = check.verdict.as_ref().is_some_and(|verdict| verdict.is_ok() != result.is_ok());
         check.contrary += 1;
-        if !is_contrary
-            || check.contrary >= if result.is_ok() { settings.successes } else { settings.failures }
-        {
-            (check.verdict, check.contrary) = (Some(result), 0);
+        let threshold = if result.is_ok() { settings.successes } else { settings.failures };
+        if !is_contrary || check.contrary >= threshold {
+            check.verdict = Some(result);
+            check.contrary = 0;
         }
         Some(kind)
     }
@@ -134,15 +150,16 @@ impl Checks {
     /// Time at which [`poll`](Checks::poll) has something to do.
     pub(super) fn deadline(&self) -> Nanos {
         match self.running {
-            Some(run) if run.killed.is_none() => run.until,
+            Some(run) if run.killed.is_none() => run.timeout_at,
             Some(_) => Nanos::MAX,
-            None => self.next().map_or(Nanos::MAX, |(due, _)| due),
+            None => self.next().map_or(Nanos::MAX, |next| next.due),
         }
     }
 
-    fn next(&self) -> Option<(Nanos, CheckKind)> {
-        let due = |kind: CheckKind| Some((self.by_kind[kind as usize].as_ref()?.due, kind));
-        [CheckKind::Host, CheckKind::Leader].into_iter().filter_map(due).min_by_key(|(due, _)| *due)
+    fn next(&self) -> Option<NextCheck> {
+        let next_of =
+            |kind: CheckKind| Some(NextCheck { due: self.by_kind[kind as usize].as_ref()?.due, kind });
+        [CheckKind::Host, CheckKind::Leader].into_iter().filter_map(next_of).min_by_key(|next| next.due)
     }
 }
 

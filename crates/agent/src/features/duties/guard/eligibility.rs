@@ -1,80 +1,137 @@
-//! Decides whether this host is eligible for a lease, and with which rank: by its checks, its links, its recent failures and
-//! an operator's claim.
+//! Decides whether this host is eligible for a lease, and with which priority: by its checks, its links, its recent failures
+//! and an operator's claim.
+//!
+//! Invariant: a host that is not eligible neither requests the lease nor keeps its work running.
 
 use super::checks::{CHECK_PREFIX, CheckFailure, CheckKind};
-use super::protocol::GuardOrder;
-use super::state::{GuardState, NextStep, Phase};
+use super::phase::{Command, NextStep};
+use super::protocol::{GuardOrder, GuardSettings};
+use super::state::GuardState;
 use super::{Action, Job, Nanos, SECOND};
 
-/// Shortest and longest back-off after a failure. It can be short, because a host that has failed preempts nobody: it only
-/// gets a lease that would have no holder.
-const PAUSES: [Nanos; 2] = [SECOND, 5 * SECOND];
+/// Back-off after a failure. It can be short, because a host that has failed does not preempt: it only gets a lease that
+/// would have no holder.
+const BACKOFF_MIN: Nanos = SECOND;
+const BACKOFF_MAX: Nanos = 5 * SECOND;
 /// Time for which the work must have run before earlier failures are forgotten.
-pub(super) const PROOF: Nanos = 30 * SECOND;
-/// Good checks in a row before this host takes the lease back: after a first bad one, and at most. Each time that the
-/// check fails while this host has the lease doubles the number.
-const GOOD_CHECKS: [u32; 2] = [10, 640];
+pub(super) const PROBATION: Nanos = 30 * SECOND;
+/// Consecutive passes of a check that has failed, before this host takes the lease back. The number doubles each time that
+/// the check fails while this host has the lease.
+const REQUIRED_PASSES_MIN: u32 = 10;
+const REQUIRED_PASSES_MAX: u32 = 640;
 /// Time for which a claim waits for the leader, beyond what the work may need to stop.
-const CLAIM: Nanos = 60 * SECOND;
+const CLAIM_TIMEOUT: Nanos = 60 * SECOND;
 /// Distance between the bands of priorities that express `may_fail` (`leases.md 6`).
 const BAND: i32 = 1 << 29;
 
 const CHECK_FAILED: &str = "its check failed";
 
-/// The recent past of this host.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Record {
-    /// Good checks in a row, and the number that is needed to take the lease back.
-    good: u32,
-    needed: u32,
-    /// Time since which its check passes and its links are up.
-    healthy_since: Option<Nanos>,
-    /// Whether that has lasted for `take_back_after`.
-    is_stable: bool,
-    /// Failures of the work in a row, and the last one.
-    failures: u32,
-    why: String,
+/// What ranks this host among the candidates for the lease. It outlasts each lease.
+#[derive(Debug)]
+pub(super) struct Candidacy {
+    /// The terms of the last request to the agent.
+    bid: Bid,
+    /// Set if an operator moves the duty here, to the time at which this host stops trying.
+    claim_until: Option<Nanos>,
+    health: Health,
+    /// Consecutive passes of the check, and the number that is needed to take the lease back.
+    passes: u32,
+    required_passes: u32,
+    /// Set from a failure of the work until the work has passed its [`PROBATION`].
+    failures: Option<Failures>,
 }
 
-impl Record {
-    pub(super) fn has_failed(&self) -> bool {
-        self.failures > 0
+impl Candidacy {
+    pub(super) fn new(settings: &GuardSettings) -> Candidacy {
+        Candidacy {
+            bid: Bid { priority: settings.priority, preempts: false, ends_in: settings.ends_in },
+            claim_until: None,
+            health: Health::Unhealthy,
+            passes: 0,
+            required_passes: 0,
+            failures: None,
+        }
     }
 
-    /// Records a failure. Returns the time after which this host tries again.
-    pub(super) fn fail(&mut self, why: String) -> Nanos {
-        let [first, longest] = PAUSES;
-        let pause = (first << self.failures.min(20)).min(longest);
-        self.failures = self.failures.saturating_add(1);
-        self.why = why;
-        pause
+    pub(super) fn bid(&self) -> Bid {
+        self.bid
     }
 
-    /// Records that the work has run for [`PROOF`].
-    pub(super) fn prove(&mut self) {
-        self.failures = 0;
-        self.why.clear();
+    pub(super) fn is_claimed(&self) -> bool {
+        self.claim_until.is_some()
+    }
+
+    pub(super) fn drop_claim(&mut self) {
+        self.claim_until = None;
+    }
+
+    /// Records a failure of the work. Returns the time after which this host tries again.
+    pub(super) fn record_failure(&mut self, why: String) -> Nanos {
+        let earlier = self.failures.as_ref().map_or(0, |failures| failures.count);
+        self.failures = Some(Failures { count: earlier.saturating_add(1), last_reason: why });
+        (BACKOFF_MIN << earlier.min(20)).min(BACKOFF_MAX)
+    }
+
+    fn has_failed(&self) -> bool {
+        self.failures.is_some()
+    }
+
+    fn update_health(&mut self, now: Nanos, is_healthy: bool, settings: &GuardSettings) {
+        if !is_healthy {
+            self.health = Health::Unhealthy;
+            return;
+        }
+        let since = match self.health {
+            Health::Unhealthy => now,
+            Health::Healthy { since } | Health::Stable { since } => since,
+        };
+        let is_stable = settings.take_back_after.is_some_and(|delay| now >= since.saturating_add(delay));
+        self.health = if is_stable { Health::Stable { since } } else { Health::Healthy { since } };
+    }
+
+    /// Whether this host has been healthy for long enough to preempt the holder.
+    fn may_take_back(&self, settings: &GuardSettings) -> bool {
+        let has_recovered = match settings.take_back_after {
+            Some(_) => matches!(self.health, Health::Stable { .. }),
+            None => self.passes >= self.required_passes,
+        };
+        settings.take_back && has_recovered && !self.has_failed()
     }
 }
 
 /// The terms with which this host requests or keeps the lease.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Bid {
     pub(super) priority: i32,
-    /// Whether a holder of lower priority shall give way.
+    /// Whether a holder of lower priority is preempted.
     pub(super) preempts: bool,
     pub(super) ends_in: Nanos,
 }
 
+/// Whether the check passes and the links are up, and since when. `Stable` means for at least `take_back_after`.
+#[derive(Clone, Copy, Debug)]
+enum Health {
+    Unhealthy,
+    Healthy { since: Nanos },
+    Stable { since: Nanos },
+}
+
+/// Consecutive failures of the work.
+#[derive(Debug)]
+struct Failures {
+    count: u32,
+    last_reason: String,
+}
+
 impl GuardState {
     pub(super) fn is_eligible(&self) -> bool {
-        self.is_healthy() || self.degraded().is_some() && self.addresses.is_eligible()
+        let is_only_degraded = self.degraded().is_some() && self.addresses.is_eligible();
+        self.is_healthy() || is_only_degraded
     }
 
     fn is_healthy(&self) -> bool {
-        !self.checks.is_pending()
-            && self.checks.failure(CheckKind::Host).is_none()
-            && self.addresses.is_eligible()
+        let passes_check = !self.checks.is_pending() && self.checks.failure(CheckKind::Host).is_none();
+        passes_check && self.addresses.is_eligible()
     }
 
     fn check_failure(&self) -> Option<String> {
@@ -83,82 +140,135 @@ impl GuardState {
 
     /// How a check fails that is only a preference.
     pub(super) fn degraded(&self) -> Option<String> {
-        self.check_failure().filter(|_| self.settings.may_fail)
+        if self.settings.may_fail { self.check_failure() } else { None }
     }
 
-    /// Why this host cannot run the work; empty if it can.
+    /// Why this host cannot run the work, or has failed to; empty if it can.
     pub(super) fn blocker(&self) -> String {
-        let check = || self.check_failure().filter(|_| !self.settings.may_fail);
-        self.addresses
-            .obstacle()
-            .map(ToString::to_string)
-            .or_else(check)
-            .unwrap_or_else(|| self.record.why.clone())
-    }
-
-    pub(super) fn current_bid(&self) -> Bid {
-        let (settings, record) = (&self.settings, &self.record);
-        let is_stable =
-            if settings.take_back_after.is_some() { record.is_stable } else { record.good >= record.needed };
-        let (priority, preempts) = match () {
-            () if self.degraded().is_some() => (settings.priority.saturating_sub(2 * BAND), false),
-            // Only the next claim moves it.
-            () if self.claim.is_some() && self.is_held() => (i32::MAX - 1, self.bid.preempts),
-            () if self.claim.is_some() => (i32::MAX, true),
-            () if self.is_held() => (settings.priority, self.bid.preempts),
-            () if settings.take_back && is_stable && !record.has_failed() => (settings.priority, true),
-            () if settings.may_fail => (settings.priority.saturating_sub(BAND), !record.has_failed()),
-            () => (settings.priority, false),
-        };
-        Bid { priority, preempts, ends_in: settings.ends_in }
-    }
-
-    /// Gives up the lease or the request if this host is no longer eligible, and tells the agent of a new rank.
-    pub(super) fn review(&mut self, now: Nanos, out: &mut Vec<Action>) {
-        self.record.healthy_since = self.is_healthy().then(|| self.record.healthy_since.unwrap_or(now));
-        self.record.is_stable = self.stable_at().is_some_and(|at| now >= at);
-        if !self.is_healthy() || self.claim.is_some_and(|until| now >= until) && !self.is_held() {
-            self.claim = None;
+        if let Some(obstacle) = self.addresses.obstacle() {
+            return obstacle.to_string();
         }
-        let is_involved = self.is_held() || self.phase == Phase::Asking;
-        let gives_up = !self.wishes.waits && self.is_checked() && self.check_failure().is_some();
-        if is_involved && !self.is_eligible() || gives_up {
-            let obstacle = self.addresses.obstacle().map(ToString::to_string);
-            if let Some(obstacle) = obstacle.as_ref().filter(|_| self.is_held()) {
-                self.print(format!("Giving up the lease: {obstacle}"));
+        if !self.settings.may_fail
+            && let Some(failure) = self.check_failure()
+        {
+            return failure;
+        }
+        self.candidacy.failures.as_ref().map(|failures| failures.last_reason.clone()).unwrap_or_default()
+    }
+
+    /// The reason for being preempted, if it lies with this host.
+    pub(super) fn preemption_reason(&self) -> Option<String> {
+        self.degraded().map(|_| CHECK_FAILED.to_owned())
+    }
+
+    /// Fixes the terms for a request that is about to be sent, and returns them.
+    pub(super) fn renew_bid(&mut self) -> Bid {
+        debug_assert!(self.is_eligible(), "only an eligible host requests the lease");
+        self.candidacy.bid = self.current_bid();
+        self.candidacy.bid
+    }
+
+    fn current_bid(&self) -> Bid {
+        let settings = &self.settings;
+        let candidacy = &self.candidacy;
+        let ends_in = settings.ends_in;
+        if self.degraded().is_some() {
+            Bid { priority: settings.priority.saturating_sub(2 * BAND), preempts: false, ends_in }
+        } else if self.phase.is_active() {
+            // Only the next claim moves a duty that was claimed.
+            let priority = if candidacy.is_claimed() { i32::MAX - 1 } else { settings.priority };
+            Bid { priority, preempts: candidacy.bid.preempts, ends_in }
+        } else if candidacy.is_claimed() {
+            Bid { priority: i32::MAX, preempts: true, ends_in }
+        } else if candidacy.may_take_back(settings) {
+            Bid { priority: settings.priority, preempts: true, ends_in }
+        } else if settings.may_fail {
+            // The middle band preempts a degraded holder, but no healthy one.
+            Bid {
+                priority: settings.priority.saturating_sub(BAND),
+                preempts: !candidacy.has_failed(),
+                ends_in,
             }
-            self.release_reason = self.is_held().then(|| obstacle.unwrap_or(CHECK_FAILED.to_owned()));
-            self.end(self.again_or(0), out);
-        } else if self.has_new_bid() {
-            if self.is_held() {
-                self.bid = self.current_bid();
+        } else {
+            Bid { priority: settings.priority, preempts: false, ends_in }
+        }
+    }
+
+    /// Whether the guard requests or uses the lease.
+    fn is_bidding(&self) -> bool {
+        self.phase.is_active() || self.phase.is_requesting()
+    }
+
+    fn is_bid_outdated(&self) -> bool {
+        self.is_bidding() && self.agent.is_connected() && self.current_bid() != self.candidacy.bid
+    }
+
+    /// Gives up the lease or the request if this host is no longer eligible, and sends the agent new terms.
+    pub(super) fn review_eligibility(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        if now >= self.probation_deadline() {
+            self.candidacy.failures = None;
+        }
+        let is_healthy = self.is_healthy();
+        self.candidacy.update_health(now, is_healthy, &self.settings);
+        if !is_healthy || now >= self.claim_deadline() {
+            self.candidacy.drop_claim();
+        }
+        let is_disqualified = self.is_bidding() && !self.is_eligible();
+        // A user who does not wait for the lease does not wait for the check to pass either.
+        let fails_fast = !self.wishes.waits && self.runs_checks() && self.check_failure().is_some();
+        if is_disqualified || fails_fast {
+            self.stop_as_ineligible(out);
+        } else if self.is_bid_outdated() {
+            if self.phase.is_active() {
+                self.renew_bid();
                 out.push(Action::Resume);
             } else {
-                self.end(NextStep::Again(0), out);
+                // The request is withdrawn, and repeated with the new terms.
+                self.begin_stopping(NextStep::Retry(0), out);
             }
         }
     }
 
-    fn has_new_bid(&self) -> bool {
-        (self.is_held() || self.phase == Phase::Asking)
-            && self.alone_since.is_none()
-            && self.current_bid() != self.bid
+    fn stop_as_ineligible(&mut self, out: &mut Vec<Action>) {
+        self.history.release_reason = if !self.phase.is_active() {
+            None
+        } else if let Some(obstacle) = self.addresses.obstacle() {
+            self.log.print(format!("Giving up the lease: {obstacle}"));
+            Some(obstacle.to_string())
+        } else {
+            Some(CHECK_FAILED.to_owned())
+        };
+        self.begin_stopping(self.retry_or_exit(0), out);
     }
 
-    /// Time at which [`review`](GuardState::review) has something to do.
-    pub(super) fn review_deadline(&self) -> Nanos {
-        let stable = self.stable_at().filter(|_| !self.record.is_stable);
-        let all = [stable, self.claim.filter(|_| !self.is_held()), self.has_new_bid().then_some(0)];
-        all.into_iter().flatten().min().unwrap_or(Nanos::MAX)
+    /// Time at which [`review_eligibility`](GuardState::review_eligibility) has something to do.
+    pub(super) fn eligibility_deadline(&self) -> Nanos {
+        if self.is_bid_outdated() {
+            return 0;
+        }
+        let stable_at = match (self.candidacy.health, self.settings.take_back_after) {
+            (Health::Healthy { since }, Some(delay)) => since.saturating_add(delay),
+            _ => Nanos::MAX,
+        };
+        stable_at.min(self.claim_deadline()).min(self.probation_deadline())
     }
 
-    fn stable_at(&self) -> Option<Nanos> {
-        Some(self.record.healthy_since?.saturating_add(self.settings.take_back_after?))
+    /// Time at which a claim expires. One that has won lasts as long as its lease.
+    fn claim_deadline(&self) -> Nanos {
+        match self.candidacy.claim_until {
+            Some(until) if !self.phase.is_active() => until,
+            _ => Nanos::MAX,
+        }
     }
 
-    /// The reason for giving way to another host, if it is this host's own.
-    pub(super) fn weakness(&self) -> Option<String> {
-        self.degraded().map(|_| CHECK_FAILED.to_owned())
+    /// Time at which earlier failures are forgotten, if the work runs on.
+    fn probation_deadline(&self) -> Nanos {
+        match self.phase.work() {
+            Some(work) if self.candidacy.has_failed() && work.command != Command::Detached => {
+                work.since + PROBATION
+            }
+            _ => Nanos::MAX,
+        }
     }
 
     pub(super) fn on_order(&mut self, now: Nanos, order: GuardOrder, out: &mut Vec<Action>) {
@@ -166,30 +276,55 @@ impl GuardState {
             GuardOrder::Configure(settings) if *settings == self.settings => {}
             GuardOrder::Configure(settings) => {
                 self.settings = *settings;
-                self.checks.enable(
-                    CheckKind::Host,
-                    self.settings.check.as_ref().map(|_| now),
-                    self.is_held(),
-                );
+                if self.settings.check.is_some() {
+                    self.checks.enable(CheckKind::Host, now, self.phase.is_active());
+                } else {
+                    self.checks.disable(CheckKind::Host);
+                }
                 self.checks.restart(out);
-                // The edit may be the repair.
-                self.record.prove();
-                self.record.needed = 0;
+                // The new settings may have fixed the cause of earlier failures.
+                self.candidacy.failures = None;
+                self.candidacy.required_passes = 0;
             }
             GuardOrder::Claim => {
-                self.claim = Some((now + CLAIM + self.settings.ends_in).saturating_add(self.settings.grace));
+                let until = (now + CLAIM_TIMEOUT + self.settings.ends_in).saturating_add(self.settings.grace);
+                self.candidacy.claim_until = Some(until);
             }
         }
     }
 
+    /// Whether checks run in this phase. In the others they would delay the release, which waits for every process.
+    fn runs_checks(&self) -> bool {
+        self.phase.is_active() || self.phase.is_waiting()
+    }
+
+    /// Starts or kills a check, if that is due.
+    pub(super) fn poll_checks(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        let is_work_up = self.phase.command() == Some(Command::Serving) || self.runs_in_foreground();
+        if is_work_up && self.settings.leader_check.is_some() {
+            self.checks.enable(CheckKind::Leader, now + self.settings.every, true);
+        } else {
+            self.checks.disable(CheckKind::Leader);
+        }
+        if self.runs_checks() {
+            let has_started = self.checks.poll(now, self.settings.timeout, out);
+            self.is_busy |= has_started;
+        }
+    }
+
+    /// Time at which [`poll_checks`](GuardState::poll_checks) has something to do.
+    pub(super) fn check_deadline(&self) -> Nanos {
+        if self.runs_checks() { self.checks.deadline() } else { Nanos::MAX }
+    }
+
     pub(super) fn on_checked(&mut self, now: Nanos, result: Result<(), CheckFailure>, out: &mut Vec<Action>) {
-        let has_failed = self.checks.failure(CheckKind::Host).is_some();
+        let was_failing = self.checks.failure(CheckKind::Host).is_some();
         let Some(kind) = self.checks.on_result(result, &self.settings) else { return };
         match (kind, self.checks.failure(kind).cloned()) {
-            (CheckKind::Host, None) => self.record.good = self.record.good.saturating_add(1),
-            (CheckKind::Host, Some(failure)) if !has_failed => self.on_check_failed(&failure),
-            (CheckKind::Leader, Some(failure)) if self.is_held() => {
-                self.print(format!("Giving up the lease: 'leader_check' {failure}"));
+            (CheckKind::Host, None) => self.candidacy.passes = self.candidacy.passes.saturating_add(1),
+            (CheckKind::Host, Some(failure)) if !was_failing => self.on_check_failed(&failure),
+            (CheckKind::Leader, Some(failure)) if self.phase.is_active() => {
+                self.log.print(format!("Giving up the lease: 'leader_check' {failure}"));
                 self.fail_work(now, "its leader check failed".to_owned(), out);
             }
             _ => {}
@@ -197,12 +332,16 @@ impl GuardState {
     }
 
     fn on_check_failed(&mut self, failure: &CheckFailure) {
-        let ([first, most], needed) = (GOOD_CHECKS, self.record.needed);
-        self.record.needed = if self.is_held() { (needed * 2).clamp(first, most) } else { needed.max(first) };
-        self.record.good = 0;
+        let required = self.candidacy.required_passes;
+        self.candidacy.required_passes = if self.phase.is_active() {
+            (required * 2).clamp(REQUIRED_PASSES_MIN, REQUIRED_PASSES_MAX)
+        } else {
+            required.max(REQUIRED_PASSES_MIN)
+        };
+        self.candidacy.passes = 0;
         let what = match failure {
-            CheckFailure::TimedOut => format!("{} command timed out", self.named(Job::Check)),
-            CheckFailure::Status(_) => format!("{} command failed", self.named(Job::Check)),
+            CheckFailure::TimedOut => format!("{} command timed out", self.job_name(Job::Check)),
+            CheckFailure::Status(_) => format!("{} command failed", self.job_name(Job::Check)),
             CheckFailure::Probe(why) => format!("check failed ({why})"),
         };
         let effect = if self.settings.may_fail {
@@ -210,6 +349,6 @@ impl GuardState {
         } else {
             "this host is not eligible for the lease"
         };
-        self.print(format!("The {what}: {effect}."));
+        self.log.print(format!("The {what}: {effect}."));
     }
 }

@@ -1,210 +1,188 @@
-//! How a guard reacts to the agent's lease records, and to losing its agent.
+//! Decides how a guard reacts to the agent's lease records, and to losing its agent.
+//!
+//! Invariant: a lease is extended only by a record with the same fencing token.
 
-use super::state::{GuardState, NextStep, Phase};
+use super::phase::{Command, NextStep, Phase};
+use super::state::GuardState;
 use super::{Action, LOST, NOT_NOW, Nanos, SECOND};
 use villein_core::text::Text;
 use villein_rpc::request::Ability;
 use villein_rpc::response::{Held, LeaseRecord};
 
 impl GuardState {
-    /// Keeps the lease of a dead guard until everything that ran under it has ended. Nothing starts under it.
+    /// Keeps the lease of a dead guard until everything that ran under it has stopped. Nothing starts under it.
     pub(super) fn on_inherited(&mut self, now: Nanos, held: Held, out: &mut Vec<Action>) {
-        if matches!(self.phase, Phase::Clearing(_)) && now < held.until {
-            (self.held, self.is_asked) = (Some(held), true);
-            if self.alone_since.is_none() {
-                out.push(Action::Resume);
-            }
-        }
-    }
-
-    pub(super) fn on_held(&mut self, now: Nanos, held: Held, out: &mut Vec<Action>) {
-        let is_other = self.held.as_ref().is_some_and(|known| known.number != held.number);
-        if is_other {
-            if self.is_held() {
-                self.print("The lease was lost, and reacquired with a new fencing token.");
-                self.lose(out);
-            }
-            // It is given back, unused, when what ran under the one before has ended.
+        let is_clearing = matches!(self.phase, Phase::Clearing { .. });
+        if !is_clearing || now >= held.until {
             return;
         }
-        if self.is_asked {
-            self.is_known = true;
-            if self.addresses.is_holding() {
-                self.addresses.hold(held.until);
-            }
-            self.held = Some(held);
-        }
-        if self.phase == Phase::Asking && self.has_time(now) {
-            self.phase = Phase::Preparing;
-            self.is_prepared = true;
-            out.push(Action::Prepare);
+        self.phase.set_lease(held);
+        self.agent.open_request();
+        if self.agent.is_connected() {
+            out.push(Action::Resume);
         }
     }
 
     pub(super) fn on_record(&mut self, now: Nanos, record: LeaseRecord, out: &mut Vec<Action>) {
         match record {
-            LeaseRecord::Held(_) => {}
+            LeaseRecord::Held(held) => self.on_granted(now, held, out),
             LeaseRecord::Waiting(why) => self.on_waiting(&why),
-            LeaseRecord::Taken { waits: true, why } if !self.wishes.is_quiet => self.on_waiting(&why),
-            LeaseRecord::Taken { waits: true, .. } => {}
-            LeaseRecord::Taken { waits: false, why } => {
-                self.on_refused(&why, self.wishes.is_quiet, out);
-            }
+            LeaseRecord::Taken { waits: true, .. } if self.wishes.is_quiet => {}
+            LeaseRecord::Taken { waits: true, why } => self.on_waiting(&why),
+            LeaseRecord::Taken { waits: false, why } => self.on_refused(&why, self.wishes.is_quiet, out),
             LeaseRecord::Refused(why) => self.on_refused(&why, false, out),
-            LeaseRecord::End(why) => self.on_end(now, &why, out),
+            LeaseRecord::End(why) => self.on_revoked(now, &why, out),
             LeaseRecord::Quit(why) => {
-                if self.phase == Phase::Asking {
-                    self.print(format!("Cannot acquire the lease: {why}"));
+                if self.phase.is_requesting() {
+                    self.log.print(format!("Cannot acquire the lease: {why}"));
                 } else {
-                    self.on_end(now, &why, out);
+                    self.on_revoked(now, &why, out);
                 }
-                self.on_stop_requested(now, LOST, out);
+                self.shut_down(now, LOST, out);
             }
-            LeaseRecord::Ended => self.on_all_ended(now, out),
+            LeaseRecord::Ended => self.on_operator_override(now, out),
+        }
+    }
+
+    /// The lease was granted or extended.
+    fn on_granted(&mut self, now: Nanos, held: Held, out: &mut Vec<Action>) {
+        let has_new_token = self.held().is_some_and(|lease| lease.number != held.number);
+        if has_new_token {
+            // Another host may have held the lease in between, so the new one does not cover the old work. It is released
+            // unused when that has stopped.
+            if self.phase.is_active() {
+                self.log.print("The lease was lost, and reacquired with a new fencing token.");
+                self.lose_lease(out);
+            }
+            return;
+        }
+        if self.agent.has_open_request() {
+            self.agent.on_granted();
+            if self.addresses.is_holding() {
+                self.addresses.hold(held.until);
+            }
+            self.phase.set_lease(held);
+        }
+        if let Phase::Requesting { lease: Some(lease), .. } = &self.phase
+            && self.has_time_left(now)
+        {
+            self.activate(lease.clone(), out);
         }
     }
 
     fn on_waiting(&mut self, why: &Text) {
+        let Phase::Requesting { logged_reason, .. } = &mut self.phase else { return };
         let why = why.to_string();
-        if self.phase == Phase::Asking && self.logged_reason != why {
-            self.print(format!("Waiting for the lease: {why}"));
-            self.logged_reason = why;
+        if *logged_reason != why {
+            self.log.print(format!("Waiting for the lease: {why}"));
+            *logged_reason = why;
         }
     }
 
     fn on_refused(&mut self, why: &Text, is_quiet: bool, out: &mut Vec<Action>) {
-        (self.is_asked, self.is_known) = (false, false);
-        if self.is_held() {
-            self.print(format!("Giving up the lease: {why}"));
-            self.lose(out);
-        } else if self.phase == Phase::Asking {
+        self.agent.forget_request();
+        if self.phase.is_active() {
+            self.log.print(format!("Giving up the lease: {why}"));
+            self.lose_lease(out);
+        } else if self.phase.is_requesting() {
             if !is_quiet {
-                self.print(format!("Cannot acquire the lease: {why}"));
+                self.log.print(format!("Cannot acquire the lease: {why}"));
             }
-            let then = match (self.wishes.is_duty, self.wishes.waits) {
-                (true, _) => NextStep::Again(self.record.fail(why.to_string())),
-                (false, true) => NextStep::Exit(LOST),
-                (false, false) => NextStep::Exit(NOT_NOW),
+            let next = if self.wishes.is_duty {
+                NextStep::Retry(self.candidacy.record_failure(why.to_string()))
+            } else if self.wishes.waits {
+                NextStep::Exit(LOST)
+            } else {
+                NextStep::Exit(NOT_NOW)
             };
-            self.end(then, out);
+            self.begin_stopping(next, out);
         }
     }
 
-    fn on_end(&mut self, now: Nanos, why: &Text, out: &mut Vec<Action>) {
-        if self.unexplained.take().is_some() || self.is_held() {
-            self.print(format!("Giving up the lease: {why}"));
+    /// The agent demands that the work stops and the lease is released.
+    fn on_revoked(&mut self, now: Nanos, why: &Text, out: &mut Vec<Action>) {
+        let awaited_reason = self.log.end_wait_for_reason();
+        if awaited_reason || self.phase.is_active() {
+            self.log.print(format!("Giving up the lease: {why}"));
         }
         match self.phase {
-            _ if self.is_held() => {
-                self.release_reason = self.weakness();
-                self.lose(out);
+            Phase::Active { .. } => {
+                self.history.release_reason = self.preemption_reason();
+                self.lose_lease(out);
             }
-            Phase::Keeping(_, then) => self.release(now, then, out),
-            Phase::Asking => {
-                self.print(format!("The lease ended before anything was started: {why}"));
-                let then = self.again_or(SECOND);
-                self.end(then, out);
+            Phase::Lingering { next, .. } => self.release(now, next, out),
+            Phase::Requesting { .. } => {
+                self.log.print(format!("The lease ended before anything was started: {why}"));
+                self.begin_stopping(self.retry_or_exit(SECOND), out);
             }
             _ => {}
         }
     }
 
-    /// An operator says that nothing runs any more.
-    fn on_all_ended(&mut self, now: Nanos, out: &mut Vec<Action>) {
-        self.has_run = false;
+    /// An operator confirms that nothing runs any more.
+    fn on_operator_override(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        if let Some(work) = self.phase.work() {
+            self.waive_stop(work);
+            if work.command == Command::Detached {
+                self.begin_stopping(NextStep::Retry(SECOND), out);
+            }
+        } else {
+            self.override_stopping(now, out);
+        }
+    }
+
+    /// The agent confirms the release.
+    pub(super) fn on_released(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        let Phase::Releasing { next, .. } = self.phase else { return };
+        self.agent.withdraw_request();
+        self.finish_release(now, next, out);
+    }
+
+    /// `may_outlive` says whether the work may continue without an agent. The next one is then asked to extend the lease.
+    pub(super) fn on_agent_lost(
+        &mut self,
+        now: Nanos,
+        why: String,
+        may_outlive: bool,
+        out: &mut Vec<Action>,
+    ) {
+        self.agent.on_lost(now);
         match self.phase {
-            Phase::Idle => self.end(NextStep::Again(SECOND), out),
-            Phase::Ending(_) => {
-                self.ending.forgive(out);
-                if self.addresses.failure(now).is_some() && !self.addresses.is_holding() {
-                    self.addresses.mark_removed();
+            Phase::New | Phase::Clearing { .. } | Phase::Stopping(_) | Phase::Exited { .. } => {}
+            Phase::Active { .. } | Phase::Lingering { .. } if may_outlive => {}
+            Phase::Active { .. } => {
+                self.log.print(why);
+                self.shut_down(now, LOST, out);
+            }
+            // A release would cut `-at-least` short.
+            Phase::Lingering { .. } => self.abandon_lease(out),
+            Phase::Releasing { next, .. } => self.finish_release(now, next, out),
+            Phase::Standby { .. } | Phase::Requesting { .. } => {
+                if self.wishes.is_duty {
+                    // The next agent starts its own guard.
+                    self.shut_down(now, LOST, out);
+                } else if self.wishes.waits {
+                    self.log.print(format!("{why} Waiting for the agent to come back."));
+                    self.wait_for_agent(now);
+                } else {
+                    self.log.print(why);
+                    self.shut_down(now, LOST, out);
                 }
-                // What cannot be killed stays, but nobody waits for it.
-                self.is_busy &= !self.ending.is_stuck(now);
-            }
-            _ => {}
-        }
-    }
-
-    /// `outlives` says whether the work may go on without an agent. Then the next one is asked to extend the lease.
-    pub(super) fn on_gone(&mut self, now: Nanos, why: String, outlives: bool, out: &mut Vec<Action>) {
-        self.alone_since = Some(now);
-        match self.phase {
-            Phase::Over | Phase::Clearing(_) | Phase::Ending(_) => {}
-            Phase::Returning(_, then) => self.finish(now, then, out),
-            // The lease runs out, which is what the user wants.
-            Phase::Keeping(..) if !outlives => self.exit(LOST, out),
-            Phase::Keeping(..) => {}
-            _ if self.is_held() && outlives => {}
-            // The next agent starts a guard of its own.
-            _ if self.wishes.is_duty && !self.is_held() => self.on_stop_requested(now, LOST, out),
-            _ if self.is_held() || !self.wishes.waits => {
-                self.print(why);
-                self.on_stop_requested(now, LOST, out);
-            }
-            _ => {
-                self.print(format!("{why} Waiting for the agent to come back."));
-                self.is_asked = false;
-                self.phase = Phase::Resting(now);
             }
         }
     }
 
     pub(super) fn on_connected(&mut self, now: Nanos, out: &mut Vec<Action>) {
-        self.alone_since = None;
-        self.is_known = false;
-        if self.is_asked && self.held.as_ref().is_some_and(|held| now < held.until) {
+        // An expired lease cannot be resumed, because another host may have held it since.
+        let has_valid_lease = self.held().is_some_and(|lease| now < lease.until);
+        let resumes = self.agent.has_open_request() && has_valid_lease;
+        self.agent.on_connected(resumes);
+        if resumes {
             out.push(Action::Resume);
-        } else {
-            self.is_asked = false;
         }
-        // The new agent knows nothing of this guard.
-        self.state = (Ability::Able, String::new());
+        // The new agent learns of a duty's guard from its first report.
         if self.wishes.is_duty {
             out.push(Action::State(Ability::Able, String::new()));
         }
-    }
-
-    /// Gives the lease back, under which nothing runs any more.
-    pub(super) fn release(&mut self, now: Nanos, then: NextStep, out: &mut Vec<Action>) {
-        if self.is_asked && self.alone_since.is_none() {
-            self.phase = Phase::Returning(now, then);
-            out.push(Action::GiveBack);
-        } else {
-            self.finish(now, then, out);
-        }
-    }
-
-    /// Ends the story of a lease. If no agent has told the voters that it is free, the guard does.
-    pub(super) fn finish(&mut self, now: Nanos, then: NextStep, out: &mut Vec<Action>) {
-        if let Some(held) = self.held.take()
-            && (self.is_asked || !self.is_known)
-            && now < held.until
-        {
-            out.push(Action::Farewell(held.farewell));
-        }
-        self.is_asked = false;
-        match then {
-            NextStep::Again(_) if self.wishes.is_duty && self.alone_since.is_some() => self.exit(LOST, out),
-            NextStep::Again(pause) => self.phase = Phase::Resting(now + pause),
-            NextStep::Exit(status) => self.exit(self.status.unwrap_or(status), out),
-        }
-    }
-
-    pub(super) fn exit(&mut self, status: u8, out: &mut Vec<Action>) {
-        if self.unexplained.is_some() {
-            self.explain();
-        }
-        self.phase = Phase::Over;
-        out.push(Action::Exit(status));
-    }
-
-    /// Says that a lease was not extended, because nobody has said why.
-    pub(super) fn explain(&mut self) {
-        self.unexplained = None;
-        self.print(match self.alone_since {
-            Some(_) => "The local agent exited, and no new agent renewed the lease in time.",
-            None => "The lease was not renewed in time.",
-        });
     }
 }

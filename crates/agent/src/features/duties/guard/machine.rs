@@ -2,13 +2,12 @@
 
 use super::checks::CheckFailure;
 use super::protocol::{CheckMethod, DutySpec, GuardOrder, GuardSettings, GuardStatus};
-use super::state::Phase;
 use super::{Action, AddressHolder, GuardSpec, GuardState, Input, Nanos};
 use crate::model::floating::{KernelEvent, KernelRequest};
 use villein_core::text::Text;
 use villein_rpc::request::{Ability, Lock, LockState};
 
-/// Anything that a guard learns.
+/// Any input of a guard.
 #[derive(Clone, Debug)]
 pub enum GuardInput {
     /// About time, processes and the lease.
@@ -27,7 +26,7 @@ impl From<Input> for GuardInput {
     }
 }
 
-/// Anything that a guard does.
+/// Any action of a guard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GuardAction {
     /// About processes and the lease.
@@ -45,14 +44,15 @@ pub struct GuardMachine {
     request: Lock,
     /// See [`DutySpec::work`]; `None` for `villein lock`, which reports no status.
     work: Option<u64>,
-    /// What the present agent was told last.
+    /// The status that the current agent has got last.
     reported: Option<GuardStatus>,
 }
 
 impl GuardMachine {
     /// A guard for the lease of this name. It begins with the first input.
     pub fn new(name: Text, spec: &GuardSpec, duty: Option<DutySpec>) -> GuardMachine {
-        let (wishes, work) = (spec.wishes(), duty.as_ref().map(|duty| duty.work));
+        let wishes = spec.wishes();
+        let work = duty.as_ref().map(|duty| duty.work);
         let duty = duty.unwrap_or_else(|| {
             let settings = GuardSettings::of_lock(&wishes, spec.check.as_deref().unwrap_or_default());
             let settings = GuardSettings { fingerprint: spec.duty, priority: spec.priority, ..settings };
@@ -75,19 +75,22 @@ impl GuardMachine {
 
     /// Handles an input, and returns the actions in their order.
     pub fn handle(&mut self, now: Nanos, input: impl Into<GuardInput>) -> Vec<GuardAction> {
-        let (input, mut actions) = (input.into(), Vec::new());
+        let input = input.into();
         if matches!(input, GuardInput::Basic(Input::Connected)) {
             self.reported = None;
         }
-        self.state.step(now, input, &mut actions);
+        let mut basic_actions = Vec::new();
+        self.state.step(now, input, &mut basic_actions);
+        let mut actions: Vec<GuardAction> = self.state.requests.drain(..).map(GuardAction::Kernel).collect();
         // The agent needs the status to interpret the requests that follow.
-        let status = self.status().filter(|status| self.reported.as_ref() != Some(status));
-        let status = status.inspect(|status| self.reported = Some(status.clone()));
-        let kernel = self.state.requests.drain(..).map(GuardAction::Kernel);
-        kernel
-            .chain(status.map(GuardAction::Status))
-            .chain(actions.into_iter().map(GuardAction::Basic))
-            .collect()
+        if let Some(status) = self.status()
+            && self.reported.as_ref() != Some(&status)
+        {
+            self.reported = Some(status.clone());
+            actions.push(GuardAction::Status(status));
+        }
+        actions.extend(basic_actions.into_iter().map(GuardAction::Basic));
+        actions
     }
 
     /// The lease, the deadline, and what the guard waits for.
@@ -107,13 +110,13 @@ impl GuardMachine {
 
     /// The request for [`Action::Ask`], or for [`Action::Resume`] if it `resumes`.
     pub fn lock_request(&self, resumes: bool) -> Lock {
-        let (bid, duty) = (self.state.bid, self.state.settings.fingerprint);
-        let resume = self.state.held().filter(|_| resumes).map(GuardSpec::resume);
+        let bid = self.state.candidacy.bid();
+        let resume = if resumes { self.state.held().map(GuardSpec::resume) } else { None };
         Lock {
             priority: bid.priority,
             take_back: bid.preempts,
             ends_in: bid.ends_in,
-            duty,
+            duty: self.state.settings.fingerprint,
             resume,
             ..self.request.clone()
         }
@@ -137,11 +140,14 @@ impl GuardMachine {
 
     fn status(&self) -> Option<GuardStatus> {
         let state = &self.state;
+        if state.phase.has_exited() {
+            return None;
+        }
         Some(GuardStatus {
-            work: self.work.filter(|_| state.phase != Phase::Over)?,
+            work: self.work?,
             stops_at_once: state.stops_at_once(),
-            is_claimed: state.claim.is_some(),
-            release_reason: state.release_reason.clone(),
+            is_claimed: state.candidacy.is_claimed(),
+            release_reason: state.history.release_reason.clone(),
             degraded: state.degraded(),
             conflicts: state.addresses.conflicts(),
         })

@@ -2,24 +2,37 @@
 //! and so does each duty of the configuration.
 //!
 //! [`GuardMachine`] decides when the guard asks for the lease, what it starts, stops and prints, and when it releases the
-//! lease. It reads no clock and starts no process. `checks` and `eligibility` decide whether this host can run the job, `jobs`
-//! what runs under the lease, `addresses` what the kernel holds, `termination` how processes are stopped, and `lease` how the
-//! guard reacts to its agent.
+//! lease. It reads no clock and starts no process.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `phase`, `transitions` | Which phases there are, and what each change of phase does. Read these first. |
+//! | `state` | Where an input goes, and which timer is due. |
+//! | `lease`, `agent_link` | How the guard reacts to its agent. |
+//! | `eligibility`, `checks` | Whether this host can run the job. |
+//! | `jobs` | What follows each step of the work. |
+//! | `stopping`, `termination` | How the work is stopped. |
+//! | `addresses` | What the kernel holds. |
 //!
 //! Invariants, provided that it is called on time: nothing starts unless the lease has time left, and a lease is released
-//! only when no process, address or route remains and `-stop` has succeeded.
+//! only when no process, address or route remains and `-stop` has succeeded. Debug builds assert both.
 
 mod addresses;
+mod agent_link;
 mod checks;
 mod conversation;
 mod eligibility;
 mod jobs;
 mod lease;
+mod log;
 mod machine;
+mod phase;
 pub mod protocol;
 mod spec;
 mod state;
+mod stopping;
 mod termination;
+mod transitions;
 
 #[cfg(test)]
 mod tests;
@@ -39,7 +52,7 @@ pub type Nanos = u64;
 const MILLISECOND: Nanos = 1_000_000;
 const SECOND: Nanos = 1_000_000_000;
 
-/// Exit status if the lease cannot be had now: `EX_TEMPFAIL` of sysexits.h.
+/// Exit status if the lease is not available now: `EX_TEMPFAIL` of sysexits.h.
 pub const NOT_NOW: u8 = 75;
 /// Exit status if the lease was lost and the command has left none, or if something may still run.
 pub const LOST: u8 = 1;
@@ -57,39 +70,39 @@ pub enum Job {
     Stop,
 }
 
-/// The wishes of the user.
+/// The options of a guard that cannot change while it runs.
 #[derive(Clone, Debug, Default)]
 pub struct Wishes {
-    /// Whether this is a duty of the configuration. Its guard stays until it is told to end.
+    /// Whether this is a duty of the configuration. Its guard stays until it is asked to exit.
     pub is_duty: bool,
-    /// Whether the guard only ends what a dead one has left, and asks for no new lease.
+    /// Whether the guard only stops what a dead one has left, and requests no new lease.
     pub only_clears: bool,
-    /// Whether to wait until the lease can be had.
+    /// Whether to wait until the lease is available.
     pub waits: bool,
-    /// Whether nothing is said when another host has the lease.
+    /// Whether nothing is logged when another host has the lease.
     pub is_quiet: bool,
-    /// Whether a holder of lower priority shall give way.
+    /// Whether a holder of lower priority is preempted.
     pub takes_back: bool,
     /// Whether there is a `-stop`.
     pub has_stop: bool,
     /// Whether there is a `-fence`.
     pub has_fence: bool,
-    /// Whether the lease is held on after the command has succeeded, as with `-start`.
+    /// Whether the lease is kept after the command has succeeded, as with `-start`.
     pub serves: bool,
     /// Time between two runs of `-check`, and the longest time for each.
     pub check: Option<Nanos>,
     /// Time between SIGTERM and SIGKILL.
     pub grace: Nanos,
-    /// Time by which the lease is longer, because what runs under it needs that to end.
+    /// Time by which the lease is longer, because what runs under it needs that to stop.
     pub ends_in: Nanos,
     /// Shortest time for which the lease is kept from the start of the command on.
     pub at_least: Nanos,
 }
 
-/// Something that the guard learns.
+/// An input of the guard.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// It is this time, and all that the agent had said by then was handed over.
+    /// It is this time, and all that the agent had sent by then has been delivered.
     Time,
     /// A dead guard had this lease, and something may still run under it.
     Inherited(Held),
@@ -97,60 +110,60 @@ pub enum Input {
     Cleared(bool),
     /// All is ready for a start under the lease.
     Ready,
-    /// The agent tells about the lease.
+    /// A record of the agent about the lease.
     Lease(LeaseRecord),
-    /// The agent confirms that the lease is given back.
+    /// The agent confirms that the lease is released.
     Returned,
     /// The connection to the agent is gone, for this reason. The flag says whether the work may go on without it.
     Gone(String, bool),
     /// There is an agent again.
     Connected,
-    /// The process of a job has ended, with this status as a shell shows it.
+    /// The process of a job has exited, with this status as a shell shows it.
     Ended(Job, u8),
-    /// Of all that was run, no process is left, but for that of `-stop` if it runs.
+    /// No process is left, except that of `-stop` if it runs.
     Alone,
-    /// The guard shall end. The status is for a command that never ran.
+    /// The guard must exit. The status is for a command that never ran.
     Told(u8),
     /// Ctrl-C was typed, which the command has got too if it runs.
     Typed(u8),
 }
 
-/// Something that the guard does.
+/// An action of the guard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// End what earlier guards have left, and answer with [`Input::Cleared`].
+    /// Stop what earlier guards have left, and answer with [`Input::Cleared`].
     Clear,
-    /// Note that something runs under the lease from now on, so that a later guard can end it. The answer is
+    /// Record that something runs under the lease from now on, so that a later guard can stop it. The answer is
     /// [`Input::Ready`].
     Prepare,
-    /// Note that nothing runs any more.
+    /// Record that nothing runs any more.
     Settle,
     /// Ask the agent for the lease.
     Ask {
-        /// Whether a holder of lower priority shall give way.
+        /// Whether a holder of lower priority is preempted.
         takes_back: bool,
     },
-    /// Ask the agent to go on with the lease that another one has got.
+    /// Ask the agent to continue the lease that an earlier agent has acquired.
     Resume,
-    /// Tell the agent that the lease is not used or wanted any more.
+    /// Release the lease, or withdraw the request for it.
     GiveBack,
-    /// Send these packets, because the agent cannot.
+    /// Send these packets to release the lease, because the agent cannot.
     Farewell(Vec<Parting>),
     /// Run a command.
     Run(Job),
-    /// Ask all that runs to end, but for `-stop`.
+    /// Send SIGTERM to all that runs, except `-stop`.
     Terminate,
-    /// Kill all that runs, but for `-stop`.
+    /// Kill all that runs, except `-stop`.
     Kill,
     /// Kill the check.
     KillCheck,
     /// Kill `-stop`.
     KillStop,
-    /// Tell the agent what this host can do, and why not.
+    /// Report to the agent what this host can do, and why not.
     State(Ability, String),
-    /// Tell the user.
+    /// Print a message for the user.
     Say(String),
-    /// End the guard.
+    /// Exit with this status.
     Exit(u8),
 }
 

@@ -1,106 +1,62 @@
-//! The state of a guard, and its phases from one lease to the next.
+//! The state of a guard: what outlasts a phase, how inputs are routed, and when the next timer is due.
+//!
+//! Invariant: after [`Input::Time`], no work is active and no address is renewed under a lease that has no time left.
 
+use super::agent_link::{AgentLink, Report};
 use super::checks::{CheckKind, Checks};
-use super::eligibility::{Bid, PROOF, Record};
-use super::jobs::{NO_AGENT, PATIENCE, PLACING};
+use super::eligibility::Candidacy;
+use super::log::Log;
+use super::phase::{Command, NextStep, Phase, Step};
 use super::protocol::{DutySpec, GuardSettings};
-use super::termination::{Span, Termination, last_moment};
-use super::{Action, AddressHolder, GuardInput, Input, Job, Nanos, Wishes};
+use super::termination::Deadlines;
+use super::{Action, AddressHolder, GuardInput, Input, Job, LOST, NOT_NOW, Nanos, SECOND, Wishes};
 use crate::model::floating::KernelRequest;
 use villein_rpc::request::Ability;
 use villein_rpc::response::{Held, LeaseRecord};
 
-/// Next step when everything has ended and the lease is given back.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NextStep {
-    /// The guard ends, with the status of the command if it has one, and otherwise with this one.
-    Exit(u8),
-    /// The lease is asked for again after this pause.
-    Again(Nanos),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
-    New,
-    /// Processes that earlier guards have left are being ended.
-    Clearing(NextStep),
-    /// The lease is asked for at this time, if this host can do the work.
-    Resting(Nanos),
-    Asking,
-    /// The lease is there, and the start is being noted.
-    Preparing,
-    Fencing,
-    /// Addresses and routes are being added.
-    Placing,
-    /// The command runs.
-    Working,
-    /// The command of `-start` has succeeded, or there is no command.
-    Serving,
-    /// The command of a duty has ended at once. It probably runs on elsewhere.
-    Idle,
-    /// All that runs is being ended.
-    Ending(NextStep),
-    /// Nothing runs any more, but the lease is kept until this time.
-    Keeping(Nanos, NextStep),
-    /// The agent was told at this time that nothing runs any more.
-    Returning(Nanos, NextStep),
-    Over,
-}
+/// Time for which a guard waits for the reason why its lease was not renewed.
+const REASON_TIMEOUT: Nanos = SECOND / 5;
+/// Time for which a command that waits for its lease also waits for the next agent.
+const AGENT_TIMEOUT: Nanos = 60 * SECOND;
+/// Time in which the agent confirms a release.
+const RELEASE_TIMEOUT: Nanos = 2 * SECOND;
 
 /// Everything that a guard knows.
 #[derive(Debug)]
 pub struct GuardState {
-    /// What cannot change. `settings` has the rest.
+    /// The options that cannot change. `settings` has the rest.
     pub(super) wishes: Wishes,
-    pub(super) settings: GuardSettings,
     pub(super) has_command: bool,
+    pub(super) settings: GuardSettings,
+    /// Only `transitions` changes from one phase or step to another.
     pub(super) phase: Phase,
-    /// The lease, with the last times that were told.
-    pub(super) held: Option<Held>,
-    /// Time at which the agent has gone, if there is none.
-    pub(super) alone_since: Option<Nanos>,
-    /// Whether the lease is wanted, as far as this agent or the voters know.
-    pub(super) is_asked: bool,
-    /// Whether this agent has told of the lease, and so can give it back.
-    pub(super) is_known: bool,
-    /// Whether a process may be left of what was run, beside `-stop`.
+    /// Whether a process other than `-stop` may exist. Checks set it too, so it belongs to no phase.
     pub(super) is_busy: bool,
-    /// Whether `-stop` must run before nothing is left of this lease.
-    pub(super) has_run: bool,
-    /// Whether the command of a duty has started something and ended. It does not run again.
-    pub(super) is_idle: bool,
-    /// Whether it is noted that something runs.
-    pub(super) is_prepared: bool,
-    /// Time at which the command began.
-    pub(super) began: Nanos,
-    pub(super) ending: Termination,
+    /// Time at which the guard stops waiting for a lease, until the first start.
+    pub(super) wait_until: Option<Nanos>,
+    pub(super) history: History,
+    pub(super) agent: AgentLink,
     pub(super) checks: Checks,
-    pub(super) record: Record,
-    /// The terms of the last request to the agent.
-    pub(super) bid: Bid,
-    /// Set if an operator moves the duty here, to the time at which this host stops trying.
-    pub(super) claim: Option<Nanos>,
+    pub(super) candidacy: Candidacy,
     pub(super) addresses: AddressHolder,
     /// Requests to the kernel that the last input has caused.
     pub(super) requests: Vec<KernelRequest>,
-    /// Why the guard has given up the last lease, unless it was told to.
+    pub(super) log: Log,
+}
+
+/// What the work leaves behind for later phases.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    /// Time of the last attempt to start, under this lease or an earlier one; 0 before the first.
+    pub(super) last_start: Nanos,
+    /// Time for which the lease is kept from `last_start` on. A lost lease or a request to stop cancels it for good.
+    pub(super) min_hold: Nanos,
+    /// Whether the command has ever been [`Command::Detached`]. Its daemon may still run, so it is not started again.
+    pub(super) has_detached: bool,
+    /// Exit status of the command of `villein lock`, until the next request.
+    pub(super) exit_status: Option<u8>,
+    /// Why the guard gave up the last lease by its own decision, until the next request.
     pub(super) release_reason: Option<String>,
-    /// Exit status of the command.
-    pub(super) status: Option<u8>,
-    /// Time at which the guard gives up, until the command has started once.
-    pub(super) wait_until: Option<Nanos>,
-    /// Last reason for waiting.
-    pub(super) logged_reason: String,
-    /// Time at which the user is told that the lease was not extended, if the agent has not said why.
-    pub(super) unexplained: Option<Nanos>,
-    /// Whether the user knows that something may run after the end of the lease.
-    pub(super) is_late: bool,
-    /// What was last told of `-stop`: why it fails, and the longest time that it took.
-    pub(super) stop_fails: String,
-    pub(super) longest: Nanos,
-    /// What the agent was told last.
-    pub(super) state: (Ability, String),
-    pub(super) messages: Vec<String>,
 }
 
 impl GuardState {
@@ -110,49 +66,33 @@ impl GuardState {
         GuardState::with_duty(wishes, DutySpec { settings, ..DutySpec::default() })
     }
 
-    pub(super) fn with_duty(
-        wishes: Wishes,
-        DutySpec { has_no_command, group, settings, .. }: DutySpec,
-    ) -> GuardState {
+    pub(super) fn with_duty(wishes: Wishes, duty: DutySpec) -> GuardState {
+        let DutySpec { has_no_command, group, settings, .. } = duty;
         let mut checks = Checks::default();
-        checks.enable(CheckKind::Host, settings.check.as_ref().map(|_| 0), false);
+        if settings.check.is_some() {
+            checks.enable(CheckKind::Host, 0, false);
+        }
+        let min_hold = if wishes.only_clears { 0 } else { wishes.at_least };
         GuardState {
             has_command: !has_no_command,
             phase: Phase::New,
-            held: None,
-            alone_since: None,
-            is_asked: false,
-            is_known: false,
             is_busy: false,
-            has_run: false,
-            is_idle: false,
-            is_prepared: false,
-            began: 0,
-            ending: Termination::default(),
+            wait_until: None,
+            history: History { min_hold, ..History::default() },
+            agent: AgentLink::default(),
             checks,
-            record: Record::default(),
-            bid: Bid { priority: settings.priority, preempts: false, ends_in: settings.ends_in },
-            claim: None,
+            candidacy: Candidacy::new(&settings),
             addresses: AddressHolder::new(group),
             requests: Vec::new(),
-            release_reason: None,
-            status: None,
-            wait_until: None,
-            logged_reason: String::new(),
-            unexplained: None,
-            is_late: false,
-            stop_fails: String::new(),
-            longest: 0,
-            state: (Ability::Able, String::new()),
-            messages: Vec::new(),
+            log: Log::default(),
             settings,
             wishes,
         }
     }
 
-    /// The last lease, until it is given back.
+    /// The last lease, until it is released.
     pub fn held(&self) -> Option<&Held> {
-        self.held.as_ref()
+        self.phase.lease()
     }
 
     /// Whether [`Input::Alone`] is awaited.
@@ -162,125 +102,157 @@ impl GuardState {
 
     /// Whether there is no agent, and one would be of use.
     pub fn wants_agent(&self) -> bool {
-        self.alone_since.is_some() && self.phase != Phase::Over
+        !self.agent.is_connected() && !self.phase.has_exited()
     }
 
-    /// Takes in what has happened. Only [`Input::Time`] tells that a lease was not extended: a guard that stood still must
-    /// first hear what the agent has said meanwhile.
+    /// Handles an input. Only [`Input::Time`] shows that a lease was not renewed: a guard that was frozen must first read
+    /// what the agent has sent meanwhile.
     pub fn handle(&mut self, now: Nanos, input: Input, out: &mut Vec<Action>) {
         self.step(now, input.into(), out);
     }
 
     pub(super) fn step(&mut self, now: Nanos, input: GuardInput, out: &mut Vec<Action>) {
-        if self.phase == Phase::New {
-            self.clear(out);
+        if matches!(self.phase, Phase::New) {
+            self.begin_clearing(out);
         }
-        // More records may have come meanwhile, which extend the lease further.
-        let is_whole = !matches!(input, GuardInput::Basic(Input::Lease(LeaseRecord::Held(_))));
-        let was_held = self.is_held();
+        let is_tick = matches!(input, GuardInput::Basic(Input::Time));
+        let is_grant = matches!(input, GuardInput::Basic(Input::Lease(LeaseRecord::Held(_))));
+        let was_active = self.phase.is_active();
         match input {
             GuardInput::Basic(input) => self.on_input(now, input, out),
             GuardInput::Kernel(event) => self.addresses.on_event(now, event),
             GuardInput::Probed(result) => self.on_probed(now, result, out),
             GuardInput::Order(order) => self.on_order(now, order, out),
         }
-        if is_whole || was_held && !self.is_held() {
-            self.pass_time(now, out);
+        // The deadlines of a grant may be outdated, because further extensions can be queued behind it. So a grant fires
+        // no timers, unless it has ended the work.
+        let has_begun_stopping = was_active && !self.phase.is_active();
+        if !is_grant || has_begun_stopping {
+            self.poll(now, out);
         }
-        self.report_state(now, out);
-        // Whatever has to end was told so by now.
-        out.extend(self.messages.drain(..).map(Action::Say));
+        if !self.phase.has_exited() {
+            let report = self.report(now);
+            self.agent.report(report, out);
+        }
+        self.log.flush(out);
+
+        self.assert_consistent();
+        if is_tick {
+            self.assert_within_lease(now);
+        }
     }
 
     fn on_input(&mut self, now: Nanos, input: Input, out: &mut Vec<Action>) {
         match input {
             Input::Time => self.on_time(now, out),
             Input::Inherited(held) => self.on_inherited(now, held, out),
-            Input::Cleared(may_run) => self.on_cleared(may_run, out),
-            Input::Ready if self.phase == Phase::Preparing => self.begin(now, out),
-            Input::Ready => {}
-            Input::Lease(LeaseRecord::Held(held)) => self.on_held(now, held, out),
+            Input::Cleared(may_run) => self.finish_clearing(may_run, out),
+            Input::Ready => self.on_ready(now, out),
             Input::Lease(record) => self.on_record(now, record, out),
-            Input::Returned => {
-                if let Phase::Returning(_, then) = self.phase {
-                    self.is_asked = false;
-                    self.finish(now, then, out);
-                }
-            }
-            Input::Gone(why, outlives) => self.on_gone(now, why, outlives, out),
+            Input::Returned => self.on_released(now, out),
+            Input::Gone(why, may_outlive) => self.on_agent_lost(now, why, may_outlive, out),
             Input::Connected => self.on_connected(now, out),
-            Input::Ended(job, status) => self.on_ended(now, job, status, out),
+            Input::Ended(job, status) => self.on_exited(now, job, status, out),
             Input::Alone => self.is_busy = false,
-            Input::Typed(_) if self.phase == Phase::Working && !self.wishes.serves => {}
-            Input::Told(status) | Input::Typed(status) => self.on_stop_requested(now, status, out),
+            // The command has got the same Ctrl-C, and decides itself whether to exit.
+            Input::Typed(_) if self.runs_in_foreground() => {}
+            Input::Told(status) | Input::Typed(status) => self.shut_down(now, status, out),
         }
+    }
+
+    /// Fires the timers that are valid only when all records of the agent have been read.
+    fn on_time(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        if self.phase.is_active() && !self.has_time_left(now) {
+            // The agent sends its reason at the lease's `stop`. Work that stops at once has run beyond that.
+            let wait = if self.stops_at_once() { 0 } else { REASON_TIMEOUT };
+            self.log.await_reason(now + wait);
+            self.history.release_reason = Some("its lease was not renewed in time".to_owned());
+            self.lose_lease(out);
+        }
+        if self.log.reason_deadline().is_some_and(|deadline| now >= deadline) {
+            self.log.print_missed_renewal(self.agent.is_connected());
+        }
+        if now >= self.wait_deadline() {
+            if !self.wishes.is_quiet {
+                self.log.print("Timed out waiting for the lease. The command was not run.");
+            }
+            self.shut_down(now, NOT_NOW, out);
+        }
+    }
+
+    /// Does what is due by the clock, or has become possible.
+    fn poll(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        self.review_eligibility(now, out);
+        self.poll_addresses(now, out);
+        match self.phase {
+            Phase::Standby { .. } if now >= self.agent_deadline() => {
+                self.log.print("The agent did not come back.");
+                self.begin_stopping(NextStep::Exit(LOST), out);
+                self.poll_stopping(now, out);
+            }
+            Phase::Standby { until, .. } if now >= until && self.may_request() => self.request_lease(out),
+            Phase::Stopping(_) => self.poll_stopping(now, out),
+            Phase::Lingering { ref lease, until, next } if now >= until.min(lease.until) => {
+                self.release(now, next, out);
+            }
+            Phase::Releasing { since, next, .. } if now >= since + RELEASE_TIMEOUT => {
+                self.finish_release(now, next, out);
+            }
+            _ => {}
+        }
+        self.poll_checks(now, out);
     }
 
     /// Time at which the guard must be called with [`Input::Time`], if nothing happens before.
     pub fn deadline(&self) -> Option<Nanos> {
-        let own = match self.phase {
+        let earliest = self
+            .phase_deadline()
+            .min(self.check_deadline())
+            .min(self.log.reason_deadline().unwrap_or(Nanos::MAX))
+            .min(self.wait_deadline())
+            .min(self.eligibility_deadline())
+            .min(self.addresses.deadline());
+        if earliest == Nanos::MAX { None } else { Some(earliest) }
+    }
+
+    fn phase_deadline(&self) -> Nanos {
+        match &self.phase {
             Phase::New => 0,
-            Phase::Resting(until) if self.may_ask() => until,
-            Phase::Resting(_) => self.alone_since.map_or(Nanos::MAX, |since| since + NO_AGENT),
-            Phase::Placing => self.stop_at().min(self.began + PLACING),
-            Phase::Preparing | Phase::Fencing | Phase::Working | Phase::Serving | Phase::Idle => {
-                let proof = if self.is_proving() { self.began + PROOF } else { Nanos::MAX };
-                self.stop_at().min(proof)
-            }
-            Phase::Ending(_) => {
-                let late = self.span().filter(|_| !self.is_late).map_or(Nanos::MAX, |(_, until)| until);
-                let removal =
-                    self.span().filter(|_| self.addresses.is_holding()).map_or(Nanos::MAX, last_moment);
-                self.ending.deadline(self.is_busy, self.span()).min(late).min(removal)
-            }
-            Phase::Keeping(until, _) => until.min(self.held.as_ref().map_or(0, |held| held.until)),
-            Phase::Returning(since, _) => since + PATIENCE,
-            Phase::Clearing(_) | Phase::Asking | Phase::Over => Nanos::MAX,
-        };
-        let check = if self.is_checked() { self.checks.deadline() } else { Nanos::MAX };
-        let reason = self.unexplained.unwrap_or(Nanos::MAX);
-        let wait = self.wait_deadline().unwrap_or(Nanos::MAX);
-        [own, check, reason, wait, self.review_deadline(), self.addresses.deadline()]
-            .into_iter()
-            .min()
-            .filter(|at| *at < Nanos::MAX)
-    }
-
-    /// The limit of the wait, unless the lease is held or the guard is exiting anyway.
-    pub(super) fn wait_deadline(&self) -> Option<Nanos> {
-        self.wait_until.filter(|_| matches!(self.phase, Phase::Resting(_) | Phase::Asking))
-    }
-
-    /// Whether something runs, or may begin to, under the lease.
-    pub(super) fn is_held(&self) -> bool {
-        use Phase::{Fencing, Idle, Placing, Preparing, Serving, Working};
-        matches!(self.phase, Preparing | Fencing | Placing | Working | Serving | Idle)
-    }
-
-    /// Whether earlier failures are forgotten if the command runs on.
-    pub(super) fn is_proving(&self) -> bool {
-        matches!(self.phase, Phase::Working | Phase::Serving) && self.record.has_failed()
-    }
-
-    /// Whether `-check` runs now and then.
-    pub(super) fn is_checked(&self) -> bool {
-        self.is_held() || matches!(self.phase, Phase::Resting(_) | Phase::Asking)
-    }
-
-    pub(super) fn may_ask(&self) -> bool {
-        self.alone_since.is_none() && self.is_eligible()
-    }
-
-    fn report_state(&mut self, now: Nanos, out: &mut Vec<Action>) {
-        let state = self.state(now);
-        if self.phase != Phase::Over && state != self.state {
-            self.state = state.clone();
-            out.push(Action::State(state.0, state.1));
+            Phase::Standby { until, .. } if self.may_request() => *until,
+            Phase::Standby { .. } => self.agent_deadline(),
+            Phase::Active { lease, .. } => self.stop_time(lease).min(self.placing_deadline()),
+            Phase::Stopping(stopping) => self.stopping_deadline(stopping),
+            Phase::Lingering { lease, until, .. } => lease.until.min(*until),
+            Phase::Releasing { since, .. } => since + RELEASE_TIMEOUT,
+            Phase::Clearing { .. } | Phase::Requesting { .. } | Phase::Exited { .. } => Nanos::MAX,
         }
     }
 
-    pub(super) fn has_time(&self, now: Nanos) -> bool {
-        self.held.as_ref().is_some_and(|held| now < self.stop_at() && held.stop <= held.until)
+    /// The end of the wait for a lease. It does not apply while the guard is active or is stopping anyway.
+    fn wait_deadline(&self) -> Nanos {
+        match self.wait_until {
+            Some(until) if self.phase.is_waiting() => until,
+            _ => Nanos::MAX,
+        }
+    }
+
+    /// The end of the wait for a new agent.
+    fn agent_deadline(&self) -> Nanos {
+        self.agent.lost_at().map_or(Nanos::MAX, |lost_at| lost_at + AGENT_TIMEOUT)
+    }
+
+    fn may_request(&self) -> bool {
+        self.agent.is_connected() && self.is_eligible()
+    }
+
+    /// Whether work may start or continue: it could still be stopped before the lease expires.
+    pub(super) fn has_time_left(&self, now: Nanos) -> bool {
+        self.held().is_some_and(|lease| Deadlines::of(lease).is_ordered() && now < self.stop_time(lease))
+    }
+
+    /// Time at which the work begins to stop, unless the lease is extended.
+    fn stop_time(&self, lease: &Held) -> Nanos {
+        if self.stops_at_once() { Deadlines::of(lease).kill_time() } else { lease.stop }
     }
 
     /// Whether the work is only addresses and routes, which need no time to stop.
@@ -288,30 +260,71 @@ impl GuardState {
         !self.has_command && !self.wishes.has_stop
     }
 
-    /// Time at which the work begins to stop, unless the lease is extended.
-    fn stop_at(&self) -> Nanos {
-        self.span().map_or(0, |span| if self.stops_at_once() { last_moment(span) } else { span.0 })
+    /// Whether a command runs that is the work itself, and not a `-start`.
+    pub(super) fn runs_in_foreground(&self) -> bool {
+        self.phase.command() == Some(Command::Running) && !self.wishes.serves
     }
 
-    pub(super) fn span(&self) -> Option<Span> {
-        self.held.as_ref().map(|held| (held.stop, held.until))
-    }
-
-    pub(super) fn print(&mut self, text: impl Into<String>) {
-        self.messages.push(text.into());
+    /// What this host can do, and why not.
+    fn report(&self, now: Nanos) -> Report {
+        if let Some(reason) = self.why_stuck(now) {
+            return Report { ability: Ability::Stuck, reason: reason.to_owned() };
+        }
+        if self.phase.command() == Some(Command::Detached) {
+            let reason = "its command exited immediately; if it starts a daemon, use 'start' and 'stop'";
+            return Report { ability: Ability::Idle, reason: reason.to_owned() };
+        }
+        let reason = self.blocker();
+        let ability = if reason.is_empty() { Ability::Able } else { Ability::Unable };
+        Report { ability, reason }
     }
 
     /// Name of a command for people: the flag of `villein lock`, or the key of a duty.
-    pub(super) fn named(&self, job: Job) -> &'static str {
-        match (job, self.wishes.is_duty, self.wishes.serves) {
-            (Job::Check, false, _) => "-check",
-            (Job::Check, true, _) => "'check'",
-            (Job::Fence, false, _) => "-fence",
-            (Job::Fence, true, _) => "'fence'",
-            (Job::Stop, false, _) => "-stop",
-            (Job::Stop, true, _) => "'stop'",
-            (Job::Main, _, true) => "'start'",
-            (Job::Main, _, false) => "'run'",
+    pub(super) fn job_name(&self, job: Job) -> &'static str {
+        match job {
+            Job::Check if self.wishes.is_duty => "'check'",
+            Job::Check => "-check",
+            Job::Fence if self.wishes.is_duty => "'fence'",
+            Job::Fence => "-fence",
+            Job::Stop if self.wishes.is_duty => "'stop'",
+            Job::Stop => "-stop",
+            Job::Main if self.wishes.serves => "'start'",
+            Job::Main => "'run'",
         }
+    }
+
+    /// Asserts how the phase relates to the parts that outlast it.
+    fn assert_consistent(&self) {
+        let may_have_addresses = match self.phase {
+            Phase::Active { step, .. } => matches!(step, Step::Placing { .. } | Step::Started(_)),
+            Phase::Clearing { .. } | Phase::Stopping(_) => true,
+            _ => false,
+        };
+        debug_assert!(
+            may_have_addresses || self.addresses.is_removed(),
+            "addresses and routes exist only from the end of fencing until the work has stopped"
+        );
+        if let Some(expiry) = self.addresses.lease_expiry() {
+            debug_assert_eq!(
+                Some(expiry),
+                self.held().map(|lease| lease.until),
+                "addresses are renewed only under the current lease"
+            );
+        }
+        if matches!(self.phase, Phase::Standby { .. }) {
+            debug_assert!(!self.agent.has_open_request(), "a guard on standby has no open request");
+        }
+    }
+
+    /// Asserts that a tick has ended whatever the lease no longer covers.
+    fn assert_within_lease(&self, now: Nanos) {
+        debug_assert!(
+            !self.phase.is_active() || self.has_time_left(now),
+            "work stays active only while the lease has time left"
+        );
+        debug_assert!(
+            self.addresses.lease_expiry().is_none_or(|expiry| now < expiry),
+            "the removal of addresses and routes begins before the lease expires"
+        );
     }
 }

@@ -37,6 +37,8 @@ struct World {
     /// Everything that was done, but for notes on the disk and what was said.
     done: Vec<Action>,
     messages: Vec<String>,
+    /// The last report to the agent.
+    reported: (Ability, String),
 }
 
 impl World {
@@ -53,6 +55,7 @@ impl World {
             has_run: may_run,
             done: Vec::new(),
             messages: Vec::new(),
+            reported: (Ability::Able, String::new()),
         };
         world.give(Input::Time);
         world.pass(0);
@@ -80,11 +83,8 @@ impl World {
                 Action::Clear => next.push(Input::Cleared(self.has_run)),
                 Action::Prepare => next.push(Input::Ready),
                 Action::Say(text) => self.messages.push(text.clone()),
-                Action::Settle
-                | Action::Ask { .. }
-                | Action::Resume
-                | Action::Terminate
-                | Action::State(..) => {}
+                Action::State(ability, why) => self.reported = (*ability, why.clone()),
+                Action::Settle | Action::Ask { .. } | Action::Resume | Action::Terminate => {}
             }
             let is_told = !matches!(
                 action,
@@ -142,7 +142,7 @@ impl World {
     }
 
     fn state(&self) -> (Ability, &str) {
-        (self.guard.state.0, &self.guard.state.1)
+        (self.reported.0, &self.reported.1)
     }
 }
 

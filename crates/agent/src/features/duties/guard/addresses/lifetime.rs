@@ -15,6 +15,11 @@ pub(super) fn longest(now: Nanos, until: Nanos) -> u32 {
     (room(now, until) / SECOND).min(ADDRESS_LIFETIME_MAX.into()) as u32
 }
 
+/// Whether the kernel removes an address with this lifetime by `until`, even if its timer is as late as it can be.
+pub(super) fn ends_in_time(now: Nanos, seconds: u32, until: Nanos) -> bool {
+    now + Nanos::from(seconds) * SECOND + ADDRESS_EXPIRY_DELAY.as_nanos() as Nanos <= until
+}
+
 /// The next time at which a renewal gains something, unless the lease is extended.
 pub(super) fn next_renewal(now: Nanos, until: Nanos) -> Nanos {
     let lifetime = Nanos::from(longest(now, until)) * SECOND;

@@ -9,19 +9,19 @@ mod placement;
 pub use self::placement::Obstacle;
 use self::placement::{Placement, floating};
 use super::{MILLISECOND, Nanos, SECOND};
-use crate::model::floating::{AddressGroup, KernelEvent, KernelRequest, NetworkState, Route};
+use crate::model::floating::{AddressGroup, KernelAddress, KernelEvent, KernelRequest, NetworkState, Route};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// Shortest time between two attempts at the same change.
-const RETRY: Nanos = 100 * MILLISECOND;
+const RETRY_INTERVAL: Nanos = 100 * MILLISECOND;
 /// Time for which the kernel may refuse a change before this host gives up. Errors are normal while a link is reconfigured.
-const PATIENCE: Nanos = SECOND;
+const REFUSAL_TIMEOUT: Nanos = SECOND;
 /// Announcements can be lost, so the first ones follow each other closely. The last interval repeats, in case a former leader
 /// has resumed and announced the address again.
 const ANNOUNCEMENTS: [Nanos; 5] = [SECOND / 4, SECOND, SECOND, 2 * SECOND, 5 * SECOND];
 /// A conflict is over when the other host has not answered two probes.
-const CONFLICT: Nanos = 11 * SECOND;
+const CONFLICT_TIMEOUT: Nanos = 11 * SECOND;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Goal {
@@ -30,6 +30,20 @@ enum Goal {
     /// Hold everything under a lease that expires at this time.
     Hold(Nanos),
     Remove,
+}
+
+/// A request that the kernel has refused.
+#[derive(Debug)]
+struct Refusal {
+    since: Nanos,
+    reason: String,
+}
+
+/// Another host that answers for an address.
+#[derive(Debug)]
+struct Conflict {
+    mac: [u8; 6],
+    forget_at: Nanos,
 }
 
 /// The state of one address group on this host. For an empty group it requests nothing.
@@ -54,22 +68,22 @@ pub struct AddressHolder {
     expires: Nanos,
     announce_at: Nanos,
     announced: usize,
-    /// The first refusal since the goal was last met, and its time.
-    error: Option<(Nanos, String)>,
+    /// The first refusal since the goal was last met.
+    error: Option<Refusal>,
     /// A failed announcement is logged once for each lease.
     warning: Option<String>,
     has_warned: bool,
-    /// Other hosts that answer for an address: the MAC address, and when it is forgotten.
-    conflicts: BTreeMap<IpAddr, ([u8; 6], Nanos)>,
+    conflicts: BTreeMap<IpAddr, Conflict>,
 }
 
 impl AddressHolder {
     /// Begins by reading the kernel's state.
     pub fn new(group: AddressGroup) -> AddressHolder {
-        let (network, is_empty) = (NetworkState::default(), group.is_empty());
+        let network = NetworkState::default();
+        let is_empty = group.is_empty();
         AddressHolder {
             goal: Goal::Watch,
-            placement: is_empty.then(|| Placement::new(&group, &network)),
+            placement: if is_empty { Some(Placement::new(&group, &network)) } else { None },
             is_reading: false,
             is_complete: is_empty,
             is_dirty: !is_empty,
@@ -94,9 +108,16 @@ impl AddressHolder {
             return;
         }
         if !self.is_holding() {
-            (self.expires, self.announce_at, self.announced, self.retry_at, self.error) = (0, 0, 0, 0, None);
+            self.expires = 0;
+            self.announce_at = 0;
+            self.announced = 0;
+            self.retry_at = 0;
+            self.error = None;
         }
-        (self.goal, self.is_dirty, self.compare_at, self.renew_at) = (Goal::Hold(until), true, 0, 0);
+        self.goal = Goal::Hold(until);
+        self.is_dirty = true;
+        self.compare_at = 0;
+        self.renew_at = 0;
     }
 
     /// The argument of [`hold`](AddressHolder::hold) that gives the addresses this lifetime once.
@@ -107,19 +128,32 @@ impl AddressHolder {
     /// Removes what this guard has added, or what an earlier one has left.
     pub fn remove(&mut self) {
         if self.is_dirty && self.goal != Goal::Remove {
-            (self.goal, self.compare_at, self.retry_at, self.error) = (Goal::Remove, 0, 0, None);
+            self.goal = Goal::Remove;
+            self.compare_at = 0;
+            self.retry_at = 0;
+            self.error = None;
             self.conflicts.clear();
             self.has_warned = false;
         }
     }
 
-    /// Takes it that nothing is left.
+    /// Records that nothing is left, on the word of the kernel or of an operator.
     pub(super) fn mark_removed(&mut self) {
-        (self.goal, self.is_dirty, self.error) = (Goal::Watch, false, None);
+        self.goal = Goal::Watch;
+        self.is_dirty = false;
+        self.error = None;
     }
 
     pub(super) fn is_holding(&self) -> bool {
         matches!(self.goal, Goal::Hold(_))
+    }
+
+    /// The expiry of the lease under which the group is held.
+    pub(super) fn lease_expiry(&self) -> Option<Nanos> {
+        match self.goal {
+            Goal::Hold(until) => Some(until),
+            Goal::Watch | Goal::Remove => None,
+        }
     }
 
     /// Whether the kernel has confirmed all addresses and routes.
@@ -144,7 +178,8 @@ impl AddressHolder {
 
     /// The change that the kernel keeps refusing.
     pub fn failure(&self, now: Nanos) -> Option<&str> {
-        self.error.as_ref().filter(|(since, _)| now >= since + PATIENCE).map(|(_, why)| &**why)
+        let refusal = self.error.as_ref()?;
+        if now >= refusal.since + REFUSAL_TIMEOUT { Some(&refusal.reason) } else { None }
     }
 
     /// A new message for the log.
@@ -154,7 +189,7 @@ impl AddressHolder {
 
     /// The addresses for which another host answers, with its MAC address.
     pub fn conflicts(&self) -> Vec<(IpAddr, [u8; 6])> {
-        self.conflicts.iter().map(|(ip, (mac, _))| (*ip, *mac)).collect()
+        self.conflicts.iter().map(|(ip, conflict)| (*ip, conflict.mac)).collect()
     }
 
     /// Shortens or drops a request that is performed only `now`. The process may have stalled since the decision.
@@ -162,9 +197,17 @@ impl AddressHolder {
         match (&mut request, self.goal) {
             (KernelRequest::SetAddress { seconds, .. }, Goal::Hold(until)) => {
                 *seconds = lifetime::longest(now, until).min(*seconds);
-                (*seconds > 0).then_some(request)
+                if *seconds == 0 {
+                    return None;
+                }
+                debug_assert!(
+                    lifetime::ends_in_time(now, *seconds, until),
+                    "a delayed address expires before the lease does"
+                );
+                Some(request)
             }
-            (KernelRequest::Announce { .. }, Goal::Hold(until)) => (now < until).then_some(request),
+            (KernelRequest::Announce { .. }, Goal::Hold(until)) if now < until => Some(request),
+            // Without a valid lease, these would take traffic from the next holder.
             (KernelRequest::SetAddress { .. } | KernelRequest::Announce { .. }, _) => None,
             _ => Some(request),
         }
@@ -175,15 +218,19 @@ impl AddressHolder {
         match event {
             KernelEvent::State(network) => {
                 self.placement = Some(Placement::new(&self.group, &network));
-                (self.network, self.is_reading, self.compare_at) = (network, false, 0);
+                self.network = network;
+                self.is_reading = false;
+                self.compare_at = 0;
                 self.is_complete =
                     self.has_addresses() && self.group.routes.iter().all(|route| self.has_route(route));
             }
             KernelEvent::Failed(request, why) => self.on_failed(now, &request, &why),
             KernelEvent::Claimed(ip, mac) => {
-                if self.is_holding() && self.group.addresses.iter().any(|address| address.prefix.ip == ip) {
-                    // With two other hosts, the report would alternate.
-                    self.conflicts.entry(ip).or_insert((mac, 0)).1 = now + CONFLICT;
+                let is_in_group = self.group.addresses.iter().any(|address| address.prefix.ip == ip);
+                if self.is_holding() && is_in_group {
+                    // The first MAC address stays, or the report would alternate between two other hosts.
+                    let conflict = self.conflicts.entry(ip).or_insert(Conflict { mac, forget_at: 0 });
+                    conflict.forget_at = now + CONFLICT_TIMEOUT;
                 }
             }
         }
@@ -192,7 +239,8 @@ impl AddressHolder {
     fn on_failed(&mut self, now: Nanos, request: &KernelRequest, why: &str) {
         let what = match request {
             KernelRequest::Read => {
-                (self.is_reading, self.compare_at) = (true, now + RETRY);
+                self.is_reading = true;
+                self.compare_at = now + RETRY_INTERVAL;
                 self.placement.get_or_insert_with(|| Err(Obstacle::Unreadable(why.to_owned())));
                 "read the network configuration".to_owned()
             }
@@ -202,18 +250,19 @@ impl AddressHolder {
             KernelRequest::RemoveRoute(key) => format!("remove the route to {}", key.to),
             // Neighbours find the address without an announcement too, only later.
             KernelRequest::Announce { ip, .. } | KernelRequest::Probe { ip, .. } => {
-                if !std::mem::replace(&mut self.has_warned, true) {
+                if !self.has_warned {
+                    self.has_warned = true;
                     self.warning = Some(format!("Cannot announce {ip} to the neighbours: {why}"));
                 }
                 return;
             }
         };
-        self.error.get_or_insert_with(|| (now, format!("it cannot {what}: {why}")));
+        self.error.get_or_insert_with(|| Refusal { since: now, reason: format!("it cannot {what}: {why}") });
     }
 
     /// Appends the requests that are due.
     pub fn poll(&mut self, now: Nanos, out: &mut Vec<KernelRequest>) {
-        self.conflicts.retain(|_, (_, until)| now < *until);
+        self.conflicts.retain(|_, conflict| now < conflict.forget_at);
         if now >= self.compare_at {
             self.compare_at = Nanos::MAX;
             self.compare(now, out);
@@ -222,7 +271,8 @@ impl AddressHolder {
         if now >= self.renew_at {
             self.renew_at = lifetime::next_renewal(now, until);
             let seconds = lifetime::longest(now, until);
-            if seconds > 0 && now + Nanos::from(seconds) * SECOND > self.expires {
+            let extends_lifetime = seconds > 0 && now + Nanos::from(seconds) * SECOND > self.expires;
+            if extends_lifetime {
                 self.set_addresses(now, seconds, out);
             }
         }
@@ -235,7 +285,10 @@ impl AddressHolder {
     pub fn deadline(&self) -> Nanos {
         let announcement = if self.is_complete { self.announce_at } else { Nanos::MAX };
         let upkeep = self.active_lease().map_or(Nanos::MAX, |_| self.renew_at.min(announcement));
-        self.conflicts.values().map(|(_, until)| *until).fold(upkeep.min(self.compare_at), Nanos::min)
+        self.conflicts
+            .values()
+            .map(|conflict| conflict.forget_at)
+            .fold(upkeep.min(self.compare_at), Nanos::min)
     }
 
     /// The lease's expiry, if the group is to be held and a current report allows it.
@@ -248,17 +301,20 @@ impl AddressHolder {
 
     fn compare(&mut self, now: Nanos, out: &mut Vec<KernelRequest>) {
         let lacks_something = self.active_lease().is_some() && !self.is_complete;
+        let lacks_current_state = self.is_reading || self.placement.is_none();
         let before = out.len();
         match self.goal {
-            _ if self.is_reading || self.placement.is_none() => self.read(out),
+            _ if lacks_current_state => self.read(out),
             Goal::Remove if self.removals().is_empty() => self.mark_removed(),
             Goal::Watch | Goal::Hold(_) if !lacks_something => self.error = None,
             _ if now < self.retry_at => self.compare_at = self.retry_at,
             Goal::Hold(until) => self.restore(now, until, out),
             _ => out.extend(self.removals()),
         }
-        if out.len() > before && !self.is_reading {
-            self.retry_at = now + RETRY;
+        // A change counts only when the kernel's state shows it.
+        let has_requested_change = out.len() > before && !self.is_reading;
+        if has_requested_change {
+            self.retry_at = now + RETRY_INTERVAL;
             self.read(out);
         }
     }
@@ -276,10 +332,16 @@ impl AddressHolder {
                 return;
             }
             self.set_addresses(now, seconds, out);
-            (self.renew_at, self.announce_at, self.announced) = (lifetime::next_renewal(now, until), 0, 0);
+            self.renew_at = lifetime::next_renewal(now, until);
+            self.announce_at = 0;
+            self.announced = 0;
         }
         let links = self.placement.iter().flatten().flat_map(|placement| &placement.routes);
         for (route, link) in self.group.routes.iter().zip(links).filter(|(route, _)| !self.has_route(route)) {
+            debug_assert!(
+                self.network.routes.iter().all(|found| found.key != route.key || found.is_floating),
+                "a route that no guard has added is never replaced"
+            );
             // It may exist without its source address.
             out.push(KernelRequest::RemoveRoute(route.key));
             out.push(KernelRequest::AddRoute { link: *link, route: route.clone() });
@@ -287,6 +349,14 @@ impl AddressHolder {
     }
 
     fn set_addresses(&mut self, now: Nanos, seconds: u32, out: &mut Vec<KernelRequest>) {
+        debug_assert!(
+            self.active_lease().is_some_and(|until| lifetime::ends_in_time(now, seconds, until)),
+            "an address expires before the lease does"
+        );
+        debug_assert!(
+            !self.overlaps_permanent_address(),
+            "an address that no guard has added is never replaced"
+        );
         self.expires = now + Nanos::from(seconds) * SECOND;
         let all = self.address_links().zip(self.group.addresses.iter().cloned());
         out.extend(all.map(|(link, address)| KernelRequest::SetAddress { link, address, seconds }));
@@ -294,7 +364,7 @@ impl AddressHolder {
 
     fn announce(&mut self, now: Nanos, out: &mut Vec<KernelRequest>) {
         let all = || self.address_links().zip(self.group.addresses.iter().map(|address| address.prefix.ip));
-        // Nothing shall delay the first announcements.
+        // Probes must not delay the first announcements.
         if self.announced > 0 {
             out.extend(all().map(|(link, ip)| KernelRequest::Probe { link, ip }));
         }
@@ -315,12 +385,18 @@ impl AddressHolder {
         let routes = self.network.routes.iter().filter(|found| found.is_floating);
         let addresses =
             self.group.addresses.iter().rev().flat_map(|address| floating(address, &self.network));
-        (routes.map(|found| KernelRequest::RemoveRoute(found.key)))
-            .chain(
-                addresses
-                    .map(|found| KernelRequest::RemoveAddress { link: found.link, prefix: found.prefix }),
-            )
-            .collect()
+        let routes = routes.map(|found| KernelRequest::RemoveRoute(found.key));
+        let addresses =
+            addresses.map(|found| KernelRequest::RemoveAddress { link: found.link, prefix: found.prefix });
+        routes.chain(addresses).collect()
+    }
+
+    /// Whether an address of the group is permanent on the interface on which it would be set.
+    fn overlaps_permanent_address(&self) -> bool {
+        self.address_links().zip(&self.group.addresses).any(|(link, address)| {
+            let is_same = |found: &KernelAddress| found.link == link && found.prefix.ip == address.prefix.ip;
+            self.network.addresses.iter().any(|found| is_same(found) && !found.is_floating)
+        })
     }
 
     fn has_addresses(&self) -> bool {
@@ -331,6 +407,6 @@ impl AddressHolder {
         self.network
             .routes
             .iter()
-            .any(|found| found.is_floating && (found.key, found.src) == (route.key, route.src))
+            .any(|found| found.is_floating && found.key == route.key && found.src == route.src)
     }
 }
