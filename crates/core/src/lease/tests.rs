@@ -868,3 +868,24 @@ fn unreachable_voters_are_reported_with_the_time() {
     cluster.run(TIME);
     assert_eq!(silent(&cluster), []);
 }
+
+#[test]
+fn proposal_overtaken_by_its_release_is_refused() {
+    let mut cluster = Cluster::new(3, 3);
+    let mut deliver = |from: &[u8], ballot, what| {
+        let ask = Ask { ballot, ..Ask::new(&"vip".into(), what) };
+        let list = terms("a", &["a", "b", "c"]).list();
+        let bytes = Message::Asks(Letter { list, life: 1, words: vec![ask] }).encode();
+        cluster.give(&"a".into(), Input::Message { from, bytes: &bytes });
+        let known = cluster.agents[&text("a")].0.known().expect("it votes");
+        known.map(|known| known.holders.len()).sum::<usize>()
+    };
+    let prepare = Request::Prepare { of: 1, priority: 0, takes_back: false, waited: 0 };
+    deliver(b"x", 10, prepare);
+    // A second host in the queue keeps the voter from forgetting the name, and the promise with it.
+    deliver(b"y", 11, prepare);
+    deliver(b"x", 10, Request::Withdraw);
+    deliver(b"x", 11, Request::Release { number: 10 });
+    assert_eq!(deliver(b"x", 10, Request::Propose { of: 1, place: 0, number: 10 }), 0);
+    assert_eq!(deliver(b"y", 12, Request::Propose { of: 1, place: 0, number: 12 }), 1);
+}

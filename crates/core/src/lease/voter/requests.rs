@@ -237,6 +237,10 @@ impl Voter {
         if self.is_below_bound(ballot) {
             lease.min_ballot = lease.min_ballot.max(ballot + 1);
         }
+        // The lease's own promise would let its first proposal pass all the same.
+        if lease.is_promised(holder, token) {
+            lease.promised = None;
+        }
     }
 
     /// Duration of a grant whose holder needs `ends_in` to stop, as [`Terms::grant`](crate::lease::Terms::grant) has it.
