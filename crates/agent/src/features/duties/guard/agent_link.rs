@@ -58,7 +58,7 @@ impl AgentLink {
         };
     }
 
-    /// Closes the request because the agent has refused it, or because its lease is over.
+    /// Closes the request because the agent has refused it, or because it has no lease.
     pub(super) fn forget_request(&mut self) {
         self.request = Request::None;
     }

@@ -163,7 +163,7 @@ impl GuardState {
                     self.shut_down(now, LOST, out);
                 } else if self.wishes.waits {
                     self.log.print(format!("{why} Waiting for the agent to come back."));
-                    self.wait_for_agent(now);
+                    self.wait_for_agent(now, out);
                 } else {
                     self.log.print(why);
                     self.shut_down(now, LOST, out);

@@ -23,9 +23,8 @@ pub(super) enum Phase {
     New,
     /// The driver is stopping the processes that earlier guards have left. The lease is that of a dead guard.
     Clearing { lease: Option<Held>, next: NextStep },
-    /// The guard requests the lease at `until`, or later when this host is eligible. It has a lease only if it lost its
-    /// agent in `Requesting`.
-    Standby { lease: Option<Held>, until: Nanos },
+    /// The guard requests the lease at `until`, or later when this host is eligible.
+    Standby { until: Nanos },
     /// The guard waits for the lease. It has one only if that arrived with no time left, so that it needs an extension.
     Requesting { lease: Option<Held>, logged_reason: String },
     /// The work runs under the lease, or is being started.
@@ -60,10 +59,9 @@ impl Phase {
 
     pub(super) fn lease(&self) -> Option<&Held> {
         match self {
-            Phase::New => None,
+            Phase::New | Phase::Standby { .. } => None,
             Phase::Active { lease, .. } | Phase::Lingering { lease, .. } => Some(lease),
             Phase::Clearing { lease, .. }
-            | Phase::Standby { lease, .. }
             | Phase::Requesting { lease, .. }
             | Phase::Stopping(Stopping { lease, .. })
             | Phase::Releasing { lease, .. }

@@ -190,7 +190,7 @@ impl GuardState {
                 self.begin_stopping(NextStep::Exit(LOST), out);
                 self.poll_stopping(now, out);
             }
-            Phase::Standby { until, .. } if now >= until && self.may_request() => self.request_lease(out),
+            Phase::Standby { until } if now >= until && self.may_request() => self.request_lease(out),
             Phase::Stopping(_) => self.poll_stopping(now, out),
             Phase::Lingering { ref lease, until, next } if now >= until.min(lease.until) => {
                 self.release(now, next, out);
@@ -218,7 +218,7 @@ impl GuardState {
     fn phase_deadline(&self) -> Nanos {
         match &self.phase {
             Phase::New => 0,
-            Phase::Standby { until, .. } if self.may_request() => *until,
+            Phase::Standby { until } if self.may_request() => *until,
             Phase::Standby { .. } => self.agent_deadline(),
             Phase::Active { lease, .. } => self.stop_time(lease).min(self.placing_deadline()),
             Phase::Stopping(stopping) => self.stopping_deadline(stopping),

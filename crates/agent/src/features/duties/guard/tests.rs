@@ -577,6 +577,18 @@ fn waiting_lock_survives_agent_loss_for_a_minute() {
 }
 
 #[test]
+fn waiting_lock_with_an_expired_grant_accepts_the_lease_of_the_next_agent() {
+    let mut world = World::new(wishes());
+    // The guard is frozen while its agent acquires the lease and then exits.
+    world.now = 10 * SECOND;
+    world.give(held(7, 3 * SECOND, 5 * SECOND));
+    world.give(Input::Gone("gone".to_owned(), false));
+    world.give(Input::Connected);
+    world.give(held(8, LONG[0], LONG[1]));
+    assert_eq!(world.take(), [ASK, ASK, Action::Run(Job::Main)]);
+}
+
+#[test]
 fn short_job_keeps_its_lease_for_the_minimum_time() {
     for called_off in [true, false] {
         let mut world = World::new(Wishes { at_least: 60 * SECOND, ..wishes() });

@@ -43,7 +43,7 @@ impl GuardState {
     }
 
     pub(super) fn request_lease(&mut self, out: &mut Vec<Action>) {
-        self.enter(Phase::Requesting { lease: self.held().cloned(), logged_reason: String::new() });
+        self.enter(Phase::Requesting { lease: None, logged_reason: String::new() });
         self.agent.open_request();
         self.history.exit_status = None;
         self.history.release_reason = None;
@@ -52,9 +52,14 @@ impl GuardState {
     }
 
     /// Returns to standby, because the agent has gone and the request with it.
-    pub(super) fn wait_for_agent(&mut self, now: Nanos) {
-        self.agent.withdraw_request();
-        self.enter(Phase::Standby { lease: self.held().cloned(), until: now });
+    pub(super) fn wait_for_agent(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        if self.held().is_some() {
+            // The lease came too late to be used. The next one has another fencing token, so this one must go.
+            self.begin_stopping(NextStep::Retry(0), out);
+        } else {
+            self.agent.forget_request();
+            self.enter(Phase::Standby { until: now });
+        }
     }
 
     /// Accepts a lease. Nothing starts before the driver has recorded it, or a later guard could not stop the work.
@@ -217,7 +222,7 @@ impl GuardState {
         let is_orphaned = self.wishes.is_duty && !self.agent.is_connected();
         match next {
             NextStep::Retry(_) if is_orphaned => self.exit(None, LOST, out),
-            NextStep::Retry(delay) => self.enter(Phase::Standby { lease: None, until: now + delay }),
+            NextStep::Retry(delay) => self.enter(Phase::Standby { until: now + delay }),
             NextStep::Exit(status) => self.exit(None, self.history.exit_status.unwrap_or(status), out),
         }
     }
