@@ -18,13 +18,8 @@ const DETACH_TIME: Nanos = SECOND;
 impl GuardState {
     /// The driver has recorded the lease.
     pub(super) fn on_ready(&mut self, now: Nanos, out: &mut Vec<Action>) {
-        if self.phase.step() != Some(Step::Preparing) {
-            return;
-        }
-        if self.wishes.has_fence {
-            self.start_fence(now, out);
-        } else {
-            self.start_work(now, out);
+        if self.phase.step() == Some(Step::Preparing) {
+            self.complete_step(now, Step::Prepared, out);
         }
     }
 
@@ -38,7 +33,7 @@ impl GuardState {
             (Job::Check, _) if status == 0 => self.on_checked(now, Ok(()), out),
             (Job::Check, _) => self.on_checked(now, Err(CheckFailure::Status(status)), out),
             (Job::Stop, _) => self.on_stop_exited(now, status),
-            (Job::Fence, Some(Step::Fencing)) if status == 0 => self.start_work(now, out),
+            (Job::Fence, Some(Step::Fencing)) if status == 0 => self.complete_step(now, Step::Fenced, out),
             (Job::Main, Some(Step::Started(work))) if work.command == Command::Running => {
                 self.on_command_exited(now, work, status, out);
             }

@@ -62,6 +62,7 @@ impl GuardState {
                 self.addresses.hold(held.until);
             }
             self.phase.set_lease(held);
+            self.take_next_step(now, out);
         }
         if let Phase::Requesting { lease: Some(lease), .. } = &self.phase
             && self.has_time_left(now)

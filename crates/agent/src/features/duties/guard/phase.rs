@@ -127,8 +127,12 @@ impl Phase {
 pub(super) enum Step {
     /// The driver records the lease, so that a later guard can stop the work if this one dies.
     Preparing,
+    /// The lease is recorded. The guard stays here only while the lease has no time left.
+    Prepared,
     /// `-fence` runs.
     Fencing,
+    /// `-fence` has succeeded. The guard stays here only while the lease has no time left.
+    Fenced,
     /// The kernel has not confirmed all addresses and routes yet.
     Placing {
         since: Nanos,

@@ -235,6 +235,31 @@ fn frozen_guard_kills_at_once_unless_the_lease_was_renewed() {
 }
 
 #[test]
+fn fence_that_exits_before_a_late_extension_still_starts_the_command() {
+    let mut world = World::new(Wishes { has_fence: true, ..wishes() });
+    world.give(held(7, 3 * SECOND, 5 * SECOND));
+    // The guard is frozen, and then sees the exit before it reads the extension.
+    world.now = 4 * SECOND;
+    world.end(Job::Fence, 0);
+    assert_eq!(world.take(), [ASK, Action::Run(Job::Fence)]);
+    world.hold();
+    assert_eq!(world.take(), [Action::Run(Job::Main)]);
+}
+
+#[test]
+fn preparation_that_ends_before_a_late_extension_still_starts_the_command() {
+    let mut world = World::new(wishes());
+    let mut actions = Vec::new();
+    world.guard.handle(world.now, held(7, 3 * SECOND, 5 * SECOND), &mut actions);
+    assert_eq!(actions, [Action::Prepare]);
+    world.now = 4 * SECOND;
+    world.give(Input::Ready);
+    assert_eq!(world.take(), [ASK]);
+    world.hold();
+    assert_eq!(world.take(), [Action::Run(Job::Main)]);
+}
+
+#[test]
 fn partitioned_host_runs_stop_even_after_lease_expiry() {
     for serves in [true, false] {
         let mut world = World::new(Wishes { has_stop: true, is_duty: true, serves, ..wishes() });

@@ -68,8 +68,24 @@ impl GuardState {
         out.push(Action::Prepare);
     }
 
-    /// Runs `-fence`, if the lease has time left. If it has none, the next tick stops the guard.
-    pub(super) fn start_fence(&mut self, now: Nanos, out: &mut Vec<Action>) {
+    /// Records that a step is complete, and takes the next one.
+    pub(super) fn complete_step(&mut self, now: Nanos, completed: Step, out: &mut Vec<Action>) {
+        self.set_step(completed);
+        self.take_next_step(now, out);
+    }
+
+    /// Continues after a complete step. If the lease has no time left, either an extension calls this again or the next
+    /// tick stops the guard.
+    pub(super) fn take_next_step(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        match self.phase.step() {
+            Some(Step::Prepared) if self.wishes.has_fence => self.start_fence(now, out),
+            Some(Step::Prepared | Step::Fenced) => self.start_work(now, out),
+            _ => {}
+        }
+    }
+
+    /// Runs `-fence`, if the lease has time left.
+    fn start_fence(&mut self, now: Nanos, out: &mut Vec<Action>) {
         if !self.has_time_left(now) {
             return;
         }
@@ -84,7 +100,10 @@ impl GuardState {
             return;
         }
         debug_assert!(!matches!(step, Step::Started(_)), "work starts once under a lease");
-        debug_assert!(*step != Step::Preparing || !self.wishes.has_fence, "`-fence` precedes the work");
+        debug_assert!(
+            !self.wishes.has_fence || matches!(step, Step::Fenced | Step::Placing { .. }),
+            "`-fence` precedes the work"
+        );
         self.history.last_start = now;
         self.wait_until = None;
         self.addresses.hold(lease.until);
