@@ -209,23 +209,19 @@ impl Termination {
 
     /// Sends the signal that is due, if one is.
     fn signal(&mut self, now: Nanos, lease: Option<Deadlines>, out: &mut Vec<Action>) {
-        let signalled_at = match self.signals {
-            Signals::None => now,
-            Signals::Terminated { signalled_at } | Signals::Killed { signalled_at, .. } => signalled_at,
-        };
-        let is_in_grace_period = now < self.grace_ends_at(signalled_at, lease);
         match self.signals {
-            Signals::None if is_in_grace_period => {
-                self.signals = Signals::Terminated { signalled_at };
+            Signals::None if now < self.grace_ends_at(now, lease) => {
+                self.signals = Signals::Terminated { signalled_at: now };
                 out.push(Action::Terminate);
             }
-            _ if is_in_grace_period => {}
+            Signals::Terminated { signalled_at } if now < self.grace_ends_at(signalled_at, lease) => {}
+            // An extension of the lease gives no new grace period to what was killed.
             Signals::Killed { repeat_at, .. } if now < repeat_at => {}
             _ => {
                 let interval =
                     if self.has_unkillable_process(now) { UNKILLABLE_INTERVAL } else { KILL_INTERVAL };
                 let killed_at = self.killed_at().unwrap_or(now);
-                self.signals = Signals::Killed { signalled_at, killed_at, repeat_at: now + interval };
+                self.signals = Signals::Killed { killed_at, repeat_at: now + interval };
                 out.push(Action::Kill);
             }
         }
@@ -313,5 +309,25 @@ struct Attempt {
 enum Signals {
     None,
     Terminated { signalled_at: Nanos },
-    Killed { signalled_at: Nanos, killed_at: Nanos, repeat_at: Nanos },
+    Killed { killed_at: Nanos, repeat_at: Nanos },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kill_is_repeated_after_the_lease_is_extended() {
+        let policy = Policy { stop_first: false, grace: 60 * SECOND, retry_time: None };
+        let (mut termination, mut out) = (Termination::new(policy, false), Vec::new());
+        let ending = Deadlines { stop: 0, expiry: 4 * SECOND };
+        termination.poll(0, true, Some(ending), &mut out);
+        termination.poll(ending.kill_time(), true, Some(ending), &mut out);
+
+        let extended = Some(Deadlines { stop: 20 * SECOND, expiry: 24 * SECOND });
+        let due = termination.deadline(true, extended);
+        termination.poll(due, true, extended, &mut out);
+        assert_eq!(out, [Action::Terminate, Action::Kill, Action::Kill]);
+        assert!(termination.deadline(true, extended) > due);
+    }
 }
