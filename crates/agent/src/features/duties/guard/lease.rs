@@ -122,13 +122,14 @@ impl GuardState {
 
     /// An operator confirms that nothing runs any more.
     fn on_operator_override(&mut self, now: Nanos, out: &mut Vec<Action>) {
-        if let Some(work) = self.phase.work() {
-            self.waive_stop(work);
-            if work.command == Command::Detached {
+        match self.phase.work() {
+            Some(work) if work.command == Command::Detached => {
+                self.waive_stop(work);
                 self.begin_stopping(NextStep::Retry(SECOND), out);
             }
-        } else {
-            self.override_stopping(now, out);
+            // The guard has not reported this work as stuck, so the operator cannot have meant it.
+            Some(_) => {}
+            None => self.override_stopping(now, out),
         }
     }
 

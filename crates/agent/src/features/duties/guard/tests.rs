@@ -316,6 +316,16 @@ fn operator_override_releases_the_lease_while_stopping() {
 }
 
 #[test]
+fn operator_override_of_healthy_work_does_not_waive_its_stop() {
+    let mut world = World::new(service());
+    world.hold();
+    world.end(Job::Main, 0);
+    world.give(Input::Lease(LeaseRecord::Ended));
+    world.give(Input::Told(143));
+    assert_eq!(world.take().last(), Some(&Action::Run(Job::Stop)));
+}
+
+#[test]
 fn slow_stop_gets_a_longer_timeout_on_each_retry() {
     let mut world = World::new(service());
     world.hold();
