@@ -9,9 +9,10 @@ use std::fmt::Write as _;
 use std::fs;
 
 /// The top-level modules of the system and extended tests.
-const AREAS: [(&str, &str); 10] = [
+const AREAS: [(&str, &str); 11] = [
     ("serf", "clusters with Serf agents, and comparisons with its commands"),
     ("upgrade", "files and binaries of earlier releases"),
+    ("older", "the binaries of the releases before the latest"),
     ("network", "namespaces, partitions, changing addresses and hostile peers"),
     ("services", "DNS, load balancers, templates and monitoring"),
     ("consul", "the Consul API and its clients"),

@@ -22,6 +22,7 @@ mod docker;
 mod failover;
 mod harness;
 mod network;
+mod older;
 mod packaging;
 mod runtimes;
 mod serf;
