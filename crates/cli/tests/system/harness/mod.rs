@@ -5,6 +5,7 @@ pub(crate) mod clients;
 pub(crate) mod gateways;
 pub(crate) mod machine;
 pub(crate) mod namespaces;
+pub(crate) mod releases;
 mod runtime;
 pub(crate) mod site;
 pub(crate) mod wire;
@@ -51,13 +52,6 @@ pub(crate) fn available(what: &str, present: bool) -> bool {
 pub(crate) fn has_serf() -> bool {
     let present = Command::new("serf").arg("version").output().is_ok_and(|output| output.status.success());
     available("the real serf (Debian's package `serf`)", present)
-}
-
-/// The program of the earlier release that this variable names, if it is here.
-pub(crate) fn released(variable: &str) -> Option<String> {
-    let program = std::env::var(variable).ok();
-    available(&format!("the program of an earlier release ({variable})"), program.is_some())
-        .then_some(program?)
 }
 
 /// Repeats a query until all members respond. Gossip is random and a busy machine is slow, so a response may miss the

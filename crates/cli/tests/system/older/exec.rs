@@ -1,18 +1,15 @@
 //! `villein exec` in a cluster with a release that lacks it.
 
-use crate::harness::available;
+use crate::harness::releases::V0_1;
 use crate::runtimes::agents::exec::{Hosts, KEY};
 use crate::support::{Agent, Runtime, first};
 use std::process::Command;
 use std::time::Duration;
 
-/// Agents of the last release do not know it, and hear nothing of it.
+/// Agents of 0.1.0 do not know it, and hear nothing of it.
 #[test]
 fn exec_skips_release_0_1() {
-    let Some(program) = std::env::var_os("VILLEIN_RELEASED") else {
-        available("the program of the last release (VILLEIN_RELEASED)", false);
-        return;
-    };
+    let Some(program) = V0_1.binary() else { return };
     let mut hosts = Hosts::new(Runtime::Smol, 5);
     hosts.add(Runtime::Smol, "new", "exec.json");
     let (ip, join) = (hosts.ip(2), format!("-join={}", hosts.ip(1)));

@@ -1,6 +1,7 @@
 //! Serf and the earlier releases in a cluster in which instances come and go.
 
-use crate::harness::{has_serf, released, sorted};
+use crate::harness::releases::{Release, V0_1, V0_2, V0_3};
+use crate::harness::{has_serf, sorted};
 use crate::runtimes::agents::instances::pair;
 use crate::support::host::{Host, succeeds, villein};
 use crate::support::{Agent, Program, Runtime, TempDir, client, wait_until};
@@ -28,8 +29,9 @@ fn start_all(owner: &Host, dir: &TempDir, programs: [String; 4]) -> Vec<Agent> {
 
 #[test]
 fn instances_are_invisible_to_older_agents() {
-    let variables = ["VILLEIN_RELEASED", "VILLEIN_RELEASED_0_2", "VILLEIN_RELEASED_0_3"];
-    let ([Some(first), Some(second), Some(third)], true) = (variables.map(released), has_serf()) else {
+    let ([Some(first), Some(second), Some(third)], true) =
+        ([V0_1, V0_2, V0_3].map(Release::binary), has_serf())
+    else {
         return;
     };
     let services = json!([{"name": "web", "port": 80, "check": "true"}]);

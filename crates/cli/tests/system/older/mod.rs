@@ -1,7 +1,11 @@
-//! The binaries of the releases before the latest, in one cluster with this one.
+//! The binaries of the releases before the latest, in one cluster with this one. Only `.ci/run --full` runs this area.
 
+mod catalog;
+mod dns;
+mod drains;
 mod exec;
 mod instances;
 mod restarts;
+mod scenarios;
 mod services;
 mod voters;

@@ -1,8 +1,9 @@
 //! Restarts and shutdowns of booted hosts, as Serf and earlier releases see them.
 
 use crate::harness::booted::can_boot;
+use crate::harness::releases::{V0_1, V0_2};
 use crate::harness::site::{Files, Site, enabled, files, has_status};
-use crate::harness::{has_serf, machine, released};
+use crate::harness::{has_serf, machine};
 
 /// Files of a host on which each of these binaries runs an agent on its own port, and records its events.
 fn older_agents(programs: &[(&str, &str)]) -> Files {
@@ -24,9 +25,7 @@ fn older_agents(programs: &[(&str, &str)]) -> Files {
 
 #[test]
 fn older_agents_see_restarts_as_leave_and_join() {
-    let (Some(first), Some(second), true) =
-        (released("VILLEIN_RELEASED"), released("VILLEIN_RELEASED_0_2"), has_serf() && can_boot())
-    else {
+    let (Some(first), Some(second), true) = (V0_1.binary(), V0_2.binary(), has_serf() && can_boot()) else {
         return;
     };
     let _machine = machine::exclusive();

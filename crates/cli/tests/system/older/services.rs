@@ -1,14 +1,15 @@
 //! Configured services, as Serf and releases without services see them.
 
 use crate::harness::namespaces::{Net, can_run};
-use crate::harness::{has_serf, released, sorted};
+use crate::harness::releases::{V0_1, V0_2};
+use crate::harness::{has_serf, sorted};
 use crate::support::{Agent, TempDir, run, wait_until};
 use serde_json::json;
 use std::fs;
 
 #[test]
 fn older_agents_see_only_one_more_tag() {
-    let (Some(first), Some(second)) = (released("VILLEIN_RELEASED"), released("VILLEIN_RELEASED_0_2")) else {
+    let (Some(first), Some(second)) = (V0_1.binary(), V0_2.binary()) else {
         return;
     };
     if !has_serf() || !can_run(&[("dig", "dnsutils")]) {

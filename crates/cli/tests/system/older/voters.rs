@@ -1,6 +1,7 @@
 //! `villein init` in a cluster with Serf and an earlier release.
 
-use crate::harness::{has_serf, on_every_runtime, released};
+use crate::harness::releases::V0_4;
+use crate::harness::{has_serf, on_every_runtime};
 use crate::support::host::{Host, succeeds, villein};
 use crate::support::{Agent, Program, Runtime, TempDir, first, run};
 use serde_json::json;
@@ -14,7 +15,7 @@ on_every_runtime! {
 }
 
 fn init_waits_for_0_4_to_leave_and_names_it_afterwards(runtime: Runtime) {
-    let Some(release) = released("VILLEIN_RELEASED_0_4").filter(|_| has_serf()) else { return };
+    let Some(release) = V0_4.binary().filter(|_| has_serf()) else { return };
     let (dir, ip) = (TempDir::new("init-releases"), |number: u8| runtime.here(&format!("127.69.9.{number}")));
     let new = Host::new("new", &ip(1), runtime, |_| json!({"encrypt_key": KEY, "lease_voters": ["new"]}));
     std::fs::write(dir.path("old.json"), r#"{"lease_voters": ["new"]}"#).expect("the directory is writable");

@@ -1,19 +1,27 @@
-//! The catalog's instances between release 0.4.0 and this build, on the wire and in the state files.
+//! The catalog's instances between an earlier release and this build, on the wire and in the state files.
 
-use crate::harness::{on_every_runtime, released};
+use crate::harness::on_every_runtime;
+use crate::harness::releases::{Release, V0_5};
 use crate::support::host::{Host, succeeds};
 use crate::support::{Runtime, run, wait_until};
 use serde_json::json;
 use std::process::Command;
 
 on_every_runtime! {
-    instances_spread_both_ways_with_0_4,
-    instances_survive_a_downgrade_to_0_4_and_an_upgrade,
-    release_0_4_skips_only_what_it_cannot_represent,
+    instances_spread_both_ways_with_0_5,
+    instances_survive_a_downgrade_to_0_5_and_an_upgrade,
+}
+
+fn instances_spread_both_ways_with_0_5(runtime: Runtime) {
+    spread_both_ways(runtime, V0_5, "127.55.50");
+}
+
+fn instances_survive_a_downgrade_to_0_5_and_an_upgrade(runtime: Runtime) {
+    downgrade_and_upgrade(runtime, V0_5, "127.55.51");
 }
 
 /// Replaces the agent of a host with one of `program`, on smol: an earlier release may be built without glommio.
-pub(super) fn downgrade(host: &mut Host, program: &str) {
+pub(crate) fn downgrade(host: &mut Host, program: &str) {
     host.runtime = Runtime::Smol;
     let mut command = Command::new(program);
     command.args(["agent", &host.runtime.flag()]);
@@ -21,7 +29,7 @@ pub(super) fn downgrade(host: &mut Host, program: &str) {
 }
 
 /// A host that runs this build, and one that runs `program`. They have not met yet.
-fn hosts(runtime: Runtime, program: &str, net: &str) -> [Host; 2] {
+pub(crate) fn hosts(runtime: Runtime, program: &str, net: &str) -> [Host; 2] {
     let host = |name, number, runtime_of_host| {
         Host::new(name, &runtime.here(&format!("{net}.{number}")), runtime_of_host, |_| json!({}))
     };
@@ -30,9 +38,9 @@ fn hosts(runtime: Runtime, program: &str, net: &str) -> [Host; 2] {
     [host("new", 1, runtime), old]
 }
 
-fn instances_spread_both_ways_with_0_4(runtime: Runtime) {
-    let Some(program) = released("VILLEIN_RELEASED_0_4") else { return };
-    let [new, old] = hosts(runtime, &program, "127.55.40");
+pub(crate) fn spread_both_ways(runtime: Runtime, release: Release, net: &str) {
+    let Some(program) = release.binary() else { return };
+    let [new, old] = hosts(runtime, &program, net);
     // Each agent gets its commands from the other release's binary.
     let on_old = |args: &str| drop(succeeds(&old, args));
     let on_new = |args: &str| {
@@ -69,9 +77,9 @@ fn instances_spread_both_ways_with_0_4(runtime: Runtime) {
     }
 }
 
-fn instances_survive_a_downgrade_to_0_4_and_an_upgrade(runtime: Runtime) {
-    let Some(program) = released("VILLEIN_RELEASED_0_4") else { return };
-    let [mut new, mut old] = hosts(runtime, &program, "127.55.41");
+pub(crate) fn downgrade_and_upgrade(runtime: Runtime, release: Release, net: &str) {
+    let Some(program) = release.binary() else { return };
+    let [mut new, mut old] = hosts(runtime, &program, net);
     succeeds(&new, &format!("join {}", old.ip));
     for (host, id) in [(&new, "n"), (&old, "o")] {
         succeeds(host, &format!("register -service=web -id={id} -port=80 -check=none"));
@@ -88,23 +96,4 @@ fn instances_survive_a_downgrade_to_0_4_and_an_upgrade(runtime: Runtime) {
     for host in [&new, &old] {
         host.sees("n2=well n=drained o2=well o=drained");
     }
-}
-
-fn release_0_4_skips_only_what_it_cannot_represent(runtime: Runtime) {
-    let Some(program) = released("VILLEIN_RELEASED_0_4") else { return };
-    let [mut new, old] = hosts(runtime, &program, "127.55.45");
-    succeeds(&new, &format!("join {}", old.ip));
-    succeeds(&new, "register -service=my_app -id=named -port=81 -check=none");
-    succeeds(&new, "register -service=db -id=external -port=82 -address=db.example -check=none");
-    succeeds(&new, "register -service=web -id=plain -port=83 -check=none");
-    old.sees("plain=well");
-    let status = succeeds(&new, "status");
-    assert!(
-        status.contains("old") && status.contains("cannot see all instances of db and my_app"),
-        "{status}"
-    );
-
-    downgrade(&mut new, &program);
-    succeeds(&new, "register -service=web -id=later -port=84 -check=none");
-    old.sees("later=well plain=well");
 }

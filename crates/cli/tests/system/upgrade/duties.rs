@@ -1,28 +1,23 @@
 //! Duties in a cluster with Serf and earlier releases.
 
 use crate::harness::gateways::{FIRST, Gateways, V4, hold_address_duty};
-use crate::harness::{has_serf, on_every_runtime, released};
+use crate::harness::releases::{Release, V0_5};
+use crate::harness::{has_serf, on_every_runtime};
 use crate::support::{Agent, Program, Runtime, TempDir, run, wait_until};
 use std::ffi::OsStr;
 use std::process::Command;
 
 on_every_runtime! {
-    duty_stays_put_across_restarts_with_0_3,
-    duty_stays_put_across_restarts_with_0_4,
+    duty_stays_put_across_restarts_with_0_5,
 }
 
-fn duty_stays_put_across_restarts_with_0_3(runtime: Runtime) {
-    restart_mixed_releases(runtime, "VILLEIN_RELEASED_0_3", "127.51.4");
+fn duty_stays_put_across_restarts_with_0_5(runtime: Runtime) {
+    restart_mixed_releases(runtime, [V0_5; 3], "127.51.50");
 }
 
-fn duty_stays_put_across_restarts_with_0_4(runtime: Runtime) {
-    restart_mixed_releases(runtime, "VILLEIN_RELEASED_0_4", "127.51.40");
-}
-
-/// The voters are agents of this build, of `release` and of 0.2.0; agents of 0.1.0 and of Serf are members.
-fn restart_mixed_releases(runtime: Runtime, release: &str, net: &str) {
-    let (Some(first), Some(second), Some(third), true) =
-        (released("VILLEIN_RELEASED"), released("VILLEIN_RELEASED_0_2"), released(release), has_serf())
+/// The voters are agents of this build and of the first two releases. Agents of the third and of Serf are members.
+pub(crate) fn restart_mixed_releases(runtime: Runtime, releases: [Release; 3], net: &str) {
+    let ([Some(voter), Some(oldest_voter), Some(member)], true) = (releases.map(Release::binary), has_serf())
     else {
         return;
     };
@@ -33,7 +28,8 @@ fn restart_mixed_releases(runtime: Runtime, release: &str, net: &str) {
         "start": "touch on.$SERF_SELF_NAME; echo on.* >>journal", "stop": "rm -f on.$SERF_SELF_NAME"}]}"#;
     std::fs::write(dir.path("agent.json"), text).expect("the directory can be written");
     let ours = OsStr::new(Program::Villein.path());
-    let programs = [ours, third.as_ref(), second.as_ref(), first.as_ref(), OsStr::new(Program::Serf.path())];
+    let programs =
+        [ours, voter.as_ref(), oldest_voter.as_ref(), member.as_ref(), OsStr::new(Program::Serf.path())];
     let start = |at: usize| {
         let (name, rpc) = (["a", "b", "c", "d", "e"][at], format!("{}:7373", ip(at)));
         let mut command = Command::new(programs[at]);
@@ -63,7 +59,7 @@ fn restart_mixed_releases(runtime: Runtime, release: &str, net: &str) {
     wait(0, &["duties"], "Voters: a, b, c\n");
     ask(2, &["drain", "-off"]);
     wait(2, &["duties"], "waiting: c");
-    // The old voter forgets its grants, so it comes last.
+    // A voter of 0.2.0 forgets its grants, so it comes last.
     for together in [&[0][..], &[1], &[0, 1], &[0, 1, 2, 3, 4]] {
         for at in together {
             agents[*at].signal("TERM");
@@ -81,21 +77,21 @@ fn restart_mixed_releases(runtime: Runtime, release: &str, net: &str) {
     wait(1, &["duties"], "x  c  for ");
 }
 
-/// The package replaces `hold-address` and the binary while a guard of 0.4.0 runs, which then calls the new ones.
+/// The package replaces `hold-address` and the binary while an old guard runs, which then calls the new ones.
 #[test]
-fn address_survives_upgrade_from_0_4() {
-    let Some(old) = released("VILLEIN_RELEASED_0_4") else { return };
+fn address_survives_upgrade_from_0_5() {
+    let Some(old) = V0_5.binary() else { return };
     keep_address_across("upgrade", &old, Program::Villein.path());
 }
 
 #[test]
-fn address_survives_rollback_to_0_4() {
-    let Some(old) = released("VILLEIN_RELEASED_0_4") else { return };
+fn address_survives_rollback_to_0_5() {
+    let Some(old) = V0_5.binary() else { return };
     keep_address_across("rollback", Program::Villein.path(), &old);
 }
 
 /// Replaces the leader's agent by the other binary, back, and by the other one again.
-fn keep_address_across(test: &str, first: &str, other: &str) {
+pub(crate) fn keep_address_across(test: &str, first: &str, other: &str) {
     let Some(mut site) = Gateways::new(test) else { return };
     std::os::unix::fs::symlink(Program::Villein.path(), site.dir.path("bin/villein")).expect("it is new");
     let duty = hold_address_duty();

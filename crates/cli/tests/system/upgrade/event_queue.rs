@@ -1,66 +1,65 @@
 //! The stored event queue across a downgrade and an upgrade.
 
-use crate::harness::{on_every_runtime, released};
+use crate::harness::on_every_runtime;
+use crate::harness::releases::{Release, V0_5};
 use crate::runtimes::agents::event_queue::Host;
 use crate::support::{Agent, Runtime, ask_all, event};
 use std::process::Command;
 
 on_every_runtime! {
-    queued_events_keep_their_order_across_a_downgrade,
+    queued_events_keep_their_order_across_a_downgrade_to_0_5,
 }
 
-/// Release 0.1.0 does not know the events that wait; later releases run them themselves.
-fn queued_events_keep_their_order_across_a_downgrade(runtime: Runtime) {
-    let cases = [
-        ("VILLEIN_RELEASED", true, "e0 e3 e4"),
-        ("VILLEIN_RELEASED", false, "e0 e1 e2 e4"),
-        ("VILLEIN_RELEASED_0_2", true, "e0 e1 e2 e3 e4"),
-        ("VILLEIN_RELEASED_0_3", true, "e0 e1 e2 e3 e4"),
-        ("VILLEIN_RELEASED_0_4", true, "e0 e1 e2 e3 e4"),
-    ];
-    for (release, fires, expected) in cases {
-        let Some(program) = released(release) else { return };
-        let host = Host::new(runtime, "127.49.31.1");
-        let handler = format!("-event-handler=user={}", host.patient());
-        let mut first = host.start(&[&handler]);
-        ask_all(&first, ["e0", "e1", "e2"].map(|name| event(name, None)));
-        host.wait_for("ran", "e0\n", &first);
-        first.signal("TERM");
-        first.wait();
-        host.go();
-        host.wait_for("ran", "e0 ends\n", &first);
+fn queued_events_keep_their_order_across_a_downgrade_to_0_5(runtime: Runtime) {
+    downgrade_with_queued_events(runtime, V0_5, "127.49.31.2", true, "e0 e1 e2 e3 e4");
+}
 
-        let mut command = Command::new(program);
-        command.args([
-            "agent",
-            "-node=a",
-            "-bind",
-            &host.ip,
-            "-rpc-addr",
-            &first.rpc,
-            "-snapshot",
-            &host.shown("snapshot"),
-            &handler,
-        ]);
-        let mut older = Agent::spawn(command, &first.rpc);
-        older.wait_for("EventMemberJoin: a");
-        if fires {
-            ask_all(&older, [event("e3", None)]);
-            host.wait_for("ran", "e3 ends\n", &older);
-        }
-        older.signal("TERM");
-        older.wait();
-        assert!(!older.output().contains("damaged"), "{}", older.output());
+/// The events e1 and e2 are queued at the downgrade. With `fires`, e3 is sent under the release. e4 follows the upgrade.
+pub(crate) fn downgrade_with_queued_events(
+    runtime: Runtime,
+    release: Release,
+    ip: &str,
+    fires: bool,
+    expected: &str,
+) {
+    let Some(program) = release.binary() else { return };
+    let host = Host::new(runtime, ip);
+    let handler = format!("-event-handler=user={}", host.patient());
+    let mut first = host.start(&[&handler]);
+    ask_all(&first, ["e0", "e1", "e2"].map(|name| event(name, None)));
+    host.wait_for("ran", "e0\n", &first);
+    first.signal("TERM");
+    first.wait();
+    host.go();
+    host.wait_for("ran", "e0 ends\n", &first);
 
-        let next = host.start(&[&handler]);
-        ask_all(&next, [event("e4", None)]);
-        host.wait_for("ran", "e4 ends\n", &next);
-        let ran = host.dir.read("ran");
-        assert_eq!(
-            ran.lines().filter(|line| !line.ends_with("ends")).collect::<Vec<_>>().join(" "),
-            expected
-        );
-        let is_named = next.output().contains("has handled later ones since: user e1, user e2");
-        assert_eq!(is_named, !expected.contains("e1"), "{}", next.output());
+    let mut command = Command::new(program);
+    command.args([
+        "agent",
+        "-node=a",
+        "-bind",
+        &host.ip,
+        "-rpc-addr",
+        &first.rpc,
+        "-snapshot",
+        &host.shown("snapshot"),
+        &handler,
+    ]);
+    let mut older = Agent::spawn(command, &first.rpc);
+    older.wait_for("EventMemberJoin: a");
+    if fires {
+        ask_all(&older, [event("e3", None)]);
+        host.wait_for("ran", "e3 ends\n", &older);
     }
+    older.signal("TERM");
+    older.wait();
+    assert!(!older.output().contains("damaged"), "{}", older.output());
+
+    let next = host.start(&[&handler]);
+    ask_all(&next, [event("e4", None)]);
+    host.wait_for("ran", "e4 ends\n", &next);
+    let ran = host.dir.read("ran");
+    assert_eq!(ran.lines().filter(|line| !line.ends_with("ends")).collect::<Vec<_>>().join(" "), expected);
+    let is_named = next.output().contains("has handled later ones since: user e1, user e2");
+    assert_eq!(is_named, !expected.contains("e1"), "{}", next.output());
 }

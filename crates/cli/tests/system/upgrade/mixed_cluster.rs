@@ -1,39 +1,23 @@
-//! The binary of every release shares a cluster with this one.
-//!
-//! The `VILLEIN_RELEASED*` variables name the binaries; `.ci/run` builds them.
+//! The binary of an earlier release shares a cluster with this one.
 
 use super::stored_0_1::KEYS;
-use crate::harness::{on_every_runtime, released};
+use crate::harness::on_every_runtime;
+use crate::harness::releases::{Release, V0_5};
 use crate::support::{Agent, Printed, Program, Runtime, TempDir, client, count, first, run, wait_until};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 on_every_runtime! {
-    cluster_with_0_1_works,
-    cluster_with_0_2_works,
-    cluster_with_0_3_works,
-    cluster_with_0_4_works,
+    cluster_with_0_5_works,
 }
 
-fn cluster_with_0_1_works(runtime: Runtime) {
-    share_a_cluster(runtime, "VILLEIN_RELEASED", "127.74.0");
-}
-
-fn cluster_with_0_2_works(runtime: Runtime) {
-    share_a_cluster(runtime, "VILLEIN_RELEASED_0_2", "127.74.1");
-}
-
-fn cluster_with_0_3_works(runtime: Runtime) {
-    share_a_cluster(runtime, "VILLEIN_RELEASED_0_3", "127.74.2");
-}
-
-fn cluster_with_0_4_works(runtime: Runtime) {
-    share_a_cluster(runtime, "VILLEIN_RELEASED_0_4", "127.74.3");
+fn cluster_with_0_5_works(runtime: Runtime) {
+    share_a_cluster(runtime, V0_5, "127.74.4");
 }
 
 /// Everything that members do together works both ways.
-fn share_a_cluster(runtime: Runtime, release: &str, net: &str) {
-    let Some(program) = released(release).map(PathBuf::from) else { return };
+pub(crate) fn share_a_cluster(runtime: Runtime, release: Release, net: &str) {
+    let Some(program) = release.binary().map(PathBuf::from) else { return };
     let dir = TempDir::new("released-cluster");
     let start = |program: &Path, event_loop: Runtime, host: u8, name: &str| {
         let ip = runtime.here(&format!("{net}.{host}"));

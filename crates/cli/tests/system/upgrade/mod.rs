@@ -1,12 +1,16 @@
-//! Compatibility with earlier releases: their stored files, and their binaries in one cluster with this one.
+//! Compatibility with earlier releases: the stored files of all, and the binary of the latest in one cluster with this one.
+//!
+//! The area `older` runs the same scenarios with the binaries of the other releases.
 
-mod catalog;
-mod drains;
-mod duties;
-mod event_queue;
-mod library;
-mod mixed_cluster;
-mod reused_addresses;
+pub(crate) mod catalog;
+pub(crate) mod drains;
+pub(crate) mod duties;
+pub(crate) mod event_queue;
+pub(crate) mod library;
+pub(crate) mod mixed_cluster;
+pub(crate) mod reused_addresses;
+mod store;
 mod stored_0_1;
-mod stored_0_3;
-mod stored_0_4;
+pub(crate) mod stored_0_3;
+pub(crate) mod stored_0_4;
+mod stored_0_5;

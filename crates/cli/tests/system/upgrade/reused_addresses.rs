@@ -1,6 +1,7 @@
 //! Another cluster, of any release or of Serf, takes over the address of a seed.
 
-use crate::harness::{has_serf, members, released};
+use crate::harness::releases::V0_5;
+use crate::harness::{has_serf, members};
 use crate::support::{Agent, Program, TempDir, client, count, wait_until};
 use std::process::Command;
 
@@ -18,7 +19,7 @@ fn alive(agent: &Agent) -> String {
 }
 
 /// A seed leaves, and a host of a cluster of `program` gets its address.
-fn two_clusters_stay_two(program: &str, net: &str) {
+pub(crate) fn two_clusters_stay_two(program: &str, net: &str) {
     let (ours, ip) = (Program::Villein.path(), |last: u8| format!("{net}.{last}"));
     let dir = TempDir::new(&format!("reused-{net}"));
     let (retry, snapshot) =
@@ -48,14 +49,7 @@ fn two_clusters_stay_two(program: &str, net: &str) {
 #[test]
 fn foreign_cluster_at_a_seed_address_is_not_joined() {
     let serf = has_serf().then(|| "serf".to_owned());
-    let programs = [
-        Some(Program::Villein.path().to_owned()),
-        serf,
-        released("VILLEIN_RELEASED"),
-        released("VILLEIN_RELEASED_0_2"),
-        released("VILLEIN_RELEASED_0_3"),
-        released("VILLEIN_RELEASED_0_4"),
-    ];
+    let programs = [Some(Program::Villein.path().to_owned()), serf, V0_5.binary()];
     std::thread::scope(|scope| {
         for (program, net) in programs.iter().flatten().zip(1..) {
             scope.spawn(move || two_clusters_stay_two(program, &format!("127.83.{net}")));

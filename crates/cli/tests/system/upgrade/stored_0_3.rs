@@ -4,7 +4,6 @@
 //! `agent/tests/scenarios/duties.rs` tests them. Nothing here depends on how long ago the files were written, until the drain ends in 2036.
 
 use crate::harness::namespaces::{Net, can_run};
-use crate::harness::released;
 use crate::support::{Agent, Program, TempDir, run, wait_until};
 use std::fs;
 use std::process::Command;
@@ -19,15 +18,8 @@ fn agent_resumes_from_stored_state() {
     continue_beside(Program::Villein.path(), "stored-0-3");
 }
 
-#[test]
-fn agent_resumes_from_stored_state_with_an_old_peer() {
-    if let Some(program) = released("VILLEIN_RELEASED_0_3") {
-        continue_beside(&program, "upgrade-0-3");
-    }
-}
-
 /// Starts `rel1` from the stored files, in a namespace because they name addresses. The member `rel2` runs `peer`.
-fn continue_beside(peer: &str, name: &str) {
+pub(crate) fn continue_beside(peer: &str, name: &str) {
     if !can_run(&[("curl", "curl")]) {
         return;
     }

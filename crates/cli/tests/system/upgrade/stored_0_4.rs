@@ -4,7 +4,6 @@
 //! boot ID and their times to the present. Nothing else depends on the clock, until the drain ends in 2036.
 
 use crate::harness::namespaces::{Net, can_run};
-use crate::harness::released;
 use crate::support::{Agent, Program, TempDir, run, wait_until};
 use std::fs;
 use std::process::Command;
@@ -106,15 +105,8 @@ fn agent_resumes_from_stored_state() {
     resume_beside(Program::Villein.path(), "stored-0-4");
 }
 
-#[test]
-fn agent_resumes_from_stored_state_with_an_old_peer() {
-    if let Some(program) = released("VILLEIN_RELEASED_0_4") {
-        resume_beside(&program, "upgrade-0-4");
-    }
-}
-
 /// Starts `rel1` from the stored files. The member `rel2` runs `peer`.
-fn resume_beside(peer: &str, name: &str) {
+pub(crate) fn resume_beside(peer: &str, name: &str) {
     let Some(site) = Site::new(name) else { return };
     // The duty's `stop` removes this file. It must not run, because the stored mark says that the duty had stopped.
     site.write("job-runs", "");

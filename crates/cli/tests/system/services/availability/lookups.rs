@@ -3,7 +3,7 @@
 use crate::harness::booted::can_boot;
 use crate::harness::clients::{assert_nothing_is_lost, resolving};
 use crate::harness::site::{Site, files, web_server};
-use crate::harness::{has_programs, machine, released};
+use crate::harness::{has_programs, machine};
 
 /// The host that answers, a service that only it has, and the same of another host.
 const NAMES: [&str; 4] = ["a", "web.service", "b", "api.service"];
@@ -40,9 +40,8 @@ fn local_agent_restart_loses_no_dns_lookup() {
     let _machine = machine::exclusive();
     let dns = [("etc/villein/dns.json", r#"{"dns_addr": "0.0.0.0:53"}"#), ("etc/villein/own.json", HANDLER)];
     let api = files([("etc/villein/web.json", r#"{"services": [{"name": "api", "port": 8080}]}"#)]);
-    let older = released("VILLEIN_RELEASED_0_3").map(|program| format!("--volume={program}:/older:ro"));
     let hosts = vec![("a", [web_server(), files(dns)].concat()), ("b", [web_server(), api].concat())];
-    let site = &Site::boot("lookups", older.as_deref().as_slice(), hosts);
+    let site = &Site::boot("lookups", &[], hosts);
     site.until(
         "a",
         &format!("{} && dig @127.0.0.1 +short web.service.cluster.internal | grep '^10'", answers(53)),
@@ -73,9 +72,6 @@ fn local_agent_restart_loses_no_dns_lookup() {
     site.on("a", "! grep -E 'LISTEN_|socket:' /var/child");
 
     socket_store_follows_the_settings(site);
-    if older.is_some() {
-        downgraded_package_gets_the_port(site);
-    }
 }
 
 fn socket_store_follows_the_settings(site: &Site) {
@@ -100,15 +96,4 @@ fn socket_store_follows_the_settings(site: &Site) {
     site.until("a", &format!("{} && {}", is_closed(53), has_stored(0)));
     site.on("a", "systemctl stop other");
     site.until("a", &format!("{} && {}", answers(7353), has_stored(2)));
-}
-
-/// Release 0.3.0 cannot use stored sockets. Its unit has no store, so systemd closes them when it loads that unit.
-fn downgraded_package_gets_the_port(site: &Site) {
-    site.on(
-        "a",
-        "sed -i '/^FileDescriptorStoreMax/d; s|=/villein |=/older |' /etc/systemd/system/villein.service
-        rm /etc/villein/web.json /etc/villein/hosts.json; systemctl daemon-reload; systemctl restart villein",
-    );
-    site.until("a", "dig @127.0.0.1 -p 7353 +short +tries=1 b.cluster.internal | grep '^10'");
-    site.on("a", "grep -a ^/older /proc/$(systemctl show --value --property=MainPID villein)/cmdline");
 }
