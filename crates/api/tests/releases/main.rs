@@ -4,3 +4,4 @@ mod release_0_1;
 mod release_0_2;
 mod release_0_3;
 mod release_0_4;
+mod release_0_5;
