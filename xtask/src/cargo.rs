@@ -14,13 +14,17 @@ const LAST_OUTPUT: Duration = Duration::from_secs(5);
 pub(crate) fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(arguments).current_dir(crate::root());
-    // Cargo has set these for this task. The build script of ring watches them, so they would cause a rebuild.
+    forget_own_package(&mut command);
+    command
+}
+
+/// Removes the variables that cargo has set for this task. The build script of ring watches them, so they would cause a rebuild.
+pub(crate) fn forget_own_package(command: &mut Command) {
     for (name, _) in std::env::vars_os() {
         if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
             command.env_remove(name);
         }
     }
-    command
 }
 
 /// Makes a command, and all that it starts, use the `cargo` and `rustc` in `directory`.

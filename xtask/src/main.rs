@@ -5,6 +5,7 @@ mod cargo;
 mod ci;
 mod citations;
 mod demo;
+mod deny;
 mod features;
 mod layers;
 mod links;
@@ -26,7 +27,7 @@ Try it:
 Package it, into target/dist:
     deb                       Build the Debian package
     dist                      Build the package, the archive, the static binary, man pages and completions
-    dist --quick              The same without optimising the static binary, as in CI
+    dist --quick              The same without optimisation, which is fit only for tests
     image [NAME:TAG ...]      Build a container image from the output of `dist`
 
 Check it:
@@ -41,6 +42,7 @@ Check it:
     arm64 [DIR]               Cross-build the arm64 package, with the Rust in DIR, and check it under qemu-user
     demo --check PATH         Check a binary with the demo's cluster, and exit
     ci [LANE ...]             Run all checks that a change must pass, or some lanes of them
+    ci --additions            Run the lanes that `.ci/run --full` adds to those
     sim [SCENARIO ...]        Simulate thousands of nodes; without arguments, list the scenarios
     bench [SCENARIO ...]      Benchmark Villein against Serf on this machine; see --help
     fuzz [TARGET ...]         Run all or some fuzz targets; --seconds N sets the duration";

@@ -19,6 +19,14 @@ const REQUIREMENTS: &str = "crates/dist/zig.txt";
 /// runs for only a moment, and without optimisation that step takes seconds instead of minutes.
 const PACKAGER_FLAGS: [&str; 2] = ["-Copt-level=0", "-Clto=thin"];
 
+/// The release profile of a quick build. Cargo names its outputs after the profile's settings, so the libraries of both
+/// kinds of builds stay cached in one directory.
+const QUICK_PROFILE: [(&str, &str); 3] = [
+    ("CARGO_PROFILE_RELEASE_LTO", "off"),
+    ("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0"),
+    ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16"),
+];
+
 /// The programs that a build needs, each with its Debian package.
 const TOOLS: [(&str, &str); 3] = [("dpkg-deb", "dpkg"), ("objcopy", "binutils"), ("git", "git")];
 
@@ -36,14 +44,18 @@ pub(crate) fn deb_for(arch: &str) -> Result<(), String> {
     build.package(&["deb"])
 }
 
-/// Builds every release artefact. With `is_quick`, the static binary is fit only for tests.
+/// Builds every release artefact. With `is_quick`, the binaries are unoptimised, and fit only for tests.
 pub(crate) fn dist(is_quick: bool) -> Result<(), String> {
-    let build = Build::new(ARCH)?;
+    let build = Build { is_quick, ..Build::new(ARCH)? };
     require(&TOOLS)?;
     build.install_zig()?;
-    build.compile_static_binary(is_quick)?;
+    build.compile_static_binary()?;
     build.compile_binary_and_packager()?;
-    build.package(&["dist"])
+    build.package(&["dist"])?;
+    if is_quick {
+        println!("\nThese binaries are not optimised. To ship them, run `cargo xtask dist` without --quick.");
+    }
+    Ok(())
 }
 
 /// Builds the container image from the results of [`dist`], and compiles nothing.
@@ -72,11 +84,17 @@ struct Build {
     target_dir: PathBuf,
     triple: String,
     is_cross: bool,
+    is_quick: bool,
 }
 
 impl Build {
     fn new(arch: &str) -> Result<Build, String> {
-        Ok(Build { target_dir: crate::target_dir(), triple: triple(OS, arch)?, is_cross: arch != ARCH })
+        Ok(Build {
+            target_dir: crate::target_dir(),
+            triple: triple(OS, arch)?,
+            is_cross: arch != ARCH,
+            is_quick: false,
+        })
     }
 
     fn output(&self, name: &str) -> PathBuf {
@@ -101,19 +119,22 @@ impl Build {
         fs::write(&installed, wanted).map_err(|error| format!("{}: {error}", installed.display()))
     }
 
+    /// Whether the libraries have the bitcode for link-time optimisation. Without it, rustc refuses `-Clto`.
+    fn has_bitcode(&self) -> bool {
+        let lto = std::env::var("CARGO_PROFILE_RELEASE_LTO");
+        !self.is_quick && !matches!(lto.as_deref(), Ok("off" | "false"))
+    }
+
     fn compile_binary_and_packager(&self) -> Result<(), String> {
         self.compile("villein-cli", "villein", &[])?;
-        // A quick build without link-time optimisation has no bitcode, and rustc then refuses `-Clto`.
-        let lacks_bitcode =
-            matches!(std::env::var("CARGO_PROFILE_RELEASE_LTO").as_deref(), Ok("off" | "false"));
-        self.compile("villein-dist", "villein-dist", if lacks_bitcode { &[] } else { &PACKAGER_FLAGS })
+        self.compile("villein-dist", "villein-dist", if self.has_bitcode() { &PACKAGER_FLAGS } else { &[] })
     }
 
     /// Links the same crates once more, statically. The host's linker does it, because zig has no static glibc. Few
     /// hosts need this binary, so it gets the quicker kind of link-time optimisation.
-    fn compile_static_binary(&self, is_quick: bool) -> Result<(), String> {
-        let mut flags = vec!["-Ctarget-feature=+crt-static", "-Clinker=cc", "-Clto=thin"];
-        flags.extend(is_quick.then_some("-Copt-level=0"));
+    fn compile_static_binary(&self) -> Result<(), String> {
+        let mut flags = vec!["-Ctarget-feature=+crt-static", "-Clinker=cc"];
+        flags.extend(self.has_bitcode().then_some("-Clto=thin"));
         self.compile("villein-cli", "villein", &flags)?;
         let copy = self.output("villein-static");
         fs::copy(self.output("villein"), &copy).map_err(|error| format!("{}: {error}", copy.display()))?;
@@ -130,6 +151,9 @@ impl Build {
         cargo.arg(format!("--target={}.{GLIBC}", self.triple)).arg("--").args(flags);
         cargo.env("PATH", format!("{}:{}", tools.display(), std::env::var("PATH").unwrap_or_default()));
         cargo.env("CARGO_ENCODED_RUSTFLAGS", rustflags());
+        if self.is_quick {
+            cargo.envs(QUICK_PROFILE);
+        }
         run(cargo.env("CARGO_TARGET_DIR", &self.target_dir).current_dir(crate::root()))
     }
 

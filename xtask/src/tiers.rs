@@ -11,8 +11,8 @@ use std::fs;
 /// The top-level modules of the system and extended tests.
 const AREAS: [(&str, &str); 11] = [
     ("serf", "clusters with Serf agents, and comparisons with its commands"),
-    ("upgrade", "files and binaries of earlier releases"),
-    ("older", "the binaries of the releases before the latest"),
+    ("upgrade", "the files of all earlier releases, and the binary of the latest one"),
+    (OLDER, "the binaries of the releases before that"),
     ("network", "namespaces, partitions, changing addresses and hostile peers"),
     ("services", "DNS, load balancers, templates and monitoring"),
     ("consul", "the Consul API and its clients"),
@@ -23,8 +23,12 @@ const AREAS: [(&str, &str); 11] = [
     ("runtimes", "io_uring, and the agent under limits, other users and full disks"),
 ];
 
-/// The areas with tests that install the output of `cargo xtask dist`.
-const AREAS_WITH_DIST: [&str; 2] = ["docker", "packaging"];
+/// The area that only `.ci/run --full` runs, because it needs a build of each release.
+pub(crate) const OLDER: &str = "older";
+
+/// The modules whose tests use the output of `cargo xtask dist`.
+pub(crate) const WITH_DIST: [&str; 3] =
+    ["docker::agent_image", "packaging::distribution", "packaging::glibc"];
 
 /// Kills a test binary that hangs; by then it has printed which tests are still running. `--foreground` lets Ctrl-C reach
 /// the tests.
@@ -46,7 +50,8 @@ pub(crate) fn run(tier: &str, paths: &[&str]) -> Result<(), String> {
     let target = ["test", "--workspace", "--test", tier];
     let listing = cargo::output(&[&target[..], &["--", "--list", "--format=terse"]].concat())?;
     let tests = select(&listing, paths)?;
-    if tests.iter().any(|test| AREAS_WITH_DIST.contains(&area(test))) && !crate::release::binary().exists() {
+    let needs_dist = |test: &&str| WITH_DIST.iter().any(|path| is_below(test, path));
+    if tests.iter().any(needs_dist) && !crate::release::binary().exists() {
         eprintln!(
             "\nSome of these tests need the release build, and are skipped. Run `cargo xtask dist` first."
         );
@@ -56,6 +61,11 @@ pub(crate) fn run(tier: &str, paths: &[&str]) -> Result<(), String> {
     eprintln!("Selected {} tests.", tests.len());
     let passed = cargo::succeeds(command.args(["--", "--exact"]).args(tests));
     passed.then_some(()).ok_or_else(|| format!("{tier} tests have failed"))
+}
+
+/// The areas that every change must pass.
+pub(crate) fn default_areas() -> Vec<&'static str> {
+    AREAS.iter().map(|(name, _)| *name).filter(|name| *name != OLDER).collect()
 }
 
 /// Whether any package has a test target named `tier`.
@@ -79,6 +89,11 @@ fn area(path: &str) -> &str {
     path.split_once("::").map_or(path, |(area, _)| area)
 }
 
+fn is_below(test: &str, path: &str) -> bool {
+    test.strip_prefix(path.trim_end_matches(':'))
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+}
+
 fn is_in_an_area(path: &str) -> bool {
     AREAS.iter().any(|(name, _)| *name == area(path))
 }
@@ -97,10 +112,6 @@ fn select<'a>(listing: &'a str, paths: &[&str]) -> Result<Vec<&'a str>, String> 
     if !outside.is_empty() {
         return Err(format!("these tests are in no area: {}\n\n{}", outside.join(", "), help()));
     }
-    let is_below = |test: &str, path: &str| {
-        test.strip_prefix(path.trim_end_matches(':'))
-            .is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
-    };
     if let Some(path) = paths.iter().find(|path| !tests.iter().any(|test| is_below(test, path))) {
         return Err(format!("there is no test in {path}"));
     }
@@ -141,6 +152,18 @@ mod tests {
         assert_eq!(check_areas(&["serf", "ui::demo"]), Ok(()));
         let error = check_areas(&["serf", "dns::srv"]).expect_err("dns is no area");
         assert!(error.starts_with("unknown area 'dns'") && error.contains("services    DNS"), "{error}");
+    }
+
+    #[test]
+    fn modules_with_dist_are_all_listed() {
+        let mut grep = std::process::Command::new("grep");
+        grep.args(["-rl", "--exclude-dir=harness", "has_distribution()", "."]);
+        let found = grep.current_dir(crate::root().join("crates/cli/tests/system")).output();
+        let found = String::from_utf8(found.expect("there is grep").stdout).expect("the paths are text");
+        let module = |file: &str| file.trim_start_matches("./").trim_end_matches(".rs").replace('/', "::");
+        let mut modules: Vec<String> = found.lines().map(module).collect();
+        modules.sort();
+        assert_eq!(modules, WITH_DIST);
     }
 
     #[test]
