@@ -209,7 +209,7 @@ impl Leases {
                 Some(Message::Asks(batch)) => self.on_requests(from, batch, &mut outbox, out),
                 Some(Message::Answers(batch)) => self.on_responses(from, batch, &mut outbox),
                 Some(Message::Tells(announcement)) => {
-                    self.on_announcement(from, announcement, &mut outbox, out)
+                    self.on_announcement(from, announcement, &mut outbox, out);
                 }
                 None => {}
             },

@@ -63,7 +63,7 @@ pub(super) fn select<'a>(list: &VoterList, mut candidates: Vec<Candidate<'a>>) -
         let size = usize::from(list.size);
         let fit = candidates.iter().filter(|candidate| !candidate.is_unfit).count();
         // An even number of voters tolerates no more failures than the odd one below it.
-        present.len().min(size).max(odd_at_most(fit.min(size)))
+        present.len().min(size).max(useful_size(fit.min(size)))
     } else {
         // Until all pinned hosts are there, the present voters stay, and a wiped one is still taken back.
         let is_complete =
@@ -88,7 +88,7 @@ pub(super) fn select<'a>(list: &VoterList, mut candidates: Vec<Candidate<'a>>) -
 }
 
 /// The largest odd number that is not above this one, or 1.
-fn odd_at_most(number: usize) -> usize {
+fn useful_size(number: usize) -> usize {
     number.saturating_sub(1) | 1
 }
 
