@@ -4,7 +4,7 @@ mod released;
 
 use crate::file::{Cursor, DiskOp, Header, Unreadable, read};
 use crate::kv::Ticket;
-use crate::log::Log;
+use crate::log::{HardState, Log};
 use crate::replica::{Action, Input, Replica};
 use crate::state::{Command, Entry, State};
 use crate::wire::Packet;
@@ -254,4 +254,35 @@ fn entries_that_follow_no_entry_are_ignored() {
         );
         assert_eq!(*replica.log(), before);
     }
+}
+
+#[test]
+fn hard_state_allows_one_vote_in_a_term() {
+    let voted = HardState { term: 2, vote: 7, commit: 5 };
+    for (earlier, later, is_allowed) in [
+        (HardState { vote: 0, ..voted }, voted, true),
+        (voted, HardState { commit: 6, ..voted }, true),
+        (voted, HardState { term: 3, vote: 8, ..voted }, true),
+        (voted, HardState { vote: 8, ..voted }, false),
+        (voted, HardState { vote: 0, ..voted }, false),
+        (voted, HardState { term: 1, ..voted }, false),
+        (voted, HardState { commit: 4, ..voted }, false),
+    ] {
+        assert_eq!(later.may_follow(earlier), is_allowed, "{earlier:?} to {later:?}");
+    }
+}
+
+#[test]
+fn snapshot_that_contradicts_its_keys_is_rejected() {
+    let mut state = state();
+    let set = kv::Op { value: "value".into(), ..kv::Op::new(kv::Verb::Set, "key".into()) };
+    state.data.write(&kv::Change::Transaction(vec![set]), 5, &mut Vec::new()).expect("there is room");
+    let mut bytes = encode(&state);
+    let decoded = |bytes: &[u8]| postcard::from_bytes::<State>(bytes).expect("it is well-formed");
+    assert!(decoded(&bytes).is_valid());
+    // The count of bytes follows the value and five other fields of its entry.
+    let count = bytes.windows(5).position(|window| window == b"value").expect("it has the value") + 10;
+    bytes[count] -= 1;
+    assert_eq!(decoded(&bytes).data.usage().bytes, 7);
+    assert!(!decoded(&bytes).is_valid());
 }

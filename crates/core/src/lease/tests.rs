@@ -2,6 +2,7 @@
 
 mod resting;
 mod search;
+mod voter;
 
 use super::*;
 use std::collections::VecDeque;

@@ -1,5 +1,6 @@
-//! The decoders of the store. `cargo xtask sim store` tests the link.
+//! The decoders of the store.
 
+mod link;
 mod released;
 
 use super::kv;

@@ -8,6 +8,9 @@ mod requests;
 mod selection;
 mod steps;
 
+#[cfg(test)]
+mod tests;
+
 use self::contacts::{Contacts, URGENT};
 use self::requests::Served;
 use self::selection::{Candidate, select};
@@ -324,37 +327,4 @@ fn useful_hosts<'a>(candidates: &[Candidate<'_>], view: &View<'a>) -> Vec<&'a Te
         pins => pins.contains(&host.name),
     };
     view.hosts.values().filter(|host| host.is_alive).filter(is_useful).map(|host| &host.name).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::tests::{list, seat};
-
-    #[test]
-    fn leaders_agree_whether_or_not_they_know_a_dead_voter() {
-        let zones = [("a", "1"), ("b", "2"), ("c", "2"), ("d", "1")];
-        let seats = zones.map(|(name, _)| Seat { votes: name != "d", ..seat(name) });
-        let list = VoterList { seats: seats.to_vec(), pins: Vec::new(), ..list() };
-        let host = |&(name, zone): &(&str, &str)| {
-            (
-                name.into(),
-                Host { name: name.into(), addr: seats[0].addr, zone: zone.into(), is_alive: name != "a" },
-            )
-        };
-        for known in [&zones[..], &zones[1..]] {
-            let view = View {
-                now: Instant::ORIGIN,
-                own: 9,
-                list: &list,
-                hosts: &known.iter().map(host).collect(),
-                matched: BTreeMap::new(),
-                is_disk_slow: false,
-                is_settled: true,
-                outputs: Vec::new(),
-            };
-            let chosen = select(&list, Reconfiguration::default().candidates(&view));
-            assert_eq!(chosen.iter().map(|one| one.name.to_string()).collect::<String>(), "abc");
-        }
-    }
 }

@@ -326,6 +326,22 @@ fn operator_override_of_healthy_work_does_not_waive_its_stop() {
 }
 
 #[test]
+fn job_that_outlasts_its_lease_is_reported_at_the_expiry() {
+    let mut world = World::new(service());
+    world.give(held(7, 10 * SECOND, 14 * SECOND));
+    world.end(Job::Main, 0);
+    world.pass(13 * SECOND);
+    for (now, is_reported) in [(14 * SECOND - 1, false), (14 * SECOND, true)] {
+        world.now = now;
+        world.give(Input::Time);
+        assert_eq!(
+            world.messages.iter().any(|message| message.starts_with("The lease has expired")),
+            is_reported
+        );
+    }
+}
+
+#[test]
 fn slow_stop_gets_a_longer_timeout_on_each_retry() {
     let mut world = World::new(service());
     world.hold();

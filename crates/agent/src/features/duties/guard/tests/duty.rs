@@ -283,6 +283,16 @@ fn conflict_is_reported_and_stops_nothing() {
 }
 
 #[test]
+fn claim_of_an_address_that_is_not_held_is_no_conflict() {
+    for (mut host, ip) in
+        [(Host::new(settings()), [10, 0, 0, 100]), (Host::leader(settings()), [10, 0, 0, 7])]
+    {
+        host.give(GuardInput::Kernel(KernelEvent::Claimed(ip.into(), [2; 6])));
+        assert_eq!(host.status.conflicts, [], "{ip:?}");
+    }
+}
+
+#[test]
 fn check_verdict_needs_consecutive_results() {
     let mut host = Host::leader(GuardSettings { failures: 2, successes: 3, ..settings() });
     host.check(&[1, 0, 1, 0, 1]);
