@@ -1,4 +1,6 @@
-//! What an agent and its replica exchange. Both are the same binary, so the format carries no promise.
+//! What an agent and its replica exchange.
+//!
+//! Both are the same binary, but recordings contain these frames. So the order of variants and fields must not change.
 
 use super::kv::{Answers, Asks, Usage};
 use super::list::{ListVersion, LogId, ReplicaId, VoterList};
@@ -66,11 +68,15 @@ pub enum ToAgent {
     /// Comes first, after each change, and every few seconds. Its ID and its log are on the disk.
     Status(Status),
     List(VoterList),
-    /// A message for the replica on this host. One that `is_ordered` is wasted if it overtakes an earlier one.
+    /// A message for the replica on this host.
     Packet {
         to: Text,
         bytes: Text,
-        is_ordered: bool,
+    },
+    /// The same, but it is wasted if it overtakes an earlier one.
+    OrderedPacket {
+        to: Text,
+        bytes: Text,
     },
     Answers {
         to: Text,

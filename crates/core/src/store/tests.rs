@@ -166,9 +166,8 @@ fn log_excludes_other_attempts_at_its_epoch() {
 fn frames_survive_any_split() {
     let rng = &mut Rng::new([4; 32]);
     for _ in 0..100 {
-        let sent: Vec<ToAgent> = (0..5)
-            .map(|_| ToAgent::Packet { to: "a".into(), bytes: random_bytes(rng).into(), is_ordered: false })
-            .collect();
+        let sent: Vec<ToAgent> =
+            (0..5).map(|_| ToAgent::Packet { to: "a".into(), bytes: random_bytes(rng).into() }).collect();
         let (mut frames, mut received) = (Frames::default(), Vec::<ToAgent>::new());
         for piece in sent.iter().flat_map(frame).collect::<Vec<u8>>().chunks(1 + rng.below(300)) {
             frames.push(piece);

@@ -111,11 +111,10 @@ impl Replica {
     fn send_packet(&self, to: ReplicaId, packet: &Packet, is_ordered: bool, out: &mut Vec<Action>) {
         let seat = self.list().and_then(|list| list.seat(to));
         if let Some(host) = seat.map(|seat| &seat.name).or(self.senders.get(&to)) {
-            out.push(Action::ToAgent(ToAgent::Packet {
-                to: host.clone(),
-                bytes: encode(packet).into(),
-                is_ordered,
-            }));
+            let (to, bytes) = (host.clone(), encode(packet).into());
+            let message =
+                if is_ordered { ToAgent::OrderedPacket { to, bytes } } else { ToAgent::Packet { to, bytes } };
+            out.push(Action::ToAgent(message));
         }
     }
 }

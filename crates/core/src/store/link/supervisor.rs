@@ -130,8 +130,8 @@ impl Link {
             ToAgent::SetAside(why) => cx.out.push(Action::Note(Note::SetAside(why))),
             // Its messages would carry the version of a list from another log.
             _ if self.replica().is_none() => {}
-            ToAgent::Packet { to, bytes, is_ordered: false } => self.send(&to, Body::Log(bytes), cx),
-            ToAgent::Packet { to, bytes, is_ordered: true } => {
+            ToAgent::Packet { to, bytes } => self.send(&to, Body::Log(bytes), cx),
+            ToAgent::OrderedPacket { to, bytes } => {
                 cx.out.push(Action::SendInOrder { to, bytes: self.seal(Body::Log(bytes)) });
             }
             ToAgent::Answers { to, answers } => self.send(&to, Body::Answers(answers), cx),
