@@ -1,6 +1,9 @@
 //! The formats of the file and of packets. `cargo xtask sim store` tests replicas together.
 
+mod large_reads;
 mod released;
+mod responses;
+mod single;
 
 use crate::file::{Cursor, DiskOp, Header, Unreadable, read};
 use crate::kv::Ticket;

@@ -1,5 +1,7 @@
 //! Takes a snapshot to another replica, one part at a time, so that neither agent holds more than a part.
 //!
+//! The size of the parts and the patience for each follow the time that the last one took, so a copy ends at any bandwidth.
+//!
 //! Invariant: parts with the same term and index are from the same bytes, because one leader has made them from one state.
 
 use crate::state::State;
@@ -13,9 +15,16 @@ use villein_core::time::{Duration, Instant};
 /// Bytes of the largest state, with all its bookkeeping.
 const LARGEST: usize = 4 * limits::BYTES;
 
-/// Pause before a part is repeated, and the time without progress after which a transfer ends.
+/// Bytes of the first part. They double while a part takes less than [`QUICK`], and shrink when one is not acknowledged.
+const PART_MIN: usize = 2 << 10;
+const QUICK: Duration = Duration::from_secs(1);
+
+/// Shortest pause before a part is repeated, and shortest time without progress after which its sender gives up.
 const REPEAT: Duration = Duration::from_secs(1);
-const STALLED: Duration = Duration::from_secs(5);
+const STALLED: Duration = Duration::from_secs(10);
+
+/// Time for which a receiver keeps an unfinished snapshot. A sender that begins the same one again continues it.
+const KEPT: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
@@ -31,7 +40,12 @@ struct Outgoing {
     /// The part that the receiver waits for.
     next: Part,
     snapshot: Vec<u8>,
+    part_bytes: usize,
+    /// The last acknowledgement, or the beginning; and the time before it, which that part has taken.
     progressed_at: Instant,
+    part_time: Duration,
+    /// How often the next part has been sent, and when it is sent again.
+    sends: u32,
     send_at: Instant,
 }
 
@@ -48,11 +62,26 @@ impl Transfers {
     pub(crate) fn begin(&mut self, from: ReplicaId, to: ReplicaId, term: u64, state: &State, now: Instant) {
         let snapshot = encode(state);
         let next = Part { from, to, term, index: state.index, length: snapshot.len(), offset: 0 };
-        self.outgoing.insert(to, Outgoing { next, snapshot, progressed_at: now, send_at: now });
+        let transfer = Outgoing {
+            next,
+            snapshot,
+            part_bytes: PART_MIN,
+            progressed_at: now,
+            part_time: Duration::ZERO,
+            sends: 0,
+            send_at: now,
+        };
+        self.outgoing.insert(to, transfer);
     }
 
     pub(crate) fn is_sending(&self) -> bool {
         !self.outgoing.is_empty()
+    }
+
+    /// The receivers that have acknowledged a part, each with the time of the last one.
+    pub(crate) fn progress(&self) -> impl Iterator<Item = (ReplicaId, Instant)> {
+        let begun = self.outgoing.iter().filter(|(_, transfer)| transfer.next.offset > 0);
+        begun.map(|(id, transfer)| (*id, transfer.progressed_at))
     }
 
     /// The receiver has all that precedes this part.
@@ -61,7 +90,12 @@ impl Transfers {
         let is_same_snapshot = transfer.next == Part { offset: transfer.next.offset, ..part };
         if is_same_snapshot && transfer.next.offset < part.offset {
             transfer.next = part;
+            transfer.part_time = now.since(transfer.progressed_at);
+            if transfer.part_time < QUICK {
+                transfer.part_bytes = transfer.part_bytes.saturating_mul(2);
+            }
             transfer.progressed_at = now;
+            transfer.sends = 0;
             transfer.send_at = now;
         }
     }
@@ -88,23 +122,37 @@ impl Transfers {
     /// Sends the parts that are due, and returns the replicas that it gives up.
     pub(crate) fn advance(
         &mut self,
-        part_bytes: usize,
+        part_bytes_max: usize,
         is_wanted: impl Fn(Part) -> bool,
         now: Instant,
     ) -> Vec<ReplicaId> {
-        let has_stalled = |progressed_at: Instant| now.since(progressed_at) >= STALLED;
-        self.incoming.take_if(|transfer| has_stalled(transfer.progressed_at));
+        self.incoming.take_if(|transfer| now.since(transfer.progressed_at) >= KEPT);
         self.outgoing.retain(|_, transfer| is_wanted(transfer.next));
-        for transfer in self.outgoing.values_mut().filter(|transfer| transfer.send_at <= now) {
-            assert_eq!(transfer.next.length, transfer.snapshot.len(), "all parts describe one snapshot");
-            transfer.send_at = now + REPEAT;
-            let rest = transfer.snapshot.get(transfer.next.offset..).unwrap_or_default();
-            if let Some(bytes) = rest.chunks(part_bytes).next() {
-                self.out.push((transfer.next.to, Packet::Part(transfer.next, Text::from(bytes))));
-            }
+        for (to, transfer) in self.outgoing.iter_mut().filter(|(_, transfer)| transfer.send_at <= now) {
+            self.out.extend(transfer.send(part_bytes_max, now).map(|packet| (*to, packet)));
         }
-        let stalled = self.outgoing.extract_if(.., |_, transfer| has_stalled(transfer.progressed_at));
+        let stalled = self.outgoing.extract_if(.., |_, transfer| transfer.has_stalled(now));
         stalled.map(|(id, _)| id).collect()
+    }
+}
+
+impl Outgoing {
+    /// The next part, unless the receiver has them all.
+    fn send(&mut self, part_bytes_max: usize, now: Instant) -> Option<Packet> {
+        assert_eq!(self.next.length, self.snapshot.len(), "all parts describe one snapshot");
+        // The first copy may only be slow, so a repetition adds little to the queue before it.
+        if self.sends > 0 {
+            self.part_bytes /= 4;
+        }
+        self.part_bytes = self.part_bytes.max(PART_MIN).min(part_bytes_max);
+        self.send_at = now + REPEAT.max(self.part_time * 3) * (1 << self.sends.min(2));
+        self.sends += 1;
+        let bytes = self.snapshot.get(self.next.offset..)?.chunks(self.part_bytes).next()?;
+        Some(Packet::Part(self.next, Text::from(bytes)))
+    }
+
+    fn has_stalled(&self, now: Instant) -> bool {
+        now.since(self.progressed_at) >= STALLED.max(self.part_time * 4)
     }
 }
 

@@ -6,10 +6,12 @@
 use crate::state::{Command, Entry, State};
 use raft::eraftpb::{self, EntryType, Message, MessageType, Snapshot};
 use serde::{Deserialize, Serialize};
+use villein_core::internal::store::kv::{Answers, Asks};
 use villein_core::internal::store::{ReplicaId, encode};
+use villein_core::limits;
 use villein_core::text::Text;
 
-/// The kinds that are sent, by their number on the wire. Proposals and reads are never forwarded.
+/// The kinds that are sent, by their number on the wire. The engine forwards no proposals and reads itself.
 const KINDS: [MessageType; 9] = [
     MessageType::MsgAppend,
     MessageType::MsgAppendResponse,
@@ -29,6 +31,21 @@ pub enum Packet {
     Part(Part, Text),
     /// Its receiver has all bytes before that offset.
     Received(Part),
+    /// From a follower to the leader. A replica of release 0.5 drops this and the next one.
+    Forward(Relayed<Asks>),
+    /// From the leader to that follower.
+    Return(Relayed<Answers>),
+}
+
+/// A message of an agent or for it, on its way between two replicas.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Relayed<T> {
+    pub(crate) from: ReplicaId,
+    pub(crate) to: ReplicaId,
+    pub(crate) term: u64,
+    /// The agent's host.
+    pub(crate) host: Text,
+    pub(crate) body: T,
 }
 
 /// A place in the snapshot that one replica sends to another.
@@ -63,19 +80,24 @@ impl Packet {
     /// Returns `None` for a packet that is malformed or contradicts itself.
     pub fn decode(bytes: &[u8]) -> Option<Packet> {
         let packet: Packet = postcard::from_bytes(bytes).ok()?;
-        let (Packet::Step(Step { from, to, term, index, .. })
-        | Packet::Part(Part { from, to, term, index, .. }, _)
-        | Packet::Received(Part { from, to, term, index, .. })) = packet;
-        // The engine adds to these numbers, and takes a message with term 0 or from itself for a local one.
-        let has_valid_numbers = (1..1 << 63).contains(&term) && index < 1 << 63;
+        let (Packet::Step(Step { from, to, term, .. })
+        | Packet::Part(Part { from, to, term, .. }, _)
+        | Packet::Received(Part { from, to, term, .. })
+        | Packet::Forward(Relayed { from, to, term, .. })
+        | Packet::Return(Relayed { from, to, term, .. })) = packet;
+        // The engine adds to terms and indexes, and takes a message with term 0 or from itself for a local one.
+        let has_valid_term = (1..1 << 63).contains(&term);
         let is_from_peer = from != raft::INVALID_ID && from != to;
         let has_valid_body = match &packet {
-            Packet::Step(step) => {
-                usize::from(step.kind) < KINDS.len() && Entry::are_valid(&step.entries, index)
+            Packet::Step(Step { kind, index, entries, .. }) => {
+                usize::from(*kind) < KINDS.len() && *index < 1 << 63 && Entry::are_valid(entries, *index)
             }
-            Packet::Part(..) | Packet::Received(_) => true,
+            Packet::Part(part, _) | Packet::Received(part) => part.index < 1 << 63,
+            Packet::Forward(Relayed { host, .. }) | Packet::Return(Relayed { host, .. }) => {
+                host.len() <= limits::NAME
+            }
         };
-        let is_valid = has_valid_numbers && is_from_peer && has_valid_body;
+        let is_valid = has_valid_term && is_from_peer && has_valid_body;
         is_valid.then_some(packet)
     }
 

@@ -88,6 +88,8 @@ fn exceeded(limit: Limit) -> String {
             "this host has its limit of {} watches: watch a prefix instead of its keys",
             limits::WATCHES
         ),
-        Limit::Requests => "too many requests on this host wait for the store; try again".to_owned(),
+        Limit::Requests => {
+            "too many requests wait for the store, on this host or at its voters; try again".to_owned()
+        }
     }
 }

@@ -7,13 +7,16 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use villein_core::internal::store::kv::{
-    Change, Entry, Error, Item, Limit, Query, Scope, Session, SessionId, Usage, limits,
+    Change, Entry, Error, Item, Limit, Op, Query, Scope, Session, SessionId, Usage, limits,
 };
 use villein_core::text::Text;
 use villein_core::time::Duration;
 
 /// Deleted keys that are remembered. Forgetting some only raises the indexes of other prefixes.
 pub(super) const TOMBSTONES: usize = 4096;
+
+/// The work of copying an item into a result, in bytes that would take as long.
+const ITEM_WEIGHT: usize = 512;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Data {
@@ -82,6 +85,28 @@ impl Data {
             }
             Scope::Sessions => self.sessions_index,
         }
+    }
+
+    /// Whether the items that a query goes through weigh more than this. It stops counting there.
+    pub(super) fn is_heavier(&self, query: &Query, weight_max: usize) -> bool {
+        let mut weight = 0;
+        let mut exceeds = |bytes: usize| {
+            weight += ITEM_WEIGHT + bytes;
+            weight > weight_max
+        };
+        let scope_exceeds = |scope: Scope| match scope {
+            Scope::Key(key) => self.entries.get(&key).is_some_and(|entry| exceeds(size(&key, entry))),
+            Scope::Tree(prefix) => {
+                below(&self.entries, &prefix).any(|(key, entry)| exceeds(size(key, entry)))
+            }
+            Scope::Sessions => self.sessions.values().any(|session| exceeds(session.name.len())),
+        };
+        let scopes = match query {
+            Query::Session(_) => Vec::new(),
+            Query::Transaction(ops) => ops.iter().map(Op::scope).collect(),
+            Query::Get(_) | Query::Names { .. } => vec![query.scope()],
+        };
+        scopes.into_iter().any(scope_exceeds)
     }
 
     pub(super) fn read(&self, query: &Query) -> Result<Vec<Item>, Error> {

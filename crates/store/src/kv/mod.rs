@@ -1,9 +1,10 @@
 //! Keys and sessions (store.md 7).
 //!
 //! `data`, `transaction` and `receipts` are replicated, and read no clock. `service` answers agents, with `watchers`,
-//! `outbox` and the leader's `timers`, none of which is replicated.
+//! `large_reads`, `outbox` and the leader's `timers`, none of which is replicated.
 
 mod data;
+mod large_reads;
 mod outbox;
 mod receipts;
 mod service;

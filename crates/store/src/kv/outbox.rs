@@ -4,12 +4,12 @@
 
 use super::Ticket;
 use std::collections::BTreeMap;
-use villein_core::internal::store::ToAgent;
+
 use villein_core::internal::store::kv::{Answer, Answers, Error, Found, Page, batches, limits};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
-/// Weight of the results that are being fetched. Further ones wait until their agents ask again.
+/// Weight of the results that are being fetched. Further reads wait until there is room.
 const KEPT: usize = 2 * Found::HEAVIEST;
 
 /// Time for which the rest of a result waits.
@@ -53,12 +53,23 @@ impl Outbox {
         self.to(host, ticket.run).push((ticket.number, answer));
     }
 
+    pub(super) fn has_room(&self) -> bool {
+        self.results.values().map(|kept| kept.weight).sum::<usize>() < KEPT
+    }
+
+    /// Sends the first page again if the result of a repeated question is still there, and returns whether it is.
+    pub(super) fn repeat(&mut self, host: &Text, ticket: Ticket, now: Instant) -> bool {
+        let Some(applied) = self.results.get(&ticket).map(|kept| kept.found.applied) else { return false };
+        self.page(host, ticket, applied, 0, now);
+        true
+    }
+
     pub(super) fn finish(&mut self, host: &Text, ticket: Ticket, result: Result<Found, Error>, now: Instant) {
         let weight = result.as_ref().map_or(0, Found::weight);
         match result {
             Ok(found) if weight > self.page_bytes && found.items.len() > 1 => {
-                if self.results.values().map(|kept| kept.weight).sum::<usize>() < KEPT {
-                    // After a repeated question, the agent may be fetching the first result already.
+                // Only the result of a write can lack room here, and its agent asks again.
+                if self.has_room() {
                     let kept = self.results.entry(ticket).or_insert(Kept { found, weight, until: now });
                     let applied = kept.found.applied;
                     self.page(host, ticket, applied, 0, now);
@@ -95,12 +106,13 @@ impl Outbox {
         self.results.retain(|_, kept| now < kept.until);
     }
 
-    pub(super) fn take(&mut self, leads: Option<u64>, applied: u64) -> impl Iterator<Item = ToAgent> + use<> {
+    pub(super) fn take(
+        &mut self,
+        leads: Option<u64>,
+        applied: u64,
+    ) -> impl Iterator<Item = (Text, Answers)> + use<> {
         std::mem::take(&mut self.answers).into_iter().flat_map(move |(Recipient { host, run }, answers)| {
-            let message = move |answers| ToAgent::Answers {
-                to: host.clone(),
-                answers: Answers { run, leads, applied, answers },
-            };
+            let message = move |answers| (host.clone(), Answers { run, leads, applied, answers });
             batches(answers, Answer::weight).into_iter().map(message)
         })
     }

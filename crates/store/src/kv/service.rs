@@ -4,6 +4,7 @@
 //! leads. No clock is involved.
 
 use super::Ticket;
+use super::large_reads::{self, LargeReads, Waiting};
 use super::outbox::Outbox;
 use super::timers::Timers;
 use super::watchers::Watchers;
@@ -13,8 +14,8 @@ use crate::voters::Hosts;
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, ReadState, StateRole};
 use std::collections::BTreeMap;
-use villein_core::internal::store::kv::{Answer, Ask, Asks, Found, Query, Write};
-use villein_core::internal::store::{ToAgent, encode};
+use villein_core::internal::store::encode;
+use villein_core::internal::store::kv::{Answer, Answers, Ask, Asks, Error, Found, Limit, Query, Write};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
@@ -26,6 +27,7 @@ pub(crate) struct Service {
     leader: Option<Leader>,
     watchers: Watchers,
     outbox: Outbox,
+    large_reads: LargeReads,
     /// Counts the confirmations. The engine must not see a number twice.
     rounds: u64,
 }
@@ -143,6 +145,10 @@ impl Service {
                 }
                 // The answer to a ping tells the agent that the store has a quorum.
                 (ask, Some(leader)) if ask.needs_leader() || matches!(ask, Ask::Ping(_)) => {
+                    // The client is alive, however long the confirmation takes.
+                    if let Ask::Renew(id) = ask {
+                        leader.timers.postpone(id, now);
+                    }
                     leader.next.add(ticket, Question { host: host.clone(), ask });
                 }
                 (ask, _) if ask.needs_leader() => {}
@@ -154,13 +160,18 @@ impl Service {
 
     /// Answers from the present state. A question that needs the leader has been confirmed.
     fn serve(&mut self, host: &Text, ticket: Ticket, ask: Ask, log: &Log, now: Instant) {
-        let Some(State { data, index: applied, term, .. }) = &log.state else { return };
+        let Some(state @ State { data, term, .. }) = &log.state else { return };
         let is_current_leader = self.leader.as_ref().is_some_and(|leader| leader.term == *term);
         assert!(
             is_current_leader || !ask.needs_leader(),
             "only a leader with all committed entries answers this"
         );
         let query = match ask {
+            Ask::Read(_) if self.outbox.repeat(host, ticket, now) => return,
+            Ask::Read(read) if data.is_heavier(&read.query, large_reads::LARGE) => {
+                self.large_reads.add(Waiting { host: host.clone(), ticket, query: read.query, since: now });
+                return self.serve_large_reads(state, now);
+            }
             Ask::Read(read) => read.query,
             Ask::Renew(id) if self.leader.as_mut().is_some_and(|leader| leader.timers.renew(id, now)) => {
                 Query::Session(id)
@@ -182,13 +193,21 @@ impl Service {
                 );
             }
         };
-        let index = if let Query::Transaction(_) = query { *applied } else { data.index(&query.scope()) };
-        self.outbox.finish(
-            host,
-            ticket,
-            data.read(&query).map(|items| Found { index, applied: *applied, items }),
-            now,
-        );
+        self.outbox.finish(host, ticket, look_up(state, &query), now);
+    }
+
+    /// A read that has waited sees a later state than the one that was confirmed, which is as consistent.
+    fn serve_large_reads(&mut self, state: &State, now: Instant) {
+        for Waiting { host, ticket, .. } in self.large_reads.take_overdue(now) {
+            self.outbox.answer(&host, ticket, Answer::Refused(Error::Exceeds(Limit::Requests)));
+        }
+        while self.outbox.has_room()
+            && let Some(Waiting { host, ticket, query, .. }) = self.large_reads.take_next()
+        {
+            let result = look_up(state, &query);
+            self.large_reads.charge(result.as_ref().map_or(Found::HEAVIEST, Found::weight));
+            self.outbox.finish(&host, ticket, result, now);
+        }
     }
 
     /// A quorum has answered the heartbeat of a `ReadIndex` request.
@@ -215,6 +234,7 @@ impl Service {
     pub(crate) fn on_replaced(&mut self) {
         self.leader = None;
         self.watchers = Watchers::default();
+        self.large_reads = LargeReads::default();
     }
 
     pub(crate) fn on_stall(&mut self) {
@@ -223,9 +243,17 @@ impl Service {
         }
     }
 
-    pub(crate) fn on_tick(&mut self, node: &mut RawNode<Log>, hosts: &Hosts, now: Instant) {
+    pub(crate) fn on_tick(&mut self, log: &Log, now: Instant) {
         self.watchers.expire(now);
         self.outbox.expire(now);
+        self.large_reads.on_tick();
+        if let Some(state) = &log.state {
+            self.serve_large_reads(state, now);
+        }
+    }
+
+    /// Proposes the end of the sessions whose time is over, if this replica leads.
+    pub(crate) fn end_sessions(&mut self, node: &mut RawNode<Log>, hosts: &Hosts, now: Instant) {
         if let Some(leader) = &mut self.leader
             && let Some(state) = &node.store().state
             && takes_entries(node)
@@ -261,9 +289,21 @@ impl Service {
         }
     }
 
-    pub(crate) fn take_answers(&mut self, applied: u64) -> impl Iterator<Item = ToAgent> + use<> {
-        self.outbox.take(self.leader.as_ref().map(|leader| leader.term), applied)
+    /// The messages for agents, each with its host.
+    pub(crate) fn take_answers(&mut self, applied: u64) -> impl Iterator<Item = (Text, Answers)> + use<> {
+        self.outbox.take(self.leads(), applied)
     }
+
+    /// The term in which this replica serves as the leader.
+    pub(crate) fn leads(&self) -> Option<u64> {
+        self.leader.as_ref().map(|leader| leader.term)
+    }
+}
+
+fn look_up(state: &State, query: &Query) -> Result<Found, Error> {
+    let applied = state.index;
+    let index = if let Query::Transaction(_) = query { applied } else { state.data.index(&query.scope()) };
+    state.data.read(query).map(|items| Found { index, applied, items })
 }
 
 /// The engine drops proposals while it transfers the leadership.

@@ -31,6 +31,13 @@ impl Timers {
         self.sessions.entry(id).or_insert(Timer::Since(now)).restart(now)
     }
 
+    /// Restarts a timer that runs, without a promise to the client.
+    pub(super) fn postpone(&mut self, id: SessionId, now: Instant) {
+        if let Some(timer) = self.sessions.get_mut(&id) {
+            timer.restart(now);
+        }
+    }
+
     /// Renewals may have been lost while this process did not run.
     pub(super) fn renew_all(&mut self) {
         self.sessions.retain(|_, timer| *timer == Timer::Proposed);

@@ -1,14 +1,24 @@
 //! One replica: opens its log, and gives the engine its ticks and its agent's messages.
 //!
 //! `peers` exchanges packets with other replicas, `ready` carries out what the engine decides, `writes` orders the disk's work,
-//! and `status` reports to the agent. Invariant: a replica takes part in nothing until its ID is on its disk, and never uses a
+//! and `status` reports to the agent. `election` times elections, and `fitness` ends the term of a leader that is half broken.
+//! `clients` and `relay` carry the questions of agents.
+//!
+//! Invariant: a replica takes part in nothing until its ID is on its disk, and never uses a
 //! log under another ID than the one with which that log has voted.
 
+mod clients;
+mod election;
+mod fitness;
 mod peers;
 mod ready;
+mod relay;
 mod status;
 mod writes;
 
+use self::election::{ELECTION, ElectionTimer};
+use self::fitness::{Fault, Fitness};
+use self::relay::Relay;
 use self::status::Lag;
 use self::writes::{Extent, Writes};
 use crate::file::{self, DiskOp, Header, Unreadable};
@@ -17,10 +27,9 @@ use crate::log::Log;
 use crate::state::{Command, State, is_usable};
 use crate::transfer::Transfers;
 use crate::voters::{Decision, Hosts, Reconfiguration, View};
-use raft::eraftpb::ConfChange;
+use raft::eraftpb::{ConfChange, Message, MessageType};
 use raft::{RawNode, StateRole};
 use std::collections::BTreeMap;
-use std::ops::Range;
 use villein_core::internal::store::kv::limits;
 use villein_core::internal::store::{
     ListVersion, Open, ReplicaId, Status, ToAgent, ToReplica, VoterList, encode,
@@ -29,15 +38,11 @@ use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
-/// Time between two heartbeats, and the ticks without one after which an election begins.
+/// Time between two heartbeats.
 const TICK: Duration = Duration::from_millis(150);
-const ELECTION: Range<usize> = 5..11;
 
 /// A pause of this process after which the leader forgets whom it has not heard.
 const STALL: Duration = Duration::from_secs(1);
-
-/// Time of a write after which the leader looks for another one.
-const SLOW_DISK: Duration = Duration::from_secs(3);
 
 /// Bytes of batches after which the file is rewritten.
 const LOG_BYTES: usize = 16 << 20;
@@ -69,7 +74,7 @@ pub struct Replica {
     header: Header,
     node: RawNode<Log>,
     rng: Rng,
-    election_ticks: usize,
+    election: ElectionTimer,
     tick_at: Instant,
     log_bytes: usize,
     writes: Writes,
@@ -85,8 +90,12 @@ pub struct Replica {
     service: Service,
     lag: Lag,
     hosts: Hosts,
-    /// Set while this replica leads.
+    relay: Relay,
+    /// Both are set while this replica leads.
     reconfiguration: Option<Reconfiguration>,
+    fitness: Option<Fitness>,
+    /// How often in a row it has given way because TCP has failed.
+    tcp_failures: u32,
 }
 
 /// The changes of the state that the leader's next decision should follow at once.
@@ -122,10 +131,10 @@ impl Replica {
         ops.extend(rewrite);
         out.push(Action::Disk(ops));
         Ok(Replica {
+            election: ElectionTimer::new(log.hard_state.term, now),
             node: engine(header.id, log),
             header,
             rng,
-            election_ticks: ELECTION.start,
             tick_at: now,
             log_bytes: LOG_BYTES,
             writes,
@@ -138,7 +147,10 @@ impl Replica {
             service: Service::default(),
             lag: Lag::default(),
             hosts: Hosts::new(),
+            relay: Relay::default(),
             reconfiguration: None,
+            fitness: None,
+            tcp_failures: 0,
         })
     }
 
@@ -156,6 +168,7 @@ impl Replica {
     pub fn handle(&mut self, now: Instant, input: Input, out: &mut Vec<Action>) {
         if now.since(self.tick_at) > STALL {
             self.reconfiguration = None;
+            self.fitness = None;
             self.service.on_stall();
         }
         let mut has_ticked = false;
@@ -165,7 +178,7 @@ impl Replica {
                 return out.push(Action::Exit(vec![DiskOp::Remove], Ok(())));
             }
             _ if self.reported.is_none() => {}
-            Input::Tick => has_ticked = self.tick(now),
+            Input::Tick => has_ticked = self.tick(now, out),
             Input::FromAgent(message) => {
                 if let Err(why) = self.on_agent_message(now, message, out) {
                     let ops = vec![DiskOp::SetAside, DiskOp::SyncDirectory];
@@ -184,7 +197,7 @@ impl Replica {
         self.advance_transfers(now, out);
         let tail = if now < self.keeps_entries_until { self.log_bytes * TAIL } else { self.log_bytes / TAIL };
         self.node.mut_store().compact(tail);
-        out.extend(self.service.take_answers(self.log().applied()).map(Action::ToAgent));
+        self.send_answers(now, out);
         self.report(is_due, now, out);
     }
 
@@ -220,26 +233,63 @@ impl Replica {
     }
 
     /// Returns whether a tick was due.
-    fn tick(&mut self, now: Instant) -> bool {
+    fn tick(&mut self, now: Instant, out: &mut Vec<Action>) -> bool {
         if now < self.tick_at {
             return false;
         }
         self.tick_at = now + TICK;
-        // The engine would draw this from the thread's generator.
-        if self.node.raft.election_elapsed == 0 {
-            self.election_ticks = ELECTION.start + self.rng.below(ELECTION.len());
-        }
-        self.node.raft.set_randomized_election_timeout(self.election_ticks);
-        if self.node.raft.state == StateRole::Leader || self.may_campaign() {
+        self.check_fitness(now, out);
+        self.election.draw_timeout(&mut self.node.raft, &mut self.rng, now);
+        let leads = self.node.raft.state == StateRole::Leader;
+        if leads || (self.election.runs(&self.node.raft, &self.writes, now) && self.may_campaign()) {
             self.node.tick();
         }
-        self.service.on_tick(&mut self.node, &self.hosts, now);
+        self.service.on_tick(self.node.store(), now);
+        // A leader that answers no renewals must not take their absence for the end of a session.
+        if !self.fitness.as_ref().is_some_and(|fitness| fitness.has_stalled(now)) {
+            self.service.end_sessions(&mut self.node, &self.hosts, now);
+        }
         self.lag.on_tick(&self.node, now);
         // Stale reads after a restart see only what is known to be committed.
         if self.writes.submitted_commit() < self.log().hard_state.commit {
             self.writes.require(Extent::HardState);
         }
         true
+    }
+
+    /// Has a leader give way if it cannot apply entries, and others could.
+    fn check_fitness(&mut self, now: Instant, out: &mut Vec<Action>) {
+        let raft = &self.node.raft;
+        let leads = raft.state == StateRole::Leader;
+        self.fitness.take_if(|fitness| !leads || fitness.term() != raft.term);
+        if !leads {
+            return;
+        }
+        let fitness = self.fitness.get_or_insert_with(|| Fitness::new(raft, now));
+        let fault = fitness.on_tick(raft, &mut self.tcp_failures, now);
+        match fault.zip(fitness.successor(raft)) {
+            Some((fault, successor)) => self.give_way(fault, successor, now, out),
+            None => {
+                for heartbeat in fitness.long_heartbeats(raft, now) {
+                    self.send(now, &heartbeat, out);
+                }
+            }
+        }
+    }
+
+    /// The engine's own transfer would wait until the successor has all entries, which is just what may be impossible.
+    fn give_way(&mut self, fault: Fault, successor: ReplicaId, now: Instant, out: &mut Vec<Action>) {
+        let raft = &mut self.node.raft;
+        let (from, term) = (raft.id, raft.term);
+        raft.become_follower(term, raft::INVALID_ID);
+        // Without its disk, a replica cannot ask for votes anyway.
+        if fault == Fault::Tcp {
+            self.election.be_reluctant(now);
+        }
+        self.fitness = None;
+        let message =
+            Message { msg_type: MessageType::MsgTimeoutNow, from, to: successor, term, ..Message::default() };
+        self.send(now, &message, out);
     }
 
     /// An error means that the log has lost entries.
@@ -251,12 +301,12 @@ impl Replica {
     ) -> Result<(), &'static str> {
         match message {
             ToReplica::Discard => {}
-            ToReplica::Found(list) => self.found(list),
+            ToReplica::Found(list) => self.found(list, now),
             ToReplica::Hosts(hosts) => {
                 self.hosts = hosts.into_iter().map(|host| (host.name.clone(), host)).collect();
             }
-            ToReplica::Packet { from, bytes } => self.on_packet(now, from, &bytes)?,
-            ToReplica::Asks { from, asks } => self.service.on_asks(&from, asks, &mut self.node, now),
+            ToReplica::Packet { from, bytes } => self.on_packet(now, from, &bytes, out)?,
+            ToReplica::Asks { from, asks } => self.on_asks(now, from, asks, out),
             ToReplica::HostReport { from, report } => {
                 self.reconfigure(now, out, |reconfiguration, view| {
                     reconfiguration.on_report(&from, report, view)
@@ -272,7 +322,7 @@ impl Replica {
     }
 
     /// Begins a new log, with this replica as its only voter.
-    fn found(&mut self, list: VoterList) {
+    fn found(&mut self, list: VoterList, now: Instant) {
         // The agent repeats this message, and a second beginning would undo what the log has committed since.
         let is_outdated = self.list().is_some() && self.header.log >= list.version.log;
         if is_outdated || !is_usable(&list) || list.version.index == 0 {
@@ -288,12 +338,15 @@ impl Replica {
         self.service.on_replaced();
         self.transfers = Transfers::default();
         self.writes.restart();
+        self.election = ElectionTimer::new(0, now);
+        self.relay = Relay::default();
         self.reported = None;
         self.reconfiguration = None;
+        self.fitness = None;
     }
 
     fn on_written(&mut self, now: Instant, out: &mut Vec<Action>) {
-        let Some(batch) = self.writes.on_written() else { return };
+        let Some(batch) = self.writes.on_written(now) else { return };
         if self.reported.is_none() && batch.has_written_whole_file() {
             self.start(out);
         }
@@ -330,7 +383,7 @@ impl Replica {
             list: &state.list,
             hosts: &self.hosts,
             matched: raft.prs().iter().map(|(id, progress)| (*id, progress.matched)).collect(),
-            is_disk_slow: self.writes.busy_for(now) >= SLOW_DISK,
+            copied_at: self.transfers.progress().collect(),
             // A new leader knows the newest list only once it has applied an entry of its own term.
             is_settled: state.term == raft.term && !raft.has_pending_conf(),
             outputs: Vec::new(),

@@ -2,21 +2,30 @@
 //!
 //! The engine trusts its peers, and panics if they contradict its log. So this file drops or reports such a message first.
 
+use super::fitness::is_long_heartbeat;
 use super::{Action, CATCH_UP, Replica};
 use crate::wire::{Packet, Part};
 use raft::eraftpb::{Message, MessageType};
-use raft::{ProgressState, SnapshotStatus};
+use raft::{ProgressState, SnapshotStatus, Storage};
 use villein_core::internal::store::{ReplicaId, SEATS, ToAgent, encode};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
 impl Replica {
     /// An error means that the log has lost entries.
-    pub(super) fn on_packet(&mut self, now: Instant, host: Text, bytes: &[u8]) -> Result<(), &'static str> {
+    pub(super) fn on_packet(
+        &mut self,
+        now: Instant,
+        host: Text,
+        bytes: &[u8],
+        out: &mut Vec<Action>,
+    ) -> Result<(), &'static str> {
         match Packet::decode(bytes) {
             Some(Packet::Step(step)) => return self.on_message(now, host, step.into_message()),
             Some(Packet::Received(part)) => self.transfers.on_received(part, now),
             Some(Packet::Part(part, bytes)) => return self.on_part(now, host, part, &bytes),
+            Some(Packet::Forward(relayed)) => self.on_forwarded(now, relayed),
+            Some(Packet::Return(relayed)) => self.on_returned(now, relayed, out),
             None => {}
         }
         Ok(())
@@ -46,22 +55,53 @@ impl Replica {
             }
             // The engine takes term 0 for that of every entry that it lacks, and no leader's entries follow such a one.
             MessageType::MsgAppend if message.log_term == 0 => return Ok(()),
-            MessageType::MsgTimeoutNow if !self.may_campaign() => return Ok(()),
+            MessageType::MsgTimeoutNow if !self.may_campaign() || self.election.is_reluctant(now) => {
+                return Ok(());
+            }
+            MessageType::MsgAppendResponse
+                if message.term == self.node.raft.term && self.is_misleading(&message) =>
+            {
+                return Ok(());
+            }
+            MessageType::MsgHeartbeat if is_long_heartbeat(&message) => self.election.be_willing(now),
             _ => {}
         }
         if self.senders.len() >= SEATS {
             self.senders.clear();
         }
         self.senders.insert(message.from, host);
-        if let Some(reconfiguration) = &mut self.reconfiguration
-            && matches!(message.msg_type, MessageType::MsgHeartbeatResponse | MessageType::MsgAppendResponse)
-        {
+        let is_response =
+            matches!(message.msg_type, MessageType::MsgHeartbeatResponse | MessageType::MsgAppendResponse);
+        if is_response && let Some(reconfiguration) = &mut self.reconfiguration {
             reconfiguration.on_answer(message.from, now);
             self.lag.on_answer(message.from);
+        }
+        let is_member = self.node.raft.prs().get(message.from).is_some();
+        if is_response
+            && is_member
+            && let Some(fitness) = &mut self.fitness
+        {
+            fitness.on_response(&message, now);
         }
         // The engine refuses the responses of replicas that were removed.
         let _ = self.node.step(message);
         Ok(())
+    }
+
+    /// Whether the engine would draw a wrong conclusion from a follower's response to entries.
+    fn is_misleading(&self, response: &Message) -> bool {
+        if response.reject {
+            // A later acknowledgement has overtaken it. The engine would go back before that, perhaps as far as a snapshot.
+            let matched = self.node.raft.prs().get(response.from).map_or(0, |progress| progress.matched);
+            return response.reject_hint < matched;
+        }
+        // A follower acknowledges its commit index without comparing terms. That is wrong if it was restored from a later backup
+        // than the other voters, and has committed entries that they have never heard of.
+        if response.index > self.log().position().index {
+            return true;
+        }
+        // Release 0.5 sends no term, and the term of a compacted entry is unknown. That entry is committed anyway.
+        response.log_term != 0 && self.log().term(response.index).is_ok_and(|term| term != response.log_term)
     }
 
     pub(super) fn send(&mut self, now: Instant, message: &Message, out: &mut Vec<Action>) {
@@ -108,7 +148,13 @@ impl Replica {
     }
 
     /// A packet for a replica whose host is unknown is dropped.
-    fn send_packet(&self, to: ReplicaId, packet: &Packet, is_ordered: bool, out: &mut Vec<Action>) {
+    pub(super) fn send_packet(
+        &self,
+        to: ReplicaId,
+        packet: &Packet,
+        is_ordered: bool,
+        out: &mut Vec<Action>,
+    ) {
         let seat = self.list().and_then(|list| list.seat(to));
         if let Some(host) = seat.map(|seat| &seat.name).or(self.senders.get(&to)) {
             let (to, bytes) = (host.clone(), encode(packet).into());

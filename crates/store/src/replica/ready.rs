@@ -8,7 +8,7 @@ use super::{Action, Replica};
 use crate::log::HardState;
 use crate::state::Command;
 use raft::eraftpb::{self, ConfChange, ConfChangeType, EntryType, Message, MessageType};
-use raft::{Ready, StateRole};
+use raft::{Ready, StateRole, Storage};
 use villein_core::internal::store::Role;
 use villein_core::time::Instant;
 
@@ -49,7 +49,11 @@ impl Replica {
     fn take_ready(&mut self, now: Instant, out: &mut Vec<Action>) {
         let mut ready = self.node.ready();
         self.store(&ready, out);
-        for message in ready.take_messages().into_iter().chain(ready.take_persisted_messages()) {
+        for mut message in ready.take_messages().into_iter().chain(ready.take_persisted_messages()) {
+            // With the term of the entry, the leader can tell whether this replica has acknowledged one of another history.
+            if message.msg_type == MessageType::MsgAppendResponse && !message.reject {
+                message.log_term = self.log().term(message.index).unwrap_or(0);
+            }
             if self.may_overtake_writes(&message) {
                 self.send(now, &message, out);
             } else {
@@ -101,7 +105,9 @@ impl Replica {
     /// Whether a message promises nothing about this replica's disk.
     fn may_overtake_writes(&self, message: &Message) -> bool {
         match message.msg_type {
-            MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse => true,
+            MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse | MessageType::MsgTimeoutNow => {
+                true
+            }
             // A leader that forgot its term in a crash could send other entries with the same term and index.
             MessageType::MsgAppend => message.term == self.writes.synced_term(),
             _ => false,

@@ -23,6 +23,7 @@ pub(super) struct Writes {
     submitted_position: Position,
     /// The term that is known to be on the disk.
     synced_term: u64,
+    last_write_time: Duration,
 }
 
 #[derive(Debug)]
@@ -110,9 +111,15 @@ impl Writes {
         self.submitted.commit
     }
 
-    /// For how long the disk has been working on its batch.
-    pub(super) fn busy_for(&self, now: Instant) -> Duration {
-        self.in_flight.as_ref().map_or(Duration::ZERO, |in_flight| now.since(in_flight.since))
+    /// Whether the disk has this term and vote.
+    pub(super) fn has_synced_vote(&self, hard_state: HardState) -> bool {
+        let is_submitted = self.submitted.has_same_vote(hard_state);
+        is_submitted && (self.in_flight.is_none() || self.synced_term == hard_state.term)
+    }
+
+    /// The time that the disk has needed for its last batch.
+    pub(super) fn last_write_time(&self) -> Duration {
+        self.last_write_time
     }
 
     /// Begins the next batch, unless the disk is busy or there is none. After `log_bytes` of batches it rewrites the file.
@@ -147,8 +154,9 @@ impl Writes {
     }
 
     /// Returns the batch that the disk has synced.
-    pub(super) fn on_written(&mut self) -> Option<Batch> {
-        let InFlight { batch, .. } = self.in_flight.take()?;
+    pub(super) fn on_written(&mut self, now: Instant) -> Option<Batch> {
+        let InFlight { batch, since } = self.in_flight.take()?;
+        self.last_write_time = now.since(since);
         Some(self.complete(batch))
     }
 

@@ -19,7 +19,7 @@ const BATCH: usize = 256;
 const FRESH: Duration = Duration::from_secs(10);
 const FRESH_PER_HOST: Duration = Duration::from_millis(50);
 
-/// Time that a host has to become ready, beside its abstention; and for which it is passed over if it does not.
+/// Time that a host has to become ready, beside its abstention and its copy; and for which it is passed over if it does not.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
@@ -103,8 +103,12 @@ impl Contacts {
             }
             let abstention =
                 contact.report.as_ref().map_or(Duration::ZERO, |report| report.lease_status.longest);
-            let since = *contact.awaited_since.get_or_insert(view.now);
-            if view.now.since(since) > PATIENCE + abstention {
+            let seats = view.list.seats.iter().filter(|seat| seat.name == *host);
+            let copied_at = seats.filter_map(|seat| view.copied_at.get(&seat.id)).max();
+            let since = contact.awaited_since.get_or_insert(view.now);
+            // A copy that makes progress is not abandoned, however slow it is.
+            *since = copied_at.map_or(*since, |copied_at| (*since).max(*copied_at));
+            if view.now.since(*since) > PATIENCE + abstention {
                 contact.awaited_since = None;
                 contact.passed_over_until = view.now + PATIENCE * 3;
             }

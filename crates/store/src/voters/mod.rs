@@ -15,6 +15,7 @@ use self::contacts::{Contacts, URGENT};
 use self::requests::Served;
 use self::selection::{Candidate, select};
 use self::steps::Confirmations;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use villein_core::internal::store::{
     Host, HostReport, Phase, Poll, ReplicaId, Role, Seat, Step, ToAgent, VoterList,
@@ -45,7 +46,8 @@ pub(crate) struct View<'a> {
     pub(crate) hosts: &'a Hosts,
     /// The last index that each replica has stored.
     pub(crate) matched: BTreeMap<ReplicaId, u64>,
-    pub(crate) is_disk_slow: bool,
+    /// When each replica that is receiving a snapshot has last acknowledged a part.
+    pub(crate) copied_at: BTreeMap<ReplicaId, Instant>,
     /// Whether the log has no later list.
     pub(crate) is_settled: bool,
     pub(crate) outputs: Vec<ToAgent>,
@@ -77,6 +79,15 @@ struct Peer {
     /// Its last answer, or when this leader began to wait for one.
     heard: Instant,
     has_answered: bool,
+}
+
+/// The lowest is the best next leader. Each field decides only if those before it are equal.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SuccessorRank {
+    may_yield: bool,
+    /// A transfer waits until the successor has stored all entries, which one with a hung disk never does.
+    matched: Reverse<Option<u64>>,
+    silence: Duration,
 }
 
 impl<'a> View<'a> {
@@ -283,8 +294,7 @@ impl Reconfiguration {
 
     /// Transfers the leadership if this replica should not have it, and another one is known to want it.
     fn yield_leadership(&mut self, target: &[Candidate<'_>], view: &View<'_>) -> Option<Decision> {
-        let must_go = view.is_disk_slow || self.yields(view.list.seat(view.own)?) == Some(true);
-        if !must_go {
+        if self.yields(view.list.seat(view.own)?) != Some(true) {
             return None;
         }
         let successor = self.successor(target, view).filter(|seat| self.yields(seat) == Some(false))?;
@@ -299,11 +309,11 @@ impl Reconfiguration {
                 && self.is_up(seat, view.now)
                 && view.has_matched(seat, view.list.version.index)
         };
-        target
-            .iter()
-            .filter_map(|one| one.seat)
-            .filter(is_able)
-            .min_by_key(|seat| (self.yields(seat) != Some(false), self.silence(seat, view.now)))
+        target.iter().filter_map(|one| one.seat).filter(is_able).min_by_key(|seat| SuccessorRank {
+            may_yield: self.yields(seat) != Some(false),
+            matched: Reverse(view.matched.get(&seat.id).copied()),
+            silence: self.silence(seat, view.now),
+        })
     }
 
     fn transfer(&mut self, to: &Seat, view: &View<'_>) -> Option<Decision> {

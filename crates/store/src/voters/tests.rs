@@ -64,7 +64,7 @@ impl Leader {
             list: &self.list,
             hosts: &self.hosts,
             matched: self.list.seats.iter().map(|seat| (seat.id, self.list.version.index)).collect(),
-            is_disk_slow: false,
+            copied_at: BTreeMap::new(),
             is_settled: true,
             outputs: Vec::new(),
         };
@@ -239,7 +239,7 @@ fn leaders_agree_whether_or_not_they_know_a_dead_voter() {
             list: &list,
             hosts: &known.iter().map(host).collect(),
             matched: BTreeMap::new(),
-            is_disk_slow: false,
+            copied_at: BTreeMap::new(),
             is_settled: true,
             outputs: Vec::new(),
         };

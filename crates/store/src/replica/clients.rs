@@ -1,0 +1,88 @@
+//! The way of agents' questions to the service of keys and sessions, and of its answers back: directly, or through a follower.
+
+use super::{Action, Replica};
+use crate::wire::{Packet, Relayed};
+use raft::StateRole;
+use villein_core::internal::store::kv::{Answers, Asks};
+use villein_core::internal::store::{ReplicaId, ToAgent};
+use villein_core::text::Text;
+use villein_core::time::Instant;
+
+impl Replica {
+    pub(super) fn on_asks(&mut self, now: Instant, host: Text, asks: Asks, out: &mut Vec<Action>) {
+        let raft = &self.node.raft;
+        self.relay.follow(raft.term, raft.leader_id, now);
+        if raft.state == StateRole::Leader {
+            // Its long questions or their answers may be getting lost.
+            if self.relay.on_direct(&asks, now)
+                && let Some(fitness) = &mut self.fitness
+            {
+                fitness.doubt_tcp(raft, now);
+            }
+            // The answer takes the way of this message, which the agent then knows to work in both directions.
+            if asks.asks.is_empty() {
+                let answers = Answers {
+                    run: asks.run,
+                    leads: self.service.leads(),
+                    applied: self.log().applied(),
+                    answers: Vec::new(),
+                };
+                return out.push(Action::ToAgent(ToAgent::Answers { to: host, answers }));
+            }
+        } else if raft.leader_id != raft::INVALID_ID {
+            let is_relayed = self.relay.via(asks.run).is_some();
+            if is_relayed || asks.asks.is_empty() {
+                let relayed = self.relayed(raft.leader_id, host.clone(), asks.clone());
+                self.send_packet(raft.leader_id, &Packet::Forward(relayed), false, out);
+            }
+            // This replica's own answer would tell the agent that it does not lead.
+            if is_relayed {
+                return;
+            }
+        }
+        self.service.on_asks(&host, asks, &mut self.node, now);
+    }
+
+    pub(super) fn on_forwarded(&mut self, now: Instant, relayed: Relayed<Asks>) {
+        let raft = &self.node.raft;
+        self.relay.follow(raft.term, raft.leader_id, now);
+        let is_for_this_leader =
+            raft.state == StateRole::Leader && relayed.to == raft.id && relayed.term == raft.term;
+        if is_for_this_leader && self.relay.on_forwarded(relayed.from, &relayed.body, now) {
+            self.service.on_asks(&relayed.host, relayed.body, &mut self.node, now);
+        }
+    }
+
+    pub(super) fn on_returned(&mut self, now: Instant, relayed: Relayed<Answers>, out: &mut Vec<Action>) {
+        let raft = &self.node.raft;
+        self.relay.follow(raft.term, raft.leader_id, now);
+        // The agent would go on sending its questions here, and this replica could not forward them.
+        if relayed.from == raft.leader_id && relayed.term == raft.term {
+            self.relay.on_returned(relayed.body.run, raft.id, now);
+            out.push(Action::ToAgent(ToAgent::Answers { to: relayed.host, answers: relayed.body }));
+        }
+    }
+
+    pub(super) fn send_answers(&mut self, now: Instant, out: &mut Vec<Action>) {
+        let raft = &self.node.raft;
+        self.relay.follow(raft.term, raft.leader_id, now);
+        for (host, answers) in self.service.take_answers(self.log().applied()) {
+            let follower = self.relay.via(answers.run).filter(|via| *via != self.header.id);
+            match follower {
+                Some(follower) => {
+                    self.send_packet(
+                        follower,
+                        &Packet::Return(self.relayed(follower, host, answers)),
+                        false,
+                        out,
+                    );
+                }
+                None => out.push(Action::ToAgent(ToAgent::Answers { to: host, answers })),
+            }
+        }
+    }
+
+    fn relayed<T>(&self, to: ReplicaId, host: Text, body: T) -> Relayed<T> {
+        Relayed { from: self.header.id, to, term: self.node.raft.term, host, body }
+    }
+}

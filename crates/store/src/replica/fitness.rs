@@ -1,0 +1,231 @@
+//! Whether this leader can do its job. Heartbeats prove nothing, because they pass a hung disk and need no TCP.
+//!
+//! Invariant: a leader gives way only to voters that have a quorum without it, and only for a fault that is its own as far as it
+//! can tell. So when all disks are slow, the leadership stays where it is.
+
+use crate::log::Log;
+use raft::Raft;
+use raft::eraftpb::{Message, MessageType};
+use std::collections::{BTreeMap, VecDeque};
+use villein_core::internal::store::ReplicaId;
+use villein_core::time::{Duration, Instant};
+
+/// Time for which a fault must last. It covers a call in each direction at a round trip of 400 ms.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// How often the patience doubles if giving way for TCP does not help, because no voter has it.
+const DOUBLINGS_MAX: u32 = 7;
+
+/// How many times longer than the others the leader's disk must take. On equal disks, an entry can wait for another write and then
+/// need a rewrite of the file, with two syncs each.
+const DISK_RATIO: u32 = 5;
+
+/// Time without an applied entry, while one waits, after which the log has stalled.
+const STALLED: Duration = Duration::from_millis(500);
+
+/// Entries whose times are kept. Only the oldest one decides, and later ones only have to take its place.
+const SAMPLES: usize = 64;
+
+/// Bytes that no datagram has room for. A follower sends the context of a heartbeat back, so one of this size tests TCP both ways.
+const LONG: usize = 1500;
+
+/// Pause between two long heartbeats, and the time for which an answer shows that a voter is up.
+const TEST_PAUSE: Duration = Duration::from_secs(1);
+
+/// Why a leader gives way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    Disk,
+    Tcp,
+}
+
+/// What a leader has observed in its term.
+#[derive(Debug)]
+pub(super) struct Fitness {
+    term: u64,
+    unsynced: VecDeque<Unsynced>,
+    applied: u64,
+    /// When an entry was last applied, or none was waiting.
+    progressed_at: Instant,
+    answered_at: BTreeMap<ReplicaId, Instant>,
+    test: Option<TcpTest>,
+    /// The earliest time for a long heartbeat.
+    test_at: Instant,
+}
+
+/// An entry that the leader's own disk lacks.
+#[derive(Debug)]
+struct Unsynced {
+    index: u64,
+    appended_at: Instant,
+    /// When the others had committed it all the same.
+    committed_at: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct TcpTest {
+    since: Instant,
+    /// The followers that have not passed it, each with the last entry that it had stored before.
+    pending: BTreeMap<ReplicaId, u64>,
+}
+
+/// Whether a message of another replica has needed TCP.
+pub(super) fn is_long_heartbeat(message: &Message) -> bool {
+    message.context.len() >= LONG
+}
+
+impl Fitness {
+    pub(super) fn new(raft: &Raft<Log>, now: Instant) -> Fitness {
+        Fitness {
+            term: raft.term,
+            unsynced: VecDeque::new(),
+            applied: raft.store().applied(),
+            progressed_at: now,
+            answered_at: BTreeMap::new(),
+            test: None,
+            test_at: now,
+        }
+    }
+
+    pub(super) fn term(&self) -> u64 {
+        self.term
+    }
+
+    /// Handles the response of a replica that is a member of the log.
+    pub(super) fn on_response(&mut self, response: &Message, now: Instant) {
+        self.answered_at.insert(response.from, now);
+        if is_long_heartbeat(response)
+            && let Some(test) = &mut self.test
+        {
+            test.pending.remove(&response.from);
+        }
+    }
+
+    /// Whether entries wait, and none has been applied for a while. Renewals are not answered then.
+    pub(super) fn has_stalled(&self, now: Instant) -> bool {
+        now.since(self.progressed_at) >= STALLED
+    }
+
+    /// Begins a test of TCP, unless one is under way or has just been passed. An idle leader makes none, because each opens calls.
+    pub(super) fn doubt_tcp(&mut self, raft: &Raft<Log>, now: Instant) {
+        if self.test.is_none() && self.test_at <= now {
+            let pending = followers(raft).map(|id| (id, matched(raft, id))).collect();
+            self.test = Some(TcpTest { since: now, pending });
+        }
+    }
+
+    /// Returns the fault for which this leader should give way. `tcp_failures` counts the times in a row that it has done so for TCP.
+    pub(super) fn on_tick(
+        &mut self,
+        raft: &Raft<Log>,
+        tcp_failures: &mut u32,
+        now: Instant,
+    ) -> Option<Fault> {
+        self.answered_at.retain(|_, at| now.since(*at) < TEST_PAUSE);
+        self.observe_log(raft, now);
+        if self.has_stalled(now) {
+            self.doubt_tcp(raft, now);
+        }
+        let others_have_quorum = is_quorum(raft, |id| self.answered_at.contains_key(&id));
+        if self.is_disk_behind(now) && others_have_quorum {
+            return Some(Fault::Disk);
+        }
+        let test = self.test.as_mut()?;
+        let patience = PATIENCE * (1 << (*tcp_failures).min(DOUBLINGS_MAX));
+        let is_overdue = now.since(test.since) >= patience;
+        if is_overdue {
+            // On a slow link, the long heartbeats queue behind long entries, which prove the same.
+            test.pending.retain(|id, before| !has_long_entry(raft.store(), *before, matched(raft, *id)));
+        }
+        if is_quorum(raft, |id| !test.pending.contains_key(&id)) {
+            *tcp_failures = 0;
+            self.test = None;
+        } else if is_overdue {
+            // Without an answer to its datagrams either, the leader has lost its quorum, and the engine ends its term.
+            self.test = None;
+            if others_have_quorum {
+                *tcp_failures += 1;
+                return Some(Fault::Tcp);
+            }
+        }
+        None
+    }
+
+    /// The heartbeats of a test that are due.
+    pub(super) fn long_heartbeats(&mut self, raft: &Raft<Log>, now: Instant) -> Vec<Message> {
+        let Some(test) = self.test.as_ref().filter(|_| self.test_at <= now) else { return Vec::new() };
+        self.test_at = now + TEST_PAUSE;
+        let heartbeat = |&to: &ReplicaId| Message {
+            msg_type: MessageType::MsgHeartbeat,
+            from: raft.id,
+            to,
+            term: raft.term,
+            context: vec![0; LONG].into(),
+            ..Message::default()
+        };
+        test.pending.keys().map(heartbeat).collect()
+    }
+
+    /// The voter that is up and has stored the most. No other that is up can refuse to vote for it.
+    pub(super) fn successor(&self, raft: &Raft<Log>) -> Option<ReplicaId> {
+        followers(raft).filter(|id| self.answered_at.contains_key(id)).max_by_key(|id| matched(raft, *id))
+    }
+
+    fn observe_log(&mut self, raft: &Raft<Log>, now: Instant) {
+        let log = &raft.raft_log;
+        let applied = raft.store().applied();
+        if applied != self.applied || applied == log.last_index() {
+            self.applied = applied;
+            self.progressed_at = now;
+        }
+        self.unsynced.retain(|entry| entry.index > log.persisted);
+        let sampled = self.unsynced.back().map_or(log.persisted, |entry| entry.index);
+        if sampled < log.last_index() && self.unsynced.len() < SAMPLES {
+            self.unsynced.push_back(Unsynced { index: sampled + 1, appended_at: now, committed_at: None });
+            if sampled + 1 < log.last_index() {
+                self.unsynced.push_back(Unsynced {
+                    index: log.last_index(),
+                    appended_at: now,
+                    committed_at: None,
+                });
+            }
+        }
+        for entry in self.unsynced.iter_mut().filter(|entry| entry.index <= log.committed) {
+            entry.committed_at.get_or_insert(now);
+        }
+    }
+
+    /// Whether the others have stored an entry long ago that this disk still lacks.
+    fn is_disk_behind(&self, now: Instant) -> bool {
+        let Some(&Unsynced { appended_at, committed_at: Some(committed_at), .. }) = self.unsynced.front()
+        else {
+            return false;
+        };
+        let others_took = committed_at.since(appended_at);
+        now.since(appended_at) >= PATIENCE.max(others_took * DISK_RATIO)
+    }
+}
+
+/// The voters of the log other than this one, in a fixed order.
+fn followers(raft: &Raft<Log>) -> impl Iterator<Item = ReplicaId> {
+    voters(raft).into_iter().filter(|id| *id != raft.id)
+}
+
+fn voters(raft: &Raft<Log>) -> Vec<ReplicaId> {
+    raft.store().state.as_ref().map(|state| state.members().voters).unwrap_or_default()
+}
+
+fn is_quorum(raft: &Raft<Log>, is_included: impl Fn(ReplicaId) -> bool) -> bool {
+    let voters = voters(raft);
+    voters.iter().filter(|id| is_included(**id)).count() > voters.len() / 2
+}
+
+fn matched(raft: &Raft<Log>, id: ReplicaId) -> u64 {
+    raft.prs().get(id).map_or(0, |progress| progress.matched)
+}
+
+/// Whether an entry after `before` and up to `last` is too long for a datagram.
+fn has_long_entry(log: &Log, before: u64, last: u64) -> bool {
+    let mut entries = log.since(before + 1).iter().take_while(|entry| entry.index <= last);
+    entries.any(|entry| entry.weight() >= 2 * LONG)
+}
