@@ -186,6 +186,9 @@ impl World {
 
     pub(super) fn on_answered(&mut self, at: usize, id: u64, outcome: &Outcome) {
         self.trace(at, || format!("return {id}: {outcome:?}"));
+        if let Some(call) = self.calls.get_mut(&id) {
+            *call = Some(outcome.clone());
+        }
         let Some((_, call)) = self.clients.calls.remove(&id) else { return };
         let is_final = matches!(call, Call::Final(..));
         match (call, outcome) {

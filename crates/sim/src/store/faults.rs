@@ -12,12 +12,13 @@ use villein_core::time::Instant;
 const MACHINES: usize = 10;
 
 listed! {
-    /// The kinds up to `Death` occur in gentle worlds too.
+    /// The kinds up to `Death` occur in gentle worlds too. Those from `HungDisk` on also end a world, as a partial failure
+    /// that lasts; the last three do only that.
     enum Fault {
         Drift, NonVoter, Ephemeral, DoubleInit, Away, Zone, Pin, Auto, Drain, Leave, ForceLeave, Death,
         Loss, Duplication, Reordering, SlowReplica, Partition, OneWay, IsolateHolder, Restart, Crash, Freeze, PowerLoss,
         Blackout, KillReplica, FreezeReplica, SlowDisk, FailingDisk, BitFlip, WipeLog, WipeVoterFile, WipeDisk, Clone,
-        Twin, Recover,
+        Twin, Recover, HungDisk, LostTcp, CutLink, SlowSyncs, SlowLink, Restore,
     }
 }
 
@@ -49,7 +50,11 @@ impl Fault {
 
     /// Whether it strikes at one time, instead of being a property of the world.
     fn is_event(self) -> bool {
-        self > Fault::Away && !(Fault::Loss..=Fault::SlowReplica).contains(&self)
+        self > Fault::Away && self <= Fault::CutLink && !(Fault::Loss..=Fault::SlowReplica).contains(&self)
+    }
+
+    pub(super) fn is_partial(self) -> bool {
+        self >= Fault::HungDisk
     }
 }
 
@@ -149,6 +154,12 @@ impl World {
             Fault::KillReplica => self.end_replica(at, "it was killed"),
             Fault::SlowDisk => machine.slow_until = until,
             Fault::FailingDisk => machine.failing_until = until,
+            Fault::HungDisk => machine.hung_until = until,
+            Fault::LostTcp => machine.lacks_tcp_until = until,
+            Fault::CutLink => {
+                let other = self.rng.below(self.machines.len());
+                self.cuts.push(Cut { from: 1 << at, to: 1 << other & !(1 << at), until });
+            }
             Fault::Clone | Fault::Twin => self.duplicate(fault, at),
             Fault::Recover => self.split_and_recover(at),
             _ => self.damage(fault, at),
@@ -233,7 +244,7 @@ impl World {
         self.recover();
     }
 
-    fn cut_power(&mut self, at: usize) {
+    pub(super) fn cut_power(&mut self, at: usize) {
         self.kill(at);
         let machine = &mut self.machines[at];
         (machine.memory, machine.grips) = Default::default();

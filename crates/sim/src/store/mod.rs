@@ -1,5 +1,6 @@
 //! Many small worlds whose hosts run the production `Link`, `Leases` and `Replica`, while the voters change and much goes
-//! wrong. `rules` has what always holds, and `settling` what holds once the faults are over.
+//! wrong. `rules` has what always holds, `settling` what holds once the faults are over, and `partial` what holds
+//! while one host is half broken.
 
 /// Defines an enum with a list of its variants, so that a campaign can tell which never came up.
 macro_rules! listed {
@@ -21,6 +22,7 @@ mod faults;
 pub(crate) mod history;
 mod holder;
 mod operator;
+mod partial;
 mod replica;
 mod rules;
 mod settling;
@@ -45,7 +47,7 @@ const WHOLE: u64 = 400;
 /// Runs a campaign of so many worlds without the named faults, and returns whether every rule held in every world.
 pub fn run(seed: &Seed, worlds: u64, without: &[String], is_traced: bool) -> Result<bool, String> {
     let faults = without.iter().map(|name| parse(name)).collect::<Result<_, _>>()?;
-    let options = Options { without: faults, bug: None, is_traced };
+    let options = Options { without: faults, is_traced, ..Options::default() };
     let flag = if without.is_empty() { String::new() } else { format!(" --without={}", without.join(",")) };
     let (next, outcomes) = (AtomicU64::new(0), Mutex::new(Vec::new()));
     let bar = progress::bar("worlds", worlds);
@@ -132,6 +134,27 @@ mod tests {
         assert_eq!((one, other), (run("a"), run("b")));
     }
 
+    /// Seeds name other worlds whenever the faults change, so these worlds have none but the one under test.
+    #[test]
+    #[ignore = "slow"]
+    fn partial_failures_leave_the_store_working() {
+        for (fault, rule) in [
+            (Fault::HungDisk, Check::GivesWay),
+            (Fault::LostTcp, Check::GivesWay),
+            (Fault::CutLink, Check::Served),
+            (Fault::SlowSyncs, Check::Elects),
+            (Fault::SlowLink, Check::CopyEnds),
+            (Fault::Restore, Check::AcknowledgedIsStored),
+        ] {
+            let options =
+                Options { without: Fault::ALL.into(), partial_failure: Some(fault), ..Options::default() };
+            let outcomes =
+                (0..6).map(|seed| simulate(&Seed::new(seed.to_string()), &options)).collect::<Vec<_>>();
+            assert_eq!(outcomes.iter().find_map(|outcome| outcome.broken.as_ref()), None, "{fault:?}");
+            assert!(outcomes.iter().any(|outcome| outcome.checked.contains_key(&rule)), "{fault:?}");
+        }
+    }
+
     #[test]
     #[ignore = "slow"]
     fn planted_bugs_are_found() {
@@ -142,7 +165,7 @@ mod tests {
             (PlantedBug::IgnoreEarlierGrants, "OneHolder"),
             (PlantedBug::UnconfirmedRead, "Linearizable"),
         ] {
-            let options = Options { without: vec![Fault::Away], bug: Some(bug), is_traced: false };
+            let options = Options { without: vec![Fault::Away], bug: Some(bug), ..Options::default() };
             let mut broken =
                 (0..1000).filter_map(|seed| simulate(&Seed::new(seed.to_string()), &options).broken);
             assert!(broken.any(|what| what.contains(rule)), "{bug:?}");

@@ -19,6 +19,7 @@ listed! {
     enum Check {
         OneHolder, TokensRise, TokenKept, Undisturbed, OneStore, EqualLists, CommitDurable, CommitKept, IdentityKept,
         NoShrinking, NoEarlyEviction, Handover, PromptExit, Settled, Idle, EqualStates, Linearizable, SessionLasts, CaughtUp,
+        Served, GivesWay, Elects, LeaderStays, CopyEnds, AcknowledgedIsStored,
         LoneInit, ClusterInit, Adoption, JointList, Recovery, OldVoterReturns, ReplacedAfterAbsence, Resumed, Rewrite,
         TornWrite, LostRename, FailedWrite, FailedSync, Write, Conflict, UnknownOutcome,
     }
@@ -28,6 +29,8 @@ listed! {
 pub(super) struct Oracle {
     pub(super) broken: Option<String>,
     pub(super) checked: BTreeMap<Check, u64>,
+    /// Set once a world has left the guarantee, in which only this rule still holds.
+    pub(super) only: Option<Check>,
     /// Every list that a replica has published.
     pub(super) lists: BTreeMap<ListVersion, VoterList>,
     /// The highest token of each lease.
@@ -68,6 +71,9 @@ impl Oracle {
     }
 
     pub(super) fn check(&mut self, check: Check, holds: bool, what: impl FnOnce() -> String) {
+        if self.only.is_some_and(|only| only != check) {
+            return;
+        }
         self.count(check);
         if !holds {
             self.broken.get_or_insert_with(|| format!("{check:?}: {}", what()));

@@ -39,7 +39,8 @@ impl World {
                     self.oracle.count_if(Check::ReplacedAfterAbsence, step > STEPS);
                     self.oracle.count(Check::Settled);
                     self.settle_clients();
-                    return self.check_idle();
+                    self.check_idle();
+                    return self.fail_partially();
                 }
                 Ok(()) => {
                     token = Some(self.oracle.tokens[0]);

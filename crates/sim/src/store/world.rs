@@ -5,6 +5,7 @@ use super::clients::Clients;
 use super::disk::Directory;
 use super::faults::{Fault, PlantedBug};
 use super::operator::Operator;
+use super::partial::Calls;
 use super::replica::{Process, ReplicaEvent};
 use super::rules::{Check, Oracle};
 use crate::agenda::Agenda;
@@ -25,11 +26,16 @@ const START: Instant = Instant::from_nanos(1 << 40);
 /// More events than this mean that something spins.
 const EVENTS: u64 = 2_000_000;
 
+/// Bytes of the longest datagram. A longer message takes a stream.
+const DATAGRAM: usize = 1200;
+
 /// What the command line or a test decides.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Options {
     pub(super) without: Vec<Fault>,
     pub(super) bug: Option<PlantedBug>,
+    /// Ends every world, instead of a random one.
+    pub(super) partial_failure: Option<Fault>,
     pub(super) is_traced: bool,
 }
 
@@ -84,6 +90,13 @@ pub(super) struct Machine {
     pub(super) files: Files,
     pub(super) slow_until: Instant,
     pub(super) failing_until: Instant,
+    /// No sync ends before this time.
+    pub(super) hung_until: Instant,
+    /// The time of every sync, if it is not random.
+    pub(super) sync_time: Option<Duration>,
+    pub(super) lacks_tcp_until: Instant,
+    /// When the streams to it have delivered all that is under way.
+    receives_until: Instant,
     /// What an agent leaves to the next one during the same boot.
     pub(super) memory: Vec<u8>,
     pub(super) grips: [Option<Grip>; 2],
@@ -114,6 +127,9 @@ pub(super) struct World {
     pub(super) faults: Vec<Fault>,
     pub(super) struck: BTreeSet<Fault>,
     pub(super) cuts: Vec<Cut>,
+    /// Bytes per second that streams carry to each machine, if that is limited.
+    pub(super) bandwidth: Option<u64>,
+    pub(super) calls: Calls,
     pub(super) lease_time: Duration,
     pub(super) ends_in: Duration,
     pub(super) static_voters: usize,
@@ -173,6 +189,8 @@ impl World {
             faults,
             struck: BTreeSet::new(),
             cuts: Vec::new(),
+            bandwidth: None,
+            calls: Calls::new(),
             lease_time: Duration::from_secs([1, 2, 2, 3][rng.below(4)]),
             ends_in: Duration::from_secs([0, 0, 1, if is_gentle { 0 } else { 4 }][rng.below(4)]),
             static_voters: [0, 0, 0, 0, 1, 3, 3, 5][rng.below(8)],
@@ -226,6 +244,10 @@ impl World {
             files: Files::default(),
             slow_until: START,
             failing_until: START,
+            hung_until: START,
+            sync_time: None,
+            lacks_tcp_until: START,
+            receives_until: START,
             memory: Vec::new(),
             grips: [None; 2],
             agent: None,
@@ -289,7 +311,11 @@ impl World {
 
     /// When a sync that begins now ends.
     pub(super) fn sync_end(&mut self, at: usize) -> Instant {
-        self.within(if self.now < self.machines[at].slow_until { 4000 } else { 10 })
+        let end = match self.machines[at].sync_time {
+            Some(time) => self.now + time,
+            None => self.within(if self.now < self.machines[at].slow_until { 4000 } else { 10 }),
+        };
+        end.max(self.machines[at].hung_until)
     }
 
     pub(super) fn write_fails(&mut self, at: usize) -> bool {
@@ -303,13 +329,20 @@ impl World {
     pub(super) fn transmit(&mut self, from: usize, to: usize, is_lease: bool, bytes: Vec<u8>) {
         let mix = |sum: u64, byte: &u8| sum.wrapping_mul(31).wrapping_add(u64::from(*byte));
         self.digest = bytes.iter().fold(self.digest ^ self.now.as_nanos(), mix);
-        if !self.reaches(from, to) || self.strikes(Fault::Loss, 10) {
+        let is_stream = !is_lease && bytes.len() > DATAGRAM;
+        let lacks_tcp = [from, to].iter().any(|at| self.now < self.machines[*at].lacks_tcp_until);
+        if !self.reaches(from, to) || (is_stream && lacks_tcp) || self.strikes(Fault::Loss, 10) {
             return;
         }
         if self.strikes(Fault::Duplication, 20) {
             self.plan_within(5000, Scheduled::Packet { from, to, is_lease, bytes: bytes.clone() });
         }
-        let sent = if self.strikes(Fault::Reordering, 10) { self.within(1500) } else { self.now };
+        let mut sent = if self.strikes(Fault::Reordering, 10) { self.within(1500) } else { self.now };
+        if is_stream && let Some(bandwidth) = self.bandwidth {
+            let transmission = Duration::from_micros(bytes.len() as u64 * 1_000_000 / bandwidth);
+            sent = sent.max(self.machines[to].receives_until) + transmission;
+            self.machines[to].receives_until = sent;
+        }
         let due = sent + self.latency / 2 + self.rng.duration_below(self.latency / 2);
         self.agenda.plan(due, Scheduled::Packet { from, to, is_lease, bytes });
     }
