@@ -35,7 +35,18 @@ pub(super) fn complete(file: &RawConfig) -> Result<Resolved, String> {
         save(file, &before)?;
     }
     let mut resolved = Resolved::new(file, before.clone())?;
-    if resolved.enrollment != before || before.new_key.is_some() {
+    let has_key_to_store = resolved.enrollment.new_key.is_some();
+    let has_changed = resolved.enrollment != before || before.new_key.is_some();
+    if has_changed && !has_key_to_store {
+        // The host has its key, so it can do all its work. The next start derives the same change again.
+        let saved =
+            snapshot_path(file).map(lock).transpose().and_then(|_lock| save(file, &resolved.enrollment));
+        resolved.warnings.extend(
+            saved
+                .err()
+                .map(|why| format!("cannot store the join token, will retry at the next start: {why}")),
+        );
+    } else if has_changed {
         let _lock = snapshot_path(file).map(lock).transpose()?;
         save(file, &resolved.enrollment)?;
         if let Some((key, path)) = resolved.new_key().zip(keyring_path(file)) {

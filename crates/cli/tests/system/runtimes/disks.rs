@@ -2,7 +2,9 @@
 //! intact (agent.md 13 to 15, 20.3).
 
 use crate::harness::{available, exists, on_every_runtime};
+use crate::support::host::{Host, succeeds};
 use crate::support::{Agent, Kind, Printed, Program, Runtime, TempDir, client, run, wait_until};
+use serde_json::json;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::PathBuf;
 use std::process::Command;
@@ -14,6 +16,7 @@ on_every_runtime! {
     snapshot_is_locked_by_one_agent,
     crash_leftovers_do_not_block_startup,
     log_on_a_full_disk_is_survived,
+    member_with_a_new_join_token_starts_on_a_read_only_disk,
 }
 
 const KEY: &str = "5K9OtfP7efFrNKe5WCQvXvnaXJ5cWP0SvXiwe0kkjM4=";
@@ -299,4 +302,32 @@ fn log_on_a_full_disk_is_survived(runtime: Runtime) {
     let left = ask(&["leave"]);
     assert_eq!(left.stdout, "Graceful leave complete\n");
     assert_eq!(child.wait().expect("it is our child").code(), Some(0));
+}
+
+fn member_with_a_new_join_token_starts_on_a_read_only_disk(runtime: Runtime) {
+    if !can_mount() {
+        return;
+    }
+    let founder = Host::new("founder", &runtime.here("127.64.30.1"), runtime, |_| json!({}));
+    let path = founder.dir.path("token");
+    let store_token =
+        |command| std::fs::write(&path, succeeds(&founder, command)).expect("the directory is writable");
+    let members = |host: &Host| client(Program::Villein, &host.agent, &["members", "-status=alive"]).stdout;
+    let wait_for_both =
+        |host: &Host| wait_until("both are members", || members(host).lines().count() == 2, || members(host));
+    store_token("init");
+    let mut member =
+        Host::new("member", &runtime.here("127.64.30.2"), runtime, |_| json!({"join_token_file": path}));
+    wait_for_both(&founder);
+    succeeds(&founder, "keys -rotate");
+    store_token("token");
+
+    let agent = Kind::from(runtime).command();
+    let script = r#"mount --bind -o ro "$0" "$0" && exec "$@""#;
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "sh", "-c", script]).arg(member.dir.root());
+    command.arg(agent.get_program()).args(agent.get_args());
+    member.replace("KILL", command);
+    member.agent.wait_for("cannot store the join token");
+    wait_for_both(&member);
 }
