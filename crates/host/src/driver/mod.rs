@@ -229,16 +229,18 @@ impl Driver {
             ended = ended.or_else(|| self.on_arrival(query, net));
         }
         self.machine.flush_answers(net);
-        // Datagrams that arrived during a long turn come before the next long piece of work.
-        let mut overdue = if self.was_long { self.inbox.datagrams() } else { 0 };
+        // Datagrams that arrived during a long turn come before the next long piece of work. One arrival after them is always
+        // taken in the usual order, because a flood can make every turn long.
+        let overdue =
+            if self.was_long { self.inbox.datagrams().min(limits::ARRIVALS_PER_TURN - 1) } else { 0 };
         for taken in 0..limits::ARRIVALS_PER_TURN {
-            if ended.is_some() || taken > 0 && overdue == 0 && self.clock.now() >= end {
+            if ended.is_some() || taken > overdue && self.clock.now() >= end {
                 break;
             }
-            let datagram = if overdue > 0 { self.inbox.take_datagram().map(Queued::from) } else { None };
+            let datagram = if taken < overdue { self.inbox.take_datagram().map(Queued::from) } else { None };
             let answer = datagram.or_else(|| self.machine.answers.0.pop_front());
             let Some(arrival) = answer.or_else(|| self.inbox.next()) else { break };
-            overdue = overdue.saturating_sub(1);
+
             if let Queued::Arrival(Arrival::AddressLost { .. } | Arrival::Listening { .. }) = arrival {
                 self.listen(net);
             }
@@ -718,6 +720,20 @@ mod tests {
         lab.driver.turn(&mut lab.net);
         assert!(!lab.driver.is_ready());
         assert_eq!(lab.driver.turns().load(Ordering::Relaxed), 3);
+    }
+
+    #[test]
+    fn flood_that_makes_every_turn_long_does_not_hold_up_a_signal() {
+        let mut lab = lab(None);
+        lab.sender.put_blocking(Arrival::Signal(Signal::Terminate)).expect("there is room");
+        let mut flooded_turn = || {
+            for _ in 0..limits::ARRIVALS_PER_TURN {
+                lab.sender.datagram(Socket::Mdns(Via::Group), peer(), b"?");
+            }
+            lab.driver.was_long = true;
+            lab.driver.turn(&mut lab.net)
+        };
+        assert!((0..4).any(|_| flooded_turn() == Turn::Exit(1)));
     }
 
     #[test]
