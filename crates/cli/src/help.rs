@@ -131,6 +131,7 @@ Without an action, it lists the voters, and exits with 1 if they have no quorum.
 
   set A,B,C  Pins 1, 3, 5 or 7 voters. No duty pauses or moves.
   auto       Lets the cluster choose three again.
+  dismiss    Ends the report that copies of the store have differed.
   recover    Restores a quorum that is lost for good, after a confirmation.
   reset      Makes this host leave and forget its cluster, after a confirmation.";
 

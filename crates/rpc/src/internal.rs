@@ -186,6 +186,8 @@ records! {
         pub change: Text = "Change",
         /// Time left of that wait; 0 if it is unknown.
         pub seconds: u64 = "Seconds",
+        /// Version of the store's log; 0 if it is unknown.
+        pub log_version: u64 = "LogVersion",
     }
 
     /// One voter or learner.
@@ -206,7 +208,7 @@ records! {
 
     /// Body of `change-voters`.
     pub struct ChangeVoters {
-        /// `init`, `set`, `auto` or `recover`.
+        /// `init`, `set`, `auto`, `dismiss` or `recover`.
         pub action: Text = "Action",
         /// For `set`, the voters; for `recover`, those that are off.
         pub names: Vec<Text> = "Names",

@@ -2,15 +2,16 @@
 //!
 //! One file has no states in between: a rename replaces the snapshot and the entries together. Invariant: a batch is written
 //! only after the one before it is synced. So a bad record is a torn write if nothing follows it, and damage otherwise.
+//!
+//! The number of the format is the highest version of the log in the file. An older release refuses the file by that number, and
+//! leaves it alone. It would take an entry that it does not know for damage.
 
 use crate::log::{HardState, Log};
-use crate::state::{Entry, State};
+use crate::state::{Entry, State, is_supported};
 use serde::{Deserialize, Serialize};
-use villein_core::internal::store::{LogId, ReplicaId};
+use villein_core::internal::store::{LogId, LogVersion, ReplicaId};
 use villein_core::text::Text;
 use xxhash_rust::xxh64::xxh64;
-
-const FORMAT: u8 = 1;
 
 /// Bytes before a record's body: its length, a checksum of that, and a checksum of the body.
 const HEAD: usize = 16;
@@ -26,7 +27,7 @@ pub enum DiskOp {
     Sync,
     /// Rename `log.new` to `log`.
     Commit,
-    /// Rename `log` to `log.old`.
+    /// Rename `log` to `log.old`, or if that exists to the first free one of `log.old.1`, `log.old.2` and so on.
     SetAside,
     /// Remove `log`.
     Remove,
@@ -55,6 +56,7 @@ pub(crate) struct Cursor {
     chain: u64,
     /// Seeds the checksums of lengths, so that neither a value nor a block of an earlier file can pass for a record.
     salt: u64,
+    format: LogVersion,
     /// Bytes after the first record.
     pub(crate) appended: usize,
 }
@@ -66,7 +68,7 @@ struct Batch<Entries> {
     entries: Entries,
 }
 
-/// The body of the first record, after its format.
+/// The body of the first record, after its format. In all formats but the first, the version of the snapshot follows.
 #[derive(Deserialize)]
 struct FirstRecord {
     salt: u64,
@@ -78,12 +80,22 @@ struct FirstRecord {
 impl Cursor {
     /// Replaces the file by one with the applied state and the entries after it. `salt` is random.
     pub(crate) fn rewrite(&mut self, header: &Header, log: &Log, salt: u64) -> Vec<DiskOp> {
-        *self = Cursor::default();
+        *self = Cursor { format: log.last_version(), ..Cursor::default() };
         let batch = Batch { hard_state: log.hard_state, entries: log.since(log.applied() + 1) };
         // These are the fields of `FirstRecord`. The salt applies from the next record on, because a reader finds it here.
-        let record = self.record(&(FORMAT, salt, header, &log.state, batch));
+        let first = (self.format, salt, header, &log.state, batch);
+        let record = if self.format == LogVersion::FIRST {
+            self.record(&first)
+        } else {
+            self.record(&(first, log.version()))
+        };
         self.salt = salt;
         vec![DiskOp::Create, DiskOp::Append(record), DiskOp::Sync, DiskOp::Commit, DiskOp::SyncDirectory]
+    }
+
+    /// Whether the file's format allows the entries from this index on.
+    pub(crate) fn can_append(&self, log: &Log, index: u64) -> bool {
+        log.since(index).iter().all(|entry| entry.command.log_version() <= self.format)
     }
 
     /// Appends the hard state, and the entries from this index on.
@@ -144,7 +156,9 @@ impl Cursor {
 pub fn read(file: &[u8]) -> Result<(Header, Log), Unreadable> {
     let mut cursor = Cursor::default();
     match cursor.next(file) {
-        Some([FORMAT, first @ ..]) => replay(first, cursor, file).ok_or(Unreadable::Damaged),
+        Some([format, first @ ..]) if is_supported(LogVersion(*format)) => {
+            replay(first, Cursor { format: LogVersion(*format), ..cursor }, file).ok_or(Unreadable::Damaged)
+        }
         Some([format, ..]) => Err(Unreadable::Format(*format)),
         _ => Err(Unreadable::Damaged),
     }
@@ -152,17 +166,19 @@ pub fn read(file: &[u8]) -> Result<(Header, Log), Unreadable> {
 
 /// Returns `None` if the file is damaged.
 fn replay(first: &[u8], mut cursor: Cursor, file: &[u8]) -> Option<(Header, Log)> {
-    let FirstRecord { salt, header, snapshot, batch } = postcard::from_bytes(first).ok()?;
+    let (FirstRecord { salt, header, snapshot, batch }, rest) = postcard::take_from_bytes(first).ok()?;
+    let version = if cursor.format == LogVersion::FIRST {
+        LogVersion::FIRST
+    } else {
+        postcard::from_bytes(rest).ok()?
+    };
     if header.id == 0 {
         return None;
     }
     cursor.salt = salt;
     let mut log = Log::default();
     if let Some(state) = snapshot {
-        if !state.is_valid() {
-            return None;
-        }
-        log.install(state);
+        log.install(state.complete(version)?);
     }
     add(&mut log, batch)?;
     while let Some(body) = cursor.next(file) {

@@ -4,6 +4,7 @@
 //! `Replica` is a pure machine. `log` and `wire` are what the engine stores and sends, `file` is the format on the disk,
 //! `voters` is what the leader decides, and `kv` has keys and sessions. `docs/protocol/store.md` specifies them.
 
+mod digest;
 #[doc(hidden)]
 mod file;
 mod kv;

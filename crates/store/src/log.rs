@@ -9,7 +9,7 @@ use crate::state::{Applied, Entry, State};
 use raft::eraftpb::{self, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use serde::{Deserialize, Serialize};
-use villein_core::internal::store::{Position, encode};
+use villein_core::internal::store::{LogVersion, Position};
 use xxhash_rust::xxh64::xxh64;
 
 /// What a replica must remember beside its entries.
@@ -29,6 +29,8 @@ pub struct Log {
     entries: Vec<Entry>,
     /// Weight of those that are applied. They are kept for followers that are a little behind.
     applied_weight: usize,
+    /// The digests of the state at `base`, and after each applied entry.
+    digests: Vec<u64>,
     pub(crate) hard_state: HardState,
     /// `None` until a new replica gets its first snapshot.
     pub(crate) state: Option<State>,
@@ -53,6 +55,7 @@ impl Log {
         self.base = Position { term: state.term, index: state.index };
         self.entries = Vec::new();
         self.applied_weight = 0;
+        self.digests = vec![state.digest()];
         self.hard_state.term = self.hard_state.term.max(state.term);
         self.hard_state.commit = state.index;
         self.state = Some(state);
@@ -78,7 +81,9 @@ impl Log {
         let state = self.state.as_mut()?;
         let entry = self.entries.get((state.index - self.base.index) as usize)?;
         self.applied_weight += entry.weight();
-        Some(state.apply(entry))
+        let applied = state.apply(entry);
+        self.digests.push(state.digest());
+        Some(applied)
     }
 
     /// Drops the older half of the applied entries, if they weigh more than this.
@@ -95,11 +100,30 @@ impl Log {
         }
         assert!(self.base.index <= self.applied(), "only applied entries are dropped");
         self.entries.drain(..count);
+        self.digests.drain(..count);
     }
 
-    /// A hash of the state.
-    pub fn digest(&self) -> u64 {
-        xxh64(&encode(&self.state), 0)
+    /// A hash of every byte of the state, for tests.
+    pub fn state_hash(&self) -> u64 {
+        xxh64(&self.state.as_ref().map(State::encode).unwrap_or_default(), 0)
+    }
+
+    /// The digest of the state after this entry, unless that is dropped or not applied yet.
+    pub(crate) fn digest(&self, index: u64) -> Option<u64> {
+        self.digests.get(usize::try_from(index.checked_sub(self.base.index)?).ok()?).copied()
+    }
+
+    /// The version after the applied entries.
+    pub fn version(&self) -> LogVersion {
+        self.state.as_ref().map(|state| state.version).unwrap_or_default()
+    }
+
+    /// The version once all entries are applied.
+    pub(crate) fn last_version(&self) -> LogVersion {
+        self.since(self.applied() + 1)
+            .iter()
+            .map(|entry| entry.command.log_version())
+            .fold(self.version(), Ord::max)
     }
 
     /// The entries from this index on.

@@ -2,11 +2,12 @@
 //!
 //! Invariant: every entry is applied once, in the order of the log, and its effect depends on nothing but the state.
 
+use crate::digest;
 use crate::kv::{Data, Receipts, Ticket};
 use raft::eraftpb::ConfState;
 use serde::{Deserialize, Serialize};
 use villein_core::internal::store::kv::{Error, Found, Scope, SessionId, Write};
-use villein_core::internal::store::{Role, VoterList};
+use villein_core::internal::store::{LogVersion, Role, VoterList, encode};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
@@ -25,6 +26,8 @@ pub(crate) enum Command {
     EndSession(SessionId),
     /// Ends the lock delay that began at this index.
     EndDelay(u64),
+    /// Raises the version of the log. No file in an earlier format has this entry.
+    Upgrade(LogVersion),
 }
 
 /// What an entry has done.
@@ -43,6 +46,9 @@ pub(crate) struct State {
     pub(crate) list: VoterList,
     pub(crate) data: Data,
     receipts: Receipts,
+    /// It is stored and sent beside the other fields, whose encoding is that of the first version.
+    #[serde(skip)]
+    pub(crate) version: LogVersion,
 }
 
 impl Entry {
@@ -62,11 +68,16 @@ impl Entry {
 }
 
 impl Command {
+    /// The version that a log has after this command, at least.
+    pub(crate) fn log_version(&self) -> LogVersion {
+        if let Command::Upgrade(version) = self { *version } else { LogVersion::FIRST }
+    }
     fn is_valid(&self) -> bool {
         match self {
             Command::Noop | Command::EndSession(_) | Command::EndDelay(_) => true,
             Command::Write(_, write) => write.change.check().is_ok(),
             Command::Configure(list) => is_usable(list),
+            Command::Upgrade(version) => is_supported(*version),
         }
     }
 }
@@ -74,11 +85,44 @@ impl Command {
 impl State {
     /// The first state of a log, with the keys and sessions of an earlier one.
     pub(crate) fn first(list: VoterList, earlier: Option<State>) -> State {
+        let version = earlier.as_ref().map(|state| state.version).unwrap_or_default();
         let (mut data, mut receipts) = earlier.map(|state| (state.data, state.receipts)).unwrap_or_default();
         let index = list.version.index;
         data.restart(index);
         receipts.restart(index);
-        State { index, term: 1, list, data, receipts }
+        State { index, term: 1, list, data, receipts, version }
+    }
+
+    /// The snapshot for another replica. After the first version it begins with index 0, which release 0.5 refuses.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        if self.version == LogVersion::FIRST { encode(self) } else { encode(&(0_u8, self.version, self)) }
+    }
+
+    pub(crate) fn decode(snapshot: &[u8]) -> Option<State> {
+        let (version, fields) = match snapshot {
+            [0, version, fields @ ..] => (LogVersion(*version), fields),
+            fields => (LogVersion::FIRST, fields),
+        };
+        postcard::from_bytes::<State>(fields).ok()?.complete(version)
+    }
+
+    /// Adds what a deserialized state lacks. Returns `None` if it breaks the invariants that applying an entry asserts.
+    pub(crate) fn complete(mut self, version: LogVersion) -> Option<State> {
+        self.version = version;
+        self.data.sum_contents();
+        self.is_valid().then_some(self)
+    }
+
+    /// What replicas compare, by [`digest::METHOD`]. It takes constant time.
+    pub(crate) fn digest(&self) -> u64 {
+        let numbers =
+            [self.index, self.term, self.version.0.into(), self.list.version.index, self.list.fingerprint()];
+        digest::of_numbers(&numbers, self.receipts.digest(self.data.digest()))
+    }
+
+    /// Whether no entries can lead from this state to one with a higher index.
+    pub(crate) fn contradicts(&self, later: &State) -> bool {
+        self.index < later.index && self.data.contradicts(&later.data, self.index)
     }
 
     pub(crate) fn apply(&mut self, &Entry { index, term, ref command }: &Entry) -> Applied {
@@ -101,6 +145,7 @@ impl State {
             }
             Command::EndSession(id) => self.data.end_session(*id, index, &mut applied.changed),
             Command::EndDelay(began) => self.data.end_delay(*began),
+            Command::Upgrade(version) => self.version = self.version.max(*version),
         }
         applied
     }
@@ -111,10 +156,16 @@ impl State {
         ConfState::from((with(Role::Voter), with(Role::Learner)))
     }
 
-    /// Whether a snapshot from a peer or a disk keeps the invariants that applying an entry asserts.
-    pub(crate) fn is_valid(&self) -> bool {
-        (1..1 << 63).contains(&self.index) && is_usable(&self.list) && self.data.is_consistent()
+    fn is_valid(&self) -> bool {
+        (1..1 << 63).contains(&self.index)
+            && is_supported(self.version)
+            && is_usable(&self.list)
+            && self.data.is_consistent()
     }
+}
+
+pub(crate) fn is_supported(version: LogVersion) -> bool {
+    (LogVersion::FIRST..=LogVersion::LATEST).contains(&version)
 }
 
 /// Whether the engine can work with this list.

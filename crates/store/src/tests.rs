@@ -1,9 +1,11 @@
 //! The formats of the file and of packets. `cargo xtask sim store` tests replicas together.
 
+mod digests;
 mod large_reads;
 mod released;
 mod responses;
 mod single;
+mod versions;
 
 use crate::file::{Cursor, DiskOp, Header, Unreadable, read};
 use crate::kv::Ticket;
@@ -281,11 +283,10 @@ fn snapshot_that_contradicts_its_keys_is_rejected() {
     let set = kv::Op { value: "value".into(), ..kv::Op::new(kv::Verb::Set, "key".into()) };
     state.data.write(&kv::Change::Transaction(vec![set]), 5, &mut Vec::new()).expect("there is room");
     let mut bytes = encode(&state);
-    let decoded = |bytes: &[u8]| postcard::from_bytes::<State>(bytes).expect("it is well-formed");
-    assert!(decoded(&bytes).is_valid());
+    assert_eq!(State::decode(&bytes), Some(state));
     // The count of bytes follows the value and five other fields of its entry.
     let count = bytes.windows(5).position(|window| window == b"value").expect("it has the value") + 10;
     bytes[count] -= 1;
-    assert_eq!(decoded(&bytes).data.usage().bytes, 7);
-    assert!(!decoded(&bytes).is_valid());
+    assert_eq!(postcard::from_bytes::<State>(&bytes).expect("it is well-formed").data.usage().bytes, 7);
+    assert_eq!(State::decode(&bytes), None);
 }

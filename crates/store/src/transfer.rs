@@ -8,7 +8,7 @@ use crate::state::State;
 use crate::wire::{Packet, Part};
 use std::collections::BTreeMap;
 use villein_core::internal::store::kv::limits;
-use villein_core::internal::store::{Position, ReplicaId, encode};
+use villein_core::internal::store::{Position, ReplicaId};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
@@ -60,7 +60,7 @@ struct Incoming {
 impl Transfers {
     /// Begins to send this state, in place of any that is on its way to the same replica.
     pub(crate) fn begin(&mut self, from: ReplicaId, to: ReplicaId, term: u64, state: &State, now: Instant) {
-        let snapshot = encode(state);
+        let snapshot = state.encode();
         let next = Part { from, to, term, index: state.index, length: snapshot.len(), offset: 0 };
         let transfer = Outgoing {
             next,
@@ -116,7 +116,7 @@ impl Transfers {
         // Any other part is answered too, because the last acknowledgement may have been lost.
         self.out.push((part.from, Packet::Received(transfer.next)));
         let whole = self.incoming.take_if(|transfer| transfer.received.len() >= transfer.next.length)?;
-        postcard::from_bytes(&whole.received).ok().filter(State::is_valid)
+        State::decode(&whole.received)
     }
 
     /// Sends the parts that are due, and returns the replicas that it gives up.

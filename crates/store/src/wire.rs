@@ -7,7 +7,7 @@ use crate::state::{Command, Entry, State};
 use raft::eraftpb::{self, EntryType, Message, MessageType, Snapshot};
 use serde::{Deserialize, Serialize};
 use villein_core::internal::store::kv::{Answers, Asks};
-use villein_core::internal::store::{ReplicaId, encode};
+use villein_core::internal::store::{ListVersion, Position, Progress, Refusal, ReplicaId, Request, encode};
 use villein_core::limits;
 use villein_core::text::Text;
 
@@ -31,10 +31,52 @@ pub enum Packet {
     Part(Part, Text),
     /// Its receiver has all bytes before that offset.
     Received(Part),
-    /// From a follower to the leader. A replica of release 0.5 drops this and the next one.
+    /// From a follower to the leader. A replica of release 0.5 drops this and all further kinds.
     Forward(Relayed<Asks>),
     /// From the leader to that follower.
     Return(Relayed<Answers>),
+    /// The same two for the request of an operator.
+    ForwardRequest(Relayed<Numbered<Request>>),
+    ReturnResponse(Relayed<Numbered<Result<Progress, Refusal>>>),
+    /// From a follower to the leader.
+    Digest(Addressed<Digest>),
+    /// From the leader to a follower whose contents differ from its own.
+    Differs(Addressed<Remedy>),
+}
+
+/// A request or its response, with the number of its command and the version of its sender's list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Numbered<T> {
+    pub(crate) number: u64,
+    pub(crate) version: ListVersion,
+    pub(crate) body: T,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Addressed<T> {
+    pub(crate) from: ReplicaId,
+    pub(crate) to: ReplicaId,
+    pub(crate) term: u64,
+    pub(crate) body: T,
+}
+
+/// The digest of a replica's state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Digest {
+    /// The last entry that the state reflects.
+    pub(crate) applied: Position,
+    pub(crate) method: u8,
+    pub(crate) value: u64,
+    /// The replica knows that its contents differ from this leader's, and takes no snapshot of them.
+    pub(crate) is_known_to_differ: bool,
+}
+
+/// What a replica that differs is to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Remedy {
+    Report,
+    /// A majority of the voters agrees with the leader. It sets its log aside, and copies theirs.
+    Rebuild,
 }
 
 /// A message of an agent or for it, on its way between two replicas.
@@ -84,7 +126,11 @@ impl Packet {
         | Packet::Part(Part { from, to, term, .. }, _)
         | Packet::Received(Part { from, to, term, .. })
         | Packet::Forward(Relayed { from, to, term, .. })
-        | Packet::Return(Relayed { from, to, term, .. })) = packet;
+        | Packet::Return(Relayed { from, to, term, .. })
+        | Packet::ForwardRequest(Relayed { from, to, term, .. })
+        | Packet::ReturnResponse(Relayed { from, to, term, .. })
+        | Packet::Digest(Addressed { from, to, term, .. })
+        | Packet::Differs(Addressed { from, to, term, .. })) = packet;
         // The engine adds to terms and indexes, and takes a message with term 0 or from itself for a local one.
         let has_valid_term = (1..1 << 63).contains(&term);
         let is_from_peer = from != raft::INVALID_ID && from != to;
@@ -93,9 +139,11 @@ impl Packet {
                 usize::from(*kind) < KINDS.len() && *index < 1 << 63 && Entry::are_valid(entries, *index)
             }
             Packet::Part(part, _) | Packet::Received(part) => part.index < 1 << 63,
-            Packet::Forward(Relayed { host, .. }) | Packet::Return(Relayed { host, .. }) => {
-                host.len() <= limits::NAME
-            }
+            Packet::Forward(Relayed { host, .. })
+            | Packet::Return(Relayed { host, .. })
+            | Packet::ForwardRequest(Relayed { host, .. })
+            | Packet::ReturnResponse(Relayed { host, .. }) => host.len() <= limits::NAME,
+            Packet::Digest(_) | Packet::Differs(_) => true,
         };
         let is_valid = has_valid_term && is_from_peer && has_valid_body;
         is_valid.then_some(packet)

@@ -74,6 +74,7 @@ impl Agent {
             Input::UnixEnd { id, error } => self.send(instances::Input::DockerEnd(id, error.as_deref()), out),
             Input::ReplicaData(bytes) => self.send_to_store(store::Input::ReplicaData(&bytes.0), out),
             Input::ReplicaExited(why) => self.send(store::Input::ReplicaExited(&why), out),
+            Input::DirectoryListed(names) => self.send(store::Input::Listed(&names), out),
             Input::Unwritable(files) => self.ops.local.on_unwritable(files, self.clock.now),
         }
     }

@@ -217,6 +217,8 @@ enum_table! {
         ReplicaExited(String),
         /// SIGUSR2: the service manager has found the configuration invalid, and so does not ask for a reload.
         ReloadRejected,
+        /// The answer to `ListDirectory`: the names, sorted; none if the directory cannot be read.
+        DirectoryListed(Vec<String>),
     }
 
     /// Action that the driver performs for the agent.
@@ -375,6 +377,8 @@ enum_table! {
         WriteReplica(Contents<'a>),
         /// End it.
         StopReplica,
+        /// List the names in a directory.
+        ListDirectory(#[serde(serialize_with = "raw_path")] &'a Path),
     }
 }
 

@@ -48,6 +48,7 @@ enum Entry {
     CheckWritable(Vec<Vec<u8>>),
     UnixRequest(u64, Vec<u8>, String),
     StartReplica(PathBuf),
+    ListDirectory(PathBuf),
     WriteReplica(Vec<u8>),
     ProbeUrl(ChildId, Box<super::UrlProbe>),
 }
@@ -93,6 +94,7 @@ impl Outbox {
             Entry::CheckWritable(paths) => Action::CheckWritable(paths),
             Entry::UnixRequest(id, socket, request) => Action::UnixRequest { id: *id, socket, request },
             Entry::StartReplica(directory) => Action::StartReplica(directory),
+            Entry::ListDirectory(directory) => Action::ListDirectory(directory),
             Entry::WriteReplica(frame) => Action::WriteReplica(Contents(frame)),
             Entry::ProbeUrl(id, probe) => Action::ProbeUrl { id: *id, probe },
         }
@@ -243,6 +245,10 @@ impl Outbox {
 
     pub(crate) fn start_replica(&mut self, directory: PathBuf) {
         self.entries.push(Entry::StartReplica(directory));
+    }
+
+    pub(crate) fn list_directory(&mut self, directory: PathBuf) {
+        self.entries.push(Entry::ListDirectory(directory));
     }
 
     pub(crate) fn write_replica(&mut self, frame: Vec<u8>) {

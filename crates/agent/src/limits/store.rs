@@ -37,3 +37,6 @@ pub(crate) const STORE_SEARCH: [Duration; 2] = [Duration::from_secs(1), Duration
 
 /// Time without a leader of the store that is a problem. An election takes 1.5 s at most, but may have to be repeated.
 pub(crate) const STORE_LEADERLESS: Duration = Duration::from_secs(5);
+
+/// Pause between two looks at whether the logs that were set aside are still there.
+pub(crate) const STORE_KEPT_LOGS_RECHECK: Duration = Duration::from_secs(5);

@@ -47,8 +47,26 @@ pub(crate) fn shares(usage: Usage) -> [(&'static str, f64); 3] {
 pub fn describe(error: Error) -> String {
     let text = match error {
         Error::NoStore => "this cluster has no key/value store yet: run 'villein init' on one host",
-        Error::NoQuorum => {
-            "No cluster leader: this host reaches no quorum of the voters; see 'villein voters'"
+        Error::NotJoined => {
+            "this agent has not reached its cluster yet, so it knows no store; see 'villein status'"
+        }
+        Error::Unreachable => {
+            "no voter answers this host: they are down, or it is cut off from them; see 'villein voters'"
+        }
+        Error::NoLeader => {
+            "No cluster leader: the voters that answer this host have none; see 'villein voters'"
+        }
+        Error::LeaderUnreachable => {
+            "the store has a leader, but it does not answer this host; test the network with 'villein doctor'"
+        }
+        Error::LeaderStalled => {
+            "the store's leader answers, but has not completed the request: a disk may be slow, or TCP blocked; see 'villein status'"
+        }
+        Error::NotUpgraded => {
+            return format!(
+                "the key is too long: the limit is {} bytes until all voters are up and run Villein 0.6 or later; see 'villein status'",
+                limits::SHORT_KEY
+            );
         }
         Error::Unknown => {
             "the outcome of the write is unknown, because the voters have not confirmed it; see 'villein voters'"
@@ -69,7 +87,11 @@ pub fn describe(error: Error) -> String {
 fn exceeded(limit: Limit) -> String {
     const DELETE: &str = "delete keys with 'villein kv delete'";
     match limit {
-        Limit::Key => format!("a key or name is too long: the limit is {} bytes", limits::KEY),
+        Limit::Key => format!(
+            "a key or name is too long: the limit is {} bytes, and {} for the name of a session",
+            limits::KEY,
+            limits::SHORT_KEY
+        ),
         Limit::Value => format!("the value is too large: the limit is {} KiB", limits::VALUE >> 10),
         Limit::Transaction => {
             format!("the transaction is too large: the limit is {} KiB", limits::TRANSACTION >> 10)

@@ -7,8 +7,8 @@ use crate::voters::{
 };
 use serde_json::{Value, json};
 use villein_agent::io::Caller;
-use villein_rpc::internal::AnyRequest;
 use villein_rpc::internal::kv::{KvReply, KvRequest};
+use villein_rpc::internal::{AnyRequest, Voters};
 
 const NEAR: &str = "127.0.0.1:40000";
 const CATALOG_SOCKET: &str = "0.0.0.0:1";
@@ -134,7 +134,7 @@ fn bad_requests_are_refused_with_their_reason() {
     for (line, body, status, text) in [
         ("PUT kv/a", &*"x".repeat((512 << 10) + 1), 413, "too large: the limit is 512 KiB"),
         ("PUT kv/a", &"x".repeat(3 << 20), 413, "too large"),
-        (&format!("PUT kv/{}", "k".repeat(513)), "", 400, "512 bytes"),
+        (&format!("PUT kv/{}", "k".repeat(4097)), "", 400, "4096 bytes"),
         ("PUT kv/", "", 400, "not empty"),
         ("PUT kv/%ff", "", 400, "UTF-8"),
         ("PUT kv/a?cas=x", "", 400, "cas must be"),
@@ -186,6 +186,69 @@ fn lost_quorum_leaves_stale_reads_and_recovery_keeps_the_data() {
     assert!(change(cluster, 2, "recover", &["n1", "n2"]).expect("it is accepted").is_done);
     assert_eq!(ask(cluster, 3, &format!("PUT kv/a?release={id}"), "two").body, "true");
     assert_eq!(outcome(cluster, &stale).body, "two");
+}
+
+#[test]
+fn host_that_reaches_no_voter_does_not_claim_that_there_is_no_leader() {
+    let cluster = &mut three_voters_and(&[json!({"voter": false})]);
+    cluster.hosts[3].side = 1;
+    let reply = ask(cluster, 3, "GET kv/a", "");
+    assert_eq!((reply.status, reply.body.contains("leader")), (500, false));
+    assert_has(&reply.body, "no voter answers this host");
+}
+
+#[test]
+fn long_key_upgrades_the_log_once_all_voters_are_up() {
+    let cluster = &mut three_voters_and(&[]);
+    let key = "k".repeat(4096);
+    let log_version = |cluster: &mut Cluster| {
+        ask_on::<Voters>(cluster, (0, 1), &AnyRequest::Voters).expect("all may list").log_version
+    };
+    kill(cluster, 2);
+    cluster.pass(seconds(5));
+    let refused = ask(cluster, 0, &format!("PUT kv/{key}"), "one");
+    assert_eq!((refused.status, log_version(cluster)), (400, 1));
+    assert_has(&refused.body, "512 bytes until all voters are up");
+    assert_eq!(ask(cluster, 0, &format!("GET kv/{key}"), "").status, 404);
+
+    let returned = start(cluster, 3, &json!({}), Some(2));
+    cluster.join(returned, 0);
+    cluster.pass(seconds(5));
+    assert_eq!(log_version(cluster), 1, "only a write needs the upgrade");
+    put(cluster, &key, "two");
+    assert_eq!(
+        (ask(cluster, returned, &format!("GET kv/{key}?raw"), "").body.as_str(), log_version(cluster)),
+        ("two", 2)
+    );
+}
+
+#[test]
+fn copy_from_a_later_backup_is_reported_kept_and_replaced() {
+    let cluster = &mut three_voters_and(&[]);
+    let backups = [0, 1].map(|at| cluster.hosts[at].files.clone());
+    put(cluster, "only-on-n3", "");
+    cluster.pass(seconds(1));
+    (0..3).for_each(|at| kill(cluster, at));
+    for (at, files) in backups.into_iter().enumerate() {
+        cluster.hosts[at].files = files;
+    }
+    let [one, two] = [1, 2].map(|number| start(cluster, number, &json!({}), Some(usize::from(number) - 1)));
+    cluster.join(two, one);
+    cluster.pass(seconds(5));
+    assert_eq!(ask(cluster, one, "PUT kv/later", "kept").body, "true");
+    let three = start(cluster, 3, &json!({}), Some(2));
+    cluster.join(three, one);
+    cluster.pass(seconds(60));
+
+    assert_eq!(voters(cluster, one), "n1 n2 n3");
+    assert_eq!(ask(cluster, three, "GET kv/later?raw&stale", "").body, "kept");
+    assert!(cluster.hosts[three].file("/s.store/log.old").contains("only-on-n3"));
+    assert_has(&problems(cluster, two), "and n3 had different contents");
+
+    assert!(change(cluster, two, "dismiss", &[]).expect("it is accepted").is_done);
+    cluster.pass(seconds(10));
+    let remaining = problems(cluster, two);
+    assert!(!remaining.contains("bad "), "{remaining}");
 }
 
 #[test]

@@ -28,6 +28,6 @@ pub(crate) struct VotersArgs {
     pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(words = "[set NAME,... | auto | recover | reset]")]
+    #[arg(words = "[set NAME,... | auto | dismiss | recover | reset]")]
     pub(crate) words: Vec<Text>,
 }

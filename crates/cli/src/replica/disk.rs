@@ -62,11 +62,22 @@ impl Disk {
             DiskOp::Append(bytes) => file().write_all(bytes),
             DiskOp::Sync => file().sync_data(),
             DiskOp::Commit => fs::rename(at("log.new"), at("log")),
-            DiskOp::SetAside => fs::rename(at("log"), at("log.old")),
+            DiskOp::SetAside => self.set_aside(),
             DiskOp::Remove => fs::remove_file(at("log")),
             DiskOp::SyncDirectory => self.directory.sync_all(),
         };
         result.map_err(|error| failure("write to", &self.path, &error))
+    }
+
+    /// An earlier log may be the only copy of some keys, so it is never replaced. The lock keeps the name free.
+    fn set_aside(&self) -> io::Result<()> {
+        let mut path = self.path.join("log.old");
+        let mut number = 0;
+        while path.try_exists()? {
+            number += 1;
+            path = self.path.join(format!("log.old.{number}"));
+        }
+        fs::rename(self.path.join("log"), path)
     }
 }
 

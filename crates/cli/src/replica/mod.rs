@@ -63,6 +63,7 @@ fn drive(mut replica: Replica, mut actions: Vec<Action>, mut agent: Agent, disk:
                 Action::ToAgent(message) => agent.unsent.extend(frame(&message)),
                 Action::Disk(ops) => disk.submit(ops),
                 Action::Exit(ops, exit) => {
+                    agent.flush();
                     disk.submit(ops);
                     return disk.finish().and(exit);
                 }

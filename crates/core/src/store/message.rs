@@ -5,6 +5,7 @@
 use super::kv::{Answers, Asks};
 use super::list::{ListVersion, ReplicaId, VoterList};
 use super::pipe::Status;
+use super::{LogVersion, appended};
 use crate::lease::managed::LeaseStatus;
 use crate::limits;
 use crate::text::Text;
@@ -39,6 +40,8 @@ pub enum Body {
     /// About keys and sessions: from any agent to a replica, and back.
     Asks(Asks),
     Answers(Answers),
+    /// Has an agent that reports a divergence forget it. It answers like a `ReportRequest`.
+    Dismiss(u64),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +76,17 @@ pub struct HostReport {
     pub since: i64,
     /// Set until it knows of a store.
     pub static_list: Option<StaticList>,
+    #[serde(deserialize_with = "appended::or_default", skip_serializing_if = "appended::is_default")]
+    pub details: HostDetails,
+}
+
+/// The default is right for release 0.5, which sends none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostDetails {
+    /// The highest version of the log that its release supports.
+    pub supports: LogVersion,
+    /// It reports a divergence, or would after a restart.
+    pub has_divergence: bool,
 }
 
 /// The settings `lease_voters`, sorted, and `lease_time`.
@@ -98,6 +112,8 @@ pub struct Progress {
     /// The replicas that do not answer, and for how long.
     pub silent: Vec<(ReplicaId, Duration)>,
     pub step: Option<Step>,
+    #[serde(deserialize_with = "appended::or_default", skip_serializing_if = "appended::is_default")]
+    pub log_version: LogVersion,
 }
 
 /// What a change of voters waits for.
@@ -131,6 +147,8 @@ pub enum Refusal {
     HasQuorum,
     /// The voters are not 1, 3, 5 or 7 different names.
     Count,
+    /// These hosts have not stored a dismissal. Others may have.
+    Unsaved(Vec<Text>),
 }
 
 impl Envelope {

@@ -3,12 +3,14 @@
 //! [`Link`] is a state machine beside the node. The replica itself is in the crate `villein-store`, and runs in a process of
 //! its own. `docs/protocol/store.md` specifies both.
 
+mod appended;
 pub mod kv;
 mod link;
 mod list;
 mod message;
 mod pipe;
 mod stored;
+mod version;
 
 #[cfg(test)]
 mod tests;
@@ -16,9 +18,12 @@ mod tests;
 pub use crate::lease::managed::{LeaseStatus, adopt, lease_status, resume_leases, uses_other_list};
 pub use link::{Action, Command, Config, Input, Link, Local, Note, Outcome, Recovery};
 pub use list::{ListVersion, LogId, Phase, ReplicaId, Role, SEATS, Seat, VoterList};
-pub use message::{Body, Envelope, HostReport, Poll, Progress, Refusal, Request, StaticList, Step};
+pub use message::{
+    Body, Envelope, HostDetails, HostReport, Poll, Progress, Refusal, Request, StaticList, Step,
+};
 pub use pipe::{Frames, Host, Open, Position, Status, ToAgent, ToReplica, frame};
-pub use stored::Stored;
+pub use stored::{Divergence, Stored};
+pub use version::LogVersion;
 
 /// The postcard encoding of a value.
 pub fn encode(value: &impl serde::Serialize) -> Vec<u8> {

@@ -2,6 +2,7 @@
 //!
 //! Both are the same binary, but recordings contain these frames. So the order of variants and fields must not change.
 
+use super::LogVersion;
 use super::kv::{Answers, Asks, Usage};
 use super::list::{ListVersion, LogId, ReplicaId, VoterList};
 use super::message::{HostReport, Poll, Progress, Refusal, Request};
@@ -93,6 +94,10 @@ pub enum ToAgent {
     },
     /// The replica has set its files aside, for this reason.
     SetAside(String),
+    /// The replica's contents differ from those of the one on this host. It is repeated while they do.
+    Diverged(Text),
+    /// The log has this version from now on.
+    Upgraded(LogVersion),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,9 +1,10 @@
 //! The agent's own file about the store (store.md 5). With it, a voter grants leases even if its replica cannot start.
 
-use super::encode;
 use super::list::{ListVersion, ReplicaId, VoterList};
+use super::{appended, encode};
 use crate::text::Text;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use xxhash_rust::xxh64::xxh64;
 
 const MAGIC: &[u8] = b"villein voter 1\n";
@@ -15,6 +16,18 @@ pub struct Stored {
     pub id: Option<ReplicaId>,
     pub list: Option<VoterList>,
     /// When the first list arrived, in seconds since 1970.
+    pub since: i64,
+    /// Set until an operator dismisses it.
+    #[serde(deserialize_with = "appended::or_default", skip_serializing_if = "appended::is_default")]
+    pub divergence: Option<Divergence>,
+}
+
+/// Replicas were found to have different contents after the same entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Divergence {
+    /// Their hosts.
+    pub hosts: BTreeSet<Text>,
+    /// When this host first learned of it, in seconds since 1970.
     pub since: i64,
 }
 

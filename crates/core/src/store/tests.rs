@@ -5,8 +5,8 @@ mod released;
 
 use super::kv;
 use villein_core::internal::store::{
-    Body, Envelope, Frames, HostReport, ListVersion, LogId, Phase, Poll, Refusal, Request, Role, SEATS, Seat,
-    Stored, ToAgent, VoterList, encode, frame,
+    Body, Divergence, Envelope, Frames, HostDetails, HostReport, ListVersion, LogId, LogVersion, Phase, Poll,
+    Progress, Refusal, Request, Role, SEATS, Seat, Stored, ToAgent, VoterList, encode, frame,
 };
 use villein_core::rng::Rng;
 use villein_core::time::Duration;
@@ -45,7 +45,7 @@ fn envelope(body: Body) -> Envelope {
 }
 
 fn stored(list: VoterList) -> Stored {
-    Stored { owner: "a".into(), id: Some(9), list: Some(list), since: 10 }
+    Stored { owner: "a".into(), id: Some(9), list: Some(list), since: 10, divergence: None }
 }
 
 fn random_envelopes(rng: &mut Rng) -> [Envelope; 12] {
@@ -76,7 +76,13 @@ fn random_envelopes(rng: &mut Rng) -> [Envelope; 12] {
             run: rng.u64(),
             asks: vec![(1, write), (2, kv::Ask::Ping(vec![kv::ListedWatch { number: 3, index: None }]))],
         }),
-        Body::Answers(kv::Answers { run: rng.u64(), leads: Some(1), applied: 2, answers: vec![(1, page)] }),
+        Body::Answers(kv::Answers {
+            run: rng.u64(),
+            leads: Some(1),
+            applied: 2,
+            answers: vec![(1, page)],
+            details: kv::ReplicaDetails::default(),
+        }),
     ]
     .map(envelope)
 }
@@ -89,6 +95,34 @@ fn envelope_decodes_only_when_whole() {
         assert_eq!(Envelope::decode(&bytes), Some(envelope));
         assert_eq!((0..bytes.len()).find_map(|end| Envelope::decode(&bytes[..end])), None);
     }
+}
+
+/// Release 0.5 ignores what follows the fields that it knows.
+#[test]
+fn appended_fields_follow_the_released_bytes() {
+    let version = LogVersion::LATEST;
+    let report = |details| Body::HostReport(HostReport { details, ..HostReport::default() });
+    let progress = |log_version| Body::Response(1, Ok(Progress { log_version, ..Progress::default() }));
+    let answers = |details| {
+        Body::Answers(kv::Answers { run: 1, leads: None, applied: 2, answers: Vec::new(), details })
+    };
+    for (released, extended) in [
+        (report(HostDetails::default()), report(HostDetails { supports: version, has_divergence: true })),
+        (progress(LogVersion::FIRST), progress(version)),
+        (
+            answers(kv::ReplicaDetails::default()),
+            answers(kv::ReplicaDetails { supports: version, log_version: version, follows: true }),
+        ),
+    ] {
+        let [released, extended] = [released, extended].map(envelope);
+        assert!(encode(&extended).starts_with(&encode(&released)), "{extended:?}");
+        assert_eq!(Envelope::decode(&encode(&extended)), Some(extended));
+    }
+
+    let divergence = Some(Divergence { hosts: ["a".into(), "b".into()].into(), since: 11 });
+    let diverged = Stored { divergence, ..stored(list()) };
+    assert!(encode(&diverged).starts_with(&encode(&stored(list()))));
+    assert_eq!(Stored::decode(&diverged.encode()), Some(diverged));
 }
 
 #[test]

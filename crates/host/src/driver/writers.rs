@@ -8,6 +8,7 @@
 
 use crate::children::events_file::{Entry, Events, Known};
 use crate::driver::console::Console;
+use crate::driver::inspection::Inspection;
 use crate::fs::recorder::{Recorder, Recording};
 use crate::fs::snapshot::{Snapshot, Writer};
 use crate::fs::{file_ops, files};
@@ -19,9 +20,9 @@ use crate::os::notify;
 use crate::os::worker::{Ending, Worker, thread_named};
 use crate::preflight::lints;
 use std::collections::BTreeMap;
-use std::ffi::OsStr;
+
 use std::io;
-use std::os::unix::ffi::OsStrExt;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -50,8 +51,8 @@ pub struct Writers {
     reads: Option<Worker<FileJob>>,
     /// Thread for the files that other programs read too. They may lie on slow disks of other hosts.
     shared: Option<Worker<FileJob>>,
-    /// Thread that tests whether those files are writable.
-    tests: Option<Worker<Vec<Vec<u8>>>>,
+    /// Thread that looks at files without changing them.
+    inspections: Option<Worker<Inspection>>,
     sinks: Sinks,
     feeds: BTreeMap<Sink, Feed>,
     pub(crate) errors: Option<Console>,
@@ -128,7 +129,7 @@ impl Writers {
             saves: None,
             reads: None,
             shared: None,
-            tests: None,
+            inspections: None,
             sinks,
             feeds: BTreeMap::new(),
             errors: None,
@@ -156,23 +157,27 @@ impl Writers {
         submit(&mut self.shared, FileJob::Shared(id, path.to_owned(), OwnedFileOp::of(op)), &self.inbox)
     }
 
-    /// Tests whether these files could be written. Without room for the job there is no answer, and the last one stands.
+    /// Tests whether these files could be written.
     pub(crate) fn check_writable(&mut self, paths: Vec<Vec<u8>>) {
+        self.inspect(Inspection::Writable(paths));
+    }
+
+    pub(crate) fn list_directory(&mut self, directory: &Path) {
+        self.inspect(Inspection::Directory(directory.to_owned()));
+    }
+
+    /// Without room for the job there is no answer, and the last one stands.
+    fn inspect(&mut self, inspection: Inspection) {
         let inbox = self.inbox.clone();
-        let error = |path: Vec<u8>| {
-            let why = files::check_access(Path::new(OsStr::from_bytes(&path))).err()?;
-            Some((path, why))
-        };
         let start = || {
-            Worker::<Vec<Vec<u8>>>::start(thread_named("files"), limits::FILE_JOBS, move |jobs| {
-                while let Some(paths) = jobs.next() {
-                    let _ = inbox
-                        .queue_blocking(Input::Unwritable(paths.into_iter().filter_map(error).collect()));
+            Worker::<Inspection>::start(thread_named("files"), limits::FILE_JOBS, move |jobs| {
+                while let Some(inspection) = jobs.next() {
+                    let _ = inbox.queue_blocking(inspection.perform());
                 }
             })
         };
-        if let Ok(worker) = started(&mut self.tests, start) {
-            let _ = worker.submit(paths);
+        if let Ok(worker) = started(&mut self.inspections, start) {
+            let _ = worker.submit(inspection);
         }
     }
 

@@ -13,7 +13,7 @@ pub mod code {
     pub const CONFLICT: &str = "conflict";
     /// The cluster has not had `villein init`.
     pub const NO_STORE: &str = "no-store";
-    /// The agent reaches no quorum.
+    /// The agent reaches no leader that works.
     pub const UNAVAILABLE: &str = "unavailable";
     /// The write may have been applied, or may still be.
     pub const UNKNOWN: &str = "unknown";

@@ -5,6 +5,7 @@
 //! to the operations that it needs.
 
 pub(crate) mod handwritten;
+pub(crate) mod partial;
 pub(crate) mod plan;
 pub(crate) mod planted;
 pub(crate) mod rollout;
@@ -15,7 +16,8 @@ mod site;
 mod truth;
 pub(crate) mod world;
 
-use self::plan::{Kind, Plan};
+use self::partial::Partial;
+use self::plan::{Kind, Plan, Store};
 use self::planted::Fault;
 use self::rules::Rule;
 use self::run::{Coverage, Outcome};
@@ -50,9 +52,9 @@ pub struct Options {
     /// Run only the operations with these numbers, as printed in a failure report
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
     only: Option<Vec<usize>>,
-    /// Run `villein init` in each world
+    /// Run `villein init` in each world, instead of a fifth of them
     #[arg(long, value_name = "FATE", value_enum)]
-    store: Option<plan::Store>,
+    store: Option<Store>,
     /// Check only this rule
     #[arg(long, value_name = "RULE", value_enum)]
     rule: Option<Rule>,
@@ -79,13 +81,14 @@ pub struct Options {
 impl Options {
     /// The plan without the operations and rules that are not wanted.
     fn narrow(&self, mut plan: Plan) -> Plan {
-        plan.steps.retain(|step| {
-            !self.omit.contains(&step.operation.kind())
-                && self.only.as_ref().is_none_or(|only| only.contains(&step.number))
-        });
         if let Some(store) = self.store {
             plan = plan.with_store(store);
         }
+        // Number 0 belongs to the world itself.
+        plan.steps.retain(|step| {
+            let is_chosen = self.only.as_ref().is_none_or(|only| only.contains(&step.number));
+            step.number == 0 || is_chosen && !self.omit.contains(&step.operation.kind())
+        });
         Plan { only_rule: self.rule, ..plan }
     }
 }
@@ -125,11 +128,9 @@ pub fn run(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> bool
 /// Runs random worlds with a planted fault until its rule breaks, and returns whether it did.
 fn find(seed: &Seed, fault: Fault, rule: Rule) -> bool {
     let breaks = |number: &u64| {
-        let plan = Plan {
-            planted: Some(fault),
-            only_rule: Some(rule),
-            ..Plan::draw_from(Seed::new(format!("{seed}/{number}")), fault.operations())
-        };
+        let plan = Plan::draw_from(Seed::new(format!("{seed}/{number}")), fault.operations());
+        let plan = if Rule::OF_STORE.contains(&rule) { plan.with_store(Store::Managed) } else { plan };
+        let plan = Plan { planted: Some(fault), only_rule: Some(rule), ..plan };
         run::run(&plan, false).violation.is_some_and(|violation| violation.rule == rule)
     };
     let found = (1..=SEARCH).find(breaks);
@@ -197,7 +198,9 @@ impl Tally {
             say::line(format_args!("{:>12}  {name}", count(*times)));
         }
         let operations = Kind::value_variants().iter().map(|kind| kind.counter());
-        let expected = operations.chain(Rule::COUNTED.map(Rule::counter));
+        let failures = Partial::value_variants().iter().map(|partial| partial.counter());
+        let rules = Rule::COUNTED.into_iter().chain(Rule::OF_STORE).map(Rule::counter);
+        let expected = operations.chain(failures).chain(rules);
         let gaps: Vec<String> =
             expected.filter(|name| needs_coverage && !self.coverage.contains_key(name)).collect();
         say::line(format_args!("{} worlds, {} inputs", count(self.worlds), count(self.inputs)));
@@ -233,7 +236,7 @@ fn describe(plan: &Plan) -> String {
     let violation = run::run(plan, false).violation.expect("runs are reproducible");
     let mut lines = vec![violation.to_string()];
     lines.extend(plan.steps.iter().map(|step| format!("    {step}")));
-    // Number 0 is never used, so it selects no operation.
+    // Number 0 selects no further operation.
     let numbers: Vec<String> = plan.steps.iter().map(|step| step.number.to_string()).collect();
     let only = if numbers.is_empty() { "0".to_owned() } else { numbers.join(",") };
     let rule = plan.only_rule.map(|rule| format!(" --rule {rule:?}")).unwrap_or_default();

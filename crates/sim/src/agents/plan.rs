@@ -2,6 +2,7 @@
 //!
 //! Each world uses about half of the kinds of operations, mostly on the same few hosts and less than a second apart.
 
+use super::partial::{Partial, Victim};
 use super::planted::Fault;
 use super::rules::Rule;
 use crate::network::HostId;
@@ -59,7 +60,7 @@ pub struct Plan {
 /// What becomes of the managed voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 pub enum Store {
-    /// Any host may vote, and a lost quorum is recovered at the end
+    /// Any host may vote, clients use keys, and a lost quorum is recovered at the end
     Managed,
     /// Every voter dies for good before the first operation
     Lost,
@@ -232,6 +233,8 @@ operations! {
     SlowCommands(Duration),
     /// A restart, during which release 0.3.0 rewrites the snapshot
     Rollback(Duration),
+    /// A partial failure, in a world with a store
+    Partial(Partial, Victim, Duration),
 }
 
 impl Kind {
@@ -298,8 +301,11 @@ impl Scope {
 }
 
 impl Plan {
+    /// A fifth of the worlds has a store.
     pub fn draw(seed: Seed) -> Plan {
-        Plan::draw_from(seed, &[])
+        let has_store = seed.rng("store").below(5) == 0;
+        let plan = Plan::draw_from(seed, &[]);
+        if has_store { plan.with_store(Store::Managed) } else { plan }
     }
 
     /// Draws a plan with these kinds of operations, or with a random choice if there are none.
@@ -314,7 +320,10 @@ impl Plan {
             .iter()
             .copied()
             .filter(|kind| {
-                !kind.needs_instances() && !Kind::OF_ENVIRONMENT.contains(kind) && rng.below(2) == 0
+                !kind.needs_instances()
+                    && !Kind::OF_ENVIRONMENT.contains(kind)
+                    && *kind != Kind::Partial
+                    && rng.below(2) == 0
             })
             .collect();
         // Most promises are about drains.
@@ -357,20 +366,6 @@ impl Plan {
         plan.draw_readers(proxies);
         plan.draw_extras(proxies);
         plan
-    }
-
-    /// The same plan in a cluster with managed voters.
-    pub(super) fn with_store(mut self, store: Store) -> Plan {
-        (self.store, self.has_duty) = (Some(store), true);
-        // A voter's disk that is restored under the same name is outside the guarantee.
-        self.steps.retain(|step| store == Store::Lost || step.operation.kind() != Kind::Restore);
-        if store == Store::Lost {
-            let host = HostId(self.roles.len() as u32);
-            self.roles.push(Role::default());
-            self.steps
-                .insert(0, Step { number: 0, at: FIRST_STEP, host, operation: Operation::Retire(false) });
-        }
-        self
     }
 
     /// Adds applications, and faults of the environment. Each comes shortly before another operation, on its host.
@@ -518,6 +513,7 @@ impl Operation {
             Kind::Unwritable => Operation::Unwritable(time),
             Kind::SlowCommands => Operation::SlowCommands(rng.duration_below(Duration::from_secs(4))),
             Kind::Rollback => Operation::Rollback(time / 8),
+            Kind::Partial => Partial::draw(time, rng),
         }
     }
 }

@@ -53,11 +53,19 @@ pub enum Fault {
     SilentDrain,
     /// `status` omits its problems.
     SilentStatus,
+    /// Requests for keys get no answer while the leader's disk hangs.
+    StubbornLeader,
+    /// An agent acknowledges every third write without passing it on.
+    LostWrites,
+    /// An agent does so with all renewals.
+    LostRenewals,
+    /// A file with a key is written only once.
+    UnwatchedKey,
 }
 
 impl Fault {
     /// Each fault with the rule that must notice it.
-    pub(super) const ALL: [(Fault, Rule); 24] = [
+    pub(super) const ALL: [(Fault, Rule); 28] = [
         (Fault::EarlyConfirmation, Rule::DrainedGetsNoTraffic),
         (Fault::DrainNotStored, Rule::OutcomeIsTrue),
         (Fault::SnapshotOverridesCluster, Rule::BalancersFollow),
@@ -82,6 +90,10 @@ impl Fault {
         (Fault::SilentStatus, Rule::WriteFailuresShow),
         (Fault::SilentStatus, Rule::StatusIsTrue),
         (Fault::SilentStatus, Rule::OutagesAreCritical),
+        (Fault::StubbornLeader, Rule::StoreServes),
+        (Fault::LostWrites, Rule::KeysAreKept),
+        (Fault::LostRenewals, Rule::SessionsLast),
+        (Fault::UnwatchedKey, Rule::FilesFollowKeys),
     ];
 
     /// The kinds of operations to which the search for this fault is limited, to keep it short; empty for all.
@@ -93,6 +105,9 @@ impl Fault {
             Fault::UnseenReaders => &[Kind::Drain, Kind::Tag],
             Fault::UnnoticedBoot => &[Kind::PowerLoss, Kind::Tag, Kind::Tag, Kind::Tag],
             Fault::CachedLeader => &[Kind::PowerLoss, Kind::Drain],
+            Fault::StubbornLeader | Fault::LostWrites | Fault::LostRenewals | Fault::UnwatchedKey => {
+                &[Kind::Tag]
+            }
             Fault::SilentStatus => &[Kind::Retire, Kind::Tag],
             _ => &[],
         }

@@ -1,7 +1,7 @@
 //! The trial of one world: its operations, the recovery from them, and a last drain that must succeed.
 
 use super::plan::{FIRST_STEP, Operation, Plan, Scope, Step, Store};
-use super::rules::{Oracle, Rule, Violation, readers, rest, status};
+use super::rules::{Oracle, Rule, Violation, keys, readers, rest, status};
 use super::site::SiteWorld;
 use super::site::clients::DRAIN_TIMEOUT;
 use super::truth::State;
@@ -66,6 +66,7 @@ impl Run<'_> {
         // It may wait for a host that stays drained.
         self.world.interrupt_deployment();
         if self.world.env.plan.store == Some(Store::Managed) {
+            self.world.env.uses_keys = false;
             // Each changes nothing, unless wipes have taken the quorum or the whole store.
             for action in ["recover", "init"] {
                 self.world.change_voters(action);
@@ -81,6 +82,10 @@ impl Run<'_> {
         self.require(Rule::NoEventLost, DELIVERY, rest::events)?;
         if self.world.env.plan.has_duty {
             self.require(Rule::LeaderIsKnown, DELIVERY, rest::leaders)?;
+        }
+        if self.world.env.plan.store == Some(Store::Managed) {
+            self.world.change_setting();
+            self.require(Rule::FilesFollowKeys, DELIVERY, keys::outdated_file)?;
         }
         let found = rest::dns(&mut self.world);
         self.conclude(Rule::DnsIsTrue, found)?;
@@ -144,6 +149,7 @@ impl Run<'_> {
             self.world.run_until(self.world.now + LOOK);
             self.world.update_truth();
             self.world.ask_agents(false);
+            self.world.use_keys();
             self.oracle.check(&self.world)?;
         }
         Ok(())

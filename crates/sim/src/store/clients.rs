@@ -197,7 +197,10 @@ impl World {
                 self.pair(pair).history.written(number, outcome.is_ok());
             }
             (Call::Write(..), Err(Error::Unknown)) => self.oracle.count(Check::UnknownOutcome),
-            (Call::Write(pair, number), _) => self.pair(pair).history.refused(number),
+            (Call::Write(pair, number), _) => {
+                self.oracle.count_if(Check::UpgradeRefused, *outcome == Err(Error::NotUpgraded));
+                self.pair(pair).history.refused(number);
+            }
             (Call::Read(pair, number, key @ Some(_)), Ok(found)) => {
                 self.pair(pair).on_read(number, key, found);
             }
@@ -313,8 +316,10 @@ fn keys(key: Option<usize>) -> impl Iterator<Item = usize> {
     (0..2).filter(move |one| key.is_none_or(|key| key == *one))
 }
 
+/// Some pairs have keys that need an upgrade of the log.
 fn name(pair: u64, key: Option<usize>) -> Text {
-    format!("{pair}/{}", key.map_or("", |key| ["a", "b"][key])).into()
+    let width = if pair.is_multiple_of(8) { limits::SHORT_KEY } else { 0 };
+    format!("{pair:0width$}/{}", key.map_or("", |key| ["a", "b"][key])).into()
 }
 
 fn cells(found: &Found) -> [(Cell, u64); 2] {

@@ -20,6 +20,8 @@ pub(super) struct Directory {
     /// The file named `log` on the disk, and after each unsynced rename.
     synced: Option<usize>,
     renames: Vec<Option<usize>>,
+    /// Number of logs that were set aside.
+    pub(super) kept: usize,
 }
 
 impl Directory {
@@ -51,7 +53,10 @@ impl Directory {
                 file.durable.extend(&file.cached[file.last_batch..]);
             }
             DiskOp::Commit => self.renames.push(Some(self.files.len() - 1)),
-            DiskOp::SetAside | DiskOp::Remove => self.renames.push(None),
+            DiskOp::SetAside | DiskOp::Remove => {
+                self.kept += usize::from(*op == DiskOp::SetAside);
+                self.renames.push(None);
+            }
             DiskOp::SyncDirectory => (self.synced, self.renames) = (self.current(), Vec::new()),
         }
     }

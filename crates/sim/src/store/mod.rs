@@ -24,6 +24,7 @@ mod holder;
 mod operator;
 mod partial;
 mod replica;
+mod restore;
 mod rules;
 mod settling;
 mod world;
@@ -144,7 +145,7 @@ mod tests {
             (Fault::CutLink, Check::Served),
             (Fault::SlowSyncs, Check::Elects),
             (Fault::SlowLink, Check::CopyEnds),
-            (Fault::Restore, Check::AcknowledgedIsStored),
+            (Fault::Restore, Check::MinorityIsRebuilt),
         ] {
             let options =
                 Options { without: Fault::ALL.into(), partial_failure: Some(fault), ..Options::default() };

@@ -6,27 +6,26 @@
 use super::agent::AgentEvent;
 use super::faults::Fault;
 use super::rules::{Check, describe};
-use super::world::{Cut, Files, Machine, Scheduled, World};
+use super::world::{Cut, Scheduled, World};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use villein_core::internal::store::Link;
 use villein_core::internal::store::kv::{
     Change, Found, Op, Outcome, Query, Read, Request, Scope, Session, SessionId, Verb, limits,
 };
-use villein_core::internal::store::{Link, Position};
 use villein_core::time::{Duration, Instant};
-use villein_store::internal::read;
 
 const STEP: Duration = Duration::from_millis(100);
 
 /// Time in which a leader that cannot apply entries gives way, and in which a client that retries is served.
 const GIVES_WAY: Duration = Duration::from_secs(5);
-const SERVED: Duration = Duration::from_secs(8);
+pub(super) const SERVED: Duration = Duration::from_secs(8);
 
 /// Time for which a failure lasts. A session that is not renewed ends within it.
 const LASTS: Duration = Duration::from_secs(26);
 
 /// Pause between two operations of a client.
-const PAUSE: Duration = Duration::from_secs(1);
+pub(super) const PAUSE: Duration = Duration::from_secs(1);
 
 /// Time of a slow sync, and in which such disks elect a leader. A rewrite of the log takes two syncs.
 const SLOW_SYNC: Duration = Duration::from_secs(2);
@@ -87,7 +86,7 @@ impl World {
         })
     }
 
-    fn leader(&self) -> Option<usize> {
+    pub(super) fn leader(&self) -> Option<usize> {
         (0..self.machines.len()).find(|at| self.leads(*at))
     }
 
@@ -217,43 +216,6 @@ impl World {
         self.oracle.check(Check::CopyEnds, has_ended, || list);
     }
 
-    /// All machines are restored, and one from a later backup than the others. It boots last, and is then needed for a quorum.
-    fn restore_from_different_backups(&mut self, ahead: usize, voters: &[usize]) {
-        let mut backups: Vec<Files> = self.machines.iter().map(|machine| machine.files.clone()).collect();
-        for _ in 0..10 {
-            self.perform(ahead, set("short", 1));
-        }
-        self.advance(PAUSE);
-        backups[ahead] = self.machines[ahead].files.clone();
-
-        // A restore takes back what was committed, so no other rule holds from here on.
-        self.oracle.only = Some(Check::AcknowledgedIsStored);
-        let running = self.choose(|machine| machine.agent.is_some());
-        for at in running.iter().copied() {
-            self.cut_power(at);
-            self.machines[at].files = std::mem::take(&mut backups[at]);
-            self.machines[at].is_drained = false;
-        }
-        for at in running.iter().filter(|at| **at != ahead) {
-            self.boot(*at);
-        }
-        self.wait(SERVED, |world| world.leader().is_some());
-        self.advance(PAUSE);
-        self.boot(ahead);
-        self.advance(PAUSE * 2);
-        let Some(leader) = self.leader().filter(|leader| *leader != ahead) else { return };
-        let others = voters.iter().copied().filter(|voter| ![leader, ahead].contains(voter));
-        for voter in others.take(voters.len() / 2) {
-            self.kill(voter);
-        }
-        let written = self.perform(leader, set("after the restore", 1)).map(|found| found.index);
-        let term = self.machines[leader].position().term;
-        let is_stored =
-            written.is_none_or(|index| self.machines[ahead].position() >= Position { term, index });
-        self.oracle
-            .check(Check::AcknowledgedIsStored, is_stored, || format!("h{ahead} lacks entry {written:?}"));
-    }
-
     fn open_session(&mut self, at: usize) -> Option<SessionId> {
         let session = Session { ttl: Some(*limits::TTL.start()), ..Session::default() };
         let found = self.perform(at, Request::Write(Change::CreateSession(session.into())));
@@ -275,32 +237,20 @@ impl World {
     }
 
     /// Makes one attempt, and waits for it.
-    fn perform(&mut self, at: usize, request: Request) -> Option<Arc<Found>> {
+    pub(super) fn perform(&mut self, at: usize, request: Request) -> Option<Arc<Found>> {
         let call = self.begin_call(at, request);
         self.wait(SERVED, |world| world.calls[&call].is_some());
         self.take_outcome(call)?.ok()
     }
 
     /// Returns whether the condition has come true within this time.
-    fn wait(&mut self, time: Duration, condition: impl Fn(&World) -> bool) -> bool {
+    pub(super) fn wait(&mut self, time: Duration, condition: impl Fn(&World) -> bool) -> bool {
         let end = self.now + time;
         while !condition(self) && self.now < end && self.advance(STEP) {}
         condition(self)
     }
 }
 
-impl Machine {
-    /// The last entry in its log file.
-    fn position(&self) -> Position {
-        self.files
-            .store
-            .log()
-            .and_then(|file| read(file).ok())
-            .map(|(_, log)| log.position())
-            .unwrap_or_default()
-    }
-}
-
-fn set(key: &str, bytes: usize) -> Request {
+pub(super) fn set(key: &str, bytes: usize) -> Request {
     Request::transaction(vec![Op { value: vec![0; bytes].into(), ..Op::new(Verb::Set, key.into()) }], false)
 }

@@ -98,7 +98,7 @@ impl World {
         let before = replica.log().applied();
         replica.handle(now, input, &mut out);
         let (applied, deadline, pid) = (replica.log().applied(), replica.deadline(), process.pid);
-        let digest = (applied != before).then(|| replica.log().digest());
+        let digest = (applied != before).then(|| replica.log().state_hash());
         if let Some(due) = deadline.map(|due| drift.world(due)).filter(|due| *due < process.tick_at) {
             process.tick_at = due;
             self.agenda.plan(due, Scheduled::Replica(at, pid, ReplicaEvent::Tick));
@@ -121,6 +121,12 @@ impl World {
                             self.on_published(at, list);
                         }
                         ToAgent::Status(status) => self.on_status(at, *status),
+                        ToAgent::Diverged(other) => {
+                            self.oracle.check(Check::NoFalseDifference, false, || {
+                                format!("machine {at} differs from {other}")
+                            });
+                        }
+                        ToAgent::Upgraded(_) => self.oracle.count(Check::Upgrade),
                         _ => {}
                     }
                     let due = self.now + self.process(at).delay;

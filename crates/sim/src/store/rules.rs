@@ -19,9 +19,10 @@ listed! {
     enum Check {
         OneHolder, TokensRise, TokenKept, Undisturbed, OneStore, EqualLists, CommitDurable, CommitKept, IdentityKept,
         NoShrinking, NoEarlyEviction, Handover, PromptExit, Settled, Idle, EqualStates, Linearizable, SessionLasts, CaughtUp,
-        Served, GivesWay, Elects, LeaderStays, CopyEnds, AcknowledgedIsStored,
+        Served, GivesWay, Elects, LeaderStays, CopyEnds, AcknowledgedIsStored, DifferenceIsReported, MinorityIsRebuilt,
+        NoFalseDifference,
         LoneInit, ClusterInit, Adoption, JointList, Recovery, OldVoterReturns, ReplacedAfterAbsence, Resumed, Rewrite,
-        TornWrite, LostRename, FailedWrite, FailedSync, Write, Conflict, UnknownOutcome,
+        TornWrite, LostRename, FailedWrite, FailedSync, Write, Conflict, UnknownOutcome, Upgrade, UpgradeRefused,
     }
 }
 
@@ -29,8 +30,8 @@ listed! {
 pub(super) struct Oracle {
     pub(super) broken: Option<String>,
     pub(super) checked: BTreeMap<Check, u64>,
-    /// Set once a world has left the guarantee, in which only this rule still holds.
-    pub(super) only: Option<Check>,
+    /// Set once a world has left the guarantee, in which only these rules still hold.
+    pub(super) only: Option<&'static [Check]>,
     /// Every list that a replica has published.
     pub(super) lists: BTreeMap<ListVersion, VoterList>,
     /// The highest token of each lease.
@@ -71,7 +72,7 @@ impl Oracle {
     }
 
     pub(super) fn check(&mut self, check: Check, holds: bool, what: impl FnOnce() -> String) {
-        if self.only.is_some_and(|only| only != check) {
+        if self.only.is_some_and(|only| !only.contains(&check)) {
             return;
         }
         self.count(check);

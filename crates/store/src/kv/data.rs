@@ -1,8 +1,9 @@
 //! The keys, the sessions and their locks.
 //!
-//! Invariants: within one log, the index of a scope rises with each change in it, and never falls. `bytes` and `locks` follow
+//! Invariants: within one log, the index of a scope rises with each change in it, and never falls. `bytes`, `locks` and `sum` follow
 //! from the keys, which only [`Data::replace`] changes.
 
+use crate::digest;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -36,6 +37,9 @@ pub(crate) struct Data {
     pub(super) delays: BTreeMap<u64, Duration>,
     /// The keys that cannot be locked, each with the index of its delay.
     pub(super) delayed: BTreeMap<Text, u64>,
+    /// The wrapping sum of the hashes of all keys and sessions.
+    #[serde(skip)]
+    sum: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -58,6 +62,34 @@ impl Data {
         let locks: BTreeSet<Lock> =
             self.entries.iter().filter_map(|(key, entry)| Lock::of(key, entry)).collect();
         bytes == self.bytes && locks == self.locks
+    }
+
+    /// Restores the sum after deserialization.
+    pub(crate) fn sum_contents(&mut self) {
+        let keys = self.entries.iter().map(|(key, entry)| digest::of_key(key, entry));
+        self.sum = keys.chain(self.sessions.values().map(digest::of_session)).fold(0, u64::wrapping_add);
+    }
+
+    pub(crate) fn digest(&self) -> u64 {
+        let [tombstones, delays, delayed] =
+            [self.tombstones.len(), self.delays.len(), self.delayed.len()].map(|count| count as u64);
+        digest::of_numbers(&[self.floor, self.sessions_index, tombstones, delays, delayed], self.sum)
+    }
+
+    /// Whether the keys of a later state prove another history than that of these, which are those after entry `index`.
+    /// Keys that have changed since then prove nothing.
+    pub(crate) fn contradicts(&self, later: &Data, index: u64) -> bool {
+        let is_explained = |(key, entry): (&Text, &Entry)| {
+            let own = self.entries.get(key);
+            if entry.modify_index <= index {
+                own == Some(entry)
+            } else {
+                entry.create_index > index || own.is_some_and(|own| own.create_index == entry.create_index)
+            }
+        };
+        let is_kept_or_deleted =
+            |key: &Text| later.entries.contains_key(key) || later.index(&Scope::Key(key.clone())) > index;
+        !(later.entries.iter().all(is_explained) && self.entries.keys().all(is_kept_or_deleted))
     }
 
     /// Continues in a new log. Any key may have been lost before it.
@@ -142,7 +174,7 @@ impl Data {
             Change::CreateSession(session) => {
                 let lock_delay = session.lock_delay.min(limits::LOCK_DELAY);
                 let session = Session { lock_delay, index, ..Session::clone(session) };
-                self.sessions.insert(session.id, session.clone());
+                self.replace_session(session.id, Some(session.clone()));
                 self.sessions_index = index;
                 changed.push(Scope::Sessions);
                 Ok(vec![Item::Session(session.into())])
@@ -156,7 +188,7 @@ impl Data {
 
     /// Removes a session, and releases or deletes the keys that it holds.
     pub(crate) fn end_session(&mut self, id: SessionId, index: u64, changed: &mut Vec<Scope>) {
-        let Some(session) = self.sessions.remove(&id) else { return };
+        let Some(session) = self.replace_session(id, None) else { return };
         self.sessions_index = index;
         changed.push(Scope::Sessions);
         for key in self.keys_held_by(id).cloned().collect::<Vec<_>>() {
@@ -174,6 +206,14 @@ impl Data {
         assert!(self.keys_held_by(id).next().is_none(), "a session that has ended holds no key");
     }
 
+    fn replace_session(&mut self, id: SessionId, session: Option<Session>) -> Option<Session> {
+        let old = self.sessions.remove(&id);
+        let [added, removed] = [&session, &old].map(|session| session.as_ref().map_or(0, digest::of_session));
+        self.sum = self.sum.wrapping_add(added).wrapping_sub(removed);
+        self.sessions.extend(session.map(|session| (id, session)));
+        old
+    }
+
     fn keys_held_by(&self, holder: SessionId) -> impl Iterator<Item = &Text> {
         let first = Lock { holder, key: Text::default() };
         self.locks.range(first..).take_while(move |lock| lock.holder == holder).map(|lock| &lock.key)
@@ -189,6 +229,7 @@ impl Data {
         let old = self.entries.remove(key);
         if let Some(old) = &old {
             self.bytes = self.bytes.checked_sub(size(key, old)).expect("every key is counted");
+            self.sum = self.sum.wrapping_sub(digest::of_key(key, old));
             if let Some(lock) = Lock::of(key, old) {
                 let was_listed = self.locks.remove(&lock);
                 assert!(was_listed, "every lock is listed under its holder");
@@ -196,6 +237,7 @@ impl Data {
         }
         if let Some(new) = entry {
             self.bytes += size(key, &new);
+            self.sum = self.sum.wrapping_add(digest::of_key(key, &new));
             self.locks.extend(Lock::of(key, &new));
             self.entries.insert(key.clone(), new);
         }

@@ -14,7 +14,7 @@ mod watchers;
 
 pub(crate) use self::data::Data;
 pub(crate) use self::receipts::Receipts;
-pub(crate) use self::service::Service;
+pub(crate) use self::service::{Service, UpgradeRequest};
 
 use serde::{Deserialize, Serialize};
 

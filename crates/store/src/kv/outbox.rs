@@ -5,7 +5,9 @@
 use super::Ticket;
 use std::collections::BTreeMap;
 
-use villein_core::internal::store::kv::{Answer, Answers, Error, Found, Page, batches, limits};
+use villein_core::internal::store::kv::{
+    Answer, Answers, Error, Found, Page, ReplicaDetails, batches, limits,
+};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
@@ -110,9 +112,10 @@ impl Outbox {
         &mut self,
         leads: Option<u64>,
         applied: u64,
+        details: ReplicaDetails,
     ) -> impl Iterator<Item = (Text, Answers)> + use<> {
         std::mem::take(&mut self.answers).into_iter().flat_map(move |(Recipient { host, run }, answers)| {
-            let message = move |answers| (host.clone(), Answers { run, leads, applied, answers });
+            let message = move |answers| (host.clone(), Answers { run, leads, applied, answers, details });
             batches(answers, Answer::weight).into_iter().map(message)
         })
     }

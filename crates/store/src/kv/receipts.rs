@@ -3,6 +3,7 @@
 //! Invariant: no write is applied twice, however late a copy arrives. One whose receipt may be forgotten is not applied.
 
 use super::Ticket;
+use crate::digest;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use villein_core::internal::store::kv::{Error, Found, Write};
@@ -38,6 +39,10 @@ impl Receipts {
     /// Continues in a new log. A write from before it may have been applied, seen and lost.
     pub(crate) fn restart(&mut self, index: u64) {
         self.horizon = index;
+    }
+
+    pub(crate) fn digest(&self, seed: u64) -> u64 {
+        digest::of_numbers(&[self.horizon, self.weight as u64, self.outcomes.len() as u64], seed)
     }
 
     /// Calls `apply` if the entry with this index is the first with its ticket.

@@ -14,8 +14,10 @@ use crate::voters::Hosts;
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, ReadState, StateRole};
 use std::collections::BTreeMap;
-use villein_core::internal::store::encode;
-use villein_core::internal::store::kv::{Answer, Answers, Ask, Asks, Error, Found, Limit, Query, Write};
+use villein_core::internal::store::kv::{
+    Answer, Answers, Ask, Asks, Error, Found, Limit, Query, ReplicaDetails, Write,
+};
+use villein_core::internal::store::{LogVersion, encode};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
@@ -28,8 +30,17 @@ pub(crate) struct Service {
     watchers: Watchers,
     outbox: Outbox,
     large_reads: LargeReads,
+    upgrade_requests: Vec<UpgradeRequest>,
     /// Counts the confirmations. The engine must not see a number twice.
     rounds: u64,
+}
+
+/// An agent has a write that needs this version of the log.
+#[derive(Debug)]
+pub(crate) struct UpgradeRequest {
+    host: Text,
+    ticket: Ticket,
+    pub(crate) version: LogVersion,
 }
 
 /// What lasts for one term.
@@ -64,6 +75,14 @@ struct Round {
     weight: usize,
     /// Set once it is confirmed: the entry that their answers must reflect.
     read_index: Option<u64>,
+}
+
+impl UpgradeRequest {
+    pub(crate) fn propose(&self, node: &mut RawNode<Log>) {
+        if takes_entries(node) {
+            propose(node, [Command::Upgrade(self.version)]);
+        }
+    }
 }
 
 impl Leader {
@@ -139,9 +158,13 @@ impl Service {
             let weight = ask.weight();
             match (ask, &mut self.leader) {
                 (Ask::Write(write), Some(leader)) => {
-                    if takes_entries(node) {
+                    // A replica of an older release would take an entry beyond the log's version for damage.
+                    if takes_entries(node) && write.change.log_version() <= node.store().version() {
                         writes.extend(leader.admit(host, ticket, write, weight));
                     }
+                }
+                (Ask::Upgrade(version), Some(_)) => {
+                    self.upgrade_requests.push(UpgradeRequest { host: host.clone(), ticket, version });
                 }
                 // The answer to a ping tells the agent that the store has a quorum.
                 (ask, Some(leader)) if ask.needs_leader() || matches!(ask, Ask::Ping(_)) => {
@@ -177,7 +200,7 @@ impl Service {
                 Query::Session(id)
             }
             // Whether that session has ended is open until the entry is committed.
-            Ask::Renew(_) | Ask::Write(_) => return,
+            Ask::Renew(_) | Ask::Write(_) | Ask::Upgrade(_) => return,
             Ask::More { applied, offset } => return self.outbox.page(host, ticket, applied, offset, now),
             Ask::Watch(scope) => {
                 let index = data.index(&scope);
@@ -289,9 +312,25 @@ impl Service {
         }
     }
 
+    pub(crate) fn take_upgrade_requests(&mut self) -> Vec<UpgradeRequest> {
+        std::mem::take(&mut self.upgrade_requests)
+    }
+
+    pub(crate) fn acknowledge(&mut self, request: &UpgradeRequest) {
+        self.outbox.to(&request.host, request.ticket.run);
+    }
+
+    pub(crate) fn refuse(&mut self, request: &UpgradeRequest) {
+        self.outbox.answer(&request.host, request.ticket, Answer::Refused(Error::NotUpgraded));
+    }
+
     /// The messages for agents, each with its host.
-    pub(crate) fn take_answers(&mut self, applied: u64) -> impl Iterator<Item = (Text, Answers)> + use<> {
-        self.outbox.take(self.leads(), applied)
+    pub(crate) fn take_answers(
+        &mut self,
+        applied: u64,
+        details: ReplicaDetails,
+    ) -> impl Iterator<Item = (Text, Answers)> + use<> {
+        self.outbox.take(self.leads(), applied, details)
     }
 
     /// The term in which this replica serves as the leader.

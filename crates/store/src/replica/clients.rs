@@ -1,10 +1,11 @@
-//! The way of agents' questions to the service of keys and sessions, and of its answers back: directly, or through a follower.
+//! The way of agents' questions and operators' requests to the leader, and of its answers back: directly, or through a follower.
 
+use super::election::ELECTION;
 use super::{Action, Replica};
-use crate::wire::{Packet, Relayed};
+use crate::wire::{Numbered, Packet, Relayed};
 use raft::StateRole;
-use villein_core::internal::store::kv::{Answers, Asks};
-use villein_core::internal::store::{ReplicaId, ToAgent};
+use villein_core::internal::store::kv::{Answers, Asks, ReplicaDetails};
+use villein_core::internal::store::{LogVersion, Progress, Refusal, ReplicaId, Request, ToAgent};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
@@ -26,6 +27,7 @@ impl Replica {
                     leads: self.service.leads(),
                     applied: self.log().applied(),
                     answers: Vec::new(),
+                    details: self.details(),
                 };
                 return out.push(Action::ToAgent(ToAgent::Answers { to: host, answers }));
             }
@@ -66,7 +68,7 @@ impl Replica {
     pub(super) fn send_answers(&mut self, now: Instant, out: &mut Vec<Action>) {
         let raft = &self.node.raft;
         self.relay.follow(raft.term, raft.leader_id, now);
-        for (host, answers) in self.service.take_answers(self.log().applied()) {
+        for (host, answers) in self.service.take_answers(self.log().applied(), self.details()) {
             let follower = self.relay.via(answers.run).filter(|via| *via != self.header.id);
             match follower {
                 Some(follower) => {
@@ -80,6 +82,70 @@ impl Replica {
                 None => out.push(Action::ToAgent(ToAgent::Answers { to: host, answers })),
             }
         }
+    }
+
+    /// An agent sends a request to all replicas, and repeating one changes nothing. So every follower forwards it.
+    pub(super) fn on_request(
+        &mut self,
+        now: Instant,
+        host: Text,
+        request: Numbered<Request>,
+        out: &mut Vec<Action>,
+    ) {
+        let leader = self.node.raft.leader_id;
+        if leader == self.header.id {
+            let Numbered { number, version, body } = request;
+            self.reconfigure(now, out, |reconfiguration, view| {
+                reconfiguration.on_request(host, number, version, body, view)
+            });
+        } else if leader != raft::INVALID_ID {
+            self.send_packet(
+                leader,
+                &Packet::ForwardRequest(self.relayed(leader, host, request)),
+                false,
+                out,
+            );
+        }
+    }
+
+    pub(super) fn on_forwarded_request(
+        &mut self,
+        now: Instant,
+        relayed: Relayed<Numbered<Request>>,
+        out: &mut Vec<Action>,
+    ) {
+        let leads = self.node.raft.state == StateRole::Leader && relayed.to == self.header.id;
+        let Some(version) = self.list().filter(|_| leads).map(|list| list.version) else { return };
+        let mut actions = Vec::new();
+        self.on_request(now, relayed.host, relayed.body, &mut actions);
+        for action in actions {
+            if let Action::ToAgent(ToAgent::Response { to, number, result }) = action {
+                let response = self.relayed(relayed.from, to, Numbered { number, version, body: result });
+                self.send_packet(relayed.from, &Packet::ReturnResponse(response), false, out);
+            } else {
+                out.push(action);
+            }
+        }
+    }
+
+    pub(super) fn on_returned_response(
+        &self,
+        relayed: Relayed<Numbered<Result<Progress, Refusal>>>,
+        out: &mut Vec<Action>,
+    ) {
+        let Numbered { number, version, body: result } = relayed.body;
+        // The agent waits for the list that a response refers to, and takes that to be this host's.
+        if self.list().is_some_and(|list| list.version >= version) {
+            out.push(Action::ToAgent(ToAgent::Response { to: relayed.host, number, result }));
+        }
+    }
+
+    fn details(&self) -> ReplicaDetails {
+        let raft = &self.node.raft;
+        // A learner never campaigns, so it does not forget a dead leader.
+        let follows =
+            ![raft::INVALID_ID, raft.id].contains(&raft.leader_id) && raft.election_elapsed < ELECTION.start;
+        ReplicaDetails { supports: LogVersion::LATEST, log_version: self.log().version(), follows }
     }
 
     fn relayed<T>(&self, to: ReplicaId, host: Text, body: T) -> Relayed<T> {

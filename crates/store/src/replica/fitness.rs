@@ -37,6 +37,8 @@ const TEST_PAUSE: Duration = Duration::from_secs(1);
 pub(super) enum Fault {
     Disk,
     Tcp,
+    /// The contents of most voters differ from its own.
+    Minority,
 }
 
 /// What a leader has observed in its term.
@@ -215,7 +217,7 @@ fn voters(raft: &Raft<Log>) -> Vec<ReplicaId> {
     raft.store().state.as_ref().map(|state| state.members().voters).unwrap_or_default()
 }
 
-fn is_quorum(raft: &Raft<Log>, is_included: impl Fn(ReplicaId) -> bool) -> bool {
+pub(super) fn is_quorum(raft: &Raft<Log>, is_included: impl Fn(ReplicaId) -> bool) -> bool {
     let voters = voters(raft);
     voters.iter().filter(|id| is_included(**id)).count() > voters.len() / 2
 }

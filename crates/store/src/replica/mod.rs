@@ -2,20 +2,23 @@
 //!
 //! `peers` exchanges packets with other replicas, `ready` carries out what the engine decides, `writes` orders the disk's work,
 //! and `status` reports to the agent. `election` times elections, and `fitness` ends the term of a leader that is half broken.
-//! `clients` and `relay` carry the questions of agents.
+//! `clients` and `relay` carry the questions of agents, `upgrade` raises the log's version, and `comparison` finds replicas that differ.
 //!
 //! Invariant: a replica takes part in nothing until its ID is on its disk, and never uses a
 //! log under another ID than the one with which that log has voted.
 
 mod clients;
+mod comparison;
 mod election;
 mod fitness;
 mod peers;
 mod ready;
 mod relay;
 mod status;
+mod upgrade;
 mod writes;
 
+use self::comparison::Comparison;
 use self::election::{ELECTION, ElectionTimer};
 use self::fitness::{Fault, Fitness};
 use self::relay::Relay;
@@ -27,6 +30,7 @@ use crate::log::Log;
 use crate::state::{Command, State, is_usable};
 use crate::transfer::Transfers;
 use crate::voters::{Decision, Hosts, Reconfiguration, View};
+use crate::wire::Numbered;
 use raft::eraftpb::{ConfChange, Message, MessageType};
 use raft::{RawNode, StateRole};
 use std::collections::BTreeMap;
@@ -96,6 +100,9 @@ pub struct Replica {
     fitness: Option<Fitness>,
     /// How often in a row it has given way because TCP has failed.
     tcp_failures: u32,
+    comparison: Comparison,
+    /// Whether it has given way because most voters differ from it.
+    has_given_way_to_majority: bool,
 }
 
 /// The changes of the state that the leader's next decision should follow at once.
@@ -151,6 +158,8 @@ impl Replica {
             reconfiguration: None,
             fitness: None,
             tcp_failures: 0,
+            comparison: Comparison::default(),
+            has_given_way_to_majority: false,
         })
     }
 
@@ -170,6 +179,7 @@ impl Replica {
             self.reconfiguration = None;
             self.fitness = None;
             self.service.on_stall();
+            self.comparison.on_stall();
         }
         let mut has_ticked = false;
         match input {
@@ -186,6 +196,7 @@ impl Replica {
                 }
             }
         }
+        self.serve_upgrades(now, out);
         let before = self.milestone();
         self.advance(now, out);
         let is_due = has_ticked || before != self.milestone();
@@ -239,6 +250,7 @@ impl Replica {
         }
         self.tick_at = now + TICK;
         self.check_fitness(now, out);
+        self.compare(now, out);
         self.election.draw_timeout(&mut self.node.raft, &mut self.rng, now);
         let leads = self.node.raft.state == StateRole::Leader;
         if leads || (self.election.runs(&self.node.raft, &self.writes, now) && self.may_campaign()) {
@@ -283,7 +295,7 @@ impl Replica {
         let (from, term) = (raft.id, raft.term);
         raft.become_follower(term, raft::INVALID_ID);
         // Without its disk, a replica cannot ask for votes anyway.
-        if fault == Fault::Tcp {
+        if fault != Fault::Disk {
             self.election.be_reluctant(now);
         }
         self.fitness = None;
@@ -292,7 +304,7 @@ impl Replica {
         self.send(now, &message, out);
     }
 
-    /// An error means that the log has lost entries.
+    /// An error is the reason to set the log aside.
     fn on_agent_message(
         &mut self,
         now: Instant,
@@ -313,9 +325,7 @@ impl Replica {
                 });
             }
             ToReplica::Request { from, number, version, request } => {
-                self.reconfigure(now, out, |reconfiguration, view| {
-                    reconfiguration.on_request(from, number, version, request, view)
-                });
+                self.on_request(now, from, Numbered { number, version, body: request }, out);
             }
         }
         Ok(())
@@ -340,6 +350,7 @@ impl Replica {
         self.writes.restart();
         self.election = ElectionTimer::new(0, now);
         self.relay = Relay::default();
+        self.comparison = Comparison::default();
         self.reported = None;
         self.reconfiguration = None;
         self.fitness = None;
@@ -382,6 +393,7 @@ impl Replica {
             own: self.header.id,
             list: &state.list,
             hosts: &self.hosts,
+            log_version: raft.store().last_version(),
             matched: raft.prs().iter().map(|(id, progress)| (*id, progress.matched)).collect(),
             copied_at: self.transfers.progress().collect(),
             // A new leader knows the newest list only once it has applied an entry of its own term.

@@ -6,13 +6,13 @@ use super::fitness::is_long_heartbeat;
 use super::{Action, CATCH_UP, Replica};
 use crate::wire::{Packet, Part};
 use raft::eraftpb::{Message, MessageType};
-use raft::{ProgressState, SnapshotStatus, Storage};
+use raft::{ProgressState, SnapshotStatus, StateRole, Storage};
 use villein_core::internal::store::{ReplicaId, SEATS, ToAgent, encode};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
 impl Replica {
-    /// An error means that the log has lost entries.
+    /// An error is the reason to set the log aside.
     pub(super) fn on_packet(
         &mut self,
         now: Instant,
@@ -23,23 +23,38 @@ impl Replica {
         match Packet::decode(bytes) {
             Some(Packet::Step(step)) => return self.on_message(now, host, step.into_message()),
             Some(Packet::Received(part)) => self.transfers.on_received(part, now),
-            Some(Packet::Part(part, bytes)) => return self.on_part(now, host, part, &bytes),
+            Some(Packet::Part(part, bytes)) => return self.on_part(now, host, part, &bytes, out),
             Some(Packet::Forward(relayed)) => self.on_forwarded(now, relayed),
             Some(Packet::Return(relayed)) => self.on_returned(now, relayed, out),
+            Some(Packet::ForwardRequest(relayed)) => self.on_forwarded_request(now, relayed, out),
+            Some(Packet::ReturnResponse(relayed)) => self.on_returned_response(relayed, out),
+            Some(Packet::Digest(digest)) => self.on_digest(now, digest),
+            Some(Packet::Differs(remedy)) => return self.on_differs(host, remedy, out),
             None => {}
         }
         Ok(())
     }
 
     /// Gives the engine a snapshot once its last part has arrived.
-    fn on_part(&mut self, now: Instant, host: Text, part: Part, bytes: &[u8]) -> Result<(), &'static str> {
+    fn on_part(
+        &mut self,
+        now: Instant,
+        host: Text,
+        part: Part,
+        bytes: &[u8],
+        out: &mut Vec<Action>,
+    ) -> Result<(), &'static str> {
         let Part { from, to, term, .. } = part;
         if to != self.header.id || term < self.node.raft.term {
             return Ok(());
         }
-        self.offered = self.transfers.on_part(part, bytes, now);
-        let Some(state) = &self.offered else { return Ok(()) };
-        let snapshot = Some(state.into()).into();
+        let Some(state) = self.transfers.on_part(part, bytes, now) else { return Ok(()) };
+        // A replica that has not reached this term learns of it from the next heartbeat, and the leader then tries again.
+        if term > self.node.raft.term || !self.accepts_snapshot(&state, &host, out) {
+            return Ok(());
+        }
+        let snapshot = Some((&state).into()).into();
+        self.offered = Some(state);
         let message =
             Message { msg_type: MessageType::MsgSnapshot, to, from, term, snapshot, ..Message::default() };
         self.on_message(now, host, message)
@@ -59,10 +74,13 @@ impl Replica {
                 return Ok(());
             }
             MessageType::MsgAppendResponse
-                if message.term == self.node.raft.term && self.is_misleading(&message) =>
+                if self.leads_in(message.term) && self.has_other_history(&message) =>
             {
+                self.comparison.follow(message.term);
+                self.comparison.on_difference(message.from, message.commit, self.node.store(), now);
                 return Ok(());
             }
+            MessageType::MsgAppendResponse if self.is_overtaken(&message) => return Ok(()),
             MessageType::MsgHeartbeat if is_long_heartbeat(&message) => self.election.be_willing(now),
             _ => {}
         }
@@ -88,20 +106,27 @@ impl Replica {
         Ok(())
     }
 
-    /// Whether the engine would draw a wrong conclusion from a follower's response to entries.
-    fn is_misleading(&self, response: &Message) -> bool {
-        if response.reject {
-            // A later acknowledgement has overtaken it. The engine would go back before that, perhaps as far as a snapshot.
-            let matched = self.node.raft.prs().get(response.from).map_or(0, |progress| progress.matched);
-            return response.reject_hint < matched;
-        }
-        // A follower acknowledges its commit index without comparing terms. That is wrong if it was restored from a later backup
-        // than the other voters, and has committed entries that they have never heard of.
-        if response.index > self.log().position().index {
-            return true;
-        }
+    fn leads_in(&self, term: u64) -> bool {
+        self.node.raft.state == StateRole::Leader && self.node.raft.term == term
+    }
+
+    /// Whether a later acknowledgement has overtaken a rejection. The engine would go back before that, perhaps as far as a snapshot.
+    fn is_overtaken(&self, response: &Message) -> bool {
+        let matched = self.node.raft.prs().get(response.from).map_or(0, |progress| progress.matched);
+        response.reject && response.term == self.node.raft.term && response.reject_hint < matched
+    }
+
+    /// A follower acknowledges its commit index without comparing entries. That is wrong if it was restored from a later backup
+    /// than the other voters, and has committed entries that they have never heard of.
+    fn has_other_history(&self, response: &Message) -> bool {
+        let (raft, log) = (&self.node.raft, self.log());
+        // Only this leader can have committed an entry of its term.
+        let has_committed_more = response.commit > raft.raft_log.committed
+            && log.term(response.commit).is_ok_and(|term| term == raft.term);
         // Release 0.5 sends no term, and the term of a compacted entry is unknown. That entry is committed anyway.
-        response.log_term != 0 && self.log().term(response.index).is_ok_and(|term| term != response.log_term)
+        let has_other_term =
+            response.log_term != 0 && log.term(response.index).is_ok_and(|term| term != response.log_term);
+        !response.reject && (response.index > log.position().index || has_committed_more || has_other_term)
     }
 
     pub(super) fn send(&mut self, now: Instant, message: &Message, out: &mut Vec<Action>) {
@@ -124,6 +149,9 @@ impl Replica {
             && message.term == self.node.raft.term
             && let Some(state) = &self.node.store().state
         {
+            if self.comparison.differs(message.to) {
+                return self.node.report_snapshot(message.to, SnapshotStatus::Failure);
+            }
             // The state may be newer than the one that the engine has chosen, which does no harm.
             self.transfers.begin(message.from, message.to, message.term, state, now);
         }

@@ -9,7 +9,7 @@ use crate::log::HardState;
 use crate::state::Command;
 use raft::eraftpb::{self, ConfChange, ConfChangeType, EntryType, Message, MessageType};
 use raft::{Ready, StateRole, Storage};
-use villein_core::internal::store::Role;
+use villein_core::internal::store::{Role, ToAgent};
 use villein_core::time::Instant;
 
 impl Replica {
@@ -120,8 +120,12 @@ impl Replica {
         if entry.entry_type == EntryType::EntryConfChange {
             self.apply_list(entry.index, out);
         } else {
+            let version = self.log().version();
             let applied = self.node.mut_store().apply_next().expect("a committed entry is in the log");
             self.service.on_applied(entry.index, applied, now);
+            if self.log().version() != version {
+                out.push(Action::ToAgent(ToAgent::Upgraded(self.log().version())));
+            }
         }
     }
 

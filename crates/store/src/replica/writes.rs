@@ -144,7 +144,9 @@ impl Writes {
                 return Some(Begun::Complete(self.complete(batch)));
             }
             Extent::HardState if has_room => self.cursor.append(log, log.position().index + 1),
-            Extent::Entries(first) if has_room => self.cursor.append(log, first),
+            Extent::Entries(first) if has_room && self.cursor.can_append(log, first) => {
+                self.cursor.append(log, first)
+            }
             Extent::HardState | Extent::Entries(_) | Extent::WholeFile => {
                 self.cursor.rewrite(header, log, rng.u64())
             }

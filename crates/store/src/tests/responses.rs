@@ -25,6 +25,13 @@ fn acknowledgement_counts_only_for_the_leaders_own_entry() {
 }
 
 #[test]
+fn follower_that_has_committed_the_leaders_entry_by_itself_has_another_history() {
+    let mut leader = Single::leader(&[1, 2]);
+    leader.receive(&Message { commit: FIRST, ..acknowledgement(FIRST, 2) });
+    assert!(leader.replica.log().applied() < FIRST);
+}
+
+#[test]
 fn rejection_that_an_acknowledgement_has_overtaken_is_ignored() {
     let mut leader = Single::leader(&[1, 2]);
     leader.receive(&acknowledgement(FIRST, 2));

@@ -18,7 +18,7 @@ use self::steps::Confirmations;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use villein_core::internal::store::{
-    Host, HostReport, Phase, Poll, ReplicaId, Role, Seat, Step, ToAgent, VoterList,
+    Host, HostReport, LogVersion, Phase, Poll, ReplicaId, Role, Seat, Step, ToAgent, VoterList,
 };
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -44,6 +44,8 @@ pub(crate) struct View<'a> {
     pub(crate) own: ReplicaId,
     pub(crate) list: &'a VoterList,
     pub(crate) hosts: &'a Hosts,
+    /// Includes an upgrade that is not committed yet.
+    pub(crate) log_version: LogVersion,
     /// The last index that each replica has stored.
     pub(crate) matched: BTreeMap<ReplicaId, u64>,
     /// When each replica that is receiving a snapshot has last acknowledged a part.
@@ -97,6 +99,11 @@ impl<'a> View<'a> {
 
     fn is_alive(&self, host: &Text) -> bool {
         self.hosts.get(host).is_some_and(|host| host.is_alive)
+    }
+
+    /// Whether a host wants to vote, and its release can read the log.
+    fn may_vote(&self, report: &HostReport) -> bool {
+        report.is_eligible && report.details.supports >= self.log_version
     }
 
     /// Whether this replica has stored the entry with this index.
@@ -183,11 +190,26 @@ impl Reconfiguration {
         self.update_seats(view).or(change)
     }
 
+    /// The highest version of the log that all replicas are known to support; `None` if it is too early to tell.
+    pub(crate) fn supported_version(&self, view: &View<'_>) -> Option<LogVersion> {
+        let of_seat = |seat: &Seat| {
+            let report = self.contacts.of_host(&seat.name).filter(|report| report.id == Some(seat.id));
+            match report {
+                Some(report) if self.is_up(seat, view.now) => Some(report.details.supports),
+                _ if self.silence(seat, view.now) < SILENT => None,
+                _ => Some(view.log_version),
+            }
+        };
+        let replicas = view.list.seats.iter().filter(|seat| seat.role != Role::Survivor);
+        // `None` is the lowest.
+        replicas.map(of_seat).min()?.filter(|_| view.is_settled)
+    }
+
     fn silence(&self, seat: &Seat, now: Instant) -> Duration {
         self.peers.get(&seat.id).map_or(Duration::ZERO, |peer| now.since(peer.heard))
     }
 
-    fn is_up(&self, seat: &Seat, now: Instant) -> bool {
+    pub(crate) fn is_up(&self, seat: &Seat, now: Instant) -> bool {
         self.peers.get(&seat.id).is_some_and(|peer| peer.has_answered && now.since(peer.heard) < DOWN)
     }
 
@@ -235,7 +257,7 @@ impl Reconfiguration {
         view: &View<'a>,
     ) -> Candidate<'a> {
         let is_evicted = seat.is_some_and(|seat| seat.is_evicted);
-        let is_ineligible = report.is_some_and(|report| !report.is_eligible);
+        let is_ineligible = report.is_some_and(|report| !view.may_vote(report));
         Candidate {
             name,
             zone: view.zone(name),

@@ -84,6 +84,7 @@ impl Reconfiguration {
         Progress {
             silent: silent.map(|seat| (seat.id, self.silence(seat, view.now))).collect(),
             step: self.step.clone(),
+            log_version: view.log_version,
         }
     }
 
@@ -123,7 +124,7 @@ impl Reconfiguration {
             return Err(Refusal::Unreachable(down));
         }
         let is_ineligible =
-            |name: &&Text| self.contacts.of_host(name).is_some_and(|report| !report.is_eligible);
+            |name: &&Text| self.contacts.of_host(name).is_some_and(|report| !view.may_vote(report));
         pins.iter().find(is_ineligible).map_or(Ok(()), |name| Err(Refusal::Ineligible(name.clone())))
     }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::tests::{list, seat};
-use villein_core::internal::store::{Progress, Refusal, Request};
+use villein_core::internal::store::{HostDetails, Progress, Refusal, Request};
 
 /// The leader `a`, whose replica IDs are the letters of their hosts.
 struct Leader {
@@ -10,6 +10,7 @@ struct Leader {
     list: VoterList,
     hosts: Hosts,
     now: Instant,
+    log_version: LogVersion,
     outputs: Vec<ToAgent>,
 }
 
@@ -36,6 +37,7 @@ impl Leader {
             list: VoterList { seats, phase: Phase::Stable, leader: id("a"), pins: Vec::new(), ..list() },
             hosts: voters.iter().chain(others).map(host).map(|host| (host.name.clone(), host)).collect(),
             now: Instant::ORIGIN,
+            log_version: LogVersion::FIRST,
             outputs: Vec::new(),
         };
         leader.step();
@@ -53,6 +55,7 @@ impl Leader {
             id: Some(id(host)),
             stored: Some(self.list.version),
             is_eligible: true,
+            details: HostDetails { supports: LogVersion::LATEST, has_divergence: false },
             ..HostReport::default()
         }
     }
@@ -66,6 +69,7 @@ impl Leader {
             matched: self.list.seats.iter().map(|seat| (seat.id, self.list.version.index)).collect(),
             copied_at: BTreeMap::new(),
             is_settled: true,
+            log_version: self.log_version,
             outputs: Vec::new(),
         };
         self.reconfiguration.follow(&view);
@@ -176,6 +180,44 @@ fn pin_of_a_voter_is_refused_once_it_is_silent() {
     assert_eq!(leader.ask(pin()), Some(Err(Refusal::Unreachable(vec!["c".into()]))));
 }
 
+#[test]
+fn upgrade_needs_every_replica_to_answer_and_support_it() {
+    let supported =
+        |leader: &mut Leader| leader.run(|reconfiguration, view| reconfiguration.supported_version(view));
+    let mut leader = Leader::new(&["a", "b", "c", "d"], &[]);
+    leader.list.seats[3] = Seat { votes: false, role: Role::Learner, ..voter("d") };
+    assert_eq!(supported(&mut leader), Some(LogVersion::LATEST));
+
+    leader.report("d", HostReport { details: HostDetails::default(), ..leader.healthy_report("d") });
+    assert_eq!(supported(&mut leader), Some(LogVersion::FIRST), "a learner runs release 0.5");
+
+    leader.report("d", leader.healthy_report("d"));
+    leader.pass(DOWN, &["b", "d"]);
+    assert_eq!(supported(&mut leader), None, "a heartbeat may have been lost");
+    leader.pass(SILENT, &["b", "d"]);
+    assert_eq!(
+        supported(&mut leader),
+        Some(LogVersion::FIRST),
+        "a voter that is down may have been rolled back"
+    );
+}
+
+#[test]
+fn host_that_cannot_read_the_log_is_neither_invited_nor_pinned() {
+    for (log_version, is_chosen) in [(LogVersion::FIRST, true), (LogVersion::LONG_KEYS, false)] {
+        let mut leader = Leader { log_version, ..Leader::new(&["a"], &["b", "c"]) };
+        leader.report(
+            "c",
+            HostReport { id: None, details: HostDetails::default(), ..leader.healthy_report("c") },
+        );
+        leader.pass(URGENT, &[]);
+        leader.step();
+        assert_eq!(leader.poll_of("c").is_some_and(|poll| poll.invites), is_chosen);
+        let refusal = (!is_chosen).then_some(Err(Refusal::Ineligible("c".into())));
+        assert_eq!(leader.ask(Request::Pin(vec!["c".into()])), refusal);
+    }
+}
+
 /// The joint list from `a`, `b` and `c` to `a`, `b` and `d`.
 fn joint() -> Leader {
     let mut leader = Leader::new(&["a", "b", "c", "d"], &[]);
@@ -241,6 +283,7 @@ fn leaders_agree_whether_or_not_they_know_a_dead_voter() {
             matched: BTreeMap::new(),
             copied_at: BTreeMap::new(),
             is_settled: true,
+            log_version: LogVersion::FIRST,
             outputs: Vec::new(),
         };
         let chosen = select(&list, Reconfiguration::default().candidates(&view));

@@ -80,9 +80,14 @@ fn reply(outcome: &kv::Outcome) -> KvReply {
             let code = match error {
                 Error::Conflict(..) => code::CONFLICT,
                 Error::NoStore => code::NO_STORE,
-                Error::NoQuorum | Error::Exceeds(Limit::Requests) => code::UNAVAILABLE,
+                Error::NotJoined
+                | Error::Unreachable
+                | Error::NoLeader
+                | Error::LeaderUnreachable
+                | Error::LeaderStalled
+                | Error::Exceeds(Limit::Requests) => code::UNAVAILABLE,
                 Error::Unknown => code::UNKNOWN,
-                Error::InvalidKey | Error::Exceeds(_) => code::INVALID,
+                Error::InvalidKey | Error::NotUpgraded | Error::Exceeds(_) => code::INVALID,
             };
             KvReply { code: code.into(), why: describe(*error).into(), ..KvReply::default() }
         }

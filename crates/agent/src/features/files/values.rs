@@ -172,7 +172,7 @@ impl Slot {
         }
         let overdue = self.ask_at + VALUE_WAIT;
         if overdue <= cx.clock.now {
-            self.outcome.get_or_insert(Err(Error::NoQuorum));
+            self.outcome.get_or_insert(Err(Error::Unreachable));
         }
         if self.is_asked { self.outcome.is_none().then_some(overdue) } else { Some(self.ask_at) }
     }

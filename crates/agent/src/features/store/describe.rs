@@ -18,8 +18,10 @@ pub(super) fn names(names: &[Text]) -> String {
 pub(super) fn note(note: &Note) -> String {
     match note {
         Note::ReplicaFailed(why) => format!("the store's replica has failed, and will be restarted: {why}"),
-        Note::SetAside(why) => format!("the store's log was set aside as log.old, because {why}; this host does not vote until the others take it back"),
+        Note::SetAside(why) => format!("the store's log was set aside, because {why}; 'villein doctor' names the file, and this host does not vote until the others take it back"),
         Note::Foreign(name) => format!("{} belongs to another store, so a duty can run twice; see 'villein status'", escape::line(name)),
+        Note::Diverged(name) => format!("this host's copy of the store differs from that on {}; see 'villein status'", escape::line(name)),
+        Note::Upgraded(version) => format!("the store's log now has version {}, so this voter cannot be rolled back to Villein 0.5", version.0),
         Note::HandoverTimedOut => "leaving before another host has taken over this host's vote; see 'villein voters' on another host".to_owned(),
     }
 }
@@ -31,7 +33,7 @@ pub(super) fn refusal(refusal: &Refusal) -> String {
         Refusal::Invited => "this host has a join token, but has not heard from that cluster's voters. See 'villein members', \
              or discard the token with 'villein voters reset'".to_owned(),
         Refusal::Ineligible(host) => format!(
-            "{} cannot vote. A voter is a 'villein agent' with snapshot_path and without \"voter\": false, and is not leaving",
+            "{} cannot vote. A voter is a 'villein agent' with snapshot_path and without \"voter\": false, is not leaving, and runs a release that supports the version of the store's log",
             name(host)
         ),
         Refusal::Unreachable(hosts) => format!("no answer from {}. Run 'villein doctor', and check that Villein 0.5 or later runs there", names(hosts)),
@@ -41,6 +43,7 @@ pub(super) fn refusal(refusal: &Refusal) -> String {
         Refusal::Busy(host) => format!("{} runs an init or a recovery, or has the join token of an earlier store. See 'villein voters' there", name(host)),
         Refusal::Answers(host) => format!("{} still answers. Run 'villein leave' on it", name(host)),
         Refusal::HasQuorum => "the voters have a quorum, so there is nothing to recover. To replace a dead voter, run 'villein force-leave NAME'".to_owned(),
+        Refusal::Unsaved(hosts) => format!("{} cannot store that, or the copies still differ. See 'villein status'", names(hosts)),
         Refusal::Count => "name 1, 3, 5 or 7 different hosts".to_owned(),
     }
 }
@@ -97,6 +100,7 @@ pub(super) fn voters(list: Option<&VoterList>, progress: Option<&Progress>, cx: 
         tolerates: tolerance(spare),
         change: step.map(change).unwrap_or_default().into(),
         seconds: if let Some(Step::Expiring(time)) = step { time.as_secs() + 1 } else { 0 },
+        log_version: progress.map_or(0, |progress| progress.log_version.0.into()),
     }
 }
 

@@ -58,7 +58,7 @@ impl Store {
         match request {
             // The cluster that this host has not reached yet may have a store.
             _ if self.link.is_none() || is_absent && cx.stale.is_some() => {
-                self.clients.finish(number, Err(Error::NoQuorum), cx);
+                self.clients.finish(number, Err(Error::NotJoined), cx);
             }
             Request::Read(read @ Read { query: Query::Get(_) | Query::Names { .. }, .. }, block)
                 if is_absent && cx.settings.dynamic.kv_optional =>

@@ -7,10 +7,12 @@
 
 mod channels;
 mod describe;
+mod kept_logs;
 mod keys;
 mod requests;
 mod transport;
 
+use self::kept_logs::KeptLogs;
 use self::keys::Clients;
 use self::requests::Requests;
 pub(crate) use self::transport::STORE_MARK;
@@ -62,6 +64,8 @@ pub(crate) enum Input<'a> {
     Joined(&'a Text),
     ReplicaData(&'a [u8]),
     ReplicaExited(&'a str),
+    /// The names in the replica's directory.
+    Listed(&'a [String]),
     List(RequestId),
     Change(RequestId, ChangeVoters),
     /// Replaces the client's request for keys or sessions.
@@ -84,6 +88,7 @@ pub(crate) struct Store {
     frames: Frames,
     requests: Requests,
     clients: Clients,
+    kept_logs: KeptLogs,
     /// Set while the replica leads.
     hosts: Option<SentHosts>,
     hosts_due: Option<Instant>,
@@ -121,6 +126,8 @@ pub(crate) struct Report<'a> {
     pub(crate) link: Option<&'a Link>,
     /// Why the file cannot be read.
     pub(crate) unreadable: Option<&'a str>,
+    /// Paths of the logs that were set aside.
+    pub(crate) kept_logs: &'a [String],
     /// Whether a shutdown waits for a successor.
     pub(crate) delays_exit: bool,
 }
@@ -144,6 +151,7 @@ impl Store {
             frames: Frames::default(),
             requests: Requests::default(),
             clients: Clients::default(),
+            kept_logs: KeptLogs::default(),
             hosts: None,
             hosts_due: None,
             search: None,
@@ -182,6 +190,7 @@ impl Store {
             Input::ReplicaExited(why) => {
                 self.drive(store::Input::ReplicaExited(&escape::line(why.as_bytes())), cx);
             }
+            Input::Listed(names) => self.kept_logs.on_listed(names, cx),
             Input::List(client) => self.list(client, cx),
             Input::Change(client, change) => self.change(client, change, cx),
             Input::Kv(client, request) => self.ask(client, request.map(|request| *request), cx),
@@ -201,6 +210,7 @@ impl Store {
             self.unreadable.as_ref().map(|failed| failed.retry_at).filter(|at| *at != Instant::NEVER),
             self.transport.deadline(),
             self.clients.deadline(),
+            self.kept_logs.look_at,
             self.hosts_due,
             self.search.map(|search| search.due),
         ])
@@ -211,6 +221,7 @@ impl Store {
         Report {
             link,
             unreadable: self.unreadable.as_ref().map(|failed| failed.reason.as_str()),
+            kept_logs: &self.kept_logs.paths,
             delays_exit: self.is_departing && !link.is_some_and(Link::may_exit),
         }
     }
@@ -231,6 +242,7 @@ impl Store {
         };
         let link = Link::new(config, self.rng.seed(), file, cx.clock.now);
         publish(&link, cx);
+        self.kept_logs.follow(&link, cx);
         self.link = Some(link.into());
         self.unreadable = None;
     }
@@ -276,6 +288,9 @@ impl Store {
         }
         if self.link.as_deref().and_then(Link::deadline).is_some_and(|due| due <= now) {
             self.drive(store::Input::Tick, cx);
+        }
+        if let Some(link) = &self.link {
+            self.kept_logs.follow(link, cx);
         }
         self.resume_reads(cx);
         self.send_hosts(cx);
@@ -341,7 +356,10 @@ impl Store {
                 Action::Answered(number, outcome) => self.clients.finish(number, outcome, cx),
                 Action::Broadcast(bytes) => self.transport.broadcast(&bytes, cx),
                 Action::Save(bytes) => is_saved = file(FileOp::Keep(Contents(&bytes)), cx).is_none(),
-                Action::Changed => publish(link, cx),
+                Action::Changed => {
+                    publish(link, cx);
+                    self.kept_logs.follow(link, cx);
+                }
                 Action::StartReplica(open) => {
                     self.frames = Frames::default();
                     self.hosts = None;

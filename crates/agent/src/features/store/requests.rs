@@ -31,7 +31,7 @@ impl Requests {
     pub(super) fn finish(&mut self, number: u64, outcome: &Outcome, link: &Link, cx: &mut Cx<'_>) {
         let Some(waiter) = self.waiting.remove(&number) else { return };
         let result = match outcome {
-            Outcome::Founded | Outcome::Answered(_) => {
+            Outcome::Founded | Outcome::Answered(_) | Outcome::Dismissed => {
                 Ok(VotersChanged { is_done: true, ..VotersChanged::default() })
             }
             Outcome::Unconfirmed(Recovery { lost, source, wait }) => Ok(VotersChanged {
@@ -86,8 +86,9 @@ impl Store {
             b"set" if names.is_empty() => Err(describe::refusal(&Refusal::Count)),
             b"set" => check_members(&names, cx).map(|()| Command::Ask(Request::Pin(names))),
             b"auto" => Ok(Command::Ask(Request::Pin(Vec::new()))),
+            b"dismiss" => Ok(Command::Dismiss(hosts(cx).into_iter().filter(|host| host.is_alive).collect())),
             b"recover" => Ok(Command::Recover { hosts: hosts(cx), confirmed: is_confirmed.then_some(names) }),
-            _ => Err("the action must be init, set, auto or recover".to_owned()),
+            _ => Err("the action must be init, set, auto, dismiss or recover".to_owned()),
         });
         match command {
             Ok(Command::Init(_)) if cx.node.keyring().is_none() => {

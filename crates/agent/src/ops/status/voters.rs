@@ -11,7 +11,7 @@ use crate::model::remedy::{self, Remedy};
 use crate::model::voters::{is_present, lacks_store};
 use crate::ops::View;
 use villein_core::gotext::duration;
-use villein_core::internal::store::{Link, Phase};
+use villein_core::internal::store::{Divergence, Link, Phase};
 use villein_core::text::Text;
 use villein_rpc::response::{StatusItem, VoterState};
 
@@ -29,6 +29,10 @@ pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
             problem(Severity::Critical, "cannot read the voter list", remedy::unreadable_voter_list())
                 .because(why),
         );
+    }
+    for path in report.kept_logs {
+        let what = "is a log of the store that was set aside";
+        all.push(Problem::new(Severity::Info, kind::STORE, what, remedy::kept_log(path)).of(path));
     }
     if let Some(rival) = view.features.duties.report().rival() {
         let what = format!("conflicts with the list of {rival}, so this voter grants no new lease");
@@ -62,6 +66,13 @@ fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
     if let Some(why) = link.replica_failure() {
         let remedy = remedy::failed_replica();
         all.push(problem(Severity::Warning, "the store's replica has failed", remedy).because(why));
+    }
+    if let Some(Divergence { hosts, since }) = link.divergence() {
+        let hosts: Vec<Text> = hosts.iter().cloned().collect();
+        let why = format!("{} had different contents after the same entry", listed(&hosts));
+        let age = Age::Ago(u64::try_from(cx.clock.unix_seconds.saturating_sub(*since)).unwrap_or(0));
+        let diverged = problem(Severity::Critical, "were found to differ", remedy::diverged_store());
+        all.push(diverged.of("the copies of the store").because(&why).aged(age));
     }
     if link.foreign(cx.clock.now).is_some() {
         let store = cx.voters.store().or(cx.settings.token_store).unwrap_or(0);

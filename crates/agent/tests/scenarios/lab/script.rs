@@ -125,6 +125,7 @@ impl Environment for Script {
             | Action::StartReplica(_)
             | Action::WriteReplica(_)
             | Action::StopReplica
+            | Action::ListDirectory(_)
             | Action::Exit(_) => {
                 return world.perform(host, action);
             }

@@ -30,6 +30,8 @@ pub(super) fn text(all: &Voters) -> String {
     let mut lines =
         vec![String::from_utf8_lossy(&table(&all.voters.iter().map(row).collect::<Vec<_>>())).into_owned()];
     lines.push(match all.tolerates {
+        // The others may have one without this host.
+        ..0 if all.leader.is_empty() => "No quorum answers this host, so no duty can run on it.".to_owned(),
         ..0 => "No quorum: no duty can run.".to_owned(),
         0 => "The quorum tolerates no failure.".to_owned(),
         1 => "The quorum tolerates 1 failure.".to_owned(),
@@ -53,6 +55,12 @@ pub(super) fn text(all: &Voters) -> String {
         lines.push(format!(
             "Pinned to {}, so lost voters are not replaced. 'villein voters auto' undoes that.",
             names(&all.pinned)
+        ));
+    }
+    if all.log_version > 1 {
+        lines.push(format!(
+            "The store's log has version {}, so its voters cannot be rolled back to Villein 0.5.",
+            all.log_version
         ));
     }
     lines.join("\n") + "\n"
@@ -83,6 +91,7 @@ pub(super) fn json(all: &Voters) -> Value {
         "pinned": all.pinned.iter().map(Text::to_string).collect::<Value>(),
         "change": optional(&all.change),
         "seconds_left": (all.seconds > 0).then_some(all.seconds),
+        "log_version": (all.log_version > 0).then_some(all.log_version),
         "voters": all.voters.iter().map(voter).collect::<Value>(),
     })
 }

@@ -58,10 +58,10 @@ pub(crate) fn run(args: &VotersArgs, out: &mut impl Write) -> Outcome {
     let names = rest.iter().flat_map(|word| word.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
     let names: Vec<Text> = names.filter(|name| !name.is_empty()).map(Text::from).collect();
     let misuse = match (action, names.len()) {
-        (b"set", 1 | 3 | 5 | 7) | (b"list" | b"auto" | b"recover" | b"reset", 0) => None,
+        (b"set", 1 | 3 | 5 | 7) | (b"list" | b"auto" | b"dismiss" | b"recover" | b"reset", 0) => None,
         (b"set", _) => Some("voters set takes 1, 3, 5 or 7 names, as in: villein voters set a,b,c"),
-        (b"list" | b"auto" | b"recover" | b"reset", _) => Some("Only voters set takes names."),
-        _ => Some("The action must be set, auto, recover or reset."),
+        (b"list" | b"auto" | b"dismiss" | b"recover" | b"reset", _) => Some("Only voters set takes names."),
+        _ => Some("The action must be set, auto, dismiss, recover or reset."),
     };
     if misuse.is_some() {
         return Err(Failure::Misuse(misuse));
@@ -75,6 +75,13 @@ pub(crate) fn run(args: &VotersArgs, out: &mut impl Write) -> Outcome {
             return Ok(writeln!(
                 out,
                 "This host is alone now. Run 'villein join -token-file=-' or 'villein init'."
+            )?);
+        }
+        b"dismiss" => {
+            change(&mut client, "dismiss", Vec::new(), false, "Error dismissing the difference")?;
+            return Ok(writeln!(
+                out,
+                "Dismissed. 'villein status' reports it again if the copies still differ."
             )?);
         }
         b"recover" => recover(&mut client, args.yes).and_then(|()| settle(&mut client))?,

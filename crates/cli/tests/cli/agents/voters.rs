@@ -59,12 +59,21 @@ fn voters_replace_a_leaver_and_take_back_a_damaged_replica(runtime: Runtime) {
 
     let store = hosts[1].dir.path("snapshot.store");
     assert_eq!(fs::metadata(&store).expect("it exists").mode() & 0o777, 0o700);
-    fs::write(store.join("log"), "damaged").expect("the directory is writable");
+    for (name, contents) in [("log", "damaged"), ("log.old", "earlier")] {
+        fs::write(store.join(name), contents).expect("the directory is writable");
+    }
     hosts[1].restart("KILL");
-    hosts[1].agent.wait_for("set aside as log.old, because it is damaged");
+    hosts[1].agent.wait_for("was set aside, because it is damaged");
     hosts[1].agent.wait_for("voters are changing");
     assert_ne!(settled(&hosts[3], "seat2 seat3 seat4")["voters"][0]["id"], before["voters"][0]["id"]);
     assert!(fencing_token(&hosts[3]) > token);
+
+    let kept = ["log.old", "log.old.1"].map(|name| fs::read_to_string(store.join(name)).expect("it is kept"));
+    assert_eq!(kept, ["earlier", "damaged"]);
+    let doctor = || villein(&hosts[3], "doctor");
+    first("doctor names both logs", doctor, |printed| printed.stdout.matches("was set aside").count() == 2);
+    fs::remove_file(store.join("log.old.1")).expect("it is there");
+    first("doctor forgets one", doctor, |printed| printed.stdout.matches("was set aside").count() == 1);
 }
 
 fn recovery_needs_a_confirmation_and_raises_fencing_tokens(runtime: Runtime) {

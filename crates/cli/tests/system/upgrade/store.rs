@@ -42,6 +42,39 @@ fn store_with_0_5_works_under_a_leader_of_each_release(runtime: Runtime) {
         let replica = || villein(host, "kv export -stale").stdout;
         wait_until("the replicas are equal", || replica() == export, replica);
     }
+    upgrade_log(&mut a, &b, runtime, &program);
+}
+
+/// `last` is the only voter of the old release. Its rollback works until a long key is written, and then harms nothing.
+fn upgrade_log(last: &mut Host, other: &Host, runtime: Runtime, program: &str) {
+    let put = format!("kv put {} long", "k".repeat(4096));
+    let is_refused = || {
+        let refused = villein(other, &put);
+        refused.status == Some(1) && refused.stderr.contains("run Villein 0.6 or later")
+    };
+    wait_until("a long key is refused", is_refused, || villein(other, &put).stderr);
+
+    last.runtime = runtime;
+    last.restart("TERM");
+    first("a long key is stored", || villein(other, &put), |printed| printed.status == Some(0));
+    first(
+        "voters names the version",
+        || villein(other, "voters"),
+        |printed| printed.stdout.contains("cannot be rolled back"),
+    );
+    last.agent.wait_for("log now has version 2");
+
+    downgrade(last, program);
+    last.agent.wait_for("the log has format 2, which needs a later release");
+    assert!(!last.dir.path("snapshot.store/log.old").exists());
+    last.runtime = runtime;
+    last.restart("TERM");
+    first(
+        "all vote again",
+        || villein(other, "voters"),
+        |printed| printed.stdout.contains("tolerates 1 failure"),
+    );
+    assert!(!villein(other, "status").stdout.contains("differ"));
 }
 
 /// Writes and reads keys through all three voters, while one of `pair` leads. `other` runs the other release.

@@ -168,7 +168,7 @@ fn stop(agents: [Agent; 3]) {
     for mut agent in agents {
         agent.wait();
         let log = agent.output();
-        assert!(!log.contains("damaged") && !log.contains("log.old"), "{log}");
+        assert!(!log.contains("damaged") && !log.contains("set aside"), "{log}");
     }
 }
 

@@ -74,6 +74,30 @@ struct Pages {
     weight: usize,
 }
 
+impl Question {
+    /// What to send to this replica now. `floor` is the number of the oldest open write.
+    fn next_ask(&mut self, floor: u64, target: &Target, now: Instant) -> Ask {
+        // Only the first copy sets `after`: a later index could be past the entry that has applied that copy.
+        if let Ask::Write(write) = &mut self.ask
+            && self.first_sent.is_none()
+        {
+            let needed = write.change.log_version();
+            if needed > target.details.log_version {
+                self.repeat_at = now + REPEAT_MIN;
+                return Ask::Upgrade(needed);
+            }
+            write.floor = floor;
+            write.after = target.applied;
+        }
+        let waited = now.since(*self.first_sent.get_or_insert(now));
+        self.repeat_at = now + waited.clamp(REPEAT_MIN, REPEAT_MAX);
+        match &self.pages {
+            Some(Pages { found, .. }) => Ask::More { applied: found.applied, offset: found.items.len() },
+            None => self.ask.clone(),
+        }
+    }
+}
+
 impl Pages {
     /// Pages of another state of the store would mix two results.
     fn is_followed_by(&self, page: &Page) -> bool {
@@ -126,6 +150,10 @@ impl Client {
         let sender = Target::new(from, &answers, now);
         if self.target.as_ref().is_none_or(|target| target.yields_to(&sender, now)) {
             let old = self.target.replace(sender);
+            // Writes may have been waiting for this version of the log.
+            if old.as_ref().is_some_and(|old| old.details.log_version < answers.details.log_version) {
+                self.unsent.extend(self.open.keys());
+            }
             // Another replica, or the same in another term, knows nothing of the open questions.
             if old.is_none_or(|old| old.host != *from || old.leads != answers.leads) {
                 self.unsent.extend(self.open.keys());
@@ -144,6 +172,9 @@ impl Client {
         let is_internal = question.as_ref().is_none_or(|question| question.clients.is_empty());
         match answer {
             Answer::Page(page) => self.on_page(number, page, now),
+            // This is a late answer to the upgrade, and the write itself has been sent since.
+            Answer::Refused(Error::NotUpgraded)
+                if question.as_ref().is_some_and(|question| question.first_sent.is_some()) => {}
             Answer::Refused(error) => self.finish(number, &Err(error)),
             Answer::Lost => {
                 if question.and_then(|question| question.pages.take()).is_some() {
@@ -192,8 +223,9 @@ impl Client {
 
     /// Does what is due. It follows every other call.
     pub(crate) fn advance(&mut self, now: Instant) {
-        let failed = self.watches.expire(self.contact, now);
-        self.out.extend(failed.into_iter().map(|id| Output::Done(id, Err(Error::NoQuorum))));
+        for id in self.watches.expire(self.contact, now) {
+            self.out.push(Output::Done(id, Err(self.failure(now))));
+        }
         for (id, waiter) in std::mem::take(&mut self.watches.woken) {
             let since = if waiter.read.is_stale { now } else { waiter.since.max(self.contact) };
             self.ask(Ask::Read(waiter.read), Some(id), since + PATIENCE);
@@ -262,14 +294,20 @@ impl Client {
         self.out.extend(clients.into_iter().map(|id| Output::Done(id, outcome.clone())));
     }
 
+    /// Why requests have no outcome at present.
+    fn failure(&self, now: Instant) -> Error {
+        self.target.as_ref().map_or(Error::Unreachable, |target| target.failure(now))
+    }
+
     /// Gives up or repeats what is unanswered, and looks for the leader if that may help.
     fn sweep(&mut self, now: Instant) {
         let mut failed = Vec::new();
+        let failure = self.failure(now);
         let mut is_urgent = self.watches.needs_quorum();
         for (number, question) in &self.open {
             is_urgent |= !question.clients.is_empty();
             match question.ask {
-                Ask::Watch(_) if !self.watches.has(*number) => failed.push((*number, Error::NoQuorum)),
+                Ask::Watch(_) if !self.watches.has(*number) => failed.push((*number, failure)),
                 _ if now < question.until => {
                     if question.repeat_at <= now {
                         self.unsent.insert(*number);
@@ -277,7 +315,7 @@ impl Client {
                 }
                 // A replica may have it, and commit it later.
                 Ask::Write(_) if question.first_sent.is_some() => failed.push((*number, Error::Unknown)),
-                _ => failed.push((*number, Error::NoQuorum)),
+                _ => failed.push((*number, failure)),
             }
         }
         for (number, error) in failed {
@@ -298,32 +336,36 @@ impl Client {
         let Some(target) = &mut self.target else { return };
         let first_write = self.open.iter().find(|(_, question)| matches!(question.ask, Ask::Write(_)));
         let floor = first_write.map_or(0, |(number, _)| *number);
-        let mut asks = Vec::new();
+        let (mut asks, mut unsupported) = (Vec::new(), Vec::new());
         for number in unsent {
             let Some(question) = self.open.get_mut(&number) else { continue };
-            let ask = match (&mut question.ask, &question.pages) {
-                (_, Some(Pages { found, .. })) => {
-                    Ask::More { applied: found.applied, offset: found.items.len() }
-                }
-                (ask, _) if ask.needs_leader() && target.leads.is_none() => continue,
-                (Ask::Watch(_), _) if !self.watches.has(number) => continue,
-                // Only the first copy sets `after`: a later index could be past the entry that has applied that copy.
-                (Ask::Write(write), _) if question.first_sent.is_none() => {
-                    debug_assert!(floor <= number, "no receipt is dropped while its write is open");
-                    write.floor = floor;
-                    write.after = target.applied;
-                    Ask::Write(write.clone())
-                }
-                (ask, _) => ask.clone(),
-            };
-            let waited = now.since(*question.first_sent.get_or_insert(now));
-            question.repeat_at = now + waited.clamp(REPEAT_MIN, REPEAT_MAX);
-            asks.push((number, ask));
+            let is_watch = matches!(question.ask, Ask::Watch(_));
+            let lacks_leader =
+                question.pages.is_none() && question.ask.needs_leader() && target.leads.is_none();
+            if lacks_leader || is_watch && !self.watches.has(number) {
+                continue;
+            }
+            if question.ask.log_version() <= target.details.supports {
+                debug_assert!(
+                    floor <= number || !matches!(question.ask, Ask::Write(_)),
+                    "no receipt is dropped while its write is open"
+                );
+                asks.push((number, question.next_ask(floor, target, now)));
+            } else if question.first_sent.is_none() {
+                unsupported.push(number);
+            }
         }
         if !asks.is_empty() {
             target.asked_at.get_or_insert(now);
             let message = |asks| Output::Send(target.host.clone(), Asks { run: self.run, asks });
             self.out.extend(batches(asks, Ask::weight).into_iter().map(message));
+        }
+        // A replica of an older release would drop these without an answer.
+        for number in unsupported {
+            for id in self.watches.remove_all(number) {
+                self.out.push(Output::Done(id, Err(Error::NotUpgraded)));
+            }
+            self.finish(number, &Err(Error::NotUpgraded));
         }
     }
 }

@@ -1,10 +1,17 @@
 //! The limits of the store. It is for configuration and coordination, so all of it fits in a voter's memory.
+//!
+//! Those that decide how an entry applies may change only with a new [`LogVersion`](crate::store::LogVersion).
 
 use crate::time::Duration;
 use std::ops::RangeInclusive;
 
-/// Bytes of a key or a session's name, of a value, and of all keys and values in a transaction.
-pub const KEY: usize = 512;
+/// Bytes of a key. Vault needs about 65 for each level of a secret's path.
+pub const KEY: usize = 4 << 10;
+
+/// Bytes of a key in the first version of the log, and of a session's name.
+pub const SHORT_KEY: usize = 512;
+
+/// Bytes of a value, and of all keys and values in a transaction.
 pub const VALUE: usize = 512 << 10;
 pub const TRANSACTION: usize = 768 << 10;
 
@@ -29,5 +36,5 @@ pub const REQUESTS: usize = 8192;
 /// Bytes after which a message ends. With the largest transaction it still fits one message of a call.
 pub const MESSAGE: usize = 256 << 10;
 
-/// Time without a quorum after which a request fails. It covers three elections, and ends well before the shortest session.
+/// Time without an outcome after which a request fails. It covers three elections, and ends well before the shortest session.
 pub const PATIENCE: Duration = Duration::from_secs(6);

@@ -2,6 +2,7 @@
 
 use super::limits;
 use super::request::{Change, Error, Found, Read, Scope, SessionId};
+use crate::store::{LogVersion, appended};
 use serde::{Deserialize, Serialize};
 
 /// Upper bound of the bytes of a few numbers.
@@ -28,6 +29,8 @@ pub enum Ask {
     Watch(Scope),
     /// Keeps these watches, and ends older ones.
     Ping(Vec<ListedWatch>),
+    /// Stands in for a write until the log has the version that it needs. So a refusal cannot be overtaken by the write itself.
+    Upgrade(LogVersion),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +57,18 @@ pub struct Answers {
     pub leads: Option<u64>,
     pub applied: u64,
     pub answers: Vec<(u64, Answer)>,
+    #[serde(deserialize_with = "appended::or_default", skip_serializing_if = "appended::is_default")]
+    pub details: ReplicaDetails,
+}
+
+/// What a replica says of itself with each answer. Release 0.5 sends none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaDetails {
+    /// The highest version of the log that its release supports, and the one that its log has.
+    pub supports: LogVersion,
+    pub log_version: LogVersion,
+    /// It has just heard from another replica that leads.
+    pub follows: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,12 +100,26 @@ impl Ask {
             Ask::Read(read) => read.query.check(),
             Ask::Write(write) => write.change.check(),
             Ask::Watch(scope) => scope.check(),
-            Ask::Renew(_) | Ask::More { .. } | Ask::Ping(_) => Ok(()),
+            Ask::Renew(_) | Ask::More { .. } | Ask::Ping(_) | Ask::Upgrade(_) => Ok(()),
         }
     }
 
     pub fn needs_leader(&self) -> bool {
-        matches!(self, Ask::Read(Read { is_stale: false, .. }) | Ask::Write(_) | Ask::Renew(_))
+        matches!(
+            self,
+            Ask::Read(Read { is_stale: false, .. }) | Ask::Write(_) | Ask::Renew(_) | Ask::Upgrade(_)
+        )
+    }
+
+    /// The version of the log that a replica must support to understand it.
+    pub fn log_version(&self) -> LogVersion {
+        match self {
+            Ask::Read(read) => read.query.log_version(),
+            Ask::Write(write) => write.change.log_version(),
+            Ask::Watch(scope) => scope.log_version(),
+            Ask::Upgrade(version) => *version,
+            Ask::Renew(_) | Ask::More { .. } | Ask::Ping(_) => LogVersion::FIRST,
+        }
     }
 
     pub fn weight(&self) -> usize {
@@ -98,9 +127,9 @@ impl Ask {
             + match self {
                 Ask::Read(read) => read.query.weight(),
                 Ask::Write(write) => write.change.weight(),
-                Ask::Watch(_) => limits::KEY,
+                Ask::Watch(scope) => scope.weight(),
                 Ask::Ping(watches) => watches.len() * NUMBERS,
-                Ask::Renew(_) | Ask::More { .. } => 0,
+                Ask::Renew(_) | Ask::More { .. } | Ask::Upgrade(_) => 0,
             }
     }
 }

@@ -1,6 +1,7 @@
 //! What a client asks of the store, and what it gets. Keys are UTF-8, and values are bytes.
 
 use super::limits;
+use crate::store::LogVersion;
 use crate::text::Text;
 use crate::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -136,7 +137,8 @@ pub struct Found {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Error {
     NoStore,
-    NoQuorum,
+    /// Replicas answer, and none of them knows a leader.
+    NoLeader,
     /// The write may have been applied, or may still be.
     Unknown,
     /// A key is empty, or is not UTF-8.
@@ -144,10 +146,21 @@ pub enum Error {
     Exceeds(Limit),
     /// The operation with this number cannot be applied.
     Conflict(u8, Conflict),
+    /// The request needs a version of the log that not all replicas are known to support.
+    NotUpgraded,
+    /// The agent has not reached its cluster, so it does not know whether there is a store.
+    NotJoined,
+    /// No replica answers.
+    Unreachable,
+    /// A replica follows a leader, but that one does not answer.
+    LeaderUnreachable,
+    /// The leader answers, but has not completed the request.
+    LeaderStalled,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Limit {
+    /// Or a session's name.
     Key,
     Value,
     Transaction,
@@ -212,10 +225,23 @@ impl Query {
         }
     }
 
+    pub(super) fn log_version(&self) -> LogVersion {
+        match self {
+            Query::Get(scope) => scope.log_version(),
+            Query::Names { prefix, separator } => {
+                LogVersion::for_key(prefix).max(LogVersion::for_key(separator))
+            }
+            Query::Session(_) => LogVersion::FIRST,
+            Query::Transaction(ops) => log_version(ops),
+        }
+    }
+
     pub(super) fn weight(&self) -> usize {
         match self {
+            Query::Get(scope) => scope.weight(),
+            Query::Names { prefix, separator } => OVERHEAD + prefix.len() + separator.len(),
+            Query::Session(_) => OVERHEAD,
             Query::Transaction(ops) => ops.iter().map(Op::weight).sum(),
-            _ => 2 * limits::KEY,
         }
     }
 }
@@ -228,6 +254,22 @@ impl Scope {
             Scope::Sessions => Ok(()),
         }
     }
+
+    /// The key or the prefix.
+    fn key(&self) -> &[u8] {
+        match self {
+            Scope::Key(key) | Scope::Tree(key) => key,
+            Scope::Sessions => &[],
+        }
+    }
+
+    pub(super) fn log_version(&self) -> LogVersion {
+        LogVersion::for_key(self.key())
+    }
+
+    pub(super) fn weight(&self) -> usize {
+        OVERHEAD + self.key().len()
+    }
 }
 
 impl Change {
@@ -238,9 +280,17 @@ impl Change {
                 Err(Error::Exceeds(Limit::Ttl))
             }
             Change::CreateSession(session) => {
-                within(session.name.len().max(session.node.len()), limits::KEY, Limit::Key)
+                within(session.name.len().max(session.node.len()), limits::SHORT_KEY, Limit::Key)
             }
             Change::DestroySession(_) => Ok(()),
+        }
+    }
+
+    /// The lowest version of the log that can have it as an entry.
+    pub fn log_version(&self) -> LogVersion {
+        match self {
+            Change::Transaction(ops) => log_version(ops),
+            Change::CreateSession(_) | Change::DestroySession(_) => LogVersion::FIRST,
         }
     }
 
@@ -320,6 +370,10 @@ fn check(ops: &[Op]) -> Result<(), Error> {
         within(op.value.len(), limits::VALUE, Limit::Value)?;
     }
     within(ops.iter().map(|op| op.key.len() + op.value.len()).sum(), limits::TRANSACTION, Limit::Transaction)
+}
+
+fn log_version(ops: &[Op]) -> LogVersion {
+    ops.iter().map(|op| LogVersion::for_key(&op.key)).max().unwrap_or_default()
 }
 
 fn within(size: usize, most: usize, limit: Limit) -> Result<(), Error> {

@@ -90,6 +90,16 @@ impl Watches {
         Some(waiter)
     }
 
+    /// Ends the watch with this number, if there is one, and returns its waiters.
+    pub(super) fn remove_all(&mut self, number: u64) -> BTreeSet<u64> {
+        let watch = self.numbers.get(&number).and_then(|scope| self.scopes.get(scope));
+        let waiters = watch.map(|watch| watch.waiters.clone()).unwrap_or_default();
+        for id in &waiters {
+            self.remove(*id);
+        }
+        waiters
+    }
+
     fn wake(&mut self, id: u64) {
         let waiter = self.remove(id);
         self.woken.extend(waiter.map(|waiter| (id, waiter)));

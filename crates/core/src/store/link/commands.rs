@@ -32,6 +32,8 @@ pub enum Command {
         confirmed: Option<Vec<Text>>,
     },
     Ask(Request),
+    /// Has those of these members that report a divergence forget it.
+    Dismiss(Vec<Host>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +44,8 @@ pub enum Outcome {
     Unconfirmed(Recovery),
     /// The request is committed.
     Answered(Progress),
+    /// No member that answers reports a divergence any more.
+    Dismissed,
     Refused(Refusal),
     /// The outcome is unknown.
     TimedOut,
@@ -77,6 +81,33 @@ enum Stage {
 enum Purpose {
     Init,
     Recover(Option<Vec<Text>>),
+    Dismiss,
+}
+
+impl Purpose {
+    /// The hosts to ask in the next round.
+    fn open_hosts(&self, reports: &Reports) -> Vec<Text> {
+        match self {
+            Purpose::Init | Purpose::Recover(_) => founding::inconclusive(reports),
+            Purpose::Dismiss => {
+                let is_open = |one: &Respondent| one.report.is_none() || has_divergence(one);
+                reports.iter().filter(|(_, one)| is_open(one)).map(|(name, _)| name.clone()).collect()
+            }
+        }
+    }
+
+    /// Only a host that has reported a divergence is known to understand a dismissal.
+    fn question(&self, number: u64, respondent: &Respondent) -> Body {
+        if *self == Purpose::Dismiss && has_divergence(respondent) {
+            Body::Dismiss(number)
+        } else {
+            Body::ReportRequest(number)
+        }
+    }
+}
+
+fn has_divergence(respondent: &Respondent) -> bool {
+    respondent.report.as_ref().is_some_and(|report| report.details.has_divergence)
 }
 
 impl Pending {
@@ -88,7 +119,9 @@ impl Pending {
 impl Link {
     /// Whether an `init` or a recovery runs here.
     pub(super) fn coordinates(&self) -> bool {
-        self.commands.values().any(|pending| !matches!(pending.stage, Stage::Asking(_)))
+        self.commands.values().any(|pending| {
+            !matches!(pending.stage, Stage::Asking(_) | Stage::Collecting { purpose: Purpose::Dismiss, .. })
+        })
     }
 
     pub(super) fn begin_command(&mut self, id: u64, command: Command, cx: &mut Cx<'_>) {
@@ -102,9 +135,10 @@ impl Link {
         let begun = match (command, self.list()) {
             (Command::Init(_), Some(_)) => return cx.out.push(Action::Done(id, Outcome::Founded)),
             (_, None) if self.config.token_store.is_some() => Err(Refusal::Invited),
-            (Command::Recover { .. } | Command::Ask(_), None) => Err(Refusal::NoStore),
+            (Command::Recover { .. } | Command::Ask(_) | Command::Dismiss(_), None) => Err(Refusal::NoStore),
             (Command::Ask(Request::Describe), _) => Ok((Stage::Asking(Request::Describe), cx.now + DESCRIBE)),
             (Command::Ask(request), _) => Ok((Stage::Asking(request), cx.now + CHANGE)),
+            (Command::Dismiss(hosts), _) => collect(Purpose::Dismiss, hosts),
             _ if self.is_founding() => Err(Refusal::Busy(self.config.name.clone())),
             (Command::Init(hosts), _) => collect(Purpose::Init, hosts),
             (Command::Recover { hosts, confirmed }, _) => collect(Purpose::Recover(confirmed), hosts),
@@ -170,7 +204,7 @@ impl Link {
                             .entry(seat.name.clone())
                             .or_insert(Respondent { addr: seat.addr, report: None });
                     }
-                    *unasked = founding::inconclusive(reports);
+                    *unasked = purpose.open_hosts(reports);
                     *round += 1;
                 }
                 if unasked.is_empty() || *round > ROUNDS {
@@ -179,7 +213,7 @@ impl Link {
                     return self.advance_command(number, pending, cx);
                 }
                 for name in unasked.split_off(unasked.len().saturating_sub(BATCH)) {
-                    self.send(&name, Body::ReportRequest(number), cx);
+                    self.send(&name, purpose.question(number, &reports[&name]), cx);
                 }
                 pause = if unasked.is_empty() { REPEAT } else { BATCH_PAUSE };
             }
@@ -189,6 +223,15 @@ impl Link {
     }
 
     fn conclude(&mut self, purpose: &Purpose, reports: &Reports, cx: &Cx<'_>) -> Result<Stage, Outcome> {
+        if *purpose == Purpose::Dismiss {
+            let remaining = reports.iter().filter(|(_, one)| has_divergence(one));
+            let names: Vec<Text> = remaining.map(|(name, _)| name.clone()).collect();
+            return Err(if names.is_empty() {
+                Outcome::Dismissed
+            } else {
+                Outcome::Refused(Refusal::Unsaved(names))
+            });
+        }
         let own = &self.config.name;
         if let Some((name, _)) =
             founding::answers(reports).find(|(name, report)| report.is_founding && *name != own)

@@ -4,6 +4,7 @@
 //! without a replica has no timer. Invariant: the link reports an ID or confirms a list only once that is on its disk.
 
 mod commands;
+mod divergence;
 mod founding;
 mod keys;
 mod supervisor;
@@ -13,8 +14,8 @@ pub use self::commands::{Command, Outcome};
 pub use self::founding::Recovery;
 use self::supervisor::Supervisor;
 use super::{
-    Body, Envelope, Host, HostReport, LeaseStatus, ListVersion, Open, Poll, ReplicaId, Role, Seat,
-    StaticList, Status, Stored, ToAgent, ToReplica, VoterList, encode, kv,
+    Body, Envelope, Host, HostDetails, HostReport, LeaseStatus, ListVersion, LogVersion, Open, Poll,
+    ReplicaId, Role, Seat, StaticList, Status, Stored, ToAgent, ToReplica, VoterList, encode, kv,
 };
 use crate::rng::Rng;
 use crate::text::Text;
@@ -121,6 +122,9 @@ pub enum Note {
     Foreign(Text),
     /// The agent exits although it still votes.
     HandoverTimedOut,
+    /// The replica's contents differ from those on this host.
+    Diverged(Text),
+    Upgraded(LogVersion),
 }
 
 #[derive(Debug)]
@@ -298,7 +302,9 @@ impl Link {
     }
 
     fn save_deadline(&self) -> Option<Instant> {
-        let is_outdated = self.saved.id != self.state.id || self.saved.version() != self.state.version();
+        let is_outdated = self.saved.id != self.state.id
+            || self.saved.version() != self.state.version()
+            || self.saved.divergence != self.state.divergence;
         (is_outdated && self.saving.is_none()).then_some(self.save_at)
     }
 
@@ -375,6 +381,7 @@ impl Link {
                 self.send_to_replica(ToReplica::Request { from, number, version, request }, cx);
             }
             (Body::Response(number, result), _) => self.on_response(number, result, cx),
+            (Body::Dismiss(number), _) => self.on_dismiss(&from, number, cx),
         }
     }
 
@@ -433,6 +440,7 @@ impl Link {
                 voters: self.config.static_voters.clone(),
                 lease_time: self.config.lease_time,
             }),
+            details: HostDetails { supports: LogVersion::LATEST, has_divergence: self.has_divergence() },
         }
     }
 

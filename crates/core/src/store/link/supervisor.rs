@@ -128,6 +128,8 @@ impl Link {
             ToAgent::Status(status) => self.on_status(status, cx),
             ToAgent::List(list) => self.accept(list, cx),
             ToAgent::SetAside(why) => cx.out.push(Action::Note(Note::SetAside(why))),
+            ToAgent::Diverged(other) => self.on_diverged(other, cx),
+            ToAgent::Upgraded(version) => cx.out.push(Action::Note(Note::Upgraded(version))),
             // Its messages would carry the version of a list from another log.
             _ if self.replica().is_none() => {}
             ToAgent::Packet { to, bytes } => self.send(&to, Body::Log(bytes), cx),

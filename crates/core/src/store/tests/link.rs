@@ -1,9 +1,12 @@
 //! What one link answers. `cargo xtask sim store` tests links together.
 
 use super::{envelope, list, stored};
-use villein_core::internal::store::kv::{self, Answer, Answers, Found, Item, Page, Query, Read, Scope};
+use villein_core::internal::store::kv::{
+    self, Answer, Answers, Ask, Block, Error, Found, Item, Op, Page, Query, Read, ReplicaDetails, Scope,
+    Verb, limits,
+};
 use villein_core::internal::store::{
-    Action, Body, Config, Envelope, Input, LeaseStatus, Link, ListVersion, Local, Stored,
+    Action, Body, Config, Envelope, Input, LeaseStatus, Link, ListVersion, Local, LogVersion, Stored, ToAgent,
 };
 use villein_core::time::{Duration, Instant};
 
@@ -17,6 +20,10 @@ fn link(token_store: Option<u64>, has_list: bool) -> Link {
 }
 
 fn give(link: &mut Link, input: Input<'_>) -> Vec<Action> {
+    give_at(link, Instant::ORIGIN, input)
+}
+
+fn give_at(link: &mut Link, now: Instant, input: Input<'_>) -> Vec<Action> {
     let local = Local {
         addr: ([192, 0, 2, 9], 7946).into(),
         unix_seconds: 1,
@@ -25,7 +32,7 @@ fn give(link: &mut Link, input: Input<'_>) -> Vec<Action> {
         lease_status: LeaseStatus::default(),
     };
     let mut out = Vec::new();
-    link.handle(Instant::ORIGIN, input, &local, &mut out);
+    link.handle(now, input, &local, &mut out);
     out
 }
 
@@ -68,7 +75,13 @@ fn result_takes_only_the_next_page_of_the_same_state() {
     let mut give_page = |key: &str, applied, offset| {
         let found = Found { index: 1, applied, items: vec![Item::Key(key.into(), kv::Entry::default())] };
         let page = Answer::Page(Page { found, offset, is_last: offset > 0 });
-        let answers = Answers { run, leads: Some(1), applied, answers: vec![(1, page)] };
+        let answers = Answers {
+            run,
+            leads: Some(1),
+            applied,
+            answers: vec![(1, page)],
+            details: ReplicaDetails::default(),
+        };
         give(link, Input::Message(envelope(Body::Answers(answers)))).into_iter().find_map(|action| {
             match action {
                 Action::Answered(_, Ok(found)) => {
@@ -82,4 +95,104 @@ fn result_takes_only_the_next_page_of_the_same_state() {
     assert_eq!(give_page("of another state", 6, 1), None);
     assert_eq!(give_page("third", 5, 2), None);
     assert_eq!(give_page("second", 5, 1), Some(vec!["first".to_owned(), "second".to_owned()]));
+}
+
+const NEW: ReplicaDetails =
+    ReplicaDetails { supports: LogVersion::LATEST, log_version: LogVersion::FIRST, follows: false };
+
+/// Begins request 1, and returns an answer of the leader to its search.
+fn begin(link: &mut Link, request: kv::Request) -> Answers {
+    let asked = sent(&give(link, Input::Request(1, request)));
+    let [Body::Asks(kv::Asks { run, .. })] = asked[..] else { panic!("{asked:?}") };
+    Answers { run, leads: Some(1), applied: 5, answers: Vec::new(), details: NEW }
+}
+
+fn answer(link: &mut Link, answers: Answers) -> Vec<Action> {
+    give(link, Input::Message(envelope(Body::Answers(answers))))
+}
+
+fn asked(actions: &[Action]) -> Vec<Ask> {
+    let asks = |body| if let Body::Asks(kv::Asks { asks, .. }) = body { asks } else { Vec::new() };
+    sent(actions).into_iter().flat_map(asks).map(|(_, ask)| ask).collect()
+}
+
+fn failure(actions: &[Action]) -> Option<Error> {
+    actions
+        .iter()
+        .find_map(|action| if let Action::Answered(1, Err(error)) = action { Some(*error) } else { None })
+}
+
+fn long_key() -> Op {
+    Op::new(Verb::Set, "k".repeat(limits::SHORT_KEY + 1).into())
+}
+
+#[test]
+fn failure_names_what_the_replicas_have_answered() {
+    for (leads, follows, is_silent, expected) in [
+        (None, false, true, Error::Unreachable),
+        (None, false, false, Error::NoLeader),
+        (None, true, false, Error::LeaderUnreachable),
+        (Some(1), false, false, Error::LeaderStalled),
+    ] {
+        let link = &mut link(None, true);
+        let read = Read { query: Query::Get(Scope::Key("k".into())), is_stale: false };
+        let answers = Answers {
+            leads,
+            details: ReplicaDetails { follows, ..NEW },
+            ..begin(link, kv::Request::Read(read, None))
+        };
+        let end = Instant::ORIGIN + limits::PATIENCE;
+        let answered_at =
+            if is_silent { Instant::ORIGIN } else { Instant::ORIGIN + limits::PATIENCE * 9 / 10 };
+        give_at(link, answered_at, Input::Message(envelope(Body::Answers(answers))));
+        assert_eq!(failure(&give_at(link, end, Input::Tick)), Some(expected));
+    }
+}
+
+#[test]
+fn long_key_is_not_sent_to_a_replica_that_would_drop_it() {
+    let read = Read { query: Query::Get(long_key().scope()), is_stale: false };
+    let block = Block { index: 1, wait: Duration::from_mins(1) };
+    for request in [
+        kv::Request::transaction(vec![long_key()], false),
+        kv::Request::Read(read.clone(), None),
+        kv::Request::Read(read, Some(block)),
+    ] {
+        let link = &mut link(None, true);
+        let old = Answers { details: ReplicaDetails::default(), ..begin(link, request) };
+        let actions = answer(link, old);
+        assert_eq!(failure(&actions), Some(Error::NotUpgraded));
+        assert!(asked(&actions).iter().all(|ask| matches!(ask, Ask::Ping(_))), "{actions:?}");
+    }
+}
+
+#[test]
+fn write_waits_for_its_upgrade_and_then_ignores_a_late_refusal() {
+    for is_upgraded in [false, true] {
+        let link = &mut link(None, true);
+        let first = begin(link, kv::Request::transaction(vec![long_key()], false));
+        assert_eq!(asked(&answer(link, first.clone())), [Ask::Upgrade(LogVersion::LONG_KEYS)]);
+        if is_upgraded {
+            let details = ReplicaDetails { log_version: LogVersion::LONG_KEYS, ..NEW };
+            let asks = asked(&answer(link, Answers { details, ..first.clone() }));
+            assert!(matches!(asks[..], [Ask::Write(_)]), "{asks:?}");
+        }
+        let refusal = Answers { answers: vec![(1, Answer::Refused(Error::NotUpgraded))], ..first };
+        assert_eq!(failure(&answer(link, refusal)), (!is_upgraded).then_some(Error::NotUpgraded));
+    }
+}
+
+#[test]
+fn dismissal_is_confirmed_only_once_it_is_stored() {
+    let link = &mut link(None, true);
+    give(link, Input::FromReplica(ToAgent::Diverged("a".into())));
+    give(link, Input::Saved(true));
+    let is_still_reported =
+        |link: &mut Link| match &sent(&give(link, Input::Message(envelope(Body::Dismiss(7)))))[..] {
+            [Body::ReportResponse(7, report)] => report.details.has_divergence,
+            other => panic!("{other:?}"),
+        };
+    assert!(is_still_reported(link));
+    give(link, Input::Saved(true));
+    assert!(!is_still_reported(link));
 }

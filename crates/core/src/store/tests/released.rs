@@ -7,7 +7,7 @@ use super::{envelope, list};
 use std::fmt::Write as _;
 use villein_core::internal::store::kv::{
     Answer, Answers, Ask, Asks, Change, Conflict, Entry, Error, Found, Item, Limit, ListedWatch, Op, Page,
-    Query, Read, Scope, Session, Usage, Verb, Write,
+    Query, Read, ReplicaDetails, Scope, Session, Usage, Verb, Write,
 };
 use villein_core::internal::store::{
     Body, Envelope, HostReport, LeaseStatus, Poll, Position, Progress, Refusal, Request, StaticList, Status,
@@ -65,7 +65,13 @@ fn reports() -> [HostReport; 6] {
 fn responses() -> Vec<Result<Progress, Refusal>> {
     let steps =
         [Step::Preparing(names()), Step::Confirming(names()), Step::Expiring(Duration::from_secs(41))];
-    let progress = |step| Ok(Progress { silent: vec![(42, Duration::from_millis(43))], step: Some(step) });
+    let progress = |step| {
+        Ok(Progress {
+            silent: vec![(42, Duration::from_millis(43))],
+            step: Some(step),
+            ..Progress::default()
+        })
+    };
     let refusals = [
         Refusal::NoStore,
         Refusal::Invited,
@@ -151,7 +157,7 @@ fn errors() -> Vec<Error> {
         Conflict::Delayed,
         Conflict::NotHeld,
     ];
-    let mut errors = vec![Error::NoStore, Error::NoQuorum, Error::Unknown, Error::InvalidKey];
+    let mut errors = vec![Error::NoStore, Error::NoLeader, Error::Unknown, Error::InvalidKey];
     errors.extend(limits.map(Error::Exceeds));
     errors.extend(conflicts.map(|conflict| Error::Conflict(81, conflict)));
     errors
@@ -203,7 +209,13 @@ fn every_message() -> Vec<(String, Envelope)> {
     let ask = |ask| Body::Asks(Asks { run: 16, asks: vec![(17, ask)] });
     add("ask", asks().into_iter().map(ask).collect());
     let answer = |answer| {
-        Body::Answers(Answers { run: 16, leads: Some(18), applied: 19, answers: vec![(17, answer)] })
+        Body::Answers(Answers {
+            run: 16,
+            leads: Some(18),
+            applied: 19,
+            answers: vec![(17, answer)],
+            details: ReplicaDetails::default(),
+        })
     };
     add("answer", answers().into_iter().map(answer).collect());
     messages

@@ -3,6 +3,7 @@
 
 mod consumers;
 pub(super) mod instances;
+pub(super) mod keys;
 pub(super) mod readers;
 pub(super) mod rest;
 pub(super) mod status;
@@ -62,6 +63,14 @@ pub enum Rule {
     NoDutyTwice,
     /// No event runs twice on a host, or after a refusal, or on a host that is newer than the event.
     NoEventTwice,
+    /// While a majority of the voters is healthy and connected, a client that reaches one of them is served within a bound.
+    StoreServes,
+    /// A read returns the last acknowledged write, or one whose outcome is unknown.
+    KeysAreKept,
+    /// No session ends within its TTL of an acknowledged renewal.
+    SessionsLast,
+    /// At rest, generated files have the last value of their key.
+    FilesFollowKeys,
     /// No agent exits, panics or spins by itself.
     KeepsRunning,
     /// At rest, member lists and load balancers agree with what each host announces, and the duty runs.
@@ -120,6 +129,10 @@ impl Rule {
         Rule::DrainSucceeds,
     ];
 
+    /// Those that need a store.
+    pub(super) const OF_STORE: [Rule; 4] =
+        [Rule::StoreServes, Rule::KeysAreKept, Rule::SessionsLast, Rule::FilesFollowKeys];
+
     /// Name under which the worlds are counted in which the rule has applied.
     pub(super) fn counter(self) -> String {
         format!("worlds with rule {self:?}")
@@ -152,6 +165,8 @@ pub(super) struct Oracle {
     overdue: BTreeMap<(HostId, HostId, Service), Instant>,
     announced: instances::Announced,
     consumers: BTreeMap<HostId, consumers::Memory>,
+    /// The clients that wait for the store although it should work for them, and since when.
+    unserved: BTreeMap<HostId, Instant>,
 }
 
 type Verdict = Result<(), (Rule, String)>;
@@ -191,6 +206,7 @@ impl Oracle {
         self.instances(world)?;
         self.readers(world)?;
         self.consumers(world)?;
+        self.keys(world)?;
         self.reports(world)?;
         self.singletons(world)
     }

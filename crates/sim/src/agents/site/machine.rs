@@ -5,6 +5,7 @@ use super::children::{Child, ChildKey};
 use super::consumers::Answers;
 use super::docker::Docker;
 use super::guards::Guard;
+use super::keys::{KeyClient, SETTING_FILE, SETTING_TEMPLATE};
 use super::listeners::{Folded, Watcher};
 use super::operations::Ending;
 use super::readers::Reader;
@@ -42,6 +43,7 @@ pub(super) const DUTY: &str = "job";
 
 pub(in crate::agents) const SNAPSHOT: &str = "/var/lib/villein/snapshot";
 pub(super) const REGISTER_TOKEN: &str = "token-of-applications";
+pub(super) const KV_TOKEN: &str = "token-for-all-keys";
 pub(super) const RUN_FILES: &str = "/run/villein/agent";
 const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
 const TAGS_FILE: &str = "/var/lib/villein/tags";
@@ -82,6 +84,9 @@ pub(in crate::agents) struct Machine {
     /// One for each of the readers in its role.
     pub(in crate::agents) readers: Vec<Reader>,
     pub(in crate::agents) docker: Docker,
+    pub(in crate::agents) key_client: KeyClient,
+    /// When a partial failure has last killed its replica.
+    pub(in crate::agents) replica_ended_at: Instant,
     /// What its handlers have received.
     pub(in crate::agents) handled: Folded,
     pub(in crate::agents) watcher: Watcher,
@@ -161,6 +166,9 @@ impl Machine {
         let mut app = file(Service::Web);
         (app["path"], app["template"], app["service"]) = (APP_FILE.into(), APP_TEMPLATE.0.into(), APP.into());
         files.extend(plan.has_instances.then_some(app));
+        let has_keys = plan.store == Some(Store::Managed);
+        files.extend(has_keys.then(|| json!({"path": SETTING_FILE, "template": SETTING_TEMPLATE.0})));
+        set(has_keys, "kv_tokens", json!([{"token": KV_TOKEN, "prefix": "*", "access": "write"}]));
         set(role.is_proxy, "files", files.into());
         set(plan.has_instances && !role.speaks_serf, "docker", true.into());
         let check = json!({"name": "host", "command": CHECK, "every": every, "timeout": timeout, "failures": CHECK_FAILURES});
@@ -237,7 +245,9 @@ impl SiteHost {
 
     pub(super) fn boot_up(&mut self) {
         self.clear_run_dir();
-        self.files.extend([TEMPLATE, APP_TEMPLATE].map(|(path, text)| (path.to_owned(), text.into())));
+        self.files.extend(
+            [TEMPLATE, APP_TEMPLATE, SETTING_TEMPLATE].map(|(path, text)| (path.to_owned(), text.into())),
+        );
         self.load();
     }
 

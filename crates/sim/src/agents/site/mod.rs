@@ -10,16 +10,18 @@ pub(super) mod consumers;
 mod deploy;
 pub(super) mod docker;
 mod guards;
+pub(super) mod keys;
 pub(super) mod listeners;
 pub(super) mod machine;
 mod operations;
+mod partial;
 mod readers;
 
 use self::children::ChildKey;
 use self::clients::Client;
 use self::deploy::Deployment;
 use self::machine::Machine;
-use super::plan::{FIRST_STEP, Plan, Step, name, time};
+use super::plan::{FIRST_STEP, Plan, Step, Store, name, time};
 use super::planted::Fault;
 use super::run::Coverage;
 use super::truth::Truth;
@@ -35,8 +37,8 @@ use villein_agent::internal::agent::copied_files;
 use villein_agent::internal::api::CONSUL_CONN;
 use villein_agent::internal::features::duties::guard;
 use villein_agent::internal::io::{Action, Input};
-use villein_agent::io::{self, Conn, KeepOp, ProcessEnv, Socket};
-use villein_core::time::Duration;
+use villein_agent::io::{self, Conn, FileOp, KeepOp, ProcessEnv, Socket};
+use villein_core::time::{Duration, Instant};
 
 pub(super) type SiteWorld<'a> = World<Site<'a>>;
 pub(super) type SiteHost = Host<Machine>;
@@ -49,6 +51,12 @@ pub(super) struct Site<'a> {
     pub(super) coverage: Coverage,
     /// The `exec` that runs.
     pub(super) deployment: Option<Deployment>,
+    /// Time of the last operation.
+    pub(super) operated_at: Instant,
+    /// Whether the clients of keys run. They stop before anything that may take writes back.
+    pub(super) uses_keys: bool,
+    /// The acknowledged value of the key in the generated files.
+    pub(super) setting: Option<String>,
     /// Commands that wait for an agent, by the number of their connection.
     clients: BTreeMap<u64, Client>,
     last_number: u64,
@@ -124,6 +132,14 @@ impl Environment for Site<'_> {
             Action::Conn { conn: Conn::Http(conn), op } if conn & consumers::SINGLE_REQUEST != 0 => {
                 world.on_single_response(host, conn, op);
             }
+            Action::Conn { conn: Conn::Http(conn), op } if conn & keys::KEY_CLIENT != 0 => {
+                world.on_key_response(host, conn, op);
+            }
+            Action::File { id, path, op: FileOp::Replace { old: Some(_), .. } }
+                if world.has(Fault::UnwatchedKey) && path == keys::SETTING_FILE =>
+            {
+                world.post(host, Duration::ZERO, Input::File { id, result: Ok(None) });
+            }
             Action::Conn { conn: Conn::Rpc(conn), op } => world.on_client(host, conn, op),
             Action::Conn { conn: Conn::Http(conn), op } if conn & CONSUL_CONN != 0 => {
                 world.on_reader(host, conn, op);
@@ -180,6 +196,9 @@ impl<'a> SiteWorld<'a> {
             crashes: Vec::new(),
             coverage: Coverage::new(),
             deployment: None,
+            operated_at: Instant::ORIGIN,
+            uses_keys: plan.store == Some(Store::Managed),
+            setting: None,
             clients: BTreeMap::new(),
             last_number: 0,
             is_traced,

@@ -42,6 +42,7 @@ impl SiteWorld<'_> {
         self.trace(id, format_args!("OPERATION #{} {operation:.1?}", step.number));
         self.count(operation.kind().counter());
         self.note_eligible(id);
+        self.env.operated_at = self.now;
         let (now, host) = (self.now, &mut self.hosts[id.index()]);
         match operation {
             Operation::Drain(scope, seconds) => self.drain(id, scope, Some(seconds), None),
@@ -92,7 +93,7 @@ impl SiteWorld<'_> {
                 host.full_until = host.full_until.max(now + time);
                 self.env.truth.events.excuse(id, now + time + REWRITE);
             }
-            Operation::SlowDisk(time) => host.slow_until = now + time,
+            Operation::SlowDisk(time) => host.slow_until = host.hung_until.max(now + time),
             Operation::BadReload(time) => host.bad_reload = (host.reload_version, now + time),
             Operation::ChangeReload
             | Operation::ChangeTimeout
@@ -129,6 +130,7 @@ impl SiteWorld<'_> {
                 host.unwritable = (format!("{SNAPSHOT}."), host.unwritable.1.max(now + time));
                 host.run.denied = None;
             }
+            Operation::Partial(partial, victim, time) => self.fail_partially(id, partial, victim, time),
             Operation::SlowCommands(pause) => host.command_pause = pause,
             Operation::Rollback(pause) => {
                 host.is_rolled_back = true;
@@ -264,6 +266,7 @@ impl SiteWorld<'_> {
     /// Boots a host from another disk.
     fn swap_disk(&mut self, id: HostId, image: Image, pause: Duration, is_backup: bool) {
         self.cut_power(id, pause);
+        self.env.uses_keys &= !is_backup;
         let host = &mut self.hosts[id.index()];
         host.replace_disk(image);
         host.watcher = Watcher::default();

@@ -35,6 +35,9 @@ const EPOCH: i64 = 1_795_378_096;
 /// Inputs of one agent at one instant that mean that it spins.
 const SPIN: u32 = 100_000;
 
+/// Half the round trip of a slow link.
+const SLOW_LINK_DELAY: Duration = Duration::from_millis(200);
+
 /// What runs on the hosts beside their agents.
 pub trait Environment: Sized {
     /// Its state on one host.
@@ -114,6 +117,14 @@ pub struct Host<L> {
     pub(super) answered: BTreeMap<HostId, Instant>,
     /// Until then operations on files take up to a second.
     pub(super) slow_until: Instant,
+    /// Until then none ends.
+    pub(super) hung_until: Instant,
+    /// Until then each write of the log takes seconds.
+    pub(super) slow_syncs_until: Instant,
+    /// Until then its replica handles nothing.
+    pub(super) replica_frozen_until: Instant,
+    /// Until then its packets have [`SLOW_LINK_DELAY`], and its streams little bandwidth.
+    pub(super) slow_link_until: Instant,
     pub(super) run: Run,
     local: L,
 }
@@ -232,6 +243,10 @@ impl<E: Environment> World<E> {
             log_delay: Duration::ZERO,
             full_until: Instant::ORIGIN,
             slow_until: Instant::ORIGIN,
+            hung_until: Instant::ORIGIN,
+            slow_syncs_until: Instant::ORIGIN,
+            replica_frozen_until: Instant::ORIGIN,
+            slow_link_until: Instant::ORIGIN,
             unwritable: Default::default(),
             answered: BTreeMap::new(),
             run: Run::default(),
@@ -414,6 +429,7 @@ impl<E: Environment> World<E> {
             Action::StartReplica(_) | Action::WriteReplica(_) | Action::StopReplica => {
                 self.perform_on_replica(host, action);
             }
+            Action::ListDirectory(directory) => self.list_directory(host, directory),
             Action::Exit(status) => {
                 self.flush_disk_jobs(host);
                 self.end_agent(host, status);
@@ -425,9 +441,14 @@ impl<E: Environment> World<E> {
     /// Sends a packet to a gossip port.
     pub(super) fn send(&mut self, from: HostId, to: SocketAddr, bytes: &[u8]) {
         let Some(to) = self.host_at(to) else { return };
+        let delay = if self.has_slow_link(from, to) { SLOW_LINK_DELAY } else { Duration::ZERO };
         for arrival in self.network.send(self.now, from, to, bytes.len()).arrivals.into_iter().flatten() {
-            self.agenda.plan(arrival, Event::Datagram { from, to, bytes: bytes.to_vec() });
+            self.agenda.plan(arrival + delay, Event::Datagram { from, to, bytes: bytes.to_vec() });
         }
+    }
+
+    fn has_slow_link(&self, from: HostId, to: HostId) -> bool {
+        [from, to].iter().any(|host| self.now < self.hosts[host.index()].slow_link_until)
     }
 
     fn on_datagram(&mut self, from: HostId, to: HostId, bytes: Vec<u8>) {
@@ -437,5 +458,18 @@ impl<E: Environment> World<E> {
         } else if has_power && let [Some(arrival), _] = self.network.send(self.now, to, from, 0).arrivals {
             self.post(from, arrival.since(self.now), Input::Refused { by: addr });
         }
+    }
+}
+
+/// Without the store, no host has a replica.
+#[cfg(all(feature = "tools", not(feature = "store")))]
+#[expect(clippy::unused_self, reason = "the methods of `replicas` need it")]
+impl<E: Environment> World<E> {
+    pub(super) fn kill_replica(&mut self, _: HostId) {
+        // There is nothing to kill.
+    }
+
+    pub(super) fn store_leader(&self) -> Option<HostId> {
+        None
     }
 }

@@ -110,12 +110,18 @@ impl<E: Environment> World<E> {
         }
     }
 
+    pub(super) fn list_directory(&mut self, id: HostId, directory: &Path) {
+        let name = |path: &String| Some(Path::new(path).strip_prefix(directory).ok()?.display().to_string());
+        let names = self.hosts[id.index()].files.keys().filter_map(name).collect();
+        self.post(id, Duration::ZERO, Input::DirectoryListed(names));
+    }
+
     pub(super) fn begin_disk_job(&mut self, id: HostId, job: DiskJob) {
         let is_slow = self.now < self.hosts[id.index()].slow_until;
         let time = if is_slow { self.rng.duration_below(Duration::from_secs(1)) } else { self.quick() };
-        let run = &mut self.hosts[id.index()].run;
+        let Host { run, hung_until, .. } = &mut self.hosts[id.index()];
         run.disk_jobs.push_back(job);
-        run.disk_idle = run.disk_idle.max(self.now) + time;
+        run.disk_idle = run.disk_idle.max(self.now).max(*hung_until) + time;
         let delay = run.disk_idle.since(self.now);
         self.post(id, delay, Message::DiskDone);
     }

@@ -1,14 +1,17 @@
 //! TCP connections between agents. Each direction delivers its segments in order, and retransmits across a partition.
 
-use super::{Environment, Event, Message, World};
+use super::{Environment, Event, Message, SLOW_LINK_DELAY, World};
 use crate::network::HostId;
 use std::collections::{BTreeMap, VecDeque};
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Conn, ConnEvent, ConnOp, StreamId};
-use villein_core::time::Duration;
+use villein_core::time::{Duration, Instant};
 
 const REFUSED: &str = "connection refused";
 const RETRANSMISSION: Duration = Duration::from_millis(400);
+
+/// Time that a byte takes on a slow link, which has 4 Mbit/s.
+const SLOW_BYTE: Duration = Duration::from_micros(2);
 
 #[derive(Default)]
 pub(super) struct Streams {
@@ -21,8 +24,8 @@ pub(super) struct Streams {
 struct End {
     host: HostId,
     id: StreamId,
-    /// Segments that have not arrived at the other end. The first one is under way.
-    outgoing: VecDeque<Segment>,
+    /// Segments that have not arrived at the other end. The first one is under way. Each has the time of its write.
+    outgoing: VecDeque<(Segment, Instant)>,
 }
 
 enum Segment {
@@ -72,7 +75,7 @@ impl<E: Environment> World<E> {
 
     fn send_segment(&mut self, end: usize, segment: Segment) {
         let outgoing = &mut self.streams.ends[end].outgoing;
-        outgoing.push_back(segment);
+        outgoing.push_back((segment, self.now));
         if outgoing.len() == 1 {
             self.transmit(end);
         }
@@ -83,16 +86,28 @@ impl<E: Environment> World<E> {
         let (from, to) = (self.streams.ends[end].host, self.streams.ends[end ^ 1].host);
         let have_power = [from, to].iter().all(|host| self.hosts[host.index()].has_power);
         match self.network.push(self.now, from, to).filter(|_| have_power) {
-            Some(arrival) => self.agenda.plan(arrival, Event::Segment(end)),
+            Some(arrival) => self.agenda.plan(self.delayed(arrival, end), Event::Segment(end)),
             None if self.is_open(end) => self.agenda.plan(self.now + RETRANSMISSION, Event::Retransmit(end)),
             None => self.streams.ends[end].outgoing.clear(),
         }
     }
 
+    /// The arrival of the first segment of an end, if its link is slow. Segments that were written together share the delay.
+    fn delayed(&self, arrival: Instant, end: usize) -> Instant {
+        let End { host, outgoing, .. } = &self.streams.ends[end];
+        let Some((segment, written)) =
+            outgoing.front().filter(|_| self.has_slow_link(*host, self.streams.ends[end ^ 1].host))
+        else {
+            return arrival;
+        };
+        let bytes = if let Segment::Data(bytes) = segment { bytes.len() } else { 0 };
+        arrival.max(*written + SLOW_LINK_DELAY) + SLOW_BYTE * bytes as u32
+    }
+
     /// Delivers the first segment of an end.
     pub(super) fn on_segment(&mut self, sender: usize) {
         let receiver = sender ^ 1;
-        let segment = self.streams.ends[sender].outgoing.pop_front().expect("one is under way");
+        let (segment, _) = self.streams.ends[sender].outgoing.pop_front().expect("one is under way");
         if !self.streams.ends[sender].outgoing.is_empty() {
             self.transmit(sender);
         }

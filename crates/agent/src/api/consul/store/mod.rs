@@ -59,7 +59,7 @@ pub(super) fn next(
     match is_absent {
         // There is no secret yet.
         true if is_get && cx.settings.dynamic.kv_optional => permit(Need::Read, request, peer, cx)?,
-        true if cx.stale.is_some() => return Err(responses::failure(Error::NoQuorum)),
+        true if cx.stale.is_some() => return Err(responses::failure(Error::NotJoined)),
         true => {
             let hint = if is_get { ", or set kv_optional to answer that there is no such key" } else { "" };
             return Err(refuse(501, &(describe(Error::NoStore) + hint)));

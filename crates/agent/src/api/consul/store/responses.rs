@@ -121,12 +121,19 @@ impl KeyList {
 pub(super) fn failure(error: Error) -> Response {
     let status = match error {
         Error::NoStore => 501,
-        Error::InvalidKey | Error::Exceeds(Limit::Key) => 400,
+        Error::InvalidKey | Error::NotUpgraded | Error::Exceeds(Limit::Key) => 400,
         Error::Exceeds(Limit::Value | Limit::Transaction | Limit::Operations | Limit::Result) => 413,
         Error::Exceeds(Limit::Keys | Limit::Bytes | Limit::Sessions) => 507,
         Error::Exceeds(Limit::Watches | Limit::Requests) => 429,
         // Patroni retries after 500, but demotes its primary at once after 503.
-        Error::NoQuorum | Error::Unknown | Error::Exceeds(Limit::Ttl) | Error::Conflict(..) => 500,
+        Error::NotJoined
+        | Error::Unreachable
+        | Error::NoLeader
+        | Error::LeaderUnreachable
+        | Error::LeaderStalled
+        | Error::Unknown
+        | Error::Exceeds(Limit::Ttl)
+        | Error::Conflict(..) => 500,
     };
     refuse(status, &describe(error))
 }

@@ -123,7 +123,7 @@ impl Record {
                 history.written(call.number, true);
                 tally.writes += 1;
             }
-            (500, body) if body.starts_with("No cluster leader") => {
+            (500, body) if !body.contains("is unknown") => {
                 history.refused(call.number);
                 tally.refused += 1;
             }

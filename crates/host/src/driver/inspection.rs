@@ -1,0 +1,37 @@
+//! Looks at files for the agent, without changing them. It runs on a thread, because a disk may hang.
+
+use crate::fs::files;
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use villein_agent::internal::io::Input;
+
+#[derive(Debug)]
+pub(super) enum Inspection {
+    /// Whether the files at these paths could be written.
+    Writable(Vec<Vec<u8>>),
+    /// The names in a directory.
+    Directory(PathBuf),
+}
+
+impl Inspection {
+    pub(super) fn perform(self) -> Input<'static> {
+        match self {
+            Inspection::Writable(paths) => {
+                let error = |path: Vec<u8>| {
+                    let why = files::check_access(Path::new(OsStr::from_bytes(&path))).err()?;
+                    Some((path, why))
+                };
+                Input::Unwritable(paths.into_iter().filter_map(error).collect())
+            }
+            Inspection::Directory(directory) => {
+                let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+                let mut names: Vec<String> =
+                    entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
+                names.sort();
+                Input::DirectoryListed(names)
+            }
+        }
+    }
+}
