@@ -122,7 +122,7 @@ impl World {
                         }
                         ToAgent::Status(status) => self.on_status(at, *status),
                         ToAgent::Diverged(other) => {
-                            self.oracle.check(Check::NoFalseDifference, false, || {
+                            self.oracle.check(Check::EqualStates, false, || {
                                 format!("machine {at} differs from {other}")
                             });
                         }

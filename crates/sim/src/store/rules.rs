@@ -20,7 +20,6 @@ listed! {
         OneHolder, TokensRise, TokenKept, Undisturbed, OneStore, EqualLists, CommitDurable, CommitKept, IdentityKept,
         NoShrinking, NoEarlyEviction, Handover, PromptExit, Settled, Idle, EqualStates, Linearizable, SessionLasts, CaughtUp,
         Served, GivesWay, Elects, LeaderStays, CopyEnds, AcknowledgedIsStored, DifferenceIsReported, MinorityIsRebuilt,
-        NoFalseDifference,
         LoneInit, ClusterInit, Adoption, JointList, Recovery, OldVoterReturns, ReplacedAfterAbsence, Resumed, Rewrite,
         TornWrite, LostRename, FailedWrite, FailedSync, Write, Conflict, UnknownOutcome, Upgrade, UpgradeRefused,
     }
