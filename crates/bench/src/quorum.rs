@@ -12,7 +12,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, fs, io, thread};
 
@@ -66,7 +66,26 @@ impl Quorum {
 
     /// Writes at this voter until that succeeds.
     pub(crate) fn write(&self, voter: usize) -> io::Result<()> {
-        retry(|| self.connect_with(voter, ATTEMPT)?.put("probe", &format!("{:?}", Instant::now())))
+        retry(|| self.try_write(voter))
+    }
+
+    pub(crate) fn try_write(&self, voter: usize) -> io::Result<()> {
+        self.connect_with(voter, ATTEMPT)?.put("probe", &format!("{:?}", Instant::now()))
+    }
+
+    /// Has every sync of a voter wait, for as long as the result is kept.
+    pub(crate) fn hang_disk(&self, voter: usize) -> io::Result<HungDisk> {
+        let mut command = Command::new("strace");
+        command.args([
+            "-qq",
+            "-f",
+            "-o/dev/null",
+            "-etrace=fsync,fdatasync",
+            "-einject=fsync,fdatasync:delay_enter=600s",
+        ]);
+        command.args(self.processes(voter).iter().map(|process| format!("-p{process}")));
+        let tracer = command.stderr(Stdio::null()).spawn();
+        Ok(HungDisk(tracer.map_err(|error| io::Error::other(format!("cannot run strace: {error}")))?))
     }
 
     pub(crate) fn connect(&self, voter: usize) -> io::Result<Client> {
@@ -121,6 +140,16 @@ impl Drop for Quorum {
         }
         self.agents.clear();
         let _ = fs::remove_dir_all(&self.directory);
+    }
+}
+
+/// The process that delays a voter's syncs.
+pub(crate) struct HungDisk(Child);
+
+impl Drop for HungDisk {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
 }
 

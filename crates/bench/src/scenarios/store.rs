@@ -23,6 +23,9 @@ const SETTLING: Duration = Duration::from_secs(1);
 /// Time in which a watch reaches the leader.
 const PAUSE: Duration = Duration::from_millis(20);
 
+/// Time for which a leader's disk hangs.
+const HANG: Duration = Duration::from_secs(10);
+
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     if is_villein(run.program) && !run.program.has_command(" kv ")? {
         figures.note("This binary has no key/value store.");
@@ -31,7 +34,9 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     // Memory comes first, because etcd keeps the history of all writes.
     Quorum::start(run.program)
         .and_then(|quorum| {
-            [memory, watch, rates, failover].iter().try_for_each(|measure| measure(run, &quorum, figures))
+            [memory, watch, rates, failover, hung_disk]
+                .iter()
+                .try_for_each(|measure| measure(run, &quorum, figures))
         })
         .map_err(|error| error.to_string())
 }
@@ -132,6 +137,33 @@ fn failover(run: &Run<'_>, quorum: &Quorum, figures: &mut Figures) -> io::Result
     figures.put("next write after the leader freezes: median", Unit::Seconds, median(&times));
     figures.target(Target::AtMost(1.0));
     figures.put("next write after the leader freezes: maximum", Unit::Seconds, quantile(&times, 1.0));
+    Ok(())
+}
+
+/// The pause need not begin at once, so this measures the longest one.
+fn hung_disk(run: &Run<'_>, quorum: &Quorum, figures: &mut Figures) -> io::Result<()> {
+    let mut pauses = Vec::new();
+    for _ in 0..run.pick(3, 1) {
+        thread::sleep(SETTLING);
+        let [leader, follower, _] = quorum.roles()?;
+        let _hung = quorum.hang_disk(leader)?;
+        let begin = Instant::now();
+        let (mut written, mut longest) = (begin, Duration::ZERO);
+        while begin.elapsed() < HANG {
+            let is_written = quorum.try_write(follower).is_ok();
+            longest = longest.max(written.elapsed());
+            if is_written {
+                written = Instant::now();
+            }
+            thread::sleep(PAUSE);
+        }
+        pauses.push(longest.as_secs_f64());
+    }
+    figures.put(
+        format!("pause of writes while the leader's disk hangs for {HANG:?}: median"),
+        Unit::Seconds,
+        median(&pauses),
+    );
     Ok(())
 }
 
