@@ -6,14 +6,15 @@
 use super::agent::AgentEvent;
 use super::faults::Fault;
 use super::rules::{Check, describe};
-use super::world::{Cut, Scheduled, World};
+use super::world::{Cut, Machine, Scheduled, World};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use villein_core::internal::store::Link;
 use villein_core::internal::store::kv::{
     Change, Found, Op, Outcome, Query, Read, Request, Scope, Session, SessionId, Verb, limits,
 };
+use villein_core::internal::store::{Link, Position};
 use villein_core::time::{Duration, Instant};
+use villein_store::internal::read;
 
 const STEP: Duration = Duration::from_millis(100);
 
@@ -59,6 +60,14 @@ impl World {
             return;
         };
         let voters = self.voter_machines();
+        // A voter that is still copying the store is not healthy yet.
+        let have_caught_up = |world: &World| {
+            voters
+                .iter()
+                .all(|voter| world.machines[*voter].position() == world.machines[voters[0]].position())
+        };
+        let has_settled = self.wait(LASTS * 4, have_caught_up);
+        self.oracle.check(Check::CaughtUp, has_settled, || "a voter stays behind".to_owned());
         let is_whole = self.oracle.newest().is_some_and(|list| list.seats.len() == voters.len());
         let Some(leader) = self.leader().filter(|_| is_whole && voters.len() >= 3) else { return };
         let follower = voters.iter().copied().find(|voter| *voter != leader).expect("there are three voters");
@@ -248,6 +257,18 @@ impl World {
         let end = self.now + time;
         while !condition(self) && self.now < end && self.advance(STEP) {}
         condition(self)
+    }
+}
+
+impl Machine {
+    /// The last entry in its log file.
+    pub(super) fn position(&self) -> Position {
+        self.files
+            .store
+            .log()
+            .and_then(|file| read(file).ok())
+            .map(|(_, log)| log.position())
+            .unwrap_or_default()
     }
 }
 

@@ -3,16 +3,15 @@
 
 use super::partial::{PAUSE, SERVED, set};
 use super::rules::Check;
-use super::world::{Files, Machine, World};
+use super::world::{Files, World};
 use villein_core::internal::store::{Link, Position};
 use villein_core::time::Duration;
-use villein_store::internal::{Log, read};
 
 const RULES: &[Check] = &[Check::AcknowledgedIsStored, Check::DifferenceIsReported, Check::MinorityIsRebuilt];
 
 /// Time in which a difference is reported, and in which the replica that has it is replaced.
 const REPORTED: Duration = Duration::from_secs(15);
-const REBUILT: Duration = Duration::from_mins(1);
+const REBUILT: Duration = Duration::from_mins(2);
 
 impl World {
     /// The voter that is ahead boots last, when the others have gone on without it.
@@ -40,12 +39,12 @@ impl World {
         for _ in 0..[1, 20][self.rng.below(2)] {
             self.perform(leader, set("short", 1));
         }
-        let kept = self.machines[ahead].files.store.kept;
+        let kept = self.kept_logs();
         self.boot(ahead);
         if self.rng.below(2) == 0 {
             self.write_with_needed_voter(ahead, voters);
         }
-        self.expect_rebuild(ahead, kept, voters);
+        self.expect_rebuild(ahead, kept);
     }
 
     /// Writes while the quorum needs the voter that is ahead.
@@ -58,7 +57,7 @@ impl World {
             self.kill(*voter);
         }
         let written = self.perform(leader, set("after the restore", 1)).map(|found| found.index);
-        let position = |at: usize| self.machines[at].log().map(|log| log.position()).unwrap_or_default();
+        let position = |at: usize| self.machines[at].position();
         let is_stored = written.is_none_or(|index| position(ahead) >= Position { index, ..position(leader) });
         self.oracle
             .check(Check::AcknowledgedIsStored, is_stored, || format!("h{ahead} lacks entry {written:?}"));
@@ -67,29 +66,25 @@ impl World {
         }
     }
 
-    fn expect_rebuild(&mut self, ahead: usize, kept: usize, voters: &[usize]) {
+    fn expect_rebuild(&mut self, ahead: usize, mut kept: Vec<usize>) {
         let is_reported = self.wait(REPORTED, |world| world.machines[ahead].stored().divergence.is_some());
         self.oracle.check(Check::DifferenceIsReported, is_reported, || format!("h{ahead} has no record"));
 
-        let others: Vec<usize> = voters.iter().copied().filter(|voter| *voter != ahead).collect();
-        let ids =
-            |world: &World| -> Vec<_> { others.iter().map(|at| world.machines[*at].stored().id).collect() };
-        let (old, others_before) = (self.machines[ahead].stored().id, ids(self));
+        let old = self.machines[ahead].stored().id;
         let is_replaced = |world: &World| {
             let list = world.leader().and_then(|leader| world.machines[leader].link()).and_then(Link::list);
             list.is_some_and(|list| old.and_then(|id| list.seat(id)).is_none())
         };
-        let is_kept = self.wait(REBUILT, |world| world.machines[ahead].files.store.kept > kept);
-        let others_stay = ids(self) == others_before;
-        let is_rebuilt = is_kept && others_stay && self.wait(REBUILT, is_replaced);
+        kept[ahead] += 1;
+        let is_rebuilt = self.wait(REBUILT, is_replaced) && self.kept_logs() == kept;
+        let found = self.kept_logs();
         self.oracle.check(Check::MinorityIsRebuilt, is_rebuilt, || {
-            format!("h{ahead}: log kept: {is_kept}, others stay: {others_stay}")
+            format!("h{ahead} differs, and the machines have kept {found:?} logs")
         });
     }
-}
 
-impl Machine {
-    fn log(&self) -> Option<Log> {
-        read(self.files.store.log()?).ok().map(|(_, log)| log)
+    /// How many logs each machine has set aside.
+    fn kept_logs(&self) -> Vec<usize> {
+        self.machines.iter().map(|machine| machine.files.store.kept).collect()
     }
 }

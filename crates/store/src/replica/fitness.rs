@@ -23,7 +23,7 @@ const DISK_RATIO: u32 = 5;
 /// Time without an applied entry, while one waits, after which the log has stalled.
 const STALLED: Duration = Duration::from_millis(500);
 
-/// Entries whose times are kept. Only the oldest one decides, and later ones only have to take its place.
+/// Entries whose times are kept. Any of them may decide, because the others may have been slow with the first one only.
 const SAMPLES: usize = 64;
 
 /// Bytes that no datagram has room for. A follower sends the context of a heartbeat back, so one of this size tests TCP both ways.
@@ -199,12 +199,10 @@ impl Fitness {
 
     /// Whether the others have stored an entry long ago that this disk still lacks.
     fn is_disk_behind(&self, now: Instant) -> bool {
-        let Some(&Unsynced { appended_at, committed_at: Some(committed_at), .. }) = self.unsynced.front()
-        else {
-            return false;
-        };
-        let others_took = committed_at.since(appended_at);
-        now.since(appended_at) >= PATIENCE.max(others_took * DISK_RATIO)
+        self.unsynced.iter().any(|&Unsynced { appended_at, committed_at, .. }| {
+            let others_took = committed_at.map(|at| at.since(appended_at));
+            others_took.is_some_and(|took| now.since(appended_at) >= PATIENCE.max(took * DISK_RATIO))
+        })
     }
 }
 
