@@ -167,7 +167,9 @@ impl Machine {
         (app["path"], app["template"], app["service"]) = (APP_FILE.into(), APP_TEMPLATE.0.into(), APP.into());
         files.extend(plan.has_instances.then_some(app));
         let has_keys = plan.store == Some(Store::Managed);
-        files.extend(has_keys.then(|| json!({"path": SETTING_FILE, "template": SETTING_TEMPLATE.0})));
+        files.extend(
+            has_keys.then(|| json!({"path": SETTING_FILE, "template": SETTING_TEMPLATE.0, "at_least": 0})),
+        );
         set(has_keys, "kv_tokens", json!([{"token": KV_TOKEN, "prefix": "*", "access": "write"}]));
         set(role.is_proxy, "files", files.into());
         set(plan.has_instances && !role.speaks_serf, "docker", true.into());
