@@ -23,7 +23,8 @@ const DISK_RATIO: u32 = 5;
 /// Time without an applied entry, while one waits, after which the log has stalled.
 const STALLED: Duration = Duration::from_millis(500);
 
-/// Entries whose times are kept. Any of them may decide, because the others may have been slow with the first one only.
+/// Entries whose times are kept: the oldest, and the latest for longer than [`PATIENCE`]. Any of them may decide, because the
+/// others may have been slow only with the first ones.
 const SAMPLES: usize = 64;
 
 /// Bytes that no datagram has room for. A follower sends the context of a heartbeat back, so one of this size tests TCP both ways.
@@ -182,7 +183,7 @@ impl Fitness {
         }
         self.unsynced.retain(|entry| entry.index > log.persisted);
         let sampled = self.unsynced.back().map_or(log.persisted, |entry| entry.index);
-        if sampled < log.last_index() && self.unsynced.len() < SAMPLES {
+        if sampled < log.last_index() {
             self.unsynced.push_back(Unsynced { index: sampled + 1, appended_at: now, committed_at: None });
             if sampled + 1 < log.last_index() {
                 self.unsynced.push_back(Unsynced {
@@ -191,6 +192,9 @@ impl Fitness {
                     committed_at: None,
                 });
             }
+        }
+        while self.unsynced.len() > SAMPLES {
+            self.unsynced.remove(1);
         }
         for entry in self.unsynced.iter_mut().filter(|entry| entry.index <= log.committed) {
             entry.committed_at.get_or_insert(now);
