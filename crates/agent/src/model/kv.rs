@@ -64,7 +64,7 @@ pub fn describe(error: Error) -> String {
         }
         Error::NotUpgraded => {
             return format!(
-                "the key is too long: the limit is {} bytes until all voters are up and run Villein 0.6 or later; see 'villein status'",
+                "the key is too long: the limit is {} bytes until all voters are up and run Villein 0.6 or later, as 'villein status' shows. A longer key then rules out their rollback to 0.5",
                 limits::SHORT_KEY
             );
         }

@@ -149,10 +149,10 @@ remedies! {
     blocking_voters(hosts) = "stop the agents of {hosts} with 'systemctl stop villein', and set the same lease_voters and lease_time on all hosts";
     obsolete_voters() = "remove it from the configuration, and run 'systemctl restart villein'";
     lease_time(time) = "set lease_time to {time}, and run 'systemctl restart villein'";
-    failed_replica() = "check free disk space with 'df -h', and read 'journalctl -u villein'; the agent restarts it";
+    failed_replica() = "if its log needs a later release, install that; if it cannot write, check free disk space with 'df -h'; the agent restarts it, and this warning ends once it has run for 30 s";
     lagging_replica() = "check that host's disk with 'vmstat 1' and its network with 'villein doctor', or replace it with 'villein voters set'";
-    diverged_store() = "check the keys with 'villein kv export', and then run 'villein voters dismiss'; if the problem returns, no majority agrees, and docs/guides/voters.md describes how to choose a copy";
-    kept_log(path) = "unless it has keys that the store lacks, remove it on that host with 'rm {path}'";
+    diverged_store() = "writes that only one copy has may be lost, so check the keys with 'villein kv export', and then run 'villein voters dismiss'; if the problem returns, no majority agrees, and docs/guides/voters.md describes how to choose a copy";
+    kept_log(path) = "it may have keys that the store lacks, whose names 'strings' shows; once you do not need it, remove it on that host with 'rm {path}'";
     two_stores() = "on each host of the store to give up, run 'villein voters reset', and join with a token of the other";
     many_sessions() = "find the client that leaks them in the Consul API, with 'curl 127.0.0.1:8500/v1/session/list'";
     full_store() = "see 'villein kv list', and make room with 'villein kv delete'";
