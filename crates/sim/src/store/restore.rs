@@ -4,6 +4,7 @@
 use super::partial::{PAUSE, SERVED, set};
 use super::rules::Check;
 use super::world::{Files, World};
+use std::collections::BTreeMap;
 use villein_core::internal::store::{Link, Position};
 use villein_core::time::Duration;
 
@@ -39,12 +40,12 @@ impl World {
         for _ in 0..[1, 20][self.rng.below(2)] {
             self.perform(leader, set("short", 1));
         }
-        let kept = self.kept_logs();
+        let kept = self.kept_logs(voters);
         self.boot(ahead);
         if self.rng.below(2) == 0 {
             self.write_with_needed_voter(ahead, voters);
         }
-        self.expect_rebuild(ahead, kept);
+        self.expect_rebuild(ahead, voters, kept);
     }
 
     /// Writes while the quorum needs the voter that is ahead.
@@ -66,7 +67,7 @@ impl World {
         }
     }
 
-    fn expect_rebuild(&mut self, ahead: usize, mut kept: Vec<usize>) {
+    fn expect_rebuild(&mut self, ahead: usize, voters: &[usize], mut kept: BTreeMap<usize, usize>) {
         let is_reported = self.wait(REPORTED, |world| world.machines[ahead].stored().divergence.is_some());
         self.oracle.check(Check::DifferenceIsReported, is_reported, || format!("h{ahead} has no record"));
 
@@ -75,16 +76,16 @@ impl World {
             let list = world.leader().and_then(|leader| world.machines[leader].link()).and_then(Link::list);
             list.is_some_and(|list| old.and_then(|id| list.seat(id)).is_none())
         };
-        kept[ahead] += 1;
-        let is_rebuilt = self.wait(REBUILT, is_replaced) && self.kept_logs() == kept;
-        let found = self.kept_logs();
+        *kept.entry(ahead).or_default() += 1;
+        let is_rebuilt = self.wait(REBUILT, is_replaced) && self.kept_logs(voters) == kept;
+        let found = self.kept_logs(voters);
         self.oracle.check(Check::MinorityIsRebuilt, is_rebuilt, || {
-            format!("h{ahead} differs, and the machines have kept {found:?} logs")
+            format!("h{ahead} differs, and the voters have kept {found:?} logs")
         });
     }
 
-    /// How many logs each machine has set aside.
-    fn kept_logs(&self) -> Vec<usize> {
-        self.machines.iter().map(|machine| machine.files.store.kept).collect()
+    /// How many logs each of these voters has set aside. A clone that succeeds one rightly sets aside the log of its original.
+    fn kept_logs(&self, voters: &[usize]) -> BTreeMap<usize, usize> {
+        voters.iter().map(|at| (*at, self.machines[*at].files.store.kept)).collect()
     }
 }
