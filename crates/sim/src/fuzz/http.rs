@@ -142,7 +142,7 @@ mod tests {
     fn seeds_register_instance_and_wake_watcher() {
         let mut seeds = seeds();
         let page = run(&seeds.pop().expect("there are some")).page;
-        assert_eq!(String::from_utf8_lossy(&page).matches("No cluster leader").count(), 2);
+        assert_eq!(String::from_utf8_lossy(&page).matches("no voter answers this host").count(), 2);
         for seed in seeds {
             let page = String::from_utf8(run(&seed).page).expect("it is text");
             assert_eq!(page.matches("HTTP/1.1 200 OK").count(), pieces(&seed).count(), "{page}");
