@@ -51,7 +51,7 @@ pub fn describe(error: Error) -> String {
             "this agent has not reached its cluster yet, so it knows no store; see 'villein status'"
         }
         Error::Unreachable => {
-            "no voter answers this host: they are down, or it is cut off from them; see 'villein voters'"
+            "no voter answers this host: they are down, or it is partitioned from them; see 'villein voters'"
         }
         Error::NoLeader => {
             "No cluster leader: the voters that answer this host have none; see 'villein voters'"
