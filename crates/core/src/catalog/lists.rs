@@ -148,7 +148,7 @@ impl Lists {
             }
             _ => None,
         };
-        self.set(owner, Some(Entry { stamp, list, substitute: None, is_compared: place != Place::Silent }));
+        self.set(owner, Some(Entry { stamp, list, substitute: None, is_compared: place != Place::Failed }));
     }
 
     fn set(&mut self, owner: &Text, mut entry: Option<Entry>) {
@@ -230,7 +230,7 @@ impl FromIterator<(Text, List)> for Lists {
 pub(super) enum Place {
     Own,
     Compared,
-    Silent,
+    Failed,
 }
 
 /// The group of an owner, among so many.

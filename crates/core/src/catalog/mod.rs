@@ -322,8 +322,8 @@ impl Catalog {
         if !self.is_news(owner, Stamp { version, hash: list.hash() }) {
             return false;
         }
-        let is_silent = self.peers.get(owner).is_some_and(|peer| !peer.role.is_compared());
-        self.lists.put(owner, version, list, if is_silent { Place::Silent } else { Place::Compared });
+        let has_failed = self.peers.get(owner).is_some_and(|peer| !peer.role.is_compared());
+        self.lists.put(owner, version, list, if has_failed { Place::Failed } else { Place::Compared });
         self.follow_up();
         self.inquire_now(owner);
         true

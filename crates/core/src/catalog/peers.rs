@@ -27,9 +27,11 @@ pub enum Role {
     Live,
     /// Its agent restarts. Its list is compared, but it is asked nothing.
     Restarting,
-    /// It is known only from a snapshot. Members differ in which of those they know, so its list is kept, but not compared.
+    /// It is known only from a snapshot, and is asked nothing. Its list is compared, because readers use it, and a crash may have
+    /// left an outdated copy.
     Silent,
-    /// It has failed. Its list is kept and not compared either, and needs a confirmation if it returns.
+    /// It has failed. Members differ in which of those they know, so its list is kept, but not compared. It needs a confirmation if
+    /// the member returns.
     Failed,
     /// It has left, or its host is down. Its list is dropped, and the next one needs a confirmation.
     Left,
@@ -37,7 +39,7 @@ pub enum Role {
 
 impl Role {
     pub(super) fn is_compared(self) -> bool {
-        matches!(self, Role::Live | Role::Restarting)
+        matches!(self, Role::Live | Role::Restarting | Role::Silent)
     }
 }
 

@@ -141,6 +141,29 @@ fn agent_restart_changes_nothing_for_readers() {
 }
 
 #[test]
+fn outdated_copy_from_a_crash_is_replaced_while_its_owner_is_unreachable() {
+    for bystander_sees in [Role::Live, Role::Silent, Role::Failed] {
+        let mut cluster = serving(3);
+        let version = cluster.catalogs[1].lists().version(&name(0));
+        cluster.publish(0, list(b"--", 0));
+        cluster.run(2);
+        cluster.unplugged = vec![0];
+        let mut peers = cluster.peers();
+        peers[0].role = bystander_sees;
+        cluster.give(2, Input::Members(peers));
+
+        cluster.catalogs[1] = Catalog::new(name(1), cluster.rng.seed());
+        cluster.unplugged.push(1);
+        cluster.see_as(&[Role::Silent]);
+        cluster.give(1, Input::Restore(name(0), version, list(b"+-", 0)));
+        cluster.unplugged.pop();
+        cluster.run(1);
+        assert!(!cluster.catalogs[1].is_syncing());
+        assert_eq!(cluster.shown(), "--", "{bystander_sees:?}");
+    }
+}
+
+#[test]
 fn withdrawal_after_an_unnoticed_boot_empties_the_list_until_the_owner_publishes() {
     let mut cluster = serving(3);
     cluster.restart(0);
