@@ -192,6 +192,7 @@ objects! {
         action: String = "Action",
         actor: Actor = "Actor",
         unix_seconds: i64 = "time",
+        unix_nanos: i64 = "timeNano",
     }
     Actor {
         id: String = "ID",

@@ -18,9 +18,10 @@ use crate::limits::{CRASH_LOOP, DOCKER_LISTING, DOCKER_STOPPING};
 use crate::model::drain::fingerprint;
 use crate::model::network::is_public;
 use crate::model::service::is_name;
+use crate::text::time::time;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use villein_core::time::Instant;
 use villein_rpc::internal::Register;
@@ -89,8 +90,8 @@ pub(super) struct Container {
     notes: Vec<Note>,
     pub(super) unreadable: Option<Unreadable>,
     stop_signal: u8,
-    /// The signals that this run has got, until an inspection says which one stops it.
-    signals: BTreeSet<u8>,
+    /// The signals that it has got, each with its last time, until an inspection says which one stops it.
+    signals: BTreeMap<u8, i64>,
     /// Whether Docker has been told to stop this run.
     is_stopped: bool,
     /// Until when it is expected to exit, after a signal.
@@ -154,9 +155,10 @@ impl Container {
         self.signature.clear();
         match &*event.action {
             "start" => self.signals.clear(),
-            "kill" => self
-                .signals
-                .extend(Some(signal_number(&event.actor.attributes.signal)).filter(|signal| *signal > 0)),
+            "kill" => {
+                let signal = Some(signal_number(&event.actor.attributes.signal)).filter(|signal| *signal > 0);
+                self.signals.extend(signal.map(|signal| (signal, event.unix_nanos)));
+            }
             _ => {}
         }
     }
@@ -237,7 +239,9 @@ impl Container {
         self.run.clone_from(&state.started_at);
         self.stop_signal = signal_number(&details.config.stop_signal);
         let is_stop = |signal: &u8| [SIGTERM, self.stop_signal].contains(signal) && *signal != SIGKILL;
-        if std::mem::take(&mut self.signals).iter().any(is_stop) && !self.is_stopped {
+        // An inspection can overtake the replay of past events, between the signal for an earlier run and the next start.
+        let signals = std::mem::take(&mut self.signals);
+        if signals.iter().any(|(signal, at)| is_stop(signal) && !state.began_after(*at)) && !self.is_stopped {
             self.on_stopping(cx.clock.now);
         }
         let (all, labels) =
@@ -385,6 +389,14 @@ impl Container {
 }
 
 impl State {
+    /// Whether this run is known to have begun after an event at this time, which is 0 if the daemon names none.
+    fn began_after(&self, unix_nanos: i64) -> bool {
+        const SECOND: i64 = 1_000_000_000;
+        // Times in UTC sort like their texts, also if a fraction lacks its last zeros.
+        let event = format!("{}.{:09}", time(unix_nanos / SECOND).trim_end_matches('Z'), unix_nanos % SECOND);
+        unix_nanos > 0 && self.started_at.strip_suffix('Z').is_some_and(|start| *start > *event)
+    }
+
     /// Whether it has the exit status of a stop.
     pub(super) fn may_be_stopped(&self) -> bool {
         [128 + SIGTERM, 128 + SIGKILL].map(i64::from).contains(&self.exit_code)

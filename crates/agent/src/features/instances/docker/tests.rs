@@ -131,7 +131,7 @@ impl Site {
     fn send_event(&mut self, stream: u64, step: &str, time: i64) {
         let (action, value) = step.split_once(':').unwrap_or((step, ""));
         let actor = json!({"ID": "a", "Attributes": {"signal": value, "exitCode": value}});
-        let event = json!({"Action": action, "Actor": actor, "time": time});
+        let event = json!({"Action": action, "Actor": actor, "time": time, "timeNano": time * 1_000_000_000 + 500_000_000});
         self.host.give(Input::DockerData(stream, format!("{event}\n").as_bytes()));
     }
 
@@ -262,6 +262,24 @@ fn past_events_reveal_a_stop_and_change_nothing_else() {
             site.past = past;
             assert_eq!(site.run(&format!("up {after}")), expected, "{past}, {gap}");
         }
+    }
+}
+
+/// The replay may arrive in pieces, so that the start is still on its way.
+#[test]
+fn past_signal_stops_only_a_run_that_began_before_it() {
+    for (started_at, expected) in [
+        ("1970-01-01T00:00:01Z", ""),
+        ("1970-01-01T00:00:01.49Z", ""),
+        ("1970-01-01T00:00:01.5Z", ""),
+        ("1970-01-01T00:00:01.500000001Z", "web:a 9000 Running"),
+        ("1970-01-01T00:00:02Z", "web:a 9000 Running"),
+    ] {
+        let mut site = Site::web();
+        site.containers.get_mut("a").unwrap()["State"]["StartedAt"] = json!(started_at);
+        site.run("down wait:2");
+        site.past = "kill:15";
+        assert_eq!(site.run("up"), expected, "{started_at}");
     }
 }
 
