@@ -106,7 +106,11 @@ impl Transfers {
         if part.offset == 0 && part.length <= LARGEST && self.incoming.as_ref().is_none_or(is_newer) {
             self.incoming = Some(Incoming { next: part, received: Vec::new(), progressed_at: now });
         }
-        let transfer = self.incoming.as_mut()?;
+        let Some(transfer) = &mut self.incoming else {
+            // This replica has finished that snapshot, or has forgotten its beginning. Either way, further parts are of no use.
+            self.out.push((part.from, Packet::Received(Part { offset: part.length, ..part })));
+            return None;
+        };
         if transfer.next == part {
             assert_eq!(transfer.received.len(), part.offset, "parts are joined without a gap");
             transfer.received.extend_from_slice(bytes);
@@ -152,7 +156,10 @@ impl Outgoing {
     }
 
     fn has_stalled(&self, now: Instant) -> bool {
-        now.since(self.progressed_at) >= STALLED.max(self.part_time * 4)
+        // After the last part only the engine's acknowledgement is missing, and nothing repeats that.
+        let patience =
+            if self.next.offset >= self.next.length { REPEAT } else { STALLED.max(self.part_time * 4) };
+        now.since(self.progressed_at) >= patience
     }
 }
 
@@ -160,5 +167,48 @@ impl Part {
     /// Orders snapshots: by the term of their sender, and then by their index.
     fn position(self) -> Position {
         Position { term: self.term, index: self.index }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::list;
+
+    /// Copies a snapshot in small parts, and returns how long the sender goes on. `loses` gets each
+    /// acknowledgement's number, and may reset the receiver.
+    fn delay(mut loses: impl FnMut(usize, &mut Transfers) -> bool) -> Duration {
+        let (mut sender, mut receiver, mut now) =
+            (Transfers::default(), Transfers::default(), Instant::ORIGIN);
+        let state = State::first(list(), None);
+        sender.begin(1, 2, 1, &state, now);
+        let (part_bytes, mut number) = (state.encode().len().div_ceil(3), 0);
+        while sender.advance(part_bytes, |_| true, now).is_empty() {
+            for (_, packet) in std::mem::take(&mut sender.out) {
+                let Packet::Part(part, bytes) = packet else { panic!("a sender sends only parts") };
+                receiver.on_part(part, &bytes, now);
+            }
+            for (_, packet) in std::mem::take(&mut receiver.out) {
+                let Packet::Received(part) = packet else { panic!("a receiver only acknowledges") };
+                number += 1;
+                if !loses(number, &mut receiver) {
+                    sender.on_received(part, now);
+                }
+            }
+            now = now + Duration::from_millis(10);
+        }
+        now.since(Instant::ORIGIN)
+    }
+
+    #[test]
+    fn sender_returns_to_the_engine_soon_whatever_is_lost_at_the_end() {
+        let last_acknowledgement = delay(|number, _| number == 3);
+        let receiver_restarts = delay(|number, receiver| {
+            receiver.incoming.take_if(|_| number == 1);
+            false
+        });
+        for time in [delay(|_, _| false), last_acknowledgement, receiver_restarts] {
+            assert!(time < REPEAT * 3, "{time:?}");
+        }
     }
 }

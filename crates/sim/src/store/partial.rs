@@ -220,7 +220,8 @@ impl World {
         self.plan_within(100, Scheduled::Boot(voter));
         let copy = Duration::from_secs((COPIED_VALUES * LONG_VALUE) as u64 / SLOW_LINK);
         let is_replaced = |world: &World| world.oracle.newest().is_some_and(|list| list.seat(lost).is_none());
-        let has_ended = self.wait(copy * 3, is_replaced);
+        // The transaction may still be on its way to a voter, and then takes as long as the copy.
+        let has_ended = self.wait(copy + copy * 3, is_replaced);
         let list = self.oracle.newest().map(describe).unwrap_or_default();
         self.oracle.check(Check::CopyEnds, has_ended, || list);
     }
