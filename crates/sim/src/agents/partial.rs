@@ -27,6 +27,12 @@ pub enum Partial {
     KilledReplica,
     /// The replica is suspended
     FrozenReplica,
+    /// The replica dies, and its log loses entries at its end, which all other voters have
+    LostTail,
+    /// The agent and its replica get the CPU only now and then
+    BusyHost,
+    /// Clients of the Consul API ask for all keys, and never read
+    StalledClients,
 }
 
 /// Whom a partial failure strikes.

@@ -5,11 +5,11 @@
 use super::rest::present;
 use super::{Oracle, Rule, Verdict};
 use crate::agents::plan::{name, time};
-use crate::agents::site::keys::{SETTING_FILE, TTL};
+use crate::agents::site::keys::{SETTING_FILE, TTL, stored};
 use crate::agents::site::machine::SNAPSHOT;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::network::{HostId, Transport};
-use villein_core::internal::store::{Role, Seat, Stored, VoterList};
+use villein_core::internal::store::{Role, Seat, VoterList};
 use villein_core::time::Duration;
 
 /// Time in which a client that retries is served. A leader may take 5 s to give way, and a request 6 s to fail.
@@ -67,11 +67,6 @@ impl Oracle {
             },
         )
     }
-}
-
-fn stored(host: &SiteHost) -> Option<Stored> {
-    let stored = Stored::decode(host.files.get(&format!("{SNAPSHOT}.voter"))?)?;
-    (stored.owner == *name(host.id)).then_some(stored)
 }
 
 fn is_healthy(world: &SiteWorld<'_>, host: &SiteHost) -> bool {

@@ -2,8 +2,9 @@
 //!
 //! Each writes a counter, reads it back and renews a session, in turn. It repeats a request that fails at once.
 
-use super::SiteWorld;
-use super::machine::KV_TOKEN;
+use super::machine::{KV_TOKEN, SNAPSHOT};
+use super::{SiteHost, SiteWorld};
+use crate::agents::plan::name;
 use crate::agents::planted::Fault;
 use crate::agents::world::Message;
 use crate::network::HostId;
@@ -12,6 +13,7 @@ use std::net::SocketAddr;
 use villein_agent::internal::api::CONSUL_CONN;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Conn, ConnEvent, ConnOp};
+use villein_core::internal::store::Stored;
 use villein_core::time::{Duration, Instant};
 
 /// Marks the number of a connection of such a client.
@@ -140,6 +142,12 @@ impl KeyClient {
         }
         true
     }
+}
+
+/// What a host's disk says about the voters, unless it is a copy of another host's.
+pub(in crate::agents) fn stored(host: &SiteHost) -> Option<Stored> {
+    let stored = Stored::decode(host.files.get(&format!("{SNAPSHOT}.voter"))?)?;
+    (stored.owner == *name(host.id)).then_some(stored)
 }
 
 impl SiteWorld<'_> {

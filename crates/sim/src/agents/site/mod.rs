@@ -87,6 +87,10 @@ pub(super) enum Event {
     DockerWakes(HostId),
     /// The application in this slot renews its instance, if it is still the process with this number.
     Renew(HostId, u8, u64),
+    /// A host that is busy until then has to wait for the CPU.
+    Starve(HostId, Instant),
+    /// A client that has never read closes its connection to the run with this number.
+    HangUp(HostId, u64, Conn),
 }
 
 impl Environment for Site<'_> {
@@ -108,6 +112,8 @@ impl Environment for Site<'_> {
             Event::ContainerExits(host, slot, port) => world.remove_container(host, slot, port),
             Event::DockerWakes(host) => world.wake_docker(host),
             Event::Renew(host, slot, number) => world.renew(host, slot, number),
+            Event::Starve(host, until) => world.starve(host, until),
+            Event::HangUp(host, run, conn) => world.hang_up_stalled(host, run, conn),
         }
     }
 
@@ -132,6 +138,7 @@ impl Environment for Site<'_> {
             Action::Conn { conn: Conn::Http(conn), op } if conn & consumers::SINGLE_REQUEST != 0 => {
                 world.on_single_response(host, conn, op);
             }
+            Action::Conn { conn: Conn::Http(conn), .. } if conn & partial::STALLED_CLIENT != 0 => {}
             Action::Conn { conn: Conn::Http(conn), op } if conn & keys::KEY_CLIENT != 0 => {
                 world.on_key_response(host, conn, op);
             }

@@ -469,6 +469,10 @@ impl<E: Environment> World<E> {
         // There is nothing to kill.
     }
 
+    pub(super) fn log_position(&self, _: HostId, _: &str) -> Option<villein_core::internal::store::Position> {
+        None
+    }
+
     pub(super) fn store_leader(&self) -> Option<HostId> {
         None
     }

@@ -6,7 +6,7 @@ use super::{DISK_FULL, Environment, Event, Host, World};
 use crate::network::HostId;
 use villein_agent::internal::io::{Action, Input};
 use villein_agent::io::FileContents;
-use villein_core::internal::store::{Frames, ToAgent, frame};
+use villein_core::internal::store::{Frames, Position, ToAgent, frame};
 use villein_core::time::{Duration, Instant};
 use villein_store::internal::{self as store, DiskOp, Replica};
 
@@ -60,6 +60,11 @@ impl<E: Environment> World<E> {
             host.exit.is_none() && host.run.replica.as_ref().is_some_and(|process| process.leads)
         };
         self.hosts.iter().find(leads).map(|host| host.id)
+    }
+
+    /// The last entry in the log that a host has at this path.
+    pub(in crate::agents) fn log_position(&self, id: HostId, path: &str) -> Option<Position> {
+        store::read(self.hosts[id.index()].files.get(path)?).ok().map(|(_, log)| log.position())
     }
 
     pub(super) fn on_replica_due(&mut self, id: HostId, Due(number, job): Due) {
