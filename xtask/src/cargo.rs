@@ -10,6 +10,17 @@ use std::time::Duration;
 /// How long output is awaited after a command has exited. A process that it has left behind may keep the pipe open.
 const LAST_OUTPUT: Duration = Duration::from_secs(5);
 
+/// How much of a panic's message is repeated.
+const PANIC_LINES: usize = 25;
+const PANIC_COLUMNS: usize = 400;
+
+/// Whether tests may report that they have skipped something.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Skips {
+    Allowed,
+    Forbidden,
+}
+
 /// A command for the cargo that has started this task.
 pub(crate) fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
@@ -72,41 +83,49 @@ pub(crate) fn succeeds(command: &mut Command) -> bool {
         .is_ok_and(|status| status.success())
 }
 
-/// Like [`succeeds`], but also fails if the command reports that it has skipped something.
-pub(crate) fn succeeds_without_skips(command: Command) -> bool {
+/// Runs tests. An error repeats the messages of those that have failed, because a runner may keep only the end of a long log.
+pub(crate) fn test(command: Command, skips: Skips) -> Result<(), String> {
     let program = command.get_program().display().to_string();
-    match watch(command, io::stdout()) {
-        Ok((passed, skips)) => {
-            for skip in &skips {
-                eprintln!("error: nothing may be skipped here: {skip}");
-            }
-            passed && skips.is_empty()
-        }
-        Err(error) => {
-            eprintln!("cannot run {program}: {error}");
-            false
-        }
+    let (passed, lines) =
+        watch(command, io::stdout()).map_err(|error| format!("cannot run {program}: {error}"))?;
+    let mut problems =
+        if passed { Vec::new() } else { vec![format!("tests have failed\n{}", panics(&lines))] };
+    if skips == Skips::Forbidden {
+        let skipped = lines.iter().filter(|line| line.contains("SKIPPED"));
+        problems.extend(skipped.map(|skip| format!("nothing may be skipped here: {skip}")));
     }
+    if problems.is_empty() { Ok(()) } else { Err(problems.join("\n")) }
 }
 
-/// Runs a command and copies all its output to `copy`. Returns whether it succeeded, and the lines that report a skip.
+/// The beginning of each panic's message in the output of tests.
+fn panics(lines: &[String]) -> String {
+    let is_panic = |line: &str| line.starts_with("thread '") && line.contains(" panicked at ");
+    let is_end = |line: &str| line.starts_with("---- ") || line == "failures:" || is_panic(line);
+    let mut excerpts = Vec::new();
+    for (at, first) in lines.iter().enumerate().filter(|(_, line)| is_panic(line)) {
+        let rest = lines[at + 1..].iter().take_while(|line| !is_end(line)).filter(|line| !line.is_empty());
+        let message = std::iter::once(first).chain(rest).take(PANIC_LINES);
+        excerpts.extend(message.map(|line| line.chars().take(PANIC_COLUMNS).collect::<String>()));
+    }
+    excerpts.join("\n")
+}
+
+/// Runs a command and copies all its output to `copy`. Returns whether it succeeded, and the lines of that output.
 fn watch(mut command: Command, mut copy: impl Write + Send + 'static) -> io::Result<(bool, Vec<String>)> {
     let (reader, writer) = io::pipe()?;
     let mut child = command.stdout(writer.try_clone()?).stderr(writer).spawn()?;
     // The command holds the pipe's writing end.
     drop(command);
-    let (sender, skips) = mpsc::channel();
+    let (sender, lines) = mpsc::channel();
     thread::spawn(move || {
         for line in BufReader::new(reader).split(b'\n').map_while(Result::ok) {
             let line = String::from_utf8_lossy(&line).into_owned();
             let _ = writeln!(copy, "{line}");
-            if line.contains("SKIPPED") {
-                let _ = sender.send(line);
-            }
+            let _ = sender.send(line);
         }
     });
     let passed = child.wait()?.success();
-    Ok((passed, std::iter::from_fn(|| skips.recv_timeout(LAST_OUTPUT).ok()).collect()))
+    Ok((passed, std::iter::from_fn(|| lines.recv_timeout(LAST_OUTPUT).ok()).collect()))
 }
 
 #[cfg(test)]
@@ -114,14 +133,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn skips_are_found_on_both_streams() {
+    fn both_streams_are_watched() {
         let watched = |script| {
             let mut command = Command::new("sh");
             command.args(["-c", script]);
             watch(command, io::sink()).expect("there is a shell")
         };
-        let skips = ["SKIPPED: a", "test b ... SKIPPED: b"].map(str::to_owned).to_vec();
-        assert_eq!(watched("echo 'SKIPPED: a'; echo ok; echo 'test b ... SKIPPED: b' >&2"), (true, skips));
-        assert_eq!(watched("echo ok; exit 1"), (false, Vec::new()));
+        assert_eq!(watched("echo a; echo b >&2"), (true, vec!["a".to_owned(), "b".to_owned()]));
+        assert_eq!(watched("exit 1"), (false, Vec::new()));
+    }
+
+    #[test]
+    fn only_the_messages_of_panics_are_repeated() {
+        let output = "test a ... FAILED\n---- a stdout ----\nnoise\n\nthread 'a' (7) panicked at a.rs:1:1:\nlost\n\n\
+            ---- b stdout ----\nthread 'b' panicked at b.rs:2:2:\nleft: 1\nright: 2\n\nfailures:\n    a\n    b";
+        assert_eq!(
+            panics(&output.lines().map(str::to_owned).collect::<Vec<_>>()),
+            "thread 'a' (7) panicked at a.rs:1:1:\nlost\nthread 'b' panicked at b.rs:2:2:\nleft: 1\nright: 2"
+        );
     }
 }

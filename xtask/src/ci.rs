@@ -6,8 +6,9 @@
 //! build directories, so they run in the background, and their output is printed when they finish. The lanes with real agents
 //! run last and alone, because they are sensitive to timing. Invariant: no process outlives this command.
 
+use crate::cargo::{self, Skips};
 use crate::deny::{self, Advisories};
-use crate::{cargo, release, tidy, tiers};
+use crate::{release, tidy, tiers};
 use std::fmt::Write as _;
 use std::process::Command;
 use std::sync::Mutex;
@@ -93,16 +94,17 @@ pub(crate) fn run(names: &[&str]) -> Result<(), String> {
     if ci.has("lint") && !(cargo::run(&["fmt", "--all", "--check"]) && tidy::run() && deny::check_policy()) {
         ci.record("lint", Verdict::Failed, started.elapsed());
     } else if ci.build() {
-        ci.lane("test", || cargo::succeeds_without_skips(cargo::announced(&tiers::EVERYDAY)));
-        ci.lane("slow", || cargo::succeeds_without_skips(cargo::announced(&tiers::SLOW)));
-        ci.lane("system", || system_tests(&tiers::default_areas()));
-        ci.lane("budgets", budgets);
-        ci.lane("packages", || system_tests(&tiers::WITH_DIST));
-        ci.lane("older", || system_tests(&[tiers::OLDER]));
+        ci.test_lane("test", || cargo::test(cargo::announced(&tiers::EVERYDAY), Skips::Forbidden));
+        ci.test_lane("slow", || cargo::test(cargo::announced(&tiers::SLOW), Skips::Forbidden));
+        ci.test_lane("system", || tiers::run("system", &tiers::default_areas()));
+        ci.test_lane("budgets", budgets);
+        ci.test_lane("packages", || tiers::run("system", &tiers::WITH_DIST));
+        ci.test_lane("older", || tiers::run("system", &[tiers::OLDER]));
         ci.lane("advisories", advisories);
     }
     println!("\n{}", ci.summary(started.elapsed()));
-    if ci.has_failed() { Err("CI has failed".to_owned()) } else { Ok(()) }
+    let errors = ci.errors.lock().expect("no lane panics");
+    if ci.has_failed() { Err(format!("CI has failed{errors}")) } else { Ok(()) }
 }
 
 /// The lanes, as a section of a help text.
@@ -122,6 +124,8 @@ struct Ci {
     lanes: Vec<&'static str>,
     /// Each finished lane, its verdict and its time.
     results: Mutex<Vec<(&'static str, Verdict, Duration)>>,
+    /// What the lanes with tests have said about their failures.
+    errors: Mutex<String>,
     has_failed: AtomicBool,
 }
 
@@ -145,7 +149,12 @@ impl Ci {
         if lanes.contains(&"dist") && lanes.contains(&"optimised") {
             return Err("dist and optimised both write target/dist: run their lanes separately".to_owned());
         }
-        Ok(Ci { lanes, results: Mutex::default(), has_failed: AtomicBool::new(false) })
+        Ok(Ci {
+            lanes,
+            results: Mutex::default(),
+            errors: Mutex::default(),
+            has_failed: AtomicBool::new(false),
+        })
     }
 
     fn has(&self, lane: &str) -> bool {
@@ -163,6 +172,13 @@ impl Ci {
             let verdict = run().into();
             self.record(lane, verdict, started.elapsed());
         }
+    }
+
+    fn test_lane(&self, lane: &'static str, run: impl FnOnce() -> Result<(), String>) {
+        let keep = |error: &String| {
+            let _ = write!(self.errors.lock().expect("no lane panics"), "\n\n{lane}: {error}");
+        };
+        self.lane(lane, || run().inspect_err(keep).is_ok());
     }
 
     fn record(&self, lane: &'static str, verdict: Verdict, time: Duration) {
@@ -248,10 +264,6 @@ fn build_older_releases() -> bool {
     cargo::succeeds(command.args(["-n", "19", ".ci/releases", "older"]).current_dir(crate::root()))
 }
 
-fn system_tests(paths: &[&str]) -> bool {
-    crate::report(tiers::run("system", paths))
-}
-
 fn advisories() -> Verdict {
     match deny::check_advisories() {
         Advisories::Known => Verdict::Passed,
@@ -261,11 +273,11 @@ fn advisories() -> Verdict {
 }
 
 /// Measures the binary that ships. The benchmark itself only waits for it, so its debug build is enough.
-fn budgets() -> bool {
+fn budgets() -> Result<(), String> {
     let mut bench = Command::new(crate::target_dir().join("debug/villein-bench"));
     bench.args(["instructions", "--runs=1", "--villein"]).arg(release::binary());
     bench.arg("--out").arg(crate::target_dir().join("bench"));
-    cargo::succeeds_without_skips(bench)
+    cargo::test(bench, Skips::Forbidden)
 }
 
 /// Runs xtask commands until one fails. If `is_quiet`, their output is printed together at the end.

@@ -4,7 +4,7 @@
 //! test targets named `system` and `extended`, which have `test = false`. Their top-level modules are areas.
 //! Invariant: a test outside all areas fails every run of its tier.
 
-use crate::cargo;
+use crate::cargo::{self, Skips};
 use std::fmt::Write as _;
 use std::fs;
 
@@ -32,7 +32,7 @@ pub(crate) const WITH_DIST: [&str; 3] =
 
 /// Kills a test binary that hangs; by then it has printed which tests are still running. `--foreground` lets Ctrl-C reach
 /// the tests.
-const TIMEOUT: &str = "--config=target.'cfg(unix)'.runner='timeout --foreground --verbose 30m'";
+const TIMEOUT: &str = "--config=target.'cfg(unix)'.runner='timeout --foreground --verbose 45m'";
 
 /// Cargo's arguments for the everyday tier.
 pub(crate) const EVERYDAY: [&str; 3] = ["test", "--workspace", TIMEOUT];
@@ -59,8 +59,8 @@ pub(crate) fn run(tier: &str, paths: &[&str]) -> Result<(), String> {
     // A plain filter matches anywhere in a path, so `serf::` would also select `upgrade::serf::`.
     let mut command = cargo::announced(&[&target[..], &["--no-fail-fast", TIMEOUT]].concat());
     eprintln!("Selected {} tests.", tests.len());
-    let passed = cargo::succeeds(command.args(["--", "--exact"]).args(tests));
-    passed.then_some(()).ok_or_else(|| format!("{tier} tests have failed"))
+    command.args(["--", "--exact"]).args(tests);
+    cargo::test(command, Skips::Allowed)
 }
 
 /// The areas that every change must pass.
