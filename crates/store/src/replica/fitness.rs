@@ -72,6 +72,15 @@ struct TcpTest {
     pending: BTreeMap<ReplicaId, u64>,
 }
 
+impl TcpTest {
+    /// It names this test, because a late answer to an earlier one says nothing about the present.
+    fn context(&self) -> Vec<u8> {
+        let mut context = self.since.as_nanos().to_le_bytes().to_vec();
+        context.resize(LONG, 0);
+        context
+    }
+}
+
 /// Whether a message of another replica has needed TCP.
 pub(super) fn is_long_heartbeat(message: &Message) -> bool {
     message.context.len() >= LONG
@@ -98,7 +107,7 @@ impl Fitness {
     pub(super) fn on_response(&mut self, response: &Message, now: Instant) {
         self.answered_at.insert(response.from, now);
         if is_long_heartbeat(response)
-            && let Some(test) = &mut self.test
+            && let Some(test) = self.test.as_mut().filter(|test| *response.context == test.context())
         {
             test.pending.remove(&response.from);
         }
@@ -163,7 +172,7 @@ impl Fitness {
             from: raft.id,
             to,
             term: raft.term,
-            context: vec![0; LONG].into(),
+            context: test.context().into(),
             ..Message::default()
         };
         test.pending.keys().map(heartbeat).collect()
