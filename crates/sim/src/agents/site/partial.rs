@@ -68,7 +68,7 @@ impl SiteWorld<'_> {
         }
     }
 
-    /// With a voter that is behind, this would be a second failure, and outside the guarantee.
+    /// On the only voter, or beside one that is behind, this would be outside the guarantee.
     fn cut_log(&mut self, id: HostId) {
         let path = format!("{SNAPSHOT}.store/log");
         let Some(list) = stored(&self.hosts[id.index()]).and_then(|stored| stored.list) else { return };
@@ -77,7 +77,7 @@ impl SiteWorld<'_> {
                 self.hosts.iter().find(|host| stored(host).is_some_and(|stored| stored.id == Some(seat.id)));
             host.is_some_and(|host| self.log_position(host.id, &path) >= self.log_position(id, &path))
         };
-        if list.seats.len() < 3 || !list.seats.iter().all(has_caught_up) {
+        if list.log_spare(|_| true) < Some(1) || !list.seats.iter().all(has_caught_up) {
             return;
         }
         let (lost, host) = (1 + self.rng.below(TAIL), &mut self.hosts[id.index()]);
