@@ -1,7 +1,7 @@
 //! Whether this leader can do its job. Heartbeats prove nothing, because they pass a hung disk and need no TCP.
 //!
-//! Invariant: a leader gives way only to voters that have a quorum without it, and only for a fault that is its own as far as it
-//! can tell. So when all disks are slow, the leadership stays where it is.
+//! Invariant: a leader gives way only to a voter that answers, and only for a fault that is its own as far as it can
+//! tell. So when all disks are slow, the leadership stays where it is.
 
 use crate::log::Log;
 use raft::Raft;
@@ -61,8 +61,8 @@ pub(super) struct Fitness {
 struct Unsynced {
     index: u64,
     appended_at: Instant,
-    /// When the others had committed it all the same.
-    committed_at: Option<Instant>,
+    /// When another voter had stored it all the same.
+    stored_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -138,8 +138,9 @@ impl Fitness {
         if self.has_stalled(now) {
             self.doubt_tcp(raft, now);
         }
-        let others_have_quorum = is_quorum(raft, |id| self.answered_at.contains_key(&id));
-        if self.is_disk_behind(now) && others_have_quorum {
+        // One is enough: it may reach voters that this leader does not.
+        let has_successor = self.successor(raft).is_some();
+        if self.is_disk_behind(now) && has_successor {
             return Some(Fault::Disk);
         }
         let test = self.test.as_mut()?;
@@ -155,7 +156,7 @@ impl Fitness {
         } else if is_overdue {
             // Without an answer to its datagrams either, the leader has lost its quorum, and the engine ends its term.
             self.test = None;
-            if others_have_quorum {
+            if has_successor {
                 *tcp_failures += 1;
                 return Some(Fault::Tcp);
             }
@@ -193,27 +194,28 @@ impl Fitness {
         self.unsynced.retain(|entry| entry.index > log.persisted);
         let sampled = self.unsynced.back().map_or(log.persisted, |entry| entry.index);
         if sampled < log.last_index() {
-            self.unsynced.push_back(Unsynced { index: sampled + 1, appended_at: now, committed_at: None });
+            self.unsynced.push_back(Unsynced { index: sampled + 1, appended_at: now, stored_at: None });
             if sampled + 1 < log.last_index() {
                 self.unsynced.push_back(Unsynced {
                     index: log.last_index(),
                     appended_at: now,
-                    committed_at: None,
+                    stored_at: None,
                 });
             }
         }
         while self.unsynced.len() > SAMPLES {
             self.unsynced.remove(1);
         }
-        for entry in self.unsynced.iter_mut().filter(|entry| entry.index <= log.committed) {
-            entry.committed_at.get_or_insert(now);
+        let stored = followers(raft).map(|id| matched(raft, id)).max().unwrap_or(0);
+        for entry in self.unsynced.iter_mut().filter(|entry| entry.index <= stored) {
+            entry.stored_at.get_or_insert(now);
         }
     }
 
-    /// Whether the others have stored an entry long ago that this disk still lacks.
+    /// Whether another voter has stored an entry long ago that this disk still lacks.
     fn is_disk_behind(&self, now: Instant) -> bool {
-        self.unsynced.iter().any(|&Unsynced { appended_at, committed_at, .. }| {
-            let others_took = committed_at.map(|at| at.since(appended_at));
+        self.unsynced.iter().any(|&Unsynced { appended_at, stored_at, .. }| {
+            let others_took = stored_at.map(|at| at.since(appended_at));
             others_took.is_some_and(|took| now.since(appended_at) >= PATIENCE.max(took * DISK_RATIO))
         })
     }
