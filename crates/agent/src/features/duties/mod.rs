@@ -189,7 +189,7 @@ impl Duties {
         });
         let (held, candidacy) = match earlier.first().and_then(|earlier| self.clients.remove(earlier)) {
             Some(client) => (client.held, client.candidacy),
-            None => (None, Candidacy::new(lock.duty)),
+            None => (None, Candidacy::new(lock.duty, lock.resume.as_ref().map(|lease| lease.number))),
         };
         self.clients
             .insert(id, Client { request: ticket, name: lock.name.clone(), held, blocker: None, candidacy });

@@ -19,12 +19,19 @@ pub(in crate::features::duties) struct Candidacy {
     stopped: Option<Reason>,
     /// Why the host was last out of service. It may be back by the time that the guard has stopped.
     out_of_service: Option<Reason>,
+    /// The token with which it has come from an earlier agent. It may give that up before the voters have answered.
+    inherited: Option<u64>,
 }
 
 impl Candidacy {
     /// `None` for a client of `villein lock`, which has no fingerprint.
-    pub(in crate::features::duties) fn new(fingerprint: u64) -> Option<Candidacy> {
-        (fingerprint != 0).then_some(Candidacy { fingerprint, stopped: None, out_of_service: None })
+    pub(in crate::features::duties) fn new(fingerprint: u64, inherited: Option<u64>) -> Option<Candidacy> {
+        (fingerprint != 0).then_some(Candidacy {
+            fingerprint,
+            stopped: None,
+            out_of_service: None,
+            inherited,
+        })
     }
 }
 
@@ -64,7 +71,9 @@ impl Duties {
     pub(in crate::features::duties) fn end_term(&mut self, id: WantId, cx: &Cx<'_>) {
         let Some(client @ Client { candidacy: Some(candidacy), .. }) = self.clients.get(&id) else { return };
         let reason = self.end_reason(client, candidacy, cx);
-        let term = self.leaders.table.terms().iter().rfind(|term| holds(client, term));
+        let is_inherited =
+            |term: &Term| term.id.duty == client.name && candidacy.inherited == Some(term.token);
+        let term = self.leaders.table.terms().iter().rfind(|term| holds(client, term) || is_inherited(term));
         if let Some(term) = term.filter(|term| term.end.is_none()).cloned() {
             self.leaders.end(term, reason, cx);
         }
