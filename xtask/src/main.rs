@@ -35,7 +35,7 @@ Check it:
     test --slow               Run the tests that are left out of those because they take seconds each
     test --system [AREA ...]  Run the tests with Serf, namespaces, Docker and more; AREA::MODULE runs part of an area
     test --extended [AREA ...]
-                              Run the tests with slow third-party programs, which CI leaves out
+                              Run the tests that take minutes each, which CI leaves out
     tidy                      Check file and function lengths, layering, names, leftovers and links
     api [record VERSION]      Check that the public Rust API is compatible with every release
     portability [DIR]         Check the library for macOS, and test it with its oldest Rust, from rustup or DIR

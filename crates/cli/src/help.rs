@@ -95,7 +95,8 @@ Flags must precede arguments. Anything after the first argument is an argument."
 /// Text of `drain -help` below its flags.
 pub(crate) const DRAIN_NOTES: &str = "\
 A drained host stays a member, but is removed from load balancers and hands over
-its duties. The command returns once all live members have applied the change.
+its duties and its vote. The command returns once all live members have applied
+the change, and the quorum holds without this host.
 
 To drain another host, run the command there: over SSH, or with 'exec' if that
 host's exec.allow permits it. 'exec' skips drained hosts unless -all is given.
@@ -132,7 +133,7 @@ Without an action, it lists the voters, and exits with 1 if they have no quorum.
   set A,B,C  Pins 1, 3, 5 or 7 voters. No duty pauses or moves.
   auto       Lets the cluster choose three again.
   dismiss    Ends the report that copies of the store have differed.
-  recover    Restores a quorum that is lost for good, after a confirmation.
+  recover    Restores a quorum or a store that is lost, after a confirmation.
   reset      Makes this host leave and forget its cluster, after a confirmation.";
 
 /// Text of `kv -help` below its flags.

@@ -97,6 +97,8 @@ replies! {
     Kv(kv::KvReply),
     /// Reply to `state`.
     State(AgentState),
+    /// Reply to `margin`.
+    Margin(Margin),
 }
 
 records! {
@@ -228,6 +230,30 @@ records! {
         pub source: Text = "Source",
         /// Time until leases are granted again.
         pub seconds: u64 = "Seconds",
+        /// If that log has no owner, the name of the host that has written it, its age and its number of keys, as a phrase.
+        pub unowned: Text = "Unowned",
+        /// Whether the recovery founds a new store, because no member knows the earlier one.
+        pub is_new_store: bool = "NewStore",
+    }
+
+    /// Body of `margin`.
+    pub struct MarginFor {
+        /// One of the words in [`intent`].
+        pub intent: Text = "Intent",
+        /// Whether hosts that ask later are to allow for this one. That lasts for 10 s, or until the intent `none`.
+        pub reserves: bool = "Reserve",
+    }
+
+    /// Body of the reply to `margin`.
+    pub struct Margin {
+        /// Empty, or a sentence which says that the quorum needs this host.
+        pub warning: Text = "Warning",
+        /// The hosts that have reserved earlier. Their drains may not be visible yet.
+        pub earlier: Vec<Text> = "Earlier",
+        /// The duties in this host's configuration.
+        pub duties: Vec<Text> = "Duties",
+        /// Whether this host has a copy of the store, and no other live host is known to have one.
+        pub has_last_copy: bool = "LastCopy",
     }
 
     /// An instance in the catalog.
@@ -349,8 +375,25 @@ records! {
         pub timeout: u64 = "Timeout",
         /// Whether the reply is to name the members that were not asked. Release 0.4 ignores it.
         pub unasked: bool = "Unasked",
+        /// Whether to wait until the quorum holds without this host. Release 0.5 ignores it.
+        pub quorum: bool = "Quorum",
     }
 }
+
+/// The values of [`MarginFor`].
+pub mod intent {
+    /// The host is about to be drained.
+    pub const DRAIN: &str = "drain";
+    /// Some of its services or instances are.
+    pub const DRAIN_SERVICES: &str = "drain-services";
+    /// It is about to leave.
+    pub const LEAVE: &str = "leave";
+    /// Its reservation ends.
+    pub const NONE: &str = "none";
+}
+
+/// `Weight` of the entry in the reply to `await-drain` which says that the quorum needs this host. It is no blocker.
+pub const NEEDS_VOTE: &str = "quorum";
 
 /// The entries of the reply to `await-drain` that name a member which was not asked.
 pub mod unasked {
@@ -366,7 +409,7 @@ pub mod unasked {
 
 impl From<Heed> for AwaitDrain {
     fn from(Heed { service, work, duties, timeout }: Heed) -> AwaitDrain {
-        AwaitDrain { service, work, duties, timeout, unasked: true }
+        AwaitDrain { service, work, duties, timeout, unasked: true, quorum: duties }
     }
 }
 

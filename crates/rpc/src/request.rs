@@ -223,6 +223,8 @@ requests! {
         Reset = "reset" => Header,
         /// `drain-with-reason`: begin or renew a drain, and record why.
         DrainWithReason(crate::internal::DrainWithReason) = "drain-with-reason" => Header,
+        /// `margin`: whether the quorum would hold without this host, and without all others that are drained or away.
+        Margin(crate::internal::MarginFor) = "margin" => Body,
     }
 }
 

@@ -9,7 +9,8 @@
 use crate::log::{HardState, Log};
 use crate::state::{Entry, State, is_supported};
 use serde::{Deserialize, Serialize};
-use villein_core::internal::store::{LogId, LogVersion, ReplicaId};
+use std::collections::BTreeMap;
+use villein_core::internal::store::{LogId, LogVersion, ReplicaId, kv};
 use villein_core::text::Text;
 use xxhash_rust::xxh64::xxh64;
 
@@ -46,6 +47,16 @@ pub enum Unreadable {
     Damaged,
     /// A later release has written it, in this format.
     Format(u8),
+}
+
+/// What a file still has.
+#[derive(Debug)]
+pub struct Salvage {
+    pub keys: BTreeMap<Text, kv::Entry>,
+    /// If not, any key or value may be wrong.
+    pub is_first_intact: bool,
+    /// The offset of the damage, if later writes are missing.
+    pub lost_from: Option<usize>,
 }
 
 /// The end of the open file.
@@ -131,15 +142,20 @@ impl Cursor {
 
     /// The body of the next record, if that is whole.
     fn next<'a>(&mut self, file: &'a [u8]) -> Option<&'a [u8]> {
+        let mut after = *self;
+        let body = after.next_unchecked(file).filter(|body| xxh64(body, self.chain) == after.chain)?;
+        *self = after;
+        Some(body)
+    }
+
+    /// The same, even if its checksum is wrong.
+    fn next_unchecked<'a>(&mut self, file: &'a [u8]) -> Option<&'a [u8]> {
         let length = self.length_at(file, self.offset)?;
         let (sum, rest) = file[self.offset + HEAD / 2..].split_first_chunk()?;
         let body = rest.get(..length)?;
-        let sum = u64::from_le_bytes(*sum);
-        if xxh64(body, self.chain) != sum {
-            return None;
-        }
+
         self.offset += HEAD + length;
-        self.chain = sum;
+        self.chain = u64::from_le_bytes(*sum);
         Some(body)
     }
 
@@ -164,8 +180,34 @@ pub fn read(file: &[u8]) -> Result<(Header, Log), Unreadable> {
     }
 }
 
+/// Reads the keys of a file as far as it is intact, including those of entries that are not known to be committed.
+pub fn salvage(file: &[u8]) -> Result<Salvage, Unreadable> {
+    let mut cursor = Cursor::default();
+    // Most keys are in the first record, so a single flipped bit would otherwise cost them all.
+    let is_first_intact = Cursor::default().next(file).is_some();
+    let (format, first) = match cursor.next_unchecked(file) {
+        Some([format, first @ ..]) if is_supported(LogVersion(*format)) => (LogVersion(*format), first),
+        Some([format, ..]) if is_first_intact => return Err(Unreadable::Format(*format)),
+        _ => return Err(Unreadable::Damaged),
+    };
+    cursor.format = format;
+    let (_, mut log) = begin(first, &mut cursor).ok_or(Unreadable::Damaged)?;
+    let is_whole = add_batches(&mut log, &mut cursor, file).is_some();
+    log.apply(u64::MAX);
+    let keys = log.state.map(|state| state.data.into_entries()).unwrap_or_default();
+    Ok(Salvage { keys, is_first_intact, lost_from: (!is_whole).then_some(cursor.offset) })
+}
+
 /// Returns `None` if the file is damaged.
 fn replay(first: &[u8], mut cursor: Cursor, file: &[u8]) -> Option<(Header, Log)> {
+    let (header, mut log) = begin(first, &mut cursor)?;
+    add_batches(&mut log, &mut cursor, file)?;
+    log.apply(log.hard_state.commit);
+    Some((header, log))
+}
+
+/// Decodes the first record.
+fn begin(first: &[u8], cursor: &mut Cursor) -> Option<(Header, Log)> {
     let (FirstRecord { salt, header, snapshot, batch }, rest) = postcard::take_from_bytes(first).ok()?;
     let version = if cursor.format == LogVersion::FIRST {
         LogVersion::FIRST
@@ -181,15 +223,16 @@ fn replay(first: &[u8], mut cursor: Cursor, file: &[u8]) -> Option<(Header, Log)
         log.install(state.complete(version)?);
     }
     add(&mut log, batch)?;
+    Some((header, log))
+}
+
+/// Adds all further records. Returns `None` if one is damaged; the log then has those before it.
+fn add_batches(log: &mut Log, cursor: &mut Cursor, file: &[u8]) -> Option<()> {
     while let Some(body) = cursor.next(file) {
-        add(&mut log, postcard::from_bytes(body).ok()?)?;
+        add(log, postcard::from_bytes(body).ok()?)?;
     }
     // A bad record that is followed by another was synced, so its entries may have been acknowledged.
-    if cursor.is_followed(file) {
-        return None;
-    }
-    log.apply(log.hard_state.commit);
-    Some((header, log))
+    (!cursor.is_followed(file)).then_some(())
 }
 
 /// Returns `None` if no replica can have written this batch after those of the log. So no file reaches an assertion of [`Log`].

@@ -22,7 +22,7 @@ mod wire;
 /// What the other crates of this workspace use. It is outside the compatibility promise.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::file::{DiskOp, Header, Unreadable, read};
+    pub use crate::file::{DiskOp, Header, Salvage, Unreadable, read, salvage};
     pub use crate::log::Log;
     pub use crate::replica::{Action, Input, Replica};
     pub use crate::wire::Packet;

@@ -4,6 +4,7 @@ mod digests;
 mod large_reads;
 mod released;
 mod responses;
+mod salvage;
 mod single;
 mod versions;
 

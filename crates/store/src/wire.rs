@@ -122,15 +122,7 @@ impl Packet {
     /// Returns `None` for a packet that is malformed or contradicts itself.
     pub fn decode(bytes: &[u8]) -> Option<Packet> {
         let packet: Packet = postcard::from_bytes(bytes).ok()?;
-        let (Packet::Step(Step { from, to, term, .. })
-        | Packet::Part(Part { from, to, term, .. }, _)
-        | Packet::Received(Part { from, to, term, .. })
-        | Packet::Forward(Relayed { from, to, term, .. })
-        | Packet::Return(Relayed { from, to, term, .. })
-        | Packet::ForwardRequest(Relayed { from, to, term, .. })
-        | Packet::ReturnResponse(Relayed { from, to, term, .. })
-        | Packet::Digest(Addressed { from, to, term, .. })
-        | Packet::Differs(Addressed { from, to, term, .. })) = packet;
+        let Addressed { from, to, term, .. } = packet.address();
         // The engine adds to terms and indexes, and takes a message with term 0 or from itself for a local one.
         let has_valid_term = (1..1 << 63).contains(&term);
         let is_from_peer = from != raft::INVALID_ID && from != to;
@@ -147,6 +139,19 @@ impl Packet {
         };
         let is_valid = has_valid_term && is_from_peer && has_valid_body;
         is_valid.then_some(packet)
+    }
+
+    pub(crate) fn address(&self) -> Addressed<()> {
+        let (Packet::Step(Step { from, to, term, .. })
+        | Packet::Part(Part { from, to, term, .. }, _)
+        | Packet::Received(Part { from, to, term, .. })
+        | Packet::Forward(Relayed { from, to, term, .. })
+        | Packet::Return(Relayed { from, to, term, .. })
+        | Packet::ForwardRequest(Relayed { from, to, term, .. })
+        | Packet::ReturnResponse(Relayed { from, to, term, .. })
+        | Packet::Digest(Addressed { from, to, term, .. })
+        | Packet::Differs(Addressed { from, to, term, .. })) = *self;
+        Addressed { from, to, term, body: () }
     }
 
     /// Returns `None` for a kind that is not sent.

@@ -47,6 +47,11 @@ pub fn copied_files(agent: &Agent) -> Option<Vec<PathBuf>> {
     agent.settings.is_state_copied.then(|| paths.collect())
 }
 
+/// Where the store's log would be. The driver looks for it before the first input, so that no command can overlook its keys.
+pub fn store_log(agent: &Agent) -> Option<PathBuf> {
+    agent.settings.state_file("store").map(|directory| directory.join("log"))
+}
+
 /// Has a host that has not joined yet retry the token's addresses. Any other only checks them as seeds, because it may outlive them all.
 pub(super) fn add_token_seeds(settings: &mut Settings, restored: &Restored) {
     let is_new =

@@ -74,6 +74,7 @@ impl Agent {
             Input::UnixEnd { id, error } => self.send(instances::Input::DockerEnd(id, error.as_deref()), out),
             Input::ReplicaData(bytes) => self.send_to_store(store::Input::ReplicaData(&bytes.0), out),
             Input::ReplicaExited(why) => self.send(store::Input::ReplicaExited(&why), out),
+            Input::StoreLogFound => self.send(store::Input::LogFound, out),
             Input::DirectoryListed(names) => self.send(store::Input::Listed(&names), out),
             Input::Unwritable(files) => self.ops.local.on_unwritable(files, self.clock.now),
         }
@@ -92,7 +93,7 @@ impl Agent {
         self.node.log_values(self.telemetry.has_sinks());
         self.send(cluster::Input::ProcessStarted, out);
         if self.capabilities.leaders {
-            self.send(store::Input::ProcessStarted, out);
+            self.send_to_store(store::Input::ProcessStarted, out);
         }
         self.send(duties::Input::ProcessStarted, out);
         self.drive_node(node_io::Input::Tick, out);

@@ -47,7 +47,7 @@ impl Agent {
             Body::Dismiss(body) => self.send(change(Change::Dismiss(body.service)), out),
             Body::Retire => self.send(health::Input::HostShutsDown(id), out),
             Body::Heed(body) => {
-                let body = AwaitDrain { unasked: false, ..body.into() };
+                let body = AwaitDrain { unasked: false, quorum: false, ..body.into() };
                 self.ops.drain.begin(id, &body, false, self.clock.now);
             }
             Body::AwaitDrain(body) => self.ops.drain.begin(id, &body, true, self.clock.now),
@@ -59,6 +59,7 @@ impl Agent {
             Body::MoveDuty(body) => self.send(duties::Input::Move(id, body), out),
             Body::Voters => self.send_to_store(store::Input::List(id), out),
             Body::ChangeVoters(body) => self.send_to_store(store::Input::Change(id, body), out),
+            Body::Margin(body) => self.send_to_store(store::Input::Margin(id, body), out),
             Body::Duties => self.send(duties::Input::List(id), out),
             Body::Stop(body) => {
                 let stopped = RequestId { seq: body.stop, ..id };

@@ -13,7 +13,8 @@ impl Agent {
     /// Gives the store an input, after what it must know of other features.
     pub(super) fn send_to_store(&mut self, input: store::Input<'_>, out: &mut Outbox) {
         let lease_status = self.features.duties.report().lease_status(self.clock.now);
-        let is_drained = self.features.health.report().drained_at().is_some();
+        let health = self.features.health.report();
+        let is_drained = health.drained_at().is_some() || health.is_shutting_down();
         self.send(store::Input::Local { lease_status, is_drained }, out);
         self.send(input, out);
     }

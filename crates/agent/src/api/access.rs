@@ -63,6 +63,7 @@ impl Need {
             | Request::DrainWithReason(_)
             | Request::Heed(_)
             | Request::AwaitDrain(_)
+| Request::Margin(_)
             | Request::Retire
             | Request::Join(_)
             | Request::Leave

@@ -6,9 +6,9 @@ use crate::model::drain::{DrainReason, INSTANCE_MARK, is_drain};
 use crate::model::service::{Instance, ServiceName, State};
 use crate::model::tags::UNAVAILABLE_TAG;
 use villein_rpc::Text;
-use villein_rpc::internal::{AnyRequest, DrainWithReason, unasked};
+use villein_rpc::internal::{AnyRequest, DrainWithReason, NEEDS_VOTE, unasked};
 use villein_rpc::request::{Drain, DrainService, Heed, MemberFilter};
-use villein_rpc::response::{Finding, Member, Stats, refusal};
+use villein_rpc::response::{Duties, Finding, Member, Stats, refusal};
 
 /// What is drained.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ impl Target {
     }
 
     /// The request that drains it, or ends its drain. Older agents know all but the one with a reason.
-    pub(crate) fn request(&self, off: bool, seconds: u64, reason: &DrainReason) -> AnyRequest {
+    pub fn request(&self, off: bool, seconds: u64, reason: &DrainReason) -> AnyRequest {
         let name = self.name();
         // An empty name of a service must be refused, and not drain the host.
         let reason = reason.text().filter(|_| !off && (*self == Target::Host || !name.is_empty()));
@@ -48,7 +48,8 @@ impl Target {
         }
     }
 
-    fn is(&self, other: &Target) -> bool {
+    /// Whether both mean the same, although the name of a service may differ in case.
+    pub fn is(&self, other: &Target) -> bool {
         match (self, other) {
             (Target::Service(one), Target::Service(other)) => ServiceName(one).is(other),
             _ => self == other,
@@ -119,6 +120,8 @@ pub enum Outcome {
         unsupported: Vec<Text>,
         /// Members with clients of the Consul API that have not fetched the change in time.
         late: Vec<Finding>,
+        /// Set if the quorum needs this host, and no other can take its vote. It is a sentence.
+        needs_vote: Option<Text>,
     },
     /// The change is in force, but these blockers remained at the timeout.
     Unconfirmed(Vec<Finding>),
@@ -135,6 +138,7 @@ pub struct DrainClient {
     stage: Stage,
     late: Vec<Finding>,
     unasked: Vec<Finding>,
+    needs_vote: Option<Text>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -150,7 +154,13 @@ impl DrainClient {
     pub fn start(order: Order) -> (DrainClient, Step) {
         let change = order.target.request(order.off, order.seconds, &order.reason);
         (
-            DrainClient { order, stage: Stage::Changing, late: Vec::new(), unasked: Vec::new() },
+            DrainClient {
+                order,
+                stage: Stage::Changing,
+                late: Vec::new(),
+                unasked: Vec::new(),
+                needs_vote: None,
+            },
             Step::Change(change),
         )
     }
@@ -162,7 +172,9 @@ impl DrainClient {
                 self.stage = Stage::Awaiting;
                 return Step::Await(self.barrier());
             }
-            (_, Answer::Blockers(entries)) => {
+            (_, Answer::Blockers(mut entries)) => {
+                self.needs_vote =
+                    entries.extract_if(.., |one| one.weight == NEEDS_VOTE).last().map(|one| one.what);
                 (self.unasked, self.late) =
                     entries.into_iter().partition(|one| one.weight == unasked::WEIGHT);
                 if self.late.iter().any(|one| one.weight != "note") {
@@ -198,7 +210,13 @@ impl DrainClient {
                 _ => passed_over.push(node),
             }
         }
-        Outcome::Confirmed { passed_over, left, unsupported, late: std::mem::take(&mut self.late) }
+        Outcome::Confirmed {
+            passed_over,
+            left,
+            unsupported,
+            late: std::mem::take(&mut self.late),
+            needs_vote: self.needs_vote.take(),
+        }
     }
 
     fn barrier(&self) -> Heed {
@@ -210,9 +228,11 @@ impl DrainClient {
     }
 }
 
-/// The services whose healthy instances are all on this host, and among the targets. `all` is sorted by service.
-pub fn last_healthy(all: &[Instance<'_>], host: &Text, targets: &[Target]) -> Vec<String> {
-    let healthy: Vec<_> = all.iter().filter(|one| one.health.gets_traffic()).collect();
+/// The services whose healthy instances are all on this host, and among the targets. `all` is sorted by service. The instances
+/// of the hosts that are `going` do not count.
+pub fn last_healthy(all: &[Instance<'_>], host: &Text, targets: &[Target], going: &[Text]) -> Vec<String> {
+    let healthy: Vec<_> =
+        all.iter().filter(|one| one.health.gets_traffic() && !going.contains(&one.host().name)).collect();
     let is_meant =
         |one: &&Instance<'_>| one.host().name == *host && targets.iter().any(|target| target.covers(one));
     let services = healthy.chunk_by(|one, other| one.service() == other.service());
@@ -222,30 +242,43 @@ pub fn last_healthy(all: &[Instance<'_>], host: &Text, targets: &[Target]) -> Ve
         .collect()
 }
 
-/// The drains that still keep an instance of `target` out of service when those of all `ended` are over. `stats` and `own`
-/// are the statistics and the instances of the host.
-pub fn remaining(stats: &Stats, own: &[Instance<'_>], target: &Target, ended: &[Target]) -> Vec<Target> {
+/// Those of this host's duties that no other host holds or waits for, except hosts that are `going`.
+pub fn last_candidate(duties: &Duties, own: &[Text], host: &Text, going: &[Text]) -> Vec<Text> {
+    let has_other = |name: &&Text| {
+        let leases = duties.leases.iter().filter(|duty| duty.name == **name);
+        let mut hosts =
+            leases.flat_map(|duty| duty.holders.iter().map(|holder| &holder.node).chain(&duty.waiting));
+        hosts.any(|other| other != host && !going.contains(other))
+    };
+    own.iter().filter(|name| !has_other(name)).cloned().collect()
+}
+
+/// The drains of the host with these statistics.
+pub fn in_force(stats: &Stats) -> Vec<Target> {
     let named = |name: &Text| match name.strip_prefix(&[INSTANCE_MARK as u8]) {
         Some(id) => Target::Instance(id.into()),
         None => Target::Service(name.clone()),
     };
-    let mut drains: Vec<Target> = match stats.get(&b"drains"[..]) {
-        Some(drains) => drains.keys().map(named).collect(),
-        // Agents before release 0.5 do not say whether an instance or its service was drained.
-        None => own
-            .iter()
-            .filter(|one| one.state() == State::Drained && *target == Target::Host)
-            .map(|one| {
-                if one.has_own_id() {
-                    Target::Instance(one.id().into())
-                } else {
-                    Target::Service(one.id().into())
-                }
-            })
-            .collect(),
-    };
+    let of_instances = stats.get(&b"drains"[..]).into_iter().flat_map(|drains| drains.keys()).map(named);
     let tag = stats.get(&b"tags"[..]).and_then(|tags| tags.get(UNAVAILABLE_TAG.as_bytes()));
-    drains.extend(tag.is_some_and(|tag| is_drain(&tag.to_string())).then_some(Target::Host));
+    of_instances.chain(tag.is_some_and(|tag| is_drain(&tag.to_string())).then_some(Target::Host)).collect()
+}
+
+/// The drains that still keep an instance of `target` out of service when those of all `ended` are over. `stats` and `own`
+/// are the statistics and the instances of the host.
+pub fn remaining(stats: &Stats, own: &[Instance<'_>], target: &Target, ended: &[Target]) -> Vec<Target> {
+    let mut drains = in_force(stats);
+    // Agents before release 0.5 do not say whether an instance or its service was drained.
+    if !stats.contains_key(&b"drains"[..]) && *target == Target::Host {
+        let drained = own.iter().filter(|one| one.state() == State::Drained);
+        drains.extend(drained.map(|one| {
+            if one.has_own_id() {
+                Target::Instance(one.id().into())
+            } else {
+                Target::Service(one.id().into())
+            }
+        }));
+    }
     drains.retain(|drain| {
         !ended.iter().any(|one| one.is(drain))
             && own.iter().any(|one| drain.covers(one) && target.covers(one))
@@ -272,7 +305,7 @@ mod tests {
     fn confirmed(names: [&[&str]; 3]) -> Outcome {
         let [passed_over, left, unsupported] =
             names.map(|names| names.iter().map(|&name| name.into()).collect());
-        Outcome::Confirmed { passed_over, left, unsupported, late: Vec::new() }
+        Outcome::Confirmed { passed_over, left, unsupported, late: Vec::new(), needs_vote: None }
     }
 
     #[test]
@@ -331,10 +364,11 @@ mod tests {
             member("b", &[("api", State::Ill), ("web", State::Well)]),
         ];
         let services = Services::of_records(&members, &Lists::default());
-        assert_eq!(last_healthy(&services.of(&[]), &"a".into(), &[Target::Host]), ["api", "db"]);
+        assert_eq!(last_healthy(&services.of(&[]), &"a".into(), &[Target::Host], &[]), ["api", "db"]);
+        assert_eq!(last_healthy(&services.of(&[]), &"b".into(), &[Target::Host], &["a".into()]), ["web"]);
         let some = ["DB", "web"].map(|name| Target::Service(name.into()));
-        assert_eq!(last_healthy(&services.of(&[]), &"a".into(), &some), ["db"]);
-        assert_eq!(last_healthy(&services.of(&[]), &"b".into(), &[Target::Host]), [""; 0]);
+        assert_eq!(last_healthy(&services.of(&[]), &"a".into(), &some, &[]), ["db"]);
+        assert_eq!(last_healthy(&services.of(&[]), &"b".into(), &[Target::Host], &[]), [""; 0]);
     }
 
     #[test]

@@ -219,6 +219,8 @@ enum_table! {
         ReloadRejected,
         /// The answer to `ListDirectory`: the names, sorted; none if the directory cannot be read.
         DirectoryListed(Vec<String>),
+        /// The store's directory has a log. Comes before `Started`.
+        StoreLogFound,
     }
 
     /// Action that the driver performs for the agent.

@@ -40,3 +40,6 @@ pub(crate) const STORE_LEADERLESS: Duration = Duration::from_secs(5);
 
 /// Pause between two looks at whether the logs that were set aside are still there.
 pub(crate) const STORE_KEPT_LOGS_RECHECK: Duration = Duration::from_secs(5);
+
+/// Time in which a host with a log without an owner has usually found its store's leader.
+pub(crate) const STORE_UNOWNED: Duration = Duration::from_secs(5);

@@ -152,7 +152,8 @@ remedies! {
     failed_replica() = "if its log needs a later release, install that; if it cannot write, check free disk space with 'df -h'; the agent restarts it, and this warning ends once it has run for 30 s";
     lagging_replica() = "check that host's disk with 'vmstat 1' and its network with 'villein doctor', or replace it with 'villein voters set'";
     diverged_store() = "writes that only one copy has may be lost, so check the keys with 'villein kv export', and then run 'villein voters dismiss'; if the problem returns, no majority agrees, and docs/guides/voters.md describes how to choose a copy";
-    kept_log(path) = "it may have keys that the store lacks, whose names 'strings' shows; once you do not need it, remove it on that host with 'rm {path}'";
+    kept_log(path) = "it may have keys that the store lacks, which 'villein kv export -log=FILE' prints; once you do not need it, remove it on that host with 'rm {path}'";
+    unowned_log() = "if its cluster still runs, reach that with 'villein join'; if all voters were renamed or restored, run 'villein voters recover'; to discard the keys, run 'villein voters reset' on that host";
     two_stores() = "on each host of the store to give up, run 'villein voters reset', and join with a token of the other";
     many_sessions() = "find the client that leaks them in the Consul API, with 'curl 127.0.0.1:8500/v1/session/list'";
     full_store() = "see 'villein kv list', and make room with 'villein kv delete'";

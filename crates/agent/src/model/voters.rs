@@ -1,9 +1,12 @@
 //! The voters of leases as this host knows them: those of the store's list, or else those of `lease_voters`.
 
+use super::drain::{SHUTTING_DOWN, is_drain};
+use super::tags::UNAVAILABLE_TAG;
+use crate::text::time::span;
 use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::internal::knows_store;
-use villein_core::internal::store::{Link, Phase, ReplicaId, Seat, VoterList};
+use villein_core::internal::store::{Link, Phase, ReplicaId, Seat, UnownedLog, VoterList};
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -105,6 +108,26 @@ impl Voters {
         }
     }
 
+    /// Whether the member list shows a quorum without this host, and without all others in maintenance.
+    pub(crate) fn can_spare_this_host(&self, node: &Node) -> bool {
+        let stays = |name: &Text| **name != *node.name() && is_available(name, node);
+        match self.managed() {
+            Some((list, id)) => {
+                !id.and_then(|id| list.seat(id)).is_some_and(Seat::is_needed)
+                    || list.has_quorum(|seat| !seat.is_evicted && stays(&seat.name))
+            }
+            None => {
+                !self.includes(node.name())
+                    || self.names.iter().filter(|name| stays(name)).count() > self.names.len() / 2
+            }
+        }
+    }
+
+    /// Whether a host has a replica, as a voter or as a learner.
+    pub(crate) fn has_seat(&self, name: &Text) -> bool {
+        self.managed().is_some_and(|(list, _)| list.seats.iter().any(|seat| seat.name == *name))
+    }
+
     /// The log line for the step from these earlier voters, if people care about it.
     pub(crate) fn news(&self, earlier: &Voters) -> Option<String> {
         let (list, _) = self.managed()?;
@@ -129,6 +152,18 @@ pub(crate) fn is_alive(name: &[u8], node: &Node) -> bool {
     node.member(name).is_some_and(|member| member.status == Status::Alive)
 }
 
+/// Whether a member is drained, shutting down, away or gone.
+pub(crate) fn is_in_maintenance(member: &Member) -> bool {
+    let is_planned = |why: &str| is_drain(why) || why.split("; ").any(|reason| reason == SHUTTING_DOWN);
+    matches!(member.status, Status::Leaving | Status::Left)
+        || member.tags.get(UNAVAILABLE_TAG.as_bytes()).is_some_and(|why| is_planned(&why.to_string()))
+}
+
+/// Whether a member is alive, and not about to go.
+pub(crate) fn is_available(name: &[u8], node: &Node) -> bool {
+    node.member(name).is_some_and(|member| member.status == Status::Alive && !is_in_maintenance(&member))
+}
+
 /// Whether a member's agent is known to run, and not just expected back.
 pub(crate) fn is_present(member: &Member, node: &Node) -> bool {
     member.status == Status::Alive && node.absence(&member.name).is_none() && !node.awaits(&member.name)
@@ -150,4 +185,14 @@ pub(crate) fn lacks_store(member: &Member) -> bool {
 
 pub(crate) fn zone(member: &Member) -> Text {
     member.tags.get(&b"zone"[..]).cloned().unwrap_or_default()
+}
+
+/// Whose log it was, and what it holds, as a phrase. It is not escaped.
+pub(crate) fn describe_unowned(log: &UnownedLog, unix_seconds: i64) -> String {
+    let age = |modified| {
+        span(Duration::from_secs(u64::try_from(unix_seconds.saturating_sub(modified)).unwrap_or(0)))
+    };
+    let when = log.modified.map(|modified| format!(" {} ago", age(modified))).unwrap_or_default();
+    let keys = if log.keys == 1 { "key" } else { "keys" };
+    format!("last written by {}{when}, with {} {keys}", log.owner, log.keys)
 }

@@ -18,6 +18,7 @@ mod large_responses;
 mod leaders;
 mod lifecycle;
 mod lint;
+mod maintenance;
 mod mdns;
 mod partitions;
 mod replay;

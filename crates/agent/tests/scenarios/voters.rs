@@ -3,13 +3,15 @@
 use crate::lab::cluster::Cluster;
 use serde_json::{Value, json};
 use villein_agent::io::{Caller, Conn};
+use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::framing::{Limits, Objects};
 use villein_rpc::internal::{AnyRequest, ChangeVoters, Voters, VotersChanged};
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::{FromReply, ResponseHeader, Status};
 
-const CLIENT: u64 = 1;
+pub(crate) const CLIENT: u64 = 1;
+const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
 
 pub(crate) fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
@@ -17,7 +19,7 @@ pub(crate) fn seconds(count: u64) -> Duration {
 
 /// Starts the agent `nNUMBER`, with these keys beside the usual ones. A key that is null is left out, and `/t` is a file.
 pub(crate) fn start(cluster: &mut Cluster, number: u8, keys: &Value, predecessor: Option<usize>) -> usize {
-    let mut config = json!({"node_name": format!("n{number}"), "snapshot_path": "/s", "encrypt_key": "MDEyMzQ1Njc4OWFiY2RlZg=="});
+    let mut config = json!({"node_name": format!("n{number}"), "snapshot_path": "/s", "encrypt_key": KEY});
     let object = config.as_object_mut().expect("it is one");
     object.extend(keys.as_object().expect("it is one").clone());
     object.retain(|_, value| !value.is_null());
@@ -26,6 +28,16 @@ pub(crate) fn start(cluster: &mut Cluster, number: u8, keys: &Value, predecessor
     if let Some(text) = template.as_ref().and_then(Value::as_str) {
         cluster.hosts[at].files.insert("/t".to_owned(), text.into());
     }
+    cluster.begin(at);
+    cluster.client(at, CLIENT);
+    at
+}
+
+/// Starts the agent `nNUMBER` on a disk that has only this log of the store.
+pub(crate) fn start_with_log(cluster: &mut Cluster, number: u8, log: Text) -> usize {
+    let config = json!({"node_name": format!("n{number}"), "snapshot_path": "/s", "encrypt_key": KEY});
+    let at = cluster.add_configured(number, &config, None);
+    cluster.hosts[at].files.insert("/s.store/log".to_owned(), log);
     cluster.begin(at);
     cluster.client(at, CLIENT);
     at

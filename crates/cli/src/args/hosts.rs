@@ -31,6 +31,9 @@ pub struct DrainArgs {
     /// How long to wait for all members to apply the change [default: 1m]
     #[arg(long = "timeout", time = "DURATION", default_value = "1m")]
     pub timeout_ns: i64,
+    /// Refuse if this would take a service's last instance, a duty's last host, or a vote that the quorum needs
+    #[arg(long, switch = false)]
+    pub(crate) safe: bool,
     /// Drain until the next boot, but only if the machine is shutting down
     #[arg(long, switch = false)]
     pub shutdown: bool,

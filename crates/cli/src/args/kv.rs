@@ -22,6 +22,9 @@ pub(crate) struct KvArgs {
     /// Read without a quorum; the result may be outdated
     #[arg(long, switch = false)]
     pub(crate) stale: bool,
+    /// For export: read this log of the store, without an agent
+    #[arg(long, text = "FILE")]
+    pub(crate) log: Option<Text>,
     /// Output format: text, or json, which has the index [default: text]
     #[arg(long, text = "FORMAT", default_value = "text")]
     pub(crate) format: Text,

@@ -1,10 +1,10 @@
 //! `force-leave`: marks failed members as left (cli.md 5.7). Prints nothing on success, except a warning for an unknown
-//! name.
+//! name, and what becomes of a vote.
 
-use villein_rpc::RpcError;
 use villein_rpc::request::ForceLeave;
+use villein_rpc::{RpcError, Text};
 
-use super::{Failure, Outcome, connect_as_serf, failed, unknown_member, warn};
+use super::{Failure, Outcome, connect_as_serf, failed, unknown_member, voters, warn};
 use crate::args::ForceLeaveArgs;
 
 /// Under Serf's name the command takes one member, as Serf's does.
@@ -21,6 +21,7 @@ pub(crate) fn run(args: &ForceLeaveArgs, is_classic: bool) -> Outcome {
         Err(RpcError::Refused(_)) => None,
         Err(error) => return Err(failed("Error force leaving")(error)),
     };
+    let before = voters::managed(&mut client);
     for node in &args.words {
         let request = ForceLeave { node: node.clone(), prune: args.prune };
         client.force_leave(request).map_err(failed("Error force leaving"))?;
@@ -28,6 +29,14 @@ pub(crate) fn run(args: &ForceLeaveArgs, is_classic: bool) -> Outcome {
         if let Some(text) = members.as_ref().and_then(|members| unknown_member(members, node)) {
             warn(&text);
         }
+    }
+    if let Some(before) = before {
+        // A live member refutes its removal.
+        let is_alive = |name: &Text| {
+            members.iter().flatten().any(|member| member.name == *name && member.status == "alive")
+        };
+        let removed: Vec<Text> = args.words.iter().filter(|name| !is_alive(name)).cloned().collect();
+        voters::await_removal(&mut client, &before, &removed);
     }
     Ok(())
 }

@@ -2,11 +2,20 @@
 
 use std::io::Write;
 
-use super::{Outcome, connect_as_serf, failed};
+use villein_agent::internal::text::escape;
+use villein_rpc::internal::intent;
+
+use super::{Outcome, connect_as_serf, failed, margin, warn};
 use crate::args::LeaveArgs;
 
 pub(crate) fn run(args: &LeaveArgs, out: &mut impl Write) -> Outcome {
-    connect_as_serf(&args.rpc)?.leave().map_err(failed("Error leaving"))?;
+    let mut client = connect_as_serf(&args.rpc)?;
+    // If this fails, so does the leave itself, with a better message.
+    let margin = margin::ask(&mut client, intent::LEAVE, true).ok().flatten().unwrap_or_default();
+    if !margin.warning.is_empty() {
+        warn(&format!("Warning: {}", escape::line(&margin.warning)));
+    }
+    client.leave().map_err(failed("Error leaving"))?;
     writeln!(out, "Graceful leave complete")?;
     Ok(())
 }

@@ -40,6 +40,7 @@ pub(crate) mod keys;
 pub(crate) mod kv;
 pub(crate) mod leave;
 pub(crate) mod lock;
+mod margin;
 pub(crate) mod members;
 pub(crate) mod monitor;
 pub(crate) mod query;

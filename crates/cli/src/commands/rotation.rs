@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use villein_agent::internal::text::escape;
 use villein_core::crypto::{Key, RANDOM, newest};
 use villein_rpc::client::KeyAnswer;
+use villein_rpc::internal::{is_at_least, returning};
 use villein_rpc::{Client, RpcError, Text};
 
 use super::{Failure, Outcome, error_text, failed};
@@ -182,16 +183,21 @@ impl<W: Write> Rotation<'_, W> {
         }
     }
 
-    /// Refuses to remove keys with which failed members may come back.
+    /// Refuses to remove keys with which failed or rebooting members may come back.
     fn check_failed(&mut self) -> Result<(), Failure> {
-        let members = self.client.members().map_err(failed("Error retrieving members"))?;
-        let gone = members.iter().filter(|member| member.status == "failed");
+        let failed = || failed("Error retrieving members");
+        // In this order, a host whose time is over meanwhile is in one of the two lists.
+        let has_status = is_at_least(&self.client.stats().map_err(failed())?, [0, 3]);
+        let returning = if has_status { returning(self.client).map_err(failed())? } else { Vec::new() };
+        let members = self.client.members().map_err(failed())?;
+        let gone =
+            members.iter().filter(|member| member.status == "failed" || returning.contains(&member.name));
         let gone: Vec<String> = gone.map(|member| escape::line(&member.name).into_owned()).collect();
         if gone.is_empty() {
             return Ok(());
         }
         let text = format!(
-            "\nAll live members use the new key. The old one stays installed, because these failed members need it \
+            "\nAll live members use the new key. The old one stays installed, because these members are failed or expected back, and need it \
              to rejoin: {}\nOnce they have rejoined or been removed, finish with: villein keys -rotate\nTo lock them out \
              now: villein keys -rotate -ignore-failed",
             gone.join(", ")

@@ -2,7 +2,7 @@
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
@@ -48,6 +48,11 @@ impl Disk {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             result => result.map(Some).map_err(|error| failure("read", &path, &error)),
         }
+    }
+
+    /// When the log was last written, in seconds since 1970.
+    pub(super) fn modified(&self) -> Option<i64> {
+        fs::metadata(self.path.join("log")).ok().map(|metadata| metadata.mtime())
     }
 
     pub(super) fn perform(&mut self, op: &DiskOp) -> Result<(), String> {

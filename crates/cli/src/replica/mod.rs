@@ -48,7 +48,10 @@ fn serve(directory: &Path) -> Exit {
         }
     };
     let (disk, mut actions) = (Disk::lock(directory)?, Vec::new());
-    let replica = Replica::open(&open, disk.read()?.as_deref(), Instant::ORIGIN, &mut actions)?;
+    let mut replica = Replica::open(&open, disk.read()?.as_deref(), Instant::ORIGIN, &mut actions)?;
+    if let Some(modified) = disk.modified() {
+        replica.set_modified(modified);
+    }
     drive(replica, actions, agent, Worker::start(disk).map_err(|error| os_words(&error))?)
 }
 

@@ -88,10 +88,20 @@ pub struct VoterList {
     pub seats: Vec<Seat>,
     /// The log's leader when the list was written.
     pub leader: ReplicaId,
-    /// Number of voters to keep, unless they are pinned.
+    /// Number of voters to keep, unless they are pinned. It is below [`VoterList::SIZE`] only while a lost voter is removed.
     pub size: u8,
     /// The voters that an operator has chosen, sorted; empty if the leader chooses.
     pub pins: Vec<Text>,
+}
+
+/// Whether two stores descend from the same `init`. Their lists never replace each other, but a join token is good for both.
+pub fn are_related(store: u64, other: u64) -> bool {
+    store >> u32::BITS == other >> u32::BITS
+}
+
+/// The ID of a new store that is [related](are_related) to this one.
+pub(super) fn successor(store: u64, random: u32) -> u64 {
+    store ^ u64::from(random.max(1))
 }
 
 impl LogId {
@@ -164,6 +174,11 @@ impl VoterList {
     pub fn lease_spare(&self, is_up: impl Fn(&Seat) -> bool) -> Option<usize> {
         let new = self.spare(|seat| seat.votes, &is_up);
         if self.phase == Phase::Joint { new.min(self.spare(|seat| seat.is_outgoing, &is_up)) } else { new }
+    }
+
+    /// Whether both the log and the leases have a quorum among these seats.
+    pub fn has_quorum(&self, is_up: impl Fn(&Seat) -> bool) -> bool {
+        self.log_spare(&is_up).is_some() && self.lease_spare(&is_up).is_some()
     }
 
     /// Whether a list from a peer or a disk is within the limits.

@@ -4,7 +4,7 @@
 
 use super::kv::{Answers, Asks};
 use super::list::{ListVersion, ReplicaId, VoterList};
-use super::pipe::Status;
+use super::pipe::{Status, UnownedLog};
 use super::{LogVersion, appended};
 use crate::lease::managed::LeaseStatus;
 use crate::limits;
@@ -70,7 +70,7 @@ pub struct HostReport {
     pub is_ephemeral: bool,
     /// It is drained or about to exit, so it should not lead.
     pub yields: bool,
-    /// It takes part in an `init` or a recovery.
+    /// It takes part in an `init` or a recovery, or has traces of an earlier store. Release 0.5 founds no log then.
     pub is_founding: bool,
     /// When it first knew of the store, in seconds since 1970.
     pub since: i64,
@@ -81,12 +81,19 @@ pub struct HostReport {
 }
 
 /// The default is right for release 0.5, which sends none.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostDetails {
     /// The highest version of the log that its release supports.
     pub supports: LogVersion,
     /// It reports a divergence, or would after a restart.
     pub has_divergence: bool,
+    /// Its host is shutting down, or its agent is leaving.
+    pub is_departing: bool,
+    /// It sets [`HostReport::is_founding`] only for the two fields below.
+    pub consents_to_recovery: bool,
+    /// The store that its join token names, until it has a list.
+    pub token_store: Option<u64>,
+    pub unowned_log: Option<Box<UnownedLog>>,
 }
 
 /// The settings `lease_voters`, sorted, and `lease_time`.
@@ -102,8 +109,33 @@ pub enum Request {
     Describe,
     /// Sets the voters, sorted by name. Without names the leader chooses three.
     Pin(Vec<Text>),
-    /// Replaces a voter now.
+    /// Replaces a voter now. If no host can, there are fewer voters afterwards.
     Evict(Text),
+    /// Asks for the [`Margin`] without the sender, which is in maintenance. Release 0.5 ignores this and the following ones.
+    Margin,
+    /// The same before the maintenance begins. For a few seconds, the leader acts as if it had.
+    Reserve(Intent),
+    /// Ends such a reservation.
+    Release,
+}
+
+/// What a host is about to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Intent {
+    /// That does not concern its vote. The reservation only orders it among the others.
+    DrainServices,
+    Drain,
+    Leave,
+}
+
+/// How the quorum fares without one host, and without all others that are in maintenance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Margin {
+    Holds,
+    /// It will hold once a vote is handed over, or once a voter that has just started is ready.
+    Pending,
+    /// It needs this host, and no other can take the vote.
+    Needed,
 }
 
 /// What only the log's leader knows.
@@ -113,7 +145,17 @@ pub struct Progress {
     pub silent: Vec<(ReplicaId, Duration)>,
     pub step: Option<Step>,
     #[serde(deserialize_with = "appended::or_default", skip_serializing_if = "appended::is_default")]
+    pub details: ProgressDetails,
+}
+
+/// The default is right for release 0.5, which sends none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProgressDetails {
     pub log_version: LogVersion,
+    /// Set if the request has asked for it.
+    pub margin: Option<Margin>,
+    /// For a reservation, the hosts that have an earlier one.
+    pub earlier: Vec<Text>,
 }
 
 /// What a change of voters waits for.
@@ -149,6 +191,10 @@ pub enum Refusal {
     Count,
     /// These hosts have not stored a dismissal. Others may have.
     Unsaved(Vec<Text>),
+    /// This host has a log without an owner, which an `init` would pass over.
+    UnownedLog(Text),
+    /// This host has the token of a store that no member knows.
+    LostStore(Text),
 }
 
 impl Envelope {
@@ -159,7 +205,8 @@ impl Envelope {
             Body::List(list) => list.is_valid() && envelope.version == Some(list.version),
             Body::Found(_, list) => list.is_valid(),
             Body::HostReport(report) | Body::ReportResponse(_, report) => {
-                report.lease_status.is_valid() && report.id != Some(0)
+                let has_valid_log = report.details.unowned_log.as_ref().is_none_or(|log| log.is_valid());
+                report.lease_status.is_valid() && report.id != Some(0) && has_valid_log
             }
             _ => true,
         };

@@ -16,12 +16,13 @@ mod version;
 mod tests;
 
 pub use crate::lease::managed::{LeaseStatus, adopt, lease_status, resume_leases, uses_other_list};
-pub use link::{Action, Command, Config, Input, Link, Local, Note, Outcome, Recovery};
-pub use list::{ListVersion, LogId, Phase, ReplicaId, Role, SEATS, Seat, VoterList};
+pub use link::{Action, Command, Config, DepartureKind, Input, Link, Local, Note, Outcome, Recovery};
+pub use list::{ListVersion, LogId, Phase, ReplicaId, Role, SEATS, Seat, VoterList, are_related};
 pub use message::{
-    Body, Envelope, HostDetails, HostReport, Poll, Progress, Refusal, Request, StaticList, Step,
+    Body, Envelope, HostDetails, HostReport, Intent, Margin, Poll, Progress, ProgressDetails, Refusal,
+    Request, StaticList, Step,
 };
-pub use pipe::{Frames, Host, Open, Position, Status, ToAgent, ToReplica, frame};
+pub use pipe::{Frames, Host, Open, Position, Status, ToAgent, ToReplica, UnownedLog, frame};
 pub use stored::{Divergence, Stored};
 pub use version::LogVersion;
 

@@ -6,7 +6,10 @@ use super::LogVersion;
 use super::kv::{Answers, Asks, Usage};
 use super::list::{ListVersion, LogId, ReplicaId, VoterList};
 use super::message::{HostReport, Poll, Progress, Refusal, Request};
+use crate::lease::TIMES;
+use crate::limits;
 use crate::text::Text;
+use crate::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -14,7 +17,7 @@ use std::net::SocketAddr;
 /// Bytes of a frame: the hosts of the largest cluster fit many times.
 const FRAME: usize = 64 << 20;
 
-/// The first frame to a replica. Files that do not match it are set aside.
+/// The first frame to a replica. It does not use a log that does not match.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Open {
     pub name: Text,
@@ -38,7 +41,7 @@ pub struct Host {
 pub enum ToReplica {
     /// Begin a new log with this list, and keep what else the old one has.
     Found(VoterList),
-    /// Remove the files and exit.
+    /// Remove the files and exit. A log without an owner is set aside instead.
     Discard,
     /// A message of the replica on this host.
     Packet {
@@ -61,12 +64,14 @@ pub enum ToReplica {
         version: ListVersion,
         request: Request,
     },
+    /// The members that are drained, shutting down, away or gone. There are none until this says so.
+    Maintenance(Vec<Text>),
 }
 
 /// From a replica to its agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToAgent {
-    /// Comes first, after each change, and every few seconds. Its ID and its log are on the disk.
+    /// Comes at the start, after each change, and every few seconds. If it has entries, they and its ID are on the disk.
     Status(Status),
     List(VoterList),
     /// A message for the replica on this host.
@@ -98,6 +103,25 @@ pub enum ToAgent {
     Diverged(Text),
     /// The log has this version from now on.
     Upgraded(LogVersion),
+    /// Precedes the first status. The replica leaves that log alone until it gets a seat, founds a log, or is discarded.
+    Unowned(Box<UnownedLog>),
+}
+
+/// An intact log whose identity no replica may use, because its host was renamed, cloned or restored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnownedLog {
+    /// Name of the host that has written it.
+    pub owner: Text,
+    pub log: LogId,
+    pub position: Position,
+    /// Time of its last write, in seconds since 1970.
+    pub modified: Option<i64>,
+    pub keys: usize,
+    /// These are from its last voter list.
+    pub lease_time: Duration,
+    pub floor: u64,
+    pub first_token: u64,
+    pub size: u8,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,6 +141,19 @@ pub struct Status {
 pub struct Position {
     pub term: u64,
     pub index: u64,
+}
+
+impl UnownedLog {
+    /// Why such a log is set aside.
+    pub const REASON: &str = "it has another name or identity, and the store works without it";
+
+    /// Whether the report of a peer is within the limits.
+    pub(super) fn is_valid(&self) -> bool {
+        self.owner.len() <= limits::NAME
+            && self.floor.max(self.position.index) < 1 << 62
+            && (TIMES[0]..=TIMES[1]).contains(&self.lease_time)
+            && usize::from(self.size) <= limits::LEASE_VOTERS
+    }
 }
 
 impl Status {

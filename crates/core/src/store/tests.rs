@@ -6,7 +6,8 @@ mod released;
 use super::kv;
 use villein_core::internal::store::{
     Body, Divergence, Envelope, Frames, HostDetails, HostReport, ListVersion, LogId, LogVersion, Phase, Poll,
-    Progress, Refusal, Request, Role, SEATS, Seat, Stored, ToAgent, VoterList, encode, frame,
+    Progress, ProgressDetails, Refusal, Request, Role, SEATS, Seat, Stored, ToAgent, VoterList, encode,
+    frame,
 };
 use villein_core::rng::Rng;
 use villein_core::time::Duration;
@@ -102,12 +103,18 @@ fn envelope_decodes_only_when_whole() {
 fn appended_fields_follow_the_released_bytes() {
     let version = LogVersion::LATEST;
     let report = |details| Body::HostReport(HostReport { details, ..HostReport::default() });
-    let progress = |log_version| Body::Response(1, Ok(Progress { log_version, ..Progress::default() }));
+    let details = |log_version| ProgressDetails { log_version, ..ProgressDetails::default() };
+    let progress = |log_version| {
+        Body::Response(1, Ok(Progress { details: details(log_version), ..Progress::default() }))
+    };
     let answers = |details| {
         Body::Answers(kv::Answers { run: 1, leads: None, applied: 2, answers: Vec::new(), details })
     };
     for (released, extended) in [
-        (report(HostDetails::default()), report(HostDetails { supports: version, has_divergence: true })),
+        (
+            report(HostDetails::default()),
+            report(HostDetails { supports: version, has_divergence: true, ..HostDetails::default() }),
+        ),
         (progress(LogVersion::FIRST), progress(version)),
         (
             answers(kv::ReplicaDetails::default()),

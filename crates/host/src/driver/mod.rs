@@ -217,10 +217,12 @@ impl Driver {
             self.started = true;
             self.listen(net);
             let process_env = std::mem::take(&mut self.process_env);
+            let has_log = agent::store_log(&self.agent).is_some_and(|log| log.exists());
             // The clock of leases is reported first too, so that the agent never counts on another one.
             ended = (self.dispatch(Input::Enable, net))
                 .or_else(|| self.dispatch(Input::Surroundings(process_env), net))
                 .or_else(|| self.dispatch(Input::Aliases(crate::net::aliases::find()), net))
+                .or_else(|| has_log.then(|| self.dispatch(Input::StoreLogFound, net)).flatten())
                 .or_else(|| self.dispatch(Input::Started, net));
             if let Some(events) = self.machine.writers.take_known_events().filter(|_| ended.is_none()) {
                 ended = self.dispatch(Input::EventsRead(&events), net);

@@ -5,6 +5,7 @@
 //! to the operations that it needs.
 
 pub(crate) mod handwritten;
+pub(crate) mod operator;
 pub(crate) mod partial;
 pub(crate) mod plan;
 pub(crate) mod planted;
@@ -70,6 +71,9 @@ pub struct Options {
     /// Plant each known bug in turn, and fail unless the random worlds find it
     #[arg(long)]
     planted: bool,
+    /// Instead of worlds with faults, run those in which an operator follows the manual
+    #[arg(long)]
+    operator: bool,
     /// Instead of random worlds, run a rolling deployment in a cluster of this size
     #[arg(long, value_name = "AGENTS")]
     rollout: Option<usize>,
@@ -107,6 +111,8 @@ pub fn run(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> bool
         let result = rollout::run(seed, hosts, options.servers, is_traced);
         say::line(result.as_ref().unwrap_or_else(|what| what));
         result.is_ok()
+    } else if options.operator {
+        operator::campaign(seed, worlds, is_traced)
     } else if let Some(path) = &options.plan {
         let plan = fs::read_to_string(path).and_then(|text| Ok(Plan::decode(&text)?));
         let failure = match plan {
@@ -143,6 +149,29 @@ fn find(seed: &Seed, fault: Fault, rule: Rule) -> bool {
 
 /// Runs so many worlds, and returns whether every rule held in each.
 fn campaign(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> bool {
+    let tally = run_worlds(seed, worlds, |seed, tally| {
+        let plan = options.narrow(Plan::draw(seed));
+        let Outcome { violation, coverage, inputs } = run::run(&plan, is_traced);
+        let failures = tally.lock().expect("no worker panics").add(violation.is_some(), &coverage, inputs);
+        let violation = violation.filter(|_| options.no_shrink || failures <= FAILURES_SHOWN)?;
+        Some(if options.no_shrink {
+            format!("{}: {violation}", plan.seed)
+        } else {
+            describe(&shrink(plan, violation.rule))
+        })
+    });
+    let is_full = worlds >= FULL_CAMPAIGN
+        && options.omit.is_empty()
+        && options.store.is_none()
+        && options.only.is_none();
+    let operations = Kind::value_variants().iter().map(|kind| kind.counter());
+    let failures = Partial::value_variants().iter().map(|partial| partial.counter());
+    let rules = Rule::COUNTED.into_iter().chain(Rule::OF_STORE).map(Rule::counter);
+    tally.print(operations.chain(failures).chain(rules).filter(|_| is_full))
+}
+
+/// Runs a world for each of so many seeds, on all cores, and prints what each returns.
+fn run_worlds(seed: &Seed, worlds: u64, run: impl Fn(Seed, &Mutex<Tally>) -> Option<String> + Sync) -> Tally {
     let (next, tally) = (AtomicU64::new(0), Mutex::new(Tally::default()));
     let bar = progress::bar("worlds", worlds);
     let work = || {
@@ -153,17 +182,7 @@ fn campaign(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> boo
             }
             // A single world uses the seed itself, so that the printed command reproduces it.
             let seed = if worlds == 1 { seed.clone() } else { Seed::new(format!("{seed}/{number}")) };
-            let plan = options.narrow(Plan::draw(seed));
-            let outcome = run::run(&plan, is_traced);
-            let failures = tally.lock().expect("no worker panics").add(&outcome);
-            if let Some(violation) =
-                outcome.violation.filter(|_| options.no_shrink || failures <= FAILURES_SHOWN)
-            {
-                let text = if options.no_shrink {
-                    format!("{}: {violation}", plan.seed)
-                } else {
-                    describe(&shrink(plan, violation.rule))
-                };
+            if let Some(text) = run(seed, &tally) {
                 bar.suspend(|| say::line(text));
             }
             bar.inc(1);
@@ -172,37 +191,28 @@ fn campaign(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> boo
     let threads = thread::available_parallelism().map_or(1, usize::from).min(worlds as usize);
     thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
     bar.finish_and_clear();
-    let tally = tally.into_inner().expect("no worker panics");
-    let is_full = worlds >= FULL_CAMPAIGN
-        && options.omit.is_empty()
-        && options.store.is_none()
-        && options.only.is_none();
-    tally.print(is_full)
+    tally.into_inner().expect("no worker panics")
 }
 
 impl Tally {
     /// Adds a world, and returns the number of failures so far.
-    fn add(&mut self, outcome: &Outcome) -> u64 {
+    fn add(&mut self, has_failed: bool, coverage: &Coverage, inputs: u64) -> u64 {
         self.worlds += 1;
-        self.inputs += outcome.inputs;
-        self.failures += u64::from(outcome.violation.is_some());
-        for (name, times) in &outcome.coverage {
+        self.inputs += inputs;
+        self.failures += u64::from(has_failed);
+        for (name, times) in coverage {
             *self.coverage.entry(name.clone()).or_default() += times;
         }
         self.failures
     }
 
-    /// Prints the summary, and returns whether the campaign has passed.
-    fn print(&self, needs_coverage: bool) -> bool {
+    /// Prints the summary, and returns whether every rule has held and all that is `expected` has come up.
+    fn print(&self, expected: impl Iterator<Item = String>) -> bool {
         for (name, times) in &self.coverage {
             say::line(format_args!("{:>12}  {name}", count(*times)));
         }
-        let operations = Kind::value_variants().iter().map(|kind| kind.counter());
-        let failures = Partial::value_variants().iter().map(|partial| partial.counter());
-        let rules = Rule::COUNTED.into_iter().chain(Rule::OF_STORE).map(Rule::counter);
-        let expected = operations.chain(failures).chain(rules);
-        let gaps: Vec<String> =
-            expected.filter(|name| needs_coverage && !self.coverage.contains_key(name)).collect();
+
+        let gaps: Vec<String> = expected.filter(|name| !self.coverage.contains_key(name)).collect();
         say::line(format_args!("{} worlds, {} inputs", count(self.worlds), count(self.inputs)));
         if !gaps.is_empty() {
             say::line(format_args!("not covered: {}", gaps.join(", ")));

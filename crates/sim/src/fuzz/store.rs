@@ -195,7 +195,12 @@ fn seal(records: &[&[u8]]) -> Vec<u8> {
 
 /// A replica starts from any log that can be read, and writes it again without a loss.
 fn open(file: &[u8]) {
+    let salvaged = log::salvage(file);
     let Ok((header, before)) = log::read(file) else { return };
+    assert!(
+        salvaged.is_ok_and(|found| found.is_first_intact && found.lost_from.is_none()),
+        "an intact log is exported whole"
+    );
     let open = Open { name: header.owner.clone(), id: Some(header.id), log: Some(header.log), seed: [3; 32] };
     let mut out = Vec::new();
     Replica::open(&open, Some(file), Instant::ORIGIN, &mut out).expect("the format is known");

@@ -5,7 +5,7 @@ use super::replica::ReplicaEvent;
 use super::world::{Scheduled, Service, World, address};
 use std::collections::BTreeMap;
 use villein_core::internal::store::{
-    Action, Command, Envelope, Host, Input, Link, Local, ToAgent, ToReplica, kv, lease_status,
+    Action, Command, DepartureKind, Envelope, Host, Input, Link, Local, ToAgent, ToReplica, kv, lease_status,
     uses_other_list,
 };
 use villein_core::lease::{self, Leases, WantId};
@@ -34,6 +34,7 @@ struct Member {
     pid: u64,
     zone: usize,
     is_alive: bool,
+    is_drained: bool,
 }
 
 pub(super) enum AgentEvent {
@@ -54,9 +55,7 @@ pub(super) enum AgentEvent {
     Command(Command),
     /// Makes a request for keys or sessions, or cancels it.
     Request(u64, Option<kv::Request>),
-    Depart {
-        for_good: bool,
-    },
+    Depart(DepartureKind),
 }
 
 impl Agent {
@@ -88,7 +87,8 @@ impl World {
         if machine.agent.is_some() || !matches!(machine.service, Service::Active | Service::Superseded) {
             return;
         }
-        let own = Member { machine: at, pid, zone: machine.zone, is_alive: true };
+        let own =
+            Member { machine: at, pid, zone: machine.zone, is_alive: true, is_drained: machine.is_drained };
         machine.agent = Some(Agent {
             pid,
             link: Link::new(machine.config.clone(), self.rng.seed(), machine.files.voter.as_deref(), now),
@@ -107,6 +107,9 @@ impl World {
         self.trace(at, || format!("starts; may vote, ephemeral, zone: {traits:?}"));
         self.update_leases(at);
         self.machines[at].memory.clear();
+        if self.machines[at].files.store.log().is_some() {
+            self.give_link(at, Input::LogFound);
+        }
         self.gossip(self.now, 300);
         self.cuts.retain(|cut| self.now < cut.until);
         for cut in 0..self.cuts.len() {
@@ -135,6 +138,11 @@ impl World {
         }
     }
 
+    pub(super) fn set_drained(&mut self, at: usize, is_drained: bool) {
+        self.machines[at].is_drained = is_drained;
+        self.gossip(self.now, 300);
+    }
+
     fn update_members(&mut self, at: usize) {
         let old = self.agent(at).members.clone();
         let mut members = old.clone();
@@ -151,7 +159,13 @@ impl World {
             {
                 members.insert(
                     name.clone(),
-                    Member { machine: other, pid: agent.pid, zone: machine.zone, is_alive: true },
+                    Member {
+                        machine: other,
+                        pid: agent.pid,
+                        zone: machine.zone,
+                        is_alive: true,
+                        is_drained: machine.is_drained,
+                    },
                 );
             }
         }
@@ -207,10 +221,10 @@ impl World {
             AgentEvent::Command(command) => self.give_link(at, Input::Command(0, command)),
             AgentEvent::Request(id, Some(request)) => self.give_link(at, Input::Request(id, request)),
             AgentEvent::Request(id, None) => self.give_link(at, Input::Cancel(id)),
-            AgentEvent::Depart { .. } if agent.leaving_since.is_some() => {}
-            AgentEvent::Depart { for_good } => {
-                agent.leaving_since = for_good.then_some(self.now);
-                self.give_link(at, Input::Depart { for_good });
+            AgentEvent::Depart(_) if agent.leaving_since.is_some() => {}
+            AgentEvent::Depart(kind) => {
+                agent.leaving_since = (kind == DepartureKind::ForGood).then_some(self.now);
+                self.give_link(at, Input::Depart(kind));
             }
         }
         self.finish_event(at);
@@ -234,6 +248,9 @@ impl World {
         let agent = self.agent(at);
         if !std::mem::replace(&mut agent.has_hosts, agent.link.leads()) && agent.has_hosts {
             let hosts = agent.hosts();
+            let drained = agent.members.iter().filter(|(_, member)| member.is_drained);
+            let drained = drained.map(|(name, _)| name.clone()).collect();
+            self.give_link(at, Input::Maintenance(drained));
             self.give_link(at, Input::Hosts(hosts));
         }
         let (drift, agent) = (self.machines[at].drift, self.agent(at));

@@ -4,12 +4,15 @@ use super::agent::AgentEvent;
 use super::disk::Directory;
 use super::rules::{Check, voters};
 use super::world::{Cut, Files, Machine, Scheduled, Service, World, name};
-use villein_core::internal::store::{Phase, Request, Seat, Stored, VoterList};
+use villein_core::internal::store::{DepartureKind, Phase, Request, Seat, Stored, VoterList};
 use villein_core::rng::Rng;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 
 /// Machines in a world, with clones and twins.
 const MACHINES: usize = 10;
+
+/// Time in which a drained voter has handed its vote on.
+const DRAIN_HANDOVER: Duration = Duration::from_secs(15);
 
 listed! {
     /// The kinds up to `Death` occur in gentle worlds too. Those from `HungDisk` on also end a world, as a partial failure
@@ -120,9 +123,14 @@ impl World {
             }
             Fault::Pin => self.pin(at),
             Fault::Auto => self.ask(at, Request::Pin(Vec::new())),
-            Fault::Drain => machine.is_drained ^= true,
-            Fault::Leave | Fault::Restart => {
-                self.notify(at, now, AgentEvent::Depart { for_good: fault == Fault::Leave });
+            Fault::Drain => {
+                self.set_drained(at, !self.machines[at].is_drained);
+                self.operator.quiet_at = self.operator.quiet_at.max(now + DRAIN_HANDOVER);
+            }
+            Fault::Leave => self.notify(at, now, AgentEvent::Depart(DepartureKind::ForGood)),
+            Fault::Restart => {
+                let kind = [DepartureKind::Restart, DepartureKind::Shutdown][self.rng.below(2)];
+                self.notify(at, now, AgentEvent::Depart(kind));
             }
             Fault::ForceLeave => {
                 let down = self.choose(|machine| machine.agent.is_none()).pop().unwrap_or(at);
@@ -185,7 +193,9 @@ impl World {
             |machine: &Machine| machine.agent.as_ref().is_some_and(|agent| agent.leaving_since.is_some());
         match fault {
             // The rule for handovers must know whether there is a successor.
-            Fault::Pin | Fault::Auto if self.is_gentle => !self.machines.iter().any(is_leaving),
+            Fault::Pin | Fault::Auto | Fault::Drain if self.is_gentle => {
+                !self.machines.iter().any(is_leaving)
+            }
             Fault::Leave if self.is_gentle => {
                 has_heir() && self.operator.quiet_at < self.now && newest.is_some_and(VoterList::is_in_force)
             }

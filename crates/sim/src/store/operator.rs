@@ -45,7 +45,7 @@ impl World {
                 _ => continue,
             }
             self.machines[at].service = Service::Active;
-            self.operator.quiet_at = self.now + Duration::from_secs(3);
+            self.operator.quiet_at = self.operator.quiet_at.max(self.now + Duration::from_secs(3));
             self.plan_within(2000, Scheduled::Boot(at));
         }
     }
@@ -73,7 +73,7 @@ impl World {
         self.trace(at, || format!("asks {request:?}"));
         match &request {
             Request::Evict(name) => self.operator.evicted.push(name.clone()),
-            _ => self.operator.quiet_at = self.now + Duration::from_secs(4),
+            _ => self.operator.quiet_at = self.operator.quiet_at.max(self.now + Duration::from_secs(4)),
         }
         self.notify(at, self.now, AgentEvent::Command(Command::Ask(request)));
     }

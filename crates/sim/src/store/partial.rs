@@ -12,7 +12,7 @@ use std::sync::Arc;
 use villein_core::internal::store::kv::{
     Change, Found, Op, Outcome, Query, Read, Request, Scope, Session, SessionId, Verb, limits,
 };
-use villein_core::internal::store::{Link, Position};
+use villein_core::internal::store::{Link, Position, Seat};
 use villein_core::time::{Duration, Instant};
 use villein_store::internal::read;
 
@@ -86,11 +86,13 @@ impl World {
         }
     }
 
-    /// The machines whose replicas have a seat, in random order.
+    /// The machines whose replicas vote, in random order.
     fn voter_machines(&mut self) -> Vec<usize> {
         self.choose(|machine| {
             machine.link().is_some_and(|link| {
-                link.list().zip(link.id()).is_some_and(|(list, id)| list.seat(id).is_some())
+                link.list()
+                    .zip(link.id())
+                    .is_some_and(|(list, id)| list.seat(id).is_some_and(Seat::is_needed))
             })
         })
     }
@@ -181,7 +183,7 @@ impl World {
     /// The leader dies, and the syncs of most others take seconds. They must elect one of them, and keep it.
     fn slow_down_disks(&mut self, leader: usize, voters: &[usize]) {
         for voter in voters {
-            self.machines[*voter].is_drained = false;
+            self.set_drained(*voter, false);
         }
         self.advance(PAUSE * 2);
         let are_all_slow = self.rng.below(2) == 0;

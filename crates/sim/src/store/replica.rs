@@ -77,8 +77,12 @@ impl World {
                 let mut replica =
                     Replica::open(&open, file, self.clock(at), &mut out).expect("the format is known");
                 replica.compact_after([1, 400, 2000, 1 << 20][self.rng.below(4)]);
+                let is_due = replica.deadline().is_some();
                 self.process(at).replica = Some(Box::new(replica));
                 self.on_replica_actions(at, out);
+                if is_due {
+                    self.give_replica(at, Input::Tick);
+                }
             }
             ReplicaEvent::ToReplica(order) => self.give_replica(at, Input::FromAgent(*order)),
             ReplicaEvent::Tick if self.now < process.tick_at => {}

@@ -1,6 +1,6 @@
 //! The rules that hold at all times. They read what replicas publish, what disks have and what holders rely on.
 
-use super::world::{Machine, World};
+use super::world::World;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use villein_core::internal::store::{ListVersion, Phase, ReplicaId, Role, Seat, Status, VoterList};
@@ -206,7 +206,7 @@ impl World {
         if !id.and_then(|id| list.seat(id)).is_some_and(Seat::is_needed) {
             return self.oracle.check(Check::Handover, took <= HANDOVER, || format!("h{at} took {took:?}"));
         }
-        let eligible = self.machines.iter().filter(|machine| Machine::is_eligible(machine)).count();
+        let eligible = self.machines.iter().filter(|machine| machine.is_candidate(&list)).count();
         let has_successor = list.pins.is_empty() && eligible >= voters(&list).min(list.size.into());
         self.oracle.check(Check::Handover, !has_successor, || format!("h{at} leaves {}", describe(&list)));
         // A change that is under way may still need its vote.

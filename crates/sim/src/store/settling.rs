@@ -19,6 +19,18 @@ const STEPS: u32 = 150;
 /// Further steps if the operator leaves a dead voter to the leader, whose clock may be slow.
 const ABSENCE: u32 = 700;
 
+impl Machine {
+    fn votes(&self, list: &VoterList) -> bool {
+        self.link().and_then(|link| list.seat(link.id()?)).is_some_and(|seat| seat.votes)
+    }
+
+    /// Whether it may keep a vote, or get one.
+    pub(super) fn is_candidate(&self, list: &VoterList) -> bool {
+        let has_vote = list.seats.iter().any(|seat| seat.votes && seat.name == self.config.name);
+        self.is_eligible() && (has_vote || !self.is_drained)
+    }
+}
+
 impl World {
     pub(super) fn settle(&mut self) {
         self.trace(0, || "the faults end".to_owned());
@@ -104,7 +116,7 @@ impl World {
         let (Some(list), Some(at)) = (self.known_list().cloned(), self.choose(Machine::is_eligible).pop())
         else {
             self.operator.is_beyond_limits = !self.machines.iter().any(Machine::is_eligible)
-                || self.links().all(|link| link.id().is_none());
+                || self.links().all(|link| link.id().is_none() || link.unowned_log().is_some());
             return Err("no host knows the store");
         };
         if self.has_lost_quorum(&list) {
@@ -115,7 +127,12 @@ impl World {
             self.ask(at, Request::Pin(Vec::new()));
             return Err("a pinned voter is gone");
         }
-        for seat in list.seats.iter().filter(|seat| !is_patient && seat.votes && !seat.is_evicted) {
+        for pin in
+            self.choose(|machine| list.pins.contains(&machine.config.name) && !machine.is_candidate(&list))
+        {
+            self.set_drained(pin, false);
+        }
+        for seat in list.seats.iter().filter(|seat| !is_patient && !seat.is_evicted) {
             if self.running(&seat.name).is_none() {
                 self.ask(at, Request::Evict(seat.name.clone()));
             }
@@ -127,24 +144,39 @@ impl World {
         let require = |holds: bool, problem| holds.then_some(()).ok_or(problem);
         let has_seat = |machine: &&Machine| machine.link().and_then(|link| list.seat(link.id()?)).is_some();
         let running = self.machines.iter().filter(|machine| machine.agent.is_some());
-        let (seated, others): (Vec<&Machine>, Vec<&Machine>) = running.partition(has_seat);
-        let eligible: Vec<&Machine> = self.machines.iter().filter(|machine| machine.is_eligible()).collect();
+        let (replicas, others): (Vec<&Machine>, Vec<&Machine>) = running.partition(has_seat);
+        let (seated, learners): (Vec<&Machine>, Vec<&Machine>) =
+            replicas.iter().partition(|machine| machine.votes(list));
+        let eligible: Vec<&Machine> =
+            self.machines.iter().filter(|machine| machine.is_candidate(list)).collect();
+        let in_service: Vec<&Machine> =
+            eligible.iter().copied().filter(|machine| !machine.is_drained).collect();
         let (count, size) = (voters(list), usize::from(list.size));
         let leader = seated
             .iter()
             .find(|machine| machine.link().is_some_and(Link::leads))
             .ok_or("there is no leader")?;
         require(list.phase == Phase::Stable, "a change does not end")?;
-        require(list.seats.iter().all(|seat| seat.votes && seat.role == Role::Voter), "a seat is surplus")?;
+        require(list.seats.iter().all(|seat| seat.votes == (seat.role == Role::Voter)), "a role is wrong")?;
+        let has_second_host =
+            self.machines.iter().any(|machine| machine.is_eligible() && !machine.votes(list));
+        let needs_copy = count == 1 && list.pins.is_empty();
+        require(list.seats.len() <= count + usize::from(needs_copy), "a seat is surplus")?;
+        require(!(needs_copy && has_second_host && learners.is_empty()), "no second host has a copy")?;
         require(seated.len() >= count.min(eligible.len()), "a voter is not replaced")?;
         if list.pins.is_empty() {
-            let least = (eligible.len().min(size) - 1) | 1;
+            let least = in_service.len().min(size).saturating_sub(1) | 1;
             require(count % 2 == 1 && (least..=size).contains(&count), "the number of voters is wrong")?;
             let zones = |machines: &[&Machine]| {
                 machines.iter().map(|machine| machine.zone).collect::<BTreeSet<_>>().len()
             };
-            let is_spread = zones(&seated) >= zones(&eligible).min(count);
+            let is_spread = zones(&seated) >= zones(&in_service).min(count);
             require(is_spread || eligible.iter().any(|machine| machine.is_ephemeral), "a zone has no voter")?;
+            let has_spare = in_service.iter().any(|machine| !machine.is_ephemeral && !machine.votes(list));
+            require(
+                !has_spare || seated.iter().all(|machine| !machine.is_drained),
+                "a drained host keeps its vote",
+            )?;
         } else {
             let is_pinned = list.seats.iter().all(|seat| list.pins.contains(&seat.name));
             require(is_pinned && count == list.pins.len(), "the voters are not the pinned ones")?;
@@ -156,9 +188,12 @@ impl World {
         let is_current = |machine: &&Machine| {
             machine.replica.as_ref().is_some_and(|process| process.published == Some(list.version))
         };
-        require(seated.iter().all(is_current), "a replica is behind")?;
+        require(replicas.iter().all(is_current), "a replica is behind")?;
         require(self.links().all(|link| link.list() == Some(list)), "a host has an old list")?;
-        require(others.iter().all(|machine| machine.replica.is_none()), "a replica is surplus")
+        require(
+            others.iter().all(|machine| machine.replica.is_none() || machine.is_drained),
+            "a replica is surplus",
+        )
     }
 
     fn check_idle(&mut self) {

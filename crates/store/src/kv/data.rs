@@ -98,6 +98,10 @@ impl Data {
         self.sessions_index = index;
     }
 
+    pub(crate) fn into_entries(self) -> BTreeMap<Text, Entry> {
+        self.entries
+    }
+
     pub(crate) fn usage(&self) -> Usage {
         Usage { keys: self.entries.len(), bytes: self.bytes, sessions: self.sessions.len() }
     }

@@ -15,6 +15,7 @@ mod peers;
 mod ready;
 mod relay;
 mod status;
+mod unowned;
 mod upgrade;
 mod writes;
 
@@ -23,6 +24,7 @@ use self::election::{ELECTION, ElectionTimer};
 use self::fitness::{Fault, Fitness};
 use self::relay::Relay;
 use self::status::Lag;
+use self::unowned::Unowned;
 use self::writes::{Extent, Writes};
 use crate::file::{self, DiskOp, Header, Unreadable};
 use crate::kv::Service;
@@ -33,10 +35,10 @@ use crate::voters::{Decision, Hosts, Reconfiguration, View};
 use crate::wire::Numbered;
 use raft::eraftpb::{ConfChange, Message, MessageType};
 use raft::{RawNode, StateRole};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use villein_core::internal::store::kv::limits;
 use villein_core::internal::store::{
-    ListVersion, Open, ReplicaId, Status, ToAgent, ToReplica, VoterList, encode,
+    Host, ListVersion, Open, ReplicaId, Status, ToAgent, ToReplica, VoterList, encode,
 };
 use villein_core::rng::Rng;
 use villein_core::text::Text;
@@ -94,6 +96,7 @@ pub struct Replica {
     service: Service,
     lag: Lag,
     hosts: Hosts,
+    maintenance: BTreeSet<Text>,
     relay: Relay,
     /// Both are set while this replica leads.
     reconfiguration: Option<Reconfiguration>,
@@ -103,6 +106,8 @@ pub struct Replica {
     comparison: Comparison,
     /// Whether it has given way because most voters differ from it.
     has_given_way_to_majority: bool,
+    /// Set until this replica has written a file of its own.
+    unowned: Option<Box<Unowned>>,
 }
 
 /// The changes of the state that the leader's next decision should follow at once.
@@ -121,30 +126,31 @@ impl Replica {
         out: &mut Vec<Action>,
     ) -> Result<Replica, String> {
         let mut rng = Rng::new(open.seed);
-        let mut ops = Vec::new();
+        let (mut is_set_aside, mut unowned) = (false, None);
         let (header, log) = match inspect(open, file)? {
             Found::Usable(header, log) => (header, *log),
             unusable => {
-                if let Found::ToSetAside(why) = unusable {
-                    ops.push(DiskOp::SetAside);
-                    out.push(Action::ToAgent(ToAgent::SetAside(why.to_owned())));
+                match unusable {
+                    Found::ToSetAside(why) => {
+                        is_set_aside = true;
+                        out.push(Action::ToAgent(ToAgent::SetAside(why.to_owned())));
+                    }
+                    Found::Unowned(found) => unowned = Some(found),
+                    Found::Usable(..) | Found::Nothing => {}
                 }
                 // The old ID may have voted and acknowledged what this replica no longer remembers.
                 let id = rng.u64().max(1);
                 (Header { owner: open.name.clone(), id, log: open.log.unwrap_or_default() }, Log::default())
             }
         };
-        let (writes, rewrite) = Writes::open(&header, &log, rng.u64(), now);
-        ops.extend(rewrite);
-        out.push(Action::Disk(ops));
-        Ok(Replica {
+        let mut replica = Replica {
             election: ElectionTimer::new(log.hard_state.term, now),
             node: engine(header.id, log),
             header,
             rng,
             tick_at: now,
             log_bytes: LOG_BYTES,
-            writes,
+            writes: Writes::default(),
             reported: None,
             report_at: now,
             senders: BTreeMap::new(),
@@ -154,13 +160,27 @@ impl Replica {
             service: Service::default(),
             lag: Lag::default(),
             hosts: Hosts::new(),
+            maintenance: BTreeSet::new(),
             relay: Relay::default(),
             reconfiguration: None,
             fitness: None,
             tcp_failures: 0,
             comparison: Comparison::default(),
             has_given_way_to_majority: false,
-        })
+            unowned,
+        };
+        if replica.unowned.is_none() {
+            replica.begin_file(is_set_aside, now, out);
+        }
+        Ok(replica)
+    }
+
+    /// Writes the first file of this process, in place of the present one or beside it.
+    fn begin_file(&mut self, sets_aside: bool, now: Instant, out: &mut Vec<Action>) {
+        let (writes, rewrite) = Writes::open(&self.header, self.node.store(), self.rng.u64(), now);
+        self.writes = writes;
+        self.reported = None;
+        out.push(Action::Disk(sets_aside.then_some(DiskOp::SetAside).into_iter().chain(rewrite).collect()));
     }
 
     /// Rewrites the file after this many bytes of batches, instead of 16 MiB. Pages and parts shrink with it.
@@ -175,6 +195,9 @@ impl Replica {
 
     /// No input follows an [`Action::Exit`].
     pub fn handle(&mut self, now: Instant, input: Input, out: &mut Vec<Action>) {
+        if self.unowned.is_some() {
+            return self.handle_beside_unowned_log(now, input, out);
+        }
         if now.since(self.tick_at) > STALL {
             self.reconfiguration = None;
             self.fitness = None;
@@ -213,7 +236,7 @@ impl Replica {
     }
 
     pub fn deadline(&self) -> Option<Instant> {
-        self.reported.map(|_| self.tick_at)
+        (self.reported.is_some() || self.unowned.is_some()).then_some(self.tick_at)
     }
 
     pub fn id(&self) -> ReplicaId {
@@ -314,8 +337,12 @@ impl Replica {
         match message {
             ToReplica::Discard => {}
             ToReplica::Found(list) => self.found(list, now),
-            ToReplica::Hosts(hosts) => {
-                self.hosts = hosts.into_iter().map(|host| (host.name.clone(), host)).collect();
+            ToReplica::Hosts(hosts) => self.on_hosts(hosts),
+            ToReplica::Maintenance(names) => {
+                let before = std::mem::replace(&mut self.maintenance, names.into_iter().collect());
+                if let Some(reconfiguration) = &mut self.reconfiguration {
+                    before.difference(&self.maintenance).for_each(|host| reconfiguration.on_return(host));
+                }
             }
             ToReplica::Packet { from, bytes } => self.on_packet(now, from, &bytes, out)?,
             ToReplica::Asks { from, asks } => self.on_asks(now, from, asks, out),
@@ -331,6 +358,16 @@ impl Replica {
         Ok(())
     }
 
+    fn on_hosts(&mut self, hosts: Vec<Host>) {
+        let hosts = hosts.into_iter().map(|host| (host.name.clone(), host)).collect();
+        let before = std::mem::replace(&mut self.hosts, hosts);
+        let has_returned =
+            |host: &&Host| host.is_alive && !before.get(&host.name).is_some_and(|old| old.is_alive);
+        if let Some(reconfiguration) = self.reconfiguration.as_mut().filter(|_| !before.is_empty()) {
+            self.hosts.values().filter(has_returned).for_each(|host| reconfiguration.on_return(&host.name));
+        }
+    }
+
     /// Begins a new log, with this replica as its only voter.
     fn found(&mut self, list: VoterList, now: Instant) {
         // The agent repeats this message, and a second beginning would undo what the log has committed since.
@@ -338,12 +375,16 @@ impl Replica {
         if is_outdated || !is_usable(&list) || list.version.index == 0 {
             return;
         }
-        self.header.log = list.version.log;
         // An entry may have been acknowledged without this replica's knowledge.
         let mut old = std::mem::take(self.node.mut_store());
         old.apply(u64::MAX);
+        self.begin_log(list, old.state, now);
+    }
+
+    fn begin_log(&mut self, list: VoterList, earlier: Option<State>, now: Instant) {
+        self.header.log = list.version.log;
         let mut log = Log::default();
-        log.install(State::first(list, old.state));
+        log.install(State::first(list, earlier));
         self.node = engine(self.header.id, log);
         self.service.on_replaced();
         self.transfers = Transfers::default();
@@ -393,6 +434,7 @@ impl Replica {
             own: self.header.id,
             list: &state.list,
             hosts: &self.hosts,
+            maintenance: &self.maintenance,
             log_version: raft.store().last_version(),
             matched: raft.prs().iter().map(|(id, progress)| (*id, progress.matched)).collect(),
             copied_at: self.transfers.progress().collect(),
@@ -423,6 +465,7 @@ enum Found {
     Usable(Header, Box<Log>),
     /// A log that must not be used, for this reason.
     ToSetAside(&'static str),
+    Unowned(Box<Unowned>),
     Nothing,
 }
 
@@ -436,23 +479,17 @@ fn inspect(open: &Open, file: Option<&[u8]>) -> Result<Found, String> {
         Some(Err(Unreadable::Damaged)) => return Ok(Found::ToSetAside("it is damaged")),
         None => return Ok(Found::Nothing),
     };
-    Ok(match mismatch(open, &header) {
-        None => Found::Usable(header, log.into()),
-        // An empty log must not replace one that was set aside before.
-        Some(_) if log.state.is_none() => Found::Nothing,
-        Some(why) => Found::ToSetAside(why),
+    let is_own = header.owner == open.name && Some(header.id) == open.id;
+    Ok(match open.log.filter(|known| known.excludes(header.log)) {
+        None if is_own => Found::Usable(header, log.into()),
+        // An empty log is not worth keeping.
+        _ if log.state.is_none() => Found::Nothing,
+        Some(known) if is_own && known.store == header.log.store => {
+            Found::ToSetAside("the cluster was recovered without it")
+        }
+        _ if is_own => Found::ToSetAside("it belongs to another store"),
+        _ => Found::Unowned(Unowned::new(header, log).into()),
     })
-}
-
-/// Why a file with this header must not be used.
-fn mismatch(open: &Open, header: &Header) -> Option<&'static str> {
-    match open.log {
-        _ if header.owner != open.name => Some("it was copied from another host"),
-        _ if Some(header.id) != open.id => Some("the agent does not know its ID"),
-        Some(log) if log.store != header.log.store => Some("it belongs to another store"),
-        Some(log) if log.excludes(header.log) => Some("the cluster was recovered without it"),
-        _ => None,
-    }
 }
 
 fn engine(id: ReplicaId, log: Log) -> RawNode<Log> {

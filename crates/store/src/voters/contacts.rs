@@ -2,7 +2,7 @@
 
 use super::View;
 use std::collections::BTreeMap;
-use villein_core::internal::store::{HostReport, Poll, Seat, ToAgent};
+use villein_core::internal::store::{HostReport, Poll, Seat, Status, ToAgent};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
@@ -19,6 +19,9 @@ const BATCH: usize = 256;
 const FRESH: Duration = Duration::from_secs(10);
 const FRESH_PER_HOST: Duration = Duration::from_millis(50);
 
+/// Time for which a replica is certain to outlast its invitation.
+const INVITED: Duration = Duration::from_secs(5);
+
 /// Time that a host has to become ready, beside its abstention and its copy; and for which it is passed over if it does not.
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -31,9 +34,21 @@ struct Contact {
     /// The last poll, and the polls since the last answer.
     asked: Option<Instant>,
     unanswered: u32,
+    /// The last poll that has invited it to run a replica.
+    invited_at: Option<Instant>,
     /// Since when a change of voters has been waiting for this host.
     awaited_since: Option<Instant>,
     passed_over_until: Instant,
+}
+
+impl Contact {
+    /// A replica that was reported before the invitation may be gone by now, and its ID with it.
+    fn on_invitation(&mut self, now: Instant) {
+        let is_first = self.invited_at.replace(now).is_none_or(|at| now.since(at) >= INVITED);
+        if let Some(report) = self.report.as_mut().filter(|_| is_first) {
+            report.replica = None;
+        }
+    }
 }
 
 impl Contacts {
@@ -57,6 +72,12 @@ impl Contacts {
         self.0.get(&seat.name)?.report.as_ref().filter(|report| report.id == Some(seat.id))
     }
 
+    /// The replica that a host runs because it was invited to.
+    pub(super) fn invited_replica(&self, host: &Text, now: Instant) -> Option<Status> {
+        self.0.get(host)?.invited_at.filter(|at| now.since(*at) < INVITED)?;
+        self.of_host(host)?.replica
+    }
+
     pub(super) fn names(&self) -> impl Iterator<Item = &Text> {
         self.0.keys()
     }
@@ -75,6 +96,9 @@ impl Contacts {
         let contact = self.0.entry(host.clone()).or_default();
         let is_due = contact.asked.is_none_or(|asked| view.now.since(asked) >= pause);
         if is_due && view.outputs.len() < BATCH {
+            if poll.invites {
+                contact.on_invitation(view.now);
+            }
             contact.asked = Some(view.now);
             contact.unanswered = contact.unanswered.saturating_add(1);
             view.outputs.push(ToAgent::Poll { to: host.clone(), poll });
@@ -112,6 +136,13 @@ impl Contacts {
                 contact.awaited_since = None;
                 contact.passed_over_until = view.now + PATIENCE * 3;
             }
+        }
+    }
+
+    /// Forgets what a host has said before it came back.
+    pub(super) fn on_return(&mut self, host: &Text) {
+        if let Some(contact) = self.0.get_mut(host) {
+            *contact = Contact { passed_over_until: contact.passed_over_until, ..Contact::default() };
         }
     }
 

@@ -1,9 +1,10 @@
 //! What the log's leader decides: who should vote, and the next step to get there (store.md 1 and 2).
 //!
 //! Each step follows from the committed list and from what this leader has heard itself, so a new leader simply carries on.
-//! `selection` chooses the voters, `steps` changes the list, and `requests` answers operators.
+//! `selection` chooses the voters, `steps` changes the list, `requests` answers operators, and `margin` hosts in maintenance.
 
 mod contacts;
+mod margin;
 mod requests;
 mod selection;
 mod steps;
@@ -12,13 +13,14 @@ mod steps;
 mod tests;
 
 use self::contacts::{Contacts, URGENT};
+use self::margin::Reservations;
 use self::requests::Served;
-use self::selection::{Candidate, select};
+use self::selection::{Candidate, select, standby};
 use self::steps::Confirmations;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use villein_core::internal::store::{
-    Host, HostReport, LogVersion, Phase, Poll, ReplicaId, Role, Seat, Step, ToAgent, VoterList,
+    Host, HostReport, Intent, LogVersion, Phase, Poll, ReplicaId, Role, Seat, Step, ToAgent, VoterList,
 };
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -44,6 +46,8 @@ pub(crate) struct View<'a> {
     pub(crate) own: ReplicaId,
     pub(crate) list: &'a VoterList,
     pub(crate) hosts: &'a Hosts,
+    /// The members that are drained, shutting down, away or gone.
+    pub(crate) maintenance: &'a BTreeSet<Text>,
     /// Includes an upgrade that is not committed yet.
     pub(crate) log_version: LogVersion,
     /// The last index that each replica has stored.
@@ -69,6 +73,7 @@ pub(crate) struct Reconfiguration {
     contacts: Contacts,
     confirmations: Confirmations,
     served: Served,
+    reservations: Reservations,
     /// What the change of voters waits for; `None` if they are as they should be.
     step: Option<Step>,
     transfer_at: Instant,
@@ -81,6 +86,15 @@ struct Peer {
     /// Its last answer, or when this leader began to wait for one.
     heard: Instant,
     has_answered: bool,
+}
+
+/// The replicas that the leader wants.
+#[derive(Default)]
+struct Target<'a> {
+    voters: Vec<Candidate<'a>>,
+    standby: Option<Candidate<'a>>,
+    /// A choice among the first hosts that answer would be revised by the later ones.
+    lacks_reports: bool,
 }
 
 /// The lowest is the best next leader. Each field decides only if those before it are equal.
@@ -141,6 +155,7 @@ impl Reconfiguration {
         self.on_answer(view.own, view.now);
         self.confirmations.follow(view.list);
         self.served.follow(view);
+        self.reservations.expire(view.now);
     }
 
     pub(crate) fn on_answer(&mut self, id: ReplicaId, now: Instant) {
@@ -148,6 +163,12 @@ impl Reconfiguration {
             peer.heard = now;
             peer.has_answered = true;
         }
+    }
+
+    /// A host is alive or in service again, so what it has said before is outdated.
+    pub(crate) fn on_return(&mut self, host: &Text) {
+        self.contacts.on_return(host);
+        self.reservations.release(host);
     }
 
     pub(crate) fn on_report(
@@ -164,16 +185,9 @@ impl Reconfiguration {
     pub(crate) fn step(&mut self, view: &mut View<'_>) -> Option<Decision> {
         let list = view.list;
         self.contacts.expire(view);
-        let candidates = self.candidates(view);
-        let seated = list.seats.iter().map(|seat| &seat.name).filter(|name| view.is_alive(name));
-        let worth_asking: Vec<&Text> = seated.chain(useful_hosts(&candidates, view)).collect();
-        // A choice among the first hosts that answer would be revised by the later ones.
-        let lacks_reports =
-            self.contacts.poll_pending(worth_asking.into_iter(), view) || view.hosts.is_empty();
-        let is_recovering = matches!(list.phase, Phase::Recovering(_));
-        let target = if is_recovering { Vec::new() } else { select(list, candidates) };
-        self.poll((!lacks_reports).then_some(&target[..]), view);
-        if let Some(transfer) = self.yield_leadership(&target, view) {
+        let target = self.target(view);
+        self.poll(&target, view);
+        if let Some(transfer) = self.yield_leadership(&target.voters, view) {
             return Some(transfer);
         }
         if !view.is_settled {
@@ -181,7 +195,7 @@ impl Reconfiguration {
         }
         let change = match list.phase {
             Phase::Joint | Phase::Recovering(_) => self.finish_change(view),
-            _ if lacks_reports => {
+            _ if target.lacks_reports => {
                 self.step.get_or_insert(Step::Preparing(Vec::new()));
                 None
             }
@@ -219,18 +233,41 @@ impl Reconfiguration {
         stored.log == view.list.version.log && stored.index >= peer.seated
     }
 
-    /// The voters, and the learners and hosts that could become one.
+    /// Chooses the replicas, and polls the hosts whose reports could change that.
+    fn target<'a>(&mut self, view: &mut View<'a>) -> Target<'a> {
+        let list = view.list;
+        let all = self.candidates(view);
+        let candidates: Vec<_> =
+            all.iter().filter(|one| one.votes() || self.is_available(one, view)).copied().collect();
+        let seated = list.seats.iter().map(|seat| &seat.name).filter(|name| view.is_alive(name));
+        let worth_asking: Vec<&Text> = seated.chain(useful_hosts(&candidates, view)).collect();
+        let lacks_reports =
+            self.contacts.poll_pending(worth_asking.into_iter(), view) || view.hosts.is_empty();
+        if matches!(list.phase, Phase::Recovering(_)) {
+            return Target { lacks_reports, ..Target::default() };
+        }
+        let voters = select(list, candidates);
+        Target { standby: standby(list, &voters, &all), voters, lacks_reports }
+    }
+
+    /// Whether a host could be given a vote now.
+    fn is_available(&self, one: &Candidate<'_>, view: &View<'_>) -> bool {
+        // A host that votes already, under the static list or with a replica that it has lost, is handed nothing.
+        let has_vote = view.list.phase == Phase::Adopting
+            || view.list.seats.iter().any(|seat| seat.votes && seat.name == *one.name);
+        let yields = self.contacts.of_host(one.name).is_some_and(|report| report.yields);
+        let is_wanted = has_vote || !(one.in_maintenance || yields);
+        is_wanted && !one.is_unfit && !one.is_silent && !self.contacts.is_passed_over(one.name, view.now)
+    }
+
+    /// The replicas, and the hosts that could get one.
     fn candidates<'a>(&self, view: &View<'a>) -> Vec<Candidate<'a>> {
-        let is_available = |one: &Candidate<'_>| {
-            !one.is_unfit && !one.is_silent && !self.contacts.is_passed_over(one.name, view.now)
-        };
         let seated: Vec<_> = view
             .list
             .seats
             .iter()
             .filter(|seat| seat.role != Role::Survivor)
             .map(|seat| self.candidate(&seat.name, Some(seat), self.contacts.of_seat(seat), view))
-            .filter(|one| one.votes() || is_available(one))
             .collect();
         let unseated = self.contacts.names().filter_map(|name| {
             let host = view.hosts.get(name).filter(|host| host.is_alive)?;
@@ -245,7 +282,7 @@ impl Reconfiguration {
         // and pass the leadership back and forth.
         let knows_zones =
             seated.iter().filter(|one| one.votes() && !one.is_unfit).all(|one| view.is_alive(one.name));
-        let all = unseated.filter(is_available).chain(seated.iter().copied());
+        let all = unseated.chain(seated.iter().copied());
         all.map(|one| if knows_zones { one } else { Candidate { zone: &[], ..one } }).collect()
     }
 
@@ -262,37 +299,49 @@ impl Reconfiguration {
             name,
             zone: view.zone(name),
             seat,
-            is_unfit: is_evicted || is_ineligible,
+            is_unfit: is_evicted || is_ineligible || self.reservations.of(name) == Some(Intent::Leave),
             is_silent: seat.is_some_and(|seat| self.silence(seat, view.now) >= SILENT),
             is_ephemeral: report.is_some_and(|report| report.is_ephemeral),
+            in_maintenance: self.is_in_maintenance(name, report, view),
             since: report.map(|report| report.since).filter(|since| *since != 0).unwrap_or(i64::MAX),
         }
     }
 
-    /// Polls the hosts with a seat, and invites the next voters once they are chosen.
-    fn poll(&mut self, target: Option<&[Candidate<'_>]>, view: &mut View<'_>) {
-        for candidate in target.into_iter().flatten().filter(|candidate| !candidate.votes()) {
-            self.contacts.poll(candidate.name, Poll { invites: true, keeps: false }, URGENT, view);
+    /// The member list tells that even of a host that is off, and the host itself tells it sooner.
+    fn is_in_maintenance(&self, host: &Text, report: Option<&HostReport>, view: &View<'_>) -> bool {
+        view.maintenance.contains(host)
+            || report.is_some_and(|report| report.details.is_departing)
+            || matches!(self.reservations.of(host), Some(Intent::Drain | Intent::Leave))
+    }
+
+    /// Polls the hosts with a seat, and invites the next replicas once they are chosen.
+    fn poll(&mut self, target: &Target<'_>, view: &mut View<'_>) {
+        if !target.lacks_reports {
+            let invitation = Poll { invites: true, keeps: false };
+            for candidate in target.voters.iter().filter(|candidate| !candidate.votes()) {
+                self.contacts.poll(candidate.name, invitation, URGENT, view);
+            }
+            if let Some(standby) = target.standby.filter(|standby| standby.seat.is_none()) {
+                self.contacts.poll(standby.name, invitation, IDLE, view);
+            }
         }
         for seat in &view.list.seats {
             let resigns = self.contacts.of_seat(seat).is_some_and(|report| !report.is_eligible);
-            let stays = |target: &[Candidate<'_>]| {
-                target.is_empty() || target.iter().any(|one| one.seat == Some(seat))
-            };
+            let stays = target.voters.is_empty() || target.voters.iter().any(|one| one.seat == Some(seat));
             let pause = if resigns || self.step.is_some() { URGENT } else { IDLE };
-            self.contacts.poll(
-                &seat.name,
-                Poll { invites: false, keeps: resigns && target.is_some_and(stays) },
-                pause,
-                view,
-            );
+            let keeps = resigns && stays && !target.lacks_reports;
+            self.contacts.poll(&seat.name, Poll { invites: false, keeps }, pause, view);
         }
     }
 
-    /// Keeps the leader, the addresses and the evictions in the list true.
+    /// Keeps the leader, the size, the addresses and the evictions in the list true.
     fn update_seats(&self, view: &View<'_>) -> Option<Decision> {
         view.propose(|list| {
             list.leader = view.own;
+            // A lost voter has been removed, so the voters may grow again.
+            if list.seats.iter().filter(|seat| seat.is_needed()).count() <= list.size.into() {
+                list.size = list.size.max(VoterList::SIZE);
+            }
             for seat in &mut list.seats {
                 // A late answer may be from before the replica existed.
                 let has_other_id = self
@@ -350,8 +399,8 @@ impl Reconfiguration {
 
 /// The live hosts that could fill a vacancy, or spread the voters over more zones.
 fn useful_hosts<'a>(candidates: &[Candidate<'_>], view: &View<'a>) -> Vec<&'a Text> {
-    let voters: Vec<&[u8]> =
-        candidates.iter().filter(|one| one.votes() && !one.is_unfit).map(|one| view.zone(one.name)).collect();
+    let stays = |one: &&Candidate<'_>| one.votes() && !one.is_unfit && !one.in_maintenance;
+    let voters: Vec<&[u8]> = candidates.iter().filter(stays).map(|one| view.zone(one.name)).collect();
     let in_zone = |zone: &[u8]| voters.iter().filter(|other| **other == zone).count();
     let most = voters.iter().map(|zone| in_zone(zone)).max().unwrap_or(0);
     let is_useful = |host: &&Host| match &view.list.pins[..] {

@@ -1,9 +1,11 @@
 //! The leader's answers to operators. A request is repeated until the committed list satisfies it.
 
+use super::selection::useful_size;
 use super::{Decision, Reconfiguration, SILENT, View};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use villein_core::internal::store::{
-    ListVersion, Phase, Progress, Refusal, Request, Role, Seat, ToAgent, VoterList,
+    Intent, ListVersion, Margin, Phase, Progress, ProgressDetails, Refusal, Request, Role, Seat, ToAgent,
+    VoterList,
 };
 use villein_core::limits::LEASE_VOTERS;
 use villein_core::text::Text;
@@ -55,10 +57,30 @@ impl Reconfiguration {
         request: Request,
         view: &mut View<'_>,
     ) -> Option<Decision> {
+        let mut details = ProgressDetails { log_version: view.log_version, ..ProgressDetails::default() };
+        let unchanged = Ok(Some(view.list.clone()));
         let wanted = match request {
-            _ if self.served.committed.contains(&number) => Ok(Some(view.list.clone())),
+            _ if self.served.committed.contains(&number) => unchanged,
             _ if !view.is_settled || view.hosts.is_empty() => Ok(None),
-            Request::Describe => Ok(Some(view.list.clone())),
+            Request::Describe => unchanged,
+            Request::Margin => {
+                details.margin = Some(self.margin(&from, view).unwrap_or(Margin::Pending));
+                unchanged
+            }
+            Request::Reserve(intent) => {
+                self.reservations.add(&from, intent, view.now).then_some(())?;
+                details.earlier = self.reservations.before(&from);
+                details.margin = Some(if intent == Intent::DrainServices {
+                    Margin::Holds
+                } else {
+                    self.margin(&from, view)?
+                });
+                unchanged
+            }
+            Request::Release => {
+                self.reservations.release(&from);
+                unchanged
+            }
             Request::Pin(names) => self.pin(names, view),
             Request::Evict(name) => self.evict(name, view),
         };
@@ -72,19 +94,19 @@ impl Reconfiguration {
                 self.served.proposed = Some(Proposal { number, list: list.clone() });
                 return Some(Decision::Propose(list));
             }
-            result => result.map(|_| self.progress(view)),
+            result => result.map(|_| self.progress(details, view)),
         };
         view.outputs.push(ToAgent::Response { to: from, number, result });
         None
     }
 
-    fn progress(&self, view: &View<'_>) -> Progress {
+    fn progress(&self, details: ProgressDetails, view: &View<'_>) -> Progress {
         let silent =
             view.list.seats.iter().filter(|seat| seat.role != Role::Survivor && !self.is_up(seat, view.now));
         Progress {
             silent: silent.map(|seat| (seat.id, self.silence(seat, view.now))).collect(),
             step: self.step.clone(),
-            log_version: view.log_version,
+            details,
         }
     }
 
@@ -123,25 +145,45 @@ impl Reconfiguration {
         if costs_quorum || adds_host_that_is_down {
             return Err(Refusal::Unreachable(down));
         }
-        let is_ineligible =
-            |name: &&Text| self.contacts.of_host(name).is_some_and(|report| !view.may_vote(report));
+        let is_ineligible = |name: &&Text| {
+            let report = self.contacts.of_host(name);
+            report.is_some_and(|report| !view.may_vote(report))
+                || voter(name).is_none() && self.is_in_maintenance(name, report, view)
+        };
         pins.iter().find(is_ineligible).map_or(Ok(()), |name| Err(Refusal::Ineligible(name.clone())))
     }
 
-    fn evict(&self, name: Text, view: &View<'_>) -> Wanted {
+    fn evict(&mut self, name: Text, view: &mut View<'_>) -> Wanted {
         let mut list = view.list.clone();
+        // A host that has just left may have answered a moment ago.
+        let is_member = view.is_alive(&name);
         let is_meant =
             |seat: &&mut Seat| seat.name == name && seat.role != Role::Survivor && !seat.is_evicted;
         let mut seats = list.seats.iter_mut().filter(is_meant).collect::<Vec<_>>();
         for seat in &mut seats {
             match self.silence(seat, view.now) {
-                silence if silence < ANSWERING && self.is_up(seat, view.now) => {
+                silence if is_member && silence < ANSWERING && self.is_up(seat, view.now) => {
                     return Err(Refusal::Answers(name));
                 }
                 silence if silence < SILENT => return Ok(None),
                 _ => seat.is_evicted = true,
             }
         }
-        Ok(Some(list))
+        Ok(self.size_without(&name, &list, view).map(|size| VoterList { size, ..list }))
+    }
+
+    /// The number of voters to keep, once this list has evicted a host; `None` if it is too early to tell.
+    fn size_without(&mut self, host: &Text, list: &VoterList, view: &mut View<'_>) -> Option<u8> {
+        let votes = list.seats.iter().any(|seat| seat.name == *host && seat.votes);
+        if !votes || !list.pins.is_empty() {
+            return Some(list.size);
+        }
+        let (matched, copied_at) = (view.matched.clone(), BTreeMap::new());
+        let mut after = View { list, matched, copied_at, outputs: Vec::new(), ..*view };
+        let target = self.target(&mut after);
+        view.outputs.append(&mut after.outputs);
+        let is_irreplaceable = target.voters.iter().any(|one| one.name == host && one.is_unfit);
+        let fit = target.voters.iter().filter(|one| !one.is_unfit).count();
+        (!target.lacks_reports).then(|| if is_irreplaceable { useful_size(fit) as u8 } else { list.size })
     }
 }

@@ -16,6 +16,8 @@ pub(super) struct Candidate<'a> {
     pub(super) is_unfit: bool,
     pub(super) is_silent: bool,
     pub(super) is_ephemeral: bool,
+    /// It is drained, shutting down or away.
+    pub(super) in_maintenance: bool,
     /// When it first knew of the store.
     pub(super) since: i64,
 }
@@ -24,7 +26,9 @@ pub(super) struct Candidate<'a> {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Rank<'a> {
     is_unfit: bool,
+    /// It comes before the maintenance, so that a host which is expected back keeps its vote from one that may vanish.
     is_ephemeral: bool,
+    in_maintenance: bool,
     chosen_in_zone: usize,
     /// A change that has begun in the log counts for more than the present lease list, so that a new leader continues it.
     lacks_log_vote: bool,
@@ -44,6 +48,7 @@ impl Candidate<'_> {
         Rank {
             is_unfit: self.is_unfit,
             is_ephemeral: self.is_ephemeral,
+            in_maintenance: self.in_maintenance,
             chosen_in_zone: chosen.iter().filter(|other| other.zone == self.zone).count(),
             lacks_log_vote: self.seat.is_none_or(|seat| seat.role != Role::Voter),
             lacks_lease_vote: !self.votes(),
@@ -61,7 +66,8 @@ pub(super) fn select<'a>(list: &VoterList, mut candidates: Vec<Candidate<'a>>) -
         list.seats.iter().filter(|seat| seat.votes).map(|seat| &seat.name).collect();
     let count = if list.pins.is_empty() {
         let size = usize::from(list.size);
-        let fit = candidates.iter().filter(|candidate| !candidate.is_unfit).count();
+        let fit =
+            candidates.iter().filter(|candidate| !candidate.is_unfit && !candidate.in_maintenance).count();
         // An even number of voters tolerates no more failures than the odd one below it.
         present.len().min(size).max(useful_size(fit.min(size)))
     } else {
@@ -87,8 +93,21 @@ pub(super) fn select<'a>(list: &VoterList, mut candidates: Vec<Candidate<'a>>) -
     chosen
 }
 
+/// The host that keeps a second copy beside a single voter, as a learner. The candidates include those in maintenance.
+pub(super) fn standby<'a>(
+    list: &VoterList,
+    target: &[Candidate<'_>],
+    candidates: &[Candidate<'a>],
+) -> Option<Candidate<'a>> {
+    let [voter] = target else { return None };
+    let is_fit = |one: &&Candidate<'_>| one.name != voter.name && !one.is_unfit && list.pins.is_empty();
+    let rank =
+        |one: &&Candidate<'a>| (one.is_silent, one.seat.is_none(), one.is_ephemeral, one.since, one.name);
+    candidates.iter().filter(is_fit).min_by_key(rank).copied()
+}
+
 /// The largest odd number that is not above this one, or 1.
-fn useful_size(number: usize) -> usize {
+pub(super) fn useful_size(number: usize) -> usize {
     number.saturating_sub(1) | 1
 }
 
@@ -97,7 +116,7 @@ mod tests {
     use super::*;
     use crate::tests::{list, seat};
 
-    /// Each host is a letter, its zone, and flags: `+` votes, `!` is unfit, `?` is silent, `~` is ephemeral. The
+    /// Each host is a letter, its zone, and flags: `+` votes, `!` is unfit, `?` is silent, `~` is ephemeral, `*` is in maintenance. The
     /// first has known the store longest.
     fn chosen(size: u8, pins: &str, hosts: &str) -> String {
         let hosts: Vec<_> = hosts.split(' ').map(|host| (host, seat(&host[..1]))).collect();
@@ -111,6 +130,7 @@ mod tests {
                 is_unfit: host.contains('!'),
                 is_silent: host.contains('?'),
                 is_ephemeral: host.contains('~'),
+                in_maintenance: host.contains('*'),
                 since,
             })
             .collect();
@@ -138,6 +158,15 @@ mod tests {
             ("a new zone gets a voter", 3, "", "a1+ b1+ c2+ d3", "acd"),
             ("an equal spread changes nothing", 3, "", "a2 b1+ c1+ d2+", "bcd"),
             ("ephemeral hosts come last", 3, "", "a1+ b1+ c2+~ d1", "abd"),
+            ("a drained voter hands its vote on", 3, "", "a1+* b1+ c1+ d1", "bcd"),
+            ("even if that costs a zone", 3, "", "a1+* b2+ c3+ d3", "bcd"),
+            ("even if it is silent by now", 3, "", "a1+*? b1+ c1+ d1", "bcd"),
+            ("but not to an ephemeral host", 3, "", "a1+* b1+ c1+ d1~", "abc"),
+            ("unless it is one itself", 3, "", "a1+*~ b1+ c1+ d1~", "bcd"),
+            ("the second of two hosts takes it", 3, "", "a1+* b1", "b"),
+            ("drained voters cause no growth", 3, "", "a1+* b1 c1", "b"),
+            ("a drained pin stays", 3, "abc", "a1+* b1+ c1+ d1", "abc"),
+            ("a smaller size drops the lost voter first", 1, "", "a1+! b1+ c1+", "b"),
             ("silent voters go first", 3, "", "a1+? b1+ c1+? d1+ e1+", "bde"),
             ("a host has one vote", 3, "", "a1+! b1+! c1+ a1", "ab!c"),
             ("pins override preferences", 3, "d", "a1+ b2+ c3+ d1~", "d"),

@@ -4,7 +4,7 @@
 //! earlier grants have ended. No step leaves the log or the leases without a quorum of replicas that answer.
 
 use super::selection::Candidate;
-use super::{Decision, Reconfiguration, View};
+use super::{Decision, Reconfiguration, Target, View};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use villein_core::internal::store::{HostReport, Phase, Role, Seat, Step, VoterList};
@@ -88,17 +88,18 @@ impl Confirmations {
 
 impl Reconfiguration {
     /// Steps 1 and 2: seats the target, changes the log's voters one by one, and proposes the joint list.
-    pub(super) fn begin_change(&mut self, target: &[Candidate<'_>], view: &View<'_>) -> Option<Decision> {
-        let list = view.list;
+    pub(super) fn begin_change(&mut self, target: &Target<'_>, view: &View<'_>) -> Option<Decision> {
+        let (list, standby, target) = (view.list, target.standby.as_slice(), &target.voters[..]);
         let awaited = self.awaited_hosts(target, view);
         self.contacts.await_only(&awaited, view);
-        self.step = preparation(&awaited, target, list);
+        self.step = preparation(&awaited, target, standby, list);
 
-        let is_surplus = |seat: &Seat| !is_chosen(seat, target) && !seat.is_needed();
+        let is_surplus =
+            |seat: &Seat| !is_chosen(seat, target) && !is_chosen(seat, standby) && !seat.is_needed();
         if let Some(at) = list.seats.iter().position(is_surplus) {
             return view.propose(|list| _ = list.seats.remove(at));
         }
-        let mut unseated = target.iter().filter(|one| one.seat.is_none());
+        let mut unseated = target.iter().chain(standby).filter(|one| one.seat.is_none());
         if let Some(seat) = unseated.find_map(|one| self.learner(one.name, view)) {
             return view.propose(|list| list.seats.push(seat));
         }
@@ -189,8 +190,10 @@ impl Reconfiguration {
 
     /// The seat for a host, once its replica runs.
     fn learner(&self, host: &Text, view: &View<'_>) -> Option<Seat> {
-        let replica =
-            self.contacts.of_host(host)?.replica.filter(|status| status.log == view.list.version.log)?;
+        let replica = self
+            .contacts
+            .invited_replica(host, view.now)
+            .filter(|status| status.log == view.list.version.log)?;
         Some(Seat::new(host.clone(), replica.id, view.hosts.get(host)?.addr, Role::Learner))
     }
 
@@ -209,10 +212,18 @@ impl Reconfiguration {
 }
 
 /// What the change waits for before the joint list; `None` if the voters are as they should be.
-fn preparation(awaited: &[Text], target: &[Candidate<'_>], list: &VoterList) -> Option<Step> {
+fn preparation(
+    awaited: &[Text],
+    target: &[Candidate<'_>],
+    standby: &[Candidate<'_>],
+    list: &VoterList,
+) -> Option<Step> {
     let missing_pins = list.pins.iter().filter(|pin| !target.iter().any(|one| one.name == *pin));
     let hosts: Vec<Text> = awaited.iter().chain(missing_pins).cloned().collect();
-    let is_in_place = |seat: &Seat| is_chosen(seat, target) && seat.votes && seat.role == Role::Voter;
+    let is_in_place = |seat: &Seat| {
+        is_chosen(seat, target) && seat.votes && seat.role == Role::Voter
+            || is_chosen(seat, standby) && !seat.is_needed()
+    };
     let is_done = hosts.is_empty() && list.seats.iter().all(is_in_place);
     (!is_done).then_some(Step::Preparing(hosts))
 }

@@ -9,6 +9,7 @@ struct Leader {
     reconfiguration: Reconfiguration,
     list: VoterList,
     hosts: Hosts,
+    maintenance: BTreeSet<Text>,
     now: Instant,
     log_version: LogVersion,
     outputs: Vec<ToAgent>,
@@ -36,6 +37,7 @@ impl Leader {
             reconfiguration: Reconfiguration::new(1),
             list: VoterList { seats, phase: Phase::Stable, leader: id("a"), pins: Vec::new(), ..list() },
             hosts: voters.iter().chain(others).map(host).map(|host| (host.name.clone(), host)).collect(),
+            maintenance: BTreeSet::new(),
             now: Instant::ORIGIN,
             log_version: LogVersion::FIRST,
             outputs: Vec::new(),
@@ -55,7 +57,7 @@ impl Leader {
             id: Some(id(host)),
             stored: Some(self.list.version),
             is_eligible: true,
-            details: HostDetails { supports: LogVersion::LATEST, has_divergence: false },
+            details: HostDetails { supports: LogVersion::LATEST, ..HostDetails::default() },
             ..HostReport::default()
         }
     }
@@ -66,6 +68,7 @@ impl Leader {
             own: id("a"),
             list: &self.list,
             hosts: &self.hosts,
+            maintenance: &self.maintenance,
             matched: self.list.seats.iter().map(|seat| (seat.id, self.list.version.index)).collect(),
             copied_at: BTreeMap::new(),
             is_settled: true,
@@ -280,6 +283,7 @@ fn leaders_agree_whether_or_not_they_know_a_dead_voter() {
             own: 9,
             list: &list,
             hosts: &known.iter().map(host).collect(),
+            maintenance: &BTreeSet::new(),
             matched: BTreeMap::new(),
             copied_at: BTreeMap::new(),
             is_settled: true,

@@ -12,6 +12,7 @@ use crate::limits::JOIN_TOKEN_ADDRESSES;
 use crate::model::join_token::{ClusterRef, JoinToken};
 use std::path::PathBuf;
 use villein_core::crypto::{Key, Keyring};
+use villein_core::internal::store::are_related;
 use villein_core::member::Status;
 use villein_core::text::Secret;
 use villein_rpc::internal::{AnyReply, Token};
@@ -100,7 +101,7 @@ fn join(JoinToken { cluster, key }: JoinToken, cx: &Cx<'_>) -> Result<Option<Pla
     let is_member = has_members(cx) || cx.voters.store().is_some();
     if is_member {
         let store = cx.voters.store().or(settings.token_store);
-        if !store.map_or(has_key && has_label, |store| store == cluster.store) {
+        if !store.map_or(has_key && has_label, |store| are_related(store, cluster.store)) {
             return Err(OTHER_CLUSTER.into());
         }
         let has_missed_rotation = !has_key && keys(cx).iter().any(|old| key.replaces(old));

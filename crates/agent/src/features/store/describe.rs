@@ -30,10 +30,10 @@ pub(super) fn refusal(refusal: &Refusal) -> String {
     let name = |name: &Text| escape::line(name).into_owned();
     match refusal {
         Refusal::NoStore => "this cluster does not manage its voters yet. Run 'villein init' on one host".to_owned(),
-        Refusal::Invited => "this host has a join token, but has not heard from that cluster's voters. See 'villein members', \
-             or discard the token with 'villein voters reset'".to_owned(),
+        Refusal::Invited => "this host has a join token, but has not heard from that cluster's voters. See 'villein members'. \
+             If all hosts were restored or rebuilt, run 'villein voters recover'. To discard the token, run 'villein voters reset'".to_owned(),
         Refusal::Ineligible(host) => format!(
-            "{} cannot vote. A voter is a 'villein agent' with snapshot_path and without \"voter\": false, is not leaving, and runs a release that supports the version of the store's log",
+            "{} cannot vote. A voter is a 'villein agent' with snapshot_path and without \"voter\": false, is neither drained nor leaving, and runs a release that supports the version of the store's log",
             name(host)
         ),
         Refusal::Unreachable(hosts) => format!("no answer from {}. Run 'villein doctor', and check that Villein 0.5 or later runs there", names(hosts)),
@@ -44,6 +44,16 @@ pub(super) fn refusal(refusal: &Refusal) -> String {
         Refusal::Answers(host) => format!("{} still answers. Run 'villein leave' on it", name(host)),
         Refusal::HasQuorum => "the voters have a quorum, so there is nothing to recover. To replace a dead voter, run 'villein force-leave NAME'".to_owned(),
         Refusal::Unsaved(hosts) => format!("{} cannot store that, or the copies still differ. See 'villein status'", names(hosts)),
+        Refusal::UnownedLog(host) => format!(
+            "{} has the log of an earlier store, which was written under another name or identity. To go on with its keys, run \
+             'villein voters recover'. To join a cluster that still runs, run 'villein join'. To discard the log, run 'villein voters reset' there",
+            name(host)
+        ),
+        Refusal::LostStore(host) => format!(
+            "{} has the join token of an earlier store. If all hosts were restored or rebuilt, run 'villein voters recover'. To discard the \
+             token, run 'villein voters reset' there",
+            name(host)
+        ),
         Refusal::Count => "name 1, 3, 5 or 7 different hosts".to_owned(),
     }
 }
@@ -100,7 +110,7 @@ pub(super) fn voters(list: Option<&VoterList>, progress: Option<&Progress>, cx: 
         tolerates: tolerance(spare),
         change: step.map(change).unwrap_or_default().into(),
         seconds: if let Some(Step::Expiring(time)) = step { time.as_secs() + 1 } else { 0 },
-        log_version: progress.map_or(0, |progress| progress.log_version.0.into()),
+        log_version: progress.map_or(0, |progress| progress.details.log_version.0.into()),
     }
 }
 

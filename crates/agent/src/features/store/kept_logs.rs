@@ -6,7 +6,10 @@ use crate::cx::Cx;
 use crate::limits::STORE_KEPT_LOGS_RECHECK;
 use crate::text::escape;
 use villein_core::internal::store::{Link, ReplicaId};
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
+
+/// Time for a replica to rename its log.
+const RENAME: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct KeptLogs {
@@ -29,6 +32,11 @@ impl KeptLogs {
             self.id = link.id();
             cx.out.list_directory(directory);
         }
+    }
+
+    /// The replica renames the file only after it has said so.
+    pub(super) fn on_set_aside(&mut self, now: Instant) {
+        self.look_at = Some(now + RENAME);
     }
 
     pub(super) fn on_listed(&mut self, names: &[String], cx: &Cx<'_>) {

@@ -1,7 +1,7 @@
 //! Managed voters, keys and sessions: this host's part in the replicated log (store.md).
 //!
 //! [`Link`] decides. This feature gives it its file, its replica's process and the members. `transport` carries its messages,
-//! `requests` serves operators, and `describe` makes their sentences. `keys` serves clients. Others read `cx.voters`.
+//! `requests` serves operators, `margin` a host that is to go, and `describe` makes their sentences. `keys` serves clients. Others read `cx.voters`.
 //!
 //! Invariant: until the file is read, the voters are unknown, so a host with a store never votes under `lease_voters`.
 
@@ -9,11 +9,13 @@ mod channels;
 mod describe;
 mod kept_logs;
 mod keys;
+mod margin;
 mod requests;
 mod transport;
 
 use self::kept_logs::KeptLogs;
 use self::keys::Clients;
+pub(crate) use self::margin::warning as margin_warning;
 use self::requests::Requests;
 pub(crate) use self::transport::STORE_MARK;
 use self::transport::Transport;
@@ -25,12 +27,12 @@ use crate::cx::request::{KvClient, RequestId};
 use crate::io::{Conn, Contents, FileContents, FileId, FileOp};
 use crate::limits::{STORE_HOSTS_PAUSE, STORE_SEARCH};
 use crate::model::shutdown::{Departure, Ending};
-use crate::model::voters::{Voters, is_present, zone};
+use crate::model::voters::{Voters, is_in_maintenance, is_present, zone};
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::Reply;
 use villein_core::internal::store::{
-    self, Action, Config, Envelope, Frames, Host, LeaseStatus, Link, Local, frame, kv,
+    self, Action, Config, DepartureKind, Envelope, Frames, Host, LeaseStatus, Link, Local, Note, frame, kv,
 };
 use villein_core::internal::{earliest, knows_store};
 use villein_core::io::StreamId;
@@ -39,7 +41,7 @@ use villein_core::note::Level;
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::ChangeVoters;
+use villein_rpc::internal::{ChangeVoters, MarginFor};
 
 /// Inputs of [`Store`].
 pub(crate) enum Input<'a> {
@@ -47,6 +49,8 @@ pub(crate) enum Input<'a> {
     Reload,
     Stop,
     Tick,
+    /// The replica's directory has a log.
+    LogFound,
     /// The process has started. Voting does not wait for the start join.
     ProcessStarted,
     /// What other features know. It precedes each input that may need it.
@@ -68,6 +72,9 @@ pub(crate) enum Input<'a> {
     Listed(&'a [String]),
     List(RequestId),
     Change(RequestId, ChangeVoters),
+    Margin(RequestId, MarginFor),
+    /// Whether a drain waits until the quorum holds without this host.
+    WatchMargin(bool),
     /// Replaces the client's request for keys or sessions.
     Kv(KvClient, Option<Box<kv::Request>>),
     Disconnected(Conn),
@@ -92,6 +99,9 @@ pub(crate) struct Store {
     /// Set while the replica leads.
     hosts: Option<SentHosts>,
     hosts_due: Option<Instant>,
+    /// The members in maintenance, as the replica knows them.
+    maintenance: Vec<Text>,
+    has_log: bool,
     search: Option<Search>,
     is_departing: bool,
 }
@@ -154,6 +164,8 @@ impl Store {
             kept_logs: KeptLogs::default(),
             hosts: None,
             hosts_due: None,
+            maintenance: Vec::new(),
+            has_log: false,
             search: None,
             is_departing: false,
         }
@@ -163,6 +175,7 @@ impl Store {
         match input {
             Input::Start | Input::Reload | Input::Stop => {}
             Input::Tick => self.on_tick(cx),
+            Input::LogFound => self.has_log = true,
             Input::ProcessStarted => self.read(cx),
             Input::Local { lease_status, is_drained } => {
                 self.lease_status = lease_status;
@@ -193,13 +206,19 @@ impl Store {
             Input::Listed(names) => self.kept_logs.on_listed(names, cx),
             Input::List(client) => self.list(client, cx),
             Input::Change(client, change) => self.change(client, change, cx),
+            Input::Margin(client, wanted) => self.ask_margin(client, &wanted, cx),
+            Input::WatchMargin(is_wanted) => self.drive(store::Input::WatchMargin(is_wanted), cx),
             Input::Kv(client, request) => self.ask(client, request.map(|request| *request), cx),
             Input::Disconnected(conn) => self.on_disconnected(conn, cx),
             Input::ForcedOut(name) => self.evict(name, cx),
             Input::Depart(Departure { ending, .. }) => {
-                let for_good = ending == Ending::Stop || (ending == Ending::Shutdown && is_ephemeral(cx));
+                let kind = match ending {
+                    Ending::Restart => DepartureKind::Restart,
+                    Ending::Shutdown if !is_ephemeral(cx) => DepartureKind::Shutdown,
+                    Ending::Shutdown | Ending::Stop => DepartureKind::ForGood,
+                };
                 self.is_departing = self.link.is_some();
-                self.drive(store::Input::Depart { for_good }, cx);
+                self.drive(store::Input::Depart(kind), cx);
             }
         }
     }
@@ -245,6 +264,9 @@ impl Store {
         self.kept_logs.follow(&link, cx);
         self.link = Some(link.into());
         self.unreadable = None;
+        if self.has_log {
+            self.drive(store::Input::LogFound, cx);
+        }
     }
 
     fn on_file(&mut self, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
@@ -311,6 +333,12 @@ impl Store {
         };
         if self.hosts_due.take_if(|due| *due <= now).is_some() {
             self.hosts = Some(SentHosts { changes, next_at: now + STORE_HOSTS_PAUSE });
+            let members = cx.node.members();
+            let names: Vec<Text> = members.filter(is_in_maintenance).map(|member| member.name).collect();
+            if names != self.maintenance {
+                self.maintenance.clone_from(&names);
+                self.drive(store::Input::Maintenance(names), cx);
+            }
             self.drive(store::Input::Hosts(hosts(cx)), cx);
         }
     }
@@ -347,7 +375,7 @@ impl Store {
             lease_status: self.lease_status,
         };
         let mut actions = Vec::new();
-        let mut is_saved = false;
+        let (mut is_saved, mut releases) = (false, false);
         link.handle(cx.clock.now, input, &local, &mut actions);
         for action in actions {
             match action {
@@ -363,17 +391,26 @@ impl Store {
                 Action::StartReplica(open) => {
                     self.frames = Frames::default();
                     self.hosts = None;
+                    self.maintenance.clear();
                     cx.out.start_replica(cx.settings.state_file("store").unwrap_or_default());
                     cx.out.write_replica(frame(&open));
                 }
                 Action::ToReplica(message) => cx.out.write_replica(frame(&message)),
                 Action::StopReplica => cx.out.stop_replica(),
-                Action::Done(number, outcome) => self.requests.finish(number, &outcome, link, cx),
-                Action::Note(note) => cx.log(Level::Warn, "agent", &describe::note(&note)),
+                Action::Done(number, outcome) => releases |= self.requests.finish(number, &outcome, link, cx),
+                Action::Note(note) => {
+                    if let Note::SetAside(_) = note {
+                        self.kept_logs.on_set_aside(cx.clock.now);
+                    }
+                    cx.log(Level::Warn, "agent", &describe::note(&note));
+                }
             }
         }
         if is_saved {
             self.drive(store::Input::Saved(true), cx);
+        }
+        if releases {
+            self.release(cx);
         }
     }
 }

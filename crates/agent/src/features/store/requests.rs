@@ -1,13 +1,13 @@
 //! The requests of `villein init` and `villein voters`. It checks what the member list can tell, and the link does the rest.
 
-use super::{Store, describe, hosts};
+use super::{Store, describe, hosts, margin};
 use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
 use crate::limits::STORE_REQUESTS;
-use crate::model::voters::{is_present, lacks_store};
+use crate::model::voters::{describe_unowned, is_present, lacks_store};
 use crate::text::escape;
 use std::collections::BTreeMap;
-use villein_core::internal::store::{self, Command, Link, Outcome, Recovery, Refusal, Request};
+use villein_core::internal::store::{self, Command, Intent, Link, Outcome, Recovery, Refusal, Request};
 use villein_core::member::{Member, Status};
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -21,38 +21,54 @@ pub(super) struct Requests {
 }
 
 #[derive(Debug)]
-enum Waiter {
+pub(super) enum Waiter {
     List(RequestId),
     Change(RequestId),
     Eviction(Text),
+    Margin { client: RequestId, intent: Intent, reserves: bool },
+    Nobody,
 }
 
 impl Requests {
-    pub(super) fn finish(&mut self, number: u64, outcome: &Outcome, link: &Link, cx: &mut Cx<'_>) {
-        let Some(waiter) = self.waiting.remove(&number) else { return };
+    /// Returns whether this host's reservation is to end now.
+    pub(super) fn finish(&mut self, number: u64, outcome: &Outcome, link: &Link, cx: &mut Cx<'_>) -> bool {
+        let Some(waiter) = self.waiting.remove(&number) else { return false };
+        let progress = if let Outcome::Answered(progress) = outcome { Some(progress) } else { None };
         let result = match outcome {
             Outcome::Founded | Outcome::Answered(_) | Outcome::Dismissed => {
                 Ok(VotersChanged { is_done: true, ..VotersChanged::default() })
             }
-            Outcome::Unconfirmed(Recovery { lost, source, wait }) => Ok(VotersChanged {
-                lost: lost.clone(),
-                source: source.clone().unwrap_or_default(),
-                seconds: wait.as_secs() + 1,
-                ..VotersChanged::default()
-            }),
+            Outcome::Unconfirmed(Recovery { lost, source, wait, unowned_log, is_new_store }) => {
+                Ok(VotersChanged {
+                    lost: lost.clone(),
+                    source: source.clone().unwrap_or_default(),
+                    seconds: wait.as_secs() + 1,
+                    unowned: unowned_log
+                        .as_ref()
+                        .map(|log| describe_unowned(log, cx.clock.unix_seconds))
+                        .unwrap_or_default()
+                        .into(),
+                    is_new_store: *is_new_store,
+                    ..VotersChanged::default()
+                })
+            }
             Outcome::Refused(refusal) => Err(describe::refusal(refusal)),
             Outcome::TimedOut => Err(describe::timeout(link)),
         };
         match (waiter, result) {
+            (Waiter::Margin { client, intent, reserves }, _) => {
+                let reply = margin::reply(intent, progress.map(|progress| &progress.details), link, cx);
+                cx.respond(client, reply);
+                return !reserves;
+            }
             (Waiter::List(client), _) => {
-                let progress = if let Outcome::Answered(progress) = outcome { Some(progress) } else { None };
                 cx.respond(
                     client,
                     Response::Body(AnyReply::Voters(describe::voters(link.list(), progress, cx))),
                 );
             }
             (Waiter::Change(client), result) => respond(client, result, cx),
-            (Waiter::Eviction(_), Ok(_)) => {}
+            (Waiter::Eviction(_), Ok(_)) | (Waiter::Nobody, _) => {}
             (Waiter::Eviction(name), Err(why)) => {
                 cx.log(
                     Level::Warn,
@@ -61,6 +77,7 @@ impl Requests {
                 );
             }
         }
+        false
     }
 }
 
@@ -80,8 +97,10 @@ impl Store {
         cx: &mut Cx<'_>,
     ) {
         names.sort();
+        let has_unowned_log = self.link.as_ref().is_some_and(|link| link.unowned_log().is_some());
         let command = self.admit(STORE_REQUESTS).and_then(|()| match &*action {
-            b"init" if cx.voters.store().is_some() => Ok(Command::Init(Vec::new())),
+            // The link answers these without asking any member.
+            b"init" if cx.voters.store().is_some() || has_unowned_log => Ok(Command::Init(Vec::new())),
             b"init" => check_init(cx).map(|()| Command::Init(hosts(cx))),
             b"set" if names.is_empty() => Err(describe::refusal(&Refusal::Count)),
             b"set" => check_members(&names, cx).map(|()| Command::Ask(Request::Pin(names))),
@@ -91,7 +110,7 @@ impl Store {
             _ => Err("the action must be init, set, auto, dismiss or recover".to_owned()),
         });
         match command {
-            Ok(Command::Init(_)) if cx.node.keyring().is_none() => {
+            Ok(Command::Init(_)) if cx.node.keyring().is_none() && !has_unowned_log => {
                 respond(client, Ok(VotersChanged { needs_key: true, ..VotersChanged::default() }), cx);
             }
             Ok(command) => self.begin(Waiter::Change(client), command, cx),
@@ -100,12 +119,12 @@ impl Store {
     }
 
     pub(super) fn evict(&mut self, name: Text, cx: &mut Cx<'_>) {
-        if cx.voters.managed().is_some() && cx.voters.includes(&name) && self.admit(STORE_REQUESTS).is_ok() {
+        if cx.voters.has_seat(&name) && self.admit(STORE_REQUESTS).is_ok() {
             self.begin(Waiter::Eviction(name.clone()), Command::Ask(Request::Evict(name)), cx);
         }
     }
 
-    fn admit(&self, limit: usize) -> Result<(), String> {
+    pub(super) fn admit(&self, limit: usize) -> Result<(), String> {
         match (&self.link, &self.unreadable) {
             (_, Some(failed)) => Err(format!("cannot read the voter list: {}", failed.reason)),
             (None, _) => Err(villein_rpc::internal::VOTERS_UNKNOWN.to_owned()),
@@ -116,7 +135,7 @@ impl Store {
         }
     }
 
-    fn begin(&mut self, waiter: Waiter, command: Command, cx: &mut Cx<'_>) {
+    pub(super) fn begin(&mut self, waiter: Waiter, command: Command, cx: &mut Cx<'_>) {
         self.requests.last += 1;
         self.requests.waiting.insert(self.requests.last, waiter);
         self.drive(store::Input::Command(self.requests.last, command), cx);

@@ -9,7 +9,7 @@ use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::cx::request::{RequestId, Response};
 use crate::features::Features;
-use crate::features::health;
+use crate::features::{health, store};
 use crate::io::Conn;
 use crate::limits::{DRAIN_CALLS, DRAIN_LAG, DRAIN_NAMED, DRAIN_READERS, DRAIN_RETRY, DRAIN_UNCONFIRMED};
 use crate::model::contact::StaleReason;
@@ -20,19 +20,24 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::internal::is_snapshot_behind;
+use villein_core::internal::store::Margin;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, Status};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Reply as Body;
-use villein_rpc::internal::{AwaitDrain, unasked};
+use villein_rpc::internal::{AwaitDrain, NEEDS_VOTE, unasked};
 use villein_rpc::response::Finding;
+
+const HANDOVER: &str = "the quorum needs its vote until another host has taken it; see 'villein voters'";
 
 #[derive(Debug, Default)]
 pub(crate) struct Barrier {
     clients: BTreeMap<RequestId, Client>,
     /// One for each service that a client means, and one with an empty name for the host.
     inquiries: BTreeMap<Text, Inquiry>,
+    /// Whether the store has been told that a client waits for the quorum.
+    watches_margin: bool,
 }
 
 /// A client that waits.
@@ -51,6 +56,8 @@ struct Client {
     wants_in_service: bool,
     /// Whether it also waits for the end of duties.
     wants_duties: bool,
+    /// Whether it also waits until the quorum holds without this host.
+    wants_quorum: bool,
     /// The version of this host's list with which its wish came true. Later changes of other instances do not delay it.
     version: Option<u64>,
 }
@@ -104,6 +111,7 @@ impl Barrier {
             service: wanted.service.clone(),
             wants_in_service: wanted.work,
             wants_duties: wanted.duties,
+            wants_quorum: wanted.quorum && wanted.service.is_empty() && !wanted.work,
             version: None,
         };
         self.clients.insert(client, client_of);
@@ -158,6 +166,7 @@ impl Barrier {
     }
 
     pub(crate) fn on_tick(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) {
+        self.watch_margin(parts, cx);
         if self.clients.is_empty() && self.inquiries.is_empty() {
             return;
         }
@@ -175,6 +184,14 @@ impl Barrier {
         }
         for (service, version) in &versions {
             self.advance((service, *version), &tags, parts, cx);
+        }
+        self.watch_margin(parts, cx);
+    }
+
+    fn watch_margin(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) {
+        let wants_quorum = self.clients.values().any(|client| client.wants_quorum);
+        if std::mem::replace(&mut self.watches_margin, wants_quorum) != wants_quorum {
+            parts.features.handle(store::Input::WatchMargin(wants_quorum), cx);
         }
     }
 
@@ -202,7 +219,12 @@ impl Barrier {
         let blockers = inquiry.blockers(patience.is_none_or(|until| now < until), parts, cx);
         inquiry.next = inquiry.next_poll(patience, now);
         let features = &*parts.features;
-        let own = |client: &Client| client.local_blockers(features);
+        let margin = if self.watches_margin { features.store.report().margin(cx) } else { Margin::Holds };
+        let own = |client: &Client| {
+            let mut own = client.local_blockers(features);
+            own.extend((client.wants_quorum && margin == Margin::Pending).then(|| HANDOVER.to_owned()));
+            own
+        };
         let is_over = |_: &RequestId, client: &mut Client| {
             client.service == *service
                 && (blockers.is_empty() && own(client).is_empty()
@@ -219,6 +241,12 @@ impl Barrier {
             let mut left: Vec<_> = left.into_iter().map(finding).chain(notes).take(DRAIN_NAMED).collect();
             if wanted.wants_unasked {
                 left.extend(inquiry.unasked(cx));
+            }
+            if wanted.wants_quorum && margin == Margin::Needed {
+                left.push(Finding {
+                    weight: NEEDS_VOTE.into(),
+                    ..finding((cx.node.name().into(), store::margin_warning(cx)))
+                });
             }
             cx.respond(client, Response::Body(Body::Findings(left).into()));
         }

@@ -3,12 +3,12 @@
 use super::overview::item;
 use crate::cx::Cx;
 use crate::features::duties::Summary;
-use crate::limits::{STORE_LEADERLESS, STORE_NEARLY_FULL};
+use crate::limits::{STORE_LEADERLESS, STORE_NEARLY_FULL, STORE_UNOWNED};
 use crate::model::contact::StaleReason;
 use crate::model::kv::shares;
 use crate::model::problem::{Age, Placed, Problem, Severity, kind, listed};
 use crate::model::remedy::{self, Remedy};
-use crate::model::voters::{is_present, lacks_store};
+use crate::model::voters::{describe_unowned, is_present, lacks_store};
 use crate::ops::View;
 use villein_core::gotext::duration;
 use villein_core::internal::store::{Divergence, Link, Phase};
@@ -38,7 +38,8 @@ pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
         let what = format!("conflicts with the list of {rival}, so this voter grants no new lease");
         all.push(problem(Severity::Warning, &what, remedy::different_voters()).of(STATIC_LIST));
     }
-    if has_duties && cx.voters.are_absent() && cx.stale.is_none() {
+    let has_unowned_log = report.link.is_some_and(|link| link.unowned_log().is_some());
+    if has_duties && cx.voters.are_absent() && cx.stale.is_none() && !has_unowned_log {
         all.push(problem(
             Severity::Critical,
             "duties cannot run without voters, which 'villein init' sets up",
@@ -73,6 +74,15 @@ fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
         let age = Age::Ago(u64::try_from(cx.clock.unix_seconds.saturating_sub(*since)).unwrap_or(0));
         let diverged = problem(Severity::Critical, "were found to differ", remedy::diverged_store());
         all.push(diverged.of("the copies of the store").because(&why).aged(age));
+    }
+    let is_alone = cx.stale.is_none() && !cx.node.others_live();
+    if let Some((log, _)) =
+        link.unowned_log().filter(|(_, since)| is_alone || cx.clock.now.since(*since) >= STORE_UNOWNED)
+    {
+        let what =
+            "has a log of the store from another name or identity, and reaches no quorum of its voters";
+        let why = format!("it was {}", describe_unowned(log, cx.clock.unix_seconds));
+        all.push(problem(Severity::Critical, what, remedy::unowned_log()).because(&why));
     }
     if link.foreign(cx.clock.now).is_some() {
         let store = cx.voters.store().or(cx.settings.token_store).unwrap_or(0);

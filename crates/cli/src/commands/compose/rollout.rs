@@ -269,7 +269,7 @@ impl<W: Write> Rollout<'_, W> {
                 reason: DrainReason::default(),
                 timeout_ns: CONFIRMATION_NS,
             };
-            drain::quietly(&mut self.agent.client, order)
+            drain::quietly(&mut self.agent.client, &order)
         })
     }
 }

@@ -9,8 +9,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::ser::{PrettyFormatter, Serializer};
 use villein_agent::internal::model::kv::describe;
 use villein_agent::internal::text::{encoding, escape};
-use villein_core::internal::store::kv::{Change, Op, Verb, limits};
+use villein_core::internal::store::kv::{Change, Entry, Op, Verb, limits};
+use villein_core::text::Text;
 use villein_rpc::internal::kv::{KvEntry, KvOp};
+use villein_store::internal::{Salvage, Unreadable, salvage};
 
 use super::{call, read_source, refused, transaction};
 use crate::args::KvArgs;
@@ -18,6 +20,9 @@ use crate::commands::{Outcome, connect, warn};
 
 /// Bytes of a file: a full store in base64, with room to spare.
 const FILE: usize = 2 * limits::BYTES;
+
+/// Bytes of a log: the largest snapshot and the batches after it, with room to spare.
+const LOG: usize = 8 * limits::BYTES;
 
 /// The capitals are those of `/v1/kv/?recurse`.
 #[derive(Serialize, Deserialize)]
@@ -40,6 +45,38 @@ pub(super) fn export(entries: &[KvEntry], out: &mut impl Write) -> Outcome {
     let serializer = &mut Serializer::with_formatter(&mut out, PrettyFormatter::with_indent(b"\t"));
     serde::Serializer::collect_seq(serializer, entries.iter().map(record)).map_err(io::Error::from)?;
     Ok(writeln!(out).and_then(|()| out.flush())?)
+}
+
+/// Exports the keys in a replica's file. After damage, it prints what is left and fails.
+pub(super) fn export_log(path: &[u8], prefix: &[u8], out: &mut impl Write) -> Outcome {
+    let (file, shown) = (read_source(path, LOG + 1)?, escape::line(path));
+    let salvaged = if file.len() > LOG { Err(Unreadable::Damaged) } else { salvage(&file) };
+    let Salvage { keys, is_first_intact, lost_from } = salvaged.map_err(|why| match why {
+        Unreadable::Format(format) => refused(&format!("{shown} has format {format}, which needs a later release")),
+        Unreadable::Damaged => refused(&format!(
+            "{shown} is no log of the store, or its beginning is damaged. Logs are in /var/lib/villein/snapshot.store"
+        )),
+    })?;
+    let entry = |(key, entry): (Text, Entry)| KvEntry {
+        key,
+        value: entry.value.to_vec(),
+        flags: entry.flags,
+        ..KvEntry::default()
+    };
+    let entries: Vec<KvEntry> =
+        keys.into_iter().filter(|(key, _)| key.starts_with(prefix)).map(entry).collect();
+    export(&entries, out)?;
+    let wrong = (!is_first_intact)
+        .then(|| "its snapshot fails its checksum, so a key or a value may be wrong".to_owned());
+    let missing = lost_from.map(|offset| format!("the writes after byte {offset} are missing"));
+    let damage: Vec<String> = wrong.into_iter().chain(missing).collect();
+    if damage.is_empty() {
+        return Ok(());
+    }
+    Err(refused(&format!(
+        "{shown} is damaged: {}. Check the export before you import it",
+        damage.join(", and ")
+    )))
 }
 
 pub(super) fn import(source: &[u8], args: &KvArgs, out: &mut impl Write) -> Outcome {

@@ -46,6 +46,10 @@ fn perform(args: &KvArgs, out: &mut impl Write) -> Outcome {
     };
     let (get, shown) = (read(if args.recurse { "get-tree" } else { "get" }), escape::line(&key));
     match words[..] {
+        [b"export"] | [b"export", _] if let Some(path) = &args.log => backup::export_log(path, &key, out),
+        _ if args.log.is_some() => {
+            Err(refused("-log is only for export, as in: villein kv export -log=FILE"))
+        }
         [b"put" | b"set", ..] if args.recurse => Err(refused("put stores one key: remove -recurse")),
         [b"put" | b"set", _, value] => {
             write(

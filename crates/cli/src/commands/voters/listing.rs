@@ -29,14 +29,7 @@ pub(super) fn text(all: &Voters) -> String {
     };
     let mut lines =
         vec![String::from_utf8_lossy(&table(&all.voters.iter().map(row).collect::<Vec<_>>())).into_owned()];
-    lines.push(match all.tolerates {
-        // The others may have one without this host.
-        ..0 if all.leader.is_empty() => "No quorum answers this host, so no duty can run on it.".to_owned(),
-        ..0 => "No quorum: no duty can run.".to_owned(),
-        0 => "The quorum tolerates no failure.".to_owned(),
-        1 => "The quorum tolerates 1 failure.".to_owned(),
-        count => format!("The quorum tolerates {count} failures."),
-    });
+    lines.push(tolerance(all));
     lines.extend(match () {
         () if all.store.is_empty() => Some(
             "These are the hosts in lease_voters. After 'villein init', the cluster replaces lost voters."
@@ -46,7 +39,7 @@ pub(super) fn text(all: &Voters) -> String {
             "No leader answers, so this only shows whose agent is alive. If most voters are lost for good, run 'villein voters recover'.".to_owned(),
         ),
         () if !all.change.is_empty() => Some(progress(all)),
-        () if all.pinned.is_empty() && all.voters.len() == 1 => {
+        () if all.pinned.is_empty() && all.voters.iter().filter(|voter| voter.role != "learner").count() == 1 => {
             Some("There will be three voters once three hosts can vote.".to_owned())
         }
         () => None,
@@ -64,6 +57,17 @@ pub(super) fn text(all: &Voters) -> String {
         ));
     }
     lines.join("\n") + "\n"
+}
+
+pub(super) fn tolerance(all: &Voters) -> String {
+    match all.tolerates {
+        // The others may have one without this host.
+        ..0 if all.leader.is_empty() => "No quorum answers this host, so no duty can run on it.".to_owned(),
+        ..0 => "No quorum: no duty can run.".to_owned(),
+        0 => "The quorum tolerates no failure.".to_owned(),
+        1 => "The quorum tolerates 1 failure.".to_owned(),
+        count => format!("The quorum tolerates {count} failures."),
+    }
 }
 
 pub(super) fn progress(Voters { change, seconds, .. }: &Voters) -> String {
@@ -97,8 +101,21 @@ pub(super) fn json(all: &Voters) -> Value {
 }
 
 /// What an operator must know before a recovery.
-pub(super) fn recovery(VotersChanged { lost, source, seconds, .. }: &VotersChanged) -> String {
+pub(super) fn recovery(
+    VotersChanged { lost, source, seconds, unowned, is_new_store, .. }: &VotersChanged,
+) -> String {
     let voters = match &lost[..] {
+        lost if *is_new_store => {
+            let silent = if lost.is_empty() {
+                String::new()
+            } else {
+                format!(" These do not answer: {}", names(lost))
+            };
+            format!(
+                "No member knows the store's voters, so this founds a new store.{silent}\n\n\
+                 If the earlier cluster still runs, join it instead. Two stores never merge, and each runs the duties."
+            )
+        }
         [] => "All voters answer, but too few of their replicas run.".to_owned(),
         lost => format!(
             "These voters are lost: {}\n\n\
@@ -109,6 +126,11 @@ pub(super) fn recovery(VotersChanged { lost, source, seconds, .. }: &VotersChang
     };
     let log = match &**source {
         [] => "No reachable host has a copy of the store, so it starts empty.".to_owned(),
+        source if !unowned.is_empty() => format!(
+            "The store continues from a log on {} that was {}. It may lack the last changes.",
+            escape::line(source),
+            escape::line(unowned)
+        ),
         source => format!(
             "The store continues from the copy on {}, which may lack the last changes.",
             escape::line(source)

@@ -4,6 +4,9 @@
 //! stdout has only the token or the list.
 
 mod listing;
+mod removal;
+
+pub(super) use self::removal::{await_removal, managed};
 
 use std::io::{self, Write};
 use std::thread;
@@ -11,11 +14,11 @@ use std::time::{Duration, Instant};
 
 use villein_agent::internal::text::escape;
 use villein_rpc::internal::{
-    AnyRequest, ChangeVoters, VOTERS_UNKNOWN, Voters, VotersChanged, call, change_voters,
+    AnyRequest, ChangeVoters, VOTERS_UNKNOWN, Voters, VotersChanged, call, change_voters, intent,
 };
 use villein_rpc::{Client, RpcError, Text};
 
-use super::{Failure, Format, Outcome, connect, enrollment, output_format, token, warn};
+use super::{Failure, Format, Outcome, connect, enrollment, margin, output_format, token, warn};
 use crate::args::{InitArgs, VotersArgs};
 
 const POLL: Duration = Duration::from_millis(200);
@@ -23,8 +26,11 @@ const POLL: Duration = Duration::from_millis(200);
 /// Time for which a change may stay at one step, unless that step has a known end.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-const RESET: &str = "This host will leave its cluster. It will discard its copy of the store, its join token, and the key that\n\
+const RESET: &str = "This host will leave its cluster. It will discard all its logs of the store, its join token, and the key that\n\
     'villein init' or 'villein join' has stored. Its duties will stop.";
+
+const LAST_COPY: &str = "Warning: no other live host is known to have a copy of the store. To keep its keys, first run\n\
+    'villein kv export -log=/var/lib/villein/snapshot.store/log'.";
 
 pub(crate) fn init(args: &InitArgs, out: &mut impl Write) -> Outcome {
     let mut client = connect(&args.rpc)?;
@@ -43,7 +49,8 @@ pub(crate) fn init(args: &InitArgs, out: &mut impl Write) -> Outcome {
         warn("This cluster is already initialized.");
     }
     let token = token::fetch(&mut client)?;
-    let names: Vec<Text> = voters.voters.into_iter().map(|voter| voter.node).collect();
+    let names: Vec<Text> =
+        voters.voters.into_iter().filter(|voter| voter.role != "learner").map(|voter| voter.node).collect();
     warn(&format!("Voters: {}", listing::names(&names)));
     warn(
         "To add a host, run 'villein join -token-file=-' on it, and paste this token. It is as secret as the key.",
@@ -70,7 +77,7 @@ pub(crate) fn run(args: &VotersArgs, out: &mut impl Write) -> Outcome {
     let voters = match action {
         b"list" => fetch(&mut client)?,
         b"reset" => {
-            confirm(RESET, "Reset this host?", args.yes)?;
+            confirm(&reset_consequences(&mut client), "Reset this host?", args.yes)?;
             enrollment::reset(&args.rpc)?;
             return Ok(writeln!(
                 out,
@@ -103,6 +110,13 @@ pub(crate) fn run(args: &VotersArgs, out: &mut impl Write) -> Outcome {
     out.write_all(text.as_bytes())?;
     let has_leader = voters.store.is_empty() || !voters.leader.is_empty();
     if has_leader && voters.tolerates >= 0 { Ok(()) } else { Err(Failure::AlreadyReported) }
+}
+
+fn reset_consequences(client: &mut Client) -> String {
+    let margin = margin::ask(client, intent::LEAVE, false).ok().flatten().unwrap_or_default();
+    let quorum = (!margin.warning.is_empty()).then(|| format!("Warning: {}", escape::line(&margin.warning)));
+    let copy = margin.has_last_copy.then(|| LAST_COPY.to_owned());
+    [RESET.to_owned()].into_iter().chain(quorum).chain(copy).collect::<Vec<_>>().join("\n\n")
 }
 
 fn recover(client: &mut Client, is_confirmed: bool) -> Outcome {

@@ -5,6 +5,7 @@ pub(crate) mod clients;
 pub(crate) mod gateways;
 pub(crate) mod machine;
 pub(crate) mod namespaces;
+pub(crate) mod provisioned;
 pub(crate) mod releases;
 mod runtime;
 pub(crate) mod site;

@@ -1,5 +1,6 @@
-//! The static binary, the Debian package, its systemd units and the tutorial.
+//! The static binary, the Debian package, its systemd units, the tutorial and the guide to backups.
 
+mod backup;
 mod distribution;
 mod glibc;
 mod systemd;

@@ -5,6 +5,7 @@
 
 use super::founding::{self, Founder, Recovery, Reports, Respondent};
 use super::{Action, Cx, Link};
+use crate::store::list::successor;
 use crate::store::{Body, Host, HostReport, Progress, Refusal, Request, VoterList};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
@@ -22,11 +23,15 @@ const DESCRIBE: Duration = Duration::from_secs(2);
 const CHANGE: Duration = Duration::from_secs(8);
 const FOUND: Duration = Duration::from_secs(15);
 
+/// Time for the answer to a reservation. The leader may have to find out that a voter is down.
+const RESERVE: Duration = Duration::from_secs(3);
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Creates the store, with the consent of all these members. They include this one.
     Init(Vec<Host>),
-    /// Begins a new epoch, if the operator has confirmed that all voters which do not answer are off.
+    /// Begins a new epoch, if the operator has confirmed that all voters which do not answer are off. If no member has a list, it
+    /// founds a new store instead.
     Recover {
         hosts: Vec<Host>,
         confirmed: Option<Vec<Text>>,
@@ -134,14 +139,23 @@ impl Link {
         };
         let begun = match (command, self.list()) {
             (Command::Init(_), Some(_)) => return cx.out.push(Action::Done(id, Outcome::Founded)),
+            (Command::Recover { hosts, confirmed }, _) if !self.is_founding() => {
+                collect(Purpose::Recover(confirmed), hosts)
+            }
+            (Command::Recover { .. }, _) => Err(Refusal::Busy(self.config.name.clone())),
+            (_, None) if self.unowned.is_some() => Err(Refusal::UnownedLog(self.config.name.clone())),
             (_, None) if self.config.token_store.is_some() => Err(Refusal::Invited),
-            (Command::Recover { .. } | Command::Ask(_) | Command::Dismiss(_), None) => Err(Refusal::NoStore),
-            (Command::Ask(Request::Describe), _) => Ok((Stage::Asking(Request::Describe), cx.now + DESCRIBE)),
+            (Command::Ask(_) | Command::Dismiss(_), None) => Err(Refusal::NoStore),
+            (Command::Ask(request @ (Request::Describe | Request::Release)), _) => {
+                Ok((Stage::Asking(request), cx.now + DESCRIBE))
+            }
+            (Command::Ask(request @ Request::Reserve(_)), _) => {
+                Ok((Stage::Asking(request), cx.now + RESERVE))
+            }
             (Command::Ask(request), _) => Ok((Stage::Asking(request), cx.now + CHANGE)),
             (Command::Dismiss(hosts), _) => collect(Purpose::Dismiss, hosts),
             _ if self.is_founding() => Err(Refusal::Busy(self.config.name.clone())),
             (Command::Init(hosts), _) => collect(Purpose::Init, hosts),
-            (Command::Recover { hosts, confirmed }, _) => collect(Purpose::Recover(confirmed), hosts),
         };
         match begun {
             Ok((stage, until)) => {
@@ -233,27 +247,39 @@ impl Link {
             });
         }
         let own = &self.config.name;
+        let is_busy = |report: &HostReport| report.is_founding && !report.details.consents_to_recovery;
         if let Some((name, _)) =
-            founding::answers(reports).find(|(name, report)| report.is_founding && *name != own)
+            founding::answers(reports).find(|(name, report)| is_busy(report) && *name != own)
         {
             return Err(Outcome::Refused(Refusal::Busy(name.clone())));
         }
-        let founder = founding::founder(reports, own).map_err(Outcome::Refused)?;
-        let list = match (purpose, &self.state.list) {
-            (Purpose::Recover(confirmed), Some(old)) => {
-                let (recovery, list) = founding::recover(old, reports, &founder.name, cx.local.unix_seconds)
-                    .map_err(Outcome::Refused)?;
-                // A lost voter that still runs could go on granting leases of the old epoch.
-                let are_all_off = confirmed
-                    .as_ref()
-                    .is_some_and(|names| recovery.lost.iter().all(|name| names.contains(name)));
-                if !are_all_off {
-                    return Err(Outcome::Unconfirmed(recovery));
-                }
-                list
-            }
-            _ => founding::init(self.rng.u64(), self.config.lease_time, reports).map_err(Outcome::Refused)?,
+        let Purpose::Recover(confirmed) = purpose else {
+            let founder = founding::founder(reports, own, None).map_err(Outcome::Refused)?;
+            let list =
+                founding::init(self.rng.u64(), self.config.lease_time, reports).map_err(Outcome::Refused)?;
+            return Ok(Stage::Founding { founder, list });
         };
-        Ok(Stage::Founding { founder, list })
+        let (founder, recovery, list) = self.plan_recovery(reports, cx).map_err(Outcome::Refused)?;
+        // A lost voter that still runs could go on granting leases of the old epoch.
+        let are_all_off =
+            confirmed.as_ref().is_some_and(|names| recovery.lost.iter().all(|name| names.contains(name)));
+        if are_all_off { Ok(Stage::Founding { founder, list }) } else { Err(Outcome::Unconfirmed(recovery)) }
+    }
+
+    fn plan_recovery(
+        &mut self,
+        reports: &Reports,
+        cx: &Cx<'_>,
+    ) -> Result<(Founder, Recovery, VoterList), Refusal> {
+        let known = self.version().map(|version| version.log.store);
+        let store = known.or_else(|| founding::lost_store(reports)).ok_or(Refusal::NoStore)?;
+        let founder = founding::founder(reports, &self.config.name, Some(store))?;
+        let (recovery, list) = if let Some(old) = &self.state.list {
+            founding::recover(old, reports, &founder, cx.local.unix_seconds)?
+        } else {
+            let store = successor(store, self.rng.u64() as u32);
+            founding::refound(store, self.config.lease_time, reports, &founder, cx.local.unix_seconds)
+        };
+        Ok((founder, recovery, list))
     }
 }

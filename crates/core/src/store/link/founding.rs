@@ -2,7 +2,7 @@
 
 use crate::store::{
     HostReport, ListVersion, LogId, Phase, Position, Refusal, Role, SEATS, Seat, StaticList, Status,
-    VoterList,
+    UnownedLog, VoterList, are_related,
 };
 use crate::text::Text;
 use crate::time::Duration;
@@ -29,6 +29,8 @@ pub(super) struct Respondent {
 pub(super) struct Founder {
     pub(super) name: Text,
     pub(super) run: u64,
+    /// The log that it continues, if no host has one of its own.
+    unowned_log: Option<Box<UnownedLog>>,
 }
 
 /// How far a host's copy of the log reaches. The greatest has every committed entry that any of them has.
@@ -42,6 +44,7 @@ struct Reach {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct FounderRank {
     reach: Option<Reach>,
+    unowned_reach: Option<(u64, Position)>,
     grants_leases: bool,
     is_permanent: bool,
     is_coordinator: bool,
@@ -63,6 +66,10 @@ pub struct Recovery {
     pub source: Option<Text>,
     /// Time until leases are granted again.
     pub wait: Duration,
+    /// Set if that log has no owner.
+    pub unowned_log: Option<Box<UnownedLog>>,
+    /// No member knows the store's voters, so they may all be running elsewhere. A new store cannot supersede them.
+    pub is_new_store: bool,
 }
 
 pub(super) fn answers(reports: &Reports) -> impl Iterator<Item = (&Text, &HostReport)> {
@@ -86,19 +93,40 @@ fn reach(report: &HostReport) -> Option<Reach> {
     Some(Reach { log: status.log, last: status.position })
 }
 
-/// A host with a copy founds the log even if it may not vote, because its keys would otherwise be lost.
-pub(super) fn founder(reports: &Reports, own: &Text) -> Result<Founder, Refusal> {
-    let rank = |name: &Text, report: &HostReport| FounderRank {
+/// Orders logs without an owner, also of different epochs and stores. Each recovery raises the first token.
+fn unowned_reach(log: &UnownedLog) -> (u64, Position) {
+    (log.first_token, log.position)
+}
+
+/// The store of which the members have traces, although none has a list.
+pub(super) fn lost_store(reports: &Reports) -> Option<u64> {
+    let logs = answers(reports).filter_map(|(_, report)| report.details.unowned_log.as_ref());
+    let of_logs = logs.max_by_key(|log| unowned_reach(log)).map(|log| log.log.store);
+    answers(reports).find_map(|(_, report)| report.details.token_store).or(of_logs)
+}
+
+/// A host with a copy of this store founds the log even if it may not vote, because its keys would otherwise be lost.
+pub(super) fn founder<'a>(reports: &'a Reports, own: &Text, store: Option<u64>) -> Result<Founder, Refusal> {
+    let unowned_log = |report: &'a HostReport| {
+        let is_usable = |log: &&UnownedLog| store.is_some_and(|store| are_related(store, log.log.store));
+        report.details.unowned_log.as_deref().filter(is_usable)
+    };
+    let rank = |name: &Text, report: &'a HostReport| FounderRank {
         reach: reach(report),
+        unowned_reach: unowned_log(report).map(unowned_reach),
         grants_leases: report.lease_status.votes,
         is_permanent: !report.is_ephemeral,
         is_coordinator: name == own,
     };
-    answers(reports)
-        .filter(|(_, report)| report.is_eligible || reach(report).is_some())
+    let (name, report) = answers(reports)
+        .filter(|(_, report)| report.is_eligible || reach(report).is_some() || unowned_log(report).is_some())
         .max_by_key(|(name, report)| rank(name, report))
-        .map(|(name, report)| Founder { name: name.clone(), run: report.run })
-        .ok_or_else(|| Refusal::Ineligible(own.clone()))
+        .ok_or_else(|| Refusal::Ineligible(own.clone()))?;
+    Ok(Founder {
+        name: name.clone(),
+        run: report.run,
+        unowned_log: unowned_log(report).cloned().map(Box::new),
+    })
 }
 
 fn highest_ballot(reports: &Reports) -> u64 {
@@ -106,6 +134,12 @@ fn highest_ballot(reports: &Reports) -> u64 {
 }
 
 pub(super) fn init(store: u64, lease_time: Duration, reports: &Reports) -> Result<VoterList, Refusal> {
+    if let Some((name, _)) = answers(reports).find(|(_, report)| report.details.unowned_log.is_some()) {
+        return Err(Refusal::UnownedLog(name.clone()));
+    }
+    if let Some((name, _)) = answers(reports).find(|(_, report)| report.details.token_store.is_some()) {
+        return Err(Refusal::LostStore(name.clone()));
+    }
     let mut lists = answers(reports).filter_map(|(name, report)| Some((name, report.static_list.as_ref()?)));
     let first = lists.next();
     if let Some((one, list)) = first
@@ -133,16 +167,11 @@ pub(super) fn init(store: u64, lease_time: Duration, reports: &Reports) -> Resul
         return Err(Refusal::ListsDiffer(one.clone(), other.clone()));
     }
     Ok(VoterList {
-        version: ListVersion { log: LogId { store, epoch: 0, nonce: 0 }, index: 1 },
-        generation: 0,
         phase: if pins.is_empty() { Phase::Stable } else { Phase::Adopting },
-        lease_time,
         floor: highest_ballot(reports),
-        first_token: 0,
-        seats: Vec::new(),
-        leader: 0,
         size: VoterList::SIZE.max(pins.len() as u8),
         pins,
+        ..empty_list(store, lease_time)
     })
 }
 
@@ -178,48 +207,95 @@ fn assess<'a>(old: &'a VoterList, reports: &Reports) -> Result<Damage<'a>, Refus
     Ok(Damage { lost_voters: lost, earlier_wait })
 }
 
+/// Begins the next epoch of the store with this list.
 pub(super) fn recover(
     old: &VoterList,
     reports: &Reports,
-    founder: &Text,
+    founder: &Founder,
     unix_seconds: i64,
 ) -> Result<(Recovery, VoterList), Refusal> {
-    let Damage { lost_voters, earlier_wait } = assess(old, reports)?;
+    let damage = assess(old, reports)?;
+    let of_source = founder.unowned_log.iter().filter(|unowned| unowned.log.store == old.version.log.store);
+    let epoch = of_source.map(|unowned| unowned.log.epoch).fold(old.version.log.epoch, u32::max);
+    let log = LogId { epoch: epoch.saturating_add(1), ..old.version.log };
+    Ok(first_list(log, old, &damage, reports, founder, unix_seconds))
+}
+
+/// Begins a new store in place of one whose list no member has.
+pub(super) fn refound(
+    store: u64,
+    lease_time: Duration,
+    reports: &Reports,
+    founder: &Founder,
+    unix_seconds: i64,
+) -> (Recovery, VoterList) {
+    let mut old = empty_list(store, lease_time);
+    if let Some(unowned) = &founder.unowned_log {
+        old.lease_time = unowned.lease_time;
+        old.size = old.size.max(unowned.size);
+    }
+    // Any member that does not answer may be a voter.
+    let lost_voters = reports.keys().filter(|name| answer(reports, name).is_none()).collect();
+    let damage = Damage { lost_voters, earlier_wait: Duration::ZERO };
+    let (recovery, list) = first_list(old.version.log, &old, &damage, reports, founder, unix_seconds);
+    (Recovery { is_new_store: true, ..recovery }, list)
+}
+
+fn first_list(
+    log: LogId,
+    old: &VoterList,
+    damage: &Damage<'_>,
+    reports: &Reports,
+    founder: &Founder,
+    unix_seconds: i64,
+) -> (Recovery, VoterList) {
     // The lost voters may have granted a lease just before they were switched off. Clocks may differ by a quarter.
     let longest = answers(reports)
         .map(|(_, report)| report.lease_status.longest)
         .fold(old.lease_time * 11 / 10, Duration::max);
-    let wait = earlier_wait.max(longest * 5 / 4);
+    let wait = damage.earlier_wait.max(longest * 5 / 4);
     let clock = u64::try_from(unix_seconds).unwrap_or(0).saturating_mul(1_000_000);
-    let floor = highest_ballot(reports).max(old.floor).max(clock).saturating_add(SKIPPED_TOKENS);
-    let source = answer(reports, founder).and_then(reach);
-    let index =
-        source.map_or(0, |reach| reach.last.index).max(old.version.index).saturating_add(SKIPPED_INDEXES);
+    let unowned_log = founder.unowned_log.clone();
+    let known_floor = unowned_log.as_ref().map_or(0, |unowned| unowned.floor).max(old.floor);
+    let floor = highest_ballot(reports).max(known_floor).max(clock).saturating_add(SKIPPED_TOKENS);
+    let owned = answer(reports, &founder.name).and_then(reach).map(|reach| reach.last);
+    let source = owned.or(unowned_log.as_ref().map(|unowned| unowned.position));
+    let index = source.map_or(0, |last| last.index).max(old.version.index).saturating_add(SKIPPED_INDEXES);
     // Each host that may vote under an earlier list must confirm that it has stopped.
     let may_grant = |(name, report): &(&Text, &HostReport)| {
-        *name == founder
-            || report.id.is_some()
+        **name == founder.name
+            || report.id.is_some() && report.details.unowned_log.is_none()
             || report.lease_status.votes
             || old.seats.iter().any(|seat| seat.name == **name)
     };
     let survivor = |(name, _): (&Text, _)| Seat::new(name.clone(), 0, reports[name].addr, Role::Survivor);
     let list = VoterList {
-        version: ListVersion {
-            log: LogId { epoch: old.version.log.epoch.saturating_add(1), ..old.version.log },
-            index,
-        },
-        generation: 0,
+        version: ListVersion { log, index },
         phase: Phase::Recovering(wait),
-        lease_time: old.lease_time,
         floor,
         first_token: floor,
         seats: answers(reports).filter(may_grant).take(SEATS - 1).map(survivor).collect(),
-        leader: 0,
         size: old.size,
-        pins: Vec::new(),
+        ..empty_list(log.store, old.lease_time)
     };
     debug_assert!(list.lease_voters().next().is_none(), "a recovery grants nothing until its wait is over");
     debug_assert!(list.first_token > old.floor, "fencing tokens rise across a recovery");
-    let lost = lost_voters.into_iter().cloned().collect();
-    Ok((Recovery { lost, source: source.map(|_| founder.clone()), wait }, list))
+    let lost = damage.lost_voters.iter().copied().cloned().collect();
+    let source = source.map(|_| founder.name.clone());
+    (Recovery { lost, source, wait, unowned_log, is_new_store: false }, list)
+}
+
+fn empty_list(store: u64, lease_time: Duration) -> VoterList {
+    VoterList {
+        version: ListVersion { log: LogId { store, epoch: 0, nonce: 0 }, index: 1 },
+        generation: 0,
+        phase: Phase::Stable,
+        lease_time,
+        floor: 0,
+        first_token: 0,
+        seats: Vec::new(),
+        leader: 0,
+        size: VoterList::SIZE,
+        pins: Vec::new(),
+    }
 }

@@ -8,7 +8,8 @@ impl Link {
     pub(super) fn begin_request(&mut self, id: u64, mut request: Request, cx: &mut Cx<'_>) {
         // A host that knows that there is a store waits for its list.
         if self.list().is_none() && self.allows_static_list() {
-            return cx.out.push(Action::Answered(id, Err(Error::NoStore)));
+            let error = if self.unowned.is_some() { Error::NotJoined } else { Error::NoStore };
+            return cx.out.push(Action::Answered(id, Err(error)));
         }
         if let Request::Write(Change::CreateSession(session)) = &mut request {
             session.id = u128::from(self.rng.u64()) << 64 | u128::from(self.rng.u64());

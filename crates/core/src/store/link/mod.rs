@@ -4,18 +4,25 @@
 //! without a replica has no timer. Invariant: the link reports an ID or confirms a list only once that is on its disk.
 
 mod commands;
+mod departure;
 mod divergence;
 mod founding;
 mod keys;
+mod margin;
 mod supervisor;
+mod unowned;
 
 use self::commands::Pending;
 pub use self::commands::{Command, Outcome};
+use self::departure::Departure;
+pub use self::departure::DepartureKind;
 pub use self::founding::Recovery;
+use self::margin::MarginWatch;
 use self::supervisor::Supervisor;
+use self::unowned::Unowned;
 use super::{
     Body, Envelope, Host, HostDetails, HostReport, LeaseStatus, ListVersion, LogVersion, Open, Poll,
-    ReplicaId, Role, Seat, StaticList, Status, Stored, ToAgent, ToReplica, VoterList, encode, kv,
+    ReplicaId, Seat, StaticList, Status, Stored, ToAgent, ToReplica, VoterList, are_related, encode, kv,
 };
 use crate::rng::Rng;
 use crate::text::Text;
@@ -33,13 +40,6 @@ const FOREIGN: Duration = Duration::from_secs(190);
 /// Pause after a failed write.
 const SAVE_RETRY: Duration = Duration::from_secs(1);
 
-/// Longest wait of a leaving voter for its successor, and for a sign of the leader meanwhile.
-const HANDOVER: Duration = Duration::from_secs(20);
-const LEADER_SILENCE: Duration = Duration::from_secs(3);
-
-/// Longest wait of an exiting leader for the next one.
-const TRANSFER: Duration = Duration::from_millis(500);
-
 #[derive(Clone, Debug)]
 pub struct Config {
     pub name: Text,
@@ -56,11 +56,13 @@ pub struct Local {
     pub addr: SocketAddr,
     pub unix_seconds: i64,
     pub is_ephemeral: bool,
+    /// Also set while the host is shutting down.
     pub is_drained: bool,
     pub lease_status: LeaseStatus,
 }
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "an input is handled at once, and most are messages")]
 pub enum Input<'a> {
     Tick,
     Message(Envelope),
@@ -70,6 +72,12 @@ pub enum Input<'a> {
     Joined(&'a [u8]),
     /// All members, including this one. The link needs them when it [leads](Link::leads), and after each change while it does.
     Hosts(Vec<Host>),
+    /// Those that are drained, shutting down, away or gone. It precedes them.
+    Maintenance(Vec<Text>),
+    /// The replica's directory has a log. It comes first.
+    LogFound,
+    /// Whether to keep asking the leader for the [margin](Link::margin).
+    WatchMargin(bool),
     /// Whether the last [`Action::Save`] has succeeded.
     Saved(bool),
     FromReplica(ToAgent),
@@ -82,9 +90,7 @@ pub enum Input<'a> {
     /// Its outcome is no longer needed, but may still come.
     Cancel(u64),
     /// The agent wants to exit, and does so once it [may](Link::may_exit).
-    Depart {
-        for_good: bool,
-    },
+    Depart(DepartureKind),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,6 +151,8 @@ pub struct Link {
     announcement: Announcement,
     foreign: Option<Foreign>,
     departure: Option<Departure>,
+    margin: MarginWatch,
+    unowned: Option<Unowned>,
     /// Messages of this host to itself.
     loopback: VecDeque<Body>,
 }
@@ -162,14 +170,6 @@ struct Announcement {
 struct Foreign {
     name: Text,
     heard_at: Instant,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Departure {
-    for_good: bool,
-    since: Instant,
-    successor_expected_until: Instant,
-    is_over: bool,
 }
 
 struct Cx<'a> {
@@ -204,6 +204,8 @@ impl Link {
             announcement: Announcement { due: now, pause: 0 },
             foreign: None,
             departure: None,
+            margin: MarginWatch::default(),
+            unowned: None,
             loopback: VecDeque::new(),
         }
     }
@@ -217,6 +219,11 @@ impl Link {
             Input::Joined(_) if self.seat().is_none() => {}
             Input::Meet(name) | Input::Joined(name) => self.send(&name.into(), self.introduction(), cx),
             Input::Hosts(hosts) => self.send_to_replica(ToReplica::Hosts(hosts), cx),
+            Input::Maintenance(names) => self.send_to_replica(ToReplica::Maintenance(names), cx),
+            // Only a replica can tell whose log it is. With an ID, one starts anyway.
+            Input::LogFound if self.state.id.is_none() => self.supervisor.invite(now),
+            Input::LogFound => {}
+            Input::WatchMargin(is_wanted) => self.margin.set(is_wanted || self.shuts_down(), now),
             Input::Saved(true) => self.saved = self.saving.take().unwrap_or_else(|| self.saved.clone()),
             Input::Saved(false) => {
                 self.saving = None;
@@ -227,8 +234,10 @@ impl Link {
             Input::Command(id, command) => self.begin_command(id, command, cx),
             Input::Request(id, request) => self.begin_request(id, request, cx),
             Input::Cancel(id) => self.client.cancel(id),
-            Input::Depart { for_good } => self.depart(for_good, cx),
+            Input::Depart(kind) => self.depart(kind, cx),
         }
+        self.ask_for_margin(cx);
+        self.ask_for_leader(cx);
         loop {
             self.advance_commands(cx);
             self.advance_client(cx);
@@ -254,6 +263,8 @@ impl Link {
             self.supervisor_deadline(),
             self.seat().map(|_| self.announcement.due),
             self.exit_deadline(),
+            self.margin_deadline(),
+            self.unowned_deadline(),
             self.client.deadline(),
         ];
         own.into_iter().flatten().chain(self.commands.values().map(Pending::deadline)).min()
@@ -286,11 +297,6 @@ impl Link {
             .as_ref()
             .filter(|foreign| now.since(foreign.heard_at) < FOREIGN)
             .map(|foreign| &foreign.name)
-    }
-
-    /// Whether a departure need not wait any longer.
-    pub fn may_exit(&self) -> bool {
-        self.departure.is_some_and(|departure| departure.is_over)
     }
 
     fn version(&self) -> Option<ListVersion> {
@@ -334,9 +340,12 @@ impl Link {
 
     fn on_envelope(&mut self, Envelope { from, version, body }: Envelope, cx: &mut Cx<'_>) {
         let own = self.version();
-        let store = own.map(|own| own.log.store).or(self.config.token_store);
+
         let is_list = matches!(body, Body::List(_));
-        let is_foreign = version.zip(store).is_some_and(|(theirs, store)| theirs.log.store != store);
+        let is_foreign = version.is_some_and(|theirs| match own {
+            Some(own) => own.log.store != theirs.log.store,
+            None => self.config.token_store.is_some_and(|store| !are_related(store, theirs.log.store)),
+        });
         if is_foreign {
             if self.foreign(cx.now).is_none() {
                 cx.out.push(Action::Note(Note::Foreign(from.clone())));
@@ -363,8 +372,12 @@ impl Link {
             (Body::List(list), _) => self.accept(list, cx),
             (Body::ReportRequest(number), _) => {
                 let mut report = self.report(cx);
-                // A join token proves that a store exists, so its host does not consent to an `init`.
-                report.is_founding |= version.is_none() && self.config.token_store.is_some();
+                // A join token or a log proves that a store has existed, so its host does not consent to an `init`.
+                let has_traces = self.config.token_store.is_some() || self.unowned.is_some();
+                if version.is_none() && has_traces && !report.is_founding {
+                    report.is_founding = true;
+                    report.details.consents_to_recovery = true;
+                }
                 self.send(&from, Body::ReportResponse(number, report), cx);
             }
             // An answer counts only once this host has the list that it refers to.
@@ -380,6 +393,10 @@ impl Link {
             (Body::Request(number, request), Some(version)) => {
                 self.send_to_replica(ToReplica::Request { from, number, version, request }, cx);
             }
+            (Body::Response(number, result), _) if number == self.margin_number() => {
+                self.margin.on_answer(result.ok().and_then(|progress| progress.details.margin), cx.now);
+            }
+            (Body::Response(number, _), _) if number == self.leader_number() => self.on_leader_found(),
             (Body::Response(number, result), _) => self.on_response(number, result, cx),
             (Body::Dismiss(number), _) => self.on_dismiss(&from, number, cx),
         }
@@ -414,7 +431,7 @@ impl Link {
     }
 
     fn is_eligible(&self) -> bool {
-        self.config.may_vote && !self.departure.is_some_and(|departure| departure.for_good)
+        self.config.may_vote && self.departure_kind() != Some(DepartureKind::ForGood)
     }
 
     fn report(&self, cx: &Cx<'_>) -> HostReport {
@@ -440,7 +457,14 @@ impl Link {
                 voters: self.config.static_voters.clone(),
                 lease_time: self.config.lease_time,
             }),
-            details: HostDetails { supports: LogVersion::LATEST, has_divergence: self.has_divergence() },
+            details: HostDetails {
+                supports: LogVersion::LATEST,
+                has_divergence: self.has_divergence(),
+                is_departing: self.departure_kind().is_some_and(|kind| kind != DepartureKind::Restart),
+                consents_to_recovery: false,
+                token_store: self.config.token_store.filter(|_| self.list().is_none()),
+                unowned_log: self.unowned.as_ref().map(|unowned| unowned.log.clone()),
+            },
         }
     }
 
@@ -449,49 +473,8 @@ impl Link {
             self.supervisor.invite(cx.now);
         }
         if let Some(departure) = &mut self.departure {
-            departure.successor_expected_until = if poll.keeps { cx.now } else { cx.now + LEADER_SILENCE };
+            departure.on_poll(poll, cx.now);
         }
         self.send(leader, Body::HostReport(self.report(cx)), cx);
-    }
-
-    fn depart(&mut self, for_good: bool, cx: &mut Cx<'_>) {
-        self.departure = Some(Departure {
-            for_good,
-            since: cx.now,
-            successor_expected_until: cx.now + LEADER_SILENCE,
-            is_over: false,
-        });
-        if self.seat().is_some() {
-            self.send_to_leader(&Body::HostReport(self.report(cx)), cx);
-        }
-    }
-
-    /// When a departure stops waiting, as things stand.
-    fn exit_deadline(&self) -> Option<Instant> {
-        let departure = self.departure.filter(|departure| !departure.is_over)?;
-        let mut deadline = departure.since;
-        // Even a learner waits, because its promotion may be under way.
-        if departure.for_good && self.seat().is_some() {
-            deadline = departure.successor_expected_until.min(departure.since + HANDOVER);
-        }
-        // This replica's vote is needed until the next leader is elected.
-        let voters =
-            self.list().map_or(0, |list| list.seats.iter().filter(|seat| seat.role == Role::Voter).count());
-        let awaits_election = self.replica().is_some_and(|status| status.leads() || status.leader.is_none());
-        if voters > 1 && awaits_election {
-            deadline = deadline.max(departure.since + TRANSFER);
-        }
-        Some(deadline)
-    }
-
-    fn advance_departure(&mut self, cx: &mut Cx<'_>) {
-        if let Some(due) = self.exit_deadline().filter(|due| *due <= cx.now)
-            && let Some(departure) = &mut self.departure
-        {
-            departure.is_over = true;
-            if due == departure.since + HANDOVER {
-                cx.out.push(Action::Note(Note::HandoverTimedOut));
-            }
-        }
     }
 }

@@ -4,7 +4,7 @@
 //! voluntarily only while the list lacks it. The leader promotes no replica whose agent has not stored its seat.
 
 use super::{Action, Cx, Link, Note};
-use crate::store::{Body, Open, Phase, Role, Seat, Status, ToAgent, ToReplica, VoterList};
+use crate::store::{Body, Open, Phase, Role, Seat, Status, ToAgent, ToReplica, UnownedLog, VoterList};
 use crate::time::{Duration, Instant};
 
 /// Time for which a replica without a seat waits for one.
@@ -93,12 +93,16 @@ impl Link {
         self.seat().and(self.supervisor.leaderless_since)
     }
 
-    /// Whether this host may be about to publish a new log.
+    /// Whether this host may be about to publish a log.
     pub(super) fn is_founding(&self) -> bool {
         let is_empty = matches!(self.supervisor.process, Process::Running(status) if !status.has_entries());
         // A replica may have begun a log before the agent's last run ended.
         let may_have_unpublished_log = self.state.id.is_some() && !is_empty && self.list().is_none();
-        self.supervisor.founding.is_some() || self.coordinates() || may_have_unpublished_log
+        let may_have_unowned_log = self.state.id.is_none() && self.supervisor.process == Process::Starting;
+        self.supervisor.founding.is_some()
+            || self.coordinates()
+            || may_have_unpublished_log
+            || may_have_unowned_log
     }
 
     /// Drops the message unless the replica runs on the log of this host's list.
@@ -127,7 +131,11 @@ impl Link {
             _ if self.supervisor.process == Process::Stopping => {}
             ToAgent::Status(status) => self.on_status(status, cx),
             ToAgent::List(list) => self.accept(list, cx),
-            ToAgent::SetAside(why) => cx.out.push(Action::Note(Note::SetAside(why))),
+            ToAgent::SetAside(why) => {
+                self.unowned = None;
+                cx.out.push(Action::Note(Note::SetAside(why)));
+            }
+            ToAgent::Unowned(log) => self.on_unowned(log, cx.now),
             ToAgent::Diverged(other) => self.on_diverged(other, cx),
             ToAgent::Upgraded(version) => cx.out.push(Action::Note(Note::Upgraded(version))),
             // Its messages would carry the version of a list from another log.
@@ -143,6 +151,7 @@ impl Link {
     }
 
     fn on_status(&mut self, status: Status, cx: &mut Cx<'_>) {
+        self.unowned.take_if(|_| status.has_entries());
         let supervisor = &mut self.supervisor;
         if supervisor.process == Process::Starting {
             // Its list, which follows, may be newer than the agent's.
@@ -164,7 +173,10 @@ impl Link {
         let log = self.version().map(|version| version.log);
         let is_needed = self.seat().is_some()
             || self.supervisor.invited_until.is_some()
-            || self.supervisor.founding.is_some();
+            || self.supervisor.founding.is_some()
+            || self.unowned_log().is_some();
+        // Its successor's disk may be the only other one with the last writes, and the maintenance may be that of the whole site.
+        let keeps_log = cx.local.is_drained || self.shuts_down();
         // A replica that is not needed starts only to remove its files.
         let is_hopeless = |failures: &Failures| failures.count > FAILURES_MAX || self.state.id.is_none();
         match self.supervisor.process {
@@ -172,6 +184,7 @@ impl Link {
                 self.retire(cx);
             }
             Process::Stopped if self.start_deadline().is_some_and(|due| due <= cx.now) => {
+                self.unowned = None;
                 self.supervisor.process = Process::Starting;
                 self.supervisor.start_at = cx.now;
                 let open =
@@ -183,7 +196,10 @@ impl Link {
                 self.supervisor.process = Process::Stopping;
                 cx.out.push(Action::StopReplica);
             }
-            Process::Running(_) if !is_needed => {
+            Process::Running(status) if !(is_needed || keeps_log && status.has_entries()) => {
+                if self.unowned.take().is_some() {
+                    cx.out.push(Action::Note(Note::SetAside(UnownedLog::REASON.to_owned())));
+                }
                 self.supervisor.process = Process::Stopping;
                 cx.out.push(Action::ToReplica(ToReplica::Discard.into()));
                 self.retire(cx);

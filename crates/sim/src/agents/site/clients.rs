@@ -42,6 +42,8 @@ enum Command {
     /// `villein status`, while the state file at this path cannot be written. That lasts at least until this time.
     FileStatus(String, Instant),
     Tags,
+    /// Any request, whose reply goes to [`Site::replies`](super::Site::replies).
+    Plain,
 }
 
 struct Drain {
@@ -57,7 +59,7 @@ struct Drain {
     asked: Option<Vec<HostId>>,
 }
 
-pub(super) fn decode<T: FromReply>(body: &[u8]) -> T {
+pub(in crate::agents) fn decode<T: FromReply>(body: &[u8]) -> T {
     T::from_reply(body).expect("the agent speaks RPC")
 }
 
@@ -199,6 +201,19 @@ impl SiteWorld<'_> {
         }
     }
 
+    /// Sends a request on a connection of its own, and returns the number of that.
+    pub(in crate::agents) fn send_plain(&mut self, host: HostId, request: &AnyRequest) -> Option<u64> {
+        let ((conn, mut session), mut bytes) = (self.connect(host)?, Vec::new());
+        villein_rpc::internal::ask(&mut session, request, &mut bytes);
+        self.post(host, Duration::ZERO, Message::Data(Conn::Rpc(conn), bytes));
+        self.env.clients.insert(conn, Client { host, session, command: Command::Plain });
+        Some(conn)
+    }
+
+    pub(in crate::agents) fn is_waiting(&self, conn: u64) -> bool {
+        self.env.clients.contains_key(&conn)
+    }
+
     fn run_command(&mut self, host: HostId, command: Command, request: &Request) {
         let Some((conn, mut session)) = self.connect(host) else { return };
         self.send_request(host, conn, &mut session, request);
@@ -300,6 +315,9 @@ impl SiteWorld<'_> {
                 self.env.truth.unwritable_files.push((*host, path.clone(), is_named));
             }
             Command::Register => self.env.truth.instances.on_registered(conn, error.is_empty(), self.now),
+            Command::Plain => {
+                self.env.replies.insert(conn, if error.is_empty() { Ok(body.to_vec()) } else { Err(error) });
+            }
             Command::FileStatus(..) | Command::Tags => {}
         }
         self.finish(conn, None);

@@ -16,11 +16,13 @@ use crate::host::addr;
 use crate::network::HostId;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::ops::Range;
 use villein_agent::Agent;
 use villein_agent::config::{self, HostFacts};
 use villein_agent::internal::agent::new_extended;
 use villein_agent::internal::config::setup::{RawSources, Setup};
+use villein_agent::internal::model::join_token::ClusterRef;
 use villein_agent::io::ConfigFile;
 use villein_core::crypto::{Key, Keyring};
 use villein_core::internal::Snapshot;
@@ -107,6 +109,18 @@ pub(in crate::agents) struct Machine {
     /// The last answers of its agent to a DNS query and to `status`.
     pub(super) dns_answer: Vec<u8>,
     pub(in crate::agents) status: Option<Status>,
+    /// Set in the worlds of an [operator](crate::agents::operator), where it replaces a part of the configuration.
+    pub(in crate::agents) provision: Option<Provision>,
+}
+
+/// What an operator has set up on a host.
+#[derive(Clone, Default)]
+pub(in crate::agents) struct Provision {
+    pub(in crate::agents) name: String,
+    pub(in crate::agents) seeds: Vec<SocketAddr>,
+    pub(in crate::agents) offers_duty: bool,
+    /// The store that its join token names.
+    pub(in crate::agents) token: Option<u64>,
 }
 
 /// A copy of a disk.
@@ -115,6 +129,18 @@ pub(super) struct Image {
     snapshot: Disk,
     events: Vec<u8>,
     files: BTreeMap<String, Text>,
+}
+
+impl Provision {
+    fn apply(&self, config: &mut Value) {
+        config["node_name"] = self.name.clone().into();
+        config["retry_join"] = self.seeds.iter().map(ToString::to_string).collect();
+        config["duties"] = self.offers_duty.then(|| json!({"name": DUTY, "run": DUTY})).into_iter().collect();
+    }
+
+    fn cluster(&self) -> Option<ClusterRef> {
+        self.token.map(|store| ClusterRef { store, label: Vec::new(), addresses: self.seeds.clone() })
+    }
 }
 
 impl Image {
@@ -191,6 +217,9 @@ impl Machine {
         set(plan.store == Some(Store::Lost), "voter", (self.index as usize + 1 == plan.roles.len()).into());
         set(is_voter && plan.store.is_none(), "lease_voters", voters().map(name).collect());
         set(is_voter, "duties", json!([{"name": DUTY, "run": DUTY}]));
+        if let Some(provision) = &self.provision {
+            provision.apply(&mut config);
+        }
         ConfigFile { path: "/etc/villein/config.json".to_owned(), bytes: config.to_string().into_bytes() }
     }
 
@@ -206,6 +235,7 @@ impl Machine {
         let mut sources =
             RawSources { paths: vec![file.path.clone().into()], is_binary: true, ..RawSources::default() };
         sources.read(&[file]).expect("the configuration is valid");
+        sources.enrollment.cluster = self.provision.as_ref().and_then(Provision::cluster);
         let machine =
             config::Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
         let mut facts = HostFacts::new(addr(HostId(self.index)), machine);

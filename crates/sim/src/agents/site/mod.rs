@@ -38,6 +38,7 @@ use villein_agent::internal::api::CONSUL_CONN;
 use villein_agent::internal::features::duties::guard;
 use villein_agent::internal::io::{Action, Input};
 use villein_agent::io::{self, Conn, FileOp, KeepOp, ProcessEnv, Socket};
+use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
 pub(super) type SiteWorld<'a> = World<Site<'a>>;
@@ -59,6 +60,8 @@ pub(super) struct Site<'a> {
     pub(super) setting: Option<String>,
     /// Commands that wait for an agent, by the number of their connection.
     clients: BTreeMap<u64, Client>,
+    /// The bodies or the errors with which plain requests have ended, by the same number.
+    pub(super) replies: BTreeMap<u64, Result<Vec<u8>, Text>>,
     last_number: u64,
     is_traced: bool,
 }
@@ -207,6 +210,7 @@ impl<'a> SiteWorld<'a> {
             uses_keys: plan.store == Some(Store::Managed),
             setting: None,
             clients: BTreeMap::new(),
+            replies: BTreeMap::new(),
             last_number: 0,
             is_traced,
         };
@@ -250,7 +254,7 @@ impl<'a> SiteWorld<'a> {
         *self.env.coverage.entry(name).or_default() += 1;
     }
 
-    fn trace(&self, host: HostId, text: impl Display) {
+    pub(super) fn trace(&self, host: HostId, text: impl Display) {
         if self.env.is_traced {
             say::line(format_args!("{:>9} {} {text}", time(self.now), name(host)));
         }
@@ -261,7 +265,7 @@ impl<'a> SiteWorld<'a> {
     }
 
     /// Boots the host if it is off, and starts an agent.
-    fn start(&mut self, id: HostId) {
+    pub(super) fn start(&mut self, id: HostId) {
         if self.running(id).is_some() || self.hosts[id.index()].is_retired {
             return;
         }

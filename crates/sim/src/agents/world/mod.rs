@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
-use villein_agent::internal::agent::begin;
+use villein_agent::internal::agent::{begin, store_log};
 use villein_agent::internal::io::{Action, Input, all_actions};
 use villein_agent::io::{ChildId, ChildStatus, Clock, Conn, ConnEvent, Outbox, Socket};
 use villein_core::rng::Rng;
@@ -376,6 +376,12 @@ impl<E: Environment> World<E> {
 
     /// Gives an agent an input, unless it has exited, and performs its actions.
     pub fn give(&mut self, id: HostId, input: Input<'_>) {
+        let host = &self.hosts[id.index()];
+        let has_log =
+            || store_log(&host.agent).is_some_and(|log| host.files.contains_key(&log.display().to_string()));
+        if matches!(input, Input::Started) && has_log() {
+            self.give(id, Input::StoreLogFound);
+        }
         let (clock, mut out) = (self.clock(id), Outbox::new());
         let Host { agent, exit: None, run, .. } = &mut self.hosts[id.index()] else { return };
         run.busy = (clock.now, if run.busy.0 == clock.now { run.busy.1 + 1 } else { 0 });

@@ -160,8 +160,11 @@ impl<L> Host<L> {
             match op {
                 DiskOp::Create | DiskOp::Remove => drop(self.files.remove(log)),
                 DiskOp::SetAside => {
+                    let numbered = (1..).map(|number| format!("{log}.old.{number}"));
+                    let mut names = std::iter::once(format!("{log}.old")).chain(numbered);
+                    let name = names.find(|name| !self.files.contains_key(name));
                     let file = self.files.remove(log);
-                    self.files.extend(file.map(|file| (format!("{log}.old"), file)));
+                    self.files.extend(name.zip(file));
                 }
                 DiskOp::Append(bytes) => {
                     let file = self.files.entry(log.clone()).or_default();

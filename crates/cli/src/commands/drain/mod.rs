@@ -1,5 +1,7 @@
 //! `drain`: takes the host out of service while it stays a member. Returns once every live member has applied the
-//! change and the host's duties have stopped. `drain -off` returns once the host is back in service.
+//! change, the host's duties have stopped, and the quorum holds without it. `drain -off` returns once the host is back in service.
+
+mod safe;
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -39,6 +41,14 @@ struct Agent {
     has_notes: bool,
     /// For each target of `-off`, the other drains that still apply to it.
     remaining: Vec<(Target, Target)>,
+    /// The names of its leases before the drain; `None` if they are unknown.
+    leases: Option<Vec<Text>>,
+}
+
+impl Agent {
+    fn unknown(has_notes: bool) -> Agent {
+        Agent { host: "this host".to_owned(), has_notes, remaining: Vec::new(), leases: None }
+    }
 }
 
 pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
@@ -59,12 +69,12 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     let mut client = connect(&args.rpc)?;
     // A shutdown must not wait for the catalog.
     let agent = if args.shutdown { None } else { look_ahead(&mut client, args, &targets)? };
-    let agent = agent.unwrap_or_else(|| Agent {
-        host: "this host".to_owned(),
-        remaining: Vec::new(),
-        has_notes: args.shutdown
-            && client.stats().is_ok_and(|stats| villein_rpc::internal::has_extensions(&stats)),
+    let agent = agent.unwrap_or_else(|| {
+        Agent::unknown(
+            args.shutdown && client.stats().is_ok_and(|stats| villein_rpc::internal::has_extensions(&stats)),
+        )
     });
+    let reservation = args.safe.then(|| safe::check(&mut client, &targets)).transpose()?;
     let mut unconfirmed = Vec::new();
     for target in targets {
         let order = Order {
@@ -74,10 +84,12 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
             reason: DrainReason::new(&args.reason),
             timeout_ns: timeout,
         };
-        unconfirmed.extend(drain_one(&mut client, order, &agent, out)?);
+        let ending = drain_one(&mut client, &order, &agent, reservation.as_ref(), out);
+        unconfirmed.extend(ending.inspect_err(|_| safe::release(&mut client, reservation.as_ref()))?);
     }
+    safe::release(&mut client, reservation.as_ref());
     if is_whole_host && !args.off {
-        warn_of_duties(args);
+        warn_of_duties(args, &agent);
     }
     if unconfirmed.is_empty() { Ok(()) } else { Err(Failure::Message(unconfirmed.join("\n").into())) }
 }
@@ -107,7 +119,9 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Resu
                 "-reason needs an agent of 0.5 or later. Nothing was changed.".into(),
             ));
         }
-        for service in drain::last_healthy(&all, host, targets).iter().filter(|_| !args.off) {
+        for service in
+            drain::last_healthy(&all, host, targets, &[]).iter().filter(|_| !args.off && !args.safe)
+        {
             warn(&format!(
                 "Warning: this is the last healthy instance of the service {service}, which will be unavailable."
             ));
@@ -121,7 +135,9 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Resu
                 remaining.push((target.clone(), other));
             }
         }
-        return Ok(Some(Agent { host: escape::line(host).into_owned(), has_notes, remaining }));
+        let leases = catalog.stats.get(&b"duties"[..]).into_iter().flat_map(|leases| leases.keys().cloned());
+        let leases = has_notes.then(|| leases.collect());
+        return Ok(Some(Agent { host: escape::line(host).into_owned(), has_notes, remaining, leases }));
     }
 }
 
@@ -181,38 +197,32 @@ fn warn_of_unasked(failed: &[Text], left: &[Text], unsupported: &[Text]) {
     }
 }
 
-/// Warns of duties that no standby takes over. Serf and release 0.1.0 close the connection at this request.
-fn warn_of_duties(args: &DrainArgs) {
+/// Warns of this host's duties that no standby takes over. Serf and release 0.1.0 close the connection at this request.
+fn warn_of_duties(args: &DrainArgs, agent: &Agent) {
     let duties = connect_quietly(&args.rpc).and_then(|mut client| client.duties().ok()).unwrap_or_default();
-    for duty in duties.leases.iter().filter(|duty| duty.holders.is_empty() && duty.waiting.is_empty()) {
+    let own =
+        duties.leases.iter().filter(|duty| agent.leases.as_ref().is_none_or(|own| own.contains(&duty.name)));
+    for duty in own.filter(|duty| duty.holders.is_empty() && duty.waiting.is_empty()) {
         let (name, why) = (escape::line(&duty.name), escape::line(&duty.why));
         warn(&format!("Warning: the duty {name} has no leader now, because no standby can run it: {why}"));
     }
 }
 
 /// Performs one order for another command, and prints only warnings.
-pub(super) fn quietly(client: &mut Client, order: Order) -> Outcome {
-    let agent = Agent { host: "this host".to_owned(), has_notes: true, remaining: Vec::new() };
-    drain_one(client, order, &agent, &mut std::io::sink())?
+pub(super) fn quietly(client: &mut Client, order: &Order) -> Outcome {
+    drain_one(client, order, &Agent::unknown(true), None, &mut std::io::sink())?
         .map_or(Ok(()), |why| Err(Failure::Message(why.into())))
 }
 
 /// Performs one order on the agent's host. Returns the error message if the change was made but not confirmed.
 fn drain_one(
     client: &mut Client,
-    order: Order,
-    Agent { host, has_notes, remaining }: &Agent,
+    order: &Order,
+    Agent { host, has_notes, remaining, .. }: &Agent,
+    reservation: Option<&safe::Reservation>,
     out: &mut impl Write,
 ) -> Result<Option<String>, Failure> {
-    let (subject, context) = match &order.target {
-        Target::Service(name) => {
-            (format!("service {} on {host}", escape::line(name)), "Error draining the service")
-        }
-        Target::Instance(id) => {
-            (format!("instance {} on {host}", escape::line(id)), "Error draining the instance")
-        }
-        Target::Host | Target::Shutdown => (host.clone(), "Error draining this host"),
-    };
+    let (subject, context) = subject(&order.target, host);
     let context = if order.off { "Error ending the drain" } else { context };
     let (is_off, timeout, began) = (order.off, Duration::from_nanos(order.timeout_ns), Instant::now());
     let (done, state) = if is_off {
@@ -225,10 +235,17 @@ fn drain_one(
         remaining.iter().filter(|(of, _)| *of == order.target).map(|(_, other)| other).collect();
     // The barrier may wait for them until its timeout, so the operator hears of them first.
     remaining.iter().copied().for_each(warn_of_remaining);
-    match perform(client, order, *has_notes, context)? {
-        drain::Outcome::Confirmed { passed_over, left, unsupported, late } => {
+    let outcome = perform(client, order.clone(), *has_notes, context)?;
+    if let Some(reservation) = reservation {
+        reservation.confirm(client, order, &outcome)?;
+    }
+    match outcome {
+        drain::Outcome::Confirmed { passed_over, left, unsupported, late, needs_vote } => {
             if !is_off {
                 warn_of_unasked(&passed_over, &left, &unsupported);
+            }
+            if let Some(warning) = needs_vote {
+                warn(&format!("Warning: {}", escape::line(&warning)));
             }
             if late.is_empty() && !remaining.is_empty() {
                 let names: Vec<Text> = remaining
@@ -265,6 +282,19 @@ fn drain_one(
     Ok(None)
 }
 
+/// What is drained, and the beginning of an error about that.
+fn subject(target: &Target, host: &str) -> (String, &'static str) {
+    match target {
+        Target::Service(name) => {
+            (format!("service {} on {host}", escape::line(name)), "Error draining the service")
+        }
+        Target::Instance(id) => {
+            (format!("instance {} on {host}", escape::line(id)), "Error draining the instance")
+        }
+        Target::Host | Target::Shutdown => (host.to_owned(), "Error draining this host"),
+    }
+}
+
 /// Checks the flags. Returns the drain's duration in seconds; 0 means indefinite.
 fn seconds(args: &DrainArgs) -> Result<u64, Failure> {
     let Ok(nanos) = u64::try_from(args.time_ns) else {
@@ -280,6 +310,9 @@ fn seconds(args: &DrainArgs) -> Result<u64, Failure> {
     }
     if args.shutdown && (args.service.is_some() || !args.instances.is_empty()) {
         return Err(Failure::Misuse(Some("-shutdown drains the whole host: omit -service and -instance")));
+    }
+    if args.safe && (args.off || args.shutdown) {
+        return Err(Failure::Misuse(Some("-safe cannot be combined with -off or -shutdown")));
     }
     if !args.reason.is_empty() && (args.off || args.shutdown) {
         return Err(Failure::Misuse(Some("-reason cannot be combined with -off or -shutdown")));

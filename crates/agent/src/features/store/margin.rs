@@ -1,0 +1,99 @@
+//! Whether the quorum can spare this host, for `drain`, `leave` and `voters reset` (store.md 10).
+//!
+//! The store's leader knows best. Without its answer, and under a static list, the member list has to tell.
+
+use super::requests::Waiter;
+use super::{Report, Store, describe};
+use crate::cx::Cx;
+use crate::cx::request::{RequestId, Response};
+use crate::limits::STORE_REQUESTS;
+use crate::model::voters::{is_alive, is_available};
+use villein_core::internal::store::{Command, Intent, Link, Margin, ProgressDetails, Request, Seat, Status};
+use villein_core::text::Text;
+use villein_rpc::internal::{self, AnyReply, MarginFor, intent};
+
+impl Report<'_> {
+    /// Valid while the margin is [watched](super::Input::WatchMargin).
+    pub(crate) fn margin(self, cx: &Cx<'_>) -> Margin {
+        match self.link {
+            Some(link) if !is_alone(cx) => link.margin(cx.voters.can_spare_this_host(cx.node), cx.clock.now),
+            _ => Margin::Holds,
+        }
+    }
+}
+
+impl Store {
+    pub(super) fn ask_margin(&mut self, client: RequestId, wanted: &MarginFor, cx: &mut Cx<'_>) {
+        let intent = match &*wanted.intent.to_string() {
+            intent::DRAIN => Intent::Drain,
+            intent::DRAIN_SERVICES => Intent::DrainServices,
+            intent::LEAVE => Intent::Leave,
+            intent::NONE => {
+                self.release(cx);
+                return cx.respond(client, Response::Body(AnyReply::Margin(internal::Margin::default())));
+            }
+            _ => {
+                let why = "the intent must be drain, drain-services, leave or none";
+                return cx.respond(client, Response::Done(Err(why.to_owned())));
+            }
+        };
+        match (self.admit(STORE_REQUESTS), &self.link) {
+            // Without a quorum, the question would only delay the leave.
+            (Ok(()), Some(link)) if intent == Intent::Leave && link.id().is_none() => {
+                cx.respond(client, reply(intent, None, link, cx));
+            }
+            (Ok(()), _) => {
+                let waiter = Waiter::Margin { client, intent, reserves: wanted.reserves };
+                self.begin(waiter, Command::Ask(Request::Reserve(intent)), cx);
+            }
+            (Err(why), _) => cx.respond(client, Response::Done(Err(why))),
+        }
+    }
+
+    pub(super) fn release(&mut self, cx: &mut Cx<'_>) {
+        if self.admit(STORE_REQUESTS).is_ok() {
+            self.begin(Waiter::Nobody, Command::Ask(Request::Release), cx);
+        }
+    }
+}
+
+/// The reply to `margin`, from the leader's answer if there is one.
+pub(super) fn reply(intent: Intent, answer: Option<&ProgressDetails>, link: &Link, cx: &Cx<'_>) -> Response {
+    let is_needed = match answer.and_then(|answer| answer.margin) {
+        Some(margin) => margin == Margin::Needed,
+        None => intent != Intent::DrainServices && !cx.voters.can_spare_this_host(cx.node),
+    };
+    let is_other_copy =
+        |seat: &Seat| Some(seat.id) != link.id() && !seat.is_evicted && is_alive(&seat.name, cx.node);
+    let has_copy = link.unowned_log().is_some() || link.replica().is_some_and(Status::has_entries);
+    Response::Body(AnyReply::Margin(internal::Margin {
+        warning: if is_needed && !is_alone(cx) { warning(cx).into() } else { Text::default() },
+        earlier: answer.map(|answer| answer.earlier.clone()).unwrap_or_default(),
+        duties: cx.settings.dynamic.duties.iter().map(|duty| duty.name.clone()).collect(),
+        has_last_copy: has_copy && !link.list().is_some_and(|list| list.seats.iter().any(is_other_copy)),
+    }))
+}
+
+/// Says that the quorum needs this host, and why.
+pub(crate) fn warning(cx: &Cx<'_>) -> String {
+    let is_missing = |name: &&Text| ***name != *cx.node.name() && !is_available(name, cx.node);
+    let missing: Vec<Text> = cx.voters.all().filter(is_missing).cloned().collect();
+    let others = match missing.len() {
+        0 => String::new(),
+        1 => format!(", because {} is drained or down", describe::names(&missing)),
+        _ => format!(", because {} are drained or down", describe::names(&missing)),
+    };
+    let (why, keys) = match cx.voters.managed() {
+        Some((list, _)) if list.pins.is_empty() => {
+            ("No other host can take its vote", ", and no key can be written")
+        }
+        Some(_) => ("The voters are pinned, so no other host takes its vote", ", and no key can be written"),
+        None => ("The voters are those in lease_voters", ""),
+    };
+    format!("the quorum needs this host{others}. {why}. While it is down, no duty runs{keys}.")
+}
+
+/// The only host takes everything down with it, which needs no warning.
+fn is_alone(cx: &Cx<'_>) -> bool {
+    !cx.node.others_live()
+}

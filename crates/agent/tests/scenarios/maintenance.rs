@@ -1,0 +1,215 @@
+//! Drains, removals and renames among managed voters. `cargo xtask sim agents --operator` tries them in any order.
+
+use crate::lab::cluster::Cluster;
+use crate::voters::{CLIENT, ask_on, assert_has, change, initialized, kill, problems, seconds, start};
+use serde_json::json;
+use villein_core::time::Duration;
+use villein_rpc::Request;
+use villein_rpc::internal::{AnyRequest, AwaitDrain, Margin, MarginFor, Voters, intent};
+use villein_rpc::request::{Drain, ForceLeave};
+use villein_rpc::response::Finding;
+
+const LOG: &str = "/s.store/log";
+
+fn hosts(count: usize) -> Cluster {
+    initialized(&vec![json!({}); count])
+}
+
+fn perform(cluster: &mut Cluster, at: usize, request: &Request) {
+    cluster.request(at, CLIENT, 1, request);
+    while cluster.take(at, CLIENT).is_empty() {
+        cluster.pass(seconds(1) / 10);
+    }
+}
+
+/// Returns the time that `drain` takes, and what its barrier reports.
+fn drain(cluster: &mut Cluster, at: usize, timeout: Duration) -> (Duration, String) {
+    let began = cluster.now;
+    perform(cluster, at, &Request::Drain(Drain::default()));
+    let barrier = AwaitDrain {
+        duties: true,
+        quorum: true,
+        timeout: timeout.as_nanos() as u64,
+        ..AwaitDrain::default()
+    };
+    let found: Vec<Finding> = ask_on(cluster, (at, CLIENT), &AnyRequest::AwaitDrain(barrier)).unwrap();
+    (
+        cluster.now.since(began),
+        found.iter().map(|one| format!("{}: {}", one.weight, one.what)).collect::<Vec<_>>().join("; "),
+    )
+}
+
+fn margin(cluster: &mut Cluster, at: usize, intent: &str, reserves: bool) -> Margin {
+    ask_on(cluster, (at, CLIENT), &AnyRequest::Margin(MarginFor { intent: intent.into(), reserves })).unwrap()
+}
+
+fn listing(cluster: &mut Cluster, at: usize) -> Voters {
+    ask_on(cluster, (at, CLIENT), &AnyRequest::Voters).unwrap()
+}
+
+/// The names of the voters, and those of learners in parentheses.
+fn seats(cluster: &mut Cluster, at: usize) -> String {
+    let all = listing(cluster, at).voters;
+    let shown = all
+        .iter()
+        .map(|one| if one.role == "learner" { format!("({})", one.node) } else { one.node.to_string() });
+    shown.collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn first_drain_is_quick_and_the_second_waits_for_the_handover() {
+    let mut cluster = hosts(5);
+    let (first, reported) = drain(&mut cluster, 0, seconds(60));
+    assert!(first < seconds(2) && reported.is_empty(), "{first:?} {reported}");
+    assert_has(&drain(&mut cluster, 1, seconds(2)).1, ": the quorum needs its vote until");
+    assert_eq!(drain(&mut cluster, 1, seconds(60)).1, "");
+    kill(&mut cluster, 0);
+    kill(&mut cluster, 1);
+    assert!(listing(&mut cluster, 2).tolerates >= 0);
+    cluster.pass(seconds(30));
+    assert_eq!(seats(&mut cluster, 2), "n3 n4 n5");
+}
+
+#[test]
+fn vote_moves_even_if_its_host_and_the_leader_go_meanwhile() {
+    let mut cluster = hosts(4);
+    assert_eq!(listing(&mut cluster, 0).leader, "n1");
+    perform(&mut cluster, 0, &Request::Drain(Drain::default()));
+    kill(&mut cluster, 0);
+    cluster.pass(seconds(30));
+    assert_eq!(seats(&mut cluster, 2), "n2 n3 n4");
+}
+
+#[test]
+fn former_voter_keeps_its_log_until_it_is_back_in_service() {
+    let mut cluster = hosts(4);
+    drain(&mut cluster, 1, seconds(60));
+    cluster.pass(seconds(120));
+    assert_eq!(seats(&mut cluster, 0), "n1 n3 n4");
+    assert!(cluster.hosts[1].files.contains_key(LOG));
+    perform(&mut cluster, 1, &Request::Drain(Drain { off: true, seconds: 0 }));
+    cluster.pass(seconds(70));
+    assert!(!cluster.hosts[1].files.contains_key(LOG));
+    assert_eq!(seats(&mut cluster, 0), "n1 n3 n4");
+}
+
+#[test]
+fn drain_warns_if_the_only_spare_hosts_are_ephemeral_or_drained() {
+    let mut cluster = initialized(&[json!({}), json!({}), json!({}), json!({"away_time": "0"}), json!({})]);
+    for at in [4, 0] {
+        assert_eq!(drain(&mut cluster, at, seconds(60)).1, "");
+    }
+    assert_has(
+        &drain(&mut cluster, 1, seconds(60)).1,
+        "quorum: the quorum needs this host, because n1 is drained",
+    );
+    cluster.pass(seconds(30));
+    assert_eq!(seats(&mut cluster, 2), "n1 n2 n3");
+}
+
+#[test]
+fn static_voters_warn_too() {
+    let mut cluster = crate::voters::cluster(&vec![json!({"lease_voters": ["n1", "n2", "n3"]}); 4]);
+    assert_eq!(drain(&mut cluster, 0, seconds(60)).1, "");
+    assert_eq!(drain(&mut cluster, 3, seconds(60)).1, "");
+    assert_has(&drain(&mut cluster, 1, seconds(60)).1, "those in lease_voters");
+}
+
+#[test]
+fn second_reservation_allows_for_the_first_until_that_is_released() {
+    let mut cluster = hosts(3);
+    assert_eq!(margin(&mut cluster, 1, intent::DRAIN, true).warning, "");
+    let second = margin(&mut cluster, 2, intent::DRAIN, false);
+    assert!(!second.warning.is_empty() && second.earlier == ["n2"], "{second:?}");
+    assert_eq!(margin(&mut cluster, 2, intent::DRAIN_SERVICES, false).warning, "");
+    margin(&mut cluster, 1, intent::NONE, false);
+    assert_eq!(margin(&mut cluster, 2, intent::DRAIN, true), Margin::default());
+}
+
+#[test]
+fn second_of_two_hosts_takes_the_vote_for_a_drain_but_not_for_a_failure() {
+    let mut cluster = hosts(2);
+    assert_eq!(seats(&mut cluster, 1), "n1 (n2)");
+    assert!(!margin(&mut cluster, 0, intent::DRAIN_SERVICES, false).has_last_copy);
+    assert_eq!(drain(&mut cluster, 0, seconds(60)).1, "");
+    assert_eq!(seats(&mut cluster, 1), "(n1) n2");
+    kill(&mut cluster, 1);
+    cluster.pass(seconds(700));
+    assert_eq!(listing(&mut cluster, 0).leader, "");
+    assert!(margin(&mut cluster, 0, intent::LEAVE, false).has_last_copy);
+    assert_eq!(change(&mut cluster, 0, "recover", &[]).unwrap().source, "n1");
+}
+
+#[test]
+fn force_leave_without_a_spare_host_shrinks_the_voters_until_one_joins() {
+    let mut cluster = hosts(3);
+    kill(&mut cluster, 2);
+    cluster.pass(seconds(700));
+    assert_eq!(seats(&mut cluster, 0), "n1 n2 n3");
+    perform(&mut cluster, 1, &Request::ForceLeave(ForceLeave { node: "n3".into(), prune: true }));
+    cluster.pass(seconds(20));
+    assert_eq!(seats(&mut cluster, 0), "n1 (n2)");
+    let new = start(&mut cluster, 4, &json!({}), None);
+    cluster.join(new, 0);
+    cluster.pass(seconds(30));
+    assert_eq!(seats(&mut cluster, 0), "n1 n2 n4");
+}
+
+#[test]
+fn force_leave_directly_after_the_last_answer_removes_the_voter() {
+    let mut cluster = hosts(3);
+    kill(&mut cluster, 2);
+
+    perform(&mut cluster, 0, &Request::ForceLeave(ForceLeave { node: "n3".into(), prune: true }));
+    cluster.pass(seconds(20));
+    assert_eq!(seats(&mut cluster, 0), "n1 (n2)");
+}
+
+#[test]
+fn clone_of_a_voter_joins_and_keeps_the_log_aside() {
+    let mut cluster = hosts(3);
+    let clone = start(&mut cluster, 4, &json!({}), Some(0));
+    cluster.join(clone, 0);
+    cluster.pass(seconds(20));
+    assert_eq!(problems(&mut cluster, clone), "");
+
+    assert!(cluster.hosts[clone].files.contains_key("/s.store/log.old"));
+
+    assert_eq!(seats(&mut cluster, clone), "n1 n2 n3");
+}
+
+#[test]
+fn recovery_of_a_lone_clone_cannot_supersede_its_cluster() {
+    let mut cluster = hosts(3);
+    let (store, log) = (listing(&mut cluster, 0).store, cluster.hosts[0].files[LOG].clone());
+    let clone = crate::voters::start_with_log(&mut cluster, 4, log.clone());
+    cluster.pass(seconds(20));
+    assert_has(&problems(&mut cluster, clone), "bad n4: has a log of the store from another name");
+    assert_has(&change(&mut cluster, clone, "init", &[]).unwrap_err(), "run 'villein voters recover'");
+    let plan = change(&mut cluster, clone, "recover", &[]).unwrap();
+    assert!(plan.is_new_store && plan.unowned.starts_with(b"last written by n1"), "{plan:?}");
+    assert_eq!(cluster.hosts[clone].files[LOG], log);
+
+    assert!(change(&mut cluster, clone, "recover", &["none"]).unwrap().is_done);
+    cluster.pass(seconds(20));
+    cluster.join(clone, 0);
+    cluster.pass(seconds(70));
+    assert_eq!((listing(&mut cluster, 0).store, seats(&mut cluster, 0)), (store, "n1 n2 n3".to_owned()));
+    assert_has(&problems(&mut cluster, 0), "bad n4: uses store");
+}
+
+#[test]
+fn log_with_an_owner_outranks_a_newer_one_without() {
+    let mut cluster = hosts(3);
+    kill(&mut cluster, 2);
+    cluster.pass(seconds(5));
+    change(&mut cluster, 0, "set", &["n1", "n2", "n3"]).unwrap();
+    kill(&mut cluster, 0);
+    kill(&mut cluster, 1);
+    let owner = start(&mut cluster, 3, &json!({}), Some(2));
+    let renamed = start(&mut cluster, 1, &json!({"node_name": "renamed"}), Some(0));
+    cluster.join(renamed, owner);
+    cluster.pass(seconds(20));
+    let plan = change(&mut cluster, renamed, "recover", &[]).unwrap();
+    assert!(plan.source == "n3" && plan.unowned.is_empty() && !plan.is_new_store, "{plan:?}");
+}

@@ -1,0 +1,109 @@
+//! `drain -safe`: refuses where `drain` would warn.
+//!
+//! The store's leader orders such commands, and each allows for the earlier ones. Without a leader, two at once may both pass the
+//! check. So each checks again once all members know of its drain, and then ends it. Invariant: after a refusal, the same
+//! things are drained as before.
+
+use villein_agent::internal::client::drain::{self, Order, Target};
+use villein_agent::internal::text::escape;
+use villein_rpc::internal::{Margin, intent, perform_any};
+use villein_rpc::{Client, Text};
+
+use crate::commands::catalog::Catalog;
+use crate::commands::{Failure, Outcome, failed, margin};
+
+const CHECKING: &str = "Error checking whether the drain is safe";
+
+/// A check that has passed.
+pub(super) struct Reservation {
+    /// The services of which the targets have a healthy instance.
+    services: Vec<String>,
+    /// The targets that are drained already.
+    drained: Vec<Target>,
+}
+
+pub(super) fn check(client: &mut Client, targets: &[Target]) -> Result<Reservation, Failure> {
+    let intent = if targets == [Target::Host] { intent::DRAIN } else { intent::DRAIN_SERVICES };
+    let Some(margin) = margin::ask(client, intent, true).map_err(failed(CHECKING))? else {
+        return Err(Failure::Message("-safe needs an agent of 0.6 or later. Nothing was changed.".into()));
+    };
+    let checked = evaluate(client, &margin, targets);
+    if checked.is_err() {
+        let _ = margin::ask(client, intent::NONE, false);
+    }
+    checked
+}
+
+/// If this fails, the reservation expires by itself.
+pub(super) fn release(client: &mut Client, reservation: Option<&Reservation>) {
+    if reservation.is_some() {
+        let _ = margin::ask(client, intent::NONE, false);
+    }
+}
+
+/// An earlier drain keeps its reservation until all members know of it. So each is either among the earlier ones, or in the catalog.
+fn evaluate(client: &mut Client, margin: &Margin, targets: &[Target]) -> Result<Reservation, Failure> {
+    let catalog = Catalog::fetch(client, &[]).map_err(failed(CHECKING))?;
+    let (all, host) = (catalog.services.of(&[]), catalog.stat("agent", "name").cloned().unwrap_or_default());
+    let mut reasons: Vec<String> = Vec::new();
+    if !catalog.incomplete.is_empty() {
+        reasons
+            .push(format!("the agent does not know all instances: {}.", escape::line(&catalog.incomplete)));
+    }
+    reasons.extend(drain::last_healthy(&all, &host, targets, &margin.earlier).iter().map(last_instance));
+    let drained = drain::in_force(&catalog.stats);
+    if targets == [Target::Host] && !margin.duties.is_empty() && !drained.contains(&Target::Host) {
+        let duties = client.duties().map_err(failed(CHECKING))?;
+        let names = drain::last_candidate(&duties, &margin.duties, &host, &margin.earlier);
+        reasons.extend(
+            names.iter().map(|name| format!("no other host can run the duty {}.", escape::line(name))),
+        );
+    }
+    reasons.extend((!margin.warning.is_empty()).then(|| escape::line(&margin.warning).into_owned()));
+    if !reasons.is_empty() {
+        return Err(refusal(&reasons, &margin.earlier));
+    }
+    let own = all.iter().filter(|one| one.host().name == host && one.health.gets_traffic());
+    let own = own.filter(|one| targets.iter().any(|target| target.covers(one)));
+    Ok(Reservation { services: own.map(|one| one.service().to_string()).collect(), drained })
+}
+
+impl Reservation {
+    /// Checks a drain that is in force, and ends it if another one has made it unsafe.
+    pub(super) fn confirm(&self, client: &mut Client, order: &Order, outcome: &drain::Outcome) -> Outcome {
+        let drain::Outcome::Confirmed { needs_vote, .. } = outcome else { return Ok(()) };
+        let catalog = Catalog::fetch(client, &[]).map_err(failed(CHECKING))?;
+        let all = catalog.services.of(&[]);
+        let is_served = |service: &&String| {
+            all.iter().any(|one| one.health.gets_traffic() && one.service().is(service.as_bytes()))
+        };
+        let mut reasons: Vec<String> =
+            self.services.iter().filter(|service| !is_served(service)).map(last_instance).collect();
+        reasons.dedup();
+        reasons.extend(needs_vote.iter().map(|warning| escape::line(warning).into_owned()));
+        if reasons.is_empty() {
+            return Ok(());
+        }
+        if !self.drained.iter().any(|drained| drained.is(&order.target)) {
+            perform_any(client, &order.target.request(true, 0, &order.reason))
+                .map_err(failed("Error ending an unsafe drain"))?;
+        }
+        Err(refusal(&reasons, &[]))
+    }
+}
+
+fn last_instance(service: &String) -> String {
+    format!("this is the last healthy instance of the service {service}.")
+}
+
+fn refusal(reasons: &[String], earlier: &[Text]) -> Failure {
+    let mut lines: Vec<String> = reasons.iter().map(|reason| format!("Not safe: {reason}")).collect();
+    if !earlier.is_empty() {
+        let names: Vec<_> = earlier.iter().map(|name| escape::line(name)).collect();
+        lines.push(format!("This counts the drains that have just begun on {}.", names.join(", ")));
+    }
+    lines.push(
+        "Nothing was changed. Try again when other hosts are back in service, or omit -safe.".to_owned(),
+    );
+    Failure::Message(lines.join("\n").into())
+}

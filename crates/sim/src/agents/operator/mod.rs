@@ -1,0 +1,272 @@
+//! Worlds in which nothing fails, and an operator performs the manual's procedures in a random order.
+//!
+//! [`procedures`] follows the guides, [`commands`] does what the command line does, and this file has the hosts and the rules.
+//! Invariant: the operator knows only what commands print. The rules go by the hosts' true state.
+
+mod commands;
+mod procedures;
+
+use self::procedures::Procedure;
+use super::plan::{Operation, Plan, Role, Step, Store, time};
+use super::run::Coverage;
+use super::site::SiteWorld;
+use super::site::machine::{Provision, SNAPSHOT};
+use super::{FULL_CAMPAIGN, run_worlds};
+use crate::host::addr;
+use crate::network::HostId;
+use crate::seed::Seed;
+use clap::ValueEnum;
+use std::collections::BTreeSet;
+use villein_core::internal::store::{Stored, VoterList};
+use villein_core::rng::Rng;
+use villein_core::time::{Duration, Instant};
+
+/// Hosts in a cluster, and machines in a world. A machine that is removed is not used again.
+const HOSTS: usize = 7;
+const MACHINES: usize = 24;
+
+/// Procedures in a world.
+const PROCEDURES: usize = 3;
+
+/// Time between two checks of the rules.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// Longest time without a leader while a duty moves.
+const HANDOVER: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Rule {
+    /// No acknowledged key is lost, except those that were written after the backup of a restore.
+    KeysAreKept,
+    /// While each stop follows a drain that has not warned, the duty lacks a leader only for a handover, and keys can be written.
+    QuorumHolds,
+    OneLeader,
+    /// A command warns about the quorum only if no choice of voters could do without the host.
+    WarningIsNeeded,
+    /// Each command and each remedy that is printed has the effect that the manual promises.
+    ManualIsTrue,
+}
+
+/// Ends a world.
+type Verdict<T = ()> = Result<T, (Rule, String)>;
+
+/// A mistake in the commands, which shows that the rules find its like in the product.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Planted {
+    SilentDrain,
+    DrainAlwaysWarns,
+    PartialImport,
+    InitInsteadOfRecover,
+}
+
+struct Operator<'a> {
+    world: SiteWorld<'a>,
+    rng: Rng,
+    planted: Option<Planted>,
+    /// The machines of the cluster, and the next one that has never been used.
+    hosts: Vec<HostId>,
+    next_machine: u32,
+    /// Those that are drained, or about to leave.
+    drained: BTreeSet<HostId>,
+    keys: BTreeSet<String>,
+    writes: usize,
+    /// Set after a warning, or a stop without a drain, until the cluster is whole again.
+    is_excused: bool,
+    /// When the duty last had a leader, or needed none.
+    led_at: Instant,
+}
+
+/// Runs so many worlds, and returns whether every rule held in each.
+pub(super) fn campaign(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
+    let tally = run_worlds(seed, worlds, |seed, tally| {
+        let (verdict, coverage, inputs) = run(&seed, None, is_traced);
+        tally.lock().expect("no worker panics").add(verdict.is_err(), &coverage, inputs);
+        let (rule, what) = verdict.err()?;
+        Some(format!(
+            "{rule:?}: {what}\n    cargo xtask sim agents --operator --seeds 1 --seed '{seed}' --trace"
+        ))
+    });
+    let procedures = Procedure::value_variants().iter().map(|procedure| procedure.counter());
+    tally.print(procedures.chain(commands::RESULTS.map(str::to_owned)).filter(|_| worlds >= FULL_CAMPAIGN))
+}
+
+fn run(seed: &Seed, planted: Option<Planted>, is_traced: bool) -> (Verdict, Coverage, u64) {
+    let plan = Plan {
+        seed: seed.clone(),
+        roles: vec![Role::default(); MACHINES],
+        at_least: 0,
+        has_duty: false,
+        store: Some(Store::Managed),
+        has_instances: false,
+        deploy_drains: false,
+        steps: Vec::new(),
+        planted: None,
+        only_rule: None,
+    };
+    let mut operator = Operator {
+        world: SiteWorld::of(&plan, is_traced),
+        rng: seed.rng("operator"),
+        planted,
+        hosts: Vec::new(),
+        next_machine: 0,
+        drained: BTreeSet::new(),
+        keys: BTreeSet::new(),
+        writes: 0,
+        is_excused: true,
+        led_at: Instant::ORIGIN,
+    };
+    operator.world.hosts.iter_mut().for_each(|host| host.is_retired = true);
+    let verdict =
+        operator.work().map_err(|(rule, what)| (rule, format!("at {}: {what}", time(operator.world.now))));
+    (verdict, operator.world.env.coverage, operator.world.inputs)
+}
+
+impl Operator<'_> {
+    fn work(&mut self) -> Verdict {
+        let count = 1 + self.rng.below(HOSTS);
+        self.found_cluster(count)?;
+        for _ in 0..PROCEDURES {
+            let procedure = Procedure::value_variants()[self.rng.below(Procedure::value_variants().len())];
+            self.world
+                .trace(self.hosts[0], format_args!("PROCEDURE {procedure:?} on {} hosts", self.hosts.len()));
+            self.world.count(procedure.counter());
+            self.perform(procedure).map_err(|(rule, what)| (rule, format!("{procedure:?}: {what}")))?;
+        }
+        Ok(())
+    }
+
+    /// Lets this time pass under the rules.
+    fn pass(&mut self, time: Duration) -> Verdict {
+        let end = self.world.now + time;
+        while self.world.now < end {
+            self.world.run_until(end.min(self.world.now + LOOK));
+            self.check_duty()?;
+        }
+        Ok(())
+    }
+
+    fn check_duty(&mut self) -> Verdict {
+        let (now, leaders) = (self.world.now, self.leaders());
+        if leaders > 1 {
+            return Err((Rule::OneLeader, format!("the duty runs on {leaders} hosts")));
+        }
+        if let Some((host, status)) = self.world.env.crashes.first() {
+            return Err((Rule::ManualIsTrue, format!("{} has exited with {status}", self.name(*host))));
+        }
+        if leaders == 1 || self.is_excused || !self.is_duty_offered() {
+            self.led_at = now;
+        }
+        if now.since(self.led_at) > HANDOVER {
+            return Err((
+                Rule::QuorumHolds,
+                format!("the duty has had no leader since {}", time(self.led_at)),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Judges a command's warning that the quorum needs its host.
+    fn check_warning(&self, host: HostId) -> Verdict {
+        let list = self.newest_list().ok_or((Rule::WarningIsNeeded, "there is no store".to_owned()))?;
+        let voters = list.seats.iter().filter(|seat| seat.votes).count();
+        let may_vote =
+            |other: &HostId| list.pins.is_empty() || list.pins.iter().any(|pin| *pin == *self.name(*other));
+        let others = self.in_service().into_iter().filter(may_vote).count();
+        if others <= voters / 2 {
+            return Ok(());
+        }
+        Err((
+            Rule::WarningIsNeeded,
+            format!("{} warns, although {others} hosts could be among {voters} voters", self.name(host)),
+        ))
+    }
+
+    fn newest_list(&self) -> Option<VoterList> {
+        let list = |host: &HostId| {
+            Stored::decode(self.world.hosts[host.index()].files.get(&format!("{SNAPSHOT}.voter"))?)?.list
+        };
+        self.hosts.iter().filter_map(list).max_by_key(|list| list.version)
+    }
+
+    fn leaders(&self) -> usize {
+        self.world.hosts.iter().filter(|host| host.runs_duty()).count()
+    }
+
+    fn is_duty_offered(&self) -> bool {
+        self.in_service().iter().any(|host| self.provision(*host).offers_duty)
+    }
+
+    fn in_service(&self) -> Vec<HostId> {
+        let serves = |host: &HostId| self.world.working(*host).is_some() && !self.drained.contains(host);
+        self.hosts.iter().copied().filter(serves).collect()
+    }
+
+    fn provision(&self, host: HostId) -> &Provision {
+        self.world.hosts[host.index()].provision.as_ref().expect("the operator has set it up")
+    }
+
+    fn provision_mut(&mut self, host: HostId) -> &mut Provision {
+        self.world.hosts[host.index()].provision.as_mut().expect("the operator has set it up")
+    }
+
+    fn name(&self, host: HostId) -> &str {
+        &self.provision(host).name
+    }
+
+    /// Adds a machine to the inventory, and leaves it off.
+    fn install(&mut self, token: Option<u64>) -> HostId {
+        let host = HostId(self.next_machine);
+        self.next_machine += 1;
+        let (name, offers_duty) = (format!("h{}", host.0), self.rng.below(3) > 0);
+        self.world.hosts[host.index()].provision =
+            Some(Provision { name, seeds: Vec::new(), offers_duty, token });
+        self.hosts.push(host);
+        host
+    }
+
+    /// Lists all other hosts of the inventory there.
+    fn update_retry_join(&mut self, host: HostId) {
+        self.provision_mut(host).seeds =
+            self.hosts.iter().filter(|other| **other != host).map(|other| addr(*other)).collect();
+    }
+
+    /// Boots a host, or starts its agent.
+    fn start(&mut self, host: HostId) {
+        self.update_retry_join(host);
+
+        self.world.hosts[host.index()].is_retired = false;
+        self.world.start(host);
+    }
+
+    /// Performs an operation after which the agent stays down until it is started.
+    fn take_down(&mut self, host: HostId, operation: Operation) {
+        self.world.hosts[host.index()].is_retired = true;
+        self.operate(host, operation);
+    }
+
+    fn operate(&mut self, host: HostId, operation: Operation) {
+        self.world.operate(Step { number: 0, at: self.world.now, host, operation });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[ignore = "slow"]
+    fn rules_find_planted_mistakes() {
+        for (planted, rule) in [
+            (Planted::SilentDrain, Rule::QuorumHolds),
+            (Planted::DrainAlwaysWarns, Rule::WarningIsNeeded),
+            (Planted::PartialImport, Rule::KeysAreKept),
+            (Planted::InitInsteadOfRecover, Rule::ManualIsTrue),
+        ] {
+            let breaks = |number| {
+                let (verdict, ..) = run(&Seed::new(format!("planted/{number}")), Some(planted), false);
+                verdict.is_err_and(|(broken, _)| broken == rule)
+            };
+            assert!((0..100).any(breaks), "{planted:?} is not found");
+        }
+    }
+}
