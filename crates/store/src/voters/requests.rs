@@ -9,7 +9,7 @@ use villein_core::internal::store::{
 };
 use villein_core::limits::LEASE_VOTERS;
 use villein_core::text::Text;
-use villein_core::time::Duration;
+use villein_core::time::{Duration, Instant};
 
 /// Time in which a replica that runs has answered a heartbeat.
 const ANSWERING: Duration = Duration::from_millis(200);
@@ -26,6 +26,8 @@ pub(super) struct Served {
     proposed: Option<Proposal>,
     /// Their numbers, the latest first.
     committed: VecDeque<u64>,
+    /// When each of the latest evictions was first asked for.
+    arrivals: VecDeque<(u64, Instant)>,
 }
 
 /// The list that satisfies the request with this number.
@@ -36,6 +38,15 @@ struct Proposal {
 }
 
 impl Served {
+    fn first_arrival(&mut self, number: u64, now: Instant) -> Instant {
+        if let Some((_, at)) = self.arrivals.iter().find(|(known, _)| *known == number) {
+            return *at;
+        }
+        self.arrivals.push_front((number, now));
+        self.arrivals.truncate(REMEMBERED);
+        now
+    }
+
     pub(super) fn follow(&mut self, view: &View<'_>) {
         // The engine may have dropped the proposal.
         if view.is_settled
@@ -82,7 +93,10 @@ impl Reconfiguration {
                 unchanged
             }
             Request::Pin(names) => self.pin(names, view),
-            Request::Evict(name) => self.evict(name, view),
+            Request::Evict(name) => {
+                let asked_at = self.served.first_arrival(number, view.now);
+                self.evict(name, asked_at, view)
+            }
         };
         let result = match wanted.transpose()? {
             Ok(list) if list != *view.list => {
@@ -153,16 +167,17 @@ impl Reconfiguration {
         pins.iter().find(is_ineligible).map_or(Ok(()), |name| Err(Refusal::Ineligible(name.clone())))
     }
 
-    fn evict(&mut self, name: Text, view: &mut View<'_>) -> Wanted {
+    fn evict(&mut self, name: Text, asked_at: Instant, view: &mut View<'_>) -> Wanted {
         let mut list = view.list.clone();
-        // A host that has just left may have answered a moment ago.
-        let is_member = view.is_alive(&name);
+        // A host that has just stopped has answered a moment ago, so only later answers count.
+        let has_waited = view.now.since(asked_at) >= ANSWERING * 2;
+
         let is_meant =
             |seat: &&mut Seat| seat.name == name && seat.role != Role::Survivor && !seat.is_evicted;
         let mut seats = list.seats.iter_mut().filter(is_meant).collect::<Vec<_>>();
         for seat in &mut seats {
             match self.silence(seat, view.now) {
-                silence if is_member && silence < ANSWERING && self.is_up(seat, view.now) => {
+                silence if has_waited && silence < ANSWERING && self.is_up(seat, view.now) => {
                     return Err(Refusal::Answers(name));
                 }
                 silence if silence < SILENT => return Ok(None),
