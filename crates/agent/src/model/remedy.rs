@@ -135,7 +135,7 @@ remedies! {
     address_conflict() = "on the host with that MAC address ('ip link'), stop keepalived or remove the address; if 'villein duties' lists this duty under two names, correct the misspelled one";
 
     // Voters and the store
-    no_voters() = "run 'villein init' once, on any host; or join a cluster that has had it";
+    no_voters() = "run 'villein init' once, on any host; or join a cluster that has had it; after a restore from a backup, run 'villein voters recover'";
     missing_voter() = "start its agent, or add a host that can take its vote; 'villein voters' shows the progress";
     missing_static_voter() = "run Villein on that host, or correct lease_voters to names from 'villein members'; duties need a quorum of voters";
     lost_quorum(hosts) = "start the agents of {hosts}, or test the network to them with 'villein doctor'; if they are lost for good, run 'villein voters recover'";

@@ -10,7 +10,7 @@ use std::{fs, thread};
 agent_tests! {
     voters_replace_a_leaver_and_take_back_a_damaged_replica,
     recovery_needs_a_confirmation_and_raises_fencing_tokens,
-    commands_say_when_the_quorum_needs_their_host,
+    commands_warn_when_the_quorum_needs_their_host,
     safe_drains_at_once_leave_one_instance,
     renamed_host_exports_and_recovers_its_keys,
 }
@@ -99,7 +99,7 @@ fn recovery_needs_a_confirmation_and_raises_fencing_tokens(runtime: Runtime) {
     assert!(fencing_token(&survivor) > token + (1 << 45));
 }
 
-fn commands_say_when_the_quorum_needs_their_host(runtime: Runtime) {
+fn commands_warn_when_the_quorum_needs_their_host(runtime: Runtime) {
     let mut hosts = cluster(runtime, 21, "m", 3);
     assert_eq!(villein(&hosts[2], "drain -safe").stderr, "");
     let refused = villein(&hosts[1], "drain -safe");
