@@ -132,6 +132,10 @@ impl World {
 
     /// Has clients use the store while a failure lasts. The first one renews a session. A `broken` voter must not lead.
     fn probe(&mut self, clients: &[usize], session: SessionId, broken: Option<usize>) {
+        // The bounds are for replicas that keep some entries. Otherwise a voter that is one behind needs a snapshot, in tiny parts.
+        let replicas =
+            self.machines.iter_mut().filter_map(|machine| machine.replica.as_mut()?.replica.as_mut());
+        replicas.for_each(|replica| replica.compact_after(1 << 20));
         let began = self.now;
         let prober = |machine: &usize| Prober { machine: *machine, turn: 0, call: None, since: began };
         let mut probers: Vec<Prober> = clients.iter().take(3).map(prober).collect();

@@ -12,7 +12,7 @@ use villein_store::internal::{Action, DiskOp, Input, Replica};
 pub(super) struct Process {
     pid: u64,
     /// `None` before it has opened its file, and while it exits.
-    replica: Option<Box<Replica>>,
+    pub(super) replica: Option<Box<Replica>>,
     /// Time that a frame takes through the pipe.
     delay: Duration,
     pub(super) frozen_until: Instant,

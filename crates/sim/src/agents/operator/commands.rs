@@ -255,10 +255,24 @@ impl Operator<'_> {
         }
     }
 
-    /// Runs `init` on some host, and `voters recover` there if the error says so.
+    /// Runs `init` on some host, and then what its error says.
     pub(super) fn init_or_recover(&mut self) -> Verdict {
         let host = self.hosts[self.rng.below(self.hosts.len())];
-        match self.change_voters(host, "init", None)? {
+        let mut result = self.change_voters(host, "init", None)?;
+        // An image remembers the hosts that were removed after it was taken.
+        let error = result.as_ref().err().map(Text::to_string).unwrap_or_default();
+        if let Some((names, _)) =
+            error.strip_prefix("these members are not alive: ").and_then(|rest| rest.split_once('.'))
+        {
+            for name in names.split(", ") {
+                self.call_all(&[(
+                    host,
+                    AnyRequest::ForceLeave(ForceLeave { node: name.into(), prune: true }),
+                )])?;
+            }
+            result = self.change_voters(host, "init", None)?;
+        }
+        match result {
             Ok(_) => Ok(()),
             Err(why) if why.to_string().contains("villein voters recover") => self.recover(host),
             Err(why) => untrue(format!("init is refused: {why}")),

@@ -17,6 +17,7 @@ pub(super) enum Procedure {
     RollingReboot,
     RebootWithoutDrain,
     RestartAgents,
+    Reload,
     Add,
     AddClone,
     Remove,
@@ -24,6 +25,8 @@ pub(super) enum Procedure {
     ShrinkToOne,
     /// A host gets an empty disk under its old name
     Rebuild,
+    /// A machine at another address takes a host's name, with a copy of its disk or an empty one
+    ChangeAddress,
     ReplaceAll,
     RenameInTurn,
     RenameAtOnce,
@@ -63,6 +66,7 @@ impl Operator<'_> {
                 all[..some].iter().for_each(|host| self.operate(*host, Operation::Restart(Duration::ZERO)));
                 self.pass(Duration::from_secs(3))?;
             }
+            Procedure::Reload => all.iter().for_each(|host| self.operate(*host, Operation::ChangeReload)),
             Procedure::Add => (all.len()..HOSTS.min(all.len() + 2)).try_for_each(|_| self.add(None))?,
             Procedure::AddClone => {
                 (all.len()..HOSTS.min(all.len() + 1)).try_for_each(|_| self.add(Some(all[0])))?;
@@ -71,6 +75,7 @@ impl Operator<'_> {
             Procedure::ShrinkToOne => all[1..].iter().try_for_each(|host| self.remove(*host))?,
             Procedure::RemoveDead => self.remove_dead(all[0])?,
             Procedure::Rebuild => all.iter().take(some.min(3)).try_for_each(|host| self.rebuild(*host))?,
+            Procedure::ChangeAddress => self.change_address(all[0])?,
             Procedure::ReplaceAll if self.next_machine as usize + 2 * HOSTS > MACHINES => {}
             Procedure::ReplaceAll => {
                 all.iter().try_for_each(|host| self.add(None).and_then(|()| self.remove(*host)))?;
@@ -112,7 +117,6 @@ impl Operator<'_> {
     fn shuffled(&mut self) -> Vec<HostId> {
         let mut hosts = self.hosts.clone();
         self.rng.shuffle(&mut hosts);
-
         hosts
     }
 
@@ -246,6 +250,25 @@ impl Operator<'_> {
         self.take_down(host, Operation::Wipe(Duration::ZERO));
         self.stay_down()?;
         self.boot_new(host)?;
+        self.await_voters()
+    }
+
+    fn change_address(&mut self, old: HostId) -> Verdict {
+        if self.hosts.len() == 1 || !self.drain_if_safe(old)? {
+            return Ok(());
+        }
+        let token = self.token()?;
+        self.stop(old)?;
+        self.hosts.retain(|other| *other != old);
+        self.drained.remove(&old);
+        let new = self.install(token);
+        self.provision_mut(new).name = self.name(old).to_owned();
+        if self.rng.below(2) == 0 {
+            self.take_down(new, Operation::Clone(old, Duration::ZERO));
+            self.drained.insert(new);
+        }
+        self.hosts.clone().into_iter().for_each(|other| self.update_retry_join(other));
+        self.boot_new(new)?;
         self.await_voters()
     }
 
