@@ -46,11 +46,15 @@ fn boot_and_undrain(site: &Site, machine: &str) {
 fn reboot_in_pairs(site: &Site, machines: &[&str]) {
     for pair in machines.chunks(2) {
         thread::scope(|scope| {
-            pair.iter().for_each(|machine| drop(scope.spawn(|| drain_and_shut_down(site, machine))))
+            for machine in pair {
+                scope.spawn(|| drain_and_shut_down(site, machine));
+            }
         });
         // Longer than a lease.
         thread::sleep(Duration::from_secs(8));
-        pair.iter().for_each(|machine| boot_and_undrain(site, machine));
+        for machine in pair {
+            boot_and_undrain(site, machine);
+        }
     }
 }
 
