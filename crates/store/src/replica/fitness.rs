@@ -70,6 +70,8 @@ struct TcpTest {
     since: Instant,
     /// The followers that have not passed it, each with the last entry that it had stored before.
     pending: BTreeMap<ReplicaId, u64>,
+    /// Whether something has failed for want of TCP. Otherwise the test can only end the backoff.
+    has_cause: bool,
 }
 
 impl TcpTest {
@@ -118,11 +120,18 @@ impl Fitness {
         now.since(self.progressed_at) >= STALLED
     }
 
-    /// Begins a test of TCP, unless one is under way or has just been passed. An idle leader makes none, because each opens calls.
     pub(super) fn doubt_tcp(&mut self, raft: &Raft<Log>, now: Instant) {
+        self.begin_test(raft, now);
+        if let Some(test) = &mut self.test {
+            test.has_cause = true;
+        }
+    }
+
+    /// Begins a test of TCP, unless one is under way or has just been passed. An idle leader makes none, because each opens calls.
+    fn begin_test(&mut self, raft: &Raft<Log>, now: Instant) {
         if self.test.is_none() && self.test_at <= now {
             let pending = followers(raft).map(|id| (id, matched(raft, id))).collect();
-            self.test = Some(TcpTest { since: now, pending });
+            self.test = Some(TcpTest { since: now, pending, has_cause: false });
         }
     }
 
@@ -137,7 +146,11 @@ impl Fitness {
         self.observe_log(raft, now);
         if self.has_stalled(now) {
             self.doubt_tcp(raft, now);
+        } else if *tcp_failures > 0 {
+            // The backoff must not outlast its outage, or it would delay the reaction to the next one.
+            self.begin_test(raft, now);
         }
+
         // One is enough: it may reach voters that this leader does not.
         let has_successor = self.successor(raft).is_some();
         if self.is_disk_behind(now) && has_successor {
@@ -155,8 +168,9 @@ impl Fitness {
             self.test = None;
         } else if is_overdue {
             // Without an answer to its datagrams either, the leader has lost its quorum, and the engine ends its term.
+            let has_cause = test.has_cause;
             self.test = None;
-            if has_successor {
+            if has_cause && has_successor {
                 *tcp_failures += 1;
                 return Some(Fault::Tcp);
             }
