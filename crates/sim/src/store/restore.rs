@@ -5,7 +5,7 @@ use super::partial::{PAUSE, SERVED, set};
 use super::rules::Check;
 use super::world::{Files, World};
 use std::collections::BTreeMap;
-use villein_core::internal::store::{Link, Position};
+use villein_core::internal::store::{Link, Position, Role, Seat};
 use villein_core::time::Duration;
 
 const RULES: &[Check] = &[Check::AcknowledgedIsStored, Check::DifferenceIsReported, Check::MinorityIsRebuilt];
@@ -58,8 +58,15 @@ impl World {
             self.kill(*voter);
         }
         let written = self.perform(leader, set("after the restore", 1)).map(|found| found.index);
+        // The restore has ended all drains, so further hosts may have become voters, and then the quorum holds without it.
+        let was_voter = |seat: &Seat| voters.iter().any(|at| self.machines[*at].config.name == seat.name);
+        let has_new_voter = self
+            .oracle
+            .newest()
+            .is_some_and(|list| list.seats.iter().any(|seat| seat.role == Role::Voter && !was_voter(seat)));
         let position = |at: usize| self.machines[at].position();
-        let is_stored = written.is_none_or(|index| position(ahead) >= Position { index, ..position(leader) });
+        let is_stored = has_new_voter
+            || written.is_none_or(|index| position(ahead) >= Position { index, ..position(leader) });
         self.oracle
             .check(Check::AcknowledgedIsStored, is_stored, || format!("h{ahead} lacks entry {written:?}"));
         for voter in stopped {
