@@ -69,9 +69,13 @@ impl Reconfiguration {
         if !has_vote || list.has_quorum(|seat| stays(seat) && self.is_up(seat, view.now) && grants(seat)) {
             return Some(Margin::Holds);
         }
-        let may_be_restarting =
-            |seat: &Seat| stays(seat) && !self.is_up(seat, view.now) && self.silence(seat, view.now) < SILENT;
-        if list.seats.iter().any(may_be_restarting) {
+        // A host that was rebuilt becomes a candidate once its old seat is evicted.
+        let is_rebuilt = |seat: &Seat| {
+            !seat.is_evicted
+                && self.contacts.of_host(&seat.name).is_some_and(|report| report.id != Some(seat.id))
+        };
+        let may_return = |seat: &Seat| self.silence(seat, view.now) < SILENT || is_rebuilt(seat);
+        if list.seats.iter().any(|seat| stays(seat) && !self.is_up(seat, view.now) && may_return(seat)) {
             return None;
         }
         let target = self.target(view);
