@@ -82,9 +82,11 @@ impl World {
         let is_replaced = |world: &World| {
             let list = world.leader().and_then(|leader| world.machines[leader].link()).and_then(Link::list);
             list.is_some_and(|list| old.and_then(|id| list.seat(id)).is_none())
+                && world.machines[ahead].stored().id != old
         };
         *kept.entry(ahead).or_default() += 1;
-        let is_rebuilt = self.wait(REBUILT, is_replaced) && self.kept_logs(voters) == kept;
+        let is_rebuilt =
+            self.wait(REBUILT, is_replaced) && self.wait(PAUSE, |world| world.kept_logs(voters) == kept);
         let found = self.kept_logs(voters);
         self.oracle.check(Check::MinorityIsRebuilt, is_rebuilt, || {
             format!("h{ahead} differs, and the voters have kept {found:?} logs")

@@ -183,6 +183,8 @@ impl Replica {
     fn differ_from_leader(&mut self, host: Text, out: &mut Vec<Action>) {
         self.comparison.follow(self.node.raft.term);
         self.comparison.differs_from_leader = true;
+        self.has_differed = true;
+
         out.push(Action::ToAgent(ToAgent::Diverged(host)));
     }
 

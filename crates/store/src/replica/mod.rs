@@ -104,6 +104,8 @@ pub struct Replica {
     /// How often in a row it has given way because TCP has failed.
     tcp_failures: u32,
     comparison: Comparison,
+    /// Whether its contents have differed from those of any leader.
+    has_differed: bool,
     /// Whether it has given way because most voters differ from it.
     has_given_way_to_majority: bool,
     /// Set until this replica has written a file of its own.
@@ -166,7 +168,9 @@ impl Replica {
             fitness: None,
             tcp_failures: 0,
             comparison: Comparison::default(),
+            has_differed: false,
             has_given_way_to_majority: false,
+
             unowned,
         };
         if replica.unowned.is_none() {
@@ -207,6 +211,13 @@ impl Replica {
         let mut has_ticked = false;
         match input {
             Input::Written => self.on_written(now, out),
+            // It may have the only copy of some writes, and has lost its seat before it could be rebuilt.
+            Input::FromAgent(ToReplica::Discard) if self.has_differed => {
+                out.push(Action::ToAgent(ToAgent::SetAside(
+                    "its contents differ from those of the leader".to_owned(),
+                )));
+                return out.push(Action::Exit(vec![DiskOp::SetAside, DiskOp::SyncDirectory], Ok(())));
+            }
             Input::FromAgent(ToReplica::Discard) => {
                 return out.push(Action::Exit(vec![DiskOp::Remove], Ok(())));
             }

@@ -128,13 +128,14 @@ impl Link {
 
     pub(super) fn on_replica_message(&mut self, message: ToAgent, cx: &mut Cx<'_>) {
         match message {
-            _ if self.supervisor.process == Process::Stopping => {}
-            ToAgent::Status(status) => self.on_status(status, cx),
-            ToAgent::List(list) => self.accept(list, cx),
             ToAgent::SetAside(why) => {
                 self.unowned = None;
                 cx.out.push(Action::Note(Note::SetAside(why)));
             }
+            _ if self.supervisor.process == Process::Stopping => {}
+            ToAgent::Status(status) => self.on_status(status, cx),
+            ToAgent::List(list) => self.accept(list, cx),
+
             ToAgent::Unowned(log) => self.on_unowned(log, cx.now),
             ToAgent::Diverged(other) => self.on_diverged(other, cx),
             ToAgent::Upgraded(version) => cx.out.push(Action::Note(Note::Upgraded(version))),
