@@ -164,10 +164,7 @@ impl World {
             Fault::FailingDisk => machine.failing_until = until,
             Fault::HungDisk => machine.hung_until = until,
             Fault::LostTcp => machine.lacks_tcp_until = until,
-            Fault::CutLink => {
-                let other = self.rng.below(self.machines.len());
-                self.cuts.push(Cut { from: 1 << at, to: 1 << other & !(1 << at), until });
-            }
+            Fault::CutLink => self.cut_direction(at, until),
             Fault::Clone | Fault::Twin => self.duplicate(fault, at),
             Fault::Recover => self.split_and_recover(at),
             _ => self.damage(fault, at),
@@ -175,6 +172,14 @@ impl World {
         if self.machines[at].agent.is_none() {
             self.agenda.plan(until, Scheduled::Boot(at));
         }
+    }
+
+    fn cut_direction(&mut self, at: usize, until: Instant) {
+        let other = self.rng.below(self.machines.len());
+        self.cuts.push(Cut { from: 1 << at, to: 1 << other & !(1 << at), until });
+        // With the other direction cut too, each may have taken the other for failed.
+        self.notify(at, until, AgentEvent::Gossip);
+        self.notify(other, until, AgentEvent::Gossip);
     }
 
     fn allows(&self, fault: Fault, at: usize) -> bool {
