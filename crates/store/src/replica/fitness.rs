@@ -127,7 +127,7 @@ impl Fitness {
         }
     }
 
-    /// Begins a test of TCP, unless one is under way or has just been passed. An idle leader makes none, because each opens calls.
+    /// Begins a test of TCP, unless one is under way or has just been passed. Tests need a reason, because each opens calls.
     fn begin_test(&mut self, raft: &Raft<Log>, now: Instant) {
         if self.test.is_none() && self.test_at <= now {
             let pending = followers(raft).map(|id| (id, matched(raft, id))).collect();
