@@ -211,6 +211,10 @@ pub mod model {
         }
     }
 
+    pub mod ssh {
+        pub use crate::model::ssh::*;
+    }
+
     pub mod tags {
         pub use crate::model::tags::*;
     }

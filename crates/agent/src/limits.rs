@@ -369,6 +369,10 @@ pub const EXEC_PART: usize = 64 << 10;
 /// Bytes of a command line, and of its input.
 pub const EXEC_INPUT: usize = 1 << 20;
 
+/// Time in which the signature for a nonce must arrive. A host in between can delay a signed command by this much. It
+/// exceeds the silence that ends a call, so a slow network ends no request that would run unsigned.
+pub(crate) const EXEC_NONCE_LIFETIME: Duration = Duration::from_secs(30);
+
 /// Tests of the network that run at once, own ones and those of others.
 pub const EXAMS: usize = 256;
 

@@ -174,6 +174,9 @@ shell is involved: for pipes and variables, allow one, as in 'sh -c *'.
 Identical results are grouped. Ctrl-C stops the commands. Everything after the
 start of COMMAND is passed to it, even without --.
 
+A host that has exec.authorized_keys also needs a signature. The path of the
+private key comes from -signing-key, or else from $VILLEIN_SIGNING_KEY.
+
 Exits with status 0 if the command succeeded on every host, 2 if a host did not
 respond, and 1 otherwise.";
 

@@ -363,7 +363,7 @@ impl Client {
         })
     }
 
-    fn subscribe(&mut self, request: &Request) -> Result<u64, RpcError> {
+    pub(crate) fn subscribe(&mut self, request: &impl Command) -> Result<u64, RpcError> {
         self.call_with_timeout::<()>(request)?;
         self.subscriptions.insert(self.session.seq);
         Ok(self.session.seq)

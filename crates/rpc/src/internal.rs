@@ -126,6 +126,14 @@ records! {
         pub state: Text = "State",
     }
 
+    /// Body of `exec-proof`.
+    pub struct ExecProof {
+        /// The `Seq` of the `exec-signed` request.
+        pub exec: u64 = "Exec",
+        /// The selector and the signature (exec.md 3). The agent forwards them unread.
+        pub proof: Vec<u8> = "Proof",
+    }
+
     /// Body of `instances`.
     pub struct InstancesOf {
         /// Names of the services that are wanted; empty for all.
@@ -416,6 +424,11 @@ impl From<Heed> for AwaitDrain {
 /// Sends any request whose reply has no body, and waits for as long as that takes.
 pub fn perform_any(client: &mut Client, request: &AnyRequest) -> Result<(), RpcError> {
     client.call(request, None)
+}
+
+/// Sends any request that records follow, and returns their `Seq`.
+pub fn subscribe(client: &mut Client, request: &AnyRequest) -> Result<u64, RpcError> {
+    client.subscribe(request)
 }
 
 /// Moves a duty, and waits until the agent reports the outcome. Agents before release 0.5 refuse, and close the connection.

@@ -225,6 +225,10 @@ requests! {
         DrainWithReason(crate::internal::DrainWithReason) = "drain-with-reason" => Header,
         /// `margin`: whether the quorum would hold without this host, and without all others that are drained or away.
         Margin(crate::internal::MarginFor) = "margin" => Body,
+        /// `exec-signed`: like `exec`, for a client that can sign. The target's nonce follows as a line, like those of `monitor`.
+        ExecSigned(Exec) = "exec-signed" => Header,
+        /// `exec-proof`: the signature for that nonce.
+        ExecProof(crate::internal::ExecProof) = "exec-proof" => Header,
     }
 }
 

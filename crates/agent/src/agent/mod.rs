@@ -189,9 +189,9 @@ impl Agent {
         claim::add_token_seeds(&mut settings, &snapshot.restored);
         let mut rng = Rng::new(seed);
         // Recordings depend on this order: a new seed goes at the end.
-        let [node_seed, discovery, healing, events, doctor, leases, why, catalog_seed, index, store] =
+        let [node_seed, discovery, healing, events, doctor, leases, why, catalog_seed, index, store, exec] =
             std::array::from_fn(|_| rng.seed());
-        let seeds = Seeds { discovery, healing, events, leases, store };
+        let seeds = Seeds { discovery, healing, events, leases, store, exec };
         let features = Features::new(&mut settings, &snapshot.restored, &seeds, now);
         let new_node = match capabilities {
             _ if settings.is_embedded => new_embedded_node,

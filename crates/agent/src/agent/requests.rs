@@ -51,7 +51,7 @@ impl Agent {
                 self.ops.drain.begin(id, &body, false, self.clock.now);
             }
             Body::AwaitDrain(body) => self.ops.drain.begin(id, &body, true, self.clock.now),
-            Body::Exec(body) => self.send(exec::Input::Request(id, body), out),
+            Body::Exec(_) | Body::ExecSigned(_) | Body::ExecProof(_) => self.on_exec(id, body, out),
             Body::Lock(body) => self.send(duties::Input::Lock(id, body), out),
             Body::GuardReport(body) => self.send(duties::Input::GuardStatus(id, body), out),
             Body::LockState(body) => self.send(duties::Input::GuardState(id, body), out),
@@ -82,6 +82,17 @@ impl Agent {
             Body::Stats => self.respond_with_stats(id, may_change, out),
             // The protocols forward whatever they do not answer themselves.
             _ => self.respond(id, Response::Done(Err(refusal::UNSUPPORTED_COMMAND.to_owned())), out),
+        }
+    }
+
+    fn on_exec(&mut self, id: RequestId, body: Body, out: &mut Outbox) {
+        match body {
+            Body::Exec(body) => self.send(exec::Input::Request(id, body), out),
+            Body::ExecSigned(body) => self.send(exec::Input::SignedRequest(id, body), out),
+            Body::ExecProof(body) => {
+                self.send(exec::Input::Proof(RequestId { seq: body.exec, ..id }, &body.proof), out);
+            }
+            _ => unreachable!("only the requests of exec are routed here"),
         }
     }
 

@@ -87,6 +87,8 @@ impl Need {
             | Request::Ended(_)
             | Request::MoveDuty(_)
             | Request::ChangeVoters(_)
+            | Request::ExecSigned(_)
+            | Request::ExecProof(_)
             | Request::Exec(_) => Need::Keys,
         }
     }

@@ -94,5 +94,10 @@ pub fn key_errors(file: &RawConfig) -> Vec<Diagnostic> {
     errors.extend(duty::validate(file).errors);
     errors.extend(entries(&file.services, service::parse).errors);
     errors.extend(allowed(file).err().map(|(at, why)| Diagnostic::fatal(format!("exec.allow[{at}]"), why)));
+    errors.extend(
+        super::values::authorized_keys(file)
+            .filter_map(Result::err)
+            .map(|(key, why)| Diagnostic::fatal(key, why.to_owned())),
+    );
     errors
 }

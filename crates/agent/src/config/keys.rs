@@ -223,6 +223,12 @@ macro_rules! table {
                     kv_optional: Flag { default: "false", reload: true },
                 }
             }
+            since "0.6" {
+                "Remote execution": {
+                    /// Ed25519 public keys, each the line of a .pub file from ssh-keygen; if there are any, this host runs only requests signed with one of them
+                    exec_authorized_keys: Texts { key: "exec.authorized_keys", reload: true },
+                }
+            }
         }
 
         $generate! {

@@ -88,6 +88,25 @@ fn reload_applies_later_keys_unless_restricted() {
 }
 
 #[test]
+fn released_interface_never_keeps_the_allowlist_without_its_keys() {
+    let keys = r#"{"exec": {"authorized_keys": "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIP09gKk7UzowcHCBqbyWE6QaTjRF1jfVaO/KLjrDnARv a, b"}}"#;
+    let files = files(&[r#"{"exec": {"allow": ["id"]}}"#, keys]);
+    let reloaded = |is_restricted| {
+        let mut reloader = Reloader::new(RawSources::default(), is_restricted);
+        let plan = reloader.plan(&files, &Settings::new(testing::config()), &Tags::new());
+        let exec = plan.expect("the files are valid").dynamic.exec;
+        (exec.is_on(), exec.keys.len())
+    };
+    assert_eq!([false, true].map(reloaded), [(true, 1), (false, 0)]);
+    let merged = settings::merge(&files, &File::default()).expect("the files are valid");
+    assert!(
+        merged.file.exec_allow.is_empty() && merged.warnings[1].starts_with("remote execution is disabled")
+    );
+    let error = super::decode::decode(keys.as_bytes()).expect_err("the key cannot be dropped");
+    assert!(error.to_string().contains("cannot verify signatures"), "{error}");
+}
+
+#[test]
 fn every_key_of_a_duty_changes_its_fingerprint() {
     let mut duties = vec![RawDuty::default(); RawDuty::KEYS.len() + 1];
     for (index, duty) in duties.iter_mut().enumerate() {

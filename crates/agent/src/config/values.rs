@@ -7,7 +7,7 @@ use super::decoder::{Problem, decode};
 use super::diagnostic::key_errors;
 use super::raw::RawConfig;
 use super::{Changes, DNS_DOMAIN, Facility, Family, LEASE_TIME, LogFormat, PROFILE, RETRY_INTERVAL, Runtime};
-use crate::config::entry::exec::Allowed;
+use crate::config::entry::exec::{Allowed, AuthorizedKey};
 use crate::config::entry::handler::Handler;
 use crate::config::entry::{consul, docker, duty};
 use crate::config::kept;
@@ -80,7 +80,22 @@ pub fn handlers(file: &RawConfig) -> Result<Vec<Handler>, String> {
 
 /// Allowlist for remote execution.
 pub fn exec(file: &RawConfig) -> Result<Allowed, String> {
-    allowed(file).map_err(|(at, why)| format!("Invalid exec allowlist: 'exec.allow[{at}]' {why}"))
+    let mut allowed =
+        allowed(file).map_err(|(at, why)| format!("Invalid exec allowlist: 'exec.allow[{at}]' {why}"))?;
+    allowed.keys = authorized_keys(file)
+        .collect::<Result<_, _>>()
+        .map_err(|(key, why)| format!("Invalid public key: '{key}' {why}"))?;
+    Ok(allowed)
+}
+
+/// Each entry of `exec.authorized_keys`. `Err` has its key and the reason.
+pub(super) fn authorized_keys(
+    file: &RawConfig,
+) -> impl Iterator<Item = Result<AuthorizedKey, (String, &'static str)>> {
+    let lines = file.exec_authorized_keys.iter().enumerate();
+    lines.map(|(at, line)| {
+        AuthorizedKey::new(line).map_err(|why| (format!("exec.authorized_keys[{at}]"), why))
+    })
 }
 
 pub(super) fn allowed(file: &RawConfig) -> Result<Allowed, (usize, String)> {

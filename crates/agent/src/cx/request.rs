@@ -44,6 +44,8 @@ pub(crate) enum Response {
     Node(RequestKind, villein_core::command::Reply),
     /// Output or the end of a remote command. If `more` is set, that call has further output.
     Exec { records: Vec<ExecRecord>, more: Option<StreamId> },
+    /// The nonce that the target of a remote command wants signed.
+    ExecNonce([u8; 32]),
     /// A change of the lease that the client holds or waits for.
     Lease(LeaseRecord),
     /// An order for the guard of a duty, as JSON.

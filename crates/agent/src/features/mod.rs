@@ -125,6 +125,7 @@ pub(crate) struct Seeds {
     pub(crate) events: [u8; 32],
     pub(crate) leases: [u8; 32],
     pub(crate) store: [u8; 32],
+    pub(crate) exec: [u8; 32],
 }
 
 impl Features {
@@ -139,7 +140,7 @@ impl Features {
             files: files::Files::new(restored),
             health,
             instances: instances::Instances::default(),
-            exec: exec::Exec::default(),
+            exec: exec::Exec::new(seeds.exec),
             store: store::Store::new(seeds.store),
             duties: duties::Duties::new(seeds.leases),
             dns: dns::Dns::new(settings, now),

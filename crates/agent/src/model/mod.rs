@@ -20,5 +20,6 @@ pub(crate) mod records;
 pub(crate) mod remedy;
 pub(crate) mod service;
 pub(crate) mod shutdown;
+pub(crate) mod ssh;
 pub(crate) mod tags;
 pub(crate) mod voters;

@@ -11,10 +11,13 @@ use std::net::SocketAddr;
 use villein_core::text::Text;
 use villein_core::wire::native;
 
+/// Trailer of [`PeerMessage::Run`] from a caller that answers a challenge. Hosts that need no signature ignore it.
+pub(crate) const CAN_SIGN: &[u8] = &[1];
+
 /// A message in a call.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum PeerMessage<'a> {
-    /// Run this command. The first message of the agent that asks.
+    /// Run this command. The first message of the agent that asks. Its trailer may be [`CAN_SIGN`].
     Run(#[serde(borrow)] Request<'a>),
     /// End the command.
     Stop,
@@ -114,6 +117,10 @@ pub(crate) enum PeerMessage<'a> {
     Store(#[serde(serialize_with = "raw")] &'a [u8]),
     /// So many more bytes of such messages have arrived.
     StoreAck(usize),
+    /// The command runs only with a signature that covers this nonce. Only for callers that sent [`CAN_SIGN`].
+    Challenge([u8; 32]),
+    /// The answer to that (exec.md 3).
+    Proof(#[serde(serialize_with = "raw")] &'a [u8]),
 }
 
 /// A duty in the configuration of a host, or a lock that is stuck there.

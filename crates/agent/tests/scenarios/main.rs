@@ -27,5 +27,6 @@ mod rpc_transcripts;
 mod send_failures;
 mod service_view;
 mod services;
+mod signed_exec;
 mod status;
 mod voters;

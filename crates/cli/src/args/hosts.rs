@@ -1,6 +1,7 @@
 //! Flags of `drain` and `exec`.
 
 use clap::Args;
+use std::path::PathBuf;
 use villein_core::text::Text;
 
 use super::{Kinds, RpcArgs};
@@ -68,6 +69,9 @@ pub struct ExecArgs {
     /// Forward standard input to the command, up to 1 MiB
     #[arg(long, switch = false)]
     pub stdin: bool,
+    /// Private Ed25519 key from ssh-keygen, for hosts that run only signed requests
+    #[arg(long, path = "PATH")]
+    pub(crate) signing_key: Option<PathBuf>,
     /// Number of hosts to run on concurrently, such as 2 or 10% [default: all]
     #[arg(long, text = "NUMBER")]
     pub at_once: Option<Text>,

@@ -5,8 +5,10 @@
 //! `results` groups identical results and prints them. Invariant: each selected host appears in the output once.
 
 mod driver;
+mod key_file;
 mod pace;
 mod results;
+mod signer;
 mod targets;
 
 use std::io::{self, Read, Write};
@@ -18,12 +20,14 @@ use villein_agent::internal::client::exec::Dispatcher;
 use villein_agent::internal::config::lint::command::quoted;
 use villein_agent::internal::config::lint::name;
 use villein_core::time::Instant;
+use villein_rpc::internal::is_at_least;
 use villein_rpc::request::{Exec, MemberFilter};
 use villein_rpc::response::{Listing, Member};
 use villein_rpc::{Client, RpcError, Text};
 
 use self::driver::Driver;
 use self::results::Printer;
+use self::signer::Signer;
 use super::catalog::Catalog;
 use super::{Failure, Outcome, connect, failed, format_named, members, warn};
 use crate::args::ExecArgs;
@@ -56,11 +60,19 @@ fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) ->
     let format = format_named(&args.format).ok_or(Failure::Misuse(Some("-format must be text or json")))?;
     let time_limit =
         u64::try_from(args.timeout_ns).map_err(|_| Failure::Misuse(Some("-timeout cannot be negative")))?;
+    let mut key = key_file::load(args.signing_key.as_deref()).map_err(|why| Failure::Message(why.into()))?;
     let input = if args.stdin { Some(standard_input()?) } else { None };
     let most = INPUT_UNDER_WAY / input.as_ref().map_or(1, Vec::len).max(1);
     let interrupted = Arc::new(AtomicBool::new(false));
     signal_hook::flag::register(SIGINT, interrupted.clone())?;
     let mut client = connect(&args.rpc)?;
+    // An older agent closes the connection at a request that it does not know.
+    if key.is_some() && !is_at_least(&client.stats().map_err(failed("Error querying the agent"))?, [0, 6]) {
+        warn(
+            "The local agent cannot forward signatures, so the requests are unsigned. Upgrade it to Villein 0.6.",
+        );
+        key = None;
+    }
     let Listing { members, incomplete } =
         list_hosts(&mut client, &args.services).map_err(failed("Error retrieving members"))?;
     if let Some(text) = members::incomplete_warning(&incomplete) {
@@ -73,7 +85,9 @@ fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) ->
     let dispatcher = Dispatcher::new(targets, &pace, &members, Instant::ORIGIN)
         .map_err(|why| Failure::Message(why.into()))?;
     let request = Exec { command: args.words.clone(), input, user: user(), ..Exec::default() };
-    let mut driver = Driver::new(dispatcher, printer, client, request);
+    let selector = targets::selector(args)?;
+    let signer = key.map(|key| Signer::new(key, selector, &request));
+    let mut driver = Driver::new(dispatcher, printer, client, request, signer);
     let lost = driver.run(&interrupted, out);
     if driver.printer.is_idle() && lost.is_err() {
         return lost;

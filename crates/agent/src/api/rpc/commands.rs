@@ -74,7 +74,12 @@ impl Session {
             }
 
             // These are acknowledged at once, and records follow.
-            Request::Exec(_) | Request::Lock(_) | Request::LockState(_) | Request::GuardReport(_) => {
+            Request::Exec(_)
+            | Request::ExecSigned(_)
+            | Request::ExecProof(_)
+            | Request::Lock(_)
+            | Request::LockState(_)
+            | Request::GuardReport(_) => {
                 self.has_commands = true;
                 self.forward(seq, request, cx);
                 self.accept(seq, None, cx)

@@ -235,6 +235,11 @@ impl Rpc {
                     session.put_exec(seq, &records, more, cx);
                 }
             }
+            Response::ExecNonce(nonce) => {
+                if let Some(session) = self.sessions.get_mut(&conn) {
+                    session.put_nonce(seq, &nonce, cx);
+                }
+            }
             Response::Kv(outcome) => {
                 if let Some(session) = self.sessions.get_mut(&conn) {
                     session.put_kv(seq, &outcome, cx);

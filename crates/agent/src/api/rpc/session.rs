@@ -253,6 +253,12 @@ impl Session {
         }
     }
 
+    /// Sends the nonce that the client is to sign. `ExecRecord` is frozen, so it travels as a line, in base64.
+    pub(super) fn put_nonce(&mut self, seq: u64, nonce: &[u8], cx: &mut Cx<'_>) {
+        let line = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, nonce);
+        self.write(&encoded(seq, &Record::Log(line.into())), cx);
+    }
+
     /// Sends an order to a guard.
     pub(super) fn put_order(&mut self, seq: u64, order: Vec<u8>, cx: &mut Cx<'_>) {
         self.write(&encoded(seq, &Record::Log(order.into())), cx);

@@ -1,14 +1,16 @@
 //! `villein exec`: decides on which hosts the command runs, and when.
 //!
 //! [`targets`] sorts the matching members, [`rollout`] paces them, [`reserve`] enforces `-keep`, and [`dispatcher`] is the
-//! machine around the three.
+//! machine around the three. [`signing`] defines what a signature covers.
 
 mod dispatcher;
 mod reserve;
 mod rollout;
+mod signing;
 mod targets;
 
 pub use self::dispatcher::{Action, Dispatcher, HostResult, Input};
+pub use self::signing::{Nonce, Proof, Selector, Statement, hash};
 pub use self::targets::{Targets, hosts_of, natural_order};
 
 use villein_core::time::Duration;

@@ -49,10 +49,8 @@ impl Targets {
     }
 
     fn fate(&self, member: &Member) -> Decision {
-        let drain =
-            member.tags.get(UNAVAILABLE_TAG.as_bytes()).map(Text::to_string).filter(|why| is_drain(why));
         let status = member.status.to_string();
-        match (&status[..], drain) {
+        match (&status[..], drain_of(member)) {
             ("alive", Some(why)) if !self.all => Decision::Skipped(why),
             ("alive", _) => Decision::Asked,
             // A node that has left is no member any more, only remembered.
@@ -70,6 +68,11 @@ impl Targets {
             }
         }
     }
+}
+
+/// Why a member is out of service, if it is drained.
+pub(super) fn drain_of(member: &Member) -> Option<String> {
+    member.tags.get(UNAVAILABLE_TAG.as_bytes()).map(Text::to_string).filter(|why| is_drain(why))
 }
 
 /// The members that have any of these services, each as the host of one that is out of service, if there is one.

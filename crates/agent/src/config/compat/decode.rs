@@ -1,4 +1,4 @@
-//! Decodes a configuration file into a frozen [`File`]. Later keys are checked, and then dropped.
+//! Decodes a configuration file into a frozen [`File`]. Later keys are checked, and then dropped, unless that would be unsafe.
 
 pub use crate::config::decoder::Problem;
 pub use crate::text::suggest::nearest;
@@ -71,7 +71,16 @@ impl std::error::Error for DecodeError {}
 
 /// Decodes a file.
 pub fn decode(bytes: &[u8]) -> Result<Decoded, DecodeError> {
-    decoder::decode(bytes).map(Decoded::of).map_err(|decoder::DecodeError { text, problems, understood }| {
+    let decoded = decoder::decode(bytes).map_err(|decoder::DecodeError { text, problems, understood }| {
         DecodeError { text, problems, understood: Box::new(Decoded::of(*understood)) }
-    })
+    })?;
+    if decoded.file.exec_authorized_keys.is_empty() {
+        return Ok(Decoded::of(decoded));
+    }
+    // Without these keys, the allowlist of this or another file would admit unsigned requests.
+    let (key, understood) = ("exec.authorized_keys".to_owned(), Box::new(Decoded::of(decoded)));
+    let reason = "is not supported, because this program cannot verify signatures".to_owned();
+    let text = format!("'{key}' {reason}");
+    let problem = Problem { line: understood.line(&key), key, reason, remedy: String::new() };
+    Err(DecodeError { text, problems: vec![problem], understood })
 }

@@ -33,6 +33,13 @@ pub(super) fn restrict(merged: &mut MergedSources) {
     }
     let keys = later.into_iter().map(|(key, _)| key).collect::<Vec<_>>().join(", ");
     merged.warnings.push(format!("this program does not support these settings, and ignores them: {keys}"));
+    if !merged.file.exec_authorized_keys.is_empty() {
+        // Without its keys, the allowlist would admit unsigned requests.
+        merged.file.exec_allow.clear();
+        merged
+            .warnings
+            .push("remote execution is disabled, because this program cannot verify signatures".to_owned());
+    }
     merged.file = RawConfig::from(&File::from(&merged.file));
 }
 

@@ -1,8 +1,9 @@
-//! The allowlist of commands that other hosts may run on this one (`exec`).
+//! The allowlist of commands that other hosts may run on this one, and the keys that must sign them (`exec`).
 //!
 //! Entries and commands are compared argument by argument, so an argument cannot inject another. Invariant: an empty list
 //! allows nothing.
 
+use crate::model::ssh::PublicKey;
 use villein_core::character;
 use villein_core::text::Text;
 
@@ -14,6 +15,23 @@ pub struct Allowed {
     pub(crate) plain: bool,
     /// User who runs the commands; `None` for the user of the agent.
     pub(crate) user: Option<Text>,
+    /// If there are any, every request needs a signature by one of them.
+    pub(crate) keys: Vec<AuthorizedKey>,
+}
+
+/// An entry of `exec.authorized_keys`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct AuthorizedKey {
+    pub(crate) key: PublicKey,
+    /// Its fingerprint and comment, for the log.
+    pub(crate) shown: String,
+}
+
+impl AuthorizedKey {
+    pub(crate) fn new(line: &[u8]) -> Result<AuthorizedKey, &'static str> {
+        let (key, comment) = PublicKey::parse_line(line)?;
+        Ok(AuthorizedKey { key, shown: format!("{} {comment}", key.fingerprint()).trim_end().to_owned() })
+    }
 }
 
 /// One entry of the list.
@@ -29,7 +47,7 @@ impl Allowed {
     pub(crate) fn new(entries: &[Text], plain: bool, user: Option<Text>) -> Result<Allowed, (usize, String)> {
         let patterns =
             entries.iter().enumerate().map(|(at, entry)| Pattern::new(entry).map_err(|why| (at, why)));
-        Ok(Allowed { patterns: patterns.collect::<Result<_, _>>()?, plain, user })
+        Ok(Allowed { patterns: patterns.collect::<Result<_, _>>()?, plain, user, keys: Vec::new() })
     }
 
     /// Whether any command is allowed.

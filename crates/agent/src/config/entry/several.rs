@@ -24,6 +24,8 @@ pub(crate) fn takes_one(key: &str, text: &[u8]) -> bool {
         // Serf refuses them.
         "start_join" | "retry_join" => return false,
         "exec.allow" | "duties.addresses" | "duties.routes" => b",;\n",
+        // Its own parser rejects several lines.
+        "exec.authorized_keys" => b"",
         _ => b",;\n\t ",
     };
     !text.is_empty() && !text.iter().any(|byte| separators.contains(byte))

@@ -50,6 +50,7 @@ const OTHER_WORDS: &[(&str, &str, &[&str], &str)] = &[
     ("event_handlers", "command", &["script", "cmd", "run"], ""),
     ("event_handlers", "filter", &["event", "events", "type"], ""),
     ("exec", "allow", &["commands", "allowlist", "whitelist"], ""),
+    ("exec", "authorized_keys", &["keys", "public_keys", "signers", "allowed_signers"], ""),
 ];
 
 /// Message about an unknown key in the object `parent`, whose known keys are `names`.

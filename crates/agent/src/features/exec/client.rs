@@ -8,7 +8,7 @@ use crate::cx::effect::ReplyTo;
 use crate::cx::request::{RequestId, Response};
 use crate::io::{ChildStatus, Conn};
 use crate::limits::{EXEC_INPUT, EXEC_POSTPONED};
-use crate::model::peer::{PeerMessage, Piece, Request};
+use crate::model::peer::{CAN_SIGN, PeerMessage, Piece, Request};
 use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -27,11 +27,24 @@ const TOO_MANY: &str = "this agent has too many commands in progress: run fewer 
 pub(crate) struct Requests {
     calls: BTreeMap<StreamId, RequestId>,
     /// Commands that wait for the end of a restart.
-    postponed: BTreeMap<RequestId, request::Exec>,
+    postponed: BTreeMap<RequestId, (request::Exec, Signing)>,
+    /// Requests that have left, and whose signature may still be needed.
+    signing: BTreeMap<RequestId, Signing>,
+}
+
+/// Progress of a request's signature. Each step happens once, so a target cannot flood a client with nonces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Signing {
+    /// The client has no key.
+    Off,
+    /// The client signs if the target sends a nonce.
+    Offered,
+    /// The client has the nonce.
+    Challenged,
 }
 
 impl Requests {
-    pub(crate) fn ask(&mut self, client: RequestId, asked: request::Exec, cx: &mut Cx<'_>) {
+    pub(super) fn ask(&mut self, client: RequestId, asked: request::Exec, signing: Signing, cx: &mut Cx<'_>) {
         let refuse = |why: &str, cx: &mut Cx<'_>| send_end(client, ExecEnd::Refused(why.into()), cx);
         let length: usize = asked.command.iter().map(|word| word.len() + 1).sum();
         let input = asked.input.as_deref().unwrap_or_default();
@@ -48,7 +61,7 @@ impl Requests {
             if self.postponed.len() >= EXEC_POSTPONED {
                 return refuse(TOO_MANY, cx);
             }
-            self.postponed.insert(client, asked);
+            self.postponed.insert(client, (asked, signing));
             return;
         }
         if !member.versions.take_calls() {
@@ -61,17 +74,35 @@ impl Requests {
             command: asked.command.iter().map(Text::as_bytes).collect(),
             input,
         });
-        let call =
-            Command::Call { to: SocketAddr::new(member.addr.ip(), member.port), body: request.encode() };
+        let mut body = request.encode().into_vec();
+        if signing == Signing::Offered {
+            self.signing.insert(client, signing);
+            body.extend(CAN_SIGN);
+        }
+        let call = Command::Call { to: SocketAddr::new(member.addr.ip(), member.port), body: body.into() };
         cx.command(ReplyTo::Exec(client), call);
     }
 
     /// Asks the hosts whose restart is over.
     pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
-        let due: Vec<_> = self.postponed.extract_if(.., |_, asked| !is_restarting(asked, cx)).collect();
-        for (client, asked) in due {
-            self.ask(client, asked, cx);
+        let due: Vec<_> = self.postponed.extract_if(.., |_, (asked, _)| !is_restarting(asked, cx)).collect();
+        for (client, (asked, signing)) in due {
+            self.ask(client, asked, signing, cx);
         }
+    }
+
+    /// Forwards a signature, unless its request has ended or was stopped meanwhile.
+    pub(super) fn prove(&mut self, client: RequestId, proof: &[u8], cx: &mut Cx<'_>) {
+        if self.signing.get(&client) == Some(&Signing::Challenged)
+            && let Some(call) = self.call_of(client)
+        {
+            self.signing.remove(&client);
+            cx.send(call, &PeerMessage::Proof(proof));
+        }
+    }
+
+    fn call_of(&self, client: RequestId) -> Option<StreamId> {
+        self.calls.iter().find(|(_, asked)| **asked == client).map(|(call, _)| *call)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -82,6 +113,7 @@ impl Requests {
         if let Reply::Calling { call } = reply {
             self.calls.insert(*call, client);
         } else {
+            self.signing.remove(&client);
             send_end(client, ExecEnd::Refused(TOO_MANY.into()), cx);
         }
     }
@@ -91,7 +123,8 @@ impl Requests {
             let why = "its agent is restarting; the command was not started";
             return send_end(client, ExecEnd::Lost(why.into()), cx);
         }
-        let Some((&call, _)) = self.calls.iter().find(|(_, asked)| **asked == client) else { return };
+        let Some(call) = self.call_of(client) else { return };
+        self.signing.remove(&client);
         if !cx.node.is_ringing(call) {
             return cx.send(call, &PeerMessage::Stop);
         }
@@ -107,6 +140,7 @@ impl Requests {
 
     pub(crate) fn forget(&mut self, conn: Conn, cx: &mut Cx<'_>) {
         self.postponed.retain(|client, _| client.conn != conn);
+        self.signing.retain(|client, _| client.conn != conn);
         self.calls.retain(|call, client| {
             let stays = client.conn != conn;
             if !stays {
@@ -138,6 +172,14 @@ impl Requests {
                         }
                     })
                 }
+                Some(PeerMessage::Challenge(nonce)) => {
+                    // After a stop, the target's refusal follows.
+                    if let Some(signing @ Signing::Offered) = self.signing.get_mut(&client) {
+                        *signing = Signing::Challenged;
+                        cx.respond(client, Response::ExecNonce(nonce));
+                    }
+                    None
+                }
                 Some(PeerMessage::Refused(why)) => Some(ExecEnd::Refused(why.into())),
                 _ => Some(ExecEnd::Lost(
                     "its agent sent a response that this release does not understand".into(),
@@ -145,6 +187,7 @@ impl Requests {
             },
         };
         if let Some(end) = end {
+            self.signing.remove(&client);
             self.calls.remove(&call);
             cx.hang_up(call);
             send_end(client, end, cx);

@@ -2,13 +2,15 @@
 //!
 //! A client asks its agent to have a command run by the agent of another host. The two agents exchange
 //! [`PeerMessage`](crate::model::peer::PeerMessage)s in a call. [`client`] is the side that asks, [`runner`] the side that
-//! runs the command if the configuration allows it. The client decides how many hosts run it at a time.
+//! runs the command if [`admission`] allows it. The client decides how many hosts run it at a time, and signs the request if
+//! a host demands that (exec.md 1).
 
+mod admission;
 mod client;
 mod output;
 mod runner;
 
-use self::client::Requests;
+use self::client::{Requests, Signing};
 use self::runner::Runner;
 use crate::cx::Cx;
 use crate::cx::request::RequestId;
@@ -20,7 +22,7 @@ use villein_core::time::Instant;
 use villein_rpc::request;
 
 /// The exec feature.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Exec {
     requests: Requests,
     runner: Runner,
@@ -34,6 +36,10 @@ pub(crate) enum Input<'a> {
     Tick,
     /// A client asks for a command on another host.
     Request(RequestId, request::Exec),
+    /// The same from a client that can sign.
+    SignedRequest(RequestId, request::Exec),
+    /// That client answers the target's nonce.
+    Proof(RequestId, &'a [u8]),
     /// The client stops that command.
     Cancel(RequestId),
     Disconnected(Conn),
@@ -61,6 +67,10 @@ pub(crate) struct Report {
 }
 
 impl Exec {
+    pub(crate) fn new(seed: [u8; 32]) -> Exec {
+        Exec { requests: Requests::default(), runner: Runner::new(seed) }
+    }
+
     pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::Start | Input::Reload | Input::Stop => {}
@@ -68,7 +78,9 @@ impl Exec {
                 self.requests.on_tick(cx);
                 self.runner.on_tick(cx);
             }
-            Input::Request(client, request) => self.requests.ask(client, request, cx),
+            Input::Request(client, request) => self.requests.ask(client, request, Signing::Off, cx),
+            Input::SignedRequest(client, request) => self.requests.ask(client, request, Signing::Offered, cx),
+            Input::Proof(client, proof) => self.requests.prove(client, proof, cx),
             Input::Cancel(client) => self.requests.stop(client, cx),
             Input::Disconnected(conn) => self.requests.forget(conn, cx),
             Input::ResumeOutput(call) => client::resume(call, cx),

@@ -1,29 +1,57 @@
 //! The executing side of `exec`: runs the commands that other agents request, if the allowlist permits them.
 //!
-//! Every command is logged with its requester. It runs to completion even if the requester disconnects. Invariant: a command
-//! that is not allowed, or lacks the required encryption, is never started.
+//! Every command is logged with its requester. It runs to completion even if the requester disconnects. Invariants: a command
+//! that [`authorize`] has not admitted is never started; a nonce is valid for one answer, in the call that it was issued in.
 
+use super::admission::{Evidence, Refusal, authorize, command_line};
 use super::output::Output;
+use crate::client::exec::{Nonce, hash};
 use crate::cx::Cx;
 use crate::cx::child::timeout::{Enforced, Limit, failure};
 use crate::cx::effect::ReplyTo;
 use crate::cx::ids::ChildOwner;
 use crate::io::{ChildId, ChildStatus, Printed, Program};
-use crate::limits::EXEC_RUNNING;
-use crate::model::peer::{PeerMessage, Request};
+use crate::limits::{EXEC_NONCE_LIFETIME, EXEC_RUNNING};
+use crate::model::peer::{CAN_SIGN, PeerMessage, Request};
 use crate::text::escape;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::gotext::duration;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::note::Level;
+use villein_core::rng::Rng;
 use villein_core::time::Instant;
 
+const UNSIGNED: &str = "this host runs only signed requests: use 'villein exec -signing-key=PATH', with a command and a local agent of Villein 0.6 or later";
+const EXPIRED: &str = "the signature did not arrive in time: run the command again";
+const CANCELLED: &str = "it was cancelled before it started";
+
 /// Commands that run here for others, or whose output is not sent yet.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Runner {
     runs: Vec<Run>,
+    /// Requests that wait for their signature. The node's limit on calls bounds them.
+    challenges: BTreeMap<StreamId, Challenge>,
+    nonces: Rng,
+}
+
+#[derive(Debug)]
+struct Challenge {
+    request: Received,
+    nonce: Nonce,
+    expires: Instant,
+}
+
+/// A request as it has arrived.
+#[derive(Debug)]
+struct Received {
+    call: StreamId,
+    from: SocketAddr,
+    /// A [`PeerMessage::Run`].
+    body: Box<[u8]>,
+    is_encrypted: bool,
 }
 
 #[derive(Debug)]
@@ -43,42 +71,87 @@ struct Run {
 }
 
 impl Runner {
+    pub(super) fn new(seed: [u8; 32]) -> Runner {
+        Runner { runs: Vec::new(), challenges: BTreeMap::new(), nonces: Rng::new(seed) }
+    }
+
     pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+        if let Some(challenge) = self.challenges.remove(&call) {
+            return self.on_answer(challenge, news, cx);
+        }
         let run = self.runs.iter_mut().find(|run| run.call == Some(call));
         match (news, run) {
             (CallNews::Lost(_), Some(run)) => run.call = None,
             (CallNews::Lost(_), None) => {}
-            (CallNews::Heard { body, .. }, Some(run)) => match PeerMessage::decode(body) {
-                Some(PeerMessage::Stop) if run.program.is_some() => run.withdraw(cx),
-                Some(PeerMessage::Stop) => run.limit = Limit::new(Some(cx.clock.now)),
-                Some(PeerMessage::Continue) => run.send(cx),
-                _ => run.hang_up(cx),
-            },
-            (CallNews::Heard { from, body, is_sealed }, None) => match PeerMessage::decode(body) {
-                Some(PeerMessage::Run(request)) => self.begin(call, *from, &request, *is_sealed, cx),
-                _ => cx.hang_up(call),
+            (CallNews::Heard { from, body, is_sealed }, run) => match (PeerMessage::decode(body), run) {
+                (Some(PeerMessage::Stop), Some(run)) if run.program.is_some() => run.withdraw(cx),
+                (Some(PeerMessage::Stop), Some(run)) => run.limit = Limit::new(Some(cx.clock.now)),
+                (Some(PeerMessage::Continue), Some(run)) => run.send(cx),
+                (Some(PeerMessage::Run(_)), None) => {
+                    let request =
+                        Received { call, from: *from, body: body.clone(), is_encrypted: *is_sealed };
+                    self.consider(request, None, cx);
+                }
+                (message, run) => {
+                    if let Some(PeerMessage::Proof(_)) = message {
+                        let text = format!("Refused a signature from {}: it is late or replayed", from.ip());
+                        log_refusal(&text, cx);
+                    }
+                    if let Some(run) = run {
+                        run.call = None;
+                    }
+                    cx.hang_up(call);
+                }
             },
         }
         self.runs.retain(Run::is_needed);
     }
 
-    fn begin(
-        &mut self,
-        call: StreamId,
-        from: SocketAddr,
-        request: &Request<'_>,
-        is_sealed: bool,
-        cx: &mut Cx<'_>,
-    ) {
-        let line: Vec<String> = request.command.iter().map(|word| shown(word)).collect();
-        let (line, user, node) = (line.join(" "), escape::line(request.user), escape::line(request.from));
-        let shown = format!("{line} (requested by {user} on {node}, {})", from.ip());
-        if let Err(why) = self.authorize((request, &line), is_sealed, cx) {
-            let text = format!("Refused to run {shown}: {why}");
-            cx.log_sparingly("refused commands", (Level::Warn, "agent"), &text);
-            let body = PeerMessage::Refused(&why).encode();
-            return cx.command(ReplyTo::Nobody, Command::Say { call, body });
+    /// Handles whatever follows a challenge. The nonce is spent in every case.
+    fn on_answer(&mut self, challenge: Challenge, news: &CallNews, cx: &mut Cx<'_>) {
+        let Challenge { mut request, nonce, expires } = challenge;
+        let CallNews::Heard { body, is_sealed, .. } = news else {
+            return request.log_refusal("the requester disconnected without signing", cx);
+        };
+        request.is_encrypted &= is_sealed;
+        match PeerMessage::decode(body) {
+            // A host that was frozen gets this input before its tick.
+            Some(PeerMessage::Proof(_)) if cx.clock.now >= expires => request.refuse(EXPIRED, cx),
+            Some(PeerMessage::Proof(proof)) => self.consider(request, Some((&nonce, proof)), cx),
+            Some(PeerMessage::Stop) => request.refuse(CANCELLED, cx),
+            _ => request.refuse(UNSIGNED, cx),
         }
+    }
+
+    /// Starts a request, refuses it, or asks for its signature.
+    fn consider(&mut self, received: Received, proof: Option<(&Nonce, &[u8])>, cx: &mut Cx<'_>) {
+        let request = received.request();
+        match authorize(&request, Evidence { is_encrypted: received.is_encrypted, proof }, cx) {
+            Ok(_) if self.runs.len() >= EXEC_RUNNING => {
+                received.refuse("too many commands are already running on this host", cx);
+            }
+            Ok(signer) => {
+                let signed = signer.map(|signer| format!(", signed with {}", signer.shown));
+                self.begin(received.call, &request, received.shown(&signed.unwrap_or_default()), cx);
+            }
+            Err(Refusal::Unsigned) if PeerMessage::trailer(&received.body).starts_with(CAN_SIGN) => {
+                let (nonce, expires) = (self.new_nonce(cx), cx.clock.now + EXEC_NONCE_LIFETIME);
+                cx.send(received.call, &PeerMessage::Challenge(nonce));
+                self.challenges.insert(received.call, Challenge { request: received, nonce, expires });
+            }
+            Err(Refusal::Unsigned) => received.refuse(UNSIGNED, cx),
+            Err(Refusal::Final(why)) => received.refuse(&why, cx),
+        }
+    }
+
+    /// It depends on the clocks too, because a virtual machine that is restored with its memory repeats its random numbers.
+    fn new_nonce(&mut self, cx: &Cx<'_>) -> Nonce {
+        let (now, date) = (cx.clock.now.as_nanos().to_be_bytes(), cx.clock.unix_seconds.to_be_bytes());
+        let digest = hash(&[&self.nonces.seed()[..], &now, &date].concat());
+        *digest.first_chunk().expect("a hash is longer than a nonce")
+    }
+
+    fn begin(&mut self, call: StreamId, request: &Request<'_>, shown: String, cx: &mut Cx<'_>) {
         let child = cx.ids.new_child(ChildOwner::Exec);
         let program = Program {
             words: request.command.iter().map(|word| word.to_vec()).collect(),
@@ -99,31 +172,6 @@ impl Runner {
         });
     }
 
-    /// Decides whether a command may run. `Err` tells the other side why not.
-    fn authorize(
-        &self,
-        (request, line): (&Request<'_>, &str),
-        is_sealed: bool,
-        cx: &Cx<'_>,
-    ) -> Result<(), String> {
-        let allowed = &cx.settings.dynamic.exec;
-        let own = cx.node.name();
-        let refused = if !allowed.is_on() {
-            "remote execution is disabled on this host: to enable it, configure \"exec\": {\"allow\": [...]}"
-        } else if !(is_sealed || allowed.plain) {
-            "the request was not encrypted: enable gossip encryption, or set \"plain\": true in \"exec\""
-        } else if request.node != own {
-            return Err(format!("this address now belongs to {}", escape::line(own)));
-        } else if !allowed.allows(&request.command) {
-            return Err(format!("this host's \"exec\" allowlist does not permit {line}"));
-        } else if self.runs.len() >= EXEC_RUNNING {
-            "too many commands are already running on this host"
-        } else {
-            return Ok(());
-        };
-        Err(refused.to_owned())
-    }
-
     pub(crate) fn on_ended(
         &mut self,
         (id, status): (ChildId, ChildStatus),
@@ -137,8 +185,12 @@ impl Runner {
         self.runs.retain(Run::is_needed);
     }
 
-    /// Starts new commands, and ends those that somebody has stopped.
+    /// Starts new commands, ends those that were stopped, and expires nonces.
     pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        let now = cx.clock.now;
+        for (_, challenge) in self.challenges.extract_if(.., |_, challenge| challenge.expires <= now) {
+            challenge.request.refuse(EXPIRED, cx);
+        }
         for run in &mut self.runs {
             if let Some((child, program)) = run.child.zip(run.program.take()) {
                 cx.log(Level::Info, "agent", &format!("Running {}", run.shown));
@@ -159,7 +211,35 @@ impl Runner {
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.runs.iter().filter(|run| run.child.is_some()).filter_map(|run| run.limit.deadline()).min()
+        let limits =
+            self.runs.iter().filter(|run| run.child.is_some()).filter_map(|run| run.limit.deadline());
+        limits.chain(self.challenges.values().map(|challenge| challenge.expires)).min()
+    }
+}
+
+impl Received {
+    fn request(&self) -> Request<'_> {
+        let Some(PeerMessage::Run(request)) = PeerMessage::decode(&self.body) else {
+            unreachable!("only a request is stored")
+        };
+        request
+    }
+
+    /// The command and its requester, for the log.
+    fn shown(&self, signed: &str) -> String {
+        let request = self.request();
+        let (line, user, node) =
+            (command_line(&request), escape::line(request.user), escape::line(request.from));
+        format!("{line} (requested by {user} on {node}, {}{signed})", self.from.ip())
+    }
+
+    fn refuse(&self, why: &str, cx: &mut Cx<'_>) {
+        self.log_refusal(why, cx);
+        cx.send(self.call, &PeerMessage::Refused(why));
+    }
+
+    fn log_refusal(&self, why: &str, cx: &mut Cx<'_>) {
+        log_refusal(&format!("Refused to run {}: {why}", self.shown("")), cx);
     }
 }
 
@@ -170,7 +250,7 @@ impl Run {
 
     fn withdraw(&mut self, cx: &mut Cx<'_>) {
         self.program = None;
-        let status = ChildStatus::NotStarted("it was cancelled before it started".to_owned());
+        let status = ChildStatus::NotStarted(CANCELLED.to_owned());
         self.end(status, &Printed::default(), &Printed::default(), cx);
     }
 
@@ -194,17 +274,8 @@ impl Run {
             }
         }
     }
-
-    fn hang_up(&mut self, cx: &mut Cx<'_>) {
-        if let Some(call) = self.call.take() {
-            cx.hang_up(call);
-        }
-    }
 }
 
-/// A word as one would type it for a shell.
-fn shown(word: &[u8]) -> String {
-    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_./=:,+@%".contains(byte);
-    let text = escape::line(word);
-    if !word.is_empty() && word.iter().all(is_plain) { text.into_owned() } else { format!("'{text}'") }
+fn log_refusal(text: &str, cx: &mut Cx<'_>) {
+    cx.log_sparingly("refused commands", (Level::Warn, "agent"), text);
 }

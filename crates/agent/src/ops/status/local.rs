@@ -234,7 +234,7 @@ fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
     if has_old_key(cx) && cx.settings.keyring_file.is_none() {
         all.push(Problem::new(Severity::Warning, kind::KEY, OLD_KEY, remedy::old_key()));
     }
-    if cx.settings.dynamic.exec.is_on() {
+    if cx.settings.dynamic.exec.is_on() && cx.settings.dynamic.exec.keys.is_empty() {
         // Agents of Serf, and of Villein before 0.2, give keys to every user. The snapshot does not say which agent a
         // member runs.
         let open =

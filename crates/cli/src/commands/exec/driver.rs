@@ -6,12 +6,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use villein_agent::internal::client::exec::{Action, Dispatcher, HostResult, Input};
 use villein_core::time::Instant;
+use villein_rpc::internal::{AnyRequest, ExecProof, call, subscribe};
 use villein_rpc::request::Exec;
 use villein_rpc::response::{ExecEnd, ExecRecord};
 use villein_rpc::{Client, Record, Text};
 
 use super::super::{Failure, Outcome, failed, warn};
 use super::results::{Printed, Printer};
+use super::signer::Signer;
 
 pub(super) struct Driver {
     pub(super) dispatcher: Dispatcher,
@@ -20,6 +22,7 @@ pub(super) struct Driver {
     pub(super) has_run: bool,
     client: Client,
     request: Exec,
+    signer: Option<Signer>,
     /// The time of the dispatcher counts from here.
     origin: std::time::Instant,
     /// Hosts on which the command runs, with their output, by the `Seq` of their records.
@@ -28,9 +31,15 @@ pub(super) struct Driver {
 }
 
 impl Driver {
-    pub(super) fn new(dispatcher: Dispatcher, printer: Printer, client: Client, request: Exec) -> Driver {
+    pub(super) fn new(
+        dispatcher: Dispatcher,
+        printer: Printer,
+        client: Client,
+        request: Exec,
+        signer: Option<Signer>,
+    ) -> Driver {
         let (origin, runs, actions) = (std::time::Instant::now(), BTreeMap::new(), VecDeque::new());
-        Driver { dispatcher, printer, has_run: false, client, request, origin, runs, actions }
+        Driver { dispatcher, printer, has_run: false, client, request, signer, origin, runs, actions }
     }
 
     /// Runs until the dispatcher is done. After an error, the hosts that may run the command are reported as lost.
@@ -87,11 +96,17 @@ impl Driver {
                 }
                 Action::Run(node) => {
                     let request = Exec { node: node.clone(), ..self.request.clone() };
-                    let seq = self.client.exec(request).map_err(failed("Error running the command"))?;
+                    let kind = if self.signer.is_some() { AnyRequest::ExecSigned } else { AnyRequest::Exec };
+                    let seq = subscribe(&mut self.client, &kind(request))
+                        .map_err(failed("Error running the command"))?;
+                    if let Some(signer) = &mut self.signer {
+                        signer.expect(seq, node.clone());
+                    }
                     self.runs.insert(seq, (node, Printed::default()));
                 }
                 Action::Stop(node) => {
                     if let Some(seq) = self.seq_of(&node) {
+                        self.cancel_signature(seq);
                         self.client.end_exec(seq).map_err(failed("Error stopping the command"))?;
                     }
                 }
@@ -105,13 +120,28 @@ impl Driver {
         Ok(answer)
     }
 
+    fn cancel_signature(&mut self, seq: u64) {
+        if let Some(signer) = &mut self.signer {
+            signer.cancel(seq);
+        }
+    }
+
+    fn sign(&mut self, seq: u64, nonce: &[u8]) -> Outcome {
+        let Some(proof) = self.signer.as_mut().and_then(|signer| signer.sign(seq, nonce)) else {
+            return Ok(());
+        };
+        let request = AnyRequest::ExecProof(ExecProof { exec: seq, proof });
+        call(&mut self.client, &request).map_err(failed("Error sending the signature"))
+    }
+
     fn seq_of(&self, node: &Text) -> Option<u64> {
         self.runs.iter().find(|(_, (running, _))| running == node).map(|(seq, _)| *seq)
     }
 
     fn report(&mut self, result: HostResult, out: &mut impl Write) -> Outcome {
         let HostResult { node, end, timed_out, took } = result;
-        let (_, printed) = self.seq_of(&node).and_then(|seq| self.runs.remove(&seq)).unwrap_or_default();
+        let seq = self.seq_of(&node).inspect(|seq| self.cancel_signature(*seq));
+        let (_, printed) = seq.and_then(|seq| self.runs.remove(&seq)).unwrap_or_default();
         self.has_run |= matches!(end, ExecEnd::Exited(_) | ExecEnd::Signaled(_));
         Ok(self.printer.add(node, (end, timed_out), printed, took, out)?)
     }
@@ -123,6 +153,9 @@ impl Driver {
             return Ok(Input::Tick);
         }
         let (seq, record) = self.client.next_record().map_err(failed("Error waiting for results"))?;
+        if let Record::Log(nonce) = &record {
+            return self.sign(seq, nonce).map(|()| Input::Tick);
+        }
         let (Record::Exec(record), Some((node, printed))) = (record, self.runs.get_mut(&seq)) else {
             return Ok(Input::Tick);
         };

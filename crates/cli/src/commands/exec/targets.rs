@@ -1,6 +1,6 @@
 //! Finds the members that the flags of `exec` select.
 
-use villein_agent::internal::client::exec::{Targets, hosts_of};
+use villein_agent::internal::client::exec::{Selector, Targets, hosts_of};
 use villein_agent::internal::config::lint::command::quoted;
 use villein_agent::internal::config::lint::expression::{glob, meant};
 use villein_agent::internal::model::service::host_of;
@@ -51,6 +51,12 @@ pub(super) fn select(args: &ExecArgs, members: Vec<Member>) -> Result<Targets, F
         return Err(Failure::Message(format!("No member matches.{}", hint.unwrap_or_default()).into()));
     }
     Ok(Targets::new(members.into_iter().filter(matches), args.all, args.services.clone()))
+}
+
+/// The same flags, for a signature.
+pub(super) fn selector(args: &ExecArgs) -> Result<Selector, Failure> {
+    let (nodes, name, services) = (args.nodes.clone(), args.name.clone(), args.services.clone());
+    Ok(Selector { nodes, name, tags: tag_map(&args.tags)?, services, all: args.all })
 }
 
 /// The members as hosts of the services that are meant, if any are. It is an error if no member has one of them, or if a
