@@ -31,6 +31,7 @@ pub(crate) fn has_programs(programs: &[&str]) -> bool {
             "busybox" => "busybox-static",
             "dig" => "dnsutils",
             "ip" => "iproute2",
+            "ssh-keygen" => "openssh-client",
             same => same,
         };
         available(&format!("`{program}` (Debian's package `{package}`)"), exists(program))

@@ -10,4 +10,5 @@ mod join_errors;
 mod kernel;
 mod member_events;
 mod own_address;
+pub(crate) mod signed_exec;
 mod topologies;

@@ -9,6 +9,7 @@ pub(crate) mod event_queue;
 pub(crate) mod library;
 pub(crate) mod mixed_cluster;
 pub(crate) mod reused_addresses;
+mod signed_exec;
 mod store;
 mod stored_0_1;
 pub(crate) mod stored_0_3;
