@@ -70,7 +70,7 @@ fn main() -> ExitCode {
         ["demo", "--check", binary] => report(demo::check(Path::new(binary))),
         ["dist"] => report(release::dist(false)),
         ["dist", "--quick"] => report(release::dist(true)),
-        ["fuzz", ..] => cargo::run_package(&[], "villein-sim", &line),
+        ["fuzz", ..] => cargo::run_package(&["--features=netlink"], "villein-sim", &line),
         ["image", ref tags @ ..] => report(release::image(tags)),
         ["portability"] => report(portability::run(None)),
         ["portability", directory] => report(portability::run(Some(directory))),

@@ -81,9 +81,13 @@ pub mod os {
     }
 }
 
-/// For the tests of the runtimes.
+/// For the tests of the runtimes, and for fuzzing.
 #[cfg(any(test, feature = "conformance"))]
 pub mod testing {
     pub use crate::children::program::run_to_end;
     pub use crate::os::alone::alone;
+
+    pub mod netlink {
+        pub use crate::net::netlink::fuzz::{check, seeds};
+    }
 }

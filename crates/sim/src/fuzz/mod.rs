@@ -21,6 +21,7 @@ mod operations;
 mod rpc;
 mod seeds;
 mod services;
+mod signatures;
 mod snapshot;
 #[cfg(feature = "store")]
 mod store;
@@ -42,11 +43,15 @@ pub use operations::operations;
 pub use rpc::rpc;
 pub use seeds::{Seed, seeds};
 pub use services::services;
+pub use signatures::signatures;
 pub use snapshot::snapshot;
 #[cfg(feature = "store")]
 pub use store::store;
 pub use streams::streams;
 pub use templates::templates;
+#[cfg(feature = "netlink")]
+#[doc(hidden)]
+pub use villein_host::internal::testing::netlink::check as netlink;
 
 use villein_core::time::Instant;
 use villein_core::wire::serf::{Codec, Parts, Settings};
@@ -56,7 +61,9 @@ pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets but the canary.
 pub fn targets() -> impl Iterator<Item = Target> {
-    let added: [Target; 2] = [("catalog", catalog), ("docker", docker)];
+    let added: [Target; 3] = [("catalog", catalog), ("docker", docker), ("signatures", signatures)];
+    #[cfg(feature = "netlink")]
+    let added = added.into_iter().chain(std::iter::once::<Target>(("netlink", netlink)));
     #[cfg(feature = "store")]
     let added = added.into_iter().chain(std::iter::once::<Target>(("store", store)));
     TARGETS.into_iter().chain(added)

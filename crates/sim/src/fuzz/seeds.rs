@@ -1,7 +1,7 @@
 //! First inputs for the fuzzer: the golden bytes of real agents, every key of the configuration, and some random bytes,
 //! in the format that each target expects.
 
-use super::{SEPARATOR, catalog, docker, http, leases};
+use super::{SEPARATOR, catalog, docker, http, leases, signatures};
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -61,6 +61,11 @@ pub fn seeds(crates: &Path) -> io::Result<Vec<Seed>> {
     seeds.extend(catalog::seeds().into_iter().map(|bytes| ("catalog", bytes)));
     seeds.extend(docker::seeds().into_iter().map(|bytes| ("docker", bytes)));
     seeds.extend(http::seeds().into_iter().map(|bytes| ("http", bytes)));
+    seeds.extend(signatures::seeds().into_iter().map(|bytes| ("signatures", bytes)));
+    #[cfg(feature = "netlink")]
+    seeds.extend(
+        villein_host::internal::testing::netlink::seeds().into_iter().map(|bytes| ("netlink", bytes)),
+    );
     #[cfg(feature = "store")]
     {
         let voter_file = fs::read(crates.join("core/src/store/golden.voter"))?;

@@ -8,7 +8,7 @@ use std::iter;
 use std::net::IpAddr;
 
 /// Size of `nlmsghdr`.
-const HEADER: usize = 16;
+pub(super) const HEADER: usize = 16;
 
 /// A message to the kernel.
 #[derive(Debug)]

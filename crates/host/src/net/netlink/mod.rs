@@ -4,6 +4,8 @@
 //! Invariant: a query returns a consistent list or an error.
 
 pub(crate) mod codec;
+#[cfg(any(test, feature = "conformance"))]
+pub(crate) mod fuzz;
 pub(crate) mod records;
 
 use self::codec::{Message, Request, find, messages, text, u32_at};

@@ -81,3 +81,18 @@ fn instance_targets_pass_mutated_seeds() {
         }
     }
 }
+
+#[test]
+fn parser_targets_pass_mutated_seeds() {
+    let seeds = seeds(&root().join("crates")).expect("the golden bytes are there");
+    for (name, run) in targets().filter(|(name, _)| ["netlink", "signatures"].contains(name)) {
+        let inputs: Vec<&Vec<u8>> =
+            seeds.iter().filter(|(target, _)| *target == name).map(|(_, bytes)| bytes).collect();
+        let mut rng = Rng::new([1; 32]);
+        for _ in 0..5000 {
+            let [input, other] = [(); 2].map(|()| inputs[rng.below(inputs.len())]);
+            let bytes = mutate(input, other, &mut rng);
+            assert!(std::panic::catch_unwind(|| run(&bytes)).is_ok(), "{name} {}", bytes.escape_ascii());
+        }
+    }
+}
