@@ -5,6 +5,7 @@
 //! must follow `=` is a boolean. The arguments of a command are a single list: commands count them.
 
 mod compose;
+mod expel;
 mod hosts;
 mod instances;
 mod join;
@@ -14,6 +15,7 @@ mod lock;
 mod voters;
 
 pub(crate) use self::compose::ComposeArgs;
+pub(crate) use self::expel::ExpelArgs;
 pub use self::hosts::{DrainArgs, ExecArgs};
 pub use self::instances::ServicesArgs;
 pub(crate) use self::instances::{DeregisterArgs, FromConsulArgs, RegisterArgs};
@@ -113,6 +115,8 @@ commands! {
         Compose(ComposeArgs) = "compose",
         /// Remove a registered service instance
         Deregister(DeregisterArgs) = "deregister",
+        /// Replace a compromised key, and lock a stolen host out
+        Expel(ExpelArgs) = "expel",
         /// Translate Consul's service files
         FromConsul(FromConsulArgs) = "from-consul",
         /// Set up the voters of a cluster, and print a join token

@@ -136,6 +136,19 @@ Without an action, it lists the voters, and exits with 1 if they have no quorum.
   recover    Restores a quorum or a store that is lost, after a confirmation.
   reset      Makes this host leave and forget its cluster, after a confirmation.";
 
+/// Text of `expel -help` below its flags.
+pub(crate) const EXPEL_NOTES: &str = "\
+Take each step on all hosts but the stolen one, before the next step:
+
+  seal HOST  Stops trusting HOST, and refuses key operations and unsigned exec.
+  install    Reads the new key from standard input. Give all hosts the same.
+  use        Encrypts with the new key.
+  finish     Removes all other keys, and ends the seal.
+
+A step changes nothing until the other hosts are ready, and can be repeated.
+Before 'use', 'cancel' ends the seal. Without a step, it shows how far each
+host is.";
+
 /// Text of `kv -help` below its flags.
 pub(crate) const KV_NOTES: &str = "\
 Actions:

@@ -11,7 +11,7 @@ const TASKS: [(&str, &[&str]); 7] = [
     ("Coordinate hosts", &["duties", "lock", "kv", "exec", "event", "query", "wait"]),
     ("Set up a cluster", &["agent", "init", "token", "join", "validate", "from-consul"]),
     ("Manage hosts", &["tags", "voters", "leave", "force-leave"]),
-    ("Manage encryption", &["keys", "keygen"]),
+    ("Manage encryption", &["keys", "keygen", "expel"]),
     ("Debug", &["monitor", "info", "reachability", "rtt", "replay", "version"]),
 ];
 

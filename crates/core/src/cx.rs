@@ -7,6 +7,7 @@ use crate::metric::{Metric, Metrics};
 use crate::note::Note;
 use crate::rng::Rng;
 use crate::swim::Notice;
+use crate::text::Text;
 use crate::time::Instant;
 use crate::wire::Dialect;
 use crate::wire::message::View;
@@ -34,11 +35,20 @@ pub(crate) struct Cx<'a> {
     pub(crate) metrics: &'a mut Metrics,
     /// News of the membership layer, which the node carries to the Serf layer after the call.
     pub(crate) notices: &'a mut Vec<Notice>,
+    /// Whether the message at hand has come unencrypted, although this node has keys.
+    pub(crate) is_plaintext: bool,
+    /// Set while the node is sealed: the hosts that are being expelled.
+    pub(crate) expelled: Option<&'a [Text]>,
 }
 
 impl Cx<'_> {
     pub(crate) fn note(&mut self, note: Note) {
         self.out.note(note);
+    }
+
+    /// Whether no sign of life of this node counts. It then fails, and its services get no more traffic.
+    pub(crate) fn is_expelled(&self, name: &[u8]) -> bool {
+        self.expelled.is_some_and(|hosts| hosts.iter().any(|host| **host == *name))
     }
 
     /// Adds waiting gossip to the packet that is being put together, as far as there is room.

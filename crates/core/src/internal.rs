@@ -2,6 +2,7 @@
 
 use crate::Node;
 use crate::config::Config;
+use crate::crypto::{Key, Keyring};
 use crate::member::{Member, MemberEventKind, Versions};
 pub use crate::snapshot::owner::Owner;
 pub use crate::snapshot::whole::Snapshot;
@@ -104,6 +105,41 @@ pub fn membership(node: &Node) -> (u64, usize, u64) {
 /// Whether the member with this name has failed or left.
 pub fn is_gone(node: &Node, name: &[u8]) -> bool {
     node.serf.gone_for(name, Instant::ORIGIN).is_some()
+}
+
+/// Whether the last datagram has come unencrypted, although the node has keys.
+pub fn heard_plaintext(node: &Node) -> bool {
+    node.heard_plaintext
+}
+
+/// Seals the node, or ends that with `None`. A sealed node takes no part in key operations, and takes these hosts for silent.
+pub fn seal(node: &mut Node, expelled: Option<Vec<Text>>) {
+    node.seal(expelled);
+}
+
+/// The hosts that the node is sealed against; `None` unless it is sealed.
+pub fn expelled(node: &Node) -> Option<&[Text]> {
+    node.expelled.as_deref()
+}
+
+/// Whether the node is sealed against the host with this name.
+pub fn is_expelled(node: &Node, name: &[u8]) -> bool {
+    expelled(node).is_some_and(|hosts| hosts.iter().any(|host| **host == *name))
+}
+
+/// Why the node takes no part in key operations.
+pub fn key_refusal(node: &Node) -> Option<&'static str> {
+    node.key_refusal()
+}
+
+/// Replaces the keys of a node that has some. Nothing is sent.
+pub fn replace_keyring(node: &mut Node, keyring: Keyring) {
+    node.replace_keyring(keyring);
+}
+
+/// A number by which two hosts tell whether they have the same key. It reveals nothing of the key.
+pub fn key_fingerprint(key: &Key) -> u64 {
+    key.fingerprint()
 }
 
 /// The replicated lists of service instances.

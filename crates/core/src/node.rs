@@ -17,7 +17,7 @@ use crate::member::{Absence, Member, Standing, Tags};
 use crate::metric::{Metric, Metrics};
 use crate::note::Note;
 use crate::rng::Rng;
-use crate::serf::{Members, Rest, Serf};
+use crate::serf::{Members, Rest, Serf, key_refusal};
 use crate::snapshot::{Restored, Snapshot};
 use crate::swim::{Entry, Notice, Swim};
 use crate::text::Text;
@@ -51,6 +51,10 @@ pub struct Node {
     due: Option<Instant>,
     /// Time at which a packet of another node was last understood.
     heard: Option<Instant>,
+    /// Whether the last datagram has come unencrypted, although this node has keys.
+    pub(crate) heard_plaintext: bool,
+    /// Set while the node is sealed: the hosts that are being expelled.
+    pub(crate) expelled: Option<Vec<Text>>,
     notices: Vec<Notice>,
     broadcasts: Broadcasts,
     codec: Codec,
@@ -130,6 +134,8 @@ impl Node {
             rest: None,
             due: Some(now),
             heard: None,
+            heard_plaintext: false,
+            expelled: None,
         };
         node.swim.set_versions(versions);
         node.serf.set_versions(versions);
@@ -322,6 +328,27 @@ impl Node {
         self.codec.keyring()
     }
 
+    /// Replaces the keys of a node that has some. Nothing is sent.
+    pub(crate) fn replace_keyring(&mut self, keyring: Keyring) {
+        if let Some(own) = self.codec.keyring_mut() {
+            *own = keyring;
+        }
+    }
+
+    /// Seals the node against these hosts, or ends that.
+    pub(crate) fn seal(&mut self, expelled: Option<Vec<Text>>) {
+        if expelled.is_some() {
+            // A key query that still waits could reach a member after that has ended its seal.
+            self.broadcasts.forget_queries();
+        }
+        self.expelled = expelled;
+    }
+
+    /// Why the node takes no part in key operations.
+    pub(crate) fn key_refusal(&self) -> Option<&'static str> {
+        key_refusal(self.expelled.is_some(), &self.codec)
+    }
+
     /// Hosts that have lately sent something that is encrypted with none of this node's keys.
     pub fn strangers(&self) -> impl Iterator<Item = IpAddr> + '_ {
         self.swim.key_mismatches(self.now)
@@ -389,12 +416,18 @@ impl Node {
             view: View { members, ..self.serf.view() },
             metrics: &mut self.metrics,
             notices: &mut self.notices,
+            is_plaintext: false,
+            expelled: self.expelled.as_deref(),
         };
         (&mut self.swim, &mut self.serf, cx)
     }
 
     fn on_datagram(&mut self, from: SocketAddr, bytes: &[u8], out: &mut Outbox) {
         self.metrics.count(Metric::UdpReceived, bytes.len() as f64, self.now);
+        // Once an expelled host cannot read the others, it reports them all as failed.
+        if self.expelled.iter().flatten().any(|name| self.serf.is_member(name, from)) {
+            return;
+        }
         let mut parts = out.parts.take().unwrap_or_default();
         match self.codec.open(bytes, &mut parts) {
             Ok(()) if from != self.swim.own_entry().identity.socket_addr() => self.heard = Some(self.now),
@@ -407,6 +440,7 @@ impl Node {
                 }
             }
         }
+        self.heard_plaintext = parts.is_plaintext;
         for refusal in parts.refused() {
             out.note(Note::PacketRefused { from, why: refusal.text() });
         }
@@ -429,14 +463,15 @@ impl Node {
         if native::is_gossip(message) && self.broadcasts.hear(message) {
             return;
         }
+        let is_plaintext = self.heard_plaintext;
         match decode(message) {
             Ok(Message::User(body)) => {
-                let (_, serf, mut cx) = self.lend(self.now, out);
-                serf.on_message(Some(from), body, &mut cx);
+                let (_, serf, cx) = self.lend(self.now, out);
+                serf.on_message(Some(from), body, &mut Cx { is_plaintext, ..cx });
             }
             Ok(Message::Serf(message)) => {
-                let (_, serf, mut cx) = self.lend(self.now, out);
-                serf.take(Some(from), &message, &mut cx);
+                let (_, serf, cx) = self.lend(self.now, out);
+                serf.take(Some(from), &message, &mut Cx { is_plaintext, ..cx });
             }
             Ok(decoded) => {
                 let (swim, mut cx) = self.lend_swim(out);

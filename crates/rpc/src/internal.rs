@@ -3,8 +3,10 @@
 //! [`Request`](crate::Request) and [`Reply`] are frozen. A new request is a row under `extensions` in `request.rs`, and a
 //! new reply is a row of `replies!` below. Their bodies are declared here, with `records!`.
 
+mod expel;
 pub mod kv;
 
+pub use self::expel::{Expel, Expelled};
 use crate::client::{Client, RpcError};
 use crate::framing::{Decoder, FrameError};
 pub use crate::request::any::AnyRequest;
@@ -99,6 +101,8 @@ replies! {
     State(AgentState),
     /// Reply to `margin`.
     Margin(Margin),
+    /// Reply to `expel`.
+    Expelled(Expelled),
 }
 
 records! {

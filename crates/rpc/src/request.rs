@@ -229,6 +229,8 @@ requests! {
         ExecSigned(Exec) = "exec-signed" => Header,
         /// `exec-proof`: the signature for that nonce.
         ExecProof(crate::internal::ExecProof) = "exec-proof" => Header,
+        /// `expel`: take a step of replacing a compromised key on this host.
+        Expel(crate::internal::Expel) = "expel" => Body,
     }
 }
 

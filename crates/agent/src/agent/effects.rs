@@ -11,7 +11,7 @@ use crate::io::Outbox;
 use crate::model::shutdown::Ending;
 use crate::ops;
 use villein_core::command::{Command, CommandId};
-use villein_core::internal::catalog;
+use villein_core::internal::{catalog, replace_keyring, seal};
 use villein_core::io as node_io;
 
 impl Agent {
@@ -58,6 +58,14 @@ impl Agent {
                     self.send(files::Input::Value(&scope, outcome), out);
                 }
                 Effect::ForcedOut(name) => self.send(store::Input::ForcedOut(name), out),
+                Effect::Seal(expelled) => {
+                    seal(&mut self.node, expelled);
+                    self.send_to_store(store::Input::SealChanged, out);
+                }
+                Effect::ReplaceKeyring(keyring) => {
+                    replace_keyring(&mut self.node, keyring);
+                    with_cx!(self, out, |cx| self.ops.local.on_keyring_changed(cx));
+                }
                 Effect::PersistNext => self.send(cluster::Input::PersistNext, out),
                 Effect::Join { purpose, texts, replay } => {
                     self.send(cluster::Input::Join { purpose, texts: &texts, replay }, out);

@@ -29,6 +29,7 @@ use crate::features::cluster::{self, EnrollmentChange, LifecycleState};
 use crate::features::{self, Features, Seeds};
 use crate::io::inner::Input;
 use crate::io::{Clock, Outbox};
+use crate::model::expulsion::Seal;
 use crate::model::leaders::Leaders;
 use crate::model::records;
 use crate::model::service::Services;
@@ -40,7 +41,7 @@ use villein_core::command::CommandId;
 use villein_core::internal::catalog::{Catalog, Lists};
 use villein_core::internal::{
     Snapshot, collect_unmerged_events, earliest, new_embedded_node, new_node, new_node_with_catalog,
-    new_node_without_leaders,
+    new_node_without_leaders, seal,
 };
 use villein_core::io as node_io;
 use villein_core::member::Event;
@@ -201,6 +202,7 @@ impl Agent {
         };
         let mut node = new_node(settings.node.clone(), node_seed, snapshot, now);
         collect_unmerged_events(&mut node);
+        seal(&mut node, settings.enrollment.seal.as_ref().and_then(Seal::expelled));
         Agent {
             clock: Clock { now, unix_seconds: 0, offset_seconds: 0 },
             node,

@@ -6,7 +6,7 @@ use crate::io::{Conn, ConnOp, Outbox, Socket};
 use crate::ops::service_events::Audience;
 use crate::text::escape;
 use std::collections::BTreeMap;
-use villein_core::internal::{has_unmerged_events, take_unmerged_events};
+use villein_core::internal::{has_unmerged_events, heard_plaintext, take_unmerged_events};
 use villein_core::io::{self as node_io, StreamId, StreamOp};
 use villein_core::member::{Event, MemberEventKind, Status};
 use villein_core::note::Level;
@@ -19,6 +19,7 @@ impl Agent {
         let mut node_out = std::mem::take(&mut self.node_out);
         self.node.set_date(u64::try_from(self.clock.unix_seconds).unwrap_or(0));
         self.node.handle(self.clock.now, input, &mut node_out);
+        let is_plaintext = heard_plaintext(&self.node);
         self.follow_members(out);
         for action in node_out.actions() {
             match action {
@@ -39,6 +40,9 @@ impl Agent {
                 node_io::Action::Event(event @ Event::User { .. }) => {
                     self.undelivered_events.push_back(event.clone());
                 }
+                // Anybody could have sent it (store.md 6).
+                node_io::Action::Event(Event::Told { body, .. })
+                    if is_plaintext && body.starts_with(&store::STORE_MARK) => {}
                 node_io::Action::Event(event) => {
                     self.deliver_events(out);
                     self.on_event(event, out);

@@ -97,6 +97,7 @@ impl Agent {
             CallOwner::Catalog | CallOwner::Store => {}
             CallOwner::Duties => self.features.handle(duties::Input::Call(call, news), cx),
             CallOwner::Exec => self.features.handle(exec::Input::Call(call, news), cx),
+            CallOwner::Expulsion => self.features.handle(cluster::Input::Call(call, news), cx),
             CallOwner::FanOut => self.fan_outs.on_call(call, news, cx),
             CallOwner::Doctor => self.ops.doctor.on_call(call, news, cx),
             CallOwner::Drain => self.ops.drain.on_call(call, news, cx),
@@ -128,6 +129,7 @@ impl Agent {
             FanOutOwner::Catalog => {}
             FanOutOwner::Duties => self.features.handle(duties::Input::Answers(*number, answers), cx),
             FanOutOwner::Leaders => self.features.handle(duties::Input::TermsExchanged(answers), cx),
+            FanOutOwner::Expulsion => self.features.handle(cluster::Input::Answers(*number, answers), cx),
             FanOutOwner::Status =>
                 self.ops.status.on_answers(*number, answers, &mut self.ops.doctor, view!(self), cx),
             FanOutOwner::Why => self.ops.why.on_answers(*number, answers, view!(self), cx),
@@ -191,6 +193,7 @@ fn callee(first_message: &[u8]) -> CallOwner {
         Some(PeerMessage::AwaitDrain { .. }) => CallOwner::Drain,
         Some(PeerMessage::Catalog(_)) => CallOwner::Catalog,
         Some(PeerMessage::Store(_)) => CallOwner::Store,
+        Some(PeerMessage::AskReplacement) => CallOwner::Expulsion,
         Some(PeerMessage::Recall { .. }) => CallOwner::Why,
         Some(PeerMessage::Report { .. } | PeerMessage::ListOutages) => CallOwner::Status,
         // It hangs up on everything but a command.

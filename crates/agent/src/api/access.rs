@@ -83,6 +83,7 @@ impl Need {
             | Request::JoinToken(_)
             | Request::Encrypt(_)
             | Request::Reset
+            | Request::Expel(_)
             // Whoever says that a holder has ended has another host begin.
             | Request::Ended(_)
             | Request::MoveDuty(_)

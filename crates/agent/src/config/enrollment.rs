@@ -1,9 +1,10 @@
-//! What `init`, `join` and `join_token_file` add to the configuration. It is stored as JSON in `SNAPSHOT.join`.
+//! What `init`, `join`, `expel` and `join_token_file` add to the configuration. It is stored as JSON in `SNAPSHOT.join`.
 //!
 //! A running node cannot turn encryption on or change its label. So the agent stores the change as pending and restarts, and the
 //! host completes it before the next agent exists. Invariant: one atomic write commits a change, however many files it affects.
 
 use super::raw::RawConfig;
+use crate::model::expulsion::Seal;
 use crate::model::join_token::ClusterRef;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -23,6 +24,9 @@ pub struct Enrollment {
     pub new_key: Option<NewKey>,
     /// Pending: the state to remove.
     pub discard: Option<Discard>,
+    /// Set by `villein expel`. It is here so that it is in force before the node hears its first packet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub seal: Option<Seal>,
 }
 
 /// Origin of the keyring file.

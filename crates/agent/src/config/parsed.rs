@@ -134,6 +134,11 @@ impl Settings {
         Some(snapshot.with_added_extension(extension))
     }
 
+    /// Whether a node with keys neither sends nor accepts plaintext.
+    pub(crate) fn requires_encryption(&self) -> bool {
+        self.node.verify_incoming && self.node.verify_outgoing
+    }
+
     /// Parses merged settings for a start. `Err` is the message for the operator.
     pub(crate) fn parse(file: &RawConfig, facts: HostFacts) -> Result<Settings, String> {
         // The order of the checks decides which error is reported.

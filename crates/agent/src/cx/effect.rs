@@ -15,6 +15,7 @@ use crate::model::shutdown::Departure;
 use crate::model::tags::TagChange;
 use crate::model::voters::Voters;
 use villein_core::command::{Command, Reply};
+use villein_core::crypto::Keyring;
 use villein_core::internal::catalog::List;
 use villein_core::internal::store::kv;
 use villein_core::io::StreamId;
@@ -64,6 +65,10 @@ pub(crate) enum Effect {
     StoreAnswered(KvClient, kv::Outcome),
     /// An operator has removed this member, so its vote may go to another host.
     ForcedOut(Text),
+    /// Seal the node against these hosts, or end its seal.
+    Seal(Option<Vec<Text>>),
+    /// Replace the node's keys by these, which are stored.
+    ReplaceKeyring(Keyring),
     /// Write the next queued change of the tags or the keyring.
     PersistNext,
     /// Resolve and contact these addresses.

@@ -48,6 +48,7 @@ pub(crate) enum CallOwner {
     Status,
     Why,
     Catalog,
+    Expulsion,
 }
 
 /// Part that asks several agents at once.
@@ -58,6 +59,7 @@ pub(crate) enum FanOutOwner {
     Status,
     Why,
     Catalog,
+    Expulsion,
 }
 
 /// Numbers that were given out, and their owners.

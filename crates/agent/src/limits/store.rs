@@ -43,3 +43,6 @@ pub(crate) const STORE_KEPT_LOGS_RECHECK: Duration = Duration::from_secs(5);
 
 /// Time in which a host with a log without an owner has usually found its store's leader.
 pub(crate) const STORE_UNOWNED: Duration = Duration::from_secs(5);
+
+/// Pause between two requests of a sealed leader to remove the seat of an expelled host. One is carried out after 2 s of silence.
+pub(crate) const STORE_UNSEAT_PAUSE: Duration = Duration::from_secs(1);

@@ -5,6 +5,7 @@
 pub(crate) mod contact;
 pub(crate) mod domain;
 pub(crate) mod drain;
+pub(crate) mod expulsion;
 pub(crate) mod filter;
 pub(crate) mod floating;
 pub(crate) mod host;

@@ -3,6 +3,7 @@
 //! The encoding is postcard, which is positional: new variants go last, and a new field needs a new message.
 
 use crate::io::{ChildStatus, raw};
+use crate::model::expulsion::Progress;
 use crate::model::leaders::Term;
 use crate::model::outages::Outages;
 use crate::model::problem::Problem;
@@ -121,6 +122,10 @@ pub(crate) enum PeerMessage<'a> {
     Challenge([u8; 32]),
     /// The answer to that (exec.md 3).
     Proof(#[serde(serialize_with = "raw")] &'a [u8]),
+    /// Say how far you are in replacing the key. Earlier releases hang up.
+    AskReplacement,
+    /// The answer to that.
+    Replacement(Progress),
 }
 
 /// A duty in the configuration of a host, or a lock that is stuck there.

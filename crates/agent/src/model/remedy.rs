@@ -63,6 +63,8 @@ remedies! {
     missed_rotation() = "on the host that missed the key rotation, copy the keyring file from another member and run 'systemctl restart villein'; if it should stay out, run 'villein force-leave -prune NAME' on a member instead";
     locked_out() = "nothing, if that host was removed on purpose; otherwise run 'villein doctor' on it";
     old_key() = "set encrypt_key to the key that 'villein keys -list' shows, or remove it on hosts with a keyring file; then run 'systemctl reload villein'";
+    sealed() = "run 'villein expel' to see how far each host is, and take the remaining steps on all";
+    unfinished_encryption() = "remove gossip_verify_outgoing and then gossip_verify_incoming on all hosts, each followed by 'systemctl restart villein', as docs/guides/encryption.md describes";
     open_keys() = "upgrade those hosts to this release of Villein, or set rpc_auth on them; 'villein status NAME' shows what a host runs";
     other_key_or_label() = "check that 'encrypt_key' and 'label' are the same on both hosts; 'journalctl -u villein' there shows what it rejects";
 

@@ -148,6 +148,11 @@ impl Voters {
     }
 }
 
+/// Whether the managed voters have no quorum without these hosts, however well the others are.
+pub(crate) fn lacks_quorum_without(absent: &[Text], voters: &Voters) -> bool {
+    voters.managed().is_some_and(|(list, _)| !list.has_quorum(|seat| !absent.contains(&seat.name)))
+}
+
 pub(crate) fn is_alive(name: &[u8], node: &Node) -> bool {
     node.member(name).is_some_and(|member| member.status == Status::Alive)
 }

@@ -31,6 +31,7 @@ pub(crate) mod duties;
 mod enrollment;
 pub(crate) mod event;
 pub(crate) mod exec;
+pub(crate) mod expel;
 pub(crate) mod force_leave;
 pub(crate) mod from_consul;
 pub(crate) mod info;

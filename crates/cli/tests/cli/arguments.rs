@@ -11,7 +11,7 @@ const MARK: &str = "MarkMark";
 /// Nobody listens here.
 const UNUSED_ADDRESS: &str = "127.47.255.254:7373";
 
-const COMMANDS: [&str; 35] = [
+const COMMANDS: [&str; 36] = [
     "agent",
     "compose",
     "deregister",
@@ -20,6 +20,7 @@ const COMMANDS: [&str; 35] = [
     "duties",
     "event",
     "exec",
+    "expel",
     "force-leave",
     "from-consul",
     "info",

@@ -103,3 +103,40 @@ fn floating_address_survives_reboots_replacements_and_a_rotation() {
     assert_eq!(site.on("m8", "/villein kv get kept"), "1");
     assert!(!site.on("m8", "/villein why address").contains("stopped responding"));
 }
+
+#[test]
+fn floating_address_survives_the_expulsion_of_the_stores_leader() {
+    if !can_boot() {
+        return;
+    }
+    let mut own = files([("etc/systemd/system/web.service", WEB), ("www/health", "ok\n")]);
+    own.push(enabled("web.service"));
+    let all = &MACHINES[..4];
+    let site = &provisioned::boot("expel", all, &own);
+    provisioned::initialize(site, all);
+    let voters: serde_json::Value =
+        serde_json::from_str(&site.on("m4", "/villein voters -format=json")).expect("it is JSON");
+    let stolen = voters["leader"].as_str().expect("there is one");
+    let others: Vec<&str> = all.iter().copied().filter(|machine| *machine != stolen).collect();
+    others.iter().for_each(|machine| offer_address(site, machine));
+    site.until("m4", &format!("busybox wget -qO- http://{}100/health", site.subnet()));
+    site.on(stolen, "/villein keys -install=$(/villein keygen)");
+    site.on(stolen, "systemd-run sh -c 'while :; do /villein keys -list >>/root/seen; sleep 0.2; done'");
+
+    let key = site.on("m4", "/villein keygen");
+    keeps_serving(site, "the replacement of the key", 0, || {
+        for step in [&format!("seal {stolen}"), "install", "use", "finish"] {
+            for machine in &others {
+                site.on(machine, &format!("echo {} | /villein expel {step}", key.trim()));
+            }
+        }
+        site.until("m4", &format!("/villein force-leave -prune {stolen}"));
+        // Longer than a lease, and than the stolen host takes to suspect all others.
+        thread::sleep(Duration::from_secs(15));
+    });
+    let seen = site.on(stolen, "cat /root/seen /var/lib/villein/keyring.json");
+    assert!(seen.contains("no answer") && !seen.contains(key.trim()), "{seen}");
+    assert!(!site.on("m4", "/villein voters").contains(stolen));
+    assert_eq!(site.on("m4", "/villein keys -list | grep -c -F '[3/3]'").trim(), "1");
+    site.on("m4", "/villein status");
+}

@@ -176,6 +176,14 @@ impl Broadcasts {
         self.count();
     }
 
+    /// Drops all queries that wait.
+    pub(crate) fn forget_queries(&mut self) {
+        let queue = &mut self.queues[1 + SerfQueue::Queries as usize];
+        queue.mix();
+        queue.prune(0, &mut self.done);
+        self.count();
+    }
+
     /// Whether a message must be sent before the next gossip tick.
     pub(crate) fn is_urgent(&self) -> bool {
         self.has_unsent() || (self.is_awaited && !self.is_empty())

@@ -27,6 +27,11 @@ impl Key {
         parts.is_some_and(|(random, mark)| *mark == old.mark(random))
     }
 
+    /// A number by which two hosts tell whether they have the same key. It reveals nothing of the key.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        u64::from_be_bytes(self.mark(&[0; RANDOM]))
+    }
+
     /// Beginning of the tag with which this key authenticates the random bytes. Their first part is the nonce, which is
     /// as unlikely to come twice as that of a packet.
     fn mark(&self, random: &[u8; RANDOM]) -> [u8; MARK] {

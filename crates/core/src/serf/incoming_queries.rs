@@ -3,11 +3,11 @@
 //!
 //! The invariant: a query is answered at most once and never after its deadline.
 
-use super::Serf;
 use super::clock::Clock;
 use super::filters;
-use super::internal::is_harmful;
+use super::internal::{is_about_keys, is_harmful};
 use super::ring::{Heard, Ring};
+use super::{Serf, key_refusal};
 use crate::broadcast::{Envelope, SerfQueue};
 use crate::command::{CommandError, Reply, Size};
 use crate::cx::Cx;
@@ -156,6 +156,10 @@ impl Serf {
         if is_harmful(query) {
             return cx.note(Note::SerfMalformed { why: "key query has no request".to_owned() });
         }
+        let is_about_keys = is_about_keys(query.name);
+        if is_about_keys && cx.is_plaintext {
+            return cx.note(Note::SerfMalformed { why: "key query is not encrypted".to_owned() });
+        }
         let allowance = match filters::allowance(query) {
             Ok(allowance) => allowance,
             Err(note) => return cx.note(note),
@@ -166,7 +170,8 @@ impl Serf {
             Err(note) => return cx.note(note),
         }
         cx.count(Metric::Queries, 1.0);
-        if query.flags & flags::NO_BROADCAST == 0 {
+        let is_refused = is_about_keys && key_refusal(cx.expelled.is_some(), cx.codec).is_some();
+        if query.flags & flags::NO_BROADCAST == 0 && !is_refused {
             self.spread(SerfQueue::Queries, SerfMessage::Query(query.clone()), None, cx);
         }
         match filters::accept(&query.filters, allowance, &self.home.name, &self.home.tags) {
@@ -397,7 +402,7 @@ impl Serf {
     }
 
     /// Whether the member with this name is at this address. An empty name stands for any member.
-    fn is_member(&self, name: &[u8], at: SocketAddr) -> bool {
+    pub(crate) fn is_member(&self, name: &[u8], at: SocketAddr) -> bool {
         if name.is_empty() {
             return self.members.entries().any(|(identity, _)| identity.socket_addr() == at);
         }

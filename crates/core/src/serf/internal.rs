@@ -2,10 +2,10 @@
 //!
 //! They are sent like any query; this file has a node's answers.
 
-use super::Serf;
 use super::conflict::{CONFLICT, vote};
 use super::incoming_queries::QuerySource;
 use super::keys::{self, KeyOperation};
+use super::{Serf, key_refusal};
 use crate::cx::Cx;
 use crate::note::Note;
 use crate::text::Text;
@@ -47,6 +47,11 @@ pub(super) fn is_harmful(query: &Query<'_>) -> bool {
         && query.payload.unwrap_or_default().is_empty()
 }
 
+/// Whether a query reveals or changes keys.
+pub(super) fn is_about_keys(name: &[u8]) -> bool {
+    matches!(Internal::named(name), Some(Internal::Change(_) | Internal::ListKeys))
+}
+
 impl Serf {
     /// Answers an internal query that is meant for this node.
     pub(super) fn on_internal_query(
@@ -58,6 +63,7 @@ impl Serf {
         cx: &mut Cx<'_>,
     ) {
         let payload = payload.unwrap_or_default();
+        let refusal = key_refusal(cx.expelled.is_some(), cx.codec);
         let answer = match Internal::named(name) {
             None => return cx.note(Note::InternalQueryUnknown { name: name.clone() }),
             // Its ack has been sent.
@@ -66,6 +72,7 @@ impl Serf {
                 let known = self.members.get(payload).map(|(identity, status)| identity.member(status));
                 vote(payload, &self.home.name, known.as_ref())
             }
+            Some(Internal::Change(_) | Internal::ListKeys) if refusal.is_some() => refusal.map(keys::refused),
             Some(Internal::Change(operation)) => {
                 return self.change_keys(asker, operation, payload, deadline, cx);
             }

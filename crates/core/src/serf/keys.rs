@@ -282,6 +282,11 @@ pub(super) fn list(
     (((0..=most).rev().map(shorter)).find(|bytes| fits(bytes)), None)
 }
 
+/// The answer of a node that takes no part in key operations.
+pub(super) fn refused(why: &str) -> Vec<u8> {
+    encoded(&KeyResponse { message: why.as_bytes(), ..KeyResponse::default() })
+}
+
 fn encoded(response: &KeyResponse<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode_key_response(response, &mut bytes);

@@ -23,6 +23,7 @@ mod internal;
 mod join_guard;
 mod join_time;
 mod joining;
+mod key_guard;
 mod key_handover;
 mod keys;
 mod lazy_push;
@@ -73,6 +74,7 @@ use fetching::Fetching;
 use incoming_queries::IncomingQueries;
 use join_time::JoinTime;
 use joining::Joining;
+pub(crate) use key_guard::key_refusal;
 use key_handover::Newcomers;
 use keys::UnsavedKeyrings;
 use lazy_push::Mentions;
@@ -342,7 +344,10 @@ impl Serf {
             Notice::OldKey { key, to } => self.hand_on_key(Newcomers { old: key, at: to }, swim, cx),
             Notice::Knocked { node, result } => self.on_restart_probed(&node, &result, swim, cx),
             Notice::Swept { node, result } => self.on_swept(&node, &result, swim, cx),
-            Notice::User(body) => self.on_message(None, &body, cx),
+            Notice::User { body, is_plaintext } => {
+                cx.is_plaintext = is_plaintext;
+                self.on_message(None, &body, cx);
+            }
             Notice::ExchangeDone { purpose: Purpose::Join(number), to, result } => {
                 self.on_join_exchange(number, to, result, cx);
             }

@@ -6,7 +6,7 @@
 
 use super::key_handover::Newcomers;
 use super::outgoing_queries::Client;
-use super::{Due, Serf};
+use super::{Due, Serf, key_refusal};
 use crate::command::{CommandError, CommandId, KeyReport, KeyRequest, QueryParams, Reply};
 use crate::cx::Cx;
 use crate::limits;
@@ -142,6 +142,9 @@ impl Serf {
             KeyRequest::Use(key) => ("_serf_use-key", key.reveal()),
             KeyRequest::Remove(key) => ("_serf_remove-key", key.reveal()),
         };
+        if key_refusal(cx.expelled.is_some(), cx.codec).is_some() {
+            return Err(CommandError::NotSupported);
+        }
         self.check_listable(request, cx)?;
         // Never empty, not even for a list: that would crash Serf's agents (gossip.md 20.1).
         let mut payload = Vec::new();

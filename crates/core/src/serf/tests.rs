@@ -28,6 +28,8 @@ pub(super) fn alone<T>(act: impl FnOnce(&mut Serf, &mut Cx<'_>) -> T) -> T {
         view: View::default(),
         metrics: &mut Metrics::new(),
         notices: &mut Vec::new(),
+        is_plaintext: false,
+        expelled: None,
     };
     act(&mut Serf::new(&config, Snapshot::default(), Instant::ORIGIN), &mut cx)
 }

@@ -94,6 +94,8 @@ pub struct HostDetails {
     /// The store that its join token names, until it has a list.
     pub token_store: Option<u64>,
     pub unowned_log: Option<Box<UnownedLog>>,
+    /// It has not finished the migration to encryption.
+    pub accepts_plaintext: bool,
 }
 
 /// The settings `lease_voters`, sorted, and `lease_time`.
@@ -195,6 +197,8 @@ pub enum Refusal {
     UnownedLog(Text),
     /// This host has the token of a store that no member knows.
     LostStore(Text),
+    /// This host has not finished the migration to encryption.
+    AcceptsPlaintext(Text),
 }
 
 impl Envelope {

@@ -442,7 +442,8 @@ impl Swim {
             }
             (Ok(StreamMessage::User(body)), Role::Accepted) => {
                 if !body.is_empty() {
-                    cx.notices.push(Notice::User(body.to_vec()));
+                    let is_plaintext = !stream.reader.is_sealed() && cx.codec.keyring().is_some();
+                    cx.notices.push(Notice::User { body: body.to_vec(), is_plaintext });
                 }
                 Ok(())
             }
@@ -450,10 +451,15 @@ impl Swim {
                 self.answer_stream_ping(id, &stream, &ping, cx);
                 Ok(())
             }
-            (Ok(StreamMessage::Ack(ack)), Role::Ping { sequence, .. } | Role::Sweep { sequence, .. })
-                if ack.seq == *sequence =>
-            {
-                Ok(())
+            (
+                Ok(StreamMessage::Ack(ack)),
+                Role::Ping { node, sequence, .. } | Role::Sweep { node, sequence, .. },
+            ) if ack.seq == *sequence => {
+                if cx.is_expelled(node) {
+                    Err(ExchangeError::ConnectTimedOut)
+                } else {
+                    Ok(())
+                }
             }
             (
                 Ok(StreamMessage::Err(text)),

@@ -35,6 +35,9 @@ pub(super) enum Origin {
 impl Swim {
     /// Handles the claim that a node is alive (gossip.md 9.2).
     pub(super) fn alive(&mut self, alive: &Alive<'_>, origin: Origin, cx: &mut Cx<'_>) {
+        if cx.is_expelled(alive.node) {
+            return;
+        }
         // A claim about this node at its own address is never accepted, only refuted if it is wrong. So it must be
         // handled even if its values are impossible, because other nodes may have accepted it.
         let is_at_home = WireAddr::from_bytes(alive.addr).is_some_and(|addr| addr.ip() == self.addr.ip());

@@ -58,7 +58,11 @@ pub(crate) enum Notice {
         to: Vec<SocketAddr>,
     },
     /// A message for the layer above that came on a stream.
-    User(Vec<u8>),
+    User {
+        body: Vec<u8>,
+        /// It has come unencrypted, although this node has keys.
+        is_plaintext: bool,
+    },
     /// A [knock](super::Swim::ping_for_serf) is over.
     Knocked {
         /// Name of the node that was asked for.

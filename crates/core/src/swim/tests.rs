@@ -102,6 +102,8 @@ impl Peer {
             view: View::default(),
             metrics: &mut self.metrics,
             notices: &mut self.notices,
+            is_plaintext: false,
+            expelled: None,
         };
         let result = act(&mut self.swim, &mut cx);
         while !cx.notices.is_empty() {
@@ -309,7 +311,7 @@ fn describe_notice(swim: &Swim, reported: &Notice) -> String {
         Notice::Conflict { node, addr, port, .. } => format!("conflict {node} {}:{port}", addr.ip()),
         Notice::RemoteState { state, join } => format!("state {} {join}", state.escape_ascii()),
         Notice::Peeked { to, nodes, .. } => format!("peeked {to} {}", nodes.len()),
-        Notice::User(body) => format!("user {}", body.escape_ascii()),
+        Notice::User { body, .. } => format!("user {}", body.escape_ascii()),
         Notice::ExchangeDone { purpose, result, .. } => format!("{purpose:?} {result:?}"),
         Notice::OldKey { .. } => unreachable!("these nodes have no keys"),
         Notice::ClaimantSilent { at } => format!("silent {at}"),

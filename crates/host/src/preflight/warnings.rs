@@ -2,6 +2,7 @@
 //!
 //! Each warning is one log line; `validate` shows it with its key. None changes what the agent does.
 
+use super::enrollment::state_file;
 use crate::fs::files;
 use crate::net::address::HostPort;
 use crate::net::listener::UNIX;
@@ -69,7 +70,16 @@ pub(crate) fn of_machine(file: &RawConfig) -> Vec<Diagnostic> {
     let exposed = file.keyring_file.as_deref().filter(|path| files::is_world_readable(path));
     let exposed = exposed.map(|path| about("keyring_file", format!("{}: {EXPOSED}", path.display())));
     let unreachable = crate::net::bind_plan::doubts(file).map(|(key, why)| about(key, why));
-    state_files.chain(exposed).chain(unreachable).collect()
+    state_files.chain(exposed).chain(unreachable).chain(store_without_encryption(file)).collect()
+}
+
+/// Release 0.5 let `init` succeed in the middle of the migration to encryption.
+fn store_without_encryption(file: &RawConfig) -> Option<Diagnostic> {
+    let has_store = || state_file(file, "voter").is_some_and(|path| path.exists());
+    let why = "gossip_verify_outgoing is false, so this host cannot use its cluster's store, which requires encryption. Finish the \
+               migration to encryption on all hosts before they run this release, as docs/guides/upgrading.md describes";
+    (file.gossip_verify_outgoing == Some(false) && has_store())
+        .then(|| about("gossip_verify_outgoing", why.to_owned()))
 }
 
 /// Warning about a configuration file with these settings that holds a key or a token, and that every user of this host

@@ -22,6 +22,7 @@ pub fn store(bytes: &[u8]) {
     let config = Config {
         name: "a".into(),
         may_vote: true,
+        accepts_plaintext: false,
         token_store: None,
         static_voters: Vec::new(),
         lease_time: Duration::from_secs(3),

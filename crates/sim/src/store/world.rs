@@ -235,7 +235,14 @@ impl World {
         let drift = [-100_000, 100_000, self.rng.below(200_000) as i32 - 100_000][self.rng.below(3)];
         let lease_time = self.lease_time;
         let machine = Machine {
-            config: Config { name, may_vote, token_store: None, static_voters: Vec::new(), lease_time },
+            config: Config {
+                name,
+                may_vote,
+                accepts_plaintext: false,
+                token_store: None,
+                static_voters: Vec::new(),
+                lease_time,
+            },
             service: Service::Planned,
             zone: if self.strikes(Fault::Zone, 1) { self.rng.below(3) } else { 0 },
             is_ephemeral: self.strikes(Fault::Ephemeral, 4),

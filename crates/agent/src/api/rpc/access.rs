@@ -54,6 +54,13 @@ impl Session {
         self.authenticated || settings.rpc_auth.is_empty() || is_on_socket(self.peer)
     }
 
+    /// Whether the client is on this host.
+    pub(super) fn is_local(&self) -> bool {
+        is_on_socket(self.peer)
+            || self.peer.ip().to_canonical().is_loopback()
+            || !matches!(self.user.caller, Caller::Unknown)
+    }
+
     /// Who the client is. `Err` is the number of a user who has to be looked up first.
     fn who(&self, settings: &Settings) -> Result<Who, u32> {
         if self.authenticated || is_on_socket(self.peer) {

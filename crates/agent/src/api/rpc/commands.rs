@@ -84,6 +84,10 @@ impl Session {
                 self.forward(seq, request, cx);
                 self.accept(seq, None, cx)
             }
+            // The new key must not cross the network, and a thief may have the token.
+            Request::Expel(_) if !self.is_local() => {
+                self.refuse(seq, "this works only on the agent's own host: run it there, over SSH", cx)
+            }
             Request::Kv(body) => self.kv(seq, body, cx),
             Request::Stream(body) => self.stream(seq, &body.filter, cx),
             Request::Monitor(body) => self.monitor(seq, &body.log_level, cx),

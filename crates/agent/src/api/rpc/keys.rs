@@ -8,6 +8,7 @@ use crate::cx::Cx;
 use crate::cx::request::RequestKind;
 use villein_core::command::{Command, KeyReport, KeyRequest};
 use villein_core::crypto::decode_base64;
+use villein_core::internal::key_refusal;
 use villein_core::note::Level;
 use villein_core::text::Secret;
 use villein_rpc::request::Key;
@@ -28,21 +29,28 @@ impl Session {
     ) -> Outcome {
         cx.log(Level::Info, "agent", &format!("Initiating {what}"));
         match decode_base64(&key.key) {
-            Ok(bytes) => {
-                self.hand_over(seq, RequestKind::KeyChange, Command::Keys(request(Secret::from(bytes))), cx)
-            }
-            Err(why) => {
-                let body = body_without_answers(RequestKind::KeyChange);
-                self.respond(&ResponseHeader::error(seq, why.to_string()), body.map(Into::into).as_ref(), cx);
-                Outcome::Answered
-            }
+            Ok(bytes) => self.ask_members(seq, RequestKind::KeyChange, request(Secret::from(bytes)), cx),
+            Err(why) => self.refuse_keys(seq, RequestKind::KeyChange, &why.to_string(), cx),
         }
     }
 
     /// Handles `list-keys`.
     pub(super) fn list_keys(&mut self, seq: u64, cx: &mut Cx<'_>) -> Outcome {
         cx.log(Level::Info, "agent", "Initiating key listing");
-        self.hand_over(seq, RequestKind::KeyList, Command::Keys(KeyRequest::List), cx)
+        self.ask_members(seq, RequestKind::KeyList, KeyRequest::List, cx)
+    }
+
+    fn ask_members(&mut self, seq: u64, kind: RequestKind, request: KeyRequest, cx: &mut Cx<'_>) -> Outcome {
+        match key_refusal(cx.node) {
+            Some(why) => self.refuse_keys(seq, kind, why, cx),
+            None => self.hand_over(seq, kind, Command::Keys(request), cx),
+        }
+    }
+
+    fn refuse_keys(&mut self, seq: u64, kind: RequestKind, why: &str, cx: &mut Cx<'_>) -> Outcome {
+        let body = body_without_answers(kind);
+        self.respond(&ResponseHeader::error(seq, why), body.map(Into::into).as_ref(), cx);
+        Outcome::Answered
     }
 }
 

@@ -12,6 +12,7 @@ use crate::limits::JOIN_TOKEN_ADDRESSES;
 use crate::model::join_token::{ClusterRef, JoinToken};
 use std::path::PathBuf;
 use villein_core::crypto::{Key, Keyring};
+use villein_core::internal::expelled;
 use villein_core::internal::store::are_related;
 use villein_core::member::Status;
 use villein_core::text::Secret;
@@ -19,6 +20,9 @@ use villein_rpc::internal::{AnyReply, Token};
 
 const OTHER_CLUSTER: &str =
     "this host belongs to another cluster: run 'villein voters reset' to leave it first";
+
+const SEALED: &str =
+    "this host is sealed while its key is replaced: run 'villein expel' to see the next step";
 
 /// What a client asks for.
 #[derive(Debug)]
@@ -40,6 +44,9 @@ pub(super) struct Plan {
 /// Answers the request `token`.
 pub(super) fn token(cx: &Cx<'_>) -> Response {
     let refuse = |why: &str| Response::Done(Err(why.to_owned()));
+    if expelled(cx.node).is_some() {
+        return refuse(SEALED);
+    }
     let Some(store) = cx.voters.store() else {
         return refuse(if cx.settings.token_store.is_some() {
             "this host has not reached its cluster yet: run 'villein token' on a member, such as the host of 'villein init'"
@@ -63,6 +70,7 @@ pub(super) fn token(cx: &Cx<'_>) -> Response {
 pub(super) fn plan(change: &EnrollmentChange, cx: &Cx<'_>) -> Result<Option<(PathBuf, Plan)>, String> {
     let plan = match change {
         EnrollmentChange::Encrypt(key) => encrypt(key.reveal(), cx)?,
+        EnrollmentChange::Join(_) if expelled(cx.node).is_some() => return Err(SEALED.into()),
         EnrollmentChange::Join(text) => {
             join(JoinToken::decode(text.reveal()).map_err(|why| why.to_string())?, cx)?
         }

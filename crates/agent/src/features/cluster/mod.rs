@@ -6,6 +6,7 @@ mod banner;
 mod connectivity;
 mod discovery;
 mod enrollment;
+mod expulsion;
 mod join;
 mod lifecycle;
 mod persist;
@@ -22,14 +23,16 @@ pub(crate) use self::runtime_tags::RuntimeTags;
 
 use self::connectivity::Connectivity;
 use self::discovery::Discovery;
+use self::expulsion::Expulsion;
 use self::join::Joins;
 use self::lifecycle::Lifecycle;
-use self::persist::Persistence;
+use self::persist::{Persistence, Saved};
 use self::seeds::Seeds;
 use self::send_failures::SendFailures;
 use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::effect::{JoinOutcome, JoinPurpose, ReplyTo};
+use crate::cx::fanout::Answers;
 use crate::cx::request::{RequestId, Response};
 use crate::io::{ChildId, Printed, ResolveId, SaveId, Signal};
 use crate::model::contact::StaleReason;
@@ -38,11 +41,13 @@ use std::net::{IpAddr, SocketAddr};
 use villein_core::command::Reply;
 use villein_core::crypto::Key;
 use villein_core::internal::earliest;
+use villein_core::io::StreamId;
 use villein_core::mdns;
-use villein_core::member::Tags;
+use villein_core::member::{CallNews, Tags};
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_rpc::internal::Expel;
 
 /// The cluster feature.
 #[derive(Debug)]
@@ -54,6 +59,7 @@ pub(crate) struct Cluster {
     connectivity: Connectivity,
     send_failures: SendFailures,
     persistence: Persistence,
+    expulsion: Expulsion,
     runtime_tags: RuntimeTags,
     lost_address: Option<IpAddr>,
 }
@@ -78,6 +84,11 @@ pub(crate) enum Input<'a> {
     /// A client asks for a join token.
     Token(RequestId),
     Enroll(RequestId, &'a EnrollmentChange),
+    /// A client takes a step of replacing the key.
+    Expel(RequestId, Box<Expel>),
+    /// Another agent asks how far this one is with that.
+    Call(StreamId, &'a CallNews),
+    Answers(u64, &'a Answers),
     /// The duties of this host have stopped, or are left to the next agent.
     DutiesStopped,
     /// The members know that this agent will come back.
@@ -172,6 +183,7 @@ impl Cluster {
             connectivity: Connectivity::new(settings, restored),
             send_failures: SendFailures::new(settings),
             persistence: Persistence::default(),
+            expulsion: Expulsion::new(settings.enrollment.seal.clone()),
             runtime_tags,
             lost_address: None,
         }
@@ -197,6 +209,14 @@ impl Cluster {
             Input::Leave(client) => self.lifecycle.on_leave_wanted(client, cx),
             Input::Token(client) => cx.respond(client, enrollment::token(cx)),
             Input::Enroll(client, change) => self.enroll(client, change, cx),
+            Input::Expel(client, request) => match self.check_steady() {
+                Ok(()) => self.expulsion.begin(client, &request, &mut self.persistence, cx),
+                Err(why) => cx.respond(client, Response::Done(Err(why))),
+            },
+            Input::Call(call, news) => self.expulsion.on_call(call, news, cx),
+            Input::Answers(number, answers) => {
+                self.expulsion.on_answers(number, answers, &mut self.persistence, cx);
+            }
             Input::DutiesStopped => self.lifecycle.on_duties_stopped(cx),
             Input::AbsenceAnnounced => self.lifecycle.on_announced(cx),
             Input::LeaveReply(reply) => self.lifecycle.on_left(reply, cx),
@@ -226,11 +246,11 @@ impl Cluster {
             Input::TagsChanged => self.runtime_tags.persist(cx),
             Input::ConfiguredTags(tags) => self.runtime_tags.on_reload(tags, cx),
             Input::KeyringChanged { token, keys } => self.persistence.save_keyring(token, keys, cx),
-            Input::Saved(id, result) => {
-                if let Some((client, restart)) = self.persistence.on_saved(id, result, cx) {
-                    self.lifecycle.restart(client, restart, cx);
-                }
-            }
+            Input::Saved(id, result) => match self.persistence.on_saved(id, result, cx) {
+                Some(Saved::Enrollment(client, restart)) => self.lifecycle.restart(client, restart, cx),
+                Some(Saved::Expulsion) => self.expulsion.on_saved(result, &mut self.persistence, cx),
+                None => {}
+            },
             Input::PersistNext => self.persistence.advance(cx),
         }
     }
@@ -266,14 +286,24 @@ impl Cluster {
         }
     }
 
+    /// Refuses a change of the enrollment that another one, or the agent's exit, could overtake.
+    fn check_steady(&self) -> Result<(), String> {
+        if self.lifecycle.state() != LifecycleState::Running || self.persistence.is_enrolling() {
+            return Err("the agent is starting or stopping: try again".to_owned());
+        }
+        if self.expulsion.is_busy() {
+            return Err("a step of 'villein expel' is running on this host: try again".to_owned());
+        }
+        Ok(())
+    }
+
     fn enroll(&mut self, client: RequestId, change: &EnrollmentChange, cx: &mut Cx<'_>) {
-        let plan = if self.lifecycle.state() != LifecycleState::Running || self.persistence.is_enrolling() {
-            Err("the agent is starting or stopping: try again".to_owned())
-        } else {
-            enrollment::plan(change, cx)
-        };
-        match plan {
-            Ok(Some((path, plan))) => self.persistence.save_enrollment(client, path, plan, cx),
+        match self.check_steady().and_then(|()| enrollment::plan(change, cx)) {
+            Ok(Some((path, mut plan))) => {
+                // The settings have the seal of the agent's start.
+                plan.enrollment.seal = self.expulsion.seal().cloned();
+                self.persistence.save_enrollment(client, path, plan, cx);
+            }
             other => cx.respond(client, Response::Done(other.map(drop))),
         }
     }

@@ -23,6 +23,7 @@ use villein_core::command::{Command, CommandError, Reply};
 use villein_core::crypto::Key;
 use villein_core::member::Tags;
 use villein_core::note::Level;
+use villein_core::text::Secret;
 use villein_core::time::Instant;
 
 /// Changes that are to be written to files.
@@ -41,7 +42,20 @@ pub(crate) struct Persistence {
 enum Change {
     Enrollment(RequestId, Plan),
     Tags(ReplyTo, TagChange),
-    Keys { token: u64, keys: Vec<Key> },
+    Keys {
+        token: u64,
+        keys: Vec<Key>,
+    },
+    /// The contents of a file that a step of replacing the key changes.
+    Expulsion(Secret),
+}
+
+/// A write that another part waits for.
+pub(super) enum Saved {
+    /// It has succeeded, and needs this restart.
+    Enrollment(RequestId, Restart),
+    /// It may have failed.
+    Expulsion,
 }
 
 /// Next step after a file is written.
@@ -54,6 +68,7 @@ enum Saving {
     Keys {
         token: u64,
     },
+    Expulsion,
 }
 
 impl Persistence {
@@ -114,6 +129,11 @@ impl Persistence {
         self.advance(cx);
     }
 
+    pub(super) fn save_for_expulsion(&mut self, path: PathBuf, text: String, cx: &mut Cx<'_>) {
+        self.changes.push_back((path, Change::Expulsion(text.into_bytes().into())));
+        self.advance(cx);
+    }
+
     pub(super) fn is_enrolling(&self) -> bool {
         matches!(self.saving, Some((_, Saving::Enrollment(..))))
             || self.changes.iter().any(|(_, change)| matches!(change, Change::Enrollment(..)))
@@ -127,54 +147,56 @@ impl Persistence {
         {
             match change {
                 Change::Enrollment(client, Plan { enrollment, restart }) => {
-                    self.save(path, &enrollment.encode(), Saving::Enrollment(client, restart), cx);
+                    self.save(path, enrollment.encode(), Saving::Enrollment(client, restart), cx);
                 }
                 Change::Tags(reply_to, change) => {
                     let tags = change.applied_to(cx.node.local_member().tags);
                     match cx.node.check_tags(&tags) {
-                        Ok(()) => self.save(path, &tags_text(&tags), Saving::Tags(reply_to, change), cx),
+                        Ok(()) => self.save(path, tags_text(&tags), Saving::Tags(reply_to, change), cx),
                         Err(why) => cx.emit(Effect::Reply(reply_to, Reply::Failed(why))),
                     }
                 }
                 Change::Keys { token, keys } => {
-                    self.save(path, &keys_text(&keys), Saving::Keys { token }, cx);
+                    self.save(path, keys_text(&keys), Saving::Keys { token }, cx);
                 }
+                Change::Expulsion(text) => self.save(path, text.reveal(), Saving::Expulsion, cx),
             }
         }
         if let Some(path) = cx.settings.tags_file.clone()
             && self.deadline().is_some_and(|due| due <= cx.clock.now)
         {
             self.rewrite_at = None;
-            self.save(path, &tags_text(&cx.node.local_member().tags), Saving::PresentTags, cx);
+            self.save(path, tags_text(&cx.node.local_member().tags), Saving::PresentTags, cx);
         }
     }
 
-    fn save(&mut self, path: PathBuf, text: &str, saving: Saving, cx: &mut Cx<'_>) {
+    fn save(&mut self, path: PathBuf, text: impl AsRef<[u8]>, saving: Saving, cx: &mut Cx<'_>) {
         let id = SaveId(self.next_save);
         self.next_save += 1;
         self.saving = Some((id, saving));
-        cx.out.save(id, path, text.as_bytes());
+        cx.out.save(id, path, text.as_ref());
     }
 
-    /// Handles the outcome of a write. Returns the restart that a stored enrollment needs.
+    /// Handles the outcome of a write, unless another part has to.
     pub(super) fn on_saved(
         &mut self,
         id: SaveId,
         result: Result<(), &str>,
         cx: &mut Cx<'_>,
-    ) -> Option<(RequestId, Restart)> {
+    ) -> Option<Saved> {
         let (_, saved) = self.saving.take_if(|(saving, _)| *saving == id)?;
         // The next change starts from the result of this one, once the node has it.
         cx.emit(Effect::PersistNext);
         let file = if matches!(saved, Saving::Keys { .. }) { FailedFile::Keyring } else { FailedFile::Tags };
         match result {
             // A failure changes nothing, and only concerns the client.
-            _ if matches!(saved, Saving::Enrollment(..)) => {}
+            _ if matches!(saved, Saving::Enrollment(..) | Saving::Expulsion) => {}
             Ok(()) => cx.faults.on_written(file),
             Err(why) => cx.faults.record(Fault::WriteFailed(file, why.to_owned()), cx.clock.now),
         }
         match (saved, result) {
-            (Saving::Enrollment(client, restart), Ok(())) => return Some((client, restart)),
+            (Saving::Enrollment(client, restart), Ok(())) => return Some(Saved::Enrollment(client, restart)),
+            (Saving::Expulsion, _) => return Some(Saved::Expulsion),
             (Saving::Enrollment(client, _), Err(why)) => {
                 cx.respond(client, Response::Done(Err(why.to_owned())));
             }

@@ -53,6 +53,7 @@ use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
+use villein_core::internal::is_expelled;
 use villein_core::io::StreamId;
 use villein_core::lease::{self, Grip, Leases, Want, WantId};
 use villein_core::member::{CallNews, Member, MemberEventKind, Versions};
@@ -410,6 +411,8 @@ impl Duties {
     /// Takes a message about leases.
     fn on_datagram(&mut self, sender: SocketAddr, words: &[u8], cx: &mut Cx<'_>) {
         match PeerMessage::decode(words) {
+            // It would get leases that it cannot read, and keep them from the standbys.
+            Some(PeerMessage::Lease { from, .. }) if is_expelled(cx.node, from) => {}
             Some(PeerMessage::Lease { from, message }) => {
                 if let Some(lease::Message::Tells(_)) = lease::Message::decode(message) {
                     self.offers.repeat(from, cx);

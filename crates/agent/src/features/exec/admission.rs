@@ -10,6 +10,7 @@ use crate::cx::Cx;
 use crate::model::peer::Request;
 use crate::model::records;
 use crate::text::escape;
+use villein_core::internal::expelled;
 
 /// How a request has arrived, and what vouches for it.
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +54,11 @@ pub(super) fn authorize<'a>(
     let signer = match evidence.proof {
         Some((nonce, proof)) => Some(verify(request, nonce, proof, cx).map_err(Refusal::Final)?),
         None if requires_signature => return Err(Refusal::Unsigned),
+        None if expelled(cx.node).is_some() => {
+            return refuse(
+                "this host is sealed while its key is replaced, and has no exec.authorized_keys: see 'villein expel'",
+            );
+        }
         None => None,
     };
     if !allowed.allows(&request.command) {

@@ -36,7 +36,7 @@ pub(super) fn refusal(refusal: &Refusal) -> String {
             "{} cannot vote. A voter is a 'villein agent' with snapshot_path and without \"voter\": false, is neither drained nor leaving, and runs a release that supports the version of the store's log",
             name(host)
         ),
-        Refusal::Unreachable(hosts) => format!("no answer from {}. Run 'villein doctor', and check that Villein 0.5 or later runs there", names(hosts)),
+        Refusal::Unreachable(hosts) => format!("no answer from {}. Run 'villein doctor', and check that Villein 0.5 or later runs there, and that gossip_verify_outgoing is not false", names(hosts)),
         Refusal::ListsDiffer(one, other) => {
             format!("{} and {} differ in lease_voters or lease_time. Make them equal on all hosts first", name(one), name(other))
         }
@@ -52,6 +52,11 @@ pub(super) fn refusal(refusal: &Refusal) -> String {
         Refusal::LostStore(host) => format!(
             "{} has the join token of an earlier store. If all hosts were restored or rebuilt, run 'villein voters recover'. To discard the \
              token, run 'villein voters reset' there",
+            name(host)
+        ),
+        Refusal::AcceptsPlaintext(host) => format!(
+            "{} has not finished the migration to encryption. Remove gossip_verify_outgoing and then gossip_verify_incoming on all hosts \
+             first, as docs/guides/encryption.md describes",
             name(host)
         ),
         Refusal::Count => "name 1, 3, 5 or 7 different hosts".to_owned(),

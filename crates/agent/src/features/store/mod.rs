@@ -7,6 +7,7 @@
 
 mod channels;
 mod describe;
+mod expelled;
 mod kept_logs;
 mod keys;
 mod margin;
@@ -34,7 +35,7 @@ use villein_core::command::Reply;
 use villein_core::internal::store::{
     self, Action, Config, DepartureKind, Envelope, Frames, Host, LeaseStatus, Link, Local, Note, frame, kv,
 };
-use villein_core::internal::{earliest, knows_store};
+use villein_core::internal::{earliest, is_expelled, knows_store};
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, Status};
 use villein_core::note::Level;
@@ -80,6 +81,8 @@ pub(crate) enum Input<'a> {
     Disconnected(Conn),
     /// An operator has removed this member.
     ForcedOut(Text),
+    /// This host was sealed, or its seal has ended.
+    SealChanged,
     Depart(Departure),
 }
 
@@ -101,6 +104,8 @@ pub(crate) struct Store {
     hosts_due: Option<Instant>,
     /// The members in maintenance, as the replica knows them.
     maintenance: Vec<Text>,
+    /// When a leading replica is asked again to remove the seat of an expelled host.
+    unseat_at: Option<Instant>,
     has_log: bool,
     search: Option<Search>,
     is_departing: bool,
@@ -165,6 +170,7 @@ impl Store {
             hosts: None,
             hosts_due: None,
             maintenance: Vec::new(),
+            unseat_at: None,
             has_log: false,
             search: None,
             is_departing: false,
@@ -184,12 +190,14 @@ impl Store {
             Input::File(result) => self.on_file(result, cx),
             // A store needs encryption, and a forged list would end the static one for good.
             Input::Message(..) if cx.node.keyring().is_none() => {}
+            Input::Message(_, envelope) if is_expelled(cx.node, &envelope.from) => {}
             Input::Message(from, envelope) => {
                 self.transport.learn(&envelope.from, from);
                 self.drive(store::Input::Message(*envelope), cx);
             }
             Input::Call(call, news) => {
-                if let Some(envelope) = self.transport.channels.on_call(call, news, cx) {
+                let envelope = self.transport.channels.on_call(call, news, cx);
+                if let Some(envelope) = envelope.filter(|envelope| !is_expelled(cx.node, &envelope.from)) {
                     self.drive(store::Input::Message(envelope), cx);
                 }
             }
@@ -211,6 +219,10 @@ impl Store {
             Input::Kv(client, request) => self.ask(client, request.map(|request| *request), cx),
             Input::Disconnected(conn) => self.on_disconnected(conn, cx),
             Input::ForcedOut(name) => self.evict(name, cx),
+            Input::SealChanged => {
+                self.hosts = None;
+                self.send_hosts(cx);
+            }
             Input::Depart(Departure { ending, .. }) => {
                 let kind = match ending {
                     Ending::Restart => DepartureKind::Restart,
@@ -231,6 +243,7 @@ impl Store {
             self.clients.deadline(),
             self.kept_logs.look_at,
             self.hosts_due,
+            self.unseat_at,
             self.search.map(|search| search.due),
         ])
     }
@@ -255,6 +268,7 @@ impl Store {
         let config = Config {
             name: cx.node.name().into(),
             may_vote: cx.settings.may_vote,
+            accepts_plaintext: accepts_plaintext(cx),
             token_store: cx.settings.token_store,
             static_voters: cx.settings.lease_voters.clone(),
             lease_time: cx.settings.lease_time,
@@ -316,6 +330,7 @@ impl Store {
         }
         self.resume_reads(cx);
         self.send_hosts(cx);
+        self.unseat_expelled(cx);
         self.search(cx);
         self.transport.on_tick(cx);
     }
@@ -333,8 +348,9 @@ impl Store {
         };
         if self.hosts_due.take_if(|due| *due <= now).is_some() {
             self.hosts = Some(SentHosts { changes, next_at: now + STORE_HOSTS_PAUSE });
-            let members = cx.node.members();
-            let names: Vec<Text> = members.filter(is_in_maintenance).map(|member| member.name).collect();
+            let gets_no_vote =
+                |member: &Member| is_in_maintenance(member) || is_expelled(cx.node, &member.name);
+            let names: Vec<Text> = cx.node.members().filter(gets_no_vote).map(|member| member.name).collect();
             if names != self.maintenance {
                 self.maintenance.clone_from(&names);
                 self.drive(store::Input::Maintenance(names), cx);
@@ -427,6 +443,10 @@ fn file(op: FileOp<'_>, cx: &mut Cx<'_>) -> Option<FileId> {
     Some(id)
 }
 
+fn accepts_plaintext(cx: &Cx<'_>) -> bool {
+    cx.node.keyring().is_some() && !cx.settings.requires_encryption()
+}
+
 fn is_ephemeral(cx: &Cx<'_>) -> bool {
     cx.settings.dynamic.away_time.is_zero()
 }
@@ -439,7 +459,7 @@ fn hosts(cx: &Cx<'_>) -> Vec<Host> {
     let host = |member: Member| Host {
         addr: member.socket_addr(),
         zone: zone(&member),
-        is_alive: is_present(&member, cx.node),
+        is_alive: is_present(&member, cx.node) && !is_expelled(cx.node, &member.name),
         name: member.name,
     };
     cx.node.members().filter(counts).map(host).collect()

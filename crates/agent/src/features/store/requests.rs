@@ -1,6 +1,6 @@
 //! The requests of `villein init` and `villein voters`. It checks what the member list can tell, and the link does the rest.
 
-use super::{Store, describe, hosts, margin};
+use super::{Store, accepts_plaintext, describe, hosts, margin};
 use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
 use crate::limits::STORE_REQUESTS;
@@ -161,6 +161,9 @@ fn check_members(names: &[Text], cx: &Cx<'_>) -> Result<(), String> {
 
 /// A member that cannot be asked may have a store already, or grant leases under the static list afterwards.
 fn check_init(cx: &Cx<'_>) -> Result<(), String> {
+    if accepts_plaintext(cx) {
+        return Err(describe::refusal(&Refusal::AcceptsPlaintext(cx.node.name().into())));
+    }
     let members: Vec<Member> = cx
         .node
         .members()

@@ -1,6 +1,6 @@
 //! Carries the link's messages: in a datagram if they fit, and otherwise in a call.
 //!
-//! Any message may be dropped, because its sender repeats it.
+//! Any message may be dropped, because its sender repeats it. Invariant: none is sent unencrypted, or to an expelled host.
 
 use super::channels::Channels;
 use crate::cx::Cx;
@@ -11,9 +11,8 @@ use crate::model::voters::is_present;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::Command;
-use villein_core::internal::earliest;
-use villein_core::internal::knows_store;
 use villein_core::internal::store::VoterList;
+use villein_core::internal::{earliest, is_expelled, knows_store};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
@@ -44,6 +43,9 @@ impl Transport {
         list: Option<&VoterList>,
         cx: &mut Cx<'_>,
     ) {
+        if !encrypts(cx) || is_expelled(cx.node, name) {
+            return;
+        }
         let Some(to) = self.address(name, list, cx) else { return };
         if bytes.len() > STORE_DATAGRAM || is_ordered && self.channels.is_open(to) {
             let is_replica = list.is_some_and(|list| list.seats.iter().any(|seat| seat.name == *name));
@@ -69,7 +71,9 @@ impl Transport {
     }
 
     pub(super) fn broadcast(&mut self, bytes: &[u8], cx: &mut Cx<'_>) {
-        self.broadcast.begin(marked(bytes), knows_store, cx);
+        if encrypts(cx) {
+            self.broadcast.begin(marked(bytes), knows_store, cx);
+        }
     }
 
     pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
@@ -80,6 +84,10 @@ impl Transport {
     pub(super) fn deadline(&self) -> Option<Instant> {
         earliest([self.broadcast.deadline(), self.channels.deadline()])
     }
+}
+
+fn encrypts(cx: &Cx<'_>) -> bool {
+    cx.node.keyring().is_some() && cx.settings.node.verify_outgoing
 }
 
 fn marked(bytes: &[u8]) -> Box<[u8]> {

@@ -16,6 +16,7 @@ use crate::ops::{Input, View};
 use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use villein_core::internal::expelled;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -228,8 +229,26 @@ fn of_key_mismatches(cx: &Cx<'_>) -> Vec<Problem> {
     critical.into_iter().chain(others.iter().take(PROBLEM_NAMES).map(note)).collect()
 }
 
+fn unfinished_encryption(cx: &Cx<'_>) -> Option<Problem> {
+    let (severity, what) = match (cx.settings.node.verify_outgoing, cx.voters.store()) {
+        _ if cx.node.keyring().is_none() || cx.settings.requires_encryption() => return None,
+        (true, _) => {
+            (Severity::Warning, "accepts unencrypted gossip, so hosts without the key can interfere")
+        }
+        (false, None) => (Severity::Warning, "sends unencrypted gossip"),
+        (false, Some(_)) => (Severity::Critical, "cannot use the store, because it sends unencrypted gossip"),
+    };
+    Some(Problem::new(severity, kind::KEY, what, remedy::unfinished_encryption()))
+}
+
 fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
     let mut all = of_key_mismatches(cx);
+    all.extend(unfinished_encryption(cx));
+    if let Some(hosts) = expelled(cx.node) {
+        let against = if hosts.is_empty() { String::new() } else { format!(" against {}", listed(hosts)) };
+        let what = format!("sealed{against}, and the compromised key still works");
+        all.push(Problem::new(Severity::Warning, kind::KEY, what, remedy::sealed()));
+    }
     // With a keyring file the key in use survives a restart, so this is the normal state after a rotation.
     if has_old_key(cx) && cx.settings.keyring_file.is_none() {
         all.push(Problem::new(Severity::Warning, kind::KEY, OLD_KEY, remedy::old_key()));

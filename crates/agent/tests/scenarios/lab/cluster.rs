@@ -9,13 +9,14 @@ use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
 use villein_agent::config::{Config, HostFacts, Machine, RecordedConfig};
 use villein_agent::internal::agent::new_extended;
+use villein_agent::internal::config::enrollment::Enrollment;
 use villein_agent::internal::config::setup::{RawSources, Setup};
 use villein_agent::internal::config::values;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, Clock, ConfigFile, Conn, ConnEvent, ProcessEnv};
 use villein_agent::recording::{Build, End, Event, Header, Scribe};
 use villein_core::config::Config as NodeConfig;
-use villein_core::crypto::Key;
+use villein_core::crypto::{Key, Keyring};
 use villein_core::internal::Snapshot;
 use villein_core::member::{Status, WireAddr};
 use villein_core::text::Text;
@@ -120,15 +121,26 @@ impl Cluster {
         let addr = SocketAddr::from(([127, 0, 0, number], 7946));
         let mut facts = HostFacts::new(addr, machine());
         facts.tags = values::tags(&sources.merged).expect("they are valid");
-        facts.keyring = json["encrypt_key"]
-            .as_str()
-            .map(|key| values::keyring(Key::from_base64(key)).expect("it is a key"));
-        let setup = Setup::new(sources, facts, None).expect("it is valid");
         let (disk, files) = predecessor
             .map(|at| (self.hosts[at].snapshot.clone(), self.hosts[at].files.clone()))
             .unwrap_or_default();
+        let saved = predecessor.map(|at| self.hosts[at].saved.clone()).unwrap_or_default();
+        let file = |key: &str, extension: &str| {
+            let path = format!("{}{extension}", json[key].as_str()?);
+            saved.iter().rfind(|(saved, _)| *saved == path).map(|(_, text)| text.as_bytes())
+        };
+        let stored: Option<Vec<String>> = file("keyring_file", "")
+            .map(|bytes| serde_json::from_slice(bytes).expect("the agent writes JSON"));
+        let texts =
+            stored.unwrap_or_else(|| json["encrypt_key"].as_str().map(str::to_owned).into_iter().collect());
+        let keys: Vec<Key> = texts.iter().map(|text| Key::from_base64(text).expect("it is a key")).collect();
+        facts.keyring =
+            keys.first().map(|primary| Keyring::new(primary.clone(), keys.clone()).expect("they fit"));
+        sources.enrollment = file("snapshot_path", ".join").and_then(Enrollment::decode).unwrap_or_default();
+        let setup = Setup::new(sources, facts, None).expect("it is valid");
         let at = self.add_agent(setup, addr, Snapshot::parse(disk.bytes(), true), seed_of(self.hosts.len()));
         (self.hosts[at].snapshot, self.hosts[at].files) = (disk, files);
+        self.hosts[at].saved = saved;
         self.give(at, Input::Surroundings(ProcessEnv { boot: "first".to_owned(), ..ProcessEnv::default() }));
         at
     }

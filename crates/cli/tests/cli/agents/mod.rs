@@ -8,6 +8,7 @@ mod drain;
 pub(crate) mod duties;
 pub(crate) mod event_queue;
 pub(crate) mod exec;
+mod expel;
 mod handlers;
 pub(crate) mod input_files;
 pub(crate) mod instances;

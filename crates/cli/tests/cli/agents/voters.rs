@@ -16,7 +16,7 @@ agent_tests! {
 }
 
 /// A cluster whose voters are `NAME1` to `NAME3`.
-fn cluster(runtime: Runtime, net: u8, name: &str, count: u8) -> Vec<Host> {
+pub(super) fn cluster(runtime: Runtime, net: u8, name: &str, count: u8) -> Vec<Host> {
     let start = |number: u8, config: Value| {
         Host::new(
             &format!("{name}{number}"),
@@ -35,7 +35,7 @@ fn cluster(runtime: Runtime, net: u8, name: &str, count: u8) -> Vec<Host> {
 }
 
 /// Waits until exactly these hosts vote and are up, and returns the listing.
-fn settled(host: &Host, names: &str) -> Value {
+pub(super) fn settled(host: &Host, names: &str) -> Value {
     let parse = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_default();
     let printed = first(
         &format!("{names} vote"),

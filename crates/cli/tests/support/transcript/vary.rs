@@ -64,7 +64,7 @@ pub(super) fn settled(line: &str, reference: &str, ours: &str) -> (String, Strin
 
 /// The synopses are ours, and so are some commands; the layout is checked.
 fn command_list(text: &str) -> String {
-    const VILLEIN_ONLY: [&str; 20] = [
+    const VILLEIN_ONLY: [&str; 21] = [
         "compose",
         "from-consul",
         "init",
@@ -76,6 +76,7 @@ fn command_list(text: &str) -> String {
         "drain",
         "duties",
         "exec",
+        "expel",
         "lock",
         "render",
         "replay",

@@ -140,6 +140,9 @@ pub(super) fn init(store: u64, lease_time: Duration, reports: &Reports) -> Resul
     if let Some((name, _)) = answers(reports).find(|(_, report)| report.details.token_store.is_some()) {
         return Err(Refusal::LostStore(name.clone()));
     }
+    if let Some((name, _)) = answers(reports).find(|(_, report)| report.details.accepts_plaintext) {
+        return Err(Refusal::AcceptsPlaintext(name.clone()));
+    }
     let mut lists = answers(reports).filter_map(|(name, report)| Some((name, report.static_list.as_ref()?)));
     let first = lists.next();
     if let Some((one, list)) = first

@@ -44,6 +44,7 @@ const SAVE_RETRY: Duration = Duration::from_secs(1);
 pub struct Config {
     pub name: Text,
     pub may_vote: bool,
+    pub accepts_plaintext: bool,
     /// The store that this host's join token names.
     pub token_store: Option<u64>,
     pub static_voters: Vec<Text>,
@@ -464,6 +465,7 @@ impl Link {
                 consents_to_recovery: false,
                 token_store: self.config.token_store.filter(|_| self.list().is_none()),
                 unowned_log: self.unowned.as_ref().map(|unowned| unowned.log.clone()),
+                accepts_plaintext: self.config.accepts_plaintext,
             },
         }
     }

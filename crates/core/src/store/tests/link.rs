@@ -13,8 +13,14 @@ use villein_core::time::{Duration, Instant};
 /// The link of host `x`, which has no replica.
 fn link(token_store: Option<u64>, has_list: bool) -> Link {
     let lease_time = Duration::from_secs(3);
-    let config =
-        Config { name: "x".into(), may_vote: true, token_store, static_voters: Vec::new(), lease_time };
+    let config = Config {
+        name: "x".into(),
+        may_vote: true,
+        accepts_plaintext: false,
+        token_store,
+        static_voters: Vec::new(),
+        lease_time,
+    };
     let file = has_list.then(|| Stored { owner: "x".into(), id: None, ..stored(list()) }.encode());
     Link::new(config, [1; 32], file.as_deref(), Instant::ORIGIN)
 }

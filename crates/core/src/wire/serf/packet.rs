@@ -97,7 +97,8 @@ impl Codec {
     /// other parts are still returned; see [`Parts::refused`].
     pub fn open(&mut self, datagram: &[u8], parts: &mut Parts) -> Result<(), Refusal> {
         parts.clear();
-        let result = self.open_outer(datagram, &mut parts.bytes).and_then(|()| {
+        let result = self.open_outer(datagram, &mut parts.bytes).and_then(|is_decrypted| {
+            parts.is_plaintext = !is_decrypted && self.settings.keyring.is_some();
             let from = if check_crc(&parts.bytes)? { CRC_HEADER } else { 0 };
             self.unfold(from..parts.bytes.len(), 0, parts)
         });
@@ -167,22 +168,22 @@ impl Codec {
         if self.settings.skip_inbound_label_check { &[] } else { &self.settings.label }
     }
 
-    /// Removes the label and the encryption.
-    fn open_outer(&self, datagram: &[u8], plain: &mut Vec<u8>) -> Result<(), Refusal> {
+    /// Removes the label and the encryption. Returns whether a key has decrypted the datagram.
+    fn open_outer(&self, datagram: &[u8], plain: &mut Vec<u8>) -> Result<bool, Refusal> {
         if datagram.is_empty() {
             return Err(Refusal::Empty);
         }
         let body = &datagram[strip_label(datagram, self.inbound_label())?..];
         if let Some(keys) = &self.settings.keyring {
             match keys.open(body, &self.settings.label, plain) {
-                Ok(()) => return Ok(()),
+                Ok(()) => return Ok(true),
                 Err(_) if !self.settings.verify_incoming => {}
                 Err(OpenError::NotABlock) => return Err(Refusal::NotEncrypted),
                 Err(OpenError::NoKey | OpenError::Padding) => return Err(Refusal::Undecryptable),
             }
         }
         plain.extend_from_slice(body);
-        Ok(())
+        Ok(false)
     }
 
     /// Finds the messages at `range` of the parts' bytes, which lies below `layers` nested layers.
@@ -248,6 +249,8 @@ pub struct Parts {
     bytes: Vec<u8>,
     found: Vec<Range<usize>>,
     refused: Vec<Refusal>,
+    /// The datagram was accepted without encryption, although there are keys.
+    pub(crate) is_plaintext: bool,
 }
 
 impl Parts {
@@ -275,6 +278,7 @@ impl Parts {
         self.bytes.clear();
         self.found.clear();
         self.refused.clear();
+        self.is_plaintext = false;
     }
 
     fn find(&mut self, message: Range<usize>) -> Result<(), Refusal> {

@@ -41,7 +41,7 @@ fn margin(intent: &str) -> AnyRequest {
 
 impl Operator<'_> {
     /// Sends these requests at once, and waits for all replies.
-    fn call_all(&mut self, requests: &[(HostId, AnyRequest)]) -> Verdict<Vec<Reply>> {
+    pub(super) fn call_all(&mut self, requests: &[(HostId, AnyRequest)]) -> Verdict<Vec<Reply>> {
         let conns: Vec<_> =
             requests.iter().map(|(host, request)| self.world.send_plain(*host, request)).collect();
         let end = self.world.now + PATIENCE * 2;
@@ -57,7 +57,11 @@ impl Operator<'_> {
             .collect())
     }
 
-    fn call<T: FromReply>(&mut self, host: HostId, request: AnyRequest) -> Verdict<Result<T, Text>> {
+    pub(super) fn call<T: FromReply>(
+        &mut self,
+        host: HostId,
+        request: AnyRequest,
+    ) -> Verdict<Result<T, Text>> {
         Ok(self.call_all(&[(host, request)])?.remove(0).map(|body| decode(&body)))
     }
 

@@ -1,9 +1,11 @@
 //! Worlds in which nothing fails, and an operator performs the manual's procedures in a random order.
 //!
-//! [`procedures`] follows the guides, [`commands`] does what the command line does, and this file has the hosts and the rules.
+//! [`procedures`] follows the guides, [`expulsion`] replaces a stolen key, [`commands`] does what the command line does, and this
+//! file has the hosts and the rules.
 //! Invariant: the operator knows only what commands print. The rules go by the hosts' true state.
 
 mod commands;
+mod expulsion;
 mod procedures;
 
 use self::procedures::Procedure;
@@ -17,6 +19,7 @@ use crate::network::HostId;
 use crate::seed::Seed;
 use clap::ValueEnum;
 use std::collections::BTreeSet;
+use villein_core::crypto::Key;
 use villein_core::internal::store::{Stored, VoterList};
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
@@ -43,6 +46,8 @@ enum Rule {
     OneLeader,
     /// A command warns about the quorum only if no choice of voters could do without the host.
     WarningIsNeeded,
+    /// A stolen host ends with no working key and no vote, and meanwhile no duty on another host pauses.
+    ThiefIsExpelled,
     /// Each command and each remedy that is printed has the effect that the manual promises.
     ManualIsTrue,
 }
@@ -57,6 +62,7 @@ enum Planted {
     DrainAlwaysWarns,
     PartialImport,
     InitInsteadOfRecover,
+    NewKeyByRotation,
 }
 
 struct Operator<'a> {
@@ -74,6 +80,10 @@ struct Operator<'a> {
     is_excused: bool,
     /// When the duty last had a leader, or needed none.
     led_at: Instant,
+    /// The host on which the duty must keep running.
+    steady_leader: Option<HostId>,
+    /// The cluster's key, once its first one was replaced.
+    key: Option<Key>,
 }
 
 /// Runs so many worlds, and returns whether every rule held in each.
@@ -87,7 +97,11 @@ pub(super) fn campaign(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
         ))
     });
     let procedures = Procedure::value_variants().iter().map(|procedure| procedure.counter());
-    tally.print(procedures.chain(commands::RESULTS.map(str::to_owned)).filter(|_| worlds >= FULL_CAMPAIGN))
+    tally.print(
+        procedures
+            .chain(commands::RESULTS.into_iter().chain(expulsion::RESULTS).map(str::to_owned))
+            .filter(|_| worlds >= FULL_CAMPAIGN),
+    )
 }
 
 fn run(seed: &Seed, planted: Option<Planted>, is_traced: bool) -> (Verdict, Coverage, u64) {
@@ -114,6 +128,8 @@ fn run(seed: &Seed, planted: Option<Planted>, is_traced: bool) -> (Verdict, Cove
         writes: 0,
         is_excused: true,
         led_at: Instant::ORIGIN,
+        steady_leader: None,
+        key: None,
     };
     operator.world.hosts.iter_mut().for_each(|host| host.is_retired = true);
     let verdict =
@@ -152,6 +168,9 @@ impl Operator<'_> {
         }
         if let Some((host, status)) = self.world.env.crashes.first() {
             return Err((Rule::ManualIsTrue, format!("{} has exited with {status}", self.name(*host))));
+        }
+        if let Some(host) = self.steady_leader.filter(|host| !self.world.hosts[host.index()].runs_duty()) {
+            return Err((Rule::ThiefIsExpelled, format!("the duty has stopped on {}", self.name(host))));
         }
         if leaders == 1 || self.is_excused || !self.is_duty_offered() {
             self.led_at = now;
@@ -219,7 +238,7 @@ impl Operator<'_> {
         self.next_machine += 1;
         let (name, offers_duty) = (format!("h{}", host.0), self.rng.below(3) > 0);
         self.world.hosts[host.index()].provision =
-            Some(Provision { name, seeds: Vec::new(), offers_duty, token });
+            Some(Provision { name, seeds: Vec::new(), offers_duty, token, key: self.key.clone() });
         self.hosts.push(host);
         host
     }
@@ -261,6 +280,7 @@ mod tests {
             (Planted::DrainAlwaysWarns, Rule::WarningIsNeeded),
             (Planted::PartialImport, Rule::KeysAreKept),
             (Planted::InitInsteadOfRecover, Rule::ManualIsTrue),
+            (Planted::NewKeyByRotation, Rule::ThiefIsExpelled),
         ] {
             let breaks = |number| {
                 let (verdict, ..) = run(&Seed::new(format!("planted/{number}")), Some(planted), false);

@@ -34,6 +34,8 @@ pub(super) enum Procedure {
     ProvisionAgain,
     RestoreFromExport,
     RestoreFromImages,
+    /// The key is replaced while a stolen host keeps running
+    Expel,
 }
 
 impl Procedure {
@@ -91,6 +93,8 @@ impl Operator<'_> {
             Procedure::ProvisionAgain => self.set_voters("init", Vec::new())?,
             Procedure::RestoreFromExport => self.restore_from_export(&all)?,
             Procedure::RestoreFromImages => self.restore_from_images(&all)?,
+            Procedure::Expel if all.len() > 1 => self.expel(&all)?,
+            Procedure::Expel => {}
         }
         self.verify()
     }
@@ -114,7 +118,7 @@ impl Operator<'_> {
         self.write()
     }
 
-    fn shuffled(&mut self) -> Vec<HostId> {
+    pub(super) fn shuffled(&mut self) -> Vec<HostId> {
         let mut hosts = self.hosts.clone();
         self.rng.shuffle(&mut hosts);
         hosts
@@ -206,7 +210,7 @@ impl Operator<'_> {
         Ok(())
     }
 
-    fn unpin(&mut self) -> Verdict {
+    pub(super) fn unpin(&mut self) -> Verdict {
         if self.voters()?.pinned.is_empty() { Ok(()) } else { self.set_voters("auto", Vec::new()) }
     }
 
@@ -233,7 +237,7 @@ impl Operator<'_> {
         self.forget(host)
     }
 
-    fn forget(&mut self, host: HostId) -> Verdict {
+    pub(super) fn forget(&mut self, host: HostId) -> Verdict {
         let name = self.name(host).to_owned();
         self.hosts.retain(|other| *other != host);
         self.drained.remove(&host);

@@ -98,7 +98,10 @@ impl SiteWorld<'_> {
             self.on_deploy(id, key);
         } else {
             // The only other program is the question to systemd.
-            let job = self.hosts[id.index()].ending.map_or("", |ending| ending.job);
+            let host = &self.hosts[id.index()];
+            // An operator has the package's unit, under which duties outlast a restart.
+            let kill_mode = if host.provision.is_some() { "\nKillMode=process" } else { "" };
+            let job = format!("{}{kill_mode}", host.ending.map_or("", |ending| ending.job));
             let output = Printed { first: job.as_bytes(), last: &[], total: job.len() as u64 };
             let (status, errors, delay) = (ChildStatus::Exited(0), Printed::default(), self.quick());
             self.post(id, delay, Input::ProgramEnded { id: child, status, output, errors });

@@ -21,6 +21,7 @@ use std::ops::Range;
 use villein_agent::Agent;
 use villein_agent::config::{self, HostFacts};
 use villein_agent::internal::agent::new_extended;
+use villein_agent::internal::config::enrollment::Enrollment;
 use villein_agent::internal::config::setup::{RawSources, Setup};
 use villein_agent::internal::model::join_token::ClusterRef;
 use villein_agent::io::ConfigFile;
@@ -48,6 +49,7 @@ pub(super) const REGISTER_TOKEN: &str = "token-of-applications";
 pub(super) const KV_TOKEN: &str = "token-for-all-keys";
 pub(super) const RUN_FILES: &str = "/run/villein/agent";
 const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
+const KEYRING_FILE: &str = "/var/lib/villein/keyring.json";
 const TAGS_FILE: &str = "/var/lib/villein/tags";
 const TEMPLATE: (&str, &str) =
     ("/etc/villein/lb.j2", "{% for member in members %}{{ member.name }}\n{% endfor %}");
@@ -121,6 +123,8 @@ pub(in crate::agents) struct Provision {
     pub(in crate::agents) offers_duty: bool,
     /// The store that its join token names.
     pub(in crate::agents) token: Option<u64>,
+    /// The key in that token, once the cluster's first one was replaced.
+    pub(in crate::agents) key: Option<Key>,
 }
 
 /// A copy of a disk.
@@ -134,6 +138,7 @@ pub(super) struct Image {
 impl Provision {
     fn apply(&self, config: &mut Value) {
         config["node_name"] = self.name.clone().into();
+        config["keyring_file"] = KEYRING_FILE.into();
         config["retry_join"] = self.seeds.iter().map(ToString::to_string).collect();
         config["duties"] = self.offers_duty.then(|| json!({"name": DUTY, "run": DUTY})).into_iter().collect();
     }
@@ -223,11 +228,11 @@ impl Machine {
         ConfigFile { path: "/etc/villein/config.json".to_owned(), bytes: config.to_string().into_bytes() }
     }
 
-    /// An agent that starts now, with this snapshot and tags file.
+    /// An agent that starts now, with this snapshot and these files.
     pub(super) fn agent(
         &self,
         plan: &Plan,
-        (snapshot, tags): (&[u8], Option<&Text>),
+        (snapshot, files): (&[u8], &BTreeMap<String, Text>),
         seed: [u8; 32],
         now: Instant,
     ) -> Agent {
@@ -235,14 +240,15 @@ impl Machine {
         let mut sources =
             RawSources { paths: vec![file.path.clone().into()], is_binary: true, ..RawSources::default() };
         sources.read(&[file]).expect("the configuration is valid");
+        if let Some(bytes) = files.get(&format!("{SNAPSHOT}.{}", Enrollment::EXTENSION)) {
+            sources.enrollment = Enrollment::decode(bytes).expect("the agent has written it");
+        }
         sources.enrollment.cluster = self.provision.as_ref().and_then(Provision::cluster);
         let machine =
             config::Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
         let mut facts = HostFacts::new(addr(HostId(self.index)), machine);
-        facts.keyring = plan
-            .store
-            .map(|_| Keyring::new(Key::from_base64(KEY).expect("it is a key"), []).expect("one key fits"));
-        if let Some(bytes) = tags.filter(|_| self.role.has_tags_file) {
+        facts.keyring = plan.store.map(|_| self.keyring(files.get(KEYRING_FILE)));
+        if let Some(bytes) = files.get(TAGS_FILE).filter(|_| self.role.has_tags_file) {
             let tags: BTreeMap<String, String> =
                 serde_json::from_slice(bytes).expect("the agent writes JSON");
             facts.tags = tags.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
@@ -250,6 +256,15 @@ impl Machine {
         let setup =
             Setup::new(sources, facts, Some(u64::from(self.index) + 1)).expect("the configuration is valid");
         new_extended(setup, seed, Snapshot::parse(snapshot, true), now)
+    }
+
+    fn keyring(&self, file: Option<&Text>) -> Keyring {
+        let key = |text: &str| Key::from_base64(text).expect("it is a key");
+        let stored: Vec<String> =
+            file.map_or_else(Vec::new, |bytes| serde_json::from_slice(bytes).expect("the agent writes JSON"));
+        let provisioned = self.provision.as_ref().and_then(|provision| provision.key.clone());
+        let primary = stored.first().map(|text| key(text)).or(provisioned).unwrap_or_else(|| key(KEY));
+        Keyring::new(primary, stored.iter().map(|text| key(text))).expect("the agent has had these keys")
     }
 
     /// The name of a service as this host writes it.
@@ -271,10 +286,6 @@ impl Machine {
 }
 
 impl SiteHost {
-    pub(super) fn tags_file(&self) -> Option<&Text> {
-        self.files.get(TAGS_FILE)
-    }
-
     pub(super) fn boot_up(&mut self) {
         self.clear_run_dir();
         self.files.extend(

@@ -219,7 +219,7 @@ impl<'a> SiteWorld<'a> {
             let id = HostId(index as u32);
             let machine = Machine::new(id, role.clone());
             // A host always has an agent, so this one stands for a run before the first boot.
-            let agent = machine.agent(plan, (&[], None), [0; 32], world.now);
+            let agent = machine.agent(plan, (&[], &BTreeMap::new()), [0; 32], world.now);
             world.add(agent, addr(id), machine);
             let host = &mut world.hosts[index];
             (host.exit, host.has_power) = (Some(0), false);
@@ -291,7 +291,7 @@ impl<'a> SiteWorld<'a> {
             self.env.truth.on_timers_lost(host, self.now);
         }
         (host.ending, host.reloaded) = (None, self.now);
-        let agent: Agent = host.agent(plan, (host.snapshot.bytes(), host.tags_file()), seed, self.now);
+        let agent: Agent = host.agent(plan, (host.snapshot.bytes(), &host.files), seed, self.now);
         let (boot, events) = (host.boot.to_string(), host.events.clone());
         if let Some(paths) = copied_files(&agent) {
             host.files.retain(|name, _| !paths.iter().any(|path| path == name));

@@ -1,0 +1,199 @@
+//! Replaces a compromised key, in four steps that an operator takes on each host (native.md 9.1).
+//!
+//! `steps` decides what a step writes, and what it needs of the other hosts. This file asks them, and then writes. A thief can forge
+//! their answers, so those only protect the operator from an outage. The new key's secrecy depends on this host alone.
+//!
+//! Invariant: a change takes effect once it is stored, and the node has the new key beside another one only while it is sealed.
+
+mod steps;
+
+use self::steps::{Step, Write};
+use super::persist::Persistence;
+use crate::config::enrollment::Enrollment;
+use crate::config::kept::keys_text;
+use crate::cx::Cx;
+use crate::cx::effect::Effect;
+use crate::cx::fanout::Answers;
+use crate::cx::ids::FanOutOwner;
+use crate::cx::request::{RequestId, Response};
+use crate::model::expulsion::{Progress, Seal};
+use crate::model::peer::PeerMessage;
+use crate::model::problem::listed;
+use crate::model::voters::{is_present, lacks_quorum_without};
+use crate::text::escape;
+use std::collections::{BTreeMap, VecDeque};
+use villein_core::io::StreamId;
+use villein_core::member::{CallNews, Member, Status};
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_rpc::internal::{AnyReply, Expel, Expelled};
+
+#[derive(Debug)]
+pub(super) struct Expulsion {
+    /// What is on the disk.
+    seal: Option<Seal>,
+    running: Option<Box<Running>>,
+}
+
+/// The step that is being taken.
+#[derive(Debug)]
+struct Running {
+    client: RequestId,
+    step: Step,
+    /// The fan-out that it waits for, and the members that it is about.
+    survey: Option<(u64, Vec<Member>)>,
+    /// The first one is being written, once the survey is over.
+    writes: VecDeque<Write>,
+    reply: Expelled,
+}
+
+impl Expulsion {
+    pub(super) fn new(seal: Option<Seal>) -> Expulsion {
+        Expulsion { seal, running: None }
+    }
+
+    pub(super) fn seal(&self) -> Option<&Seal> {
+        self.seal.as_ref()
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.running.is_some()
+    }
+
+    pub(super) fn begin(
+        &mut self,
+        client: RequestId,
+        request: &Expel,
+        files: &mut Persistence,
+        cx: &mut Cx<'_>,
+    ) {
+        let planned = Step::parse(request).and_then(|step| Ok((step.writes(self.seal(), cx)?, step)));
+        let (writes, step) = match planned {
+            Ok(planned) => planned,
+            Err(why) => return cx.respond(client, Response::Done(Err(why))),
+        };
+        let stolen = match writes.first() {
+            Some(Write::Seal(seal)) => seal.as_ref(),
+            _ => self.seal(),
+        };
+        let stolen = stolen.and_then(Seal::expelled).unwrap_or_default();
+        let absent = [&stolen[..], &request.ignored].concat();
+        let needs_recovery = lacks_quorum_without(&absent, cx.voters);
+        let seated: Vec<Text> = stolen.iter().filter(|name| cx.voters.has_seat(name)).cloned().collect();
+        let mut reply = Expelled { needs_recovery, names: stolen, ..Expelled::default() };
+        let is_checked = !request.is_forced && (!writes.is_empty() || step == Step::List);
+        // After the last step, nothing would ask for these seats any more.
+        if is_checked && matches!(step, Step::Install(_)) && !seated.is_empty() && !needs_recovery {
+            reply.awaits = format!("{} to lose its vote", listed(&seated)).into();
+        }
+        let survey = is_checked.then(|| survey(&absent, cx));
+        self.running = Some(Box::new(Running { client, step, survey, writes: writes.into(), reply }));
+        if !is_checked {
+            self.write_next(files, cx);
+        }
+    }
+
+    pub(super) fn on_call(&self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+        if let CallNews::Heard { .. } = news {
+            cx.send(call, &PeerMessage::Replacement(steps::progress(self.seal(), cx)));
+            cx.hang_up(call);
+        }
+    }
+
+    pub(super) fn on_answers(
+        &mut self,
+        number: u64,
+        answers: &Answers,
+        files: &mut Persistence,
+        cx: &mut Cx<'_>,
+    ) {
+        let own = steps::progress(self.seal(), cx);
+        let Some(running) = &mut self.running else { return };
+        let Some((_, members)) = running.survey.take_if(|(awaited, _)| *awaited == number) else { return };
+        let Running { step, reply, .. } = &mut **running;
+        let row = |member: Member| {
+            let text = match progress_of(&member, answers, cx) {
+                Ok(theirs) => step.objection(&own, &theirs)?,
+                // It cannot read this host, or has never taken part.
+                Err(_) if *step == Step::Cancel => return None,
+                Err(why) => why,
+            };
+            Some((member.name, text.into()))
+        };
+        reply.hosts = members.into_iter().filter_map(row).collect::<BTreeMap<Text, Text>>();
+        if *step == Step::List {
+            reply.hosts.insert(cx.node.name().into(), own.to_string().into());
+        }
+        if reply.hosts.is_empty() && reply.awaits.is_empty() {
+            self.write_next(files, cx);
+        } else {
+            self.reply(false, cx);
+        }
+    }
+
+    pub(super) fn on_saved(&mut self, result: Result<(), &str>, files: &mut Persistence, cx: &mut Cx<'_>) {
+        let Some(write) = self.running.as_mut().and_then(|running| running.writes.pop_front()) else {
+            return;
+        };
+        match (result, write) {
+            (Ok(()), Write::Seal(seal)) => {
+                cx.emit(Effect::Seal(seal.as_ref().and_then(Seal::expelled)));
+                self.seal = seal;
+            }
+            (Ok(()), Write::Keys(keyring)) => cx.emit(Effect::ReplaceKeyring(keyring)),
+            (Err(why), _) => {
+                let Some(running) = self.running.take() else { return };
+                let text = format!("{}. Correct that, and repeat this step", escape::line(why.as_bytes()));
+                return cx.respond(running.client, Response::Done(Err(text)));
+            }
+        }
+        self.write_next(files, cx);
+    }
+
+    fn write_next(&mut self, files: &mut Persistence, cx: &mut Cx<'_>) {
+        let (path, text) = match self.running.as_ref().and_then(|running| running.writes.front()) {
+            Some(Write::Seal(seal)) => {
+                let enrollment = Enrollment { seal: seal.clone(), ..cx.settings.enrollment.clone() };
+                (cx.settings.state_file(Enrollment::EXTENSION), enrollment.encode())
+            }
+            Some(Write::Keys(keyring)) => (cx.settings.keyring_file.clone(), keys_text(keyring.keys())),
+            None => return self.reply(true, cx),
+        };
+        files.save_for_expulsion(path.expect("a host without these files takes no step"), text, cx);
+    }
+
+    fn reply(&mut self, is_done: bool, cx: &mut Cx<'_>) {
+        let Some(running) = self.running.take() else { return };
+        if is_done && let Some(news) = running.step.news() {
+            cx.log(Level::Warn, "agent", &format!("key replacement: {news}"));
+        }
+        let reply = Expelled { is_done, ..running.reply };
+        cx.respond(running.client, Response::Body(AnyReply::Expelled(reply)));
+    }
+}
+
+/// Asks all other members that are expected back, also those that seem to have failed: a thief can make them look so.
+fn survey(absent: &[Text], cx: &mut Cx<'_>) -> (u64, Vec<Member>) {
+    let counts = |member: &Member| {
+        let is_gone = member.status == Status::Left && cx.node.absence(&member.name).is_none();
+        !is_gone && *member.name != *cx.node.name() && !absent.contains(&member.name)
+    };
+    let members: Vec<Member> = cx.node.members().filter(counts).collect();
+    let asked = members.iter().filter(|member| member.versions.take_calls());
+    let number =
+        cx.fan_out(FanOutOwner::Expulsion, asked.map(|member| (member.clone(), PeerMessage::AskReplacement)));
+    (number, members)
+}
+
+/// `Err` says why there is no answer.
+fn progress_of(member: &Member, answers: &Answers, cx: &Cx<'_>) -> Result<Progress, String> {
+    let answer = answers.get(&member.name).and_then(|answer| answer.as_ref().ok());
+    match answer.and_then(|body| PeerMessage::decode(body)) {
+        Some(PeerMessage::Replacement(progress)) => Ok(progress),
+        _ if !is_present(member, cx.node) => Err("does not answer: start its agent".to_owned()),
+        _ if !member.versions.take_calls() => {
+            Err("cannot take part: it runs Serf or an old Villein".to_owned())
+        }
+        _ => Err("does not answer: check that it is reachable, and runs Villein 0.6 or later".to_owned()),
+    }
+}

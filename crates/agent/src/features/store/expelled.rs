@@ -1,0 +1,36 @@
+//! Removes the seats of the hosts that this one is sealed against (native.md 9.1).
+//!
+//! Sealed hosts exchange no message of the store with them, so their replicas are silent. Only the host whose replica leads asks,
+//! and it asks again after each election and restart, until the list has no such seat.
+
+use super::Store;
+use super::requests::Waiter;
+use crate::cx::Cx;
+use crate::limits::{STORE_REQUESTS, STORE_UNSEAT_PAUSE};
+use villein_core::internal::store::{Command, Request, VoterList};
+use villein_core::internal::{expelled, is_expelled};
+
+impl Store {
+    pub(super) fn unseat_expelled(&mut self, cx: &mut Cx<'_>) {
+        let leader = self.link.as_deref().filter(|link| expelled(cx.node).is_some() && link.leads());
+        let Some(request) = leader.and_then(|link| next_request(link.list()?, cx)) else {
+            self.unseat_at = None;
+            return;
+        };
+        if self.unseat_at.is_none_or(|due| due <= cx.clock.now) {
+            self.unseat_at = Some(cx.clock.now + STORE_UNSEAT_PAUSE);
+            if self.admit(STORE_REQUESTS).is_ok() {
+                self.begin(Waiter::Nobody, Command::Ask(request), cx);
+            }
+        }
+    }
+}
+
+fn next_request(list: &VoterList, cx: &Cx<'_>) -> Option<Request> {
+    // A pinned voter is never replaced, and a thief can pin its host.
+    if list.pins.iter().any(|name| is_expelled(cx.node, name)) {
+        return Some(Request::Pin(Vec::new()));
+    }
+    let seats = list.seats.iter().filter(|seat| is_expelled(cx.node, &seat.name));
+    seats.min_by_key(|seat| seat.is_evicted).map(|seat| Request::Evict(seat.name.clone()))
+}

@@ -1,0 +1,58 @@
+//! The replacement of a compromised key, as one host stores it and tells it to others (native.md 9.1).
+//!
+//! Invariant: it holds only fingerprints of keys, because a thief can read what hosts tell each other.
+
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use villein_core::text::Text;
+
+/// What a host stores from its seal on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Seal {
+    /// Names of the stolen hosts, sorted. There are none if only the key has leaked.
+    pub(crate) hosts: Vec<Vec<u8>>,
+    /// Fingerprint of the new key. It is stored before the key, so it may match none.
+    pub(crate) new_key: Option<u64>,
+    /// The seal has ended. It is remembered so that a step can be repeated.
+    pub(crate) is_finished: bool,
+}
+
+/// How far one host is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    /// Why it cannot take part.
+    pub(crate) obstacle: Option<String>,
+    /// Set while it is sealed.
+    pub(crate) expelled: Option<Vec<Text>>,
+    /// Fingerprint of the new key, if it has that.
+    pub(crate) new_key: Option<u64>,
+    /// Fingerprint of the key with which it encrypts.
+    pub(crate) primary_key: u64,
+}
+
+impl Seal {
+    /// The hosts that the node is sealed against; `None` once that has ended.
+    pub(crate) fn expelled(&self) -> Option<Vec<Text>> {
+        (!self.is_finished).then(|| self.hosts.iter().map(|name| name[..].into()).collect())
+    }
+}
+
+impl Progress {
+    pub(crate) fn uses_new_key(&self) -> bool {
+        self.new_key == Some(self.primary_key)
+    }
+}
+
+impl fmt::Display for Progress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.obstacle, &self.expelled, self.new_key) {
+            (Some(why), ..) => write!(f, "cannot take part: {why}"),
+            (_, None, Some(key)) if self.uses_new_key() => write!(f, "has finished, with the key {key:016x}"),
+            (_, None, _) => f.write_str("is not sealed"),
+            (_, Some(_), None) => f.write_str("is sealed, and has no new key"),
+            (_, Some(_), Some(key)) if self.uses_new_key() => write!(f, "uses the new key {key:016x}"),
+            (_, Some(_), Some(key)) => write!(f, "has installed the new key {key:016x}"),
+        }
+    }
+}
