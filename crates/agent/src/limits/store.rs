@@ -29,8 +29,9 @@ pub(crate) const VALUE_WAIT: Duration = Duration::from_secs(1);
 /// Requests of clients that wait for the store.
 pub(crate) const STORE_REQUESTS: usize = 64;
 
-/// Pause between two member lists for the leading replica. In a large cluster, members change all the time.
-pub(crate) const STORE_HOSTS_PAUSE: Duration = Duration::from_millis(250);
+/// Pause between two member lists for the leading replica, for each member and at most. In a large cluster, members change all the
+/// time. In a small one, a host that has just joined may be the only one that can take a vote.
+pub(crate) const STORE_HOSTS_PAUSE: [Duration; 2] = [Duration::from_micros(250), Duration::from_millis(250)];
 
 /// First and longest pause of a host that looks for its voter list.
 pub(crate) const STORE_SEARCH: [Duration; 2] = [Duration::from_secs(1), Duration::from_mins(1)];

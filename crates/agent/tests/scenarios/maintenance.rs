@@ -6,7 +6,7 @@ use serde_json::json;
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::internal::{AnyRequest, AwaitDrain, Margin, MarginFor, Voters, intent};
-use villein_rpc::request::{Drain, ForceLeave};
+use villein_rpc::request::{Drain, ForceLeave, TagChange};
 use villein_rpc::response::Finding;
 
 const LOG: &str = "/s.store/log";
@@ -212,4 +212,18 @@ fn log_with_an_owner_outranks_a_newer_one_without() {
     cluster.pass(seconds(20));
     let plan = change(&mut cluster, renamed, "recover", &[]).unwrap();
     assert!(plan.source == "n3" && plan.unowned.is_empty() && !plan.is_new_store, "{plan:?}");
+}
+
+#[test]
+fn host_that_has_just_joined_counts_as_a_successor() {
+    let mut cluster = initialized(&[json!({})]);
+    // The leading replica has just got a member list.
+    let tags = [("role".into(), "web".into())].into();
+    cluster.client(0, 2);
+    cluster.request(0, 2, 1, &Request::Tags(TagChange { tags, delete_tags: Vec::new() }));
+    cluster.pass(seconds(1) / 100);
+    let new = start(&mut cluster, 2, &json!({}), None);
+    cluster.join(new, 0);
+    cluster.pass(seconds(1) / 100);
+    assert_eq!(margin(&mut cluster, 0, intent::DRAIN, true).warning, "");
 }

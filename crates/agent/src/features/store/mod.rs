@@ -347,7 +347,9 @@ impl Store {
             None => Some(now),
         };
         if self.hosts_due.take_if(|due| *due <= now).is_some() {
-            self.hosts = Some(SentHosts { changes, next_at: now + STORE_HOSTS_PAUSE });
+            let [for_each_member, longest] = STORE_HOSTS_PAUSE;
+            let pause = (for_each_member * cx.node.live_nodes() as u32).min(longest);
+            self.hosts = Some(SentHosts { changes, next_at: now + pause });
             let gets_no_vote =
                 |member: &Member| is_in_maintenance(member) || is_expelled(cx.node, &member.name);
             let names: Vec<Text> = cx.node.members().filter(gets_no_vote).map(|member| member.name).collect();
