@@ -101,6 +101,8 @@ pub struct Agent {
     has_started: bool,
     /// Whether this agent is exiting, and another one will follow.
     is_restarting: bool,
+    /// What waits for the voter, and until when.
+    last_step: Option<(last_step::LastStep, Instant)>,
     pub(crate) capabilities: Capabilities,
     /// Whether the last input was [`Input::Tick`].
     is_tick: bool,
@@ -155,6 +157,7 @@ pub(crate) mod catalog;
 pub(crate) mod claim;
 mod effects;
 mod inputs;
+mod last_step;
 mod node;
 mod notes;
 pub(crate) mod observer;
@@ -237,6 +240,7 @@ impl Agent {
             observer: None,
             has_started: false,
             is_restarting: false,
+            last_step: None,
             capabilities,
             is_tick: false,
             settings,

@@ -2,6 +2,7 @@
 
 use super::Agent;
 use super::catalog::CATALOG_MARK;
+use super::last_step::LastStep;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
 use crate::cx::fanout::FanOut;
 use crate::cx::ids::{CallOwner, ChildOwner, FanOutOwner, FileOwner};
@@ -144,8 +145,8 @@ impl Agent {
             ReplyTo::Nobody => {}
             ReplyTo::Client(client, kind) => self.respond(client, Response::Node(kind, reply.clone()), out),
             ReplyTo::Join(number) => self.send(cluster::Input::JoinReply(number, reply), out),
-            ReplyTo::Absence => self.send(cluster::Input::AbsenceAnnounced, out),
-            ReplyTo::Leave => self.send(cluster::Input::LeaveReply(reply), out),
+            ReplyTo::Absence => self.take_last_step(LastStep::AbsenceAnnounced, out),
+            ReplyTo::Leave => self.take_last_step(LastStep::Left(reply.clone()), out),
             ReplyTo::Reload => with_cx!(self, out, |cx| {
                 if let Reply::Failed(why) = reply {
                     cx.announce(&format!("Failed to update tags: {why}"));

@@ -30,6 +30,7 @@ impl Agent {
         earliest([
             self.features.next_deadline(),
             self.catalog_deadline(),
+            self.last_step_deadline(),
             // The catalog also changes by effects, which follow the ticks.
             (self.shared.catalog_changes != self.catalog.lists().changes()
                 || self.has_started && self.shared.knows_instances != self.knows_instances())
@@ -73,6 +74,7 @@ impl Agent {
             self.rpc.on_tick(cx);
             StateFiles::on_tick(cx);
         });
+        self.poll_last_step(out);
     }
 
     /// Passes on what has changed in [`Shared`].

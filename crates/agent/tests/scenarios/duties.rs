@@ -395,6 +395,32 @@ fn a_lease_outlives_all_agents_that_know_of_it() {
     assert!(held(&mut cluster, next[0]).until > after.until);
 }
 
+/// The first request of a host that has just started has a ballot above the voter's bound.
+#[test]
+fn a_voter_that_restarts_while_it_saves_its_bound_does_not_abstain() {
+    let config = || lasting("a", 1, &["a"]);
+    let mut cluster = Cluster::new([config()]);
+    cluster.pass(Duration::from_mins(10));
+    let asker = cluster.start(lasting("b", 2, &["a"]), Snapshot::default());
+    cluster.join(asker, 0);
+    cluster.pass(Duration::from_secs(1));
+    cluster.hosts[0].hung_until = cluster.now + Duration::from_millis(200);
+    cluster.local_client(asker, asker as u64);
+    lock(&mut cluster, asker);
+    cluster.give(0, Input::Signal(Signal::Terminate));
+    assert_eq!(cluster.hosts[0].exit, None);
+    cluster.pass(Duration::from_millis(300));
+    assert_eq!(cluster.hosts[0].exit, Some(1));
+
+    let next = cluster.add(config(), Snapshot::default());
+    cluster.hosts[next].files = cluster.hosts[0].files.clone();
+    cluster.begin(next);
+    cluster.join(next, asker);
+    cluster.take(asker, asker as u64);
+    cluster.pass(Duration::from_secs(3));
+    held(&mut cluster, asker);
+}
+
 /// A host with a duty under systemd. Returns the guard too.
 fn holder() -> (Cluster, ChildId) {
     let mut config = node("a", 1, &["a"]);

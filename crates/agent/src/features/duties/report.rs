@@ -53,6 +53,11 @@ impl<'a> Report<'a> {
         self.0.is_stopped()
     }
 
+    /// Whether the voter's state would not count for the next agent, because it names the bound before the one being written.
+    pub(crate) fn is_saving_bound(self) -> bool {
+        self.0.storage.is_saving_bound()
+    }
+
     /// The leases that clients of this host hold or wait for, by name.
     pub(crate) fn leases(self) -> &'a BTreeMap<Text, LeaseState> {
         &self.0.states

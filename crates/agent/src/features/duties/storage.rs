@@ -64,6 +64,10 @@ impl Storage {
         true
     }
 
+    pub(super) fn is_saving_bound(&self) -> bool {
+        self.under_way.values().any(|task| matches!(task, Task::Bound(_)))
+    }
+
     /// What the last voter has granted, once.
     pub(super) fn take_memory(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.memory)

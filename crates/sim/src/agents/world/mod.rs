@@ -118,7 +118,7 @@ pub struct Host<L> {
     /// Until then operations on files take up to a second.
     pub(super) slow_until: Instant,
     /// Until then none ends.
-    pub(super) hung_until: Instant,
+    pub hung_until: Instant,
     /// Until then each write of the log takes seconds.
     pub(super) slow_syncs_until: Instant,
     /// Until then its replica handles nothing.
