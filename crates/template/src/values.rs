@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 /// Their names.
 pub const FUNCTIONS: [&str; 2] = ["kv", "kv_tree"];
 
-/// Different lookups of one template, and the bytes of each. A host watches no more, and no key is longer.
+/// Different lookups of one template, and the bytes of each. Templates watch no more, and no key is longer.
 const LOOKUPS: usize = 1024;
 const KEY: usize = 512;
 
@@ -24,23 +24,28 @@ pub enum Lookup {
 
 #[derive(Debug, Default)]
 pub struct Values {
-    /// `None` if it is not UTF-8.
-    known: BTreeMap<Lookup, Option<Value>>,
+    /// `Err` is a key whose value is not UTF-8.
+    known: BTreeMap<Lookup, Result<Value, String>>,
     used: Mutex<BTreeSet<Lookup>>,
 }
 
 impl Values {
     /// Adds the keys and values that a lookup finds.
     pub fn insert<'a>(&mut self, lookup: Lookup, mut found: impl Iterator<Item = (&'a [u8], &'a [u8])>) {
-        let text = |bytes| str::from_utf8(bytes).ok();
-        let value = match &lookup {
-            Lookup::Key(_) => {
-                found.next().map_or(Some(Value::UNDEFINED), |(_, value)| text(value).map(Value::from))
+        let text = |(key, value): (&'a [u8], &'a [u8])| {
+            let key = String::from_utf8_lossy(key);
+            match str::from_utf8(value) {
+                Ok(value) => Ok((key, value)),
+                Err(_) => Err(key.into_owned()),
             }
+        };
+        let value = match &lookup {
+            Lookup::Key(_) => found.next().map_or(Ok(Value::UNDEFINED), |pair| Ok(text(pair)?.1.into())),
             Lookup::Tree(prefix) => {
                 // Consul's UI stores an empty key for each directory.
                 let found = found.filter(|(key, value)| !(key.ends_with(b"/") && value.is_empty()));
-                found.map(|(key, value)| Some((text(key)?.strip_prefix(prefix)?, text(value)?))).collect()
+                let name = |key: &str| key.strip_prefix(prefix).unwrap_or(key).to_owned();
+                found.map(|pair| text(pair).map(|(key, value)| (name(&key), value))).collect()
             }
         };
         self.known.insert(lookup, value);
@@ -86,9 +91,10 @@ impl Values {
         }
         let found = self.known.get(&lookup).cloned();
         used.insert(lookup);
-        let binary =
-            || Error::new(ErrorKind::InvalidOperation, "finds a value that is not UTF-8: store it as base64");
-        found.map(|value| value.ok_or_else(binary)).transpose()
+        found.transpose().map_err(|key| {
+            let why = format!("finds a value that is not UTF-8 in the key '{key}': store it as base64");
+            Error::new(ErrorKind::InvalidOperation, why)
+        })
     }
 }
 
@@ -109,4 +115,20 @@ fn default(rest: &[Value]) -> Result<Option<Value>, Error> {
 pub fn reads_values(template: &Template) -> bool {
     let needed = template.environment.get_template(NAME).expect("it was added").undeclared_variables(false);
     FUNCTIONS.iter().any(|name| needed.contains(*name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn value_that_is_not_utf8_names_its_key() {
+        let mut values = Values::default();
+        let found: [(&[u8], &[u8]); 2] = [(b"deny/a", b"text"), (b"deny/b", b"\xff")];
+        values.insert(Lookup::Tree("deny/".to_owned()), found.into_iter());
+        values.insert(Lookup::Key("deny/b".to_owned()), found.into_iter().skip(1));
+        for result in [values.get(Lookup::Tree, "deny/"), values.get(Lookup::Key, "deny/b")] {
+            assert!(result.is_err_and(|error| error.to_string().contains("in the key 'deny/b'")));
+        }
+    }
 }
