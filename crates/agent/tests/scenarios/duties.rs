@@ -517,3 +517,25 @@ fn end(cluster: &mut Cluster, id: ChildId) {
     let (status, output) = (ChildStatus::Exited(1), Printed::default());
     cluster.give(0, Input::ProgramEnded { id, status, output, errors: output });
 }
+
+#[test]
+fn locks_leave_a_lease_for_each_duty() {
+    let duty = DutySpec { name: Some("vip".into()), run: Some("serve".into()), ..DutySpec::default() };
+    let cluster = &mut Cluster::new([Config { duties: vec![duty], ..node("a", 1, &["a"]) }]);
+    cluster.local_client(0, 0);
+    cluster.pass(Duration::from_secs(6));
+    for number in 0..256 {
+        let lock = Lock { name: format!("job-{number}").into(), at_most: 1, wait: true, ..Lock::default() };
+        cluster.request(0, 0, 100 + number, &Request::Lock(lock));
+    }
+    lock(cluster, 0);
+    cluster.pass(Duration::from_secs(1));
+    let refusals = heard(cluster, 0).into_iter().filter_map(|record| match record {
+        LeaseRecord::Refused(why) => Some(why.to_string()),
+        _ => None,
+    });
+    assert_eq!(
+        refusals.collect::<Vec<_>>(),
+        ["this host has too many locks, and keeps the last leases for its duties"]
+    );
+}

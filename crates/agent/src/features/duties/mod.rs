@@ -69,6 +69,8 @@ pub(crate) const LEASE_MARK: [u8; 8] = [0; 8];
 /// Reason why a client must end what it does.
 const STOPS: &str = "the local agent is stopping";
 
+const TOO_MANY_LOCKS: &str = "this host has too many locks, and keeps the last leases for its duties";
+
 /// Leases of this host, and its vote.
 #[derive(Debug)]
 pub(crate) struct Duties {
@@ -174,6 +176,16 @@ impl Duties {
         self.drive(lease::Input::Tick, cx);
     }
 
+    /// Whether another lease of this name leaves one for each duty. Without duties, the limit is that of the leases.
+    fn has_room_for(&self, name: &Text, cx: &Cx<'_>) -> bool {
+        let duties = &cx.settings.dynamic.duties;
+        let is_duty = |name: &Text| duties.iter().any(|duty| duty.name == *name);
+        let locks = self.clients.values().filter(|client| !is_duty(&client.name));
+        duties.is_empty()
+            || is_duty(name)
+            || locks.count() + duties.len() < villein_core::limits::LEASES_WANTED
+    }
+
     /// Begins to ask for a lease for this client.
     fn lock(&mut self, ticket: RequestId, lock: Lock, cx: &mut Cx<'_>) {
         if self.leases.is_none() && !cx.voters.are_absent() {
@@ -188,6 +200,9 @@ impl Duties {
                 && client.name == lock.name
                 && client.held.as_ref().is_some_and(is_resumed)
         });
+        if earlier.is_empty() && !self.has_room_for(&lock.name, cx) {
+            return cx.respond(ticket, Response::Lease(LeaseRecord::Refused(TOO_MANY_LOCKS.into())));
+        }
         let (held, candidacy) = match earlier.first().and_then(|earlier| self.clients.remove(earlier)) {
             Some(client) => (client.held, client.candidacy),
             None => (None, Candidacy::new(lock.duty, lock.resume.as_ref().map(|lease| lease.number))),
