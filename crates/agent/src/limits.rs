@@ -1,5 +1,6 @@
 //! Bounds of the crate, each with the reason for its number. The agent logs a line when one is reached.
 
+mod allowances;
 mod consul;
 mod dns;
 mod http;
@@ -9,6 +10,7 @@ mod leaders;
 mod outages;
 mod store;
 
+pub(crate) use self::allowances::*;
 pub(crate) use self::consul::*;
 pub(crate) use self::dns::*;
 pub use self::http::*;
@@ -156,8 +158,8 @@ pub const RPC_BACKLOG_BYTES: usize = 4 << 20;
 /// Bytes by which a client of `watch` may be behind: the longest list of members, or a burst of 256 long events.
 pub(crate) const RPC_WATCH_BYTES: usize = 16 << 20;
 
-/// Bytes of records that wait for all connections: a few slow readers in the worst case. Without this bound, clients
-/// that subscribe and never read could fill a GiB.
+/// Bytes of records that wait for all clients with full access, and for all others: a few slow readers in the worst case.
+/// Without this bound, clients that subscribe and never read could fill a GiB.
 pub const RPC_BACKLOG_TOTAL: usize = 64 << 20;
 
 /// Queries that clients run at once. This is twice the number of connections, so the client that runs the most always

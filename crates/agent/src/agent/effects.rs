@@ -51,11 +51,11 @@ impl Agent {
                 }
                 Effect::Voters(voters) => self.on_voters(*voters, out),
                 Effect::AskStore(client, request) => self.send(store::Input::Kv(client, request), out),
-                Effect::StoreAnswered(KvClient::Api(id), outcome) => {
-                    self.respond(id, Response::Kv(outcome), out);
+                Effect::StoreAnswered(KvClient::Api(id), answer) => {
+                    self.respond(id, Response::Kv(answer), out);
                 }
-                Effect::StoreAnswered(KvClient::Files(scope), outcome) => {
-                    self.send(files::Input::Value(&scope, outcome), out);
+                Effect::StoreAnswered(KvClient::Files(scope), answer) => {
+                    self.send(files::Input::Value(&scope, answer.outcome), out);
                 }
                 Effect::ForcedOut(name) => self.send(store::Input::ForcedOut(name), out),
                 Effect::Seal(expelled) => {

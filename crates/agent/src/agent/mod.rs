@@ -14,6 +14,7 @@ use crate::api::rpc::Rpc;
 use crate::config::reload::Reloader;
 use crate::config::setup::Setup;
 use crate::config::{Config, Settings};
+use crate::cx::buffers::Buffers;
 use crate::cx::counters::Counters;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::fanout::FanOuts;
@@ -66,6 +67,7 @@ pub struct Agent {
     leaders: Leaders,
     voters: Voters,
     member_cache: MemberCache,
+    buffers: Buffers,
     counters: Counters,
     faults: Faults,
     state_files: StateFiles,
@@ -124,6 +126,7 @@ macro_rules! with_cx {
             leaders: &$agent.leaders,
             voters: &$agent.voters,
             member_cache: &mut $agent.member_cache,
+            buffers: &mut $agent.buffers,
             counters: &mut $agent.counters,
             faults: &mut $agent.faults,
             state_files: &mut $agent.state_files,
@@ -185,7 +188,6 @@ impl Agent {
     ) -> Agent {
         let Setup { mut settings, sources, machine_id, is_restricted } = setup;
         let notifier = settings.service_manager.map(Notifier::new);
-        let reloader = Reloader::new(sources, is_restricted);
         capabilities.configure(&mut settings);
         if let Some(machine_id) = machine_id {
             claim::claim(&mut snapshot, &mut settings, machine_id);
@@ -214,6 +216,7 @@ impl Agent {
             leaders: Leaders::default(),
             voters: Voters::configured(&settings.lease_voters, settings.lease_time, !capabilities.leaders),
             member_cache: MemberCache::default(),
+            buffers: Buffers::default(),
             counters: Counters::default(),
             faults: Faults::default(),
             state_files: StateFiles::default(),
@@ -233,7 +236,7 @@ impl Agent {
             fan_outs: FanOuts::default(),
             shared: Shared::default(),
             link: catalog::Link::default(),
-            reloader,
+            reloader: Reloader::new(sources, is_restricted),
             config_reads: VecDeque::new(),
             overflow: Throttle::default(),
             notifier,

@@ -5,7 +5,10 @@
 //! everything, because a cluster key is enough to run commands on other hosts.
 
 use super::rpc::equal_in_constant_time;
+use crate::config::entry::kv_token::KvToken;
 use crate::config::{Changes, Settings};
+use crate::model::account::Account;
+use crate::text::escape;
 use villein_core::internal::store::kv::{self, Change, Op, Query, Scope};
 use villein_core::text::Text;
 use villein_rpc::internal::AnyRequest as Request;
@@ -117,6 +120,17 @@ impl Who {
     }
 }
 
+/// What the log calls the entries of `kv_tokens` with this account: their name, or else the place of the first.
+pub(crate) fn token_name(account: Account, settings: &Settings) -> String {
+    let all = settings.dynamic.kv_tokens.iter().enumerate();
+    let own = all.filter(|(_, entry)| Account::of_token(entry.token.reveal()) == account);
+    match own.min_by_key(|(_, entry)| entry.name.is_none()) {
+        Some((_, KvToken { name: Some(name), .. })) => format!("token '{}'", escape::line(name)),
+        Some((at, _)) => format!("kv_tokens[{at}]"),
+        None => "a token".to_owned(),
+    }
+}
+
 /// The prefixes of the store that a client may read, and for each whether it may write there.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Grant(Vec<(Text, bool)>);
@@ -153,6 +167,15 @@ impl Grant {
     /// Whether it covers some of the keys with this prefix.
     pub(crate) fn overlaps(&self, tree: &[u8]) -> bool {
         self.0.iter().any(|(prefix, _)| tree.starts_with(prefix) || prefix.starts_with(tree))
+    }
+
+    /// Its prefixes within a tree, in their order, without those that another one covers.
+    pub(crate) fn prefixes_in(&self, tree: &[u8]) -> Vec<Text> {
+        let within = self.0.iter().filter(|(prefix, _)| prefix.starts_with(tree));
+        let mut prefixes: Vec<Text> = within.map(|(prefix, _)| prefix.clone()).collect();
+        prefixes.sort();
+        prefixes.dedup_by(|later, earlier| later.starts_with(earlier));
+        prefixes
     }
 
     /// Whether it covers all of a request. The ID of a session is enough to end it, so listing them needs full access.

@@ -387,6 +387,8 @@ macro_rules! table {
                 prefix: Text {},
                 /// What it allows: read, or write, which includes reading and sessions
                 access: Text { default: "read" },
+                /// What the log calls the token when it changes a key
+                name: Text {},
             }
         }
 

@@ -5,7 +5,7 @@
 
 use super::fanout::FanOut;
 use super::ids::CallOwner;
-use super::request::{InstanceChange, KvClient, Request, RequestId, RequestKind, Response};
+use super::request::{InstanceChange, KvAnswer, KvAsk, KvClient, Request, RequestId, RequestKind, Response};
 use crate::config::entry::check::CheckRule;
 use crate::config::entry::service::ServiceRule;
 use crate::io::Conn;
@@ -17,7 +17,6 @@ use crate::model::voters::Voters;
 use villein_core::command::{Command, Reply};
 use villein_core::crypto::Keyring;
 use villein_core::internal::catalog::List;
-use villein_core::internal::store::kv;
 use villein_core::io::StreamId;
 use villein_core::lease::WantId;
 use villein_core::text::Text;
@@ -60,9 +59,9 @@ pub(crate) enum Effect {
     /// These are the voters now.
     Voters(Box<Voters>),
     /// Replace the client's request for keys or sessions.
-    AskStore(KvClient, Option<Box<kv::Request>>),
+    AskStore(KvClient, Option<Box<KvAsk>>),
     /// Give it the outcome.
-    StoreAnswered(KvClient, kv::Outcome),
+    StoreAnswered(KvClient, KvAnswer),
     /// An operator has removed this member, so its vote may go to another host.
     ForcedOut(Text),
     /// Seal the node against these hosts, or end its seal.

@@ -33,6 +33,16 @@ pub(crate) struct Line {
     pub(crate) hidden_from: Option<u64>,
 }
 
+/// Component of the lines that name keys of the store.
+pub(crate) const KEY_CHANGES: &str = "agent.kv";
+
+impl Line {
+    /// Whether it is only for clients that may list all keys.
+    pub(crate) fn names_keys(&self) -> bool {
+        self.component == KEY_CHANGES
+    }
+}
+
 /// The kept lines, and the state of the outputs that get lines at once.
 #[derive(Debug)]
 pub(crate) struct Log {

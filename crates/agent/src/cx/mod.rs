@@ -5,6 +5,7 @@
 //! itself, and the effects have one order.
 
 pub(crate) mod broadcast;
+pub(crate) mod buffers;
 pub(crate) mod child;
 pub(crate) mod counters;
 pub(crate) mod effect;
@@ -21,6 +22,7 @@ pub(crate) mod telemetry;
 pub(crate) mod testing;
 pub(crate) mod throttle;
 
+use self::buffers::Buffers;
 use self::counters::Counters;
 use self::effect::{Effect, ReplyTo};
 use self::ids::Ids;
@@ -70,6 +72,7 @@ pub(crate) struct Cx<'a> {
     pub(crate) voters: &'a Voters,
 
     pub(crate) member_cache: &'a mut MemberCache,
+    pub(crate) buffers: &'a mut Buffers,
     pub(crate) counters: &'a mut Counters,
     pub(crate) faults: &'a mut Faults,
     pub(crate) state_files: &'a mut StateFiles,

@@ -4,6 +4,7 @@
 //! its [`RequestId`], and never learns which protocol the client speaks.
 
 use crate::io::Conn;
+use crate::model::account::Account;
 use crate::model::service::consul_check::{ConsulCheck, Heartbeat};
 use std::sync::Arc;
 use villein_core::internal::store::kv;
@@ -53,7 +54,7 @@ pub(crate) enum Response {
     /// A registration or its removal has failed, for this reason.
     Unregistered(RegisterError, String),
     /// The outcome of a request for keys or sessions.
-    Kv(kv::Outcome),
+    Kv(KvAnswer),
 }
 
 /// Who makes a request for keys or sessions. Each has one at a time.
@@ -62,6 +63,30 @@ pub(crate) enum KvClient {
     Api(RequestId),
     /// The generated files that read this scope.
     Files(kv::Scope),
+}
+
+/// A request for keys or sessions that has passed the permission check.
+#[derive(Debug)]
+pub(crate) struct KvAsk {
+    pub(crate) request: kv::Request,
+    pub(crate) account: Account,
+    /// Who makes a write, for the log. It is empty for other requests.
+    pub(crate) author: String,
+}
+
+/// Its outcome, which the client gets through [`Buffers::admit`](super::buffers::Buffers::admit).
+#[derive(Debug)]
+pub(crate) struct KvAnswer {
+    pub(crate) account: Account,
+    pub(crate) is_read: bool,
+    pub(crate) outcome: kv::Outcome,
+}
+
+impl KvAsk {
+    pub(crate) fn new(request: kv::Request, account: Account, author: impl FnOnce() -> String) -> Box<KvAsk> {
+        let author = if let kv::Request::Write(_) = request { author() } else { String::new() };
+        Box::new(KvAsk { request, account, author })
+    }
 }
 
 /// A change of this host's registrations.

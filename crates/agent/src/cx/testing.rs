@@ -1,6 +1,7 @@
 //! A context for testing one feature alone: a clock, a node without peers, and what the feature has emitted.
 
 use super::Cx;
+use super::buffers::Buffers;
 use super::counters::Counters;
 use super::effect::Effect;
 use super::faults::Faults;
@@ -34,6 +35,7 @@ pub(crate) const CLIENT: RequestId = RequestId { conn: Conn::Rpc(1), seq: 1 };
 pub(crate) struct TestCx {
     pub(crate) clock: Clock,
     pub(crate) settings: Settings,
+    buffers: Buffers,
     pub(crate) counters: Counters,
     pub(crate) state_files: StateFiles,
     pub(crate) effects: VecDeque<Effect>,
@@ -67,6 +69,7 @@ impl TestCx {
         log.open_console(&mut out);
         TestCx {
             clock: Clock { now: Instant::ORIGIN, unix_seconds: 0, offset_seconds: 0 },
+            buffers: Buffers::default(),
             counters: Counters::default(),
             effects: VecDeque::new(),
             out,
@@ -98,6 +101,7 @@ impl TestCx {
             leaders: &self.leaders,
             voters: &self.voters,
             member_cache: &mut self.member_cache,
+            buffers: &mut self.buffers,
             counters: &mut self.counters,
             faults: &mut self.faults,
             state_files: &mut self.state_files,

@@ -26,6 +26,9 @@ pub(crate) const STORE_NEARLY_FULL: f64 = 0.8;
 /// Time for which a file waits for a value that is not cached, and the pause after a failed read.
 pub(crate) const VALUE_WAIT: Duration = Duration::from_secs(1);
 
+/// Time for which a file may be unable to read its keys before that is a problem. It covers several elections.
+pub(crate) const VALUE_OUTAGE: Duration = Duration::from_secs(15);
+
 /// Requests of clients that wait for the store.
 pub(crate) const STORE_REQUESTS: usize = 64;
 

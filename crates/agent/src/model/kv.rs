@@ -1,5 +1,6 @@
 //! The words for keys and sessions that RPC and the Consul API share. No message has a value.
 
+use crate::limits::{ACCOUNT_BUFFERS, ACCOUNT_WATCHES, TOKEN_CAPACITY};
 use villein_core::internal::store::kv::{Conflict, Error, Limit, SessionId, Usage, Verb, limits};
 
 /// A verb of a transaction, by Consul's name.
@@ -43,6 +44,15 @@ pub(crate) fn shares(usage: Usage) -> [(&'static str, f64); 3] {
     .map(|(name, used, most)| (name, used as f64 / most as f64))
 }
 
+/// For each limit of [`shares`], whether the store is too full for some write of a token.
+pub(crate) fn refuses_tokens(usage: Usage) -> [bool; 3] {
+    [
+        usage.keys >= TOKEN_CAPACITY.keys,
+        usage.bytes + limits::KEY + limits::VALUE > TOKEN_CAPACITY.bytes,
+        usage.sessions >= TOKEN_CAPACITY.sessions,
+    ]
+}
+
 /// Clients of Consul look for `No cluster leader`, `invalid session`, `Invalid Session TTL` and `too large`.
 pub fn describe(error: Error) -> String {
     let text = match error {
@@ -70,6 +80,9 @@ pub fn describe(error: Error) -> String {
         }
         Error::Unknown => {
             "the outcome of the write is unknown, because the voters have not confirmed it; see 'villein voters'"
+        }
+        Error::ResultDropped => {
+            "the write was applied, but its result was dropped: clients with this token have too many unread responses"
         }
         Error::InvalidKey => "a key must be UTF-8, and not empty",
         Error::Exceeds(limit) => return exceeded(limit),
@@ -107,11 +120,20 @@ fn exceeded(limit: Limit) -> String {
         }
         Limit::Ttl => "Invalid Session TTL: it must be between 10s and 24h".to_owned(),
         Limit::Watches => format!(
-            "this host has its limit of {} watches: watch a prefix instead of its keys",
-            limits::WATCHES
+            "too many watches on this host: each token has a limit of {ACCOUNT_WATCHES}; watch a prefix instead of its keys"
         ),
         Limit::Requests => {
             "too many requests wait for the store, on this host or at its voters; try again".to_owned()
         }
+        Limit::Unread => format!(
+            "too many unread responses on this host: each token has a limit of {} MiB; read them, or close their connections",
+            ACCOUNT_BUFFERS >> 20
+        ),
+        Limit::Reserve => format!(
+            "the store is full: tokens may fill it up to {} MiB, {} keys and {} sessions; {DELETE}, or end sessions",
+            TOKEN_CAPACITY.bytes >> 20,
+            TOKEN_CAPACITY.keys,
+            TOKEN_CAPACITY.sessions
+        ),
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Nothing here knows the configuration or emits an action.
 
+pub(crate) mod account;
 pub(crate) mod contact;
 pub(crate) mod domain;
 pub(crate) mod drain;

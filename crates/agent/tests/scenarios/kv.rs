@@ -10,21 +10,21 @@ use villein_agent::io::Caller;
 use villein_rpc::internal::kv::{KvReply, KvRequest};
 use villein_rpc::internal::{AnyRequest, Voters};
 
-const NEAR: &str = "127.0.0.1:40000";
+pub(crate) const NEAR: &str = "127.0.0.1:40000";
 const CATALOG_SOCKET: &str = "0.0.0.0:1";
 
 fn three_voters_and(more: &[Value]) -> Cluster {
     initialized(&[&[json!({}), json!({}), json!({})], more].concat())
 }
 
-fn begin(cluster: &mut Cluster, at: usize, line: &str, body: &str) -> Client {
+pub(crate) fn begin(cluster: &mut Cluster, at: usize, line: &str, body: &str) -> Client {
     let client = Client::local(cluster, at);
     client.send(cluster, &line.replacen(' ', " /v1/", 1), body);
     client
 }
 
 #[track_caller]
-fn outcome(cluster: &mut Cluster, client: &Client) -> Reply {
+pub(crate) fn outcome(cluster: &mut Cluster, client: &Client) -> Reply {
     let poll = |_| {
         cluster.pass(seconds(1) / 50);
         client.reply(cluster)
@@ -33,13 +33,13 @@ fn outcome(cluster: &mut Cluster, client: &Client) -> Reply {
 }
 
 #[track_caller]
-fn ask(cluster: &mut Cluster, at: usize, line: &str, body: &str) -> Reply {
+pub(crate) fn ask(cluster: &mut Cluster, at: usize, line: &str, body: &str) -> Reply {
     let client = begin(cluster, at, line, body);
     outcome(cluster, &client)
 }
 
 #[track_caller]
-fn put(cluster: &mut Cluster, key: &str, value: &str) {
+pub(crate) fn put(cluster: &mut Cluster, key: &str, value: &str) {
     assert_eq!(ask(cluster, 0, &format!("PUT kv/{key}"), value).body, "true");
 }
 
@@ -47,11 +47,11 @@ fn session(cluster: &mut Cluster, at: usize, body: &str) -> String {
     ask(cluster, at, "PUT session/create", body).json()["ID"].as_str().expect("it has one").to_owned()
 }
 
-fn load_balancer(template: &str) -> Value {
+pub(crate) fn load_balancer(template: &str) -> Value {
     json!({"voter": false, "rejoin_after_leave": true, "/t": template, "files": [{"path": "/lb", "template": "/t", "reload": "reload"}]})
 }
 
-fn file(cluster: &Cluster, at: usize) -> String {
+pub(crate) fn file(cluster: &Cluster, at: usize) -> String {
     cluster.hosts[at].files.get("/lb").map(ToString::to_string).unwrap_or_default()
 }
 
@@ -365,6 +365,26 @@ fn file_follows_members_from_cached_values_after_a_restart_without_voters() {
     assert_eq!(ask(cluster, voter, "PUT kv/w/n4", "9").body, "true");
     cluster.pass(seconds(10));
     assert_eq!([lb, new].map(|at| file(cluster, at)), ["{{ 7 }} y n1=1 n2=1 n3=5 n4=9"; 2]);
+}
+
+#[test]
+fn file_that_reaches_no_voter_is_a_problem_until_it_follows_again() {
+    let cluster = &mut initialized(&[json!({}), load_balancer("{{ kv('a') }}"), json!({"voter": false})]);
+    put(cluster, "a", "one");
+    cluster.pass(seconds(60));
+    assert_eq!((&*file(cluster, 1), &*problems(cluster, 1)), ("one", ""));
+    kill(cluster, 0);
+    // At first its watch is only silent. After five minutes, its reads fail too.
+    for pause in [20, 320] {
+        cluster.pass(seconds(pause));
+        assert_has(&problems(cluster, 1), "lb: on n2: not following its keys");
+    }
+    let voter = start(cluster, 1, &json!({}), Some(0));
+    cluster.join(voter, 2);
+    assert_eq!(ask(cluster, voter, "PUT kv/a", "two").body, "true");
+    cluster.pass(seconds(10));
+    assert_eq!(file(cluster, 1), "two");
+    assert!(!problems(cluster, 1).contains("not following"));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Scenarios of whole agents in a simulated world, with one module per subject. `lab` is their environment.
 
 mod access;
+mod allowances;
 mod compat;
 mod consul;
 mod dns;

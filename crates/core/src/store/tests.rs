@@ -118,7 +118,7 @@ fn appended_fields_follow_the_released_bytes() {
         (progress(LogVersion::FIRST), progress(version)),
         (
             answers(kv::ReplicaDetails::default()),
-            answers(kv::ReplicaDetails { supports: version, log_version: version, follows: true }),
+            answers(kv::ReplicaDetails { supports: version, follows: true, ..kv::ReplicaDetails::default() }),
         ),
     ] {
         let [released, extended] = [released, extended].map(envelope);

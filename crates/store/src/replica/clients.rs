@@ -145,7 +145,8 @@ impl Replica {
         // A learner never campaigns, so it does not forget a dead leader.
         let follows =
             ![raft::INVALID_ID, raft.id].contains(&raft.leader_id) && raft.election_elapsed < ELECTION.start;
-        ReplicaDetails { supports: LogVersion::LATEST, log_version: self.log().version(), follows }
+        let usage = self.log().state.as_ref().map(|state| state.data.usage()).unwrap_or_default();
+        ReplicaDetails { supports: LogVersion::LATEST, log_version: self.log().version(), follows, usage }
     }
 
     fn relayed<T>(&self, to: ReplicaId, host: Text, body: T) -> Relayed<T> {

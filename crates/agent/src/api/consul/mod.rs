@@ -20,7 +20,7 @@ pub(super) use self::store::responses::KeyList;
 use self::cache::Cache;
 use self::routes::{Next, Query};
 use super::http::response::{JSON, Response};
-use super::http::session::{Activity, Incoming, Session};
+use super::http::session::{Activity, Incoming, Session, of_largest_account};
 use super::http::transfer::Transfer;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
@@ -90,9 +90,7 @@ impl Consul {
 
     fn accept(&mut self, conn: u64, peer: SocketAddr, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
         if self.sessions.len() >= CONSUL_CONNECTIONS {
-            let silent = self
-                .sessions
-                .values()
+            let silent = of_largest_account(self.sessions.values())
                 .min_by_key(|session| (self.is_blocked(session.conn), session.active_at));
             if let Some(conn) = silent.map(|session| session.conn) {
                 cx.counters.rpc += 1;
@@ -192,8 +190,9 @@ impl Consul {
     /// Sends a client the outcome of its change.
     pub(crate) fn respond(&mut self, conn: u64, outcome: Outcome, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
         let response = match outcome {
-            Outcome::Kv(outcome) => {
+            Outcome::Kv(answer) => {
                 let Some(call) = self.asking.remove(&conn) else { return };
+                let outcome = cx.buffers.admit(answer);
                 self.answer(conn, call.response(&outcome), call.has_body, from, cx);
                 return self.run(conn, from, cx);
             }
@@ -307,7 +306,9 @@ impl Consul {
         if self.asking.remove(&conn).is_some() {
             cx.emit(Effect::Disconnected(Conn::Http(conn)));
         }
-        self.sessions.remove(&conn);
+        if let Some(session) = self.sessions.remove(&conn) {
+            session.release(cx);
+        }
         self.changing.remove(&conn);
         let blocked = self.unblock(conn).and_then(|query| query.subscription);
         from.discovery.readers.on_closed(conn, blocked.as_ref());

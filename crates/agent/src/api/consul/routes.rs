@@ -32,7 +32,7 @@ pub(super) enum Next {
     /// Answer when the agent has applied this.
     Change(Effect),
     /// Answer when the store has.
-    Store(Box<villein_core::internal::store::kv::Request>, store::Call),
+    Store(Box<crate::cx::request::KvAsk>, store::Call),
 }
 
 /// A request that may block.

@@ -12,6 +12,7 @@ use crate::api::access::{Grant, Need};
 use crate::api::rpc::equal_in_constant_time;
 use crate::config::Settings;
 use crate::io::conn::{CATALOG_PEER, is_on_socket};
+use crate::model::account::Account;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::text::Secret;
 
@@ -39,6 +40,17 @@ pub(crate) fn grant(request: &Request, peer: SocketAddr, settings: &Settings) ->
         _ if is_on_socket(peer) => Grant::all(),
         Some(token) if equal_in_constant_time(token, settings.rpc_auth.reveal()) => Grant::all(),
         token => token.map(|token| Grant::of(token, settings)).unwrap_or_default(),
+    }
+}
+
+/// Who is charged for a request.
+pub(crate) fn account(request: &Request, peer: SocketAddr, settings: &Settings) -> Account {
+    let is = |known: &Secret, token| equal_in_constant_time(token, known.reveal());
+    match request.any_token() {
+        _ if is_on_socket(peer) => Account::Operator,
+        Some(token) if is(&settings.rpc_auth, token) => Account::Operator,
+        Some(token) if tokens(settings).any(|known| is(known, token)) => Account::of_token(token),
+        _ => Account::Anonymous,
     }
 }
 

@@ -43,6 +43,11 @@ impl Chunks {
         Ok(bytes.len())
     }
 
+    /// Bytes of the body so far.
+    pub(super) fn received(&self) -> usize {
+        self.body.len()
+    }
+
     /// Returns the body if it is complete, and is then ready for the next one.
     pub(super) fn take(&mut self) -> Option<Vec<u8>> {
         (self.part == Part::Done).then(|| std::mem::take(self).body)

@@ -22,7 +22,7 @@ use self::event_log::EventLog;
 use self::request::Request;
 use self::response::{JSON, Response, begin_stream, refuse};
 use self::routes::Next;
-use self::session::{Activity, Incoming, Session};
+use self::session::{Activity, Incoming, Session, of_largest_account};
 use self::transfer::Transfer;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
@@ -71,8 +71,8 @@ impl Http {
     fn accept(&mut self, conn: u64, from: SocketAddr, cx: &mut Cx<'_>) {
         if self.sessions.len() >= HTTP_CONNECTIONS {
             // The one that was silent for the longest time has the least to lose.
-            let silent =
-                self.sessions.values().min_by_key(|session| (session.is_streaming(), session.active_at));
+            let silent = of_largest_account(self.sessions.values())
+                .min_by_key(|session| (session.is_streaming(), session.active_at));
             if let Some(conn) = silent.map(|session| session.conn) {
                 cx.counters.rpc += 1;
                 cx.log_sparingly(
@@ -364,7 +364,9 @@ impl Http {
 
     /// Forgets a connection, and ends its query.
     fn forget(&mut self, conn: u64, cx: &mut Cx<'_>) {
-        self.sessions.remove(&conn);
+        if let Some(session) = self.sessions.remove(&conn) {
+            session.release(cx);
+        }
         let asked: Vec<QueryKey> =
             self.queries.iter().filter(|(_, asker)| **asker == conn).map(|(key, _)| *key).collect();
         for key in asked {

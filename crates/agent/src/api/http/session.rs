@@ -1,19 +1,22 @@
 //! One HTTP connection: its requests in order, and the output that the client has not read yet.
 //!
-//! Invariant: a slow client uses a bounded amount of memory, and its stream is closed at that bound.
+//! Invariant: a slow client uses a bounded amount of memory, and its stream is closed at that bound. Large buffers are
+//! also charged to its account.
 
 use super::access;
 use super::chunks::{Chunks, too_long};
 use super::query::PendingQuery;
 use super::request::Request;
-use super::response::{LAST_CHUNK, Response, piece};
+use super::response::{LAST_CHUNK, Response, piece, refuse};
 use super::services::Selection;
 use super::transfer::Transfer;
 use crate::cx::Cx;
+use crate::io::conn::is_on_socket;
 use crate::io::{Conn, ConnEvent, ConnOp};
 use crate::limits::{
     HTTP_BACKLOG_BYTES, HTTP_BODY, HTTP_HEAD, HTTP_IDLE, KV_BODY, RPC_WINDOW_BYTES, WRONG_TOKENS,
 };
+use crate::model::account::{Account, Ledger};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use villein_core::member::Member;
@@ -26,6 +29,10 @@ type Body = Vec<u8>;
 pub(crate) struct Session {
     pub(crate) conn: u64,
     pub(crate) peer: SocketAddr,
+    /// That of its last request.
+    pub(crate) account: Account,
+    /// Bytes that are charged to it.
+    charged: usize,
     /// Bytes of requests that are not handled yet.
     input: Vec<u8>,
     /// The body of the first of them so far, if it is chunked.
@@ -93,6 +100,8 @@ impl Session {
         Session {
             conn,
             peer,
+            account: if is_on_socket(peer) { Account::Operator } else { Account::Anonymous },
+            charged: 0,
             input: Vec::new(),
             chunks: Chunks::default(),
             body_limit: HTTP_BODY,
@@ -115,7 +124,7 @@ impl Session {
 
     /// Takes data, room or the end of the input. Returns whether the connection stays open.
     pub(crate) fn on_event(&mut self, event: ConnEvent<'_>, cx: &mut Cx<'_>) -> bool {
-        match event {
+        let stays_open = match event {
             ConnEvent::Data(bytes) => {
                 self.active_at = cx.clock.now;
                 // Bytes behind the request for a stream are never read.
@@ -123,7 +132,10 @@ impl Session {
                     self.began_at.get_or_insert(cx.clock.now);
                     self.input.extend_from_slice(bytes);
                 }
-                self.input.len() <= HTTP_HEAD + self.body_limit
+                // The request that is next gets a reason instead.
+                let limit =
+                    if self.is_free() || !self.is_over_allowance(cx) { self.body_limit } else { HTTP_BODY };
+                self.input.len() <= HTTP_HEAD + limit
             }
             ConnEvent::Drained => {
                 self.in_flight = 0;
@@ -135,6 +147,33 @@ impl Session {
                 !(self.is_streaming() || self.input.is_empty() && self.is_free())
             }
             _ => true,
+        };
+        self.meter(cx);
+        stays_open
+    }
+
+    /// Brings the charge for its buffers up to date. Small ones are bounded well enough by the number of connections.
+    fn meter(&mut self, cx: &mut Cx<'_>) {
+        let body = self.transfer.as_ref().map_or(0, |transfer| transfer.response.body.len());
+        let input =
+            Some(self.input.len() + self.chunks.received()).filter(|bytes| *bytes > HTTP_HEAD + HTTP_BODY);
+        let output = (!self.has_room()).then_some(self.in_flight + self.backlog_bytes + body);
+        let bytes = input.unwrap_or(0) + output.unwrap_or(0);
+        if std::mem::replace(&mut self.charged, bytes) != bytes {
+            cx.buffers.release(Conn::Http(self.conn));
+            cx.buffers.add(Conn::Http(self.conn), self.account, bytes);
+        }
+    }
+
+    fn is_over_allowance(&self, cx: &Cx<'_>) -> bool {
+        self.charged > 0 && cx.buffers.is_full(self.account)
+    }
+
+    /// Ends its charges, because the connection is gone.
+    pub(crate) fn release(&self, cx: &mut Cx<'_>) {
+        cx.buffers.release(Conn::Http(self.conn));
+        if self.transfer.is_some() {
+            cx.buffers.release_result(Conn::Http(self.conn));
         }
     }
 
@@ -162,12 +201,14 @@ impl Session {
         self.began_at = (!self.input.is_empty()).then_some(cx.clock.now);
         self.is_last |= request.is_last;
         self.in_chunks = request.takes_chunks;
+        self.meter(cx);
         Incoming::Request(Box::new(request), body)
     }
 
     /// The next request once its head is complete. With its body, it is taken out of the input.
     fn read_request(&mut self, cx: &Cx<'_>) -> Result<Option<(Request, Option<Body>)>, Response> {
         let Some((request, head)) = Request::read(&self.input)? else { return Ok(None) };
+        self.account = access::account(&request, self.peer, cx.settings);
         if self.body_limit < KV_BODY
             && request.is_for_keys()
             && access::grant(&request, self.peer, cx.settings).writes()
@@ -191,6 +232,11 @@ impl Session {
         };
         if body.is_some() {
             self.input.drain(..end);
+        } else if self.account != Account::Operator && self.is_over_allowance(cx) {
+            return Err(refuse(
+                429,
+                "too many large requests and unread responses with this token; try again",
+            ));
         }
         Ok(Some((request, body)))
     }
@@ -211,9 +257,14 @@ impl Session {
         if has_body {
             self.transfer = transfer.write_piece(self.in_chunks, &mut bytes);
         }
+        if let Some(found) = self.transfer.as_ref().and_then(Transfer::result) {
+            cx.buffers.add_result(Conn::Http(self.conn), self.account, found);
+        }
         self.write(&bytes, cx);
         (self.doing, self.closes) = (Activity::Reading, self.is_last);
-        self.flush(cx)
+        let may_close = self.flush(cx);
+        self.meter(cx);
+        may_close
     }
 
     /// Whether the client has taken too long to read a piece of a response, or to send its next request. One that comes
@@ -256,7 +307,8 @@ impl Session {
         }
         self.backlog_bytes += sent.len();
         self.backlog.push_back(sent);
-        self.backlog_bytes <= HTTP_BACKLOG_BYTES
+        self.meter(cx);
+        self.backlog_bytes <= HTTP_BACKLOG_BYTES && !self.is_over_allowance(cx)
     }
 
     /// Ends a stream. Returns whether the connection can be closed now.
@@ -286,8 +338,21 @@ impl Session {
         {
             let mut bytes = Vec::new();
             self.transfer = transfer.write_piece(self.in_chunks, &mut bytes);
+            if self.transfer.is_none() {
+                cx.buffers.release_result(Conn::Http(self.conn));
+            }
             self.write(&bytes, cx);
         }
         self.closes && self.backlog.is_empty() && self.transfer.is_none()
     }
+}
+
+/// The connections of the account that has most. One of them makes room, so that a flood displaces only itself.
+pub(crate) fn of_largest_account<'a>(
+    sessions: impl Iterator<Item = &'a Session> + Clone,
+) -> impl Iterator<Item = &'a Session> {
+    let mut ledger = Ledger::default();
+    sessions.clone().for_each(|session| ledger.add(session.account, 1));
+    let largest = ledger.largest();
+    sessions.filter(move |session| Some(session.account) == largest)
 }

@@ -8,6 +8,8 @@ use super::services::InstanceList;
 use crate::api::consul::KeyList;
 use crate::io::Clock;
 use crate::limits::HTTP_PIECE_BYTES;
+use std::sync::Arc;
+use villein_core::internal::store::kv::Found;
 
 #[derive(Debug)]
 pub(crate) struct Transfer {
@@ -36,6 +38,14 @@ impl List {
 }
 
 impl Transfer {
+    /// The result of the store that it holds until its last piece.
+    pub(super) fn result(&self) -> Option<&Arc<Found>> {
+        match self.rest.as_deref()? {
+            List::Keys(list) => Some(&list.found),
+            List::Instances(_) => None,
+        }
+    }
+
     pub(super) fn write_head(&self, in_chunks: bool, is_last: bool, clock: Clock, out: &mut Vec<u8>) {
         let framing = match self.rest {
             None => &format!("Content-Length: {}\r\n", self.response.body.len()),

@@ -12,6 +12,7 @@ use crate::cx::Cx;
 use crate::cx::request::RequestKind;
 use crate::io::conn::is_on_socket;
 use crate::io::{Caller, Conn, ConnOp};
+use crate::model::account;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_rpc::internal::{AnyReply, AnyRequest as Request, PERMISSION_DENIED};
@@ -84,6 +85,21 @@ impl Session {
     /// Whether the client has this permission, as far as its user is known.
     pub(super) fn may(&self, need: Need, settings: &Settings) -> bool {
         self.who(settings).unwrap_or(Who::Anybody).may(need, settings.dynamic.rpc_changes)
+    }
+
+    /// Who is charged for the connection. Each request for keys has an account of its own.
+    pub(super) fn account(&self, settings: &Settings) -> account::Account {
+        if self.may(Need::Keys, settings) { account::Account::Operator } else { account::Account::Anonymous }
+    }
+
+    /// The client, for the log.
+    pub(super) fn describe_client(&self) -> String {
+        match self.user.caller {
+            _ if is_on_socket(self.peer) => "a client on the RPC socket".to_owned(),
+            Caller::Owner => "root or the agent's user".to_owned(),
+            Caller::User(user) => format!("user {user}"),
+            Caller::Unknown => format!("a client at {}", self.peer.ip().to_canonical()),
+        }
     }
 
     /// Carries out a request if this client may make it.

@@ -1,12 +1,13 @@
 //! The request `kv`. A read may wait for minutes, so it does not hold up the other requests of its connection.
 
 use super::session::{Outcome, Session};
-use crate::api::access::Grant;
+use crate::api::access::{Grant, token_name};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
-use crate::cx::request::{KvClient, RequestId};
+use crate::cx::request::{KvAnswer, KvAsk, KvClient, RequestId};
 use crate::io::Conn;
 use crate::limits::CONSUL_WAIT_MAX;
+use crate::model::account::Account;
 use crate::model::kv::{describe, session_text, verb};
 use villein_core::internal::store::kv::{self, Block, Entry, Error, Limit, Op, Query, Read, Request, Scope};
 use villein_core::text::Text;
@@ -17,7 +18,11 @@ use villein_rpc::internal::{AnyReply, PERMISSION_DENIED};
 
 impl Session {
     pub(super) fn kv(&mut self, seq: u64, body: KvRequest, cx: &mut Cx<'_>) -> Outcome {
-        let grant = if body.token.is_empty() { Grant::all() } else { Grant::of(&body.token, cx.settings) };
+        let (grant, account) = if body.token.is_empty() {
+            (Grant::all(), Account::Operator)
+        } else {
+            (Grant::of(&body.token, cx.settings), Account::of_token(&body.token))
+        };
         match request(body) {
             _ if grant.is_empty() => {
                 cx.count_wrong_token(self.peer);
@@ -31,17 +36,27 @@ impl Session {
             Some(request) if !grant.allows(&request) => {
                 self.refuse(seq, &format!("{PERMISSION_DENIED}{}", Grant::UNCOVERED), cx)
             }
-            request => {
+            Some(request) => {
                 self.has_commands = true;
                 let client = KvClient::Api(RequestId { conn: Conn::Rpc(self.conn), seq });
-                cx.emit(Effect::AskStore(client, request.map(Box::new)));
+                let ask = KvAsk::new(request, account, || {
+                    if account.is_token() {
+                        format!("{} of {}", token_name(account, cx.settings), self.describe_client())
+                    } else {
+                        self.describe_client()
+                    }
+                });
+                cx.emit(Effect::AskStore(client, Some(ask)));
                 Outcome::Answered
             }
         }
     }
 
-    pub(super) fn put_kv(&mut self, seq: u64, outcome: &kv::Outcome, cx: &mut Cx<'_>) {
-        self.respond(&ResponseHeader::ok(seq), Some(&AnyReply::Kv(reply(outcome))), cx);
+    pub(super) fn put_kv(&mut self, seq: u64, answer: KvAnswer, cx: &mut Cx<'_>) {
+        let (account, before) = (answer.account, self.in_flight);
+        let reply = reply(&cx.buffers.admit(answer));
+        self.respond(&ResponseHeader::ok(seq), Some(&AnyReply::Kv(reply)), cx);
+        self.charge(account, before, cx);
     }
 }
 
@@ -85,8 +100,8 @@ fn reply(outcome: &kv::Outcome) -> KvReply {
                 | Error::NoLeader
                 | Error::LeaderUnreachable
                 | Error::LeaderStalled
-                | Error::Exceeds(Limit::Requests) => code::UNAVAILABLE,
-                Error::Unknown => code::UNKNOWN,
+                | Error::Exceeds(Limit::Requests | Limit::Unread) => code::UNAVAILABLE,
+                Error::Unknown | Error::ResultDropped => code::UNKNOWN,
                 Error::InvalidKey | Error::NotUpgraded | Error::Exceeds(_) => code::INVALID,
             };
             KvReply { code: code.into(), why: describe(*error).into(), ..KvReply::default() }

@@ -19,6 +19,7 @@ mod watch;
 use self::access::Account;
 pub(crate) use self::commands::equal_in_constant_time;
 use self::session::{Outcome, Session};
+use crate::api::access::Need;
 use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
@@ -119,10 +120,13 @@ impl Rpc {
     /// connection without a completed handshake and authentication, the second an idle one; in each group, the one that
     /// has been silent for the longest time. If all are busy, the choice falls on the address with the most
     /// connections, and there on the connection of middle age. So connections that were there before a flood survive,
-    /// and so do new ones if a client has left many old ones open.
+    /// and so do new ones if a client has left many old ones open. While clients without full access have most of the
+    /// connections, it is one of theirs.
     fn least_needed(&self, settings: &Settings) -> Option<(&Session, &'static str)> {
         let asking: BTreeSet<u64> = self.queries.values().map(|ticket| ticket.conn).collect();
-        let sessions = || self.sessions.values();
+        let is_stranger = |session: &&Session| !session.may(Need::Keys, settings);
+        let is_flooded = self.sessions.values().filter(is_stranger).count() > RPC_CONNECTIONS / 2;
+        let sessions = || self.sessions.values().filter(|session| !is_flooded || is_stranger(session));
         let silence = |session: &&Session| (session.active_at, session.conn);
         if let Some(silent) = sessions().filter(|session| session.is_greeting(settings)).min_by_key(silence) {
             return Some((silent, "silent"));
@@ -201,6 +205,7 @@ impl Rpc {
     fn forget(&mut self, conn: u64, cx: &mut Cx<'_>) -> bool {
         self.greeting.retain(|&(_, greeting)| greeting != conn);
         self.unknown.retain(|&(_, unknown)| unknown != conn);
+        cx.buffers.release(Conn::Rpc(conn));
         let session = self.sessions.remove(&conn);
         if session.as_ref().is_some_and(|session| session.has_commands) {
             cx.emit(Effect::Disconnected(Conn::Rpc(conn)));
@@ -240,9 +245,9 @@ impl Rpc {
                     session.put_nonce(seq, &nonce, cx);
                 }
             }
-            Response::Kv(outcome) => {
+            Response::Kv(answer) => {
                 if let Some(session) = self.sessions.get_mut(&conn) {
-                    session.put_kv(seq, &outcome, cx);
+                    session.put_kv(seq, answer, cx);
                 }
             }
             Response::GuardOrder(order) => {
@@ -326,9 +331,10 @@ impl Rpc {
             Event::QueryDone { key } => (key, QueryRecord::Done),
             event => {
                 self.watch_event(event, cx);
-                let mut room = self.room();
+                let mut rooms = self.rooms(cx.settings);
                 for session in self.sessions.values_mut() {
-                    session.on_event(event, &mut room, cx);
+                    let room = &mut rooms[class(session, cx.settings)];
+                    session.on_event(event, room, cx);
                 }
                 return;
             }
@@ -337,15 +343,21 @@ impl Rpc {
         if record == QueryRecord::Done {
             self.queries.remove(key);
         }
-        let room = self.room();
+        let rooms = self.rooms(cx.settings);
         if let Some(session) = self.sessions.get_mut(&ticket.conn) {
+            let room = rooms[class(session, cx.settings)];
             session.put_answer(ticket.seq, &Record::Answer(record), room, cx);
         }
     }
 
-    /// Bytes of records that may still wait on all connections.
-    fn room(&self) -> usize {
-        RPC_BACKLOG_TOTAL.saturating_sub(self.sessions.values().map(Session::backlog_bytes).sum())
+    /// Bytes of records that may still wait on all connections of each [`class`].
+    fn rooms(&self, settings: &Settings) -> [usize; 2] {
+        let mut rooms = [RPC_BACKLOG_TOTAL; 2];
+        for session in self.sessions.values() {
+            let room = &mut rooms[class(session, settings)];
+            *room = room.saturating_sub(session.backlog_bytes());
+        }
+        rooms
     }
 
     /// Sends new log lines to all monitors.
@@ -395,4 +407,9 @@ impl Rpc {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         [&self.greeting, &self.unknown].into_iter().filter_map(|waiting| Some(waiting.front()?.0)).min()
     }
+}
+
+/// Tells the clients with full access from the others, which must not cost them their records.
+fn class(session: &Session, settings: &Settings) -> usize {
+    session.may(Need::Keys, settings).into()
 }

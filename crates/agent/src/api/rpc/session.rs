@@ -10,6 +10,7 @@
 use super::access::User;
 use super::streams::{Backlog, Monitor, Room, Stream};
 use super::watch::Watch;
+use crate::api::access::Need;
 use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
@@ -19,6 +20,7 @@ use crate::limits::{
     RPC_BACKLOG_BYTES, RPC_BACKLOG_MEMBER_RECORDS, RPC_BACKLOG_RECORDS, RPC_OPEN_QUERIES, RPC_PIPELINE_BYTES,
     RPC_WINDOW_BYTES,
 };
+use crate::model::account::Account;
 use crate::model::records;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -220,9 +222,17 @@ impl Session {
         }
     }
 
+    /// Charges what was written since [`in_flight`](Session::in_flight) was `before`, if the client is behind.
+    pub(super) fn charge(&self, account: Account, before: usize, cx: &mut Cx<'_>) {
+        if !self.has_room() {
+            cx.buffers.add(Conn::Rpc(self.conn), account, self.in_flight - before);
+        }
+    }
+
     /// Handles the report that everything written was sent: sends waiting records.
     pub(super) fn on_drained(&mut self, cx: &mut Cx<'_>) {
         self.in_flight = 0;
+        cx.buffers.release(Conn::Rpc(self.conn));
         while self.has_room() {
             let streams = self.streams.values_mut().map(|stream| &mut stream.backlog);
             let Some(bytes) = std::iter::once(&mut self.answers).chain(streams).find_map(Backlog::pop) else {
@@ -329,7 +339,7 @@ impl Session {
         }
     }
 
-    fn has_room(&self) -> bool {
+    pub(super) fn has_room(&self) -> bool {
         self.in_flight < RPC_WINDOW_BYTES
     }
 
@@ -356,7 +366,8 @@ impl Session {
             let (seq, number) = (monitor.seq, monitor.next.max(cx.log.first()));
             let Some(line) = cx.log.line(number) else { return };
             monitor.next = number + 1;
-            if line.level >= monitor.level && line.hidden_from != Some(self.conn) {
+            let is_wanted = line.level >= monitor.level && line.hidden_from != Some(self.conn);
+            if is_wanted && (!line.names_keys() || self.may(Need::Keys, cx.settings)) {
                 let bytes = encoded(seq, &Record::Log(line.text.as_str().into()));
                 self.write(&bytes, cx);
             }

@@ -7,6 +7,7 @@ use super::Rpc;
 use super::session::{Session, encoded};
 use crate::cx::Cx;
 use crate::limits::RPC_WATCH_BYTES;
+use crate::model::account::Account;
 use crate::model::records;
 use crate::model::service::Instance;
 use std::collections::BTreeSet;
@@ -87,10 +88,15 @@ impl Rpc {
         let mut overrun = Vec::new();
         for session in self.sessions.values_mut() {
             let Some(Watch { seq, .. }) = session.watch else { continue };
-            if !session.keeps_up() {
+            let (account, before) = (session.account(cx.settings), session.in_flight);
+            // An operator's program may hold leases, which its exports must not end.
+            let lacks_room =
+                account == Account::Anonymous && !session.has_room() && cx.buffers.is_full(account);
+            if !session.keeps_up() || lacks_room {
                 overrun.push(session.conn);
             } else if let Some(record) = record(session, cx) {
                 session.write(&encoded(seq, &record), cx);
+                session.charge(account, before, cx);
             }
         }
         for conn in overrun {

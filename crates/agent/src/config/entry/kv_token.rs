@@ -10,6 +10,7 @@ pub(crate) struct KvToken {
     pub(crate) token: Secret,
     pub(crate) prefix: Text,
     pub(crate) writes: bool,
+    pub(crate) name: Option<Text>,
 }
 
 impl Entry for RawKvToken {
@@ -40,5 +41,5 @@ pub(crate) fn parse(spec: &RawKvToken) -> Result<KvToken, Diagnostic> {
         b"write" => true,
         _ => return Err(Diagnostic::fatal("access", "must be read or write")),
     };
-    Ok(KvToken { token, prefix, writes })
+    Ok(KvToken { token, prefix, writes, name: spec.name.clone().filter(|name| !name.is_empty()) })
 }

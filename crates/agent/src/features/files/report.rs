@@ -89,6 +89,16 @@ impl<'a> Report<'a> {
         self.0.groups.files().map(|file| (file.shown(), &file.report))
     }
 
+    /// The files that have cached values, each with the oldest failure to refresh one.
+    pub(crate) fn followers(self) -> impl Iterator<Item = (String, Option<(Instant, kv::Error)>)> {
+        self.0.groups.files().filter_map(move |file| {
+            let scopes = file.lookups.as_ref()?.scopes.keys();
+            let mut cached = scopes.filter_map(|scope| self.0.values.freshness(scope)).peekable();
+            cached.peek()?;
+            Some((file.shown(), cached.filter_map(Result::err).min_by_key(|(since, _)| *since)))
+        })
+    }
+
     /// Why a file that routes to this member does not reflect this version of the member list yet; `None` if all do.
     /// With a service, the files of other services do not count.
     pub(crate) fn blocker(

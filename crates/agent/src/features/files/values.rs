@@ -5,10 +5,11 @@
 use super::groups::Groups;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
-use crate::cx::request::KvClient;
+use crate::cx::request::{KvAsk, KvClient};
 use crate::cx::state_file::{self, StateFile};
 use crate::io::{FileContents, FileId};
 use crate::limits::{CONSUL_WAIT, VALUE_WAIT};
+use crate::model::account::Account;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::internal::store::encode;
@@ -49,8 +50,10 @@ struct Slot {
     /// When to ask next, or since when an answer is awaited.
     ask_at: Instant,
     is_asked: bool,
-    /// What the next read waits to differ from; `None` for the first one.
+    /// What the next read waits to differ from; `None` for the first one, and after a failure.
     index: Option<u64>,
+    /// Since when its reads have failed, and the last reason.
+    failure: Option<(Instant, Error)>,
 }
 
 impl Cache {
@@ -83,6 +86,8 @@ impl Cache {
         self.has_contact |= outcome.is_ok();
         // A key that changes all the time must not keep the disk busy.
         slot.ask_at = (slot.ask_at + VALUE_WAIT).max(cx.clock.now);
+        let since = slot.failure.map_or(cx.clock.now, |(since, _)| since);
+        slot.failure = outcome.as_ref().err().map(|error| (since, *error));
         let is_newer = match (&slot.outcome, &outcome) {
             (Some(Ok(old)), Ok(new)) => {
                 old.applied <= new.applied && (old.index, &old.items) != (new.index, &new.items)
@@ -93,7 +98,14 @@ impl Cache {
             self.is_unsaved |= outcome.is_ok();
             slot.outcome = Some(outcome);
         }
-        slot.index = Some(slot.found().map_or(0, |found| found.index));
+        // After a failure, a plain read shows whether it is over. So a key without a watch is polled.
+        slot.index = slot.found().filter(|_| slot.failure.is_none()).map(|found| found.index);
+    }
+
+    /// `None` if no value of this scope is cached. Otherwise, since when and why it cannot be refreshed, if that is so.
+    pub(super) fn freshness(&self, scope: &Scope) -> Option<Result<(), (Instant, Error)>> {
+        let slot = self.slots.get(scope).filter(|slot| slot.found().is_some())?;
+        Some(slot.failure.map_or(Ok(()), Err))
     }
 
     /// Fetches what the templates read, and gives them what has arrived.
@@ -155,7 +167,7 @@ impl Cache {
 
 impl Slot {
     fn new(outcome: Option<Outcome>, now: Instant) -> Slot {
-        Slot { outcome, ask_at: now, is_asked: false, index: None }
+        Slot { outcome, ask_at: now, is_asked: false, index: None, failure: None }
     }
 
     fn found(&self) -> Option<&Found> {
@@ -168,7 +180,8 @@ impl Slot {
             self.is_asked = true;
             let read = Read { query: Query::Get(scope.clone()), is_stale: true };
             let request = Request::Read(read, self.index.map(|index| Block { index, wait: CONSUL_WAIT }));
-            cx.emit(Effect::AskStore(KvClient::Files(scope.clone()), Some(request.into())));
+            let ask = KvAsk::new(request, Account::Templates, String::new);
+            cx.emit(Effect::AskStore(KvClient::Files(scope.clone()), Some(ask)));
         }
         let overdue = self.ask_at + VALUE_WAIT;
         if overdue <= cx.clock.now {

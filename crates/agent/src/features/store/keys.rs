@@ -1,55 +1,157 @@
 //! Who waits for each request for keys or sessions, and `kv_optional`. Permissions are checked before.
+//!
+//! Invariant: a request is charged to its account until it ends, also if its client has gone.
 
-use super::Store;
+use super::allowances::{Allowances, Charge};
+use super::reserve::{self, Reserve};
+use super::{Store, audit};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
-use crate::cx::request::{KvClient, RequestId};
+use crate::cx::request::{KvAnswer, KvAsk, KvClient, RequestId};
 use crate::io::Conn;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use villein_core::internal::earliest;
 use villein_core::internal::store::Input;
-use villein_core::internal::store::kv::{Block, Error, Found, Outcome, Query, Read, Request, limits};
+use villein_core::internal::store::kv::{
+    Block, Change, Error, Found, Limit, Outcome, Query, Read, Request, Usage,
+};
 use villein_core::time::Instant;
 
 #[derive(Debug, Default)]
 pub(super) struct Clients {
     last: u64,
     numbers: BTreeMap<KvClient, u64>,
-    waiting: BTreeMap<u64, KvClient>,
+    pending: BTreeMap<u64, Pending>,
     /// The reads that wait for a store to exist, by their ends.
     deferred: BTreeMap<(Instant, u64), Read>,
+    allowances: Allowances,
+    reserve: Reserve,
+}
+
+#[derive(Debug)]
+struct Pending {
+    /// `None` once it has gone.
+    client: Option<KvClient>,
+    charge: Charge,
+    is_read: bool,
+    record: Option<audit::Record>,
+    /// A token's write that waits for its turn, or for its probe.
+    unsent: Option<Change>,
+    /// The most that a token's write can add to the store, once its turn has come.
+    growth: Option<Usage>,
 }
 
 impl Clients {
-    pub(super) fn finish(&mut self, number: u64, outcome: Outcome, cx: &mut Cx<'_>) {
-        if let Some(client) = self.waiting.remove(&number) {
+    fn finish(&mut self, number: u64, outcome: Outcome, cx: &mut Cx<'_>) {
+        let Some(Pending { client, charge, is_read, record, growth, .. }) = self.pending.remove(&number)
+        else {
+            return;
+        };
+        let account = charge.account;
+        self.allowances.refund(charge);
+        if let Some(most) = growth {
+            self.reserve.leave(account, most);
+        }
+        if let Some(record) = record {
+            record.log(account, &outcome, cx);
+        }
+        if let Some(client) = client {
             self.numbers.remove(&client);
-            cx.emit(Effect::StoreAnswered(client, outcome));
+            cx.emit(Effect::StoreAnswered(client, KvAnswer { account, is_read, outcome }));
         }
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
+        earliest([self.deferred_deadline(), self.reserve.deadline()])
+    }
+
+    fn deferred_deadline(&self) -> Option<Instant> {
         self.deferred.first_key_value().map(|((until, _), _)| *until)
     }
 }
 
 impl Store {
-    pub(super) fn ask(&mut self, client: KvClient, request: Option<Request>, cx: &mut Cx<'_>) {
-        if let Some(number) = self.clients.numbers.remove(&client) {
-            self.clients.waiting.remove(&number);
+    pub(super) fn ask(&mut self, client: KvClient, ask: Option<KvAsk>, cx: &mut Cx<'_>) {
+        self.cancel(&client, cx);
+        let Some(KvAsk { request, account, author }) = ask else { return };
+        let is_read = matches!(request, Request::Read(..));
+        let charge = if is_read && cx.buffers.is_full(account) {
+            Err(Limit::Unread)
+        } else {
+            self.clients.allowances.charge(account, &request)
+        };
+        let charge = match charge {
+            Ok(charge) => charge,
+            Err(limit) => {
+                let answer = KvAnswer { account, is_read, outcome: Err(Error::Exceeds(limit)) };
+                return cx.emit(Effect::StoreAnswered(client, answer));
+            }
+        };
+        self.clients.last += 1;
+        let (number, record) = (self.clients.last, audit::Record::of(&request, author));
+        let mut pending =
+            Pending { client: Some(client.clone()), charge, is_read, record, unsent: None, growth: None };
+        self.clients.numbers.insert(client, number);
+        let most = match &request {
+            Request::Write(change) if account.is_token() && change.check().is_ok() => {
+                reserve::growth(change, None)
+            }
+            _ => Usage::default(),
+        };
+        match request {
+            Request::Write(change) if most != Usage::default() => {
+                pending.unsent = Some(change);
+                self.clients.pending.insert(number, pending);
+                if self.clients.reserve.enter(account, number, most, cx.clock.now) {
+                    self.send_write(number, None, cx);
+                }
+            }
+            request => {
+                self.clients.pending.insert(number, pending);
+                self.submit(number, request, cx);
+            }
+        }
+    }
+
+    /// Ends a read that waits for a change. Any other request runs its course.
+    fn cancel(&mut self, client: &KvClient, cx: &mut Cx<'_>) {
+        let Some(number) = self.clients.numbers.remove(client) else { return };
+        let pending = self.clients.pending.get_mut(&number).expect("a client's request is pending");
+        pending.client = None;
+        if pending.charge.watch.is_some() {
+            self.clients.finish(number, Err(Error::Unreachable), cx);
             self.clients.deferred.retain(|(_, other), _| *other != number);
             self.drive(Input::Cancel(number), cx);
         }
-        if let Some(request) = request {
-            self.clients.last += 1;
-            self.clients.numbers.insert(client.clone(), self.clients.last);
-            self.clients.waiting.insert(self.clients.last, client);
-            debug_assert_eq!(
-                self.clients.numbers.len(),
-                self.clients.waiting.len(),
-                "a client has one request at a time"
-            );
-            self.submit(self.clients.last, request, cx);
+    }
+
+    /// Sends a token's write if the store has room for it. If that is in doubt, its probe goes first, and finds `present`.
+    fn send_write(&mut self, number: u64, present: Option<&Found>, cx: &mut Cx<'_>) {
+        let Clients { pending, reserve, .. } = &mut self.clients;
+        let pending = pending.get_mut(&number).expect("a write is pending until it has an outcome");
+        let change = pending.unsent.take().expect("a write is sent once");
+        let growth = reserve::growth(&change, present);
+        let most = *pending.growth.get_or_insert(growth);
+        let usage = self.link.as_ref().and_then(|link| link.usage(cx.clock.now));
+        let has_room = usage.map(|usage| reserve.has_room(pending.charge.account, usage, most, growth));
+        match (has_room, present) {
+            // The usage is unknown after a probe only if the leader has changed in that moment.
+            (Some(true), _) | (None, Some(_)) => self.submit(number, Request::Write(change), cx),
+            (Some(false), Some(_)) => self.clients.finish(number, Err(Error::Exceeds(Limit::Reserve)), cx),
+            (_, None) => {
+                let probe = reserve::probe(&change);
+                pending.unsent = Some(change);
+                self.submit(number, probe, cx);
+            }
+        }
+    }
+
+    pub(super) fn on_answer(&mut self, number: u64, outcome: Outcome, cx: &mut Cx<'_>) {
+        let is_probe = self.clients.pending.get(&number).is_some_and(|pending| pending.unsent.is_some());
+        match outcome {
+            Ok(present) if is_probe => self.send_write(number, Some(&present), cx),
+            outcome => self.clients.finish(number, outcome, cx),
         }
     }
 
@@ -63,13 +165,10 @@ impl Store {
             Request::Read(read @ Read { query: Query::Get(_) | Query::Names { .. }, .. }, block)
                 if is_absent && cx.settings.dynamic.kv_optional =>
             {
-                match block.filter(|_| self.clients.deferred.len() < limits::REQUESTS) {
-                    Some(Block { index: 1.., wait }) => {
-                        _ = self.clients.deferred.insert((cx.clock.now + wait, number), read);
-                    }
-                    _ => {
-                        self.clients.finish(number, Ok(Arc::new(Found { index: 1, ..Found::default() })), cx);
-                    }
+                if let Some(Block { index: 1.., wait }) = block {
+                    self.clients.deferred.insert((cx.clock.now + wait, number), read);
+                } else {
+                    self.clients.finish(number, Ok(Arc::new(Found { index: 1, ..Found::default() })), cx);
                 }
             }
             request => self.drive(Input::Request(number, request), cx),
@@ -77,10 +176,22 @@ impl Store {
     }
 
     pub(super) fn resume_reads(&mut self, cx: &mut Cx<'_>) {
-        while self.clients.deadline().is_some_and(|due| due <= cx.clock.now || !self.report().is_absent())
+        while self
+            .clients
+            .deferred_deadline()
+            .is_some_and(|due| due <= cx.clock.now || !self.report().is_absent())
             && let Some(((_, number), read)) = self.clients.deferred.pop_first()
         {
             self.submit(number, Request::Read(read, None), cx);
+        }
+    }
+
+    pub(super) fn resume_writes(&mut self, cx: &mut Cx<'_>) {
+        while let Some(next) = self.clients.reserve.next(cx.clock.now) {
+            match next {
+                Ok(number) => self.send_write(number, None, cx),
+                Err(number) => self.clients.finish(number, Err(Error::Exceeds(Limit::Requests)), cx),
+            }
         }
     }
 
@@ -89,7 +200,7 @@ impl Store {
         for client in
             self.clients.numbers.range(first..=last).map(|(client, _)| client.clone()).collect::<Vec<_>>()
         {
-            self.ask(client, None, cx);
+            self.cancel(&client, cx);
         }
     }
 }

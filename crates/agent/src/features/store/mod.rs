@@ -1,10 +1,13 @@
 //! Managed voters, keys and sessions: this host's part in the replicated log (store.md).
 //!
 //! [`Link`] decides. This feature gives it its file, its replica's process and the members. `transport` carries its messages,
-//! `requests` serves operators, `margin` a host that is to go, and `describe` makes their sentences. `keys` serves clients. Others read `cx.voters`.
+//! `requests` serves operators, `margin` a host that is to go, and `describe` makes their sentences. `keys` serves clients, within their
+//! `allowances` and the `reserve`, and `audit` logs their changes. Others read `cx.voters`.
 //!
 //! Invariant: until the file is read, the voters are unknown, so a host with a store never votes under `lease_voters`.
 
+mod allowances;
+mod audit;
 mod channels;
 mod describe;
 mod expelled;
@@ -12,6 +15,7 @@ mod kept_logs;
 mod keys;
 mod margin;
 mod requests;
+mod reserve;
 mod transport;
 
 use self::kept_logs::KeptLogs;
@@ -24,7 +28,7 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::ids::FileOwner;
-use crate::cx::request::{KvClient, RequestId};
+use crate::cx::request::{KvAsk, KvClient, RequestId};
 use crate::io::{Conn, Contents, FileContents, FileId, FileOp};
 use crate::limits::{STORE_HOSTS_PAUSE, STORE_SEARCH};
 use crate::model::shutdown::{Departure, Ending};
@@ -33,7 +37,7 @@ use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::Reply;
 use villein_core::internal::store::{
-    self, Action, Config, DepartureKind, Envelope, Frames, Host, LeaseStatus, Link, Local, Note, frame, kv,
+    self, Action, Config, DepartureKind, Envelope, Frames, Host, LeaseStatus, Link, Local, Note, frame,
 };
 use villein_core::internal::{earliest, is_expelled, knows_store};
 use villein_core::io::StreamId;
@@ -77,7 +81,7 @@ pub(crate) enum Input<'a> {
     /// Whether a drain waits until the quorum holds without this host.
     WatchMargin(bool),
     /// Replaces the client's request for keys or sessions.
-    Kv(KvClient, Option<Box<kv::Request>>),
+    Kv(KvClient, Option<Box<KvAsk>>),
     Disconnected(Conn),
     /// An operator has removed this member.
     ForcedOut(Text),
@@ -329,6 +333,7 @@ impl Store {
             self.kept_logs.follow(link, cx);
         }
         self.resume_reads(cx);
+        self.resume_writes(cx);
         self.send_hosts(cx);
         self.unseat_expelled(cx);
         self.search(cx);
@@ -392,14 +397,14 @@ impl Store {
             is_drained: self.is_drained,
             lease_status: self.lease_status,
         };
-        let mut actions = Vec::new();
+        let (mut actions, mut answers) = (Vec::new(), Vec::new());
         let (mut is_saved, mut releases) = (false, false);
         link.handle(cx.clock.now, input, &local, &mut actions);
         for action in actions {
             match action {
                 Action::Send { to, bytes } => self.transport.send(&to, bytes, false, link.list(), cx),
                 Action::SendInOrder { to, bytes } => self.transport.send(&to, bytes, true, link.list(), cx),
-                Action::Answered(number, outcome) => self.clients.finish(number, outcome, cx),
+                Action::Answered(number, outcome) => answers.push((number, outcome)),
                 Action::Broadcast(bytes) => self.transport.broadcast(&bytes, cx),
                 Action::Save(bytes) => is_saved = file(FileOp::Keep(Contents(&bytes)), cx).is_none(),
                 Action::Changed => {
@@ -423,6 +428,9 @@ impl Store {
                     cx.log(Level::Warn, "agent", &describe::note(&note));
                 }
             }
+        }
+        for (number, outcome) in answers {
+            self.on_answer(number, outcome, cx);
         }
         if is_saved {
             self.drive(store::Input::Saved(true), cx);

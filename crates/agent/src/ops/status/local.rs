@@ -8,7 +8,8 @@ use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::state_file::Failure;
 use crate::features::duties::{Blocked, Cause, stateless_voter_warning};
 use crate::features::files::{FileState, HoldReason};
-use crate::limits::{HANDLER_STILL_RUNNING, PROBLEM_NAMES, WRITABLE_RETRY};
+use crate::limits::{HANDLER_STILL_RUNNING, PROBLEM_NAMES, VALUE_OUTAGE, WRITABLE_RETRY};
+use crate::model::kv::describe;
 use crate::model::problem::{Age, Problem, Severity, kind, listed};
 use crate::model::remedy;
 use crate::model::voters::is_present;
@@ -17,6 +18,7 @@ use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::internal::expelled;
+use villein_core::internal::store::{Link, kv};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -147,7 +149,20 @@ fn of_state_file(Failure { path, why, since }: &Failure, now: Instant) -> Proble
     problem.of(path).because(why).aged(lasting(*since, now))
 }
 
+/// The files whose values may be outdated, with the time since which that is so, and the reason.
+fn unfollowed(view: View<'_>, now: Instant) -> BTreeMap<String, (Instant, kv::Error)> {
+    // A watch that no replica serves does not fail.
+    let silence =
+        view.features.store.report().link.and_then(Link::answered_at).map(|at| (at, kv::Error::Unreachable));
+    let is_lasting = |(since, _): &(Instant, kv::Error)| now.since(*since) >= VALUE_OUTAGE;
+    let followers = view.features.files.report().followers();
+    followers
+        .filter_map(|(path, failure)| Some((path, failure.into_iter().chain(silence).find(is_lasting)?)))
+        .collect()
+}
+
 fn of_files(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
+    let unfollowed = unfollowed(view, now);
     view.features.files.report().files().filter_map(move |(path, file)| {
         let problem = match (&file.failure, view.local.unwritable.get(&path), &file.state) {
             (Some((since, why)), ..) => {
@@ -172,6 +187,17 @@ fn of_files(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
             _ if file.lacks_values => {
                 let what = "uses defaults for keys that are not cached, because it cannot read them";
                 Problem::new(Severity::Warning, kind::FILE, what, remedy::unreadable_keys())
+            }
+            _ if unfollowed.contains_key(&path) => {
+                let (since, error) = unfollowed[&path];
+                Problem::new(
+                    Severity::Warning,
+                    kind::FILE,
+                    "not following its keys",
+                    remedy::unreadable_keys(),
+                )
+                .because(&describe(error))
+                .aged(lasting(since, now))
             }
             _ if !file.kept.is_empty() => {
                 let services: Vec<Text> = file.kept.iter().map(|(name, _)| Text::from(&**name)).collect();

@@ -5,7 +5,7 @@ use crate::cx::Cx;
 use crate::features::duties::Summary;
 use crate::limits::{STORE_LEADERLESS, STORE_NEARLY_FULL, STORE_UNOWNED};
 use crate::model::contact::StaleReason;
-use crate::model::kv::shares;
+use crate::model::kv::{refuses_tokens, shares};
 use crate::model::problem::{Age, Placed, Problem, Severity, kind, listed};
 use crate::model::remedy::{self, Remedy};
 use crate::model::voters::{describe_unowned, is_present, lacks_store};
@@ -119,18 +119,31 @@ fn of_leader(link: &Link) -> Vec<Problem> {
     let Some((status, list)) = link.replica().filter(|status| status.leads()).zip(link.list()) else {
         return Vec::new();
     };
-    let full = shares(status.usage).into_iter().filter(|(_, share)| *share >= STORE_NEARLY_FULL).map(
-        |(name, share)| {
+    let limits = shares(status.usage).into_iter().zip(refuses_tokens(status.usage));
+    let full =
+        limits.filter(|((_, share), _)| *share >= STORE_NEARLY_FULL).map(|((name, share), is_full)| {
             let remedy = if name == "sessions" { remedy::many_sessions() } else { remedy::full_store() };
-            (format!("is nearly full: it has {:.0} % of the {name} that it can hold", share * 100.0), remedy)
-        },
-    );
+            let (severity, state) = if is_full {
+                (Severity::Critical, "full for tokens")
+            } else {
+                (Severity::Warning, "nearly full")
+            };
+            (
+                severity,
+                format!("is {state}: it has {:.0} % of the {name} that it can hold", share * 100.0),
+                remedy,
+            )
+        });
     let lag = status.lagging.and_then(|id| list.seat(id)).map(|seat| {
         let remedy = remedy::lagging_replica();
-        (format!("lags by more than 5 s on {}", listed(std::slice::from_ref(&seat.name))), remedy)
+        (
+            Severity::Warning,
+            format!("lags by more than 5 s on {}", listed(std::slice::from_ref(&seat.name))),
+            remedy,
+        )
     });
     full.chain(lag)
-        .map(|(what, remedy)| Problem::new(Severity::Warning, kind::STORE, what, remedy).of(STORE))
+        .map(|(severity, what, remedy)| Problem::new(severity, kind::STORE, what, remedy).of(STORE))
         .collect()
 }
 

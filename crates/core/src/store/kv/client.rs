@@ -5,7 +5,7 @@
 
 use super::limits::{self, PATIENCE};
 use super::message::{Answer, Answers, Ask, Asks, Page, Write, batches};
-use super::request::{Error, Found, Limit, Outcome, Read, Request};
+use super::request::{Error, Found, Limit, Outcome, Read, Request, Usage};
 use super::target::Target;
 use super::watches::Watches;
 use crate::text::Text;
@@ -49,6 +49,8 @@ pub(crate) struct Client {
     watches: Watches,
     /// A time at which the store had a quorum, and this agent reached it.
     contact: Instant,
+    /// The last answer of any replica.
+    pub(crate) heard_at: Option<Instant>,
     send_at: Instant,
     sweep_at: Instant,
     swept_at: Instant,
@@ -117,7 +119,7 @@ impl Client {
             Request::Write(change) => (Ask::Write(Write { floor: 0, after: 0, change }), None),
             Request::Renew(session) => (Ask::Renew(session), None),
         };
-        let is_full = self.open.len() >= limits::REQUESTS || self.weight >= limits::BYTES;
+        let is_full = self.open.len() >= limits::REQUESTS || self.weight >= limits::REQUEST_BYTES;
         let begun = ask.check().and_then(|()| match (ask, block) {
             (Ask::Read(read), Some(block)) => self.watches.add(id, read, block, now),
             (Ask::Read(_) | Ask::Write(_), _) if is_full => Err(Error::Exceeds(Limit::Requests)),
@@ -137,6 +139,10 @@ impl Client {
         self.watches.remove(id);
     }
 
+    pub(crate) fn usage(&self, now: Instant) -> Option<Usage> {
+        self.target.as_ref()?.usage(now)
+    }
+
     /// Another replica may lead now.
     pub(crate) fn on_election(&mut self, now: Instant) {
         self.target = None;
@@ -147,6 +153,7 @@ impl Client {
         if answers.run != self.run {
             return;
         }
+        self.heard_at = Some(now);
         let sender = Target::new(from, &answers, now);
         if self.target.as_ref().is_none_or(|target| target.yields_to(&sender, now)) {
             let old = self.target.replace(sender);

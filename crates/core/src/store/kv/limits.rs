@@ -27,11 +27,11 @@ pub const SESSIONS: usize = 10_000;
 pub const TTL: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_hours(24);
 pub const LOCK_DELAY: Duration = Duration::from_mins(1);
 
-/// Keys and prefixes that one host watches.
-pub const WATCHES: usize = 1024;
-
-/// Requests that wait in one agent: one for each of its connections, and those of templates.
-pub const REQUESTS: usize = 8192;
+/// Keys and prefixes that one host watches, requests that wait there, and the bytes of those. The agent divides less than
+/// this among its clients, so that none of them can take the room of another.
+pub const WATCHES: usize = 8192;
+pub const REQUESTS: usize = 1 << 16;
+pub const REQUEST_BYTES: usize = 8 * BYTES;
 
 /// Bytes after which a message ends. With the largest transaction it still fits one message of a call.
 pub const MESSAGE: usize = 256 << 10;

@@ -1,7 +1,7 @@
 //! Messages about keys between an agent and a replica. All may be lost, repeated or reordered.
 
 use super::limits;
-use super::request::{Change, Error, Found, Read, Scope, SessionId};
+use super::request::{Change, Error, Found, Read, Scope, SessionId, Usage};
 use crate::store::{LogVersion, appended};
 use serde::{Deserialize, Serialize};
 
@@ -69,6 +69,7 @@ pub struct ReplicaDetails {
     pub log_version: LogVersion,
     /// It has just heard from another replica that leads.
     pub follows: bool,
+    pub usage: Usage,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

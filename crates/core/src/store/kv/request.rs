@@ -156,6 +156,8 @@ pub enum Error {
     LeaderUnreachable,
     /// The leader answers, but has not completed the request.
     LeaderStalled,
+    /// The write has been applied, but its client has no room for the values that it has read.
+    ResultDropped,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -172,6 +174,10 @@ pub enum Limit {
     Ttl,
     Watches,
     Requests,
+    /// Responses that clients have not read.
+    Unread,
+    /// The part of the store that tokens may fill.
+    Reserve,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -210,7 +216,7 @@ impl Query {
             Query::Get(scope) => scope.clone(),
             Query::Names { prefix, .. } => Scope::Tree(prefix.clone()),
             Query::Session(_) => Scope::Sessions,
-            Query::Transaction(_) => Scope::Tree(Text::default()),
+            Query::Transaction(ops) => Scope::Tree(common_prefix(ops).into()),
         }
     }
 
@@ -236,7 +242,7 @@ impl Query {
         }
     }
 
-    pub(super) fn weight(&self) -> usize {
+    pub fn weight(&self) -> usize {
         match self {
             Query::Get(scope) => scope.weight(),
             Query::Names { prefix, separator } => OVERHEAD + prefix.len() + separator.len(),
@@ -370,6 +376,13 @@ fn check(ops: &[Op]) -> Result<(), Error> {
         within(op.value.len(), limits::VALUE, Limit::Value)?;
     }
     within(ops.iter().map(|op| op.key.len() + op.value.len()).sum(), limits::TRANSACTION, Limit::Transaction)
+}
+
+fn common_prefix(ops: &[Op]) -> &[u8] {
+    let common = ops.iter().map(|op| &op.key[..]).reduce(|common, key| {
+        &common[..common.iter().zip(key).take_while(|(one, other)| one == other).count()]
+    });
+    common.unwrap_or_default()
 }
 
 fn log_version(ops: &[Op]) -> LogVersion {

@@ -3,7 +3,7 @@
 //! The choice only affects speed. A replica that wrongly believes that it leads gets no confirmation from a quorum.
 
 use super::message::{Answers, ReplicaDetails};
-use super::request::Error;
+use super::request::{Error, Usage};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 
@@ -53,6 +53,11 @@ impl Target {
     /// Whether there is no reason to look for another one.
     pub(super) fn is_good(&self, now: Instant) -> bool {
         self.leads.is_some() && !self.has_waited(SLOW, now)
+    }
+
+    /// How full the store is, if this replica leads and has just said so.
+    pub(super) fn usage(&self, now: Instant) -> Option<Usage> {
+        (self.leads.is_some() && now.since(self.heard_at) < RECENT).then_some(self.details.usage)
     }
 
     /// Why a request has had no outcome.

@@ -2,9 +2,20 @@
 
 use super::{Action, Cx, Link};
 use crate::store::Body;
-use crate::store::kv::{Change, Error, Output, Request};
+use crate::store::kv::{Change, Error, Output, Request, Usage};
+use crate::time::Instant;
 
 impl Link {
+    /// How full the store is, if its leader has just answered. A leader of release 0.5 reports an empty store.
+    pub fn usage(&self, now: Instant) -> Option<Usage> {
+        self.client.usage(now)
+    }
+
+    /// When a replica last answered about keys. While there are watches, one does every few seconds.
+    pub fn answered_at(&self) -> Option<Instant> {
+        self.client.heard_at
+    }
+
     pub(super) fn begin_request(&mut self, id: u64, mut request: Request, cx: &mut Cx<'_>) {
         // A host that knows that there is a store waits for its list.
         if self.list().is_none() && self.allows_static_list() {

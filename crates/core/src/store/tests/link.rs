@@ -103,8 +103,12 @@ fn result_takes_only_the_next_page_of_the_same_state() {
     assert_eq!(give_page("second", 5, 1), Some(vec!["first".to_owned(), "second".to_owned()]));
 }
 
-const NEW: ReplicaDetails =
-    ReplicaDetails { supports: LogVersion::LATEST, log_version: LogVersion::FIRST, follows: false };
+const NEW: ReplicaDetails = ReplicaDetails {
+    supports: LogVersion::LATEST,
+    log_version: LogVersion::FIRST,
+    follows: false,
+    usage: kv::Usage { keys: 0, bytes: 0, sessions: 0 },
+};
 
 /// Begins request 1, and returns an answer of the leader to its search.
 fn begin(link: &mut Link, request: kv::Request) -> Answers {

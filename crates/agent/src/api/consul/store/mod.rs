@@ -3,15 +3,20 @@
 //! Invariant: a response has only keys that the client's grant covers.
 
 mod bodies;
+mod narrow;
 pub(super) mod responses;
 
+use self::narrow::Listing;
 use super::routes::{Next, check_method, permit};
 use super::{params, refuse};
-use crate::api::access::{Grant, Need};
+use crate::api::access::{Grant, Need, token_name};
 use crate::api::http::access;
 use crate::api::http::request::{Method, Request};
 use crate::api::http::response::Response;
 use crate::cx::Cx;
+use crate::cx::request::KvAsk;
+use crate::io::conn::{CATALOG_PEER, is_on_socket};
+use crate::model::account::Account;
 use crate::model::kv::{describe, session_id};
 use crate::ops::View;
 use std::net::SocketAddr;
@@ -26,6 +31,8 @@ const PARAMETERS: [&str; 9] =
 pub(super) struct Call {
     form: Form,
     grant: Grant,
+    /// Set if the store is asked for less than the client's list of names.
+    listing: Option<Listing>,
     is_pretty: bool,
     pub(super) has_body: bool,
     pub(super) blocks: bool,
@@ -74,7 +81,7 @@ pub(super) fn next(
     }
     params::check(request, &PARAMETERS, cx)?;
     let path: Vec<&[u8]> = request.path[1..].iter().map(Text::as_bytes).collect();
-    let (asked, form) = match &path[..] {
+    let (mut asked, form) = match &path[..] {
         [b"kv", key @ ..] => of_key(key.join(&b'/').into(), request, body)?,
         [b"txn"] => {
             check_method(false, request.method)?;
@@ -91,7 +98,22 @@ pub(super) fn next(
     }
     let (is_pretty, blocks) =
         (request.parameter("pretty").is_some(), matches!(asked, kv::Request::Read(_, Some(_))));
-    Ok(Next::Store(asked.into(), Call { form, grant, is_pretty, has_body: request.wants_body(), blocks }))
+    let listing = match &mut asked {
+        kv::Request::Read(read, _) if is_filtered && !is_absent => narrow::to_grant(&mut read.query, &grant),
+        _ => None,
+    };
+    let account = access::account(request, peer, cx.settings);
+    let call = Call { form, grant, listing, is_pretty, has_body: request.wants_body(), blocks };
+    Ok(Next::Store(KvAsk::new(asked, account, || author(account, peer, cx)), call))
+}
+
+fn author(account: Account, peer: SocketAddr, cx: &Cx<'_>) -> String {
+    let token = if account.is_token() { &token_name(account, cx.settings) } else { "rpc_auth" };
+    match peer {
+        _ if is_on_socket(peer) => "a client on the HTTP socket".to_owned(),
+        CATALOG_PEER => format!("{token} on catalog_socket"),
+        _ => format!("{token} at {}", peer.ip().to_canonical()),
+    }
 }
 
 fn of_key(key: Text, request: &Request, body: &[u8]) -> Result<(kv::Request, Form), Response> {

@@ -35,7 +35,8 @@ impl Call {
     pub(in crate::api::consul) fn response(&self, outcome: &Outcome) -> Transfer {
         match *outcome {
             Ok(ref found) => {
-                let mut transfer = self.success(found);
+                let names = self.listing.as_ref().map(|listing| Arc::new(listing.names(found)));
+                let mut transfer = self.success(names.as_ref().unwrap_or(found));
                 transfer.response = with_index(transfer.response, found.index);
                 transfer
             }
@@ -78,7 +79,7 @@ impl Call {
 /// The keys of a result that a client may read. There is at least one.
 #[derive(Debug)]
 pub(crate) struct KeyList {
-    found: Arc<Found>,
+    pub(in crate::api) found: Arc<Found>,
     /// Position of the item with which the next piece begins.
     next: usize,
     grant: Grant,
@@ -123,8 +124,8 @@ pub(super) fn failure(error: Error) -> Response {
         Error::NoStore => 501,
         Error::InvalidKey | Error::NotUpgraded | Error::Exceeds(Limit::Key) => 400,
         Error::Exceeds(Limit::Value | Limit::Transaction | Limit::Operations | Limit::Result) => 413,
-        Error::Exceeds(Limit::Keys | Limit::Bytes | Limit::Sessions) => 507,
-        Error::Exceeds(Limit::Watches | Limit::Requests) => 429,
+        Error::Exceeds(Limit::Keys | Limit::Bytes | Limit::Sessions | Limit::Reserve) => 507,
+        Error::Exceeds(Limit::Watches | Limit::Requests | Limit::Unread) => 429,
         // Patroni retries after 500, but demotes its primary at once after 503.
         Error::NotJoined
         | Error::Unreachable
@@ -132,6 +133,7 @@ pub(super) fn failure(error: Error) -> Response {
         | Error::LeaderUnreachable
         | Error::LeaderStalled
         | Error::Unknown
+        | Error::ResultDropped
         | Error::Exceeds(Limit::Ttl)
         | Error::Conflict(..) => 500,
     };

@@ -1,0 +1,78 @@
+//! The bytes that the agent holds for the connections of clients, by the account that has caused them.
+//!
+//! Each connection bounds its own buffers, but an account can have thousands. Invariant: a result that several connections
+//! share counts once for each account.
+
+use super::request::KvAnswer;
+use crate::io::Conn;
+use crate::limits::ACCOUNT_BUFFERS;
+use crate::model::account::{Account, Ledger};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use villein_core::internal::store::kv::{Error, Found, Limit, Outcome};
+
+#[derive(Debug, Default)]
+pub(crate) struct Buffers {
+    ledger: Ledger,
+    bytes: BTreeMap<(Conn, Account), usize>,
+    results: Vec<SharedResult>,
+}
+
+/// A result of the store that is being sent piece by piece.
+#[derive(Debug)]
+struct SharedResult {
+    account: Account,
+    found: Arc<Found>,
+    weight: usize,
+    readers: Vec<Conn>,
+}
+
+impl Buffers {
+    pub(crate) fn is_full(&self, account: Account) -> bool {
+        self.ledger.is_exhausted(account, ACCOUNT_BUFFERS)
+    }
+
+    /// The outcome that a client gets. The size of a result is unknown until it arrives, so it may still be refused then.
+    pub(crate) fn admit(&self, KvAnswer { account, is_read, outcome }: KvAnswer) -> Outcome {
+        match outcome? {
+            found if !self.is_full(account) => Ok(found),
+            _ if is_read => Err(Error::Exceeds(Limit::Unread)),
+            found if found.entries().all(|(_, entry)| entry.value.is_empty()) => Ok(found),
+            _ => Err(Error::ResultDropped),
+        }
+    }
+
+    pub(crate) fn add(&mut self, conn: Conn, account: Account, bytes: usize) {
+        if bytes > 0 {
+            *self.bytes.entry((conn, account)).or_default() += bytes;
+            self.ledger.add(account, bytes);
+        }
+    }
+
+    pub(crate) fn add_result(&mut self, conn: Conn, account: Account, found: &Arc<Found>) {
+        let is_same = |one: &&mut SharedResult| one.account == account && Arc::ptr_eq(&one.found, found);
+        if let Some(shared) = self.results.iter_mut().find(is_same) {
+            return shared.readers.push(conn);
+        }
+        let weight = found.weight();
+        self.ledger.add(account, weight);
+        self.results.push(SharedResult { account, found: found.clone(), weight, readers: vec![conn] });
+    }
+
+    pub(crate) fn release(&mut self, conn: Conn) {
+        let own = (conn, Account::Templates)..=(conn, Account::Anonymous);
+        for ((_, account), bytes) in self.bytes.extract_if(own, |_, _| true) {
+            self.ledger.subtract(account, bytes);
+        }
+    }
+
+    pub(crate) fn release_result(&mut self, conn: Conn) {
+        let is_unread = |one: &mut SharedResult| {
+            one.readers.retain(|reader| *reader != conn);
+            one.readers.is_empty()
+        };
+        for one in self.results.extract_if(.., is_unread) {
+            self.ledger.subtract(one.account, one.weight);
+        }
+    }
+}
