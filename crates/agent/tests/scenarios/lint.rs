@@ -14,7 +14,7 @@ use villein_core::time::Duration;
 
 /// Settings of every type. A space stands between any two tokens, and `@` before the name of each setting.
 const SETTINGS: &str = r#"{ @"node_name" : "Zürich" , @"tags" : { "Role" : "Web" , "role" : "東京" } , @"protocol" : 4 ,
-    @"lease_voters" : [ "a,b" ] , @"exec" : { @"allow" : [ "~/x" ] , @"plain" : true } , @"rpc_auth" : "Token" ,
+    @"lease_voters" : [ "a,b" ] , @"exec" : { @"allow" : [ "~/x" ] , @"plain" : true } , @"rpc_auth" : "LongEnoughToken" ,
     @"event_handlers" : [ "user=X" , { @"command" : "Y" , @"timeout" : "5s" } ] ,
     @"files" : [ { @"path" : "/F" , @"name" : "web*" , @"tags" : { "DC" : "A" } } ] ,
     @"checks" : [ { @"name" : "C" , @"every" : "1m" } ] , @"duties" : [ { @"run" : "R" , @"grace" : "-5s" } ] }"#;

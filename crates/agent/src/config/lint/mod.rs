@@ -24,10 +24,12 @@ use crate::config::entry::handler::Handler;
 use crate::config::entry::{entries, service};
 use crate::config::raw::RawConfig;
 use crate::config::raw::{Record, Slot};
+use crate::limits::TOKEN_SHORT;
 use crate::model::service::endpoint;
 use crate::model::tags;
 use villein_core::gotext::duration;
 use villein_core::internal::catalog::Size;
+use villein_core::text::Secret;
 use villein_core::time::Duration;
 
 /// Remedy that `doctor` gives for each warning: the agent lints its settings only when it loads them.
@@ -173,8 +175,11 @@ pub fn lint(file: &RawConfig) -> Vec<Diagnostic> {
             }
             // The other tokens and paths get this warning when their file is decoded.
             ("http_read_token" | "http_register_token" | "kv_tokens.token", Slot::Secret(Some(token))) => {
-                lint_invisible_ends(key, "it", token.reveal()).map(warning)
+                lint_invisible_ends(key, "it", token.reveal())
+                    .or_else(|| short_token(key, token))
+                    .map(warning)
             }
+            ("rpc_auth", Slot::Secret(Some(token))) => short_token(key, token).map(warning),
             (
                 "files.path" | "files.template" | "events_file" | "rpc_socket" | "catalog_socket" | "run_dir",
                 Slot::Path(Some(path)),
@@ -190,6 +195,13 @@ pub fn lint(file: &RawConfig) -> Vec<Diagnostic> {
     found.extend(floating::lint(file).map(|(key, flaw)| warning(flaw.at(&key))));
     found.extend(of_services(file).map(|flaw| warning(flaw.at("services"))));
     found
+}
+
+fn short_token(key: &str, token: &Secret) -> Option<Problem> {
+    (1..TOKEN_SHORT).contains(&token.reveal().len()).then(|| {
+        let reason = format!("is shorter than {TOKEN_SHORT} characters, so it can be guessed");
+        Flaw::new(reason, "use the output of 'villein keygen'").at(key)
+    })
 }
 
 /// Checks that the services fit into the tags.

@@ -53,7 +53,7 @@ const START: [&str; 31] = [
     r#"{"statsd_addr": "HERE:8125"}"#,
     r#"{"mdns": {"disable_ipv4": true}}"#,
     r#"{"user_event_size_limit": 9216}"#,
-    r#"{"rpc_auth": "x"}"#,
+    r#"{"rpc_auth": "long-enough-token"}"#,
 ];
 
 /// Those with which none does.
@@ -255,7 +255,7 @@ fn ineffective_settings_are_errors() {
 fn elsewhere_skips_machine_checks() {
     let settings = r#"{"interface": "eth99", "bind": "", "snapshot_path": "/none/s", "keyring_file": "/none/k",
         "tags_file": "/none/t", "record": "/none/r", "rpc_addr": "192.0.2.1:7373", "advertise": "no-such-host.invalid",
-        "enable_syslog": true, "event_handlers": ["/none/x.sh"], "rpc_auth": "x"}"#;
+        "enable_syslog": true, "event_handlers": ["/none/x.sh"], "rpc_auth": "long-enough-token"}"#;
     let (mine, _) = config_dir(500, settings);
     let printed = validate(&mine, &["-elsewhere"]);
     assert_eq!((printed.status, printed.stdout.lines().count()), (Some(0), 2), "{printed:?}");
