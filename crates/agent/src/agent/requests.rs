@@ -62,12 +62,7 @@ impl Agent {
             Body::ChangeVoters(body) => self.send_to_store(store::Input::Change(id, body), out),
             Body::Margin(body) => self.send_to_store(store::Input::Margin(id, body), out),
             Body::Duties => self.send(duties::Input::List(id), out),
-            Body::Stop(body) => {
-                let stopped = RequestId { seq: body.stop, ..id };
-                self.send(exec::Input::Cancel(stopped), out);
-                self.send(duties::Input::Release(stopped), out);
-                self.send(store::Input::Kv(KvClient::Api(stopped), None), out);
-            }
+            Body::Stop(body) => self.stop_request(RequestId { seq: body.stop, ..id }, out),
             Body::Status(body) => with_cx!(self, out, |cx| {
                 self.ops.status.on_status(id, &body, &mut self.ops.why, view!(self), cx);
             }),
@@ -84,6 +79,12 @@ impl Agent {
             // The protocols forward whatever they do not answer themselves.
             _ => self.respond(id, Response::Done(Err(refusal::UNSUPPORTED_COMMAND.to_owned())), out),
         }
+    }
+
+    fn stop_request(&mut self, stopped: RequestId, out: &mut Outbox) {
+        self.send(exec::Input::Cancel(stopped), out);
+        self.send(duties::Input::Release(stopped), out);
+        self.send(store::Input::Kv(KvClient::Api(stopped), None), out);
     }
 
     fn on_exec(&mut self, id: RequestId, body: Body, out: &mut Outbox) {

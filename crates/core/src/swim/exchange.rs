@@ -441,10 +441,7 @@ impl Swim {
                 return self.take_call(id, stream.peer, stream.reader, cx);
             }
             (Ok(StreamMessage::User(body)), Role::Accepted) => {
-                if !body.is_empty() {
-                    let is_plaintext = !stream.reader.is_sealed() && cx.codec.keyring().is_some();
-                    cx.notices.push(Notice::User { body: body.to_vec(), is_plaintext });
-                }
+                on_user_message(body, &stream.reader, cx);
                 Ok(())
             }
             (Ok(StreamMessage::Ping(ping)), Role::Accepted) => {
@@ -455,11 +452,7 @@ impl Swim {
                 Ok(StreamMessage::Ack(ack)),
                 Role::Ping { node, sequence, .. } | Role::Sweep { node, sequence, .. },
             ) if ack.seq == *sequence => {
-                if cx.is_expelled(node) {
-                    Err(ExchangeError::ConnectTimedOut)
-                } else {
-                    Ok(())
-                }
+                (!cx.is_expelled(node)).then_some(()).ok_or(ExchangeError::ConnectTimedOut)
             }
             (
                 Ok(StreamMessage::Err(text)),
@@ -556,6 +549,13 @@ impl Swim {
             let Some((to, role)) = self.streams.waiting.pop_front() else { return };
             self.dial_for_state(to, role, cx);
         }
+    }
+}
+
+fn on_user_message(body: &[u8], reader: &StreamReader, cx: &mut Cx<'_>) {
+    if !body.is_empty() {
+        let is_plaintext = !reader.is_sealed() && cx.codec.keyring().is_some();
+        cx.notices.push(Notice::User { body: body.to_vec(), is_plaintext });
     }
 }
 
