@@ -5,6 +5,8 @@
 
 mod expel;
 pub mod kv;
+#[cfg(target_os = "linux")]
+pub mod sockets;
 
 pub use self::expel::{Expel, Expelled};
 use crate::client::{Client, RpcError};
