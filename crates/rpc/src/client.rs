@@ -85,7 +85,7 @@ pub struct KeyAnswer {
 /// One connection to an agent.
 #[derive(Debug)]
 pub struct Client {
-    socket: TcpStream,
+    pub(crate) socket: TcpStream,
     addr: String,
     session: Session,
     pub(crate) reply_timeout: Option<Duration>,
@@ -125,9 +125,13 @@ impl Client {
         };
         client.call_with_timeout::<()>(&Request::Handshake(Handshake { version: VERSION }))?;
         if let Some(token) = auth {
-            client.call_with_timeout::<()>(&Request::Auth(Auth { auth_key: Text::from(token) }))?;
+            client.authenticate(token)?;
         }
         Ok(client)
+    }
+
+    pub(crate) fn authenticate(&mut self, token: &[u8]) -> Result<(), RpcError> {
+        self.call_with_timeout(&Request::Auth(Auth { auth_key: Text::from(token) }))
     }
 
     /// Converts the client into its socket and session, for a caller that must never block.

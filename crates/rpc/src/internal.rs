@@ -5,6 +5,7 @@
 
 mod expel;
 pub mod kv;
+pub mod listener;
 #[cfg(target_os = "linux")]
 pub mod sockets;
 

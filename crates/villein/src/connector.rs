@@ -17,6 +17,9 @@ const SOCKET: &str = "/run/villein/rpc.sock";
 /// By default it tries the socket `/run/villein/rpc.sock`, and then `127.0.0.1:7373`. The [`Cluster`] connects again when the agent
 /// restarts. Its streams, registrations and leases go on; other operations fail with [`Error::Disconnected`] meanwhile.
 ///
+/// Any user can listen on that port while the agent is stopped. So unless you name the address, the token and all use of
+/// [keys](Cluster::kv) fail with [`Error::PermissionDenied`] if the listener belongs to another ordinary user.
+///
 /// ```no_run
 /// # async fn example() -> Result<(), villein::Error> {
 /// let cluster = villein::Connector::new().address(([127, 0, 0, 1], 7373)).token("secret").connect().await?;
@@ -62,7 +65,12 @@ impl Connector {
         let usual = || vec![Place::Unix(SOCKET.into()), Place::Tcp((Ipv4Addr::LOCALHOST, 7373).into())];
         // Only Linux has this file. Elsewhere no agent shares our clock, and the empty ID makes the client refuse leases.
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-        let options = Options { is_embedded: false, token: self.token, boot: Some(boot.trim().to_owned()) };
+        let options = Options {
+            is_embedded: false,
+            token: self.token,
+            boot: Some(boot.trim().to_owned()),
+            checks_owner: self.place.is_none(),
+        };
         link::start(Places(self.place.map_or_else(usual, |place| vec![place])), options).await
     }
 }

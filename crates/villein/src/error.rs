@@ -23,7 +23,7 @@ pub enum Error {
     },
     /// The agent of this host is one of Serf, or of a release that lacks the operation.
     UnsupportedAgent,
-    /// The token is missing or wrong, or the user of this process may not do that.
+    /// The token is missing or wrong, the user of this process may not do that, or the listener is [not trusted](crate::Connector).
     PermissionDenied(String),
     /// The connection to the agent is lost, and is being restored. The operation may or may not have taken effect.
     Disconnected,

@@ -17,6 +17,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
+use villein_rpc::internal::listener;
 
 /// Pause between two attempts to connect. A restart of the agent must fit into a lease.
 const RETRY: Duration = Duration::from_millis(100);
@@ -37,12 +38,13 @@ pub(crate) trait Transport: Send + 'static {
 /// Starts the thread, and waits until the agent has accepted the client.
 pub(crate) async fn start(transport: impl Transport, options: Options) -> Result<Cluster, Error> {
     let spawn = || {
-        let poller = Arc::new(Poller::new()?);
+        let (poller, checks_owner) = (Arc::new(Poller::new()?), options.checks_owner);
         let shared = Arc::new(Shared::new(Client::new(options), now, poller.clone().into()));
         let link = Link {
             shared: shared.clone(),
             transport,
             poller,
+            checks_owner,
             connection: None,
             next_attempt: Duration::ZERO,
         };
@@ -55,6 +57,7 @@ struct Link<T> {
     shared: Arc<Shared>,
     transport: T,
     poller: Arc<Poller>,
+    checks_owner: bool,
     connection: Option<Connection>,
     next_attempt: Duration,
 }
@@ -65,6 +68,8 @@ struct Connection {
     unsent: Vec<u8>,
     /// When it is given up, until the agent has accepted it.
     patience: Option<Duration>,
+    /// Whether the owner of the other end is still to be checked.
+    is_unchecked: bool,
 }
 
 impl<T: Transport> Link<T> {
@@ -116,12 +121,25 @@ impl<T: Transport> Link<T> {
     fn exchange(&mut self, buffer: &mut [u8]) -> Result<(), Error> {
         if self.connection.is_none() && self.next_attempt <= now() {
             let stream = self.transport.open()?.into();
-            self.connection =
-                Some(Connection { stream, unsent: Vec::new(), patience: Some(now() + GREETING_TIME) });
+            self.connection = Some(Connection {
+                stream,
+                unsent: Vec::new(),
+                patience: Some(now() + GREETING_TIME),
+                is_unchecked: self.checks_owner,
+            });
             self.shared.with(Client::on_connected);
         }
         let Some(connection) = &mut self.connection else { return Ok(()) };
         let length = connection.transfer(buffer).map_err(|error| self.transport.describe(error))?;
+        if length > 0 && std::mem::take(&mut connection.is_unchecked) {
+            let refusal = listener::check(&connection.stream).err().map(|why| {
+                Error::PermissionDenied(format!(
+                    "the listener at the agent's default address {why}: if that is your agent, name it with \
+                     Connector::address or Connector::socket"
+                ))
+            });
+            self.shared.with(|client| client.on_owner(refusal))?;
+        }
         if self.shared.with(|client| client.on_data(&buffer[..length]).map(|()| client.is_ready()))? {
             connection.patience = None;
         }

@@ -8,13 +8,13 @@ use villein_agent::internal::config::lint;
 use villein_agent::internal::text::escape;
 use villein_rpc::response::Finding;
 
-use super::{Failure, Format, Outcome, connect, failed, output_format, suggest};
+use super::{Failure, Format, Outcome, connect_without_secrets, failed, output_format, suggest};
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
 
 pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
-    let mut client = connect(&args.rpc)?;
+    let mut client = connect_without_secrets(&args.rpc)?;
     let findings = client.doctor(args.words.clone()).map_err(failed("Error querying the agent"))?;
     if !args.words.is_empty() {
         suggest::propose(&mut client, &args.words);

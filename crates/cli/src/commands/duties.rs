@@ -10,7 +10,7 @@ use villein_rpc::internal::{MoveDuty, Moved, move_duty};
 use villein_rpc::response::{Duties, Duty, VoterState, refusal};
 use villein_rpc::{RpcError, Text};
 
-use super::{Failure, Format, Outcome, connect, failed, output_format, warn};
+use super::{Failure, Format, Outcome, connect_without_secrets, failed, output_format, warn};
 use crate::args::DutiesArgs;
 use crate::output::table;
 
@@ -19,7 +19,7 @@ pub(crate) fn run(args: &DutiesArgs, out: &mut impl Write) -> Outcome {
     if args.moved.is_some() || args.to.is_some() {
         return run_move(args, format, out);
     }
-    let mut client = connect(&args.rpc)?;
+    let mut client = connect_without_secrets(&args.rpc)?;
     if let Some(name) = &args.ended {
         return client.ended(name.clone()).map_err(failed("Error releasing the duty"));
     }
@@ -55,12 +55,13 @@ fn run_move(args: &DutiesArgs, format: Format, out: &mut impl Write) -> Outcome 
         return misuse("-move takes neither -ended nor arguments. Name the new leader with -to=HOST.");
     }
     let request = MoveDuty { name: name.clone(), to: args.to.clone().unwrap_or_default() };
-    let Moved { from, to } = move_duty(&mut connect(&args.rpc)?, request).map_err(|error| match error {
-        RpcError::Refused(why) if why == refusal::UNSUPPORTED_COMMAND => Failure::Message(
-            "The local agent cannot move duties: restart it with Villein 0.5 or later.".into(),
-        ),
-        error => failed("Error moving the duty")(error),
-    })?;
+    let Moved { from, to } =
+        move_duty(&mut connect_without_secrets(&args.rpc)?, request).map_err(|error| match error {
+            RpcError::Refused(why) if why == refusal::UNSUPPORTED_COMMAND => Failure::Message(
+                "The local agent cannot move duties: restart it with Villein 0.5 or later.".into(),
+            ),
+            error => failed("Error moving the duty")(error),
+        })?;
     let text = match format {
         Format::Json => {
             serde_json::json!({"name": name.to_string(), "from": from.to_string(), "to": to.to_string()})

@@ -77,6 +77,12 @@ pub(crate) fn run(args: &LockArgs) -> Outcome {
     }
 }
 
+/// Whether this process is the guard of a duty, or was started by one.
+pub(super) fn is_within_duty() -> bool {
+    let is_set = |name| std::env::var_os(name).is_some();
+    is_set("SERF_SELF_NAME") && (is_set(ORDER) || is_set(children::NAME))
+}
+
 /// Spawns a guard with these arguments and waits for it. Returns its status.
 fn lead(words: &[OsString], order: GuardSpec, wait_until: Option<Nanos>) -> io::Result<WaitStatus> {
     prctl::set_child_subreaper(true).map_err(io::Error::from)?;

@@ -5,7 +5,6 @@
 //! for them there.
 
 use std::borrow::Cow;
-use std::ffi::OsString;
 use std::io::{self, Write as _};
 
 use villein_agent::config::RPC_ADDR;
@@ -14,7 +13,7 @@ use villein_agent::internal::text::escape;
 use villein_core::character;
 use villein_core::gotext::quote;
 use villein_core::text::Secret;
-use villein_rpc::internal::reworded;
+use villein_rpc::internal::{listener, reworded};
 use villein_rpc::request::Query;
 use villein_rpc::response::{QueryAnswer, TextMap, refusal};
 use villein_rpc::{Client, ConnectError, QueryAnswers, RpcError, Text};
@@ -98,25 +97,52 @@ impl From<Vec<u8>> for Failure {
     }
 }
 
+/// When a command checks who owns a local listener that the user has not named (rpc.md 13).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OwnerCheck {
+    Always,
+    /// Only before it sends the RPC token.
+    ForToken,
+    /// Serf has the command too, and scripts rely on its behaviour.
+    Never,
+}
+
 /// Connects to the agent named by the flags or the environment (cli.md 2). By default the packaged service's socket is
-/// tried first, because the agent can identify the user there.
+/// tried first, because the agent can identify the user there. A listener of another user is refused, so the command may
+/// send secrets and trust the answers.
 fn connect(rpc: &RpcArgs) -> Result<Client, Failure> {
-    connect_or(rpc, |error| {
-        let is_down = matches!(error, ConnectError::Dial { error, .. }
-            if matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound));
-        let remedy = if is_down { ". Start the agent, or set -rpc-addr to its address." } else { "" };
-        format!("Error connecting to the agent: {error}{remedy}")
-    })
+    connect_or(rpc, OwnerCheck::Always, describe_connect_error)
 }
 
-/// Like [`connect`], for the commands that Serf has too. Scripts match Serf's error text.
+/// Like [`connect`], for a command that neither sends nor trusts a secret. It also works with another user's agent.
+fn connect_without_secrets(rpc: &RpcArgs) -> Result<Client, Failure> {
+    connect_or(rpc, OwnerCheck::ForToken, describe_connect_error)
+}
+
+/// Like [`connect`], for the commands that Serf has too. Scripts match Serf's error text. Any listener is trusted.
 fn connect_as_serf(rpc: &RpcArgs) -> Result<Client, Failure> {
-    connect_or(rpc, |error| format!("Error connecting to Serf agent: {error}"))
+    connect_or(rpc, OwnerCheck::Never, |error| format!("Error connecting to Serf agent: {error}"))
 }
 
-fn connect_or(rpc: &RpcArgs, message: fn(&ConnectError) -> String) -> Result<Client, Failure> {
+/// Like [`connect`], but prints nothing on failure.
+fn connect_quietly(rpc: &RpcArgs) -> Option<Client> {
+    connect_quietly_with(rpc, OwnerCheck::Always)
+}
+
+fn connect_quietly_with(rpc: &RpcArgs, check: OwnerCheck) -> Option<Client> {
+    reach(rpc, token(rpc).as_ref(), check).1.ok()
+}
+
+fn describe_connect_error(error: &ConnectError) -> String {
+    let is_down = matches!(error, ConnectError::Dial { error, .. }
+        if matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound));
+    let remedy = if is_down { ". Start the agent, or set -rpc-addr to its address." } else { "" };
+    format!("Error connecting to the agent: {error}{remedy}")
+}
+
+fn connect_or(rpc: &RpcArgs, check: OwnerCheck, message: fn(&ConnectError) -> String) -> Result<Client, Failure> {
     let token = token(rpc);
-    let (addr, client) = reach(rpc, token.as_ref());
+    let (addr, client) = reach(rpc, token.as_ref(), check);
     client.map_err(|error| {
         if let Some(text) = connection_advice(&error, &addr, token.as_ref()) {
             warn(&text);
@@ -125,28 +151,36 @@ fn connect_or(rpc: &RpcArgs, message: fn(&ConnectError) -> String) -> Result<Cli
     })
 }
 
-/// Like [`connect`], but prints nothing on failure.
-fn connect_quietly(rpc: &RpcArgs) -> Option<Client> {
-    reach(rpc, token(rpc).as_ref()).1.ok()
-}
-
 /// Returns the address that was used, and the result.
-fn reach(rpc: &RpcArgs, token: Option<&Secret>) -> (String, Result<Client, ConnectError>) {
-    let environment = |name| std::env::var_os(name).map(OsString::into_encoded_bytes);
-    let named = rpc
-        .rpc_addr
-        .clone()
-        .or_else(|| environment("SERF_RPC_ADDR").filter(|value| !value.is_empty()).map(Text::from));
-    let at = |addr: String| {
-        let client = Client::connect(&addr, token.map(Secret::reveal));
+fn reach(rpc: &RpcArgs, token: Option<&Secret>, check: OwnerCheck) -> (String, Result<Client, ConnectError>) {
+    let token = token.map(Secret::reveal);
+    let is_checked = check == OwnerCheck::Always || check == OwnerCheck::ForToken && token.is_some();
+    let at = |addr: String, is_named: bool| {
+        let refusal = |why| {
+            format!(
+                "the listener at {addr} {why}. If that is your agent, name it with -rpc-addr={addr}. \
+                 Otherwise stop that program, and start the agent."
+            )
+        };
+        let client = if is_checked && !is_named {
+            listener::connect(&addr, token, refusal)
+        } else {
+            Client::connect(&addr, token)
+        };
         (addr, client)
     };
-    if let Some(named) = named {
-        return at(named.to_string());
+    if let Some(named) = &rpc.rpc_addr {
+        return at(named.to_string(), true);
     }
-    match at(format!("unix:{SOCKET}")) {
+    if let Some(addr) = std::env::var_os("SERF_RPC_ADDR").filter(|value| !value.is_empty()) {
+        let addr = Text::from(addr.into_encoded_bytes()).to_string();
+        // The agent sets the variable for a duty, which goes on while the agent restarts and its port is free.
+        let is_named = addr.starts_with("unix:") || !lock::is_within_duty();
+        return at(addr, is_named);
+    }
+    match at(format!("unix:{SOCKET}"), false) {
         // Nothing listens on the socket, or this user lacks permission.
-        (socket, Err(ConnectError::Dial { addr, error })) => match at(RPC_ADDR.to_owned()) {
+        (socket, Err(ConnectError::Dial { addr, error })) => match at(RPC_ADDR.to_owned(), false) {
             (_, Err(ConnectError::Dial { .. })) if error.kind() == io::ErrorKind::PermissionDenied => {
                 (socket, Err(ConnectError::Dial { addr, error }))
             }

@@ -9,7 +9,10 @@ use villein_rpc::response::{TextMap, refusal};
 use villein_rpc::{RpcError, Text};
 
 use super::catalog::Catalog;
-use super::{Failure, Outcome, connect, connect_quietly, failed, tag_map, warn};
+use super::{
+    Failure, Outcome, OwnerCheck, connect, connect_quietly_with, connect_without_secrets, failed, tag_map,
+    warn,
+};
 use crate::args::{DeregisterArgs, RegisterArgs, RpcArgs, is_bare_tag};
 
 pub(crate) fn register(args: &RegisterArgs, out: &mut impl Write) -> Outcome {
@@ -94,7 +97,7 @@ fn replaced_port(catalog: &Catalog, new: &Register) -> Option<u16> {
 
 /// Says where an instance is that this host does not have, or else which IDs it has.
 fn whereabouts(rpc: &RpcArgs, id: &Text) -> Option<String> {
-    let catalog = Catalog::fetch(&mut connect_quietly(rpc)?, &[]).ok()?;
+    let catalog = Catalog::fetch(&mut connect_quietly_with(rpc, OwnerCheck::ForToken)?, &[]).ok()?;
     let own = catalog.services.provider(catalog.stat("agent", "name")?);
     let own: Vec<Text> =
         own.iter().flat_map(|host| host.all_instances()).map(|one| one.id().into()).collect();
@@ -127,7 +130,10 @@ pub(crate) fn deregister(args: &DeregisterArgs, out: &mut impl Write) -> Outcome
 }
 
 pub(super) fn perform(rpc: &RpcArgs, request: &AnyRequest, context: &'static str) -> Outcome {
-    perform_any(&mut connect(rpc)?, request).map_err(|error| match error {
+    // The URL of a check may contain a secret.
+    let mut client =
+        if matches!(request, AnyRequest::Register(_)) { connect(rpc) } else { connect_without_secrets(rpc) }?;
+    perform_any(&mut client, request).map_err(|error| match error {
         RpcError::Refused(why) if why == refusal::UNSUPPORTED_COMMAND => Failure::Message(
             format!("{context}: the running agent is too old for this command. Upgrade and restart it.")
                 .into(),

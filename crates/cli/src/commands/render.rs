@@ -26,7 +26,7 @@ use villein_rpc::response::{Member, incomplete};
 
 use super::catalog::Catalog;
 use super::rtt::distance_of;
-use super::{Failure, Outcome, connect, connect_quietly, failed, tag_filter, warn};
+use super::{Failure, Outcome, OwnerCheck, connect, connect_quietly_with, connect_without_secrets, failed, tag_filter, warn};
 use crate::args::RenderArgs;
 
 pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
@@ -43,7 +43,8 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
         status => status.into(),
     };
     let filter = MemberFilter { tags: tag_filter(&args.tags)?, status, name: args.name.clone() };
-    let mut client = connect(&args.rpc)?;
+    let has_values = matches!(&form, Form::Template(template) if reads_values(template));
+    let mut client = if has_values { connect(&args.rpc) } else { connect_without_secrets(&args.rpc) }?;
     let choice = |service| {
         Choice::new(&filter, service)
             .map_err(|why| Failure::Message(format!("Error retrieving members: {why}").into()))
@@ -74,7 +75,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     );
     let me = Host { member: me, rtt_ms: rtt_ms(&name) };
     let mut extras = Extras::new(leaders, &choice, &form, &members, &services);
-    if matches!(&form, Form::Template(template) if reads_values(template)) {
+    if has_values {
         fetch_values(&mut client, &mut extras, |extras| drop(extras.render(&form, &chosen, &me, None)))?;
     }
     let make = |now: Option<&[u8]>| {
@@ -155,7 +156,7 @@ fn leaders(catalog: &Catalog) -> Vec<(String, Host)> {
 fn omit_departed(members: &mut Vec<Member>, args: &RenderArgs) {
     let has_left = |member: &Member| member.status == "left";
     // Serf and releases before 0.3 close the connection at this request. With them every leave counts as final.
-    let client = members.iter().any(has_left).then(|| connect_quietly(&args.rpc)).flatten();
+    let client = members.iter().any(has_left).then(|| connect_quietly_with(&args.rpc, OwnerCheck::ForToken)).flatten();
     let returning =
         client.and_then(|mut client| villein_rpc::internal::returning(&mut client).ok()).unwrap_or_default();
     members.retain(|member| !has_left(member) || returning.contains(&member.name));

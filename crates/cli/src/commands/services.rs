@@ -12,8 +12,8 @@ use villein_rpc::internal::{AnyRequest, Dismiss};
 
 use super::catalog::Catalog;
 use super::{
-    Failure, Format, Outcome, connect, failed, members, output_format, register, tag_filter, unknown_member,
-    warn,
+    Failure, Format, Outcome, connect_without_secrets, failed, members, output_format, register, tag_filter,
+    unknown_member, warn,
 };
 use crate::args::{ServicesArgs, is_bare_tag};
 use crate::habits::commands::service_action;
@@ -28,7 +28,7 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
         return dismiss(name, args, out);
     }
     let (filter, states) = filters(args)?;
-    let mut client = connect(&args.rpc)?;
+    let mut client = connect_without_secrets(&args.rpc)?;
     let Catalog { members, services, incomplete, .. } =
         Catalog::fetch(&mut client, &[]).map_err(failed("Error retrieving members"))?;
     if let Some(why) = args.nodes.iter().find_map(|name| unknown_member(&members, name)) {

@@ -14,7 +14,7 @@ use villein_core::time::Instant;
 use villein_rpc::response::{Status, StatusItem, StatusList, refusal, verdict};
 use villein_rpc::{RpcError, Text};
 
-use super::{Failure, Format, Outcome, connect, failed, output_format, suggest, warn};
+use super::{Failure, Format, Outcome, connect_without_secrets, failed, output_format, suggest, warn};
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
 
@@ -42,7 +42,7 @@ fn show(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Res
     if args.words.iter().any(|word| word.is_empty()) {
         return Err(b"The member name is empty; is a variable not set?".to_vec().into());
     }
-    let mut client = connect(&args.rpc)?;
+    let mut client = connect_without_secrets(&args.rpc)?;
     let (mut worst, whole) = (0, [Text::default()]);
     for (number, node) in if args.words.is_empty() { &whole[..] } else { &args.words }.iter().enumerate() {
         let status = match client.status(node.clone()) {

@@ -11,7 +11,7 @@ use villein_rpc::request::MemberFilter;
 use villein_rpc::{Client, RpcError};
 
 use super::catalog::Catalog;
-use super::{Failure, Outcome, connect, failed, tag_filter, warn};
+use super::{Failure, Outcome, connect_without_secrets, failed, tag_filter, warn};
 use crate::args::WaitArgs;
 
 /// Polling interval.
@@ -92,7 +92,7 @@ fn ask<T>(
 ) -> Result<T, Failure> {
     let connected = match client {
         Some(connected) => connected,
-        None => client.insert(connect(&args.rpc)?),
+        None => client.insert(connect_without_secrets(&args.rpc)?),
     };
     let result = request(connected);
     if matches!(result, Err(ref error) if !matches!(error, RpcError::Refused(_))) {

@@ -10,13 +10,13 @@ use villein_agent::io::Clock;
 use villein_core::time::Instant;
 use villein_rpc::response::{Account, Trace};
 
-use super::{Failure, Format, Outcome, connect, doctor, failed, output_format, suggest};
+use super::{Failure, Format, Outcome, connect_without_secrets, doctor, failed, output_format, suggest};
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
 
 pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
-    let mut client = connect(&args.rpc)?;
+    let mut client = connect_without_secrets(&args.rpc)?;
     let asking = "Error querying the agent";
     if args.words.is_empty() {
         let mut found = client.standouts().map_err(failed(asking))?;

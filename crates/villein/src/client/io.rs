@@ -40,6 +40,8 @@ pub(crate) struct Io {
     pub(super) is_ready: bool,
     /// Whether it is of release 0.4, which closes the connection at a later request.
     pub(super) is_agent_old: bool,
+    /// The error for all use of keys, if it belongs to another user.
+    pub(super) untrusted: Option<Error>,
     parked: BTreeMap<Id, Vec<Waker>>,
     pub(super) woken: Vec<Waker>,
     /// Whether the driver has something new to do.

@@ -56,10 +56,12 @@ impl Keys {
 
     pub(super) fn on_tick(&mut self, io: &mut Io) {
         for (id, watch) in &mut self.0 {
-            match () {
-                () if !io.is_ready || watch.seq.is_some() || io.now < watch.due => {}
-                () if io.is_agent_old => watch.on_reply(*id, Err(Error::UnsupportedAgent), io),
-                () => watch.seq = Some(io.send(&AnyRequest::Kv(watch.request.clone()), Purpose::Keys(*id))),
+            if !io.is_ready || watch.seq.is_some() || io.now < watch.due {
+                continue;
+            }
+            match io.is_agent_old.then_some(Error::UnsupportedAgent).or_else(|| io.untrusted.clone()) {
+                Some(error) => watch.on_reply(*id, Err(error), io),
+                None => watch.seq = Some(io.send(&AnyRequest::Kv(watch.request.clone()), Purpose::Keys(*id))),
             }
         }
     }

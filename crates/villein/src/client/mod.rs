@@ -59,6 +59,8 @@ pub(crate) struct Options {
     pub(crate) token: Option<String>,
     /// The ID of this boot, if the clock of the agent has to be verified.
     pub(crate) boot: Option<String>,
+    /// Whether the program has not named the agent's address. The driver must then call [`Client::on_owner`].
+    pub(crate) checks_owner: bool,
 }
 
 #[derive(Debug, Default)]
@@ -112,6 +114,23 @@ impl Client {
     pub(crate) fn on_connected(&mut self) {
         self.connection += 1;
         self.io.send(&AnyRequest::Handshake(Handshake { version: VERSION }), Purpose::Greeting);
+        if !self.options.checks_owner {
+            self.authenticate();
+        }
+    }
+
+    /// Goes on with the greeting. `refusal` is set if the listener must not get secrets. After `Err`, the driver must drop the
+    /// connection.
+    pub(crate) fn on_owner(&mut self, refusal: Option<Error>) -> Result<(), Error> {
+        if let Some(error) = refusal.as_ref().filter(|_| self.options.token.is_some()) {
+            return Err(error.clone());
+        }
+        self.io.untrusted = refusal;
+        self.authenticate();
+        Ok(())
+    }
+
+    fn authenticate(&mut self) {
         if let Some(token) = &self.options.token {
             self.io.send(&AnyRequest::Auth(Auth { auth_key: token.as_str().into() }), Purpose::Greeting);
         }

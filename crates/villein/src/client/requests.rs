@@ -38,6 +38,7 @@ impl Client {
             _ if self.io.is_agent_old && matches!(request, AnyRequest::Kv(_)) => {
                 Some(Error::UnsupportedAgent)
             }
+            _ if self.io.is_ready && matches!(request, AnyRequest::Kv(_)) => self.io.untrusted.clone(),
             _ => (!self.io.is_ready).then_some(Error::Disconnected),
         };
         let is_possible = error.is_none();

@@ -17,7 +17,7 @@ use villein_agent::internal::text::escape;
 use villein_rpc::{Client, Text};
 
 use super::catalog::Catalog;
-use super::{Failure, Outcome, connect, failed};
+use super::{Failure, Outcome, connect_without_secrets, failed};
 use crate::args::ComposeArgs;
 
 const NO_DOCKER: &str = "The agent is not connected to Docker: set \"docker\": true in its configuration, or see 'villein doctor'.";
@@ -46,7 +46,7 @@ struct Agent {
 
 impl Agent {
     fn connect(args: &ComposeArgs) -> Result<Agent, Failure> {
-        let mut client = connect(&args.rpc)?;
+        let mut client = connect_without_secrets(&args.rpc)?;
         let catalog = Catalog::fetch(&mut client, &[]).map_err(failed("Error retrieving members"))?;
         let own = catalog.members.iter().find(|member| catalog.stat("agent", "name") == Some(&member.name));
         let Some((name, address)) = own

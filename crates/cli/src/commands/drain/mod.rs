@@ -18,7 +18,7 @@ use villein_rpc::response::Finding;
 use villein_rpc::{Client, RpcError, Text};
 
 use super::catalog::Catalog;
-use super::{Failure, Outcome, connect, connect_quietly, failed, warn};
+use super::{Failure, Outcome, OwnerCheck, connect_quietly_with, connect_without_secrets, failed, warn};
 use crate::args::DrainArgs;
 
 /// Time allowed for members to apply the change if the agent has no drain barrier. That happens after an upgrade, while
@@ -66,7 +66,7 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
         targets.push(if args.shutdown { Target::Shutdown } else { Target::Host });
     }
     let is_whole_host = targets == [Target::Host];
-    let mut client = connect(&args.rpc)?;
+    let mut client = connect_without_secrets(&args.rpc)?;
     // A shutdown must not wait for the catalog.
     let agent = if args.shutdown { None } else { look_ahead(&mut client, args, &targets)? };
     let agent = agent.unwrap_or_else(|| {
@@ -199,7 +199,9 @@ fn warn_of_unasked(failed: &[Text], left: &[Text], unsupported: &[Text]) {
 
 /// Warns of this host's duties that no standby takes over. Serf and release 0.1.0 close the connection at this request.
 fn warn_of_duties(args: &DrainArgs, agent: &Agent) {
-    let duties = connect_quietly(&args.rpc).and_then(|mut client| client.duties().ok()).unwrap_or_default();
+    let duties = connect_quietly_with(&args.rpc, OwnerCheck::ForToken)
+        .and_then(|mut client| client.duties().ok())
+        .unwrap_or_default();
     let own =
         duties.leases.iter().filter(|duty| agent.leases.as_ref().is_none_or(|own| own.contains(&duty.name)));
     for duty in own.filter(|duty| duty.holders.is_empty() && duty.waiting.is_empty()) {

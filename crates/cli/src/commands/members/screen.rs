@@ -15,7 +15,7 @@ use villein_rpc::Text;
 use villein_rpc::response::Member;
 
 use crate::args::RpcArgs;
-use crate::commands::connect_quietly;
+use crate::commands::{OwnerCheck, connect_quietly_with};
 use crate::output;
 use crate::terminal::{Colour, Terminal, cut};
 
@@ -42,7 +42,7 @@ impl Screen {
     /// it.
     pub(super) fn gone(self, members: &[Member], rpc: &RpcArgs) -> Gone {
         let is_wanted = !self.is_classic && members.iter().any(|member| member.status != "alive");
-        let client = is_wanted.then(|| connect_quietly(rpc)).flatten();
+        let client = is_wanted.then(|| connect_quietly_with(rpc, OwnerCheck::Never)).flatten();
         client.and_then(|mut client| client.gone().ok()).unwrap_or_default()
     }
 

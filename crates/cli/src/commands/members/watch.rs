@@ -14,7 +14,8 @@ use villein_rpc::response::Listing;
 use super::screen::Screen;
 use crate::args::MembersArgs;
 use crate::commands::{
-    Failure, Format, Outcome, connect_as_serf, connect_quietly, output_format, print_line, tag_filter,
+    Failure, Format, Outcome, OwnerCheck, connect_as_serf, connect_quietly_with, output_format, print_line,
+    tag_filter,
 };
 use crate::terminal::Terminal;
 
@@ -72,7 +73,7 @@ pub(super) fn run(args: &MembersArgs, screen: Option<Screen>, out: &mut impl Wri
         }
         if answer.is_none() {
             // The agent may be restarted.
-            client = connect_quietly(&args.rpc);
+            client = connect_quietly_with(&args.rpc, OwnerCheck::Never);
         }
         thread::sleep(GLANCE);
     }

@@ -18,7 +18,10 @@ use villein_rpc::internal::{
 };
 use villein_rpc::{Client, RpcError, Text};
 
-use super::{Failure, Format, Outcome, connect, enrollment, margin, output_format, token, warn};
+use super::{
+    Failure, Format, Outcome, connect, connect_without_secrets, enrollment, margin, output_format, token,
+    warn,
+};
 use crate::args::{InitArgs, VotersArgs};
 
 const POLL: Duration = Duration::from_millis(200);
@@ -73,7 +76,7 @@ pub(crate) fn run(args: &VotersArgs, out: &mut impl Write) -> Outcome {
     if misuse.is_some() {
         return Err(Failure::Misuse(misuse));
     }
-    let mut client = connect(&args.rpc)?;
+    let mut client = if action == b"list" { connect_without_secrets(&args.rpc) } else { connect(&args.rpc) }?;
     let voters = match action {
         b"list" => fetch(&mut client)?,
         b"reset" => {
