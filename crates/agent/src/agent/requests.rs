@@ -11,6 +11,7 @@ use crate::io::{Conn, Outbox};
 use crate::model::drain::{Drain, DrainReason};
 use crate::ops::doctor::Examination;
 use villein_rpc::internal::{AnyRequest as Body, AwaitDrain};
+use villein_rpc::request::Lock;
 use villein_rpc::response::refusal;
 
 impl Agent {
@@ -53,7 +54,7 @@ impl Agent {
             }
             Body::AwaitDrain(body) => self.ops.drain.begin(id, &body, true, self.clock.now),
             Body::Exec(_) | Body::ExecSigned(_) | Body::ExecProof(_) => self.on_exec(id, body, out),
-            Body::Lock(body) => self.send(duties::Input::Lock(id, body), out),
+            Body::Lock(body) => self.request_lease(id, body, out),
             Body::GuardReport(body) => self.send(duties::Input::GuardStatus(id, body), out),
             Body::LockState(body) => self.send(duties::Input::GuardState(id, body), out),
             Body::Ended(body) => self.send(duties::Input::ConfirmEnded(id, &body.name), out),
@@ -96,6 +97,11 @@ impl Agent {
             }
             _ => unreachable!("only the requests of exec are routed here"),
         }
+    }
+
+    fn request_lease(&mut self, id: RequestId, lock: Lock, out: &mut Outbox) {
+        let may_hold_duty = self.rpc.may_hold_duties(id.conn, &self.settings);
+        self.send(duties::Input::Lock(duties::LockRequest { id, lock, may_hold_duty }), out);
     }
 
     fn respond_with_stats(&mut self, id: RequestId, may_change: bool, out: &mut Outbox) {

@@ -89,6 +89,12 @@ impl Cx<'_> {
         self.node.changes() + self.lists.changes() + self.leaders.changes()
     }
 
+    /// Whether this is the name of a duty, on this host or another. Duties and locks share their names.
+    pub(crate) fn is_duty(&self, name: &[u8]) -> bool {
+        self.settings.dynamic.duty_names().any(|duty| **duty == *name)
+            || self.leaders.knows(name, self.clock.unix_seconds)
+    }
+
     /// Why the instances of services may be wrong. Files, DNS, HTTP and the Consul API all wait for this one condition.
     pub(crate) fn stale_services(&self) -> Option<StaleReason> {
         self.incomplete.or((!self.knows_instances).then_some(StaleReason::AwaitingInstances))

@@ -130,6 +130,7 @@ remedies! {
     no_leader() = "see 'villein duties', and 'journalctl -u villein' on the duty's hosts; they retry automatically, but a failed unit needs 'systemctl reset-failed'";
     no_standby() = "on a standby, run the duty's check by hand and read 'journalctl -u villein'; a failed unit needs 'systemctl reset-failed'; if the check can only pass on the leader, make it a leader_check or set may_fail";
     blocked_duty() = "read the command's output with 'journalctl -u villein' on that host; it retries automatically";
+    locked_duty() = "on that host, stop the lock command or the program that holds a lease with the duty's name, and give its lock another name; 'ss -xtp' shows the agent's clients";
     unhealthy_leader() = "run the duty's check by hand on the hosts that 'villein duties' lists; the duty moves to the first one that passes";
     flapping_duty(duty) = "run 'villein why {duty}' for the reasons; if a check is too strict, raise its 'failures' or 'timeout'";
     move_history(duty) = "'villein why {duty}' shows the reasons";

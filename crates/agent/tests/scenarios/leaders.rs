@@ -4,12 +4,12 @@ use crate::dns::ask;
 use crate::lab::cluster::Cluster;
 use serde_json::json;
 use villein_agent::internal::io::Input;
-use villein_agent::io::{Conn, ConnEvent, Signal};
+use villein_agent::io::{Caller, Conn, ConnEvent, Signal};
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::framing::{Limits, Objects};
 use villein_rpc::internal::{AnyRequest, GuardReport, MoveDuty, Moved};
-use villein_rpc::request::{Drain, Lock, Resume, StatusOf, Stop, Why};
+use villein_rpc::request::{Drain, Handshake, Lock, LockState, Resume, StatusOf, Stop, Why};
 use villein_rpc::response::{Account, FromReply, Held, LeaseRecord, ResponseHeader, Status};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -17,6 +17,9 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Connections of each host's guard and operator.
 const GUARD: u64 = 1;
 const OPERATOR: u64 = 2;
+
+/// Connection of an ordinary user.
+const USER: u64 = 3;
 
 /// Sequence number of a guard's request for the lease.
 const LOCK: u64 = 7;
@@ -324,4 +327,77 @@ fn move_waits_until_the_target_leads_or_times_out() {
     send(&mut cluster, 2, OPERATOR, &request);
     release(&mut cluster, 0);
     assert_eq!(reply(&mut cluster, 2), Ok(Moved { from: "n1".into(), to: "n2".into() }));
+}
+
+/// Connects an ordinary user to `n3`, which does not offer the duty.
+fn connect_user(cluster: &mut Cluster) {
+    cluster.hosts[2].accounts.insert(1003, ("alice", false));
+    let event = ConnEvent::Client { from: ([127, 0, 0, 1], 40_000).into(), caller: Caller::User(1003) };
+    cluster.give(2, Input::Conn { conn: Conn::Rpc(USER), event });
+    cluster.request(2, USER, 0, &Request::Handshake(Handshake { version: 1 }));
+}
+
+/// All that the user is sent after a request.
+fn as_user(cluster: &mut Cluster, request: &AnyRequest) -> String {
+    send(cluster, 2, USER, request);
+    cluster.pass(SECOND * 2);
+    String::from_utf8_lossy(&cluster.take(2, USER)).into_owned()
+}
+
+fn lock(name: &str) -> Lock {
+    Lock { name: name.into(), duty: 0, priority: 1000, take_back: true, ..vip() }
+}
+
+#[test]
+fn ordinary_user_cannot_act_as_the_guard_of_a_duty() {
+    let mut cluster = running();
+    connect_user(&mut cluster);
+    for request in [
+        AnyRequest::Lock(lock("vip")),
+        AnyRequest::Lock(Lock { duty: 1, ..lock("other") }),
+        AnyRequest::LockState(LockState { name: "vip".into(), ..LockState::default() }),
+        AnyRequest::LockState(LockState { name: "other".into(), duty: 1, ..LockState::default() }),
+        AnyRequest::GuardReport(GuardReport { name: "vip".into(), status: "{}".into() }),
+    ] {
+        let answer = as_user(&mut cluster, &request);
+        assert!(answer.contains("permission denied: this lease belongs to a duty"), "{request:?}: {answer}");
+    }
+    assert!(!String::from_utf8_lossy(&cluster.take(0, GUARD)).contains("preempted"));
+    assert!(as_user(&mut cluster, &AnyRequest::Lock(lock("backup"))).contains("held"));
+}
+
+#[test]
+fn name_of_a_duty_stays_reserved_without_a_leader() {
+    let mut cluster = idle();
+    request(&mut cluster, 0, vip());
+    release(&mut cluster, 0);
+    connect_user(&mut cluster);
+    assert!(as_user(&mut cluster, &AnyRequest::Lock(lock("vip"))).contains("permission denied"));
+}
+
+#[test]
+fn ordinary_users_earlier_lock_is_revoked_once_the_duty_is_known() {
+    let mut cluster = idle();
+    connect_user(&mut cluster);
+    assert!(as_user(&mut cluster, &AnyRequest::Lock(Lock { at_most: 2, ..lock("vip") })).contains("held"));
+    request(&mut cluster, 0, Lock { at_most: 2, ..vip() });
+    cluster.pass(SECOND * 10);
+    assert!(String::from_utf8_lossy(&cluster.take(2, USER)).contains("vip is now the name of a duty"));
+    request(&mut cluster, 1, Lock { at_most: 2, ..vip() });
+    assert_leaders(&mut cluster, 3, &[1, 2]);
+}
+
+#[test]
+fn status_reports_a_holder_that_does_not_offer_the_duty() {
+    let mut cluster = idle();
+    request(&mut cluster, 2, lock("vip"));
+    request(&mut cluster, 0, vip());
+    let found = problems(&mut cluster, "duty");
+    assert!(
+        matches!(&found[..], [one] if one.starts_with("bad vip") && one.contains("blocked by a lock")),
+        "{found:?}"
+    );
+    release(&mut cluster, 2);
+    cluster.pass(SECOND * 10);
+    assert_eq!(problems(&mut cluster, "duty"), [""; 0]);
 }

@@ -16,6 +16,7 @@ use crate::model::account;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_rpc::internal::{AnyReply, AnyRequest as Request, PERMISSION_DENIED};
+use villein_rpc::request::{Lock, LockState};
 use villein_rpc::response::Joined;
 use villein_rpc::{Reply, ResponseHeader};
 
@@ -25,6 +26,9 @@ const USER: &str = "run the command with sudo, or join the group villein";
 /// Refusal for a client whose user the kernel does not know.
 const NOT_LOCAL_USER: &str =
     "you are not a local user of the agent's host, so its token (rpc_auth) is required";
+
+/// Precedes either of them if the request is for the lease of a duty.
+const DUTY_LEASE: &str = "this lease belongs to a duty: ";
 
 /// What the databases of this host say about a user. The default is that of a user whom they do not know.
 #[derive(Debug, Default)]
@@ -104,7 +108,7 @@ impl Session {
 
     /// Carries out a request if this client may make it.
     pub(super) fn decide(&mut self, seq: u64, request: Request, cx: &mut Cx<'_>) -> Outcome {
-        let need = Need::of(&request);
+        let need = if acts_as_guard(&request, cx) { Need::Keys } else { Need::of(&request) };
         // Everybody gets an answer to `stats` and `doctor`, but some of it is not for everybody.
         let wanted = if matches!(request, Request::Stats | Request::Doctor(_)) { Need::Change } else { need };
         if !Who::Anybody.may(wanted, cx.settings.dynamic.rpc_changes)
@@ -150,11 +154,23 @@ impl Session {
             }
             _ => None,
         };
+        let cause = if acts_as_guard(request, cx) { DUTY_LEASE } else { "" };
         self.respond(
-            &ResponseHeader::error(seq, format!("{PERMISSION_DENIED}{why}")),
+            &ResponseHeader::error(seq, format!("{PERMISSION_DENIED}{cause}{why}")),
             body.map(AnyReply::from).as_ref(),
             cx,
         );
         Outcome::Answered
+    }
+}
+
+/// Whether a request takes the lease of a duty, or speaks for its guard. That can stop or move the duty, as `move-duty` does.
+fn acts_as_guard(request: &Request, cx: &Cx<'_>) -> bool {
+    match request {
+        Request::Lock(Lock { name, duty, .. }) | Request::LockState(LockState { name, duty, .. }) => {
+            *duty != 0 || cx.is_duty(name)
+        }
+        Request::GuardReport(report) => cx.is_duty(&report.name),
+        _ => false,
     }
 }

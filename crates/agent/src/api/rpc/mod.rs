@@ -66,6 +66,12 @@ struct Ticket {
 }
 
 impl Rpc {
+    /// Whether a client is known to have the permission for the leases of duties.
+    pub(crate) fn may_hold_duties(&self, conn: Conn, settings: &Settings) -> bool {
+        let Conn::Rpc(conn) = conn else { return false };
+        self.sessions.get(&conn).is_some_and(|session| session.may(Need::Keys, settings))
+    }
+
     /// Handles an event of a connection.
     pub(crate) fn on_conn(&mut self, conn: u64, event: ConnEvent<'_>, cx: &mut Cx<'_>) {
         match event {

@@ -33,7 +33,7 @@ pub(crate) enum Input<'a> {
     /// Whether this host is in service, and so may run duties.
     InService(bool),
     /// A client asks for a lease.
-    Lock(RequestId, Lock),
+    Lock(LockRequest),
     /// The client releases it.
     Release(RequestId),
     /// A guard reports whether it can run its duty.
@@ -71,6 +71,15 @@ pub(crate) enum Input<'a> {
     Close,
 }
 
+/// A client's request for a lease.
+#[derive(Debug)]
+pub(crate) struct LockRequest {
+    pub(crate) id: RequestId,
+    pub(crate) lock: Lock,
+    /// Whether the client may keep the lease if its name turns out to be that of a duty.
+    pub(crate) may_hold_duty: bool,
+}
+
 impl Duties {
     pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
         match input {
@@ -89,7 +98,7 @@ impl Duties {
             }
             Input::Boottime(ahead) => self.on_clock(ahead, cx),
             Input::InService(is_in_service) => self.is_in_service = is_in_service,
-            Input::Lock(client, lock) => self.lock(client, lock, cx),
+            Input::Lock(request) => self.lock(request, cx),
             Input::Release(client) => self.release(client, cx),
             Input::GuardStatus(client, report) => self.guards.on_status(client, report, cx),
             Input::GuardState(client, state) => self.on_state(client, state, cx),

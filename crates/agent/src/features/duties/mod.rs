@@ -29,7 +29,7 @@ mod voters;
 
 use self::guards::Guards;
 use self::handover::Handovers;
-pub(crate) use self::input::Input;
+pub(crate) use self::input::{Input, LockRequest};
 pub(crate) use self::leaders::MoveCounts;
 use self::leaders::{Candidacy, Replica};
 pub(crate) use self::listing::Listing;
@@ -89,7 +89,7 @@ pub(crate) struct Duties {
     next_want: WantId,
     clients: BTreeMap<WantId, Client>,
     /// Requests from before the file was read.
-    early: Vec<(RequestId, Lock)>,
+    early: Vec<LockRequest>,
     storage: Storage,
     supervisor: Supervisor,
     /// What the clients were last told, by the name of the lease.
@@ -122,6 +122,7 @@ struct Client {
     blocker: Option<Text>,
     /// Set if it is the guard of a duty.
     candidacy: Option<Candidacy>,
+    may_hold_duty: bool,
 }
 
 impl Duties {
@@ -187,10 +188,11 @@ impl Duties {
     }
 
     /// Begins to ask for a lease for this client.
-    fn lock(&mut self, ticket: RequestId, lock: Lock, cx: &mut Cx<'_>) {
+    fn lock(&mut self, request: LockRequest, cx: &mut Cx<'_>) {
         if self.leases.is_none() && !cx.voters.are_absent() {
-            return self.early.push((ticket, lock));
+            return self.early.push(request);
         }
+        let LockRequest { id: ticket, lock, may_hold_duty } = request;
         let id = self.next_want;
         self.next_want += 1;
         // A guard changes the terms of its lease by resuming it.
@@ -207,8 +209,17 @@ impl Duties {
             Some(client) => (client.held, client.candidacy),
             None => (None, Candidacy::new(lock.duty, lock.resume.as_ref().map(|lease| lease.number))),
         };
-        self.clients
-            .insert(id, Client { request: ticket, name: lock.name.clone(), held, blocker: None, candidacy });
+        self.clients.insert(
+            id,
+            Client {
+                request: ticket,
+                name: lock.name.clone(),
+                held,
+                blocker: None,
+                candidacy,
+                may_hold_duty,
+            },
+        );
         if lock.duty != 0 {
             self.supervisor.on_guard_request(
                 ticket,
@@ -251,7 +262,7 @@ impl Duties {
 
     /// Gives a lease back: its client does nothing under it any more.
     fn release(&mut self, ticket: RequestId, cx: &mut Cx<'_>) {
-        self.early.retain(|(early, _)| *early != ticket);
+        self.early.retain(|early| early.id != ticket);
         for id in self.wants_of(|client| client.request == ticket) {
             self.end_term(id, cx);
             if let Some((name, held)) = self.remove(id) {
@@ -263,7 +274,7 @@ impl Duties {
 
     /// Lets the leases of a client run out that is gone without a word.
     fn forget(&mut self, conn: Conn, cx: &mut Cx<'_>) {
-        self.early.retain(|(early, _)| early.conn != conn);
+        self.early.retain(|early| early.id.conn != conn);
         self.supervisor.on_gone(conn, cx);
         self.guards.forget(conn);
         self.handovers.forget(conn);
@@ -274,6 +285,20 @@ impl Duties {
                 cx.log(Level::Warn, "agent", &text);
                 self.leaders.await_resume(cx);
             }
+            self.drive(lease::Input::Abandon { id }, cx);
+        }
+    }
+
+    /// Ends the locks that were requested before this agent knew a duty of their name, unless their clients may hold one. The lease
+    /// expires, because such a client cannot be relied on to release it.
+    fn revoke_locks_on_duties(&mut self, cx: &mut Cx<'_>) {
+        for id in self.wants_of(|client| !client.may_hold_duty && cx.is_duty(&client.name)) {
+            let client = &self.clients[&id];
+            let why = format!("{} is now the name of a duty", escape::line(&client.name));
+            cx.log_sparingly("revoked locks", (Level::Warn, "agent"), &format!("revoking a lock: {why}"));
+            let record = LeaseRecord::Quit(format!("{why}: choose another name, or use sudo").into());
+            notify(&mut self.states, client, record, cx);
+            self.remove(id);
             self.drive(lease::Input::Abandon { id }, cx);
         }
     }
@@ -469,6 +494,7 @@ impl Duties {
     }
 
     fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        self.revoke_locks_on_duties(cx);
         let now = self.now(cx);
         if self.leases.as_ref().is_some_and(|leases| leases.deadline() <= now) {
             self.drive(lease::Input::Tick, cx);

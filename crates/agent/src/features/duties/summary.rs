@@ -11,6 +11,8 @@ use crate::model::problem::listed;
 use crate::model::tags::UNAVAILABLE_TAG;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
+use villein_core::internal::tracks_leaders;
+use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_rpc::response::{Duties, Duty, Holder, Stuck, VoterState};
 
@@ -25,6 +27,8 @@ pub(crate) struct Summary {
     pub(crate) failing_over: BTreeSet<Text>,
     /// Duties that have a leader and have lost their last standby, with the hosts that cannot run them and their reasons.
     pub(crate) without_standby: BTreeMap<Text, (Vec<Text>, String)>,
+    /// Duties with the holders of their leases that do not offer them.
+    pub(crate) foreign_holders: Vec<(Text, Text)>,
 }
 
 /// Offers by duty and host.
@@ -71,6 +75,9 @@ String::new()
         let is_vacant = duty.holders.is_empty() && votes >= majority;
         if let Some(offers) = offers.get(&duty.name) {
             explain(&mut duty, offers, is_vacant);
+            let foreign =
+                duty.holders.iter().filter(|holder| is_foreign(&holder.node, &duty.name, offers, cx));
+            summary.foreign_holders.extend(foreign.map(|holder| (duty.name.clone(), holder.node.clone())));
             summary
                 .without_standby
                 .extend(lost_standby(&duty, offers, cx).map(|lost| (duty.name.clone(), lost)));
@@ -86,6 +93,23 @@ String::new()
 /// Whether any of the hosts that offer a duty can run it.
 fn has_candidate(offers: &BTreeMap<Text, Offer>) -> bool {
     offers.values().any(|offer| offer.why.is_empty())
+}
+
+/// Whether a host that holds the lease of a duty is known not to offer it, so that a lock has taken the lease.
+fn is_foreign(host: &Text, duty: &Text, offers: &BTreeMap<Text, Offer>, cx: &Cx<'_>) -> bool {
+    // A lock that is stuck makes an offer too.
+    if offers.contains_key(host) || offers.values().all(|offer| offer.is_stuck) {
+        return false;
+    }
+    let Some(member) = cx.node.member(host).filter(|member| member.status == Status::Alive) else {
+        return false;
+    };
+    // Voters list only the first few offers, and know none of an agent that has just started. A term proves a guard.
+    if tracks_leaders(member.versions) {
+        !cx.leaders.live(cx.node).any(|(led, leader)| led == duty && leader.name == *host)
+    } else {
+        member.versions.can_heed() && offers.len() <= PROBLEM_NAMES
+    }
 }
 
 /// Adds what the hosts say of a duty. Their reasons matter only if it `is_vacant`: the voters could grant it.

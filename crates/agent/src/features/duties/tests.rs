@@ -1,6 +1,6 @@
 //! The duties feature alone.
 
-use super::{Cause, Duties, Input, LeaseState};
+use super::{Cause, Duties, Input, LeaseState, LockRequest};
 use crate::config::Config;
 use crate::cx::testing::{CLIENT, TestCx, config};
 use villein_core::time::Duration;
@@ -20,7 +20,11 @@ fn start() -> (Duties, TestCx) {
 fn a_lease_without_a_quorum_is_reported_as_waiting_until_it_is_released() {
     let (mut duties, mut test) = start();
     duties.handle(
-        Input::Lock(CLIENT, Lock { name: "job".into(), at_most: 1, wait: true, ..Lock::default() }),
+        Input::Lock(LockRequest {
+            id: CLIENT,
+            lock: Lock { name: "job".into(), at_most: 1, wait: true, ..Lock::default() },
+            may_hold_duty: true,
+        }),
         &mut test.cx(),
     );
     for _ in 0..100 {

@@ -55,8 +55,8 @@ impl Duties {
     }
 
     fn serve_early(&mut self, cx: &mut Cx<'_>) {
-        for (ticket, lock) in std::mem::take(&mut self.early) {
-            self.lock(ticket, lock, cx);
+        for request in std::mem::take(&mut self.early) {
+            self.lock(request, cx);
         }
     }
 

@@ -6,8 +6,9 @@ mod table;
 
 pub(crate) use self::table::Table;
 
-use crate::limits::TERM_REASON;
+use crate::limits::{DUTY_NAME_RESERVED, TERM_REASON};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use villein_core::Node;
 use villein_core::internal::tracks_leaders;
 use villein_core::limits::{LEASE_NAME, LEASE_PLACES, NAME};
@@ -74,6 +75,8 @@ pub(crate) struct Move<'a> {
 pub(crate) struct Leaders {
     /// Duty and host of each open term, sorted.
     open: Vec<(Text, Text)>,
+    /// When each duty last had a leader, in seconds since 1970; the maximum if it has one.
+    last_led: BTreeMap<Text, i64>,
     /// [`Table::revision`] of which they were made.
     revision: u64,
     changes: u64,
@@ -169,8 +172,24 @@ impl Leaders {
         open.sort();
         open.dedup();
         let has_changed = open != self.open;
-        *self = Leaders { open, revision: table.revision(), changes: self.changes + u64::from(has_changed) };
+        let mut last_led = BTreeMap::<Text, i64>::new();
+        for term in table.slots().filter_map(<[Term]>::last) {
+            let until = last_led.entry(term.id.duty.clone()).or_insert(i64::MIN);
+            *until = term.end.as_ref().map_or(i64::MAX, |end| end.at).max(*until);
+        }
+        *self = Leaders {
+            open,
+            last_led,
+            revision: table.revision(),
+            changes: self.changes + u64::from(has_changed),
+        };
         has_changed
+    }
+
+    /// Whether a duty of this name has a leader, or has had one lately.
+    pub(crate) fn knows(&self, name: &[u8], unix_seconds: i64) -> bool {
+        let reserved = DUTY_NAME_RESERVED.as_secs().cast_signed();
+        self.last_led.get(name).is_some_and(|until| unix_seconds < until.saturating_add(reserved))
     }
 
     /// A number that grows with each change.

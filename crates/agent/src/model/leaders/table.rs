@@ -136,7 +136,7 @@ impl Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::leaders::{End, Reason, rewrite};
+    use crate::model::leaders::{End, Leaders, Reason, rewrite};
     use proptest::prelude::*;
 
     fn term(slot: u8, token: u64, node: &str, reason: Option<Reason>) -> Term {
@@ -160,6 +160,17 @@ mod tests {
         assert_eq!(leaders(&table), "bc");
         table.merge(vec![term(0, 9, "b", Some(Reason::Drained)), term(0, 9, "b", None)]);
         assert_eq!(leaders(&table), "c");
+    }
+
+    #[test]
+    fn duty_is_known_until_a_day_after_its_last_term() {
+        let knows = |reason, name: &str, now| {
+            let mut leaders = Leaders::default();
+            leaders.follow(&table([term(0, 5, "a", None), term(0, 9, "b", reason)]));
+            leaders.knows(name.as_bytes(), now)
+        };
+        assert!(knows(None, "vip", 1 << 40) && !knows(None, "other", 0));
+        assert!(knows(Some(Reason::Drained), "vip", 86_399) && !knows(Some(Reason::Drained), "vip", 86_400));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use villein_core::member::{Absence, Status};
 use villein_rpc::response::{Duty, StatusItem, VoterState};
 
 pub(super) fn problems(
-    Summary { duties, starting_voters, failing_over, without_standby }: &Summary,
+    Summary { duties, starting_voters, failing_over, without_standby, foreign_holders }: &Summary,
     cx: &Cx<'_>,
 ) -> Vec<Placed> {
     let mut found = Vec::new();
@@ -35,6 +35,11 @@ pub(super) fn problems(
         let problem = Problem::new(Severity::Warning, kind::STANDBY, "no standby", remedy);
         let problem = problem.of(name.to_string()).because(why);
         found.extend(hosts.iter().map(|host| (host.clone(), problem.clone())));
+    }
+    for (name, host) in foreign_holders {
+        let what = "is blocked by a lock on this host, which does not offer the duty";
+        let problem = Problem::new(Severity::Critical, kind::DUTY, what, remedy::locked_duty());
+        found.push((host.clone(), problem.of(name.to_string())));
     }
     for Duty { name, holders, why, stuck: hosts, .. } in &duties.leases {
         if holders.is_empty() && !failing_over.contains(name) && !is_passing && !duties.voters.is_empty() {
