@@ -10,6 +10,7 @@ use crate::flags::AgentArgs;
 use villein_agent::internal::agent::EXIT_RESTART;
 use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::config::setup::RawSources;
+use villein_agent::internal::model::join_token::JoinToken;
 use villein_host::internal::os_words;
 use villein_host::internal::start::{restart, start_agent};
 use villein_host::start::Console;
@@ -38,6 +39,7 @@ pub(crate) fn run(args: &AgentArgs, flags: &RawConfig) -> u8 {
             1
         }
         Err(message) => {
+            let message = JoinToken::hide_in_message(&message);
             console.say(&message);
             refusal::status(args, flags, &message)
         }

@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::internal::model::join_token::JoinToken;
 use villein_agent::internal::model::service::ServiceName;
 
 use clap::{Arg, Command};
@@ -17,7 +18,7 @@ use crate::commands::{self, Failure, warn};
 use crate::goflags::{self, Fault};
 use crate::mistyped::TypographicFlag;
 use crate::terminal::Terminal;
-use crate::{agent, extra_args, govalue, habits, help, member_filter, overview};
+use crate::{agent, extra_args, govalue, habits, help, member_filter, misplaced_token, overview};
 
 /// Exit status when no command is named.
 const NO_COMMAND: u8 = 127;
@@ -224,11 +225,13 @@ impl Shell {
                 }
             }
             Err(Fault::Refused(why)) => {
+                let why = JoinToken::hide_in_message(&why);
                 writeln!(io::stderr(), "{why}").map(|()| status_of_misuse(command, why.as_bytes()))
             }
             Err(fault) => {
                 let mut status = 1;
                 if let Fault::Diagnostic(line) = fault {
+                    let line = without_tokens(line);
                     io::stderr().write_all(&[&line[..], b"\n"].concat())?;
                     status = status_of_misuse(command, &line);
                     // The help would push the cause off the screen.
@@ -305,9 +308,9 @@ impl Shell {
     /// Reports why the command failed. If the output itself has failed, its error is returned.
     fn fail(&self, command: &str, failure: Failure, out: &mut impl Write) -> io::Result<()> {
         match failure {
-            Failure::Message(text) => out.write_all(&[&text[..], b"\n"].concat()),
+            Failure::Message(text) => out.write_all(&[&without_tokens(text)[..], b"\n"].concat()),
             Failure::AlreadyReported | Failure::Status(_) => Ok(()),
-            Failure::Remark(text) => io::stderr().write_all(&[&text[..], b"\n"].concat()),
+            Failure::Remark(text) => io::stderr().write_all(&[&without_tokens(text)[..], b"\n"].concat()),
             Failure::Misuse(None) => writeln!(out, "{}", self.help(command)),
             Failure::Misuse(Some(mistake)) => writeln!(out, "{mistake}\n\n{}", self.help(command)),
             Failure::Io(error) => Err(error),
@@ -326,7 +329,8 @@ fn parse(command: &str, words: &[OsString]) -> Result<(AnyInvocation, RawConfig,
     }
     let words = if has_arguments { words } else { &[] };
     let mut rewritten = goflags::rewrite(&definition, words);
-    let warnings = std::mem::take(&mut rewritten.warnings);
+    misplaced_token::check(&definition, &rewritten).map_err(Fault::Refused)?;
+    let mut warnings = std::mem::take(&mut rewritten.warnings);
     let (mut invocation, matches) = definition
         .no_binary_name(true)
         .try_get_matches_from(&rewritten.words)
@@ -354,13 +358,19 @@ fn parse(command: &str, words: &[OsString]) -> Result<(AnyInvocation, RawConfig,
             }
         }
     }
-    let agent_flags =
+    let mut agent_flags =
         if command == "agent" { crate::flags::settings(&matches) } else { RawConfig::default() };
+    warnings.extend(agent_flags.hide_join_tokens().iter().map(|problem| problem.in_file("command line")));
     Ok((
         invocation,
         agent_flags,
         [of_words, warnings, of_choice, extra_args::commands(command, &rewritten)].concat(),
     ))
+}
+
+/// An error message without the join tokens that it quotes.
+fn without_tokens(message: Vec<u8>) -> Vec<u8> {
+    JoinToken::hide(&message).unwrap_or(message)
 }
 
 /// Exit status after this message about the flags.

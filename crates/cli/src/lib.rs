@@ -27,6 +27,7 @@ mod habits;
 mod help;
 mod interrupt;
 mod member_filter;
+mod misplaced_token;
 mod mistyped;
 mod output;
 mod overview;

@@ -36,6 +36,12 @@ impl Builder {
     pub(crate) fn sources(&self) -> Result<(RawSources, Option<Keyring>), Error> {
         let invalid = |method: &str, why: &str| Error::InvalidConfig(reworded(&format!("{method}: {why}")));
         let mut merged = RawConfig { log_level: Some(Log::level().into()), ..self.settings.clone() };
+        for problem in merged.hide_join_tokens() {
+            let method = reworded(&problem.key);
+            tracing::warn!(
+                "{method} was given a join token, which is secret: pass it to Builder::join_token"
+            );
+        }
         if let Some(seed) = merged.retry_join.iter().map(ToString::to_string).find(|seed| !is_address(seed)) {
             return Err(invalid(
                 "Builder::seeds",

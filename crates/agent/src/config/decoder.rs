@@ -11,6 +11,7 @@ use super::lint::suspicious::lint_source;
 use super::lint::{self, type_hints, unknown_key};
 use super::raw::{RawConfig, Record, Setting, Slot, all_settings};
 use crate::config::entry::handler::HandlerSpec;
+use crate::model::join_token::JoinToken;
 use crate::text::escape;
 use crate::text::json::{self, Entry, Item, Json};
 use crate::text::suggest::fold;
@@ -85,7 +86,8 @@ impl Problem {
     fn placed(&self, path: &str, text: &str) -> String {
         let line = self.line.map(|line| format!(":{line}")).unwrap_or_default();
         let key = if self.key.is_empty() { String::new() } else { format!("'{}': ", self.key) };
-        escape::line(format!("{path}{line}: {key}{text}").as_bytes()).into_owned()
+        escape::line(JoinToken::hide_in_message(&format!("{path}{line}: {key}{text}")).as_bytes())
+            .into_owned()
     }
 }
 
@@ -97,7 +99,7 @@ pub(crate) fn place_of(line: &str) -> Option<&str> {
 /// Serf's message about a file, followed by lines that name the place and the remedy.
 pub(super) fn with_advice(text: &str, problems: &[Problem], path: &str) -> String {
     let advice: Vec<String> = problems.iter().map(|problem| problem.advice(path)).collect();
-    format!("{text}\n\n{}", advice.join("\n"))
+    format!("{}\n\n{}", JoinToken::hide_in_message(text), advice.join("\n"))
 }
 
 /// Reason why a file cannot be used.
@@ -214,6 +216,9 @@ impl Decoder {
             if let Some((line, value)) = value {
                 self.put((line, name), slot, value);
             }
+        }
+        for problem in file.hide_join_tokens() {
+            self.decoded.mistakes.push(Problem { line: self.decoded.line(&problem.key), ..problem });
         }
         self.decoded.file = file;
     }

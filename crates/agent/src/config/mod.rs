@@ -17,6 +17,7 @@ pub mod kept;
 mod keys;
 pub(crate) mod lint;
 pub(crate) mod merge;
+mod misplaced_token;
 pub(crate) mod origins;
 mod parsed;
 pub(crate) mod raw;

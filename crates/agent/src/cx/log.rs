@@ -11,6 +11,7 @@ use crate::config::{Facility, LogFormat, Settings};
 use crate::cx::throttle::{Bursts, Hidden, Repeats, Speaker};
 use crate::io::{Clock, Outbox, Sink};
 use crate::limits::{LOG_BACKLOG, LOG_LINE_BYTES, LOG_LINES};
+use crate::model::join_token::JoinToken;
 use crate::text::time::{LocalTime, MONTHS, TIME, time_text, with_offset};
 use std::collections::VecDeque;
 use villein_core::internal::earliest;
@@ -94,7 +95,9 @@ impl Log {
         hidden_from: Option<u64>,
         out: &mut Outbox,
     ) {
-        let text = clipped(text.strip_suffix('\n').unwrap_or(text));
+        // Clients and commands can put a token where an address or a name belongs.
+        let text = JoinToken::hide_in_message(text);
+        let text = clipped(text.strip_suffix('\n').unwrap_or(&text));
         let (admitted, hidden) = self.repeats.admit(speaker, text, clock.now);
         if let Some(hidden) = hidden {
             self.write_line(&hidden, clock, out);

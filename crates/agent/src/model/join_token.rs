@@ -7,6 +7,7 @@ use crate::text::encoding::utf8;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::fmt;
 use std::net::SocketAddr;
 use villein_core::crypto::Key;
@@ -14,6 +15,9 @@ use villein_core::limits::LABEL;
 use villein_core::wire::native::append;
 
 const PREFIX: &str = "villein-join-";
+
+/// Fewest characters after the prefix for which a text counts as a token. A key alone takes more.
+const BODY_MIN: usize = 40;
 
 /// The kind of token that holds the cluster's shared key. All kinds have the same prefix and checksum.
 const VERSION: u8 = 1;
@@ -55,11 +59,38 @@ impl JoinToken {
     /// Longest input of [`decode`](JoinToken::decode), in bytes.
     pub const BYTES_MAX: usize = JOIN_TOKEN_BYTES;
 
+    /// What [`hide`](JoinToken::hide) leaves of a token. It is harmless as a host name, as a path and in a shell.
+    pub const HIDDEN: &str = "HIDDEN-JOIN-TOKEN";
+
+    /// Replaces each token within a text, also a truncated one. `None` if it has none.
+    pub fn hide(text: &[u8]) -> Option<Vec<u8>> {
+        let (mut hidden, mut copied, mut at) = (Vec::new(), 0, 0);
+        while let Some(start) = text[at..].windows(PREFIX.len()).position(|word| word == PREFIX.as_bytes()) {
+            let (start, rest) = (at + start, &text[at + start + PREFIX.len()..]);
+            let is_base64 = |byte: &&u8| byte.is_ascii_alphanumeric() || b"-_".contains(byte);
+            let body = &rest[..rest.iter().take_while(is_base64).count()];
+            at = start + PREFIX.len() + body.len();
+            // A host or a directory may have a long name with the same beginning, but hardly with capitals.
+            if body.len() >= BODY_MIN && body.iter().any(u8::is_ascii_uppercase) {
+                hidden.extend([&text[copied..start], JoinToken::HIDDEN.as_bytes()].concat());
+                copied = at;
+            }
+        }
+        (copied > 0).then(|| [&hidden, &text[copied..]].concat())
+    }
+
+    /// A message without the tokens that it may quote.
+    pub fn hide_in_message(text: &str) -> Cow<'_, str> {
+        // This search is the faster one, and each line of the log passes it.
+        let hidden = text.contains(PREFIX).then(|| JoinToken::hide(text.as_bytes())).flatten();
+        hidden.map_or(text.into(), |hidden| String::from_utf8_lossy(&hidden).into_owned().into())
+    }
+
     /// Whether a text looks like a token, and so must not be echoed or looked up as a name.
     pub fn is_like(text: &[u8]) -> bool {
         text.trim_ascii()
             .strip_prefix(PREFIX.as_bytes())
-            .is_some_and(|rest| rest.len() >= 40 && !rest.contains(&b'.'))
+            .is_some_and(|rest| rest.len() >= BODY_MIN && !rest.contains(&b'.'))
     }
 
     /// The token as one word that needs no quoting in a shell, JSON or YAML.

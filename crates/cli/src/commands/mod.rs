@@ -9,6 +9,7 @@ use std::io::{self, Write as _};
 
 use villein_agent::config::RPC_ADDR;
 use villein_agent::internal::config::lint::address::{self, Purpose};
+use villein_agent::internal::model::join_token::JoinToken;
 use villein_agent::internal::text::escape;
 use villein_core::character;
 use villein_core::gotext::quote;
@@ -245,7 +246,7 @@ fn token_advice(token: &[u8]) -> Option<String> {
 /// Prints a warning on stderr, because scripts read stdout. Write errors are ignored.
 pub(crate) fn warn(text: &str) {
     // A whole line at once, because others may write to the same file.
-    let _ = io::stderr().write_all(format!("{text}\n").as_bytes());
+    let _ = io::stderr().write_all(format!("{}\n", JoinToken::hide_in_message(text)).as_bytes());
 }
 
 /// Adds what the command was doing to the error text of the agent or the connection.

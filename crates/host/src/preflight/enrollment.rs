@@ -68,7 +68,14 @@ impl Resolved {
     fn read_token(&mut self, path: &Path, file: &RawConfig, has_keyring: bool) -> Result<(), String> {
         let (enrollment, shown) = (&mut self.enrollment, path.display());
         let decode = |bytes: Vec<u8>| JoinToken::decode(&bytes).map_err(|why| format!("{shown}: {why}"));
-        let read = files::read_existing(path).map_err(|why| format!("cannot read the join token: {why}"));
+        let read = files::read_existing(path).map_err(|why| {
+            if path.as_os_str() == JoinToken::HIDDEN {
+                "join_token_file is the token itself: save that in a file with mode 600, and set the path"
+                    .to_owned()
+            } else {
+                format!("cannot read the join token: {why}")
+            }
+        });
         let token = match read.and_then(decode) {
             Ok(token) => token,
             Err(why) if *enrollment == Enrollment::default() => return Err(why),

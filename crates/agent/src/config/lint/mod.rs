@@ -274,7 +274,7 @@ pub(crate) fn general(key: &str) -> String {
 }
 
 /// Visits each setting with its whole key, also those within lists of objects.
-fn walk(record: &mut impl Record, prefix: &str, visit: &mut impl FnMut(&str, Slot<'_>)) {
+pub(super) fn walk(record: &mut impl Record, prefix: &str, visit: &mut impl FnMut(&str, Slot<'_>)) {
     fn walk_list(records: &mut [impl Record], key: &str, visit: &mut impl FnMut(&str, Slot<'_>)) {
         for (at, record) in records.iter_mut().enumerate() {
             walk(record, &format!("{key}[{at}]."), visit);
