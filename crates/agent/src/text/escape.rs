@@ -22,6 +22,19 @@ pub fn block(bytes: &[u8]) -> String {
     escaped(&String::from_utf8_lossy(bytes), |character| matches!(character, '\n' | '\t'))
 }
 
+/// Escapes the control characters that JSON allows within its strings. The text still has the same meaning.
+pub fn json(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character > '~' && is_control(character) {
+            put(&mut out, format_args!("\\u{:04x}", u32::from(character)));
+        } else {
+            out.push(character);
+        }
+    }
+    out
+}
+
 fn escaped(text: &str, kept: impl Fn(char) -> bool) -> String {
     let mut out = String::with_capacity(text.len());
     for character in text.chars() {

@@ -5,7 +5,7 @@
 //! for them there.
 
 use std::borrow::Cow;
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 
 use villein_agent::config::RPC_ADDR;
 use villein_agent::internal::config::lint::address::{self, Purpose};
@@ -98,7 +98,7 @@ impl From<Vec<u8>> for Failure {
     }
 }
 
-/// When a command checks who owns a local listener that the user has not named (rpc.md 13).
+/// When a command checks who owns a local listener that the user has not named (rpc.md 14).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum OwnerCheck {
     Always,
@@ -141,7 +141,11 @@ fn describe_connect_error(error: &ConnectError) -> String {
     format!("Error connecting to the agent: {error}{remedy}")
 }
 
-fn connect_or(rpc: &RpcArgs, check: OwnerCheck, message: fn(&ConnectError) -> String) -> Result<Client, Failure> {
+fn connect_or(
+    rpc: &RpcArgs,
+    check: OwnerCheck,
+    message: fn(&ConnectError) -> String,
+) -> Result<Client, Failure> {
     let token = token(rpc);
     let (addr, client) = reach(rpc, token.as_ref(), check);
     client.map_err(|error| {
@@ -329,6 +333,11 @@ fn shown(text: &[u8], terminal: Option<Terminal>) -> Cow<'_, [u8]> {
         None => text.into(),
         Some(_) => escape::block(text).replace('\n', "\n  ").into_bytes().into(),
     }
+}
+
+/// Prepares a message for stderr that may quote a key or a value: a terminal gets no control characters.
+fn for_stderr(text: &str) -> String {
+    if io::stderr().is_terminal() { escape::block(text.as_bytes()) } else { text.to_owned() }
 }
 
 /// Writes a line in one piece, so that an exit never truncates it.

@@ -1,9 +1,11 @@
 //! `render`: generates a file from the agent's member list. Prints it, or installs it as the agent does: check,
 //! replace, reload, and roll back on failure.
 
-use std::io::{self, Write};
+use rustix::fs::{MemfdFlags, memfd_create};
+use std::fs::File;
+use std::io::{self, IsTerminal, Read, Seek, Write};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use villein_host::internal::fs::file_ops;
 
 use std::collections::BTreeMap;
@@ -16,6 +18,7 @@ use villein_agent::internal::render::extras::{Extras, Lookup, Values, reads_valu
 use villein_agent::internal::render::selector::{Choice, choose};
 use villein_agent::internal::render::template::Template;
 use villein_agent::internal::render::{Form, OWN_PORT};
+use villein_agent::internal::text::escape;
 use villein_agent::io::ChildStatus;
 use villein_host::internal::fs::files;
 use villein_rpc::Client;
@@ -26,7 +29,7 @@ use villein_rpc::response::{Member, incomplete};
 
 use super::catalog::Catalog;
 use super::rtt::distance_of;
-use super::{Failure, Outcome, OwnerCheck, connect, connect_quietly_with, connect_without_secrets, failed, tag_filter, warn};
+use super::{Failure, Outcome, OwnerCheck, connect, connect_quietly_with, connect_without_secrets, failed, for_stderr, tag_filter, warn};
 use crate::args::RenderArgs;
 
 pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
@@ -81,16 +84,16 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     let make = |now: Option<&[u8]>| {
         let contents = extras.render(&form, &chosen, &me, now)?;
         for why in &contents.left_out {
-            warn(&format!("skipped: {why}"));
+            warn(&for_stderr(&format!("skipped: {why}")));
         }
-        contents.remarks.iter().for_each(|text| warn(text));
+        contents.remarks.iter().for_each(|text| warn(&for_stderr(text)));
         let least = usize::try_from(args.at_least).unwrap_or(0);
         if contents.members < least {
             return Err(format!("{} members match, but -at-least requires {least}", contents.members));
         }
         Ok(contents.bytes)
     };
-    deliver(args, if extras.values.is_some() { PRIVATE_MODE } else { MODE }, make, out)
+    deliver(args, has_values, make, out)
 }
 
 /// Renders until the template has all the values that it reads. They are fetched with this user's permissions.
@@ -123,7 +126,7 @@ fn fetch_values(client: &mut Client, extras: &mut Extras, render: impl Fn(&Extra
 /// Prints the result, or writes its file. `make` gets the file's present contents.
 fn deliver(
     args: &RenderArgs,
-    mode: u32,
+    has_values: bool,
     make: impl Fn(Option<&[u8]>) -> Result<Vec<u8>, String>,
     out: &mut impl Write,
 ) -> Outcome {
@@ -131,12 +134,14 @@ fn deliver(
         if args.check.is_some() || args.reload.is_some() {
             warn("-check and -reload are ignored when writing to standard output: add -out=FILE");
         }
-        out.write_all(&make(None).map_err(refused)?)?;
-        return Ok(());
+        let bytes = make(None).map_err(refused)?;
+        let bytes = if io::stdout().is_terminal() { escape::block(&bytes).into_bytes() } else { bytes };
+        return Ok(out.write_all(&bytes)?);
     };
+    let mode = if has_values { PRIVATE_MODE } else { MODE };
     // A file named on the command line is replaced even if Villein did not write it.
     let plan = Plan { path: path.to_owned(), mode, check: args.check.clone(), is_strange: false };
-    match see_through(Round::new([plan], args.reload.clone()), make).map_err(refused)? {
+    match see_through(Round::new([plan], args.reload.clone()), has_values, make).map_err(refused)? {
         Change::Written => writeln!(out, "{} written", path.display())?,
         Change::None => writeln!(out, "{} is up to date", path.display())?,
     }
@@ -163,7 +168,7 @@ fn omit_departed(members: &mut Vec<Member>, args: &RenderArgs) {
 }
 
 fn refused(why: String) -> Failure {
-    Failure::Remark(why.into_bytes())
+    Failure::Remark(for_stderr(&why).into_bytes())
 }
 
 fn form(args: &RenderArgs) -> Result<Form, Failure> {
@@ -192,13 +197,14 @@ fn target(args: &RenderArgs) -> Option<&Path> {
 /// Runs a round to completion.
 fn see_through(
     mut round: Round,
+    has_values: bool,
     mut make: impl FnMut(Option<&[u8]>) -> Result<Vec<u8>, String>,
 ) -> Result<Change, String> {
     loop {
         let answer = match round.wish() {
             Step::File(path, op) => Answer::Done(file_ops::work_on(&path, op)),
             Step::Make(_, now) => Answer::Made(make(now)),
-            Step::Run(line) => Answer::Ran(run_shell(&line)),
+            Step::Run(line) => Answer::Ran(run_shell(&line, has_values)),
         };
         if let Some(ends) = round.answer(answer) {
             return ends.into_iter().next().expect("there is one file").change;
@@ -206,13 +212,15 @@ fn see_through(
     }
 }
 
-/// Runs a command line whose output the user sees on standard error.
-fn run_shell(line: &[u8]) -> Result<(), String> {
+/// Runs a command line whose output the user sees on standard error. If that may quote values, a terminal gets it escaped, once the
+/// command has exited.
+fn run_shell(line: &[u8], has_values: bool) -> Result<(), String> {
     use std::os::unix::ffi::OsStrExt;
     use std::os::unix::process::ExitStatusExt;
     let mut shell = Command::new("/bin/sh");
     shell.arg("-c").arg(std::ffi::OsStr::from_bytes(line)).stdin(Stdio::null()).stdout(io::stderr());
-    let status = match shell.status() {
+    let status = if has_values && io::stderr().is_terminal() { run_escaped(&mut shell) } else { shell.status() };
+    let status = match status {
         Ok(status) => match status.signal() {
             Some(signal) => ChildStatus::Signaled(signal),
             None => ChildStatus::Exited(status.code().unwrap_or(-1)),
@@ -220,4 +228,15 @@ fn run_shell(line: &[u8]) -> Result<(), String> {
         Err(error) => ChildStatus::NotStarted(villein_host::internal::os_words(&error)),
     };
     failure(&status).map_or(Ok(()), Err)
+}
+
+fn run_escaped(shell: &mut Command) -> io::Result<ExitStatus> {
+    // A daemon that the command starts would keep a pipe open.
+    let mut output = File::from(memfd_create("output", MemfdFlags::CLOEXEC)?);
+    let status = shell.stdout(output.try_clone()?).stderr(output.try_clone()?).status()?;
+    let mut printed = Vec::new();
+    output.rewind()?;
+    output.read_to_end(&mut printed)?;
+    io::stderr().write_all(escape::block(&printed).as_bytes())?;
+    Ok(status)
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: an import checks the whole file before it writes, and can be repeated.
 
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, IsTerminal, Write};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
@@ -36,6 +36,15 @@ struct Record {
 }
 
 pub(super) fn export(entries: &[KvEntry], out: &mut impl Write) -> Outcome {
+    if !io::stdout().is_terminal() {
+        return encode(entries, out);
+    }
+    let mut json = Vec::new();
+    encode(entries, &mut json)?;
+    Ok(out.write_all(escape::json(&String::from_utf8_lossy(&json)).as_bytes())?)
+}
+
+fn encode(entries: &[KvEntry], out: &mut impl Write) -> Outcome {
     let record = |entry: &KvEntry| Record {
         key: entry.key.to_string(),
         flags: entry.flags,

@@ -18,7 +18,7 @@ use villein_rpc::system::os_words;
 use villein_rpc::{Client, RpcError, Text};
 
 use super::enrollment::failure;
-use super::{Failure, Format, Outcome, connect, connect_quietly, output_format, warn};
+use super::{Failure, Format, Outcome, connect, connect_quietly, for_stderr, output_format, warn};
 use crate::args::KvArgs;
 
 /// Exit status if there is no such key, or `-cas` does not match.
@@ -75,7 +75,7 @@ fn perform(args: &KvArgs, out: &mut impl Write) -> Outcome {
         }
         [b"get", _] if !args.recurse => match &ask(args, get)?.entries[..] {
             [] => Err(no_match(&format!("No such key: {shown}"))),
-            [entry, ..] if is_json => Ok(writeln!(out, "{:#}", to_json(entry))?),
+            [entry, ..] if is_json => Ok(writeln!(out, "{}", as_json(format!("{:#}", to_json(entry))))?),
             [entry, ..] => Ok(out.write_all(&as_output(&entry.value, false))?),
         },
         [b"get"] | [b"get", _] if args.recurse => {
@@ -146,7 +146,7 @@ fn watch(args: &KvArgs, mut request: KvRequest, is_json: bool, out: &mut impl Wr
         );
         for entry in entries.iter().filter(|entry| gone.remove(&entry.key) != Some(entry.index)) {
             match (is_json, args.recurse) {
-                (true, _) => writeln!(out, "{}", to_json(entry))?,
+                (true, _) => writeln!(out, "{}", as_json(to_json(entry).to_string()))?,
                 (_, true) => writeln!(out, "{}", line(entry))?,
                 _ => out.write_all(&as_output(&entry.value, true))?,
             }
@@ -154,7 +154,8 @@ fn watch(args: &KvArgs, mut request: KvRequest, is_json: bool, out: &mut impl Wr
         for key in gone.keys() {
             match (is_json, args.recurse) {
                 (true, _) => {
-                    writeln!(out, "{}", json!({"key": key.to_string(), "deleted": true, "index": index}))?;
+                    let deleted = json!({"key": key.to_string(), "deleted": true, "index": index});
+                    writeln!(out, "{}", as_json(deleted.to_string()))?;
                 }
                 (_, true) => writeln!(out, "{} deleted", escape::line(key))?,
                 _ => writeln!(out)?,
@@ -219,6 +220,11 @@ fn as_output(value: &[u8], needs_line: bool) -> Vec<u8> {
     bytes
 }
 
+/// The same for JSON, which stays valid.
+fn as_json(text: String) -> String {
+    if io::stdout().is_terminal() { escape::json(&text) } else { text }
+}
+
 fn print_all(
     reply: &KvReply,
     json: Option<fn(&KvEntry) -> Value>,
@@ -226,7 +232,7 @@ fn print_all(
     out: &mut impl Write,
 ) -> Outcome {
     let all = match json {
-        Some(json) => format!("{:#}\n", reply.entries.iter().map(json).collect::<Value>()),
+        Some(json) => as_json(format!("{:#}\n", reply.entries.iter().map(json).collect::<Value>())),
         None => reply.entries.iter().map(|entry| text(entry) + "\n").collect(),
     };
     Ok(out.write_all(all.as_bytes())?)
@@ -244,10 +250,10 @@ fn to_json(KvEntry { key, value, flags, index, session }: &KvEntry) -> Value {
 }
 
 fn refused(why: &str) -> Failure {
-    Failure::Remark(format!("Error: {why}").into())
+    Failure::Remark(for_stderr(&format!("Error: {why}")).into())
 }
 
 fn no_match(text: &str) -> Failure {
-    warn(text);
+    warn(&for_stderr(text));
     Failure::Status(NO_MATCH)
 }
