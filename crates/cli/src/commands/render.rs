@@ -29,14 +29,16 @@ use villein_rpc::response::{Member, incomplete};
 
 use super::catalog::Catalog;
 use super::rtt::distance_of;
-use super::{Failure, Outcome, OwnerCheck, connect, connect_quietly_with, connect_without_secrets, failed, for_stderr, tag_filter, warn};
+use super::{
+    Failure, Outcome, OwnerCheck, connect, connect_quietly_with, connect_without_secrets, failed, for_stderr,
+    tag_filter, warn,
+};
 use crate::args::RenderArgs;
 
 pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     if target(args).is_some_and(|path| path.as_os_str().is_empty()) {
         return Err(refused(
-            "-out= has an empty value; is a variable not set? To write to standard output, omit -out."
-                .to_owned(),
+            "-out= has an empty value; is a variable not set? To write to standard output, omit -out.",
         ));
     }
     let form = form(args)?;
@@ -138,6 +140,12 @@ fn deliver(
         let bytes = if io::stdout().is_terminal() { escape::block(&bytes).into_bytes() } else { bytes };
         return Ok(out.write_all(&bytes)?);
     };
+    if has_values && files::is_world_readable(path) {
+        warn(&format!(
+            "{} gets values of the store, and every user can read it: run chmod o-r on it",
+            path.display()
+        ));
+    }
     let mode = if has_values { PRIVATE_MODE } else { MODE };
     // A file named on the command line is replaced even if Villein did not write it.
     let plan = Plan { path: path.to_owned(), mode, check: args.check.clone(), is_strange: false };
@@ -161,14 +169,15 @@ fn leaders(catalog: &Catalog) -> Vec<(String, Host)> {
 fn omit_departed(members: &mut Vec<Member>, args: &RenderArgs) {
     let has_left = |member: &Member| member.status == "left";
     // Serf and releases before 0.3 close the connection at this request. With them every leave counts as final.
-    let client = members.iter().any(has_left).then(|| connect_quietly_with(&args.rpc, OwnerCheck::ForToken)).flatten();
+    let client =
+        members.iter().any(has_left).then(|| connect_quietly_with(&args.rpc, OwnerCheck::ForToken)).flatten();
     let returning =
         client.and_then(|mut client| villein_rpc::internal::returning(&mut client).ok()).unwrap_or_default();
     members.retain(|member| !has_left(member) || returning.contains(&member.name));
 }
 
-fn refused(why: String) -> Failure {
-    Failure::Remark(for_stderr(&why).into_bytes())
+fn refused(why: impl AsRef<str>) -> Failure {
+    Failure::Remark(for_stderr(why.as_ref()).into_bytes())
 }
 
 fn form(args: &RenderArgs) -> Result<Form, Failure> {
@@ -219,7 +228,8 @@ fn run_shell(line: &[u8], has_values: bool) -> Result<(), String> {
     use std::os::unix::process::ExitStatusExt;
     let mut shell = Command::new("/bin/sh");
     shell.arg("-c").arg(std::ffi::OsStr::from_bytes(line)).stdin(Stdio::null()).stdout(io::stderr());
-    let status = if has_values && io::stderr().is_terminal() { run_escaped(&mut shell) } else { shell.status() };
+    let status =
+        if has_values && io::stderr().is_terminal() { run_escaped(&mut shell) } else { shell.status() };
     let status = match status {
         Ok(status) => match status.signal() {
             Some(signal) => ChildStatus::Signaled(signal),

@@ -57,7 +57,7 @@ pub fn config_files(path: &Path) -> Result<Listing, String> {
 }
 
 /// Whether every user of this host may read a file.
-pub(crate) fn is_world_readable(path: &Path) -> bool {
+pub fn is_world_readable(path: &Path) -> bool {
     let Ok(path) = fs::canonicalize(path) else { return false };
     let allows = |path: &Path, bit| fs::metadata(path).is_ok_and(|found| found.mode() & bit != 0);
     allows(&path, 0o004) && path.ancestors().skip(1).all(|dir| allows(dir, 0o001))

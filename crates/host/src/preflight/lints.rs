@@ -3,6 +3,7 @@
 //! The start, a reload and `validate` share them. Invariant: nothing is run or changed, and no host name is resolved.
 
 use super::runnable;
+use crate::fs::files;
 use crate::net::address::{GOSSIP_PORT, HostPort};
 use crate::net::bind;
 use crate::os::accounts::{user_named, user_numbered};
@@ -17,7 +18,9 @@ use villein_agent::internal::config::entry::exec;
 use villein_agent::internal::config::lint::command::Line;
 use villein_agent::internal::config::lint::{self, Flaw, Kind, Value};
 use villein_agent::internal::config::origins::Origins;
-use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::internal::config::raw::{RawConfig, RawFile};
+use villein_agent::internal::render::extras::reads_values;
+use villein_agent::internal::render::template::Template;
 use villein_agent::io::ConfigFile;
 use villein_agent::limits::REMARKS;
 use villein_core::text::Text;
@@ -65,7 +68,22 @@ fn of_machine(file: &RawConfig) -> Vec<Problem> {
     let mut found: Vec<Problem> = lint::values(file).iter().filter_map(command).collect();
     found.extend(file.exec_user.as_ref().and_then(user).map(|flaw| flaw.at("exec.user")));
     found.extend(joins_itself(file).map(|flaw| flaw.at("retry_join")));
+    let files = file.files.iter().enumerate();
+    found.extend(files.filter_map(|(at, spec)| Some(exposes_values(spec)?.at(&format!("files[{at}].path")))));
     found
+}
+
+/// Judges a file that gets values of the store. It keeps the mode that it has, so the private default does not protect it.
+fn exposes_values(spec: &RawFile) -> Option<Flaw> {
+    let (path, template) = (spec.path.as_ref()?, spec.template.as_ref()?);
+    let mode = spec.mode.as_ref().and_then(|mode| u32::from_str_radix(&mode.to_string(), 8).ok());
+    if mode.is_some_and(|mode| mode & 0o004 != 0) || !files::is_world_readable(path) {
+        return None;
+    }
+    let template = Template::read(template, &files::read_existing(template).ok()?).ok()?;
+    let reason = format!("{} gets values of the store, and every user can read it", path.display());
+    let remedy = "run chmod o-r on it, or set \"mode\": \"0644\" if the values are not secret";
+    reads_values(&template).then(|| Flaw::new(reason, remedy))
 }
 
 /// Judges the programs of a command, unless a mistake in its text explains why they are not found.
