@@ -16,7 +16,7 @@ pub(crate) struct ComposeArgs {
     /// For publish: publish the ports even if the cluster's address is public
     #[arg(long, switch = false)]
     pub(crate) force: bool,
-    /// For rollout: time for new containers to become healthy [default: 2m]
+    /// For rollout: time to wait for the project's lock, and for new containers to become healthy [default: 2m]
     #[arg(long = "timeout", time = "DURATION", default_value = "2m")]
     pub(crate) timeout_ns: i64,
     /// For rollout: time for drained containers to finish their requests before they are stopped [default: 2s]

@@ -1,11 +1,12 @@
 //! Runs `docker` and `docker compose` for one project. Only Compose reads the user's files.
 
 use std::ffi::OsStr;
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 use std::{env, thread};
 
 use rustix::io::{FdFlags, fcntl_setfd};
@@ -21,6 +22,9 @@ use crate::commands::{Failure, warn};
 /// The files that Compose looks for, in its order.
 const FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 
+/// Pause between two attempts to lock a project.
+const LOCK_INTERVAL: Duration = Duration::from_millis(100);
+
 pub(super) struct Project {
     pub(super) dir: PathBuf,
     compose: &'static [&'static str],
@@ -28,8 +32,8 @@ pub(super) struct Project {
 }
 
 impl Project {
-    /// Finds the project as Compose does, and waits until no other `villein compose` works on it.
-    pub(super) fn open(dir: &[u8]) -> Result<Project, Failure> {
+    /// Finds the project as Compose does, and waits until no other `villein compose` works on it, for at most `timeout`.
+    pub(super) fn open(dir: &[u8], timeout: Option<Duration>) -> Result<Project, Failure> {
         let given = Path::new(OsStr::from_bytes(dir));
         let unusable = |error: io::Error| {
             failure(format!("Cannot use the directory {}: {}", given.display(), os_words(&error)))
@@ -54,7 +58,12 @@ impl Project {
         let lock = File::open(dir).map_err(unusable)?;
         if lock.try_lock().is_err() {
             warn("Waiting for another 'villein compose' in this project.");
-            lock.lock().map_err(unusable)?;
+            if !wait_for_lock(&lock, timeout).map_err(unusable)? {
+                return Err(failure(format!(
+                    "{0} is still locked by another process, so nothing was changed. Find it with 'fuser -v {0}', or raise -timeout.",
+                    dir.display()
+                )));
+            }
         }
         // If this process is killed, its Compose may still be creating containers. That keeps the lock.
         fcntl_setfd(&lock, FdFlags::empty()).map_err(io::Error::from)?;
@@ -161,10 +170,42 @@ impl Project {
     }
 }
 
+/// Returns whether it has got the lock in time. Any user who can read the directory can hold that.
+fn wait_for_lock(lock: &File, timeout: Option<Duration>) -> io::Result<bool> {
+    let Some(timeout) = timeout else { return lock.lock().map(|()| true) };
+    let start = Instant::now();
+    loop {
+        match lock.try_lock() {
+            Ok(()) => return Ok(true),
+            Err(TryLockError::Error(error)) => return Err(error),
+            Err(TryLockError::WouldBlock) if start.elapsed() >= timeout => return Ok(false),
+            Err(TryLockError::WouldBlock) => thread::sleep(LOCK_INTERVAL),
+        }
+    }
+}
+
 pub(super) fn main_file(dir: &Path) -> Option<&'static str> {
     FILES.into_iter().find(|name| dir.join(name).exists())
 }
 
 fn decode<T: DeserializeOwned>(json: &str) -> Result<T, Failure> {
     serde_json::from_str(json).map_err(|error| failure(format!("Cannot read Docker's output: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn open_gives_up_on_a_locked_project() {
+        let dir = env::temp_dir().join(format!("villein-locked-project-{}", std::process::id()));
+        std::fs::create_dir_all(&dir).expect("it can be made");
+        std::fs::write(dir.join("compose.yaml"), "").expect("it is writable");
+        let other = File::open(&dir).expect("it exists");
+        other.lock().expect("it is free");
+        let opened = Project::open(dir.as_os_str().as_bytes(), Some(Duration::from_millis(1)));
+        std::fs::remove_dir_all(&dir).expect("it is ours");
+        let Err(Failure::Message(text)) = opened else { panic!("the project is locked") };
+        assert!(String::from_utf8_lossy(&text).contains("is still locked by another process"));
+    }
 }

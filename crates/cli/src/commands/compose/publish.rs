@@ -32,7 +32,7 @@ const HEADER: &str = "# Written by 'villein compose publish' for this host. Do n
 type Ports = BTreeMap<String, Vec<String>>;
 
 pub(super) fn run(args: &ComposeArgs, out: &mut impl Write) -> Outcome {
-    let project = Project::open(&args.dir)?;
+    let project = Project::open(&args.dir, None)?;
     let Agent { address, has_docker, .. } = Agent::connect(args)?;
     if is_public(address) && !args.force {
         return Err(failure(format!(

@@ -43,7 +43,8 @@ enum Verdict {
 }
 
 pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) -> Outcome {
-    let (project, agent) = (Project::open(&args.dir)?, Agent::connect(args)?);
+    let timeout = Duration::from_nanos(args.timeout_ns.unsigned_abs());
+    let (project, agent) = (Project::open(&args.dir, Some(timeout))?, Agent::connect(args)?);
     if !agent.has_docker {
         return Err(failure(NO_DOCKER));
     }
