@@ -1,6 +1,7 @@
 //! Service discovery with the programs that use it: load balancers, DNS clients and Prometheus.
 
 mod availability;
+mod certificates;
 mod dns;
 mod dns_srv;
 mod generated_files;
