@@ -2,7 +2,7 @@
 
 use crate::support::host::{Host, succeeds, villein};
 use crate::support::terminal::Terminal;
-use crate::support::{Printed, Program, Runtime, first, run};
+use crate::support::{Agent, Kind, Printed, Program, Runtime, first, run};
 use nix::sys::termios::{LocalFlags, tcgetattr};
 use serde_json::{Value, json};
 use std::fs;
@@ -16,6 +16,7 @@ agent_tests! {
     host_of_another_cluster_joins_only_after_a_reset,
     configured_token_yields_to_the_stored_keyring,
     invalid_token_or_configuration_changes_nothing,
+    misplaced_token_is_never_printed,
 }
 
 fn host(runtime: Runtime, net: u8, number: u8, config: Value) -> Host {
@@ -138,4 +139,43 @@ fn invalid_token_or_configuration_changes_nothing(runtime: Runtime) {
     fs::write(lone.dir.path("etc/2.json"), "{").expect("the directory is writable");
     assert_prints(&villein(&lone, "init"), 1, "correct its configuration first");
     assert!(!lone.dir.path("snapshot.join").exists());
+}
+
+fn misplaced_token_is_never_printed(runtime: Runtime) {
+    let (founder, token) = founder(runtime, 82);
+    let (token, secret) = (token.trim(), token[token.len() - 30..].trim());
+    let wrong = host(runtime, 82, 2, json!({"retry_join": [token], "tags": {"token": token}}));
+    wrong.agent.wait_for("'retry_join': contains a join token");
+    let config = wrong.dir.path("etc").display().to_string();
+    let validated = villein(&wrong, &format!("validate {config}"));
+    assert_prints(&validated, 1, "set join_token_file to the path");
+    let mut shown = vec![validated];
+    shown.extend(["status", "doctor", "info", "members"].map(|command| villein(&wrong, command)));
+    for line in [
+        "why TOKEN",
+        "validate TOKEN",
+        "members -rpc-addr=TOKEN",
+        "wait -timeout TOKEN",
+        "join -token-file=TOKEN",
+        "join -token=TOKEN",
+        "kv get TOKEN",
+        "agent -config-file=TOKEN",
+        "agent -join-token-file=TOKEN",
+        "agent -retry-interval=TOKEN",
+    ] {
+        shown.push(villein(&founder, &line.replace("TOKEN", token)));
+        assert_ne!(shown[shown.len() - 1].status, Some(0), "{line}");
+    }
+    let flagged = Agent::on_loopback(
+        Kind::from(runtime),
+        &runtime.here("127.68.82.3"),
+        "flag",
+        &[&format!("-retry-join={token}")],
+    );
+    flagged.wait_for("command line: 'retry_join': contains a join token");
+    let all = format!("{shown:#?}{}{}", wrong.agent.output(), flagged.output());
+    assert!(!all.contains(secret), "{all}");
+
+    succeeds(&founder, &format!("kv put token {token}"));
+    assert_eq!(succeeds(&founder, "kv get token"), token);
 }

@@ -12,6 +12,7 @@ pub(crate) mod agents;
 mod crashes;
 mod disks;
 mod event_loops;
+mod listeners;
 mod permissions;
 mod restarts;
 mod rpc_clients;
