@@ -389,15 +389,16 @@ fn ordinary_users_earlier_lock_is_revoked_once_the_duty_is_known() {
 
 #[test]
 fn status_reports_a_holder_that_does_not_offer_the_duty() {
+    let blocked = |cluster: &mut Cluster| -> Vec<String> {
+        let faults = status(cluster, 1).faults.into_iter();
+        let faults = faults.filter(|fault| fault.text.to_string().contains("blocked by a lock"));
+        faults.map(|fault| format!("{} {}", fault.weight, fault.subject)).collect()
+    };
     let mut cluster = idle();
     request(&mut cluster, 2, lock("vip"));
     request(&mut cluster, 0, vip());
-    let found = problems(&mut cluster, "duty");
-    assert!(
-        matches!(&found[..], [one] if one.starts_with("bad vip") && one.contains("blocked by a lock")),
-        "{found:?}"
-    );
+    assert_eq!(blocked(&mut cluster), ["bad vip"]);
     release(&mut cluster, 2);
     cluster.pass(SECOND * 10);
-    assert_eq!(problems(&mut cluster, "duty"), [""; 0]);
+    assert_eq!(blocked(&mut cluster), [""; 0]);
 }
