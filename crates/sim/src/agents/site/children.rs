@@ -1,6 +1,7 @@
 //! The children of agents: checks, reload commands, handlers and the commands of `exec`. They outlive their agent.
 
 use super::machine::{CHECK, DEPLOY, ON_MEMBERS, ON_SERVICES, ON_USER};
+use super::operations::{PACKAGED_RESTART, RESTART};
 use super::{Event, SiteWorld};
 use crate::agents::plan::{FIRST_STEP, Scope, Service};
 use crate::agents::planted::Fault;
@@ -99,9 +100,10 @@ impl SiteWorld<'_> {
         } else {
             // The only other program is the question to systemd.
             let host = &self.hosts[id.index()];
-            // An operator has the package's unit, under which duties outlast a restart.
-            let kill_mode = if host.provision.is_some() { "\nKillMode=process" } else { "" };
-            let job = format!("{}{kill_mode}", host.ending.map_or("", |ending| ending.job));
+            let job = match host.ending.map_or("", |ending| ending.job) {
+                RESTART if host.provision.is_some() => PACKAGED_RESTART,
+                job => job,
+            };
             let output = Printed { first: job.as_bytes(), last: &[], total: job.len() as u64 };
             let (status, errors, delay) = (ChildStatus::Exited(0), Printed::default(), self.quick());
             self.post(id, delay, Input::ProgramEnded { id: child, status, output, errors });

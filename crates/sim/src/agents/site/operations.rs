@@ -17,9 +17,12 @@ use villein_core::time::{Duration, Instant};
 pub(super) const UNIT: &str = "villein.service";
 
 /// Lines of `systemctl list-jobs`, from which an agent learns why it gets SIGTERM.
-const RESTART: &str = "1 villein.service restart running";
+pub(super) const RESTART: &str = "1 villein.service restart running";
 const STOP: &str = "1 villein.service stop running";
 const SHUTDOWN: &str = "1 shutdown.target start waiting";
+
+/// An operator has the package's unit, under which duties outlast a restart.
+pub(super) const PACKAGED_RESTART: &str = "1 villein.service restart running\nKillMode=process";
 
 /// Exit status after `kill -9`.
 const KILLED: u8 = 137;
