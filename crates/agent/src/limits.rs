@@ -575,9 +575,6 @@ pub const WHY_HEARD: usize = villein_core::limits::NODES;
 /// Age of a packet that still shows from which port an agent sends. Each agent pings somebody every second.
 pub const WHY_RECENT: Duration = Duration::from_mins(5);
 
-/// Time after a duty's last term for which its name stays reserved. It outlasts an outage, and frees a removed duty's name.
-pub(crate) const DUTY_NAME_RESERVED: Duration = Duration::from_hours(24);
-
 /// Time after which a trace is forgotten.
 pub const WHY_DAY: Duration = Duration::from_secs(24 * 3600);
 

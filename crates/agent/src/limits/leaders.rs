@@ -35,3 +35,6 @@ pub(crate) const MOVE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A duty flaps if it has had so many unplanned moves within this time. A failover and a second fault stay below that.
 pub(crate) const DUTY_FLAPPING: (usize, Duration) = (3, Duration::from_mins(30));
+
+/// Time after a duty's last term for which its name stays reserved. It outlasts an outage, and frees a removed duty's name.
+pub(crate) const DUTY_NAME_RESERVED: Duration = Duration::from_hours(24);

@@ -209,17 +209,9 @@ impl Duties {
             Some(client) => (client.held, client.candidacy),
             None => (None, Candidacy::new(lock.duty, lock.resume.as_ref().map(|lease| lease.number))),
         };
-        self.clients.insert(
-            id,
-            Client {
-                request: ticket,
-                name: lock.name.clone(),
-                held,
-                blocker: None,
-                candidacy,
-                may_hold_duty,
-            },
-        );
+        let name = lock.name.clone();
+        self.clients
+            .insert(id, Client { request: ticket, name, held, blocker: None, candidacy, may_hold_duty });
         if lock.duty != 0 {
             self.supervisor.on_guard_request(
                 ticket,

@@ -8,15 +8,18 @@ fn key_query(lab: &mut Lab, to: usize, number: u32, name: &str, key: &[u8]) {
     encode_key_request(key, &mut payload);
     let query = query_of_a(number.into(), number, name.as_bytes());
     let query = Query { timeout_ns: 1_000_000_000, payload: Some(&payload), ..query };
-    lab.deliver_message(0, to, &SerfMessage::Query(query));
+    let mut bytes = vec![8];
+    encode_serf(&SerfMessage::Query(query), &mut bytes);
+    let keyring = lab.node(0).keyring().expect("the nodes have keys");
+    keyring.seal(villein_core::crypto::Version::Plain, &[number as u8; 12], &[], &mut bytes, 0);
+    lab.input(to, Input::Datagram { from: addr(0), bytes: &bytes });
+    lab.run_for(Duration::ZERO);
 }
 
 #[test]
 fn keys_are_changed_everywhere() {
     let mut lab = Lab::few(3, |_, config| {
         config.keyring = Some(Keyring::new(Key::from_bytes(&[7; 32]).unwrap(), []).unwrap());
-        // The injected query is not encrypted.
-        config.verify_incoming = false;
     });
     let steps = [("install", vec![7, 9]), ("use", vec![9, 7])];
     for (number, (verb, expected)) in (50..).zip(steps) {
@@ -68,7 +71,6 @@ fn key_queries_are_never_sent_without_a_payload() {
 fn more_changes_than_a_disk_keeps_up_with_are_answered_at_once() {
     let mut lab = Lab::few(2, |number, config| {
         config.keyring = Some(Keyring::new(Key::from_bytes(&[7; 32]).unwrap(), []).unwrap());
-        config.verify_incoming = false;
         config.keyring_file = number == 1;
     });
     let most = limits::HELD_KEY_ANSWERS as u32;
