@@ -2,6 +2,7 @@
 //!
 //! Invariant: it holds only fingerprints of keys, because a thief can read what hosts tell each other.
 
+use crate::model::problem::listed;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use villein_core::text::Text;
@@ -34,7 +35,11 @@ pub(crate) struct Progress {
 impl Seal {
     /// The hosts that the node is sealed against; `None` once that has ended.
     pub(crate) fn expelled(&self) -> Option<Vec<Text>> {
-        (!self.is_finished).then(|| self.hosts.iter().map(|name| name[..].into()).collect())
+        (!self.is_finished).then(|| self.names())
+    }
+
+    pub(crate) fn names(&self) -> Vec<Text> {
+        self.hosts.iter().map(|name| name[..].into()).collect()
     }
 }
 
@@ -46,13 +51,21 @@ impl Progress {
 
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (&self.obstacle, &self.expelled, self.new_key) {
-            (Some(why), ..) => write!(f, "cannot take part: {why}"),
-            (_, None, Some(key)) if self.uses_new_key() => write!(f, "has finished, with the key {key:016x}"),
-            (_, None, _) => f.write_str("is not sealed"),
-            (_, Some(_), None) => f.write_str("is sealed, and has no new key"),
-            (_, Some(_), Some(key)) if self.uses_new_key() => write!(f, "uses the new key {key:016x}"),
-            (_, Some(_), Some(key)) => write!(f, "has installed the new key {key:016x}"),
+        let hosts = match (&self.obstacle, &self.expelled, self.new_key) {
+            (Some(why), ..) => return write!(f, "cannot take part: {why}"),
+            (_, None, Some(key)) if self.uses_new_key() => {
+                return write!(f, "is not sealed; its last replacement ended with the key {key:016x}");
+            }
+            (_, None, _) => return f.write_str("is not sealed"),
+            (_, Some(hosts), _) => hosts,
+        };
+        let against = if hosts.is_empty() { String::new() } else { format!(" against {}", listed(hosts)) };
+        match self.new_key {
+            None => write!(f, "is sealed{against}, and has no new key"),
+            Some(key) if self.uses_new_key() => {
+                write!(f, "is sealed{against}, and uses the new key {key:016x}")
+            }
+            Some(key) => write!(f, "is sealed{against}, and has installed the new key {key:016x}"),
         }
     }
 }

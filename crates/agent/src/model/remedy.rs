@@ -60,7 +60,7 @@ remedies! {
     pending_voters() = "undo the change and run 'systemctl reload villein', or make it on all hosts with the voters stopped, as docs/guides/voters.md describes";
 
     // Encryption
-    missed_rotation() = "on the host that missed the key rotation, copy the keyring file from another member and run 'systemctl restart villein'; if it should stay out, run 'villein force-leave -prune NAME' on a member instead";
+    missed_rotation() = "if that host was removed or stolen, run 'villein force-leave -prune NAME' on a member; if it has only missed a key rotation, copy the keyring file from another member to it, and run 'systemctl restart villein' there";
     locked_out() = "nothing, if that host was removed on purpose; otherwise run 'villein doctor' on it";
     old_key() = "set encrypt_key to the key that 'villein keys -list' shows, or remove it on hosts with a keyring file; then run 'systemctl reload villein'";
     sealed() = "run 'villein expel' to see how far each host is, and take the remaining steps on all";

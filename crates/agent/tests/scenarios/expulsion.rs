@@ -102,17 +102,30 @@ fn step_waits_until_all_hosts_have_taken_the_one_before() {
     );
     assert_has(&obstacles(&mut cluster, 1, request("use")), "no new key");
     take(&mut cluster, &[1], "install");
-    assert_eq!(obstacles(&mut cluster, 1, request("use")), "n3 is sealed, and has no new key");
+    assert_eq!(obstacles(&mut cluster, 1, request("use")), "n3 is sealed against n1, and has no new key");
     assert!(send(&mut cluster, 2, Expel { key: OTHER.into(), ..request("install") }).unwrap().is_done);
     assert_has(&obstacles(&mut cluster, 1, request("use")), "n3 has another new key");
     take(&mut cluster, &[2, 2], "install");
     assert_has(&obstacles(&mut cluster, 1, request("finish")), "does not use the new key yet");
     take(&mut cluster, &[1], "use");
-    assert_has(&obstacles(&mut cluster, 1, request("finish")), "n3 has installed the new key");
-    assert_has(&obstacles(&mut cluster, 2, request("cancel")), "n2 uses the new key");
+    assert_has(
+        &obstacles(&mut cluster, 1, request("finish")),
+        "n3 is sealed against n1, and has installed the new key",
+    );
+    assert_has(
+        &obstacles(&mut cluster, 2, request("cancel")),
+        "n2 is sealed against n1, and uses the new key",
+    );
     take(&mut cluster, &[2], "use");
-    take(&mut cluster, &[1, 2, 1, 2], "finish");
+    cluster.pass(seconds(20));
+    take(&mut cluster, &[1, 1, 2, 2], "finish");
     assert_eq!([keys(&cluster, 0), keys(&cluster, 1), keys(&cluster, 2)], [[OLD], [NEW], [NEW]]);
+
+    // What n3 remembers of this replacement does not count for the next.
+    cluster.pass(seconds(20));
+    take(&mut cluster, &[1], "seal");
+    assert_has(&obstacles(&mut cluster, 2, request("use")), "not sealed");
+    assert_has(&obstacles(&mut cluster, 2, request("finish")), "n2 is sealed for a later replacement");
 }
 
 #[test]

@@ -16,6 +16,9 @@ pub(crate) struct ExpelArgs {
     /// Leave these members behind; they are locked out until they get the new key
     #[arg(long, text = "NAME,...", default_value = "")]
     pub(crate) ignore: Text,
+    /// For seal: go ahead although the other voters have no quorum
+    #[arg(long, switch = false)]
+    pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
     #[arg(words = "[seal [HOST,...] | install | use | finish | cancel]")]

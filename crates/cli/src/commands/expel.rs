@@ -48,6 +48,7 @@ pub(crate) fn run(args: &ExpelArgs, out: &mut impl Write) -> Outcome {
         key,
         ignored: names(&args.ignore).collect(),
         is_forced: args.force && step != b"list",
+        is_confirmed: args.yes,
     };
     let reply = ask(&mut connect(&args.rpc)?, request)?;
     if step == b"list" {
@@ -106,6 +107,13 @@ fn rows(reply: &Expelled) -> String {
 }
 
 fn obstacles(step: &[u8], reply: &Expelled) -> String {
+    if reply.hosts.is_empty() && reply.awaits.is_empty() {
+        return format!(
+            "Nothing has changed, because the other voters have no quorum. From the seal until '{RECOVER}', no duty would run on their \
+             side, and they may lack the last writes, or all.\nIf you can, move the votes first with 'villein voters set'. Otherwise save the keys \
+             with 'villein kv export', and pass -yes on each host."
+        );
+    }
     if reply.hosts.is_empty() {
         return format!(
             "Nothing has changed: still waiting for {}. See 'villein voters', and repeat this step. To go on regardless, pass -force.",
@@ -120,9 +128,9 @@ fn obstacles(step: &[u8], reply: &Expelled) -> String {
             );
         }
         b"seal" => "Correct that, and repeat this step.",
-        b"install" => "Run 'villein expel seal' on them first.",
-        b"use" => "Run 'villein expel install' on them first.",
-        _ => "Run 'villein expel use' on them first.",
+        b"install" => "Each must answer, and have taken the step 'seal'.",
+        b"use" => "Each must answer, and have taken the step 'install'.",
+        _ => "Each must answer, and have taken the step 'use'.",
     };
     format!(
         "Nothing has changed, because these hosts are not ready:\n\n{}\n{remedy} To lock some out instead, pass -ignore=NAME,... to each step.",

@@ -20,6 +20,8 @@ records! {
         pub ignored: Vec<Text> = "Ignored",
         /// Whether to take the step without asking any member.
         pub is_forced: bool = "Force",
+        /// For `seal`: whether to go ahead although the voters lose their quorum.
+        pub is_confirmed: bool = "Confirmed",
     }
 }
 

@@ -73,7 +73,9 @@ fn expulsion_of_the_majority_ends_in_a_recovery(runtime: Runtime) {
     let (survivor, key) = (&hosts[2], keygen(&hosts[2]));
     succeeds(survivor, "kv put kept 1");
     first("its replica has the key", || villein(survivor, "kv get -stale kept"), |got| got.status == Some(0));
-    let sealed = take(|| villein(survivor, "expel seal r1,r2"));
+    let unconfirmed = villein(survivor, "expel seal r1,r2");
+    assert!(unconfirmed.status == Some(1) && unconfirmed.stdout.contains("pass -yes"), "{unconfirmed:?}");
+    let sealed = take(|| villein(survivor, "expel seal r1,r2 -yes"));
     assert!(sealed.stderr.contains("no quorum"), "{sealed:?}");
     take(|| install(survivor, &key));
     succeeds(survivor, "expel use");

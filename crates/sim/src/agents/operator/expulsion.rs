@@ -28,6 +28,7 @@ impl Operator<'_> {
         let list = self.newest_list().expect("the cluster has a store");
         let has_quorum = list.has_quorum(|seat| *seat.name != *name.as_bytes());
         self.hosts.retain(|host| *host != thief);
+        let backup = if has_quorum { None } else { Some(self.export(self.hosts[0])?) };
         self.steady_leader =
             self.hosts.iter().copied().find(|host| has_quorum && self.world.hosts[host.index()].runs_duty());
         self.is_excused = self.steady_leader.is_none();
@@ -37,7 +38,13 @@ impl Operator<'_> {
         }
         for step in ["seal", "install", "use", "finish"] {
             let names = vec![name.as_str().into()];
-            let request = Expel { step: step.into(), names, key: body(&key).key, ..Expel::default() };
+            let request = Expel {
+                step: step.into(),
+                names,
+                key: body(&key).key,
+                is_confirmed: !has_quorum,
+                ..Expel::default()
+            };
             for host in self.shuffled() {
                 let reply = self.take_step(host, &request)?;
                 if step == "seal" && reply.needs_recovery == has_quorum {
@@ -57,9 +64,10 @@ impl Operator<'_> {
         self.pass(FAILURE)?;
         self.check_result(thief, &key, has_quorum)?;
         self.take_down(thief, Operation::PowerLoss(Duration::ZERO));
-        if !has_quorum {
+        if let Some(backup) = backup {
             self.world.count(ENDED_IN_RECOVERY.to_owned());
             self.recover(self.hosts[0])?;
+            self.import(&backup)?;
         }
         self.forget(thief)?;
         self.await_voters()?;
@@ -69,10 +77,6 @@ impl Operator<'_> {
 
     /// Chooses the stolen host, which may have all hosts use a key of its own.
     fn steal(&mut self, all: &[HostId]) -> Verdict<HostId> {
-        // A single pinned voter has the only copy, which would be gone with it.
-        if self.voters()?.pinned.len() == 1 {
-            self.unpin()?;
-        }
         self.await_voters()?;
         let leader = self.voters()?.leader;
         let leader = all.iter().copied().find(|host| *leader == *self.name(*host).as_bytes());

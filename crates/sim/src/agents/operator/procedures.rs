@@ -210,7 +210,7 @@ impl Operator<'_> {
         Ok(())
     }
 
-    pub(super) fn unpin(&mut self) -> Verdict {
+    fn unpin(&mut self) -> Verdict {
         if self.voters()?.pinned.is_empty() { Ok(()) } else { self.set_voters("auto", Vec::new()) }
     }
 

@@ -40,6 +40,8 @@ pub(super) struct Expulsion {
 struct Running {
     client: RequestId,
     step: Step,
+    /// It would cost the quorum, and the operator has yet to hear that.
+    needs_confirmation: bool,
     /// The fan-out that it waits for, and the members that it is about.
     survey: Option<(u64, Vec<Member>)>,
     /// The first one is being written, once the survey is over.
@@ -76,18 +78,33 @@ impl Expulsion {
             Some(Write::Seal(seal)) => seal.as_ref(),
             _ => self.seal(),
         };
-        let stolen = stolen.and_then(Seal::expelled).unwrap_or_default();
+        // After the last step, a name may belong to a rebuilt host again.
+        let is_stolen = |name: &Text| {
+            stolen.is_some_and(|seal| !seal.is_finished)
+                || !cx.node.member(name).is_some_and(|member| is_present(&member, cx.node))
+        };
+        let stolen: Vec<Text> =
+            stolen.map(Seal::names).unwrap_or_default().into_iter().filter(is_stolen).collect();
         let absent = [&stolen[..], &request.ignored].concat();
         let needs_recovery = lacks_quorum_without(&absent, cx.voters);
         let seated: Vec<Text> = stolen.iter().filter(|name| cx.voters.has_seat(name)).cloned().collect();
         let mut reply = Expelled { needs_recovery, names: stolen, ..Expelled::default() };
-        let is_checked = !request.is_forced && (!writes.is_empty() || step == Step::List);
+        let is_checked =
+            !request.is_forced && (!writes.is_empty() || matches!(step, Step::List | Step::Finish));
+        let needs_confirmation = matches!(step, Step::Seal(..)) && needs_recovery && !request.is_confirmed;
         // After the last step, nothing would ask for these seats any more.
         if is_checked && matches!(step, Step::Install(_)) && !seated.is_empty() && !needs_recovery {
             reply.awaits = format!("{} to lose its vote", listed(&seated)).into();
         }
         let survey = is_checked.then(|| survey(&absent, cx));
-        self.running = Some(Box::new(Running { client, step, survey, writes: writes.into(), reply }));
+        self.running = Some(Box::new(Running {
+            client,
+            step,
+            needs_confirmation,
+            survey,
+            writes: writes.into(),
+            reply,
+        }));
         if !is_checked {
             self.write_next(files, cx);
         }
@@ -110,7 +127,7 @@ impl Expulsion {
         let own = steps::progress(self.seal(), cx);
         let Some(running) = &mut self.running else { return };
         let Some((_, members)) = running.survey.take_if(|(awaited, _)| *awaited == number) else { return };
-        let Running { step, reply, .. } = &mut **running;
+        let Running { step, reply, needs_confirmation, .. } = &mut **running;
         let row = |member: Member| {
             let text = match progress_of(&member, answers, cx) {
                 Ok(theirs) => step.objection(&own, &theirs)?,
@@ -124,7 +141,7 @@ impl Expulsion {
         if *step == Step::List {
             reply.hosts.insert(cx.node.name().into(), own.to_string().into());
         }
-        if reply.hosts.is_empty() && reply.awaits.is_empty() {
+        if reply.hosts.is_empty() && reply.awaits.is_empty() && !*needs_confirmation {
             self.write_next(files, cx);
         } else {
             self.reply(false, cx);

@@ -63,8 +63,8 @@ impl Step {
         match (self, open, new_key) {
             (Step::List, ..) | (Step::Cancel, None, _) => Ok(Vec::new()),
             (Step::Seal(hosts, is_forced), ..) => seal(hosts, *is_forced, open, cx),
-            (Step::Install(key), _, Some(new_key)) if **key == *new_key => Ok(Vec::new()),
-            (Step::Use | Step::Finish, None, _) if own.uses_new_key() => Ok(Vec::new()),
+            (Step::Install(key), Some(_), Some(new_key)) if **key == *new_key => Ok(Vec::new()),
+            (Step::Finish, None, _) if own.uses_new_key() => Ok(Vec::new()),
             (_, None, _) => {
                 Err("this host is not sealed: run 'villein expel seal HOST' on all hosts first".to_owned())
             }
@@ -109,6 +109,11 @@ impl Step {
             }
             Step::Install(_) => theirs.expelled.is_some(),
             Step::Use => theirs.new_key == own.new_key,
+            Step::Finish
+                if theirs.expelled.is_some() && own.expelled.is_none() && theirs.new_key != own.new_key =>
+            {
+                return Some("is sealed for a later replacement, which this host has not begun".to_owned());
+            }
             Step::Finish => theirs.primary_key == own.primary_key,
             Step::Cancel => Some(theirs.primary_key) != own.new_key,
         };
