@@ -118,7 +118,9 @@ fn floating_address_survives_the_expulsion_of_the_stores_leader() {
         serde_json::from_str(&site.on("m4", "/villein voters -format=json")).expect("it is JSON");
     let stolen = voters["leader"].as_str().expect("there is one");
     let others: Vec<&str> = all.iter().copied().filter(|machine| *machine != stolen).collect();
-    others.iter().for_each(|machine| offer_address(site, machine));
+    for machine in &others {
+        offer_address(site, machine);
+    }
     site.until("m4", &format!("busybox wget -qO- http://{}100/health", site.subnet()));
     site.on(stolen, "/villein keys -install=$(/villein keygen)");
     site.on(stolen, "systemd-run sh -c 'while :; do /villein keys -list >>/root/seen; sleep 0.2; done'");
