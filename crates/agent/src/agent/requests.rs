@@ -33,7 +33,7 @@ impl Agent {
                 self.read_config(Some((id, EnrollmentChange::Encrypt(body.key.to_vec().into()))), out);
             }
             Body::Reset => self.read_config(Some((id, EnrollmentChange::Reset)), out),
-            Body::Expel(body) => self.send(cluster::Input::Expel(id, body.into()), out),
+            Body::Expel(body) => self.send(cluster::Input::Expel(id, body.into(), self.abstains()), out),
             Body::Drain(body) => self.send(health::Input::DrainHost(id, drain(body.off, body.seconds)), out),
             Body::DrainService(body) => {
                 self.send(health::Input::DrainService(id, &body.name, drain(body.off, body.seconds)), out);

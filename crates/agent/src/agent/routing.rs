@@ -91,14 +91,16 @@ impl Agent {
         if owner == CallOwner::Store {
             return self.send_to_store(store::Input::Call(call, news), out);
         }
+        if owner == CallOwner::Expulsion {
+            return self.send(cluster::Input::Call(call, news, self.abstains()), out);
+        }
         if owner == CallOwner::Catalog {
             return self.on_catalog_call(call, news, out);
         }
         with_cx!(self, out, |cx| match owner {
-            CallOwner::Catalog | CallOwner::Store => {}
+            CallOwner::Catalog | CallOwner::Store | CallOwner::Expulsion => {}
             CallOwner::Duties => self.features.handle(duties::Input::Call(call, news), cx),
             CallOwner::Exec => self.features.handle(exec::Input::Call(call, news), cx),
-            CallOwner::Expulsion => self.features.handle(cluster::Input::Call(call, news), cx),
             CallOwner::FanOut => self.fan_outs.on_call(call, news, cx),
             CallOwner::Doctor => self.ops.doctor.on_call(call, news, cx),
             CallOwner::Drain => self.ops.drain.on_call(call, news, cx),

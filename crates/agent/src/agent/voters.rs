@@ -19,6 +19,12 @@ impl Agent {
         self.send(input, out);
     }
 
+    /// Whether this host is a voter that cannot grant a lease yet.
+    pub(super) fn abstains(&self) -> bool {
+        let status = self.features.duties.report().lease_status(self.clock.now);
+        status.votes && !status.is_ready
+    }
+
     pub(super) fn on_voters(&mut self, voters: Voters, out: &mut Outbox) {
         if let Some(news) = voters.news(&self.voters) {
             self.log(Level::Info, "agent", &escape::line(news.as_bytes()), out);

@@ -124,8 +124,8 @@ pub(crate) enum PeerMessage<'a> {
     Proof(#[serde(serialize_with = "raw")] &'a [u8]),
     /// Say how far you are in replacing the key. Earlier releases hang up.
     AskReplacement,
-    /// The answer to that.
-    Replacement(Progress),
+    /// The answer to that, and whether this host is a voter that cannot grant a lease yet.
+    Replacement(Progress, bool),
 }
 
 /// A duty in the configuration of a host, or a lock that is stuck there.

@@ -134,7 +134,10 @@ fn sealed_host_takes_no_part_in_key_operations_also_after_a_restart() {
     take(&mut cluster, &[1], "seal");
     kill(&mut cluster, 1);
     let sealed = start(&mut cluster, 2, &settings(), Some(1));
-    cluster.pass(seconds(5));
+    cluster.pass(seconds(2));
+    let early = send(&mut cluster, 2, request("seal")).unwrap();
+    assert!(!early.is_done && early.awaits == "the voter n2 to grant leases", "{early:?}");
+    cluster.pass(seconds(3));
     assert_has(&change_keys(&mut cluster, 0, &install(OTHER)).unwrap_err(), "nodes reported");
     assert_eq!(
         (keys(&cluster, sealed), keys(&cluster, 2)),

@@ -84,10 +84,10 @@ pub(crate) enum Input<'a> {
     /// A client asks for a join token.
     Token(RequestId),
     Enroll(RequestId, &'a EnrollmentChange),
-    /// A client takes a step of replacing the key.
-    Expel(RequestId, Box<Expel>),
+    /// A client takes a step of replacing the key. Here and below, the flag says whether this host's voter abstains.
+    Expel(RequestId, Box<Expel>, bool),
     /// Another agent asks how far this one is with that.
-    Call(StreamId, &'a CallNews),
+    Call(StreamId, &'a CallNews, bool),
     Answers(u64, &'a Answers),
     /// The duties of this host have stopped, or are left to the next agent.
     DutiesStopped,
@@ -209,11 +209,11 @@ impl Cluster {
             Input::Leave(client) => self.lifecycle.on_leave_wanted(client, cx),
             Input::Token(client) => cx.respond(client, enrollment::token(cx)),
             Input::Enroll(client, change) => self.enroll(client, change, cx),
-            Input::Expel(client, request) => match self.check_steady() {
-                Ok(()) => self.expulsion.begin(client, &request, &mut self.persistence, cx),
+            Input::Expel(client, request, abstains) => match self.check_steady() {
+                Ok(()) => self.expulsion.begin(client, &request, abstains, &mut self.persistence, cx),
                 Err(why) => cx.respond(client, Response::Done(Err(why))),
             },
-            Input::Call(call, news) => self.expulsion.on_call(call, news, cx),
+            Input::Call(call, news, abstains) => self.expulsion.on_call(call, news, abstains, cx),
             Input::Answers(number, answers) => {
                 self.expulsion.on_answers(number, answers, &mut self.persistence, cx);
             }

@@ -66,6 +66,7 @@ impl Expulsion {
         &mut self,
         client: RequestId,
         request: &Expel,
+        abstains: bool,
         files: &mut Persistence,
         cx: &mut Cx<'_>,
     ) {
@@ -96,6 +97,9 @@ impl Expulsion {
         if is_checked && matches!(step, Step::Install(_)) && !seated.is_empty() && !needs_recovery {
             reply.awaits = format!("{} to lose its vote", listed(&seated)).into();
         }
+        if is_checked && abstains {
+            await_voter(&step, cx.node.name(), &mut reply);
+        }
         let survey = is_checked.then(|| survey(&absent, cx));
         self.running = Some(Box::new(Running {
             client,
@@ -110,9 +114,9 @@ impl Expulsion {
         }
     }
 
-    pub(super) fn on_call(&self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+    pub(super) fn on_call(&self, call: StreamId, news: &CallNews, abstains: bool, cx: &mut Cx<'_>) {
         if let CallNews::Heard { .. } = news {
-            cx.send(call, &PeerMessage::Replacement(steps::progress(self.seal(), cx)));
+            cx.send(call, &PeerMessage::Replacement(steps::progress(self.seal(), cx), abstains));
             cx.hang_up(call);
         }
     }
@@ -130,14 +134,20 @@ impl Expulsion {
         let Running { step, reply, needs_confirmation, .. } = &mut **running;
         let row = |member: Member| {
             let text = match progress_of(&member, answers, cx) {
-                Ok(theirs) => step.objection(&own, &theirs)?,
+                Ok((theirs, abstains)) => {
+                    if abstains {
+                        await_voter(step, &member.name, reply);
+                    }
+                    step.objection(&own, &theirs)?
+                }
                 // It cannot read this host, or has never taken part.
                 Err(_) if *step == Step::Cancel => return None,
                 Err(why) => why,
             };
             Some((member.name, text.into()))
         };
-        reply.hosts = members.into_iter().filter_map(row).collect::<BTreeMap<Text, Text>>();
+        let hosts: BTreeMap<Text, Text> = members.into_iter().filter_map(row).collect();
+        reply.hosts = hosts;
         if *step == Step::List {
             reply.hosts.insert(cx.node.name().into(), own.to_string().into());
         }
@@ -189,6 +199,13 @@ impl Expulsion {
     }
 }
 
+/// A seal takes the stolen hosts out of the quorum, so it waits for a voter that abstains after a boot.
+fn await_voter(step: &Step, voter: &[u8], reply: &mut Expelled) {
+    if matches!(step, Step::Seal(..)) && !reply.needs_recovery {
+        reply.awaits = format!("the voter {} to grant leases", escape::line(voter)).into();
+    }
+}
+
 /// Asks all other members that are expected back, also those that seem to have failed: a thief can make them look so.
 fn survey(absent: &[Text], cx: &mut Cx<'_>) -> (u64, Vec<Member>) {
     let counts = |member: &Member| {
@@ -203,10 +220,10 @@ fn survey(absent: &[Text], cx: &mut Cx<'_>) -> (u64, Vec<Member>) {
 }
 
 /// `Err` says why there is no answer.
-fn progress_of(member: &Member, answers: &Answers, cx: &Cx<'_>) -> Result<Progress, String> {
+fn progress_of(member: &Member, answers: &Answers, cx: &Cx<'_>) -> Result<(Progress, bool), String> {
     let answer = answers.get(&member.name).and_then(|answer| answer.as_ref().ok());
     match answer.and_then(|body| PeerMessage::decode(body)) {
-        Some(PeerMessage::Replacement(progress)) => Ok(progress),
+        Some(PeerMessage::Replacement(progress, abstains)) => Ok((progress, abstains)),
         _ if !is_present(member, cx.node) => Err("does not answer: start its agent".to_owned()),
         _ if !member.versions.take_calls() => {
             Err("cannot take part: it runs Serf or an old Villein".to_owned())
