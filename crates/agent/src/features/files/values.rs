@@ -99,7 +99,12 @@ impl Cache {
             slot.outcome = Some(outcome);
         }
         // After a failure, a plain read shows whether it is over. So a key without a watch is polled.
-        slot.index = slot.found().filter(|_| slot.failure.is_none()).map(|found| found.index);
+        slot.index = match (slot.found(), slot.failure) {
+            (Some(found), None) => Some(found.index),
+            (Some(_), Some(_)) | (None, Some((_, Error::Exceeds(_)))) => None,
+            // Any result differs from none, so this read does not wait either.
+            (None, _) => Some(0),
+        };
     }
 
     /// `None` if no value of this scope is cached. Otherwise, since when and why it cannot be refreshed, if that is so.
