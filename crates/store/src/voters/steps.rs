@@ -157,9 +157,23 @@ impl Reconfiguration {
 
     /// The chosen hosts that cannot vote yet.
     fn awaited_hosts(&self, target: &[Candidate<'_>], view: &View<'_>) -> Vec<Text> {
-        let can_vote =
-            |one: &Candidate<'_>| one.votes() || one.seat.is_some_and(|seat| self.is_ready(seat, view));
+        let grants = |seat: &Seat| self.is_up(seat, view.now) && !self.abstains(seat, view);
+        // A voter that has just booted may stay a voter, but the leases must not come to depend on it.
+        let would_stop_leases = view.list.lease_spare(grants).is_some()
+            && view.list.spare(|seat| is_chosen(seat, target), grants).is_none();
+        let can_vote = |one: &Candidate<'_>| match one.seat {
+            Some(seat) if one.votes() => !(would_stop_leases && self.abstains(seat, view)),
+            Some(seat) => self.is_ready(seat, view),
+            None => false,
+        };
         target.iter().filter(|one| !can_vote(one)).map(|one| one.name.clone()).collect()
+    }
+
+    /// Whether the agent of a seat has said that it grants no lease yet.
+    fn abstains(&self, seat: &Seat, view: &View<'_>) -> bool {
+        // An adoption changes no quorum, and a host that has lost its file votes only afterwards.
+        view.list.phase != Phase::Adopting
+            && self.contacts.of_seat(seat).is_some_and(|report| !report.lease_status.is_ready)
     }
 
     /// The place of the seat that is promoted or demoted next; `None` if the log's voters are the target.
@@ -205,9 +219,7 @@ impl Reconfiguration {
         let has_caught_up = self.is_up(seat, view.now) && view.has_matched(seat, peer.seated);
         // An agent without the seat on its disk may still give up its replica ID.
         let keeps_its_id = self.has_stored(seat, report, view);
-        // An adoption changes no quorum, and a host that has lost its file votes only afterwards.
-        let can_grant = report.lease_status.is_ready || view.list.phase == Phase::Adopting;
-        has_caught_up && keeps_its_id && can_grant
+        has_caught_up && keeps_its_id && !self.abstains(seat, view)
     }
 }
 

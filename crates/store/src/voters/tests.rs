@@ -184,6 +184,20 @@ fn pin_of_a_voter_is_refused_once_it_is_silent() {
 }
 
 #[test]
+fn voters_shrink_only_to_hosts_that_grant_leases() {
+    for is_ready in [false, true] {
+        let mut leader = Leader::new(&["a", "b", "c"], &[]);
+        for host in ["a", "b", "c"] {
+            let mut report = leader.healthy_report(host);
+            report.lease_status.is_ready = is_ready || host != "a";
+            leader.report(host, report);
+        }
+        leader.list.pins = vec!["a".into()];
+        assert_eq!(leader.step().is_some(), is_ready);
+    }
+}
+
+#[test]
 fn upgrade_needs_every_replica_to_answer_and_support_it() {
     let supported =
         |leader: &mut Leader| leader.run(|reconfiguration, view| reconfiguration.supported_version(view));
