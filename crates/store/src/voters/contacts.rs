@@ -39,6 +39,8 @@ struct Contact {
     /// Since when a change of voters has been waiting for this host.
     awaited_since: Option<Instant>,
     passed_over_until: Instant,
+    /// Its host has come back since the contact began.
+    has_returned: bool,
 }
 
 impl Contact {
@@ -70,6 +72,11 @@ impl Contacts {
     /// The last answer of the agent that has this seat, however old.
     pub(super) fn of_seat(&self, seat: &Seat) -> Option<&HostReport> {
         self.0.get(&seat.name)?.report.as_ref().filter(|report| report.id == Some(seat.id))
+    }
+
+    /// Whether the host of a seat has come back, and has not said yet that it still has that replica.
+    pub(super) fn may_be_rebuilt(&self, seat: &Seat) -> bool {
+        self.0.get(&seat.name).is_some_and(|contact| contact.has_returned) && self.of_seat(seat).is_none()
     }
 
     /// The replica that a host runs because it was invited to.
@@ -142,15 +149,20 @@ impl Contacts {
     /// Forgets what a host has said before it came back.
     pub(super) fn on_return(&mut self, host: &Text) {
         if let Some(contact) = self.0.get_mut(host) {
-            *contact = Contact { passed_over_until: contact.passed_over_until, ..Contact::default() };
+            *contact = Contact {
+                passed_over_until: contact.passed_over_until,
+                has_returned: true,
+                ..Contact::default()
+            };
         }
     }
 
     /// Forgets old answers.
     pub(super) fn expire(&mut self, view: &View<'_>) {
         let fresh = FRESH + FRESH_PER_HOST * view.hosts.len() as u32;
-        self.0.retain(|_, contact| {
+        self.0.retain(|host, contact| {
             view.now < contact.passed_over_until
+                || contact.has_returned && view.list.seats.iter().any(|seat| seat.name == *host)
                 || contact.asked.is_some_and(|asked| view.now.since(asked) < fresh)
         });
     }

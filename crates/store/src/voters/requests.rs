@@ -115,8 +115,9 @@ impl Reconfiguration {
     }
 
     fn progress(&self, details: ProgressDetails, view: &View<'_>) -> Progress {
-        let silent =
-            view.list.seats.iter().filter(|seat| seat.role != Role::Survivor && !self.is_up(seat, view.now));
+        // A host can be rebuilt before its old replica has been silent for long enough to count as down.
+        let is_down = |seat: &Seat| !self.is_up(seat, view.now) || self.contacts.may_be_rebuilt(seat);
+        let silent = view.list.seats.iter().filter(|seat| seat.role != Role::Survivor && is_down(seat));
         Progress {
             silent: silent.map(|seat| (seat.id, self.silence(seat, view.now))).collect(),
             step: self.step.clone(),

@@ -174,6 +174,21 @@ fn description_names_only_the_silent_replicas() {
 }
 
 #[test]
+fn voter_that_has_returned_is_up_only_once_it_reports_its_replica() {
+    let mut leader = Leader::new(&["a", "b", "c"], &[]);
+    let silent = |leader: &mut Leader| {
+        leader.ask(Request::Describe).and_then(Result::ok).map(|progress| progress.silent.len())
+    };
+    leader.reconfiguration.on_return(&"c".into());
+    leader.step();
+    assert_eq!(silent(&mut leader), Some(1));
+    for (replica, expected) in [(None, 1), (Some(id("c")), 0)] {
+        leader.report("c", HostReport { id: replica, ..leader.healthy_report("c") });
+        assert_eq!(silent(&mut leader), Some(expected));
+    }
+}
+
+#[test]
 fn pin_of_a_voter_is_refused_once_it_is_silent() {
     let mut leader = Leader::new(&["a", "b", "c"], &[]);
     let pin = || Request::Pin(vec!["c".into()]);
