@@ -2,6 +2,7 @@
 
 mod digests;
 mod large_reads;
+mod pings;
 mod released;
 mod responses;
 mod salvage;

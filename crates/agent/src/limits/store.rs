@@ -2,13 +2,21 @@
 
 use villein_core::time::Duration;
 
-/// Bytes of a message about the store that travels in a datagram. It is not fragmented on usual networks.
-pub(crate) const STORE_DATAGRAM: usize = 1200;
+/// Datagrams with parts of answers that are sent together, and the pause before the next ones: about 120 Mbit/s. They fit into
+/// the usual send buffer of a socket.
+pub(crate) const STORE_PARTS_PACE: (usize, Duration) = (64, Duration::from_millis(5));
 
-/// Calls for longer messages that stay open in each direction, beside those with replicas.
+/// Time after an agent's last question for which its answer is kept. One that waits asks every second.
+pub(crate) const STORE_ANSWER_WANTED: Duration = Duration::from_millis(2500);
+
+/// Calls for longer messages that stay open in each direction, beside those with replicas and the slow ones.
 pub(crate) const STORE_CALLS: usize = 16;
 
-/// Bytes in one of them that may be unacknowledged, that may wait for it, and that may wait for all.
+/// Time after which such a call is slow, and makes way for the next one; and the number of slow calls at which no more begin.
+pub(crate) const STORE_CALL_TURN: Duration = Duration::from_secs(1);
+pub(crate) const STORE_SLOW_CALLS: usize = 96;
+
+/// Bytes in one call that may be unacknowledged, that may wait for it, and that may wait for all.
 pub(crate) const STORE_WINDOW: usize = 1 << 20;
 pub(crate) const STORE_QUEUE: [usize; 2] = [4 << 20, 32 << 20];
 

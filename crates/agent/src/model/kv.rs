@@ -72,6 +72,9 @@ pub fn describe(error: Error) -> String {
         Error::LeaderStalled => {
             "the store's leader answers, but has not completed the request: a disk may be slow, or TCP blocked; see 'villein status'"
         }
+        Error::Undelivered => {
+            "a voter answers, but its result has not arrived: TCP to this host may be blocked, or many hosts are fetching a large value; see 'villein doctor'"
+        }
         Error::NotUpgraded => {
             return format!(
                 "the key is too long: the limit is {} bytes until all voters are up and run Villein 0.6 or later, as 'villein status' shows. A longer key then rules out their rollback to 0.5",

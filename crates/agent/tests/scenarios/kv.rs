@@ -303,7 +303,7 @@ fn large_values_reach_new_voters_and_readers() {
 #[ignore = "slow"]
 fn more_hosts_than_calls_write_and_read_long_values_at_once() {
     let cluster = &mut initialized(&[vec![json!({})], vec![json!({"voter": false}); 24]].concat());
-    let value = "x".repeat(4000);
+    let value = "x".repeat(20_000);
     for (method, body, expected) in [("PUT", &*value, "true"), ("GET", "", &*value)] {
         let clients: Vec<_> =
             (0..75).map(|key| begin(cluster, key % 25, &format!("{method} kv/{key}?raw"), body)).collect();
@@ -335,6 +335,32 @@ fn voter_with_a_slow_disk_is_a_problem_until_it_catches_up() {
     cluster.hosts[2].log_delay = seconds(0);
     cluster.pass(seconds(11));
     assert_eq!(problems(cluster, 1), "");
+}
+
+#[test]
+fn files_follow_their_key_whichever_follower_falls_behind() {
+    let cluster = &mut three_voters_and(&vec![load_balancer("{{ kv('a', '') }}"); 4]);
+    for follower in [1, 2] {
+        // The load balancers have returned to their favourite voters by then.
+        cluster.pass(seconds(25));
+        cluster.hosts[follower].log_delay = seconds(20);
+        put(cluster, "a", &follower.to_string());
+        cluster.pass(seconds(7));
+        assert_eq!([3, 4, 5, 6].map(|at| file(cluster, at)).concat(), follower.to_string().repeat(4));
+        cluster.hosts[follower].log_delay = seconds(0);
+    }
+}
+
+#[test]
+fn host_that_takes_no_tcp_gets_a_certificate_and_an_error_for_a_longer_value() {
+    let cluster = &mut initialized(&[json!({}), json!({"voter": false})]);
+    put(cluster, "certificate", &"x".repeat(8000));
+    put(cluster, "bundle", &"x".repeat(80_000));
+    cluster.hosts[1].is_firewalled = true;
+    assert_eq!(ask(cluster, 1, "GET kv/certificate?raw", "").body.len(), 8000);
+    cluster.pass(seconds(11));
+    assert_has(&ask(cluster, 1, "GET kv/bundle?stale", "").body, "TCP to this host may be blocked");
+    assert_eq!(ask(cluster, 1, "GET kv/certificate?raw&stale", "").body.len(), 8000);
 }
 
 #[test]

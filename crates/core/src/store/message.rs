@@ -2,7 +2,7 @@
 //!
 //! Each carries the version of its sender's list, so any contact shows who is behind. All may be lost, repeated or reordered.
 
-use super::kv::{Answers, Asks};
+use super::kv::{self, Answers, Asks};
 use super::list::{ListVersion, ReplicaId, VoterList};
 use super::pipe::{Status, UnownedLog};
 use super::{LogVersion, appended};
@@ -42,6 +42,18 @@ pub enum Body {
     Answers(Answers),
     /// Has an agent that reports a divergence forget it. It answers like a `ReportRequest`.
     Dismiss(u64),
+    /// Only to an agent that [takes parts](Asks::takes_parts).
+    Part(Part),
+}
+
+/// A piece of the encoding of [`Answers`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Part {
+    /// The same number in all parts of one message.
+    pub message: u64,
+    pub index: u8,
+    pub count: u8,
+    pub bytes: Text,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -208,6 +220,11 @@ impl Envelope {
         let is_valid = match &envelope.body {
             Body::List(list) => list.is_valid() && envelope.version == Some(list.version),
             Body::Found(_, list) => list.is_valid(),
+            Body::Part(Part { index, count, bytes, .. }) => {
+                index < count
+                    && usize::from(*count) <= kv::limits::PARTS
+                    && bytes.len() <= kv::limits::DATAGRAM
+            }
             Body::HostReport(report) | Body::ReportResponse(_, report) => {
                 let has_valid_log = report.details.unowned_log.as_ref().is_none_or(|log| log.is_valid());
                 report.lease_status.is_valid() && report.id != Some(0) && has_valid_log

@@ -19,7 +19,7 @@ pub use crate::lease::managed::{LeaseStatus, adopt, lease_status, resume_leases,
 pub use link::{Action, Command, Config, DepartureKind, Input, Link, Local, Note, Outcome, Recovery};
 pub use list::{ListVersion, LogId, Phase, ReplicaId, Role, SEATS, Seat, VoterList, are_related};
 pub use message::{
-    Body, Envelope, HostDetails, HostReport, Intent, Margin, Poll, Progress, ProgressDetails, Refusal,
+    Body, Envelope, HostDetails, HostReport, Intent, Margin, Part, Poll, Progress, ProgressDetails, Refusal,
     Request, StaticList, Step,
 };
 pub use pipe::{Frames, Host, Open, Position, Status, ToAgent, ToReplica, UnownedLog, frame};

@@ -5,8 +5,8 @@ mod released;
 
 use super::kv;
 use villein_core::internal::store::{
-    Body, Divergence, Envelope, Frames, HostDetails, HostReport, ListVersion, LogId, LogVersion, Phase, Poll,
-    Progress, ProgressDetails, Refusal, Request, Role, SEATS, Seat, Stored, ToAgent, VoterList, encode,
+    Body, Divergence, Envelope, Frames, HostDetails, HostReport, ListVersion, LogId, LogVersion, Part, Phase,
+    Poll, Progress, ProgressDetails, Refusal, Request, Role, SEATS, Seat, Stored, ToAgent, VoterList, encode,
     frame,
 };
 use villein_core::rng::Rng;
@@ -49,7 +49,7 @@ fn stored(list: VoterList) -> Stored {
     Stored { owner: "a".into(), id: Some(9), list: Some(list), since: 10, divergence: None }
 }
 
-fn random_envelopes(rng: &mut Rng) -> [Envelope; 12] {
+fn random_envelopes(rng: &mut Rng) -> [Envelope; 13] {
     let op = kv::Op { value: random_bytes(rng).into(), ..kv::Op::new(kv::Verb::Cas(rng.u64()), "a".into()) };
     let write = kv::Ask::Write(kv::Write { floor: 1, after: 2, change: kv::Change::Transaction(vec![op]) });
     let items = vec![
@@ -73,7 +73,9 @@ fn random_envelopes(rng: &mut Rng) -> [Envelope; 12] {
         Body::Found(rng.u64(), random_list(rng)),
         Body::Request(rng.u64(), Request::Evict(random_bytes(rng).into())),
         Body::Response(rng.u64(), Err(Refusal::Count)),
+        Body::Part(Part { message: 1, index: 0, count: 2, bytes: "part".into() }),
         Body::Asks(kv::Asks {
+            takes_parts: false,
             run: rng.u64(),
             asks: vec![(1, write), (2, kv::Ask::Ping(vec![kv::ListedWatch { number: 3, index: None }]))],
         }),
@@ -110,7 +112,9 @@ fn appended_fields_follow_the_released_bytes() {
     let answers = |details| {
         Body::Answers(kv::Answers { run: 1, leads: None, applied: 2, answers: Vec::new(), details })
     };
+    let asks = |takes_parts| Body::Asks(kv::Asks { run: 1, asks: Vec::new(), takes_parts });
     for (released, extended) in [
+        (asks(false), asks(true)),
         (
             report(HostDetails::default()),
             report(HostDetails { supports: version, has_divergence: true, ..HostDetails::default() }),

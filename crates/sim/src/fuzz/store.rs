@@ -6,7 +6,8 @@ use super::{Progress, SEPARATOR, pieces};
 use villein_agent::internal::features::cached_values;
 use villein_core::internal::store::{
     Action, Body, Config, Envelope, Frames, HostReport, Input, LeaseStatus, Link, ListVersion, Local, LogId,
-    Open, Phase, Poll, Role, Seat, Stored, ToAgent, ToReplica, VoterList, encode, frame, kv, resume_leases,
+    Open, Part, Phase, Poll, Role, Seat, Stored, ToAgent, ToReplica, VoterList, encode, frame, kv,
+    resume_leases,
 };
 use villein_core::lease::Past;
 use villein_core::time::{Duration, Instant};
@@ -147,7 +148,7 @@ fn asks() -> Body {
         kv::Ask::Renew(1),
         kv::Ask::Ping(vec![kv::ListedWatch { number: 1, index: Some(1) }]),
     ];
-    Body::Asks(kv::Asks { run: 1, asks: (1..).zip(asks).collect() })
+    Body::Asks(kv::Asks { run: 1, asks: (1..).zip(asks).collect(), takes_parts: true })
 }
 
 fn give(link: &mut Link, now: Instant, input: Input<'_>) {
@@ -219,6 +220,7 @@ pub(super) fn seeds(voter_file: &[u8], log: &[u8]) -> Vec<Vec<u8>> {
     let bodies = [
         Body::List(list.clone()),
         Body::Poll(Poll { invites: true, keeps: false }),
+        Body::Part(Part { message: 1, index: 0, count: 2, bytes: "part".into() }),
         Body::ReportRequest(1),
         Body::HostReport(HostReport::default()),
         Body::Found(1, list.clone()),

@@ -299,6 +299,11 @@ impl World {
                 Action::Send { to, bytes } | Action::SendInOrder { to, bytes } => {
                     self.send(at, &to, false, bytes);
                 }
+                Action::SendAnswers { to, messages, .. } => {
+                    for bytes in messages {
+                        self.send(at, &to, false, bytes);
+                    }
+                }
                 Action::Broadcast(bytes) => self.broadcast(at, false, &bytes),
                 Action::Save(file) => {
                     assert!(self.agent(at).saving.replace(file).is_none(), "writes do not overlap");

@@ -19,10 +19,12 @@ use villein_core::internal::store::kv::{
 };
 use villein_core::internal::store::{LogVersion, encode};
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 
 /// Weight of the writes that are not applied yet, and of the questions that wait for the next confirmation.
 const BACKLOG: usize = 16 << 20;
+/// Time for which one confirmation answers all pings. It only decides when a watch gives up, so it may be this old.
+const CONFIRMED: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Service {
@@ -54,6 +56,8 @@ struct Leader {
     /// The round whose `ReadIndex` request is under way, and the questions that have arrived since it began.
     confirming: Round,
     next: Round,
+    /// When the last round was confirmed.
+    confirmed_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -108,6 +112,12 @@ impl Leader {
         Some(host)
     }
 
+    /// The answer to a ping tells the agent that the store has a quorum.
+    fn must_confirm(&self, ask: &Ask, now: Instant) -> bool {
+        let is_confirmed = self.confirmed_at.is_some_and(|at| now.since(at) < CONFIRMED);
+        ask.needs_leader() || matches!(ask, Ask::Ping(_)) && !is_confirmed
+    }
+
     /// Takes the questions that a quorum has confirmed, once the state has all that was committed before.
     fn take_confirmed(&mut self, applied: u64) -> Round {
         let is_ready = self.confirming.read_index.is_some_and(|index| index <= applied);
@@ -139,7 +149,7 @@ impl Service {
     pub(crate) fn on_asks(
         &mut self,
         host: &Text,
-        Asks { run, asks }: Asks,
+        Asks { run, asks, .. }: Asks,
         node: &mut RawNode<Log>,
         now: Instant,
     ) {
@@ -166,8 +176,7 @@ impl Service {
                 (Ask::Upgrade(version), Some(_)) => {
                     self.upgrade_requests.push(UpgradeRequest { host: host.clone(), ticket, version });
                 }
-                // The answer to a ping tells the agent that the store has a quorum.
-                (ask, Some(leader)) if ask.needs_leader() || matches!(ask, Ask::Ping(_)) => {
+                (ask, Some(leader)) if leader.must_confirm(&ask, now) => {
                     // The client is alive, however long the confirmation takes.
                     if let Ask::Renew(id) = ask {
                         leader.timers.postpone(id, now);
@@ -298,6 +307,9 @@ impl Service {
         self.leader.take_if(|leader| leader.term != term);
         let leader = self.leader.get_or_insert_with(|| Leader { term, ..Leader::default() });
         let confirmed = leader.take_confirmed(state.index);
+        if !confirmed.questions.is_empty() {
+            leader.confirmed_at = Some(now);
+        }
         if takes_entries(node) {
             let ended = leader.timers.ended_delays(&state.data, now);
             propose(node, ended);

@@ -27,7 +27,7 @@ impl Replica {
                     leads: self.service.leads(),
                     applied: self.log().applied(),
                     answers: Vec::new(),
-                    details: self.details(),
+                    details: self.details(now),
                 };
                 return out.push(Action::ToAgent(ToAgent::Answers { to: host, answers }));
             }
@@ -68,7 +68,7 @@ impl Replica {
     pub(super) fn send_answers(&mut self, now: Instant, out: &mut Vec<Action>) {
         let raft = &self.node.raft;
         self.relay.follow(raft.term, raft.leader_id, now);
-        for (host, answers) in self.service.take_answers(self.log().applied(), self.details()) {
+        for (host, answers) in self.service.take_answers(self.log().applied(), self.details(now)) {
             let follower = self.relay.via(answers.run).filter(|via| *via != self.header.id);
             match follower {
                 Some(follower) => {
@@ -140,13 +140,20 @@ impl Replica {
         }
     }
 
-    fn details(&self) -> ReplicaDetails {
+    fn details(&self, now: Instant) -> ReplicaDetails {
         let raft = &self.node.raft;
         // A learner never campaigns, so it does not forget a dead leader.
         let follows =
             ![raft::INVALID_ID, raft.id].contains(&raft.leader_id) && raft.election_elapsed < ELECTION.start;
         let usage = self.log().state.as_ref().map(|state| state.data.usage()).unwrap_or_default();
-        ReplicaDetails { supports: LogVersion::LATEST, log_version: self.log().version(), follows, usage }
+        let is_current = follows && !self.has_differed && self.currency.is_current(now);
+        ReplicaDetails {
+            supports: LogVersion::LATEST,
+            log_version: self.log().version(),
+            follows,
+            usage,
+            is_current,
+        }
     }
 
     fn relayed<T>(&self, to: ReplicaId, host: Text, body: T) -> Relayed<T> {

@@ -29,16 +29,25 @@ pub(super) struct ElectionTimer {
     settled_term: u64,
     paused_until: Instant,
     reluctant_until: Instant,
+    /// Whether it has given way, and has seen no other leader since. It then also waits for others that are reluctant.
+    was_last_leader: bool,
 }
 
 impl ElectionTimer {
     pub(super) fn new(term: u64, now: Instant) -> ElectionTimer {
-        ElectionTimer { ticks: ELECTION.start, settled_term: term, paused_until: now, reluctant_until: now }
+        ElectionTimer {
+            ticks: ELECTION.start,
+            settled_term: term,
+            paused_until: now,
+            reluctant_until: now,
+            was_last_leader: false,
+        }
     }
 
     /// This replica has given way, for a fault that would not keep it from being elected again.
     pub(super) fn be_reluctant(&mut self, now: Instant) {
         self.reluctant_until = now + RELUCTANCE;
+        self.was_last_leader = true;
     }
 
     /// The fault has ended.
@@ -67,6 +76,7 @@ impl ElectionTimer {
         let is_electing = raft.leader_id == raft::INVALID_ID && raft.vote != raft::INVALID_ID;
         if raft.leader_id != raft::INVALID_ID {
             self.settled_term = raft.term;
+            self.was_last_leader &= raft.leader_id == raft.id;
         }
         if is_electing && self.settled_term < raft.term {
             // The request or the vote has not even left yet.
@@ -84,7 +94,7 @@ impl ElectionTimer {
         }
         // The pause comes only after the shortest timeout, because until then this replica would refuse to vote for another.
         if self.is_reluctant(now) && raft.election_elapsed == ELECTION.start {
-            self.paused_until = now + HEAD_START;
+            self.paused_until = now + if self.was_last_leader { HEAD_START * 2 } else { HEAD_START };
         }
         true
     }

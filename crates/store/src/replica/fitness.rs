@@ -6,7 +6,7 @@
 use crate::log::Log;
 use raft::Raft;
 use raft::eraftpb::{Message, MessageType};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use villein_core::internal::store::ReplicaId;
 use villein_core::time::{Duration, Instant};
 
@@ -54,6 +54,25 @@ pub(super) struct Fitness {
     test: Option<TcpTest>,
     /// The earliest time for a long heartbeat.
     test_at: Instant,
+}
+
+/// The times in a row that a replica has given way for TCP. It outlasts a term.
+#[derive(Debug, Default)]
+pub(super) struct TcpFailures {
+    count: u32,
+    /// The voters that were up meanwhile.
+    voters: BTreeSet<ReplicaId>,
+}
+
+impl TcpFailures {
+    /// Giving way has not helped so far, but it may if another voter has come up.
+    fn on_voters(&mut self, up: impl Iterator<Item = ReplicaId>) {
+        for id in up {
+            if self.voters.insert(id) {
+                self.count = 0;
+            }
+        }
+    }
 }
 
 /// An entry that the leader's own disk lacks.
@@ -135,18 +154,18 @@ impl Fitness {
         }
     }
 
-    /// Returns the fault for which this leader should give way. `tcp_failures` counts the times in a row that it has done so for TCP.
+    /// Returns the fault for which this leader should give way.
     pub(super) fn on_tick(
         &mut self,
         raft: &Raft<Log>,
-        tcp_failures: &mut u32,
+        tcp_failures: &mut TcpFailures,
         now: Instant,
     ) -> Option<Fault> {
         self.answered_at.retain(|_, at| now.since(*at) < TEST_PAUSE);
         self.observe_log(raft, now);
         if self.has_stalled(now) {
             self.doubt_tcp(raft, now);
-        } else if *tcp_failures > 0 {
+        } else if tcp_failures.count > 0 {
             // The backoff must not outlast its outage, or it would delay the reaction to the next one.
             self.begin_test(raft, now);
         }
@@ -157,21 +176,22 @@ impl Fitness {
             return Some(Fault::Disk);
         }
         let test = self.test.as_mut()?;
-        let patience = PATIENCE * (1 << (*tcp_failures).min(DOUBLINGS_MAX));
+        tcp_failures.on_voters(followers(raft).filter(|id| self.answered_at.contains_key(id)));
+        let patience = PATIENCE * (1 << tcp_failures.count.min(DOUBLINGS_MAX));
         let is_overdue = now.since(test.since) >= patience;
         if is_overdue {
             // On a slow link, the long heartbeats queue behind long entries, which prove the same.
             test.pending.retain(|id, before| !has_long_entry(raft.store(), *before, matched(raft, *id)));
         }
         if is_quorum(raft, |id| !test.pending.contains_key(&id)) {
-            *tcp_failures = 0;
+            *tcp_failures = TcpFailures::default();
             self.test = None;
         } else if is_overdue {
             // Without an answer to its datagrams either, the leader has lost its quorum, and the engine ends its term.
             let has_cause = test.has_cause;
             self.test = None;
             if has_cause && has_successor {
-                *tcp_failures += 1;
+                tcp_failures.count += 1;
                 return Some(Fault::Tcp);
             }
         }

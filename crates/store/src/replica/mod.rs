@@ -2,13 +2,15 @@
 //!
 //! `peers` exchanges packets with other replicas, `ready` carries out what the engine decides, `writes` orders the disk's work,
 //! and `status` reports to the agent. `election` times elections, and `fitness` ends the term of a leader that is half broken.
-//! `clients` and `relay` carry the questions of agents, `upgrade` raises the log's version, and `comparison` finds replicas that differ.
+//! `clients` and `relay` carry the questions of agents, `currency` says whether a follower keeps up, `upgrade` raises the log's
+//! version, and `comparison` finds replicas that differ.
 //!
 //! Invariant: a replica takes part in nothing until its ID is on its disk, and never uses a
 //! log under another ID than the one with which that log has voted.
 
 mod clients;
 mod comparison;
+mod currency;
 mod election;
 mod fitness;
 mod peers;
@@ -20,8 +22,9 @@ mod upgrade;
 mod writes;
 
 use self::comparison::Comparison;
+use self::currency::Currency;
 use self::election::{ELECTION, ElectionTimer};
-use self::fitness::{Fault, Fitness};
+use self::fitness::{Fault, Fitness, TcpFailures};
 use self::relay::Relay;
 use self::status::Lag;
 use self::unowned::Unowned;
@@ -98,11 +101,11 @@ pub struct Replica {
     hosts: Hosts,
     maintenance: BTreeSet<Text>,
     relay: Relay,
+    currency: Currency,
     /// Both are set while this replica leads.
     reconfiguration: Option<Reconfiguration>,
     fitness: Option<Fitness>,
-    /// How often in a row it has given way because TCP has failed.
-    tcp_failures: u32,
+    tcp_failures: TcpFailures,
     comparison: Comparison,
     /// Whether its contents have differed from those of any leader.
     has_differed: bool,
@@ -164,9 +167,10 @@ impl Replica {
             hosts: Hosts::new(),
             maintenance: BTreeSet::new(),
             relay: Relay::default(),
+            currency: Currency::default(),
             reconfiguration: None,
             fitness: None,
-            tcp_failures: 0,
+            tcp_failures: TcpFailures::default(),
             comparison: Comparison::default(),
             has_differed: false,
             has_given_way_to_majority: false,

@@ -84,6 +84,9 @@ impl Replica {
             MessageType::MsgHeartbeat if is_long_heartbeat(&message) => self.election.be_willing(now),
             _ => {}
         }
+        if message.msg_type == MessageType::MsgHeartbeat && is_current {
+            self.currency.on_heartbeat(message.index, self.log().applied(), now);
+        }
         if self.senders.len() >= SEATS {
             self.senders.clear();
         }

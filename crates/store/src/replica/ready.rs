@@ -54,6 +54,9 @@ impl Replica {
             if message.msg_type == MessageType::MsgAppendResponse && !message.reject {
                 message.log_term = self.log().term(message.index).unwrap_or(0);
             }
+            if message.msg_type == MessageType::MsgHeartbeat {
+                message.index = self.node.raft.raft_log.committed;
+            }
             if self.may_overtake_writes(&message) {
                 self.send(now, &message, out);
             } else {

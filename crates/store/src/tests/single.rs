@@ -90,7 +90,7 @@ impl Single {
     }
 
     pub(super) fn ask(&mut self, number: u64, ask: Ask) {
-        let asks = Asks { run: 1, asks: vec![(number, ask)] };
+        let asks = Asks { run: 1, asks: vec![(number, ask)], takes_parts: false };
         self.give(Input::FromAgent(ToReplica::Asks { from: "client".into(), asks }));
     }
 

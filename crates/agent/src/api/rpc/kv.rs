@@ -100,6 +100,7 @@ fn reply(outcome: &kv::Outcome) -> KvReply {
                 | Error::NoLeader
                 | Error::LeaderUnreachable
                 | Error::LeaderStalled
+                | Error::Undelivered
                 | Error::Exceeds(Limit::Requests | Limit::Unread) => code::UNAVAILABLE,
                 Error::Unknown | Error::ResultDropped => code::UNKNOWN,
                 Error::InvalidKey | Error::NotUpgraded | Error::Exceeds(_) => code::INVALID,

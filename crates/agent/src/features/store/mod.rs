@@ -13,6 +13,7 @@ mod describe;
 mod expelled;
 mod kept_logs;
 mod keys;
+mod mailbox;
 mod margin;
 mod requests;
 mod reserve;
@@ -37,7 +38,7 @@ use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::Reply;
 use villein_core::internal::store::{
-    self, Action, Config, DepartureKind, Envelope, Frames, Host, LeaseStatus, Link, Local, Note, frame,
+    self, Action, Body, Config, DepartureKind, Envelope, Frames, Host, LeaseStatus, Link, Local, Note, frame,
 };
 use villein_core::internal::{earliest, is_expelled, knows_store};
 use villein_core::io::StreamId;
@@ -197,12 +198,12 @@ impl Store {
             Input::Message(_, envelope) if is_expelled(cx.node, &envelope.from) => {}
             Input::Message(from, envelope) => {
                 self.transport.learn(&envelope.from, from);
-                self.drive(store::Input::Message(*envelope), cx);
+                self.on_message(*envelope, cx);
             }
             Input::Call(call, news) => {
                 let envelope = self.transport.channels.on_call(call, news, cx);
                 if let Some(envelope) = envelope.filter(|envelope| !is_expelled(cx.node, &envelope.from)) {
-                    self.drive(store::Input::Message(envelope), cx);
+                    self.on_message(envelope, cx);
                 }
             }
             Input::Calling(to, reply) => self.transport.channels.on_calling(to, reply),
@@ -312,6 +313,16 @@ impl Store {
         }
     }
 
+    fn on_message(&mut self, mut envelope: Envelope, cx: &mut Cx<'_>) {
+        let list = self.link.as_deref().and_then(Link::list);
+        if let Body::Asks(asks) = &mut envelope.body
+            && !self.transport.drop_repetitions(&envelope.from, asks, list, cx)
+        {
+            return;
+        }
+        self.drive(store::Input::Message(envelope), cx);
+    }
+
     fn on_replica_data(&mut self, bytes: &[u8], cx: &mut Cx<'_>) {
         self.frames.push(bytes);
         while let Some(frame) = self.frames.pop().transpose() {
@@ -404,6 +415,9 @@ impl Store {
             match action {
                 Action::Send { to, bytes } => self.transport.send(&to, bytes, false, link.list(), cx),
                 Action::SendInOrder { to, bytes } => self.transport.send(&to, bytes, true, link.list(), cx),
+                Action::SendAnswers { to, messages, pages } => {
+                    self.transport.send_answers(&to, messages, pages, link.list(), cx);
+                }
                 Action::Answered(number, outcome) => answers.push((number, outcome)),
                 Action::Broadcast(bytes) => self.transport.broadcast(&bytes, cx),
                 Action::Save(bytes) => is_saved = file(FileOp::Keep(Contents(&bytes)), cx).is_none(),

@@ -1,17 +1,20 @@
-//! Carries the link's messages: in a datagram if they fit, and otherwise in a call.
+//! Carries the link's messages: in a datagram if they fit, and otherwise in a call. Answers in parts are paced.
 //!
 //! Any message may be dropped, because its sender repeats it. Invariant: none is sent unencrypted, or to an expelled host.
 
 use super::channels::Channels;
+use super::mailbox::{Letter, Mailbox};
 use crate::cx::Cx;
 use crate::cx::broadcast::Broadcast;
 use crate::cx::effect::ReplyTo;
-use crate::limits::{LEASE_WAYS, STORE_DATAGRAM};
+use crate::limits::{LEASE_WAYS, STORE_PARTS_PACE, STORE_QUEUE};
 use crate::model::voters::is_present;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::internal::store::VoterList;
+use villein_core::internal::store::kv::limits::DATAGRAM;
+use villein_core::internal::store::kv::{Asks, PageId};
 use villein_core::internal::{earliest, is_expelled, knows_store};
 use villein_core::text::Text;
 use villein_core::time::Instant;
@@ -25,6 +28,10 @@ pub(super) struct Transport {
     senders: BTreeMap<Text, SocketAddr>,
     broadcast: Broadcast,
     pub(super) channels: Channels,
+    /// The answers in parts that wait for their turn.
+    parts: Mailbox,
+    /// The end of the present burst, and the datagrams that it has had.
+    burst: (Instant, usize),
 }
 
 impl Transport {
@@ -43,20 +50,76 @@ impl Transport {
         list: Option<&VoterList>,
         cx: &mut Cx<'_>,
     ) {
-        if !encrypts(cx) || is_expelled(cx.node, name) {
-            return;
-        }
         let Some(to) = self.address(name, list, cx) else { return };
-        if bytes.len() > STORE_DATAGRAM || is_ordered && self.channels.is_open(to) {
-            let is_replica = list.is_some_and(|list| list.seats.iter().any(|seat| seat.name == *name));
-            self.channels.send(to, bytes, is_replica, cx);
+        if bytes.len() > DATAGRAM || is_ordered && self.channels.is_open(to) {
+            let letter = Letter { to, messages: vec![bytes], pages: None, written_at: cx.clock.now };
+            self.channels.send(letter, has_seat(name, list), cx);
         } else {
             cx.command(ReplyTo::Nobody, Command::Tell { to, body: marked(&bytes) });
         }
     }
 
+    pub(super) fn send_answers(
+        &mut self,
+        name: &Text,
+        messages: Vec<Vec<u8>>,
+        pages: Vec<(PageId, bool)>,
+        list: Option<&VoterList>,
+        cx: &mut Cx<'_>,
+    ) {
+        let Some(to) = self.address(name, list, cx) else { return };
+        let letter = Letter { to, messages, pages: Some(pages), written_at: cx.clock.now };
+        if self.parts.has_copy(&letter) {
+            return;
+        }
+        if letter.messages.iter().any(|message| message.len() > DATAGRAM) {
+            self.channels.send(letter, has_seat(name, list), cx);
+        } else if self.parts.bytes() < STORE_QUEUE[1] {
+            self.parts.push(letter);
+            self.send_parts(cx);
+        }
+    }
+
+    fn send_parts(&mut self, cx: &mut Cx<'_>) {
+        let ((datagrams, pause), now) = (STORE_PARTS_PACE, cx.clock.now);
+        if self.burst.0 <= now {
+            self.burst = (now + pause, 0);
+        }
+        while self.burst.1 < datagrams
+            && let Some(letter) = self.parts.pop(now)
+        {
+            self.parts.settle(&letter);
+            self.burst.1 += letter.messages.len();
+            for message in &letter.messages {
+                cx.command(ReplyTo::Nobody, Command::Tell { to: letter.to, body: marked(message) });
+            }
+        }
+    }
+
+    /// Removes the questions whose answers are under way. Returns whether the replica still needs the message.
+    pub(super) fn drop_repetitions(
+        &mut self,
+        name: &Text,
+        asks: &mut Asks,
+        list: Option<&VoterList>,
+        cx: &Cx<'_>,
+    ) -> bool {
+        if asks.asks.is_empty() || self.parts.is_empty() && self.channels.is_idle() {
+            return true;
+        }
+        let Some(from) = self.address(name, list, cx) else { return true };
+        asks.asks.retain(|(number, ask)| {
+            let page = ask.page(asks.run, *number);
+            !self.parts.on_ask(page, cx.clock.now) && !self.channels.on_ask(from, page, cx.clock.now)
+        });
+        !asks.asks.is_empty()
+    }
+
     /// Voters find each other before the member list has them, and go on after it has given them up.
     fn address(&self, name: &Text, list: Option<&VoterList>, cx: &Cx<'_>) -> Option<SocketAddr> {
+        if !encrypts(cx) || is_expelled(cx.node, name) {
+            return None;
+        }
         match cx.node.member(name) {
             Some(member) if is_present(&member, cx.node) => {
                 knows_store(member.versions).then(|| member.socket_addr())
@@ -79,11 +142,22 @@ impl Transport {
     pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
         self.broadcast.on_tick(cx);
         self.channels.on_tick(cx);
+        if !self.parts.is_empty() {
+            self.send_parts(cx);
+        }
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        earliest([self.broadcast.deadline(), self.channels.deadline()])
+        earliest([
+            self.broadcast.deadline(),
+            self.channels.deadline(),
+            (!self.parts.is_empty()).then_some(self.burst.0),
+        ])
     }
+}
+
+fn has_seat(name: &Text, list: Option<&VoterList>) -> bool {
+    list.is_some_and(|list| list.seats.iter().any(|seat| seat.name == *name))
 }
 
 fn encrypts(cx: &Cx<'_>) -> bool {

@@ -6,7 +6,7 @@
 use super::limits::{self, PATIENCE};
 use super::message::{Answer, Answers, Ask, Asks, Page, Write, batches};
 use super::request::{Error, Found, Limit, Outcome, Read, Request, Usage};
-use super::target::Target;
+use super::target::{Need, Target};
 use super::watches::Watches;
 use crate::text::Text;
 use crate::time::{Duration, Instant, earlier};
@@ -24,6 +24,12 @@ const SWEEP_IDLE: Duration = Duration::from_secs(1);
 /// Pause between two pings of an agent with watches.
 const PING: Duration = Duration::from_secs(2);
 
+/// Time after a request for the leader in which the agent stays with it. Each change of the replica repeats all watches.
+const STAY: Duration = Duration::from_secs(10);
+/// Pause between two attempts of an agent with watches to return to its favourite replica.
+const RETURN: Duration = Duration::from_secs(10);
+/// Wait of a client from which on answers are to come by TCP, which copes with losses and slow links.
+const PARTS_PATIENCE: Duration = Duration::from_millis(1200);
 /// With more open questions than this, new ones wait for the next answer, but no longer than this. They then share a message.
 const BATCH_THRESHOLD: usize = 4;
 const BATCH_DELAY: Duration = Duration::from_millis(1);
@@ -40,6 +46,11 @@ pub(crate) struct Client {
     run: u64,
     last_number: u64,
     target: Option<Target>,
+    /// The host to ask for what may be stale.
+    pub(crate) favourite: Option<Text>,
+    need: Need,
+    needs_leader_until: Instant,
+    return_at: Instant,
     open: BTreeMap<u64, Question>,
     /// Their total weight, and those that are to be sent.
     weight: usize,
@@ -155,7 +166,11 @@ impl Client {
         }
         self.heard_at = Some(now);
         let sender = Target::new(from, &answers, now);
-        if self.target.as_ref().is_none_or(|target| target.yields_to(&sender, now)) {
+        if self
+            .target
+            .as_ref()
+            .is_none_or(|target| target.yields_to(&sender, self.need, self.favourite.as_ref(), now))
+        {
             let old = self.target.replace(sender);
             // Writes may have been waiting for this version of the log.
             if old.as_ref().is_some_and(|old| old.details.log_version < answers.details.log_version) {
@@ -238,12 +253,14 @@ impl Client {
             self.ask(Ask::Read(waiter.read), Some(id), since + PATIENCE);
             self.sweep_at = self.sweep_at.min(self.swept_at + SWEEP_URGENT);
         }
+        self.update_need(now);
         while let Some(scope) = self.watches.next_question(self.last_number + 1) {
             self.ask(Ask::Watch(scope), None, Instant::NEVER);
         }
         if !self.watches.is_empty() && self.ping_at <= now {
             self.ping_at = now + PING;
             self.ask(Ask::Ping(self.watches.listing()), None, now + PATIENCE);
+            self.ask_favourite(now);
         }
         if self.target.take_if(|target| target.is_outdated(now)).is_some() {
             self.sweep_at = now;
@@ -264,10 +281,36 @@ impl Client {
         earlier(earlier(watched, self.sweep_deadline()), self.unsent.first().map(|_| self.send_at))
     }
 
+    fn update_need(&mut self, now: Instant) {
+        let needs_leader =
+            |number: &u64| self.open.get(number).is_some_and(|question| question.ask.needs_leader());
+        if self.watches.needs_quorum() || self.unsent.iter().any(needs_leader) {
+            self.needs_leader_until = now + STAY;
+        }
+        self.need = if now < self.needs_leader_until { Need::Leader } else { Need::Current };
+    }
+
+    /// The answer of the favourite makes it the target again if it is current.
+    fn ask_favourite(&mut self, now: Instant) {
+        let is_other =
+            |favourite: &&Text| self.target.as_ref().is_some_and(|target| target.host != **favourite);
+        if self.need == Need::Current
+            && self.return_at <= now
+            && let Some(favourite) = self.favourite.as_ref().filter(is_other)
+        {
+            self.return_at = now + RETURN;
+            self.out.push(Output::Send(favourite.clone(), self.who_leads()));
+        }
+    }
+
+    fn who_leads(&self) -> Asks {
+        Asks { run: self.run, asks: Vec::new(), takes_parts: false }
+    }
+
     fn sweep_deadline(&self) -> Option<Instant> {
-        let has_leader = self.target.as_ref().is_some_and(|target| target.leads.is_some());
-        let watches_need_leader = !self.watches.is_empty() && !has_leader;
-        (!self.open.is_empty() || watches_need_leader).then_some(self.sweep_at)
+        let is_served = self.target.as_ref().is_some_and(|target| target.serves(self.need));
+        let watches_need_replica = !self.watches.is_empty() && !is_served;
+        (!self.open.is_empty() || watches_need_replica).then_some(self.sweep_at)
     }
 
     fn ask(&mut self, ask: Ask, client: Option<u64>, until: Instant) {
@@ -303,7 +346,7 @@ impl Client {
 
     /// Why requests have no outcome at present.
     fn failure(&self, now: Instant) -> Error {
-        self.target.as_ref().map_or(Error::Unreachable, |target| target.failure(now))
+        self.target.as_ref().map_or(Error::Unreachable, |target| target.failure(self.need, now))
     }
 
     /// Gives up or repeats what is unanswered, and looks for the leader if that may help.
@@ -328,8 +371,8 @@ impl Client {
         for (number, error) in failed {
             self.finish(number, &Err(error));
         }
-        if !self.target.as_ref().is_some_and(|target| target.is_good(now)) {
-            self.out.push(Output::SendToAll(Asks { run: self.run, asks: Vec::new() }));
+        if !self.target.as_ref().is_some_and(|target| target.is_good(self.need, now)) {
+            self.out.push(Output::SendToAll(self.who_leads()));
         }
         self.swept_at = now;
         self.sweep_at = now + if is_urgent { SWEEP_URGENT } else { SWEEP_IDLE };
@@ -343,6 +386,9 @@ impl Client {
         let Some(target) = &mut self.target else { return };
         let first_write = self.open.iter().find(|(_, question)| matches!(question.ask, Ask::Write(_)));
         let floor = first_write.map_or(0, |(number, _)| *number);
+        let oldest = self.open.values().find(|question| !question.clients.is_empty());
+        let takes_parts =
+            oldest.and_then(|oldest| oldest.first_sent).is_none_or(|at| now.since(at) < PARTS_PATIENCE);
         let (mut asks, mut unsupported) = (Vec::new(), Vec::new());
         for number in unsent {
             let Some(question) = self.open.get_mut(&number) else { continue };
@@ -364,7 +410,7 @@ impl Client {
         }
         if !asks.is_empty() {
             target.asked_at.get_or_insert(now);
-            let message = |asks| Output::Send(target.host.clone(), Asks { run: self.run, asks });
+            let message = |asks| Output::Send(target.host.clone(), Asks { run: self.run, asks, takes_parts });
             self.out.extend(batches(asks, Ask::weight).into_iter().map(message));
         }
         // A replica of an older release would drop these without an answer.

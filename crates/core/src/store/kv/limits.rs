@@ -36,5 +36,12 @@ pub const REQUEST_BYTES: usize = 8 * BYTES;
 /// Bytes after which a message ends. With the largest transaction it still fits one message of a call.
 pub const MESSAGE: usize = 256 << 10;
 
+/// Bytes of a message that travels in one datagram. It is not fragmented on usual networks.
+pub const DATAGRAM: usize = 1200;
+
+/// Datagrams into which an answer may be split: a certificate with its chain and key. Losing one loses all, so a longer answer
+/// needs TCP.
+pub const PARTS: usize = 16;
+
 /// Time without an outcome after which a request fails. It covers three elections, and ends well before the shortest session.
 pub const PATIENCE: Duration = Duration::from_secs(6);

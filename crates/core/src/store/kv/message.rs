@@ -13,6 +13,9 @@ const NUMBERS: usize = 64;
 pub struct Asks {
     pub run: u64,
     pub asks: Vec<(u64, Ask)>,
+    /// Whether a long answer may come in [parts](crate::store::Part). Release 0.5 never says so.
+    #[serde(deserialize_with = "appended::or_default", skip_serializing_if = "appended::is_default")]
+    pub takes_parts: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +73,8 @@ pub struct ReplicaDetails {
     /// It has just heard from another replica that leads.
     pub follows: bool,
     pub usage: Usage,
+    /// It has applied all that the leader had committed a moment ago.
+    pub is_current: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,7 +100,34 @@ pub struct Page {
     pub is_last: bool,
 }
 
+/// Identifies a page, so that a second copy of it can be recognised.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PageId {
+    pub run: u64,
+    pub number: u64,
+    pub offset: usize,
+}
+
+impl Answers {
+    /// The pages among the answers, each with whether it is the last of its result.
+    pub fn pages(&self) -> Vec<(PageId, bool)> {
+        let page = |(number, answer): &(u64, Answer)| match answer {
+            Answer::Page(page) => {
+                Some((PageId { run: self.run, number: *number, offset: page.offset }, page.is_last))
+            }
+            _ => None,
+        };
+        self.answers.iter().filter_map(page).collect()
+    }
+}
+
 impl Ask {
+    /// The page that answers this question, if a page does.
+    pub fn page(&self, run: u64, number: u64) -> PageId {
+        let offset = if let Ask::More { offset, .. } = self { *offset } else { 0 };
+        PageId { run, number, offset }
+    }
+
     pub fn check(&self) -> Result<(), Error> {
         match self {
             Ask::Read(read) => read.query.check(),

@@ -9,7 +9,9 @@ mod target;
 mod watches;
 
 pub(super) use self::client::{Client, Output};
-pub use self::message::{Answer, Answers, Ask, Asks, ListedWatch, Page, ReplicaDetails, Write, batches};
+pub use self::message::{
+    Answer, Answers, Ask, Asks, ListedWatch, Page, PageId, ReplicaDetails, Write, batches,
+};
 pub use self::request::{
     Block, Change, Conflict, Entry, Error, Found, Item, Limit, Op, Outcome, Query, Read, Request, Scope,
     Session, SessionId, Usage, Verb,

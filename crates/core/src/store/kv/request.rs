@@ -158,6 +158,8 @@ pub enum Error {
     LeaderStalled,
     /// The write has been applied, but its client has no room for the values that it has read.
     ResultDropped,
+    /// A replica that could serve the read answers, but its result has not arrived.
+    Undelivered,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

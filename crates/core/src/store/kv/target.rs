@@ -1,6 +1,7 @@
-//! The replica to which an agent sends its requests: the leader if it answers, or else the most advanced one that does.
+//! The replica to which an agent sends its requests: the leader if it answers, or else the most advanced one that does. While all
+//! requests may be stale, it is the agent's favourite if that is current, so that the voters share the load.
 //!
-//! The choice only affects speed. A replica that wrongly believes that it leads gets no confirmation from a quorum.
+//! The choice only affects speed and staleness. A replica that wrongly believes that it leads gets no confirmation from a quorum.
 
 use super::message::{Answers, ReplicaDetails};
 use super::request::{Error, Usage};
@@ -16,6 +17,14 @@ const RECENT: Duration = Duration::from_secs(2);
 
 /// Age of the last answer from which on nothing is sent on its basis.
 const OUTDATED: Duration = Duration::from_secs(5);
+
+/// Which replicas can serve the open requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Need {
+    #[default]
+    Leader,
+    Current,
+}
 
 #[derive(Debug)]
 pub(super) struct Target {
@@ -40,10 +49,23 @@ impl Target {
         }
     }
 
-    pub(super) fn yields_to(&self, other: &Target, now: Instant) -> bool {
-        self.host == other.host
-            || self.has_waited(SILENT, now)
-            || (self.leads, self.applied) < (other.leads, other.applied)
+    pub(super) fn yields_to(
+        &self,
+        other: &Target,
+        need: Need,
+        favourite: Option<&Text>,
+        now: Instant,
+    ) -> bool {
+        let is_better = match need {
+            Need::Current if self.serves(need) => other.serves(need) && Some(&other.host) == favourite,
+            Need::Current if other.serves(need) => true,
+            Need::Current | Need::Leader => (self.leads, self.applied) < (other.leads, other.applied),
+        };
+        self.host == other.host || self.has_waited(SILENT, now) || is_better
+    }
+
+    pub(super) fn serves(&self, need: Need) -> bool {
+        self.leads.is_some() || need == Need::Current && self.details.is_current
     }
 
     pub(super) fn is_outdated(&self, now: Instant) -> bool {
@@ -51,8 +73,8 @@ impl Target {
     }
 
     /// Whether there is no reason to look for another one.
-    pub(super) fn is_good(&self, now: Instant) -> bool {
-        self.leads.is_some() && !self.has_waited(SLOW, now)
+    pub(super) fn is_good(&self, need: Need, now: Instant) -> bool {
+        self.serves(need) && !self.has_waited(SLOW, now)
     }
 
     /// How full the store is, if this replica leads and has just said so.
@@ -61,9 +83,10 @@ impl Target {
     }
 
     /// Why a request has had no outcome.
-    pub(super) fn failure(&self, now: Instant) -> Error {
+    pub(super) fn failure(&self, need: Need, now: Instant) -> Error {
         match self.leads {
             _ if now.since(self.heard_at) >= RECENT => Error::Unreachable,
+            _ if need == Need::Current && self.serves(need) => Error::Undelivered,
             Some(_) => Error::LeaderStalled,
             None if self.details.follows => Error::LeaderUnreachable,
             None => Error::NoLeader,

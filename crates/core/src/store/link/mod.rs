@@ -9,6 +9,7 @@ mod divergence;
 mod founding;
 mod keys;
 mod margin;
+mod parts;
 mod supervisor;
 mod unowned;
 
@@ -18,6 +19,7 @@ use self::departure::Departure;
 pub use self::departure::DepartureKind;
 pub use self::founding::Recovery;
 use self::margin::MarginWatch;
+use self::parts::Parts;
 use self::supervisor::Supervisor;
 use self::unowned::Unowned;
 use super::{
@@ -105,6 +107,13 @@ pub enum Action {
         to: Text,
         bytes: Vec<u8>,
     },
+    /// Answers that exceed a datagram: several datagrams, or one message for TCP. It is wasted while another copy of these
+    /// pages is under way.
+    SendAnswers {
+        to: Text,
+        messages: Vec<Vec<u8>>,
+        pages: Vec<(kv::PageId, bool)>,
+    },
     /// Send this to all other members.
     Broadcast(Vec<u8>),
     /// Replace the file, atomically and durably.
@@ -149,6 +158,7 @@ pub struct Link {
     supervisor: Supervisor,
     commands: BTreeMap<u64, Pending>,
     client: kv::Client,
+    parts: Parts,
     announcement: Announcement,
     foreign: Option<Foreign>,
     departure: Option<Departure>,
@@ -194,6 +204,7 @@ impl Link {
             config,
             run,
             client: kv::Client::new(run),
+            parts: Parts::new(run),
             rng,
             saved: state.clone(),
             state,
@@ -387,7 +398,8 @@ impl Link {
             (Body::Found(run, list), _) if run == self.run => self.begin_founding(list, cx),
             (Body::Hello | Body::Found(..), _) | (_, None) => {}
             (Body::Log(bytes), _) => self.send_to_replica(ToReplica::Packet { from, bytes }, cx),
-            (Body::Asks(asks), _) => self.send_to_replica(ToReplica::Asks { from, asks }, cx),
+            (Body::Asks(asks), _) => self.on_asks(from, asks, cx),
+            (Body::Part(part), _) => self.on_part(&from, part, cx),
             (Body::Answers(answers), _) => self.client.on_answers(&from, answers, cx.now),
             (Body::Poll(poll), _) => self.on_poll(&from, poll, cx),
             (Body::HostReport(report), _) => self.send_to_replica(ToReplica::HostReport { from, report }, cx),
@@ -420,6 +432,7 @@ impl Link {
             self.client.on_election(cx.now);
         }
         self.state.list = Some(list);
+        self.choose_favourite();
         cx.out.push(Action::Changed);
     }
 

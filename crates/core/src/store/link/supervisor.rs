@@ -145,7 +145,7 @@ impl Link {
             ToAgent::OrderedPacket { to, bytes } => {
                 cx.out.push(Action::SendInOrder { to, bytes: self.seal(Body::Log(bytes)) });
             }
-            ToAgent::Answers { to, answers } => self.send(&to, Body::Answers(answers), cx),
+            ToAgent::Answers { to, answers } => self.send_answers(to, answers, cx),
             ToAgent::Poll { to, poll } => self.send(&to, Body::Poll(poll), cx),
             ToAgent::Response { to, number, result } => self.send(&to, Body::Response(number, result), cx),
         }

@@ -104,6 +104,7 @@ fn result_takes_only_the_next_page_of_the_same_state() {
 }
 
 const NEW: ReplicaDetails = ReplicaDetails {
+    is_current: false,
     supports: LogVersion::LATEST,
     log_version: LogVersion::FIRST,
     follows: false,
@@ -156,6 +157,45 @@ fn failure_names_what_the_replicas_have_answered() {
             if is_silent { Instant::ORIGIN } else { Instant::ORIGIN + limits::PATIENCE * 9 / 10 };
         give_at(link, answered_at, Input::Message(envelope(Body::Answers(answers))));
         assert_eq!(failure(&give_at(link, end, Input::Tick)), Some(expected));
+    }
+}
+
+/// The hosts that get a question, and not just a search.
+fn asked_hosts(actions: &[Action]) -> Vec<String> {
+    let host = |action: &Action| match action {
+        Action::Send { to, .. } if !asked(std::slice::from_ref(action)).is_empty() => Some(to.to_string()),
+        _ => None,
+    };
+    actions.iter().filter_map(host).collect()
+}
+
+/// The only voter in the list is the favourite `a`, and `b` has become the leader.
+#[test]
+fn stale_read_goes_to_the_favourite_only_if_that_is_current() {
+    for (is_stale, is_current, expected) in [(true, true, &["a"][..]), (true, false, &[]), (false, true, &[])]
+    {
+        let link = &mut link(None, true);
+        let read = Read { query: Query::Get(Scope::Key("k".into())), is_stale };
+        let of_leader = begin(link, kv::Request::Read(read, None));
+        let from_b = Envelope { from: "b".into(), ..envelope(Body::Answers(of_leader.clone())) };
+        assert_eq!(asked_hosts(&give(link, Input::Message(from_b))), ["b"]);
+        let details = ReplicaDetails { follows: true, is_current, ..NEW };
+        assert_eq!(asked_hosts(&answer(link, Answers { leads: None, details, ..of_leader })), expected);
+    }
+}
+
+#[test]
+fn agent_that_has_waited_asks_for_tcp() {
+    let link = &mut link(None, true);
+    let read = Read { query: Query::Get(Scope::Key("k".into())), is_stale: false };
+    let answers = begin(link, kv::Request::Read(read, None));
+    for (seconds, expected) in [(0, true), (1, true), (2, false)] {
+        let now = Instant::ORIGIN + Duration::from_secs(seconds);
+        let bodies = sent(&give_at(link, now, Input::Message(envelope(Body::Answers(answers.clone())))));
+        assert!(
+            matches!(bodies[..], [Body::Asks(kv::Asks { takes_parts, .. })] if takes_parts == expected),
+            "{bodies:?}"
+        );
     }
 }
 

@@ -206,7 +206,7 @@ fn every_message() -> Vec<(String, Envelope)> {
     let requests = [Request::Describe, Request::Pin(names()), Request::Evict("b".into())];
     add("request", requests.map(|request| Body::Request(14, request)).into());
     add("response", responses().into_iter().map(|response| Body::Response(15, response)).collect());
-    let ask = |ask| Body::Asks(Asks { run: 16, asks: vec![(17, ask)] });
+    let ask = |ask| Body::Asks(Asks { run: 16, asks: vec![(17, ask)], takes_parts: false });
     add("ask", asks().into_iter().map(ask).collect());
     let answer = |answer| {
         Body::Answers(Answers {

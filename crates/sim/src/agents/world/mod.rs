@@ -115,6 +115,10 @@ pub struct Host<L> {
     pub(super) unwritable: (String, Instant),
     /// When each other host has last sent data on a connection that this one had opened.
     pub(super) answered: BTreeMap<HostId, Instant>,
+    /// The first such time since this was cleared.
+    pub(super) first_answered: BTreeMap<HostId, Instant>,
+    /// Whether a firewall drops the connections that others open.
+    pub is_firewalled: bool,
     /// Until then operations on files take up to a second.
     pub(super) slow_until: Instant,
     /// Until then none ends.
@@ -137,6 +141,8 @@ pub(super) struct Run {
     pub(super) started: Instant,
     pub(super) frozen_until: Instant,
     pub(super) frozen_since: Instant,
+    /// Until then the disk hangs, if it does at the start.
+    pub(super) first_hung_until: Instant,
     tick: Option<Instant>,
     /// The last instant with an input, and the number of inputs at it.
     busy: (Instant, u32),
@@ -249,6 +255,8 @@ impl<E: Environment> World<E> {
             slow_link_until: Instant::ORIGIN,
             unwritable: Default::default(),
             answered: BTreeMap::new(),
+            first_answered: BTreeMap::new(),
+            is_firewalled: false,
             run: Run::default(),
             local,
         });
@@ -259,7 +267,13 @@ impl<E: Environment> World<E> {
     pub fn replace_agent(&mut self, id: HostId, agent: Agent) {
         let (now, host) = (self.now, &mut self.hosts[id.index()]);
         (host.agent, host.exit) = (agent, None);
-        host.run = Run { number: host.run.number + 1, started: now, frozen_until: now, ..Run::default() };
+        host.run = Run {
+            number: host.run.number + 1,
+            started: now,
+            frozen_until: now,
+            first_hung_until: host.hung_until,
+            ..Run::default()
+        };
     }
 
     /// Ends the agent of a host. Its connections close, and its children run on.

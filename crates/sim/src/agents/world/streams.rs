@@ -1,7 +1,7 @@
 //! TCP connections between agents. Each direction delivers its segments in order, and retransmits across a partition.
 
 use super::{Environment, Event, Message, SLOW_LINK_DELAY, World};
-use crate::network::HostId;
+use crate::network::{HostId, Latency};
 use std::collections::{BTreeMap, VecDeque};
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Conn, ConnEvent, ConnOp, StreamId};
@@ -65,6 +65,11 @@ impl<E: Environment> World<E> {
         }
     }
 
+    /// The number of connections that agents have tried to open so far.
+    pub(in crate::agents) fn connections(&self) -> usize {
+        self.streams.ends.len() / 2
+    }
+
     /// Closes the connections of an agent that has ended.
     pub(super) fn close_streams(&mut self, host: HostId) {
         let ends: Vec<_> = self.streams.open.extract_if(.., |(of, _), _| *of == host).collect();
@@ -85,23 +90,28 @@ impl<E: Environment> World<E> {
     pub(super) fn transmit(&mut self, end: usize) {
         let (from, to) = (self.streams.ends[end].host, self.streams.ends[end ^ 1].host);
         let have_power = [from, to].iter().all(|host| self.hosts[host.index()].has_power);
-        match self.network.push(self.now, from, to).filter(|_| have_power) {
+        let is_dropped = self.hosts[to.index()].is_firewalled
+            && matches!(self.streams.ends[end].outgoing.front(), Some((Segment::Open, _)));
+        match self.network.push(self.now, from, to).filter(|_| have_power && !is_dropped) {
             Some(arrival) => self.agenda.plan(self.delayed(arrival, end), Event::Segment(end)),
             None if self.is_open(end) => self.agenda.plan(self.now + RETRANSMISSION, Event::Retransmit(end)),
             None => self.streams.ends[end].outgoing.clear(),
         }
     }
 
-    /// The arrival of the first segment of an end, if its link is slow. Segments that were written together share the delay.
+    /// The arrival of the first segment of an end, if its link is long or slow. Segments that were written together share the
+    /// delay.
     fn delayed(&self, arrival: Instant, end: usize) -> Instant {
-        let End { host, outgoing, .. } = &self.streams.ends[end];
-        let Some((segment, written)) =
-            outgoing.front().filter(|_| self.has_slow_link(*host, self.streams.ends[end ^ 1].host))
-        else {
+        let (End { host, outgoing, .. }, to) = (&self.streams.ends[end], self.streams.ends[end ^ 1].host);
+        let Some((segment, written)) = outgoing.front() else { return arrival };
+        let distance = self.network.latency(*host, to).base.saturating_sub(Latency::LAN.base);
+        let arrival =
+            self.now + arrival.since(self.now).saturating_sub(self.now.since(*written).min(distance));
+        if !self.has_slow_link(*host, to) {
             return arrival;
-        };
+        }
         let bytes = if let Segment::Data(bytes) = segment { bytes.len() } else { 0 };
-        arrival.max(*written + SLOW_LINK_DELAY) + SLOW_BYTE * bytes as u32
+        arrival.max(*written + distance + SLOW_LINK_DELAY) + SLOW_BYTE * bytes as u32
     }
 
     /// Delivers the first segment of an end.
@@ -126,7 +136,9 @@ impl<E: Environment> World<E> {
             _ if !self.is_open(receiver) => return,
             Segment::Data(bytes) => {
                 if receiver < sender {
-                    self.hosts[host.index()].answered.insert(self.streams.ends[sender].host, self.now);
+                    let (dialler, other) = (&mut self.hosts[host.index()], self.streams.ends[sender].host);
+                    dialler.answered.insert(other, self.now);
+                    dialler.first_answered.entry(other).or_insert(self.now);
                 }
                 return self.deliver(host, Message::Data(conn, bytes));
             }

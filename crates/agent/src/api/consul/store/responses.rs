@@ -132,6 +132,7 @@ pub(super) fn failure(error: Error) -> Response {
         | Error::NoLeader
         | Error::LeaderUnreachable
         | Error::LeaderStalled
+        | Error::Undelivered
         | Error::Unknown
         | Error::ResultDropped
         | Error::Exceeds(Limit::Ttl)
