@@ -314,7 +314,7 @@ pub const LEASES_WANTED: usize = 256;
 /// Names of leases that a voter knows: as many as sixteen hosts may want. Further ones are refused.
 pub const LEASES: usize = 4096;
 
-/// Hosts that wait in turn for one lease. Further ones ask again from time to time.
+/// Hosts that wait in turn for one lease: the best ones. The others ask again from time to time.
 pub const LEASE_WAITERS: usize = 256;
 
 /// Leases given back whose voters have not all answered yet. The oldest are forgotten first, and run out by themselves.

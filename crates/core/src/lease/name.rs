@@ -233,7 +233,8 @@ impl LeaseState {
         }
     }
 
-    /// Puts a host in the queue, or updates its entry. Returns its position, which is past the end if the queue is full.
+    /// Puts a host in the queue, or updates its entry. In a full queue it displaces the last host, which goes on asking.
+    /// Returns its position, which is past the end if it is the last itself.
     pub(super) fn enqueue(&mut self, mut waiter: Waiter) -> usize {
         let known = self.waiting.iter().position(|other| other.proposer.node == waiter.proposer.node);
         if let Some(position) = known {
@@ -253,11 +254,9 @@ impl LeaseState {
         if self.waiting.is_empty() {
             self.turn = self.turn.max(waiter.last_seen);
         }
-        if self.waiting.len() >= limits::LEASE_WAITERS {
-            return self.waiting.len();
-        }
         let position = self.waiting.partition_point(|other| other.rank() < waiter.rank());
         self.waiting.insert(position, waiter);
+        self.waiting.truncate(limits::LEASE_WAITERS);
         position
     }
 

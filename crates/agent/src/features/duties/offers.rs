@@ -21,6 +21,8 @@ use villein_core::time::Instant;
 pub(super) struct Offers {
     own: Vec<Offer>,
     heard: BTreeMap<Text, PeerOffers>,
+    /// The offers of all those hosts together.
+    count: usize,
 }
 
 /// Last offers of another host, by name.
@@ -55,12 +57,13 @@ impl Offers {
     }
 
     pub(super) fn receive(&mut self, from: &[u8], sum: u32, offers: Vec<Offer>, cx: &Cx<'_>) {
-        let mut heard = self.heard.remove(from).filter(|heard| heard.sum == sum).unwrap_or_default();
-        let kept: usize = self.heard.values().chain([&heard]).map(|heard| heard.offers.len()).sum();
+        let mut heard = self.take(from).filter(|heard| heard.sum == sum).unwrap_or_default();
+        let kept = self.count + heard.offers.len();
         let is_sound = |offer: &Offer| offer.name.len() <= LEASE_NAME && offer.why.len() <= OFFER_REASON;
         let offers = offers.into_iter().filter(is_sound).take(OFFERS.saturating_sub(kept));
         heard.offers.extend(offers.map(|offer| (offer.name.clone(), offer)));
         if !heard.offers.is_empty() && cx.node.member(from).is_some() {
+            self.count += heard.offers.len();
             self.heard.insert(from.into(), PeerOffers { sum, at: cx.clock.now, ..heard });
         }
     }
@@ -76,7 +79,11 @@ impl Offers {
 
     /// Forgets a host that is no member any more.
     pub(super) fn forget(&mut self, node: &[u8]) {
-        self.heard.remove(node);
+        self.take(node);
+    }
+
+    fn take(&mut self, node: &[u8]) -> Option<PeerOffers> {
+        self.heard.remove(node).inspect(|heard| self.count -= heard.offers.len())
     }
 
     /// Offers with their hosts: of each duty a few for each reason.

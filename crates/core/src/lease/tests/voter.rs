@@ -134,3 +134,25 @@ fn new_managed_list_keeps_the_voter_and_its_grants() {
     let holders: usize = voter.leases.known().expect("it votes").map(|known| known.holders.len()).sum();
     assert_eq!((holders, lease_status(&voter.leases, voter.now).is_ready), (1, true));
 }
+
+#[test]
+fn better_waiter_displaces_the_worst_one_from_a_full_queue() {
+    let mut voter = Alone::new();
+    voter.propose("holder", "job", 5000);
+    let full = crate::limits::LEASE_WAITERS;
+    for number in 0..=full {
+        voter.now = voter.now + Duration::from_millis(1);
+        voter.ask(&format!("h{number}"), "job", 6000, PREPARE);
+    }
+    voter.ask(
+        "preferred",
+        "job",
+        6000,
+        Request::Prepare { of: 1, priority: 100, takes_back: true, waited: 0 },
+    );
+    let known =
+        voter.leases.known().and_then(|mut all| all.find(|lease| lease.name == "job")).expect("it is held");
+    let expected =
+        std::iter::once("preferred".to_owned()).chain((0..full - 1).map(|number| format!("h{number}")));
+    assert!(known.waiting.iter().map(ToString::to_string).eq(expected), "{known:?}");
+}
