@@ -14,6 +14,10 @@ use crate::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+/// All members ask one that has returned, at the same time. For so many of them, it has [`CATALOG_PAUSE`] to answer before they
+/// open connections instead.
+const INQUIRERS: usize = 8;
+
 #[derive(Debug, Default)]
 pub(super) struct Returns {
     /// The members that have failed or left, with their last stamps.
@@ -31,7 +35,8 @@ struct Inquiry {
     due: Instant,
     pause: Duration,
     give_up: Instant,
-    is_unanswered: bool,
+    /// The first datagram since its last answer.
+    unanswered_since: Option<Instant>,
     /// The member's stamp when it went. It must outrank that even if its list was dropped, because an absent member may have it.
     former: Stamp,
 }
@@ -42,7 +47,7 @@ impl Inquiry {
             due: now,
             pause: CATALOG_PAUSE,
             give_up: now + CATALOG_CONFIRM,
-            is_unanswered: false,
+            unanswered_since: None,
             former,
         }
     }
@@ -120,6 +125,7 @@ impl Catalog {
         if self.returns.due.is_none_or(|due| due > now) {
             return;
         }
+        let patience = (CATALOG_PAUSE * (self.peers.count() / INQUIRERS) as u32).min(CATALOG_CONFIRM / 3);
         let due: Vec<_> = self.returns.inquiries.extract_if(.., |_, inquiry| inquiry.due <= now).collect();
         for (owner, mut inquiry) in due {
             if inquiry.give_up <= now {
@@ -130,9 +136,10 @@ impl Catalog {
             inquiry.due = inquiry.give_up;
             if let Some(peer) = self.peers.get(&owner).filter(|_| stamp.version > 0) {
                 out.push(Action::Send { to: peer.addr, bytes: self.datagram(Message::Inquiry(stamp)) });
-                if std::mem::replace(&mut inquiry.is_unanswered, true) {
+                if inquiry.unanswered_since.is_some_and(|since| now.since(since) >= patience) {
                     self.returns.to_fetch.insert(owner.clone());
                 }
+                inquiry.unanswered_since.get_or_insert(now);
                 inquiry.due = inquiry.give_up.min(now + inquiry.pause);
                 inquiry.pause = (inquiry.pause * 2).min(CATALOG_CONFIRM_PAUSE);
             }
@@ -142,17 +149,22 @@ impl Catalog {
         self.fetch_wanted(out);
     }
 
-    /// Tells a member the stamp of this host's list, whose version is 0 until this run has published.
+    /// Tells a member the stamp of this host's list, whose version is 0 until this run has published. If the member has another
+    /// list, it gets this one too, which saves it a connection.
     pub(super) fn on_inquiry(&mut self, source: SocketAddr, theirs: Stamp, out: &mut Vec<Action>) {
         self.supersede(theirs);
-        let delta = Delta::bare(self.own.clone(), self.lists.stamp(&self.own));
+        let (owner, stamp) = (self.own.clone(), self.lists.stamp(&self.own));
+        let delta = match self.lists.published(&owner).filter(|_| stamp.hash != theirs.hash) {
+            Some(list) => Delta::between(owner, stamp, None, list),
+            None => Delta::bare(owner, stamp),
+        };
         out.push(Action::Send { to: source, bytes: self.datagram(Message::Delta(delta)) });
     }
 
     /// Handles what a member itself says about its list: the hash, or that it has published none.
     pub(super) fn on_first_hand(&mut self, owner: &Text, hash: Option<Hash>) {
         let Some(inquiry) = self.returns.inquiries.get_mut(owner) else { return };
-        (inquiry.give_up, inquiry.is_unanswered) = (self.now + CATALOG_CONFIRM, false);
+        (inquiry.give_up, inquiry.unanswered_since) = (self.now + CATALOG_CONFIRM, None);
         if hash == Some(self.lists.stamp(owner).hash) {
             self.release(owner);
         }

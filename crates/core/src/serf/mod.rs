@@ -335,7 +335,7 @@ impl Serf {
                 let was_back = self.has_returned();
                 self.merge_state(&state, join, cx);
                 self.catch_up(cx.now);
-                self.sweep_after_contact(swim, cx.now);
+                self.sweep_after_contact(swim, cx);
                 if self.has_returned() && !was_back {
                     swim.renew(cx);
                 }
