@@ -3,9 +3,11 @@
 mod allowances;
 mod consul;
 mod dns;
+mod drain;
 mod http;
 mod instances;
 mod join_token;
+mod keys;
 mod leaders;
 mod outages;
 mod store;
@@ -13,9 +15,11 @@ mod store;
 pub(crate) use self::allowances::*;
 pub(crate) use self::consul::*;
 pub(crate) use self::dns::*;
+pub use self::drain::*;
 pub use self::http::*;
 pub(crate) use self::instances::*;
 pub(crate) use self::join_token::*;
+pub(crate) use self::keys::*;
 pub(crate) use self::leaders::*;
 pub(crate) use self::outages::*;
 pub(crate) use self::store::*;
@@ -267,22 +271,6 @@ pub const LONELY_JOIN: Duration = Duration::from_mins(5);
 /// Longest time that changes may delay a file, in units of `settle`.
 pub const SETTLE_MAX: u32 = 10;
 
-/// Members that are asked at the same time whether they have followed a drain. The calls of commands need room too.
-pub const DRAIN_CALLS: usize = 64;
-
-/// Time that members have to follow a drain who cannot say when they have: agents of Serf and of older releases. Gossip
-/// takes some milliseconds, and their files follow after a second.
-pub const DRAIN_UNCONFIRMED: Duration = Duration::from_secs(2);
-
-/// Time for what follows unseen when all members have: nginx, whose reload returns early, and resolvers.
-pub const DRAIN_LAG: Duration = Duration::from_secs(1);
-
-/// Pause before a member is called again that did not answer.
-pub const DRAIN_RETRY: Duration = Duration::from_millis(500);
-
-/// Reasons for a pending drain that are reported to a client.
-pub const DRAIN_NAMED: usize = 20;
-
 /// Interval between scans of a changing member table. Each one passes over all members.
 pub const FILE_GLANCE: Duration = Duration::from_millis(20);
 
@@ -407,7 +395,8 @@ pub(crate) const SERVICE_MISSED: Duration = Duration::from_mins(10);
 /// Services that are remembered for that time. Peers choose their names.
 pub(crate) const SERVICES_MISSED: usize = 1024;
 
-/// Shortest time between two fan-outs to all members for `status`, however many clients ask.
+/// Shortest time between the beginnings of two fan-outs to all members for `status`, however many clients ask. A large cluster
+/// has twice the time that the last one took.
 pub const STATUS_PAUSE: Duration = Duration::from_secs(5);
 
 /// Problems that one host reports to others, the most severe first.
@@ -489,14 +478,16 @@ pub const EXAM_TIME: Duration = Duration::from_secs(5);
 /// Time for which packets of a test are remembered whose question has not come.
 pub const EXAM_MEMORY: Duration = Duration::from_secs(10);
 
-/// Time after which a fan-out returns partial results. A call to a host that is gone
-/// would take longer.
+/// Time that each member has to answer in a fan-out. A call to a host that is gone would take longer to fail.
 pub const FAN_OUT_TIME: Duration = Duration::from_secs(2);
 #[doc(hidden)] // Their names in release 0.2.0.
 pub use self::{FAN_OUT_TIME as LISTING, FAN_OUT_TIME as WHY_TIME, FAN_OUTS as LISTINGS};
 
 /// Calls of one fan-out that are open at once: half of those that a node may have.
 pub const FAN_OUT_CALLS: usize = villein_core::limits::CALLS / 2;
+
+/// Pause of a fan-out for whose calls the node has no room. After [`FAN_OUT_TIME`] of that, the remaining members are not asked.
+pub(crate) const FAN_OUT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Members to which a voter sends its list at once. Ten thousand receive it within 5 s.
 pub const SPREAD_AT_ONCE: usize = 100;

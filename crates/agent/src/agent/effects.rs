@@ -57,7 +57,10 @@ impl Agent {
                 Effect::StoreAnswered(KvClient::Files(scope), answer) => {
                     self.send(files::Input::Value(&scope, answer.outcome), out);
                 }
-                Effect::ForcedOut(name) => self.send(store::Input::ForcedOut(name), out),
+                Effect::ForcedOut(name) => {
+                    self.send(cluster::Input::ForcedOut(&name), out);
+                    self.send(store::Input::ForcedOut(name), out);
+                }
                 Effect::Seal(expelled) => {
                     seal(&mut self.node, expelled);
                     self.send_to_store(store::Input::SealChanged, out);

@@ -74,6 +74,7 @@ impl Agent {
                 &mut self.ops.service_events,
                 cx
             )),
+            FileOwner::KeyAge => with_cx!(self, out, |cx| self.ops.doctor.key_age.on_file(id, &result, cx)),
             FileOwner::Departures => with_cx!(self, out, |cx| self.ops.departures.on_file(id, &result, cx)),
             FileOwner::History => with_cx!(self, out, |cx| {
                 self.ops.history_file.on_file(id, &result, &mut self.ops.history, &mut self.ops.journal, cx);

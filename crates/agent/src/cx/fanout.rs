@@ -1,15 +1,17 @@
 //! Fan-outs: a question to several agents, each in a call of its own, with all answers delivered together.
 //!
 //! The owner chooses the members, keeps its own state under the number of the fan-out, and decodes the answers.
-//! Invariant: a fan-out ends once, after [`FAN_OUT_TIME`] at the latest, and has no call open then.
+//! Invariants: each member has [`FAN_OUT_TIME`] from its own call. A fan-out ends once, with an entry for every member, and has
+//! no call open then.
 
 use super::Cx;
 use super::effect::{Effect, ReplyTo};
 use super::ids::FanOutOwner;
-use crate::limits::{FAN_OUT_CALLS, FAN_OUT_TIME, FAN_OUTS};
+use crate::limits::{FAN_OUT_CALLS, FAN_OUT_PAUSE, FAN_OUT_TIME, FAN_OUTS};
 use crate::model::peer::PeerMessage;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
+use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::exchange_error::ExchangeError;
 use villein_core::io::StreamId;
@@ -17,15 +19,15 @@ use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
-/// The answer of each member by its name. Members that were never called have no entry.
+/// The answer of each member by its name.
 pub(crate) type Answers = BTreeMap<Text, Result<Box<[u8]>, NoAnswer>>;
 
 /// Why a member has not answered.
 #[derive(Clone, Debug)]
 pub(crate) enum NoAnswer {
-    /// This agent had no room for the call.
-    Busy,
-    /// The fan-out ended first.
+    /// This agent had no room for the call, or for the fan-out.
+    NotAsked,
+    /// Its time has passed.
     TimedOut,
     /// The call has failed.
     Lost(ExchangeError),
@@ -36,7 +38,7 @@ pub(crate) enum NoAnswer {
 impl fmt::Display for NoAnswer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            NoAnswer::Busy => f.write_str("this agent has too many open connections"),
+            NoAnswer::NotAsked => f.write_str("not asked, because this agent has too many open connections"),
             NoAnswer::TimedOut => f.write_str("no response"),
             NoAnswer::Lost(why) => write!(f, "no response: {why}"),
             NoAnswer::Unknown => f.write_str("its response is not understood by this release"),
@@ -50,12 +52,26 @@ pub(crate) struct FanOut {
     pub(crate) owner: FanOutOwner,
     pub(crate) number: u64,
     pub(crate) answers: Answers,
-    until: Instant,
-    /// Members that have not been called yet, the next one last.
-    waiting: Vec<(Text, Command)>,
-    calls: BTreeMap<StreamId, Text>,
-    /// Calls in progress, including those that have no stream yet.
-    open: usize,
+    /// Members that have not been called yet.
+    waiting: VecDeque<(Text, Question)>,
+    /// Those whose calls have no stream yet, and the others, each with the end of its time.
+    dialling: BTreeMap<Text, Question>,
+    calls: BTreeMap<StreamId, (Text, Instant)>,
+    /// Set while the node has no room for calls.
+    refusals: Option<Refusals>,
+}
+
+#[derive(Clone, Debug)]
+struct Question {
+    to: SocketAddr,
+    body: Box<[u8]>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Refusals {
+    /// When a call was last possible.
+    since: Instant,
+    retry_at: Instant,
 }
 
 impl Cx<'_> {
@@ -66,20 +82,19 @@ impl Cx<'_> {
         questions: impl IntoIterator<Item = (Member, PeerMessage<'a>)>,
     ) -> u64 {
         let call = |(member, question): (Member, PeerMessage<'_>)| {
-            let call = Command::Call { to: member.socket_addr(), body: question.encode() };
-            (member.name, call)
+            let question = Question { to: member.socket_addr(), body: question.encode() };
+            (member.name, question)
         };
-        let mut waiting: Vec<(Text, Command)> = questions.into_iter().map(call).collect();
-        waiting.reverse();
+        let waiting = questions.into_iter().map(call).collect();
         let number = self.ids.new_fan_out();
         self.emit(Effect::FanOut(Box::new(FanOut {
             owner,
             number,
             answers: Answers::new(),
-            until: self.clock.now + FAN_OUT_TIME,
             waiting,
+            dialling: BTreeMap::new(),
             calls: BTreeMap::new(),
-            open: 0,
+            refusals: None,
         })));
         number
     }
@@ -100,12 +115,18 @@ impl FanOuts {
 
     /// Handles the node's reply to the command that opens a call.
     pub(crate) fn on_calling(&mut self, number: u64, name: Text, reply: &Reply, cx: &mut Cx<'_>) {
-        match (self.0.get_mut(&number), reply) {
-            (Some(fan_out), Reply::Calling { call }) => drop(fan_out.calls.insert(*call, name)),
-            (Some(fan_out), _) => {
-                fan_out.open -= 1;
-                fan_out.answers.insert(name, Err(NoAnswer::Busy));
-                self.advance(cx);
+        let now = cx.clock.now;
+        let dialled =
+            self.0.get_mut(&number).and_then(|fan_out| Some((fan_out.dialling.remove(&name)?, fan_out)));
+        match (dialled, reply) {
+            (Some((_, fan_out)), Reply::Calling { call }) => {
+                fan_out.calls.insert(*call, (name, now + FAN_OUT_TIME));
+                fan_out.refusals = None;
+            }
+            (Some((question, fan_out)), _) => {
+                fan_out.waiting.push_front((name, question));
+                let since = fan_out.refusals.map_or(now, |refusals| refusals.since);
+                fan_out.refusals = Some(Refusals { since, retry_at: now + FAN_OUT_PAUSE });
             }
             (None, Reply::Calling { call }) => cx.hang_up(*call),
             (None, _) => {}
@@ -114,7 +135,7 @@ impl FanOuts {
 
     pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         let owner = self.0.values_mut().find_map(|fan_out| Some((fan_out.calls.remove(&call)?, fan_out)));
-        let Some((name, fan_out)) = owner else { return };
+        let Some(((name, _), fan_out)) = owner else { return };
         let answer = match news {
             CallNews::Heard { body, .. } => {
                 cx.hang_up(call);
@@ -123,40 +144,145 @@ impl FanOuts {
             CallNews::Lost(why) => Err(NoAnswer::Lost(why.clone())),
         };
         fan_out.answers.insert(name, answer);
-        fan_out.open -= 1;
         self.advance(cx);
     }
 
-    /// Ends the fan-outs that are complete or late, and opens the calls for which there is room.
+    /// Gives up on the members that are late, ends the fan-outs that are over, and opens the calls for which there is room.
     pub(crate) fn advance(&mut self, cx: &mut Cx<'_>) {
         if self.0.is_empty() {
             return;
         }
-        let now = cx.clock.now;
-        let is_over =
-            |_: &u64, fan_out: &mut FanOut| fan_out.until <= now || fan_out.open + fan_out.waiting.len() == 0;
-        for (_, fan_out) in self.0.extract_if(.., is_over) {
+        let is_over = |_: &u64, fan_out: &mut FanOut| fan_out.advance(cx);
+        for (_, fan_out) in self.0.extract_if(.., is_over).collect::<Vec<_>>() {
             end(fan_out, cx);
-        }
-        for (number, fan_out) in &mut self.0 {
-            while fan_out.open < FAN_OUT_CALLS
-                && let Some((name, call)) = fan_out.waiting.pop()
-            {
-                fan_out.open += 1;
-                cx.command(ReplyTo::FanOut(*number, name), call);
-            }
         }
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.0.values().next().map(|oldest| oldest.until)
+        self.0.values().filter_map(FanOut::deadline).min()
     }
 }
 
-fn end(mut fan_out: FanOut, cx: &mut Cx<'_>) {
-    for (call, name) in std::mem::take(&mut fan_out.calls) {
-        cx.hang_up(call);
-        fan_out.answers.insert(name, Err(NoAnswer::TimedOut));
+impl FanOut {
+    /// Returns whether it is over.
+    fn advance(&mut self, cx: &mut Cx<'_>) -> bool {
+        let now = cx.clock.now;
+        // Streams are numbered in the order of their calls.
+        while let Some(oldest) = self.calls.first_entry().filter(|oldest| oldest.get().1 <= now) {
+            let (call, (name, _)) = oldest.remove_entry();
+            cx.hang_up(call);
+            self.answers.insert(name, Err(NoAnswer::TimedOut));
+        }
+        let is_stuck =
+            self.refusals.is_some_and(|refusals| refusals.since + FAN_OUT_TIME <= refusals.retry_at);
+        if self.calls.is_empty() && self.dialling.is_empty() && (self.waiting.is_empty() || is_stuck) {
+            return true;
+        }
+        while self.has_room()
+            && self.refusals.is_none_or(|refusals| refusals.retry_at <= now)
+            && let Some((name, question)) = self.waiting.pop_front()
+        {
+            let Question { to, body } = question.clone();
+            self.dialling.insert(name.clone(), question);
+            cx.command(ReplyTo::FanOut(self.number, name), Command::Call { to, body });
+        }
+        false
     }
+
+    fn has_room(&self) -> bool {
+        self.calls.len() + self.dialling.len() < FAN_OUT_CALLS
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let retry_at = self
+            .refusals
+            .filter(|_| self.has_room() && !self.waiting.is_empty())
+            .map(|refusals| refusals.retry_at);
+        self.calls.first_key_value().map(|(_, (_, until))| *until).into_iter().chain(retry_at).min()
+    }
+}
+
+/// Members whose calls are cut short are not to blame either.
+fn end(mut fan_out: FanOut, cx: &mut Cx<'_>) {
+    for (call, (name, _)) in std::mem::take(&mut fan_out.calls) {
+        cx.hang_up(call);
+        fan_out.answers.insert(name, Err(NoAnswer::NotAsked));
+    }
+    let unasked =
+        std::mem::take(&mut fan_out.waiting).into_iter().chain(std::mem::take(&mut fan_out.dialling));
+    fan_out.answers.extend(unasked.map(|(name, _)| (name, Err(NoAnswer::NotAsked))));
     cx.emit(Effect::FanOutEnded(Box::new(fan_out)));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cx::testing::{TestCx, config};
+    use villein_core::command::CommandError;
+    use villein_core::time::Duration;
+
+    const MEMBERS: u16 = 1000;
+    /// Time from a call to its answer. Eight rounds of calls take far longer than a member has.
+    const ANSWER: Duration = Duration::from_millis(1200);
+
+    /// Asks all members, of which every fiftieth is silent, through a node with room for so many calls.
+    fn run(room: usize) -> Answers {
+        let (mut test, mut fan_outs) = (TestCx::new(config()), FanOuts::default());
+        let own = test.cx().node.local_member();
+        let member = |port: u16| Member { name: port.to_string().into(), port, ..own.clone() };
+        test.cx()
+            .fan_out(FanOutOwner::Status, (0..MEMBERS).map(|port| (member(port), PeerMessage::ListOutages)));
+        let (mut open, mut count) = (BTreeMap::<StreamId, Instant>::new(), 0);
+        loop {
+            let now = test.clock.now;
+            match test.effects.pop_front() {
+                Some(Effect::FanOut(fan_out)) => fan_outs.add(*fan_out, &mut test.cx()),
+                Some(Effect::Command(ReplyTo::FanOut(number, name), _)) if open.len() >= room => {
+                    fan_outs.on_calling(number, name, &Reply::Failed(CommandError::Busy), &mut test.cx());
+                }
+                Some(Effect::Command(ReplyTo::FanOut(number, name), Command::Call { to, .. })) => {
+                    count += 1;
+                    let call = StreamId::dialed(count);
+                    open.insert(call, if to.port() % 50 == 0 { Instant::NEVER } else { now + ANSWER });
+                    fan_outs.on_calling(number, name, &Reply::Calling { call }, &mut test.cx());
+                }
+                Some(Effect::Command(_, Command::HangUp(call))) => drop(open.remove(&call)),
+                Some(Effect::FanOutEnded(fan_out)) => return fan_out.answers,
+                Some(effect) => panic!("{effect:?}"),
+                None => {
+                    let next = open
+                        .values()
+                        .copied()
+                        .chain(fan_outs.deadline())
+                        .min()
+                        .expect("it waits for something");
+                    test.advance(next.since(now));
+                    let news = CallNews::Heard { from: own.socket_addr(), body: [].into(), is_sealed: true };
+                    for (call, _) in open.iter().filter(|(_, at)| **at <= next) {
+                        fan_outs.on_call(*call, &news, &mut test.cx());
+                    }
+                    fan_outs.advance(&mut test.cx());
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn only_the_silent_members_time_out() {
+        for room in [FAN_OUT_CALLS, 10] {
+            let answers = run(room);
+            for port in 0..MEMBERS {
+                let answer = &answers[port.to_string().as_bytes()];
+                let is_right =
+                    if port % 50 == 0 { matches!(answer, Err(NoAnswer::TimedOut)) } else { answer.is_ok() };
+                assert!(is_right, "room for {room} calls, member {port}: {answer:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn members_that_cannot_be_called_are_reported_as_not_asked() {
+        let not_asked = run(0).into_values().filter(|answer| matches!(answer, Err(NoAnswer::NotAsked)));
+        assert_eq!(not_asked.count(), usize::from(MEMBERS));
+    }
 }

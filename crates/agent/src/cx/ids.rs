@@ -34,6 +34,7 @@ pub(crate) enum FileOwner {
     Departures,
     Leaders,
     Store,
+    KeyAge,
 }
 
 /// Part that talks in calls.
@@ -115,6 +116,7 @@ impl FileOwner {
             FileOwner::Departures,
             FileOwner::Leaders,
             FileOwner::Store,
+            FileOwner::KeyAge,
         ];
         all.get((id.0 >> 56) as usize).copied()
     }

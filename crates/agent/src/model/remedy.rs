@@ -44,6 +44,7 @@ remedies! {
     stopped_agent() = "start the agent on that host with 'systemctl start villein'; 'journalctl -u villein' shows why it exited";
     flapping_host() = "run 'villein why' for the evidence, and 'villein doctor' to test the network";
     unresponsive_host() = "run 'villein doctor' to test the network path to it";
+    not_asked() = "run 'villein status' again when fewer commands are running on this host, or on another one";
     silent_host() = "on that host, look at the load ('uptime'), the log ('journalctl -u villein') and the firewall ('nft list ruleset')";
     false_suspicions(host) = "the cause is its own network or load: run 'villein doctor' on {host}";
     failure_history(host) = "'villein why {host}' shows the evidence";
@@ -63,6 +64,7 @@ remedies! {
     missed_rotation() = "if that host was removed or stolen, run 'villein force-leave -prune NAME' on a member; if it has only missed a key rotation, copy the keyring file from another member to it, and run 'systemctl restart villein' there";
     locked_out() = "nothing, if that host was removed on purpose; otherwise run 'villein doctor' on it";
     old_key() = "set encrypt_key to the key that 'villein keys -list' shows, or remove it on hosts with a keyring file; then run 'systemctl reload villein'";
+    worn_key() = "run 'villein keys -rotate'";
     sealed() = "run 'villein expel' to see how far each host is, and take the remaining steps on all";
     unfinished_encryption() = "remove gossip_verify_outgoing and then gossip_verify_incoming on all hosts, each followed by 'systemctl restart villein', as docs/guides/encryption.md describes";
     open_keys() = "upgrade those hosts to this release of Villein, or set rpc_auth on them; 'villein status NAME' shows what a host runs";

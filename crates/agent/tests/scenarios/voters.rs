@@ -5,10 +5,11 @@ use serde_json::{Value, json};
 use villein_agent::io::{Caller, Conn};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_rpc::Request;
 use villein_rpc::framing::{Limits, Objects};
 use villein_rpc::internal::{AnyRequest, ChangeVoters, Voters, VotersChanged};
-use villein_rpc::request::StatusOf;
-use villein_rpc::response::{FromReply, ResponseHeader, Status};
+use villein_rpc::request::{Doctor, ForceLeave, Key, StatusOf};
+use villein_rpc::response::{Finding, FromReply, KeyReport, ResponseHeader, Status};
 
 pub(crate) const CLIENT: u64 = 1;
 const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
@@ -223,4 +224,65 @@ fn static_lists_that_block_each_other_name_the_hosts_to_fix() {
     let mut cluster = cluster(&[new.clone(), old.clone(), old, new.clone(), new]);
     cluster.pass(seconds(10));
     assert_has(&problems(&mut cluster, 4), "bad quorum: blocked by another voter list on n2 and n3");
+}
+
+#[test]
+fn doctor_reports_that_a_rotation_is_due_also_after_a_restart() {
+    let advice = |cluster: &mut Cluster, at| {
+        let findings: Vec<Finding> =
+            ask_on(cluster, (at, CLIENT), &AnyRequest::Doctor(Doctor::default())).expect("all may ask");
+        findings
+            .into_iter()
+            .find(|finding| finding.remedy == "run 'villein keys -rotate'")
+            .map(|finding| finding.weight)
+    };
+    let cluster = &mut cluster(&[json!({}), json!({})]);
+    assert_eq!(advice(cluster, 0), None);
+    kill(cluster, 0);
+    let at = start(cluster, 1, &json!({}), Some(0));
+    cluster.join(at, 1);
+    for (days, weight) in [(300, "note"), (500, "odd")] {
+        cluster.hosts[at].clock_ahead = days * 86_400;
+        assert_eq!(advice(cluster, at), Some(weight.into()));
+    }
+    let key = Key { key: "ZmVkY2JhOTg3NjU0MzIxMA==".into() };
+    for change in [AnyRequest::InstallKey(key.clone()), AnyRequest::UseKey(key)] {
+        ask_on::<KeyReport>(cluster, (at, CLIENT), &change).expect("both members take it");
+    }
+    assert_eq!(advice(cluster, at), None);
+}
+
+#[test]
+fn test_of_a_firewalled_host_does_not_spread_to_those_that_relay_it() {
+    let cluster = &mut cluster(&vec![json!({}); 6]);
+    cluster.hosts[5].is_firewalled = true;
+    let request = AnyRequest::Doctor(Doctor { nodes: vec!["n6".into()] });
+    ask_on::<Vec<Finding>>(cluster, (0, CLIENT), &request).expect("all may ask");
+    cluster.pass(seconds(20));
+    assert_eq!((1..5).find(|at| cluster.log_since(*at, 0).contains("Remedy")), None);
+}
+
+#[test]
+fn last_host_stops_looking_for_its_cluster_once_the_others_are_removed() {
+    let keys = json!({"rejoin_after_leave": true, "retry_join": ["127.0.0.2"]});
+    let cluster = &mut cluster(&[keys.clone(), json!({}), json!({})]);
+    for at in [1, 2] {
+        kill(cluster, at);
+        cluster.pass(seconds(30));
+    }
+    kill(cluster, 0);
+    let at = start(cluster, 1, &keys, Some(0));
+    for (seq, name) in [(1, "unknown"), (2, "n2"), (3, "n3")] {
+        cluster.pass(seconds(6));
+        assert_has(&problems(cluster, at), "not joined");
+        cluster.client(at, CLIENT + seq);
+        cluster.request(
+            at,
+            CLIENT + seq,
+            1,
+            &Request::ForceLeave(ForceLeave { node: name.into(), prune: true }),
+        );
+    }
+    cluster.pass(seconds(6));
+    assert!(!problems(cluster, at).contains("not joined"));
 }

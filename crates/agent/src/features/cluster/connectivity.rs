@@ -19,6 +19,7 @@ use crate::limits::{LONELY_DISCOVERY, LONELY_JOIN, REUNION, SILENT_PROBES};
 use crate::model::contact::StaleReason;
 use std::collections::BTreeMap;
 use villein_core::internal::{earliest, is_gone};
+use villein_core::member::{Member, Status};
 use villein_core::note::Level;
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
@@ -101,6 +102,18 @@ impl Connectivity {
         } else {
             self.seeks &= remembers;
         }
+    }
+
+    /// Ends the search for the cluster if an operator removes the last other member that may be in it.
+    pub(crate) fn on_forced_out(&mut self, name: &Text, cx: &Cx<'_>) {
+        let may_return =
+            |member: &Member| member.status != Status::Left || cx.node.absence(&member.name).is_some();
+        let mut others =
+            cx.node.members().filter(|member| *member.name != *cx.node.name()).filter(may_return);
+        let is_last =
+            others.next().is_some_and(|first| first.name == *name && first.status == Status::Failed)
+                && others.next().is_none();
+        self.seeks &= !is_last;
     }
 
     pub(crate) fn on_program_refuses(&mut self, name: Text, cx: &Cx<'_>) {

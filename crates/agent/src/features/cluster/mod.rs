@@ -115,6 +115,8 @@ pub(crate) enum Input<'a> {
     SendFailed(SocketAddr, &'a str),
     /// Nothing listens at the address of this embedded member.
     ProgramRefuses(Text),
+    /// An operator is about to remove this member.
+    ForcedOut(&'a Text),
     /// The host has lost the advertised address, and may have another one `now`.
     AddressLost {
         lost: IpAddr,
@@ -232,6 +234,7 @@ impl Cluster {
             }
             Input::Gossip => self.send_failures.poll(cx),
             Input::Sent(to) => self.send_failures.on_sent(cx.clock.now, to),
+            Input::ForcedOut(name) => self.connectivity.on_forced_out(name, cx),
             Input::ProgramRefuses(name) => self.connectivity.on_program_refuses(name, cx),
             Input::SendFailed(to, why) => self.send_failures.on_failed(to, why, cx),
             Input::AddressLost { lost, now } => self.on_address_lost(lost, now, cx),

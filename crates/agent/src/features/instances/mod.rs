@@ -27,7 +27,9 @@ use crate::cx::effect::Effect;
 use crate::cx::request::{InstanceChange, RegisterError, RequestId, Response};
 use crate::cx::state_file::{Outcome, StateFile, Version};
 use crate::io::{FileContents, FileId};
-use crate::limits::{DOCKER_START, TTL_RESTART_GRACE, TTL_STALL, TTL_STORE_PAUSE, TTL_TICK};
+use crate::limits::{
+    DOCKER_START, INSTANCES_UNREAD, TTL_RESTART_GRACE, TTL_STALL, TTL_STORE_PAUSE, TTL_TICK,
+};
 use crate::model::service::check_state::{CheckState, Status};
 use crate::model::service::retirement::Retirement;
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,7 +71,8 @@ pub(crate) struct Instances {
 enum Phase {
     #[default]
     New,
-    Reading,
+    /// The state file is awaited. At this time, the instances of the previous run are withdrawn.
+    Reading(Option<Instant>),
     /// Docker's first answer is awaited until this time. With the containers of the previous run, a failure ends that too.
     Discovering {
         until: Instant,
@@ -152,7 +155,7 @@ impl Instances {
                 }
             }
             Input::Request(client, change)
-                if matches!(self.phase, Phase::Reading | Phase::Discovering { .. }) =>
+                if matches!(self.phase, Phase::Reading(_) | Phase::Discovering { .. }) =>
             {
                 self.early.push((client, change));
             }
@@ -172,7 +175,8 @@ impl Instances {
         let own = match self.phase {
             Phase::Discovering { until, .. } => Some(until),
             Phase::Running => self.next_tick.map(|(at, _)| at),
-            Phase::New | Phase::Reading | Phase::Ended => return None,
+            Phase::Reading(until) => return until,
+            Phase::New | Phase::Ended => return None,
         };
         [own, self.docker.deadline(), self.retired.deadline()].into_iter().flatten().min()
     }
@@ -192,7 +196,7 @@ impl Instances {
     }
 
     fn start(&mut self, cx: &mut Cx<'_>) {
-        self.phase = Phase::Reading;
+        self.phase = Phase::Reading(Some(cx.clock.now + INSTANCES_UNREAD));
         if !StateFile::Instances.open(true, cx) {
             self.restore(None, cx);
         }
@@ -253,6 +257,11 @@ impl Instances {
     }
 
     fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        if let Phase::Reading(until) = &mut self.phase
+            && until.take_if(|until| *until <= cx.clock.now).is_some()
+        {
+            cx.emit(Effect::WithdrawInstances);
+        }
         if !self.is_read() {
             return;
         }
@@ -429,7 +438,7 @@ impl Instances {
 
     fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
         match StateFile::Instances.on_file(id, result, cx) {
-            Some(Outcome::Read(file)) if self.phase == Phase::Reading => self.restore(file, cx),
+            Some(Outcome::Read(file)) if matches!(self.phase, Phase::Reading(_)) => self.restore(file, cx),
             Some(Outcome::Written(written, result)) => {
                 self.is_unconfirmed &= result.is_err() || StateFile::Instances.is_busy(cx);
                 for (_, client) in self.waiting.extract_if(.., |(version, _)| *version <= written) {

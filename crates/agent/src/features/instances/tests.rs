@@ -153,6 +153,23 @@ impl Host {
 }
 
 #[test]
+fn start_that_waits_for_a_hung_disk_withdraws_instances_once() {
+    let mut settings = Settings::of_json("{}");
+    settings.snapshot_path = Some("snapshot".into());
+    let (mut feature, mut test) = (Instances::default(), TestCx::of(settings));
+    feature.handle(Input::ProcessStarted, &mut test.cx());
+    for expected in [0, 1, 1] {
+        test.advance(INSTANCES_UNREAD / 2);
+        feature.handle(Input::Tick, &mut test.cx());
+        assert_eq!(
+            test.effects.iter().filter(|effect| matches!(effect, Effect::WithdrawInstances)).count(),
+            expected
+        );
+    }
+    assert_eq!(feature.deadline(), None);
+}
+
+#[test]
 fn start_that_waits_for_docker_withdraws_instances_only_after_a_boot() {
     let mut host = Host::start("{}", "1", None);
     assert_eq!(host.register("a", 80, |_| {}), Ok(()));

@@ -9,6 +9,7 @@
 //! Invariant: each request is answered once, when all of its tests are over.
 
 mod fault;
+mod key_age;
 mod probe;
 mod problems;
 mod settings;
@@ -41,6 +42,7 @@ use villein_rpc::Reply as Body;
 #[derive(Debug)]
 pub(crate) struct Doctor {
     pub(crate) settings: settings::Settings,
+    pub(crate) key_age: key_age::KeyAge,
     rng: Rng,
     /// Requests of clients whose tests are not over.
     rounds: BTreeMap<u64, Round>,
@@ -89,6 +91,7 @@ impl Doctor {
     pub(crate) fn new(seed: [u8; 32]) -> Doctor {
         Doctor {
             settings: settings::Settings::default(),
+            key_age: key_age::KeyAge::default(),
             rng: Rng::new(seed),
             rounds: BTreeMap::new(),
             tests: BTreeMap::new(),
@@ -109,6 +112,7 @@ impl Doctor {
         cx: &mut Cx<'_>,
     ) {
         let own = cx.node.name().to_vec();
+        self.key_age.look(cx);
         let mut findings = self.settings.diagnoses(*may_change, cx);
         let mut members: Vec<Member> = cx.node.members().filter(|member| *member.name != *own).collect();
         let all = members.len();
@@ -181,6 +185,7 @@ impl Doctor {
         let Some(Round { asker, mut findings, tests, .. }) = self.rounds.remove(&round) else { return };
         match asker {
             Requester::Client(client) => {
+                findings.extend(self.key_age.diagnosis(cx));
                 findings.sort_by(|one, other| one.order().cmp(&other.order()));
                 let mut findings =
                     problems::folded(&findings, tests, &cx.node.name().into(), cx.settings.advertised());
@@ -257,7 +262,11 @@ impl Doctor {
                     visit.greeting = Some(call);
                 }
             }
-            DoctorCall::PassOn(asking) => drop(self.passed.insert(call, asking)),
+            DoctorCall::PassOn(asking) => {
+                // Each test asks two members for help. If they began tests of their own, one firewall would have all hosts test.
+                self.watch.on_dialed(call);
+                self.passed.insert(call, asking);
+            }
         }
     }
 
@@ -317,6 +326,7 @@ impl Doctor {
             return;
         }
         self.settings.on_tick(cx);
+        self.key_age.on_tick(cx);
         if !self.is_idle() {
             self.advance(view, cx);
         }

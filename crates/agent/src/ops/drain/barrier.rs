@@ -1,9 +1,10 @@
 //! The side of the drained host: asks every live member whether it has applied the change, and answers its clients when all
 //! have and the change is stored. The members to ask follow the member list for as long as a client waits.
 //!
-//! Agents of Serf and of older releases cannot confirm, so they get a fixed time ([`DRAIN_UNCONFIRMED`]). Invariant: each client is
+//! Agents of Serf and of older releases cannot confirm, so they get a fixed time ([`Roster`]). Invariant: each client is
 //! answered once, at its timeout at the latest.
 
+use super::roster::Roster;
 use super::{Announcement, Blocker, HealthTags, Parts};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
@@ -11,13 +12,12 @@ use crate::cx::request::{RequestId, Response};
 use crate::features::Features;
 use crate::features::{health, store};
 use crate::io::Conn;
-use crate::limits::{DRAIN_CALLS, DRAIN_LAG, DRAIN_NAMED, DRAIN_READERS, DRAIN_RETRY, DRAIN_UNCONFIRMED};
+use crate::limits::{DRAIN_LAG, DRAIN_NAMED, DRAIN_READERS, DRAIN_RETRY};
 use crate::model::contact::StaleReason;
 use crate::model::drain::INSTANCE_MARK;
 use crate::model::peer::PeerMessage;
 use crate::text::escape;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::internal::is_snapshot_behind;
 use villein_core::internal::store::Margin;
@@ -68,36 +68,13 @@ struct Inquiry {
     /// What its clients have named.
     target: Text,
     announcement: Announcement,
-    /// State of the member table when it was last looked at.
-    changes: Option<u64>,
-    others: BTreeMap<Text, Other>,
+    roster: Roster,
     /// Time at which all had followed.
     applied_at: Option<Instant>,
     /// The readers on this host that were given up on.
     late: String,
     /// Time of the next look.
     next: Option<Instant>,
-}
-
-#[derive(Debug)]
-struct Other {
-    to: SocketAddr,
-    step: Step,
-    /// What hinders it, or did when it was given up on.
-    why: Blocker,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
-    /// Its version is unknown, because only the snapshot or another member has told of it.
-    Unknown,
-    /// It cannot say, and counts as done at this time.
-    Unsupported(Instant),
-    /// It is to be called from this time on.
-    Waiting(Instant),
-    Calling,
-    Asked(StreamId),
-    Applied,
 }
 
 impl Barrier {
@@ -126,43 +103,18 @@ impl Barrier {
     }
 
     pub(crate) fn on_calling(&mut self, service: &Text, name: &Text, reply: &Reply, cx: &mut Cx<'_>) {
-        let other = self.inquiries.get_mut(service).and_then(|inquiry| inquiry.others.get_mut(name));
-        match (other.filter(|other| other.step == Step::Calling), reply) {
-            (Some(other), Reply::Calling { call }) => other.step = Step::Asked(*call),
-            (Some(other), _) => other.step = Step::Waiting(cx.clock.now + DRAIN_RETRY),
-            // What this host says has changed meanwhile.
-            (None, Reply::Calling { call }) => cx.hang_up(*call),
-            (None, _) => {}
+        let inquiry = self.inquiries.get_mut(service);
+        let is_wanted = inquiry.is_some_and(|inquiry| inquiry.roster.on_calling(name, reply, cx));
+        // What this host says may have changed meanwhile.
+        if !is_wanted && let Reply::Calling { call } = reply {
+            cx.hang_up(*call);
         }
     }
 
     pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
-        let others = self.inquiries.values_mut().flat_map(|inquiry| inquiry.others.values_mut());
-        let Some(other) = others.into_iter().find(|other| other.step == Step::Asked(call)) else {
-            return;
-        };
-        let answer = match news {
-            CallNews::Heard { body, .. } => match PeerMessage::decode(body) {
-                Some(PeerMessage::DrainProgress(blocker)) => Some(blocker.map(|why| {
-                    postcard::from_bytes(PeerMessage::trailer(body))
-                        .map_or_else(|_| Blocker::Agent(why.to_owned()), Blocker::Readers)
-                })),
-                _ => None,
-            },
-            CallNews::Lost(_) => None,
-        };
-        match answer {
-            Some(Some(blocker)) => {
-                other.why = blocker;
-                return;
-            }
-            Some(None) => (other.step, other.why) = (Step::Applied, Blocker::Agent(String::new())),
-            None => {
-                other.why = Blocker::Agent("is not responding".to_owned());
-                other.step = Step::Waiting(cx.clock.now + DRAIN_RETRY);
-            }
+        for inquiry in self.inquiries.values_mut() {
+            inquiry.roster.on_call(call, news, cx);
         }
-        cx.hang_up(call);
     }
 
     pub(crate) fn on_tick(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) {
@@ -180,7 +132,7 @@ impl Barrier {
             versions.get(service) != Some(&announcement.version) || announcement.tags != tags
         };
         for (_, inquiry) in self.inquiries.extract_if(.., is_obsolete) {
-            hang_up(&inquiry.others, cx);
+            inquiry.roster.hang_up(cx);
         }
         for (service, version) in &versions {
             self.advance((service, *version), &tags, parts, cx);
@@ -324,38 +276,10 @@ impl Inquiry {
         Inquiry {
             target,
             announcement,
-            changes: None,
-            others: BTreeMap::new(),
+            roster: Roster::default(),
             applied_at: None,
             late: String::new(),
             next: None,
-        }
-    }
-
-    /// Adds the members that have come, and drops those that are gone: they get the state of all members when they return.
-    fn follow_members(&mut self, cx: &mut Cx<'_>) {
-        let (node, now) = (cx.node, cx.clock.now);
-        if self.changes.replace(node.changes()) != Some(node.changes()) {
-            let mut before = std::mem::take(&mut self.others);
-            let is_other = |member: &Member| member.status == Status::Alive && *member.name != *node.name();
-            for member in node.members().filter(is_other) {
-                let to = member.socket_addr();
-                let new = || Other {
-                    to,
-                    step: Step::Unknown,
-                    why: Blocker::Agent("has not responded yet".to_owned()),
-                };
-                let other = before.remove(&member.name).unwrap_or_else(new);
-                self.others.insert(member.name, Other { to, ..other });
-            }
-            hang_up(&before, cx);
-        }
-        for (name, other) in self.others.iter_mut().filter(|(_, other)| other.step == Step::Unknown) {
-            if node.member(name).is_some_and(|member| member.versions.can_heed()) {
-                other.step = Step::Waiting(now);
-            } else if !node.awaits(name) && node.absence(name).is_none() {
-                other.step = Step::Unsupported(now + DRAIN_UNCONFIRMED);
-            }
         }
     }
 
@@ -368,20 +292,14 @@ impl Inquiry {
         cx: &mut Cx<'_>,
     ) -> Vec<(Text, String)> {
         let now = cx.clock.now;
-        self.follow_members(cx);
+        self.roster.follow_members(cx);
         let mut own = self.announcement.blocker(parts, cx);
         if !awaits_readers {
             self.give_up_on_readers(&mut own, cx);
         }
         let features = &*parts.features;
         self.call(cx);
-        let is_behind = |other: &Other| match other.step {
-            Step::Unsupported(until) => now < until,
-            step => step != Step::Applied,
-        };
-        let behind = self.others.iter().filter(|(_, other)| is_behind(other));
-        let mut behind: Vec<(Text, String)> =
-            behind.map(|(name, other)| (name.clone(), other.why.text().to_owned())).collect();
+        let mut behind: Vec<(Text, String)> = self.roster.blockers().take(DRAIN_NAMED).collect();
         behind.extend(
             own.iter()
                 .map(|own| own.text().to_owned())
@@ -394,7 +312,7 @@ impl Inquiry {
         }
         let applied_at = *self.applied_at.get_or_insert(now);
         // The lag also lets a failed write of the snapshot show.
-        let has_followers = !self.others.is_empty() || features.files.report().has_files();
+        let has_followers = !self.roster.is_empty() || features.files.report().has_files();
         if !has_followers && cx.settings.snapshot_path.is_none() || applied_at + DRAIN_LAG <= now {
             return Vec::new();
         }
@@ -410,30 +328,21 @@ impl Inquiry {
             Some(Blocker::Readers(who)) => who,
             _ => String::new(),
         };
-        for other in self.others.values_mut() {
-            if let (Step::Asked(call), Blocker::Readers(_)) = (other.step, &other.why) {
-                other.step = Step::Applied;
-                cx.hang_up(call);
-            }
-        }
+        self.roster.give_up_on_readers(cx);
     }
 
     /// The members whose readers were given up on, each with the text that names them.
     fn late_readers(&self) -> impl Iterator<Item = (Text, String)> {
-        let others = self.others.iter().filter_map(|(name, other)| match (other.step, &other.why) {
-            (Step::Applied, Blocker::Readers(who)) => Some((name, who)),
-            _ => None,
-        });
-        let all = others.chain([(&self.announcement.node, &self.late)]);
+        let all = self.roster.late_readers().chain([(&self.announcement.node, &self.late)]);
         all.filter(|(_, who)| !who.is_empty()).map(|(name, who)| (name.clone(), who.clone()))
     }
 
     /// The members for which a confirmation does not speak. A later request could miss one that has returned meanwhile.
     fn unasked(&self, cx: &Cx<'_>) -> Vec<Finding> {
         let entry = |member: Member| {
-            let why = match self.others.get(&member.name).map(|other| other.step) {
-                Some(Step::Unsupported(_)) => unasked::UNSUPPORTED,
-                Some(_) => return None,
+            let why = match self.roster.can_confirm(&member.name) {
+                Some(false) => unasked::UNSUPPORTED,
+                Some(true) => return None,
                 None if member.status == Status::Failed => unasked::FAILED,
                 None => unasked::LEFT,
             };
@@ -448,32 +357,19 @@ impl Inquiry {
     }
 
     fn call(&mut self, cx: &mut Cx<'_>) {
-        let now = cx.clock.now;
-        let is_called = |other: &&Other| matches!(other.step, Step::Calling | Step::Asked(_));
-        let room = DRAIN_CALLS.saturating_sub(self.others.values().filter(is_called).count());
-        let is_due = |other: &Other| matches!(other.step, Step::Waiting(at) if at <= now);
-        for (name, other) in self.others.iter_mut().filter(|(_, other)| is_due(other)).take(room) {
-            other.step = Step::Calling;
+        while let Some((name, to)) = self.roster.next_call(cx) {
             let [out, services] = self.announcement.tags.each_ref().map(Option::as_deref);
             let body = PeerMessage::AwaitDrain { node: &self.announcement.node, out, services }.encode();
             let (service, body) =
                 (self.target.clone(), [&body[..], &self.announcement.trailer()].concat().into());
-            cx.command(
-                ReplyTo::Drain { service, member: name.clone() },
-                Command::Call { to: other.to, body },
-            );
+            cx.command(ReplyTo::Drain { service, member: name }, Command::Call { to, body });
         }
     }
 
     /// Time at which something changes although nobody says anything.
     fn next_poll(&self, patience: Option<Instant>, now: Instant) -> Option<Instant> {
-        let due = |other: &Other| match other.step {
-            Step::Waiting(at) | Step::Unsupported(at) => Some(at),
-            _ => None,
-        };
-        // A member that waits for a free call gets it when another one has ended.
         let others =
-            self.others.values().filter_map(due).chain(patience).chain(self.announcement.readers.next);
+            self.roster.next_poll(now).into_iter().chain(patience).chain(self.announcement.readers.next);
         others.chain(self.applied_at.map(|applied_at| applied_at + DRAIN_LAG)).filter(|at| *at > now).min()
     }
 }
@@ -496,12 +392,4 @@ fn agent_blocker(features: &Features, cx: &Cx<'_>) -> Option<String> {
     let (_, file) =
         unwritten.iter().find(|(is_behind, _)| *is_behind && !features.health.report().is_shutting_down())?;
     Some(format!("its {file} has not been saved, so an agent restart may undo the change"))
-}
-
-fn hang_up(others: &BTreeMap<Text, Other>, cx: &mut Cx<'_>) {
-    for other in others.values() {
-        if let Step::Asked(call) = other.step {
-            cx.hang_up(call);
-        }
-    }
 }

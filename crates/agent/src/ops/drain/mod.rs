@@ -11,6 +11,7 @@
 mod barrier;
 mod readers;
 mod responder;
+mod roster;
 
 use self::barrier::Barrier;
 use self::readers::ReaderWait;

@@ -131,7 +131,11 @@ pub(super) fn unresponsive(why: &NoAnswer) -> Problem {
     let why = match why {
         NoAnswer::TimedOut => String::new(),
         NoAnswer::Lost(error) => error.to_string(),
-        NoAnswer::Busy | NoAnswer::Unknown => why.to_string(),
+        NoAnswer::Unknown => why.to_string(),
+        NoAnswer::NotAsked => {
+            let problem = Problem::new(Severity::Warning, kind::SILENT, "not asked", remedy::not_asked());
+            return problem.because("the agent that collects the status has too many open connections");
+        }
     };
     Problem::new(
         Severity::Warning,

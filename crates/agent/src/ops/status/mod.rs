@@ -77,8 +77,9 @@ pub mod title {
 #[derive(Debug, Default)]
 pub(crate) struct StatusCollector {
     gathered: Option<Gathered>,
-    /// Time at which the other agents were last asked.
-    asked: Option<Instant>,
+    /// Time at which the other agents were last asked, and the earliest one for the next round.
+    asked: Instant,
+    next_round: Instant,
     round: Option<Round>,
     /// Requests about single members, by the number of their fan-out.
     members: BTreeMap<u64, (RequestId, Question)>,
@@ -149,17 +150,13 @@ impl StatusCollector {
         if cx.stale.is_some() {
             return None;
         }
-        if self.round.is_none() && self.asked.is_none_or(|asked| cx.clock.now.since(asked) >= STATUS_PAUSE) {
+        if self.round.is_none() && self.next_round <= cx.clock.now {
             let (listing, mut asked) = view.features.duties.report().listing(cx);
             asked.retain(|(voter, _)| is_there(voter, cx) && !voter.versions.can_heed());
-            let mut others: Vec<_> = cx.node.members().filter(|member| can_report(member, cx)).collect();
-            // The voters come first, because a large cluster may not be through in time.
-            others.sort_by_key(|member| !cx.voters.includes(&member.name));
-            asked.extend(
-                others.into_iter().map(|member| (member, PeerMessage::Report { has_details: false })),
-            );
+            let others = cx.node.members().filter(|member| can_report(member, cx));
+            asked.extend(others.map(|member| (member, PeerMessage::Report { has_details: false })));
             cx.fan_out(FanOutOwner::Status, asked);
-            self.asked = Some(cx.clock.now);
+            self.asked = cx.clock.now;
             self.round =
                 Some(Round { stage: Stage::Reports(cx.clock.unix_seconds, listing), waiting: Vec::new() });
         }
@@ -202,6 +199,7 @@ impl StatusCollector {
                 Gathered { outages: ReportedOutages::merge(&witnesses, answers, view, cx), ..*gathered }
             }
         };
+        self.next_round = self.asked + STATUS_PAUSE.max(cx.clock.now.since(self.asked) * 2);
         (self.gathered, self.cached) = (Some(gathered), None);
         for waiting in waiting {
             match waiting {

@@ -13,7 +13,7 @@ use crate::config::enrollment::Enrollment;
 use crate::config::kept::keys_text;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
-use crate::cx::fanout::Answers;
+use crate::cx::fanout::{Answers, NoAnswer};
 use crate::cx::ids::FanOutOwner;
 use crate::cx::request::{RequestId, Response};
 use crate::model::expulsion::{Progress, Seal};
@@ -224,7 +224,15 @@ fn progress_of(member: &Member, answers: &Answers, cx: &Cx<'_>) -> Result<(Progr
     let answer = answers.get(&member.name).and_then(|answer| answer.as_ref().ok());
     match answer.and_then(|body| PeerMessage::decode(body)) {
         Some(PeerMessage::Replacement(progress, abstains)) => Ok((progress, abstains)),
-        _ if !is_present(member, cx.node) => Err("does not answer: start its agent".to_owned()),
+        _ if matches!(answers.get(&member.name), Some(Err(NoAnswer::NotAsked))) => {
+            Err(format!("was {}: run the command again", NoAnswer::NotAsked))
+        }
+        _ if !is_present(member, cx.node) => {
+            let name = escape::line(&member.name);
+            Err(format!(
+                "does not answer: start its agent, or run 'villein force-leave {name}' here if it is gone"
+            ))
+        }
         _ if !member.versions.take_calls() => {
             Err("cannot take part: it runs Serf or an old Villein".to_owned())
         }

@@ -1,0 +1,267 @@
+//! The members that a drain waits for, and the calls to them.
+//!
+//! Invariants: members are called in the order in which they became due, and a call that lasts makes way for those that wait. So
+//! every member is asked, however many hang. Only a change of the member list visits all of them.
+
+use super::Blocker;
+use crate::cx::Cx;
+use crate::limits::{DRAIN_CALLS, DRAIN_RETRY, DRAIN_TURNS, DRAIN_UNCONFIRMED};
+use crate::model::peer::PeerMessage;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use villein_core::command::Reply;
+use villein_core::io::StreamId;
+use villein_core::member::{CallNews, Member, Status};
+use villein_core::text::Text;
+use villein_core::time::Instant;
+
+#[derive(Debug, Default)]
+pub(super) struct Roster {
+    /// State of the member table when it was last looked at.
+    changes: Option<u64>,
+    others: BTreeMap<Text, Other>,
+    /// Those that have not applied the change.
+    behind: BTreeSet<Text>,
+    /// The same by their steps.
+    unknown: BTreeSet<Text>,
+    unsupported: BTreeSet<(Instant, Text)>,
+    waiting: BTreeSet<(Instant, Text)>,
+    /// Those in a call, each with the end of its turn.
+    called: BTreeMap<Text, Instant>,
+}
+
+#[derive(Debug)]
+struct Other {
+    to: SocketAddr,
+    step: Step,
+    was_called: bool,
+    /// What hinders it, or did when it was given up on.
+    why: Blocker,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    /// Its version is unknown, because only the snapshot or another member has told of it.
+    Unknown,
+    /// It cannot say, and counts as done at this time.
+    Unsupported(Instant),
+    /// It is to be called from this time on.
+    Waiting(Instant),
+    Calling,
+    Asked(StreamId),
+    Applied,
+}
+
+impl Roster {
+    pub(super) fn is_empty(&self) -> bool {
+        self.others.is_empty()
+    }
+
+    /// Whether a member can confirm; `None` if it is not among those that are waited for.
+    pub(super) fn can_confirm(&self, name: &Text) -> Option<bool> {
+        self.others.get(name).map(|other| !matches!(other.step, Step::Unsupported(_)))
+    }
+
+    /// Takes a member out of the sets of its present step, and ends its call.
+    fn leave_step(&mut self, name: &Text, cx: &mut Cx<'_>) {
+        let Some(other) = self.others.get(name) else { return };
+        match other.step {
+            Step::Unknown => _ = self.unknown.remove(name),
+            Step::Unsupported(until) => _ = self.unsupported.remove(&(until, name.clone())),
+            Step::Waiting(at) => _ = self.waiting.remove(&(at, name.clone())),
+            Step::Asked(call) => cx.hang_up(call),
+            Step::Calling | Step::Applied => {}
+        }
+        self.called.remove(name);
+    }
+
+    fn set_step(&mut self, name: &Text, step: Step, cx: &mut Cx<'_>) {
+        self.leave_step(name, cx);
+        let Some(other) = self.others.get_mut(name) else { return };
+        other.step = step;
+        match step {
+            Step::Unsupported(until) => _ = self.unsupported.insert((until, name.clone())),
+            Step::Waiting(at) => _ = self.waiting.insert((at, name.clone())),
+            Step::Applied => _ = self.behind.remove(name),
+            Step::Calling => {
+                let turn = DRAIN_TURNS[usize::from(std::mem::replace(&mut other.was_called, true))];
+                self.called.insert(name.clone(), cx.clock.now + turn);
+            }
+            Step::Unknown | Step::Asked(_) => unreachable!("no member is moved to {step:?}"),
+        }
+    }
+
+    /// Adds the members that have come, and drops those that are gone: they get the state of all members when they return.
+    pub(super) fn follow_members(&mut self, cx: &mut Cx<'_>) {
+        let (node, now) = (cx.node, cx.clock.now);
+        if self.changes.replace(node.changes()) != Some(node.changes()) {
+            let is_other = |member: &Member| member.status == Status::Alive && *member.name != *node.name();
+            let live = node.members().filter(is_other).map(|member| (member.socket_addr(), member.name));
+            self.replace_members(live.map(|(to, name)| (name, to)).collect(), cx);
+        }
+        for name in self.unknown.clone() {
+            if node.member(&name).is_some_and(|member| member.versions.can_heed()) {
+                self.set_step(&name, Step::Waiting(now), cx);
+            } else if !node.awaits(&name) && node.absence(&name).is_none() {
+                self.set_step(&name, Step::Unsupported(now + DRAIN_UNCONFIRMED), cx);
+            }
+        }
+        while self.unsupported.first().is_some_and(|(until, _)| *until <= now)
+            && let Some((_, name)) = self.unsupported.pop_first()
+        {
+            self.behind.remove(&name);
+        }
+    }
+
+    fn replace_members(&mut self, live: BTreeMap<Text, SocketAddr>, cx: &mut Cx<'_>) {
+        let gone: Vec<Text> = self.others.keys().filter(|name| !live.contains_key(*name)).cloned().collect();
+        for name in gone {
+            self.leave_step(&name, cx);
+            self.behind.remove(&name);
+            self.others.remove(&name);
+        }
+        for (name, to) in live {
+            if let Some(other) = self.others.get_mut(&name) {
+                other.to = to;
+                continue;
+            }
+            self.behind.insert(name.clone());
+            self.unknown.insert(name.clone());
+            let why = Blocker::Agent("has not responded yet".to_owned());
+            self.others.insert(name, Other { to, step: Step::Unknown, was_called: false, why });
+        }
+    }
+
+    /// The next member to call, if one is due and there is room. [`on_calling`](Roster::on_calling) must follow.
+    pub(super) fn next_call(&mut self, cx: &mut Cx<'_>) -> Option<(Text, SocketAddr)> {
+        let now = cx.clock.now;
+        let (_, name) = self.waiting.first().filter(|(at, _)| *at <= now)?.clone();
+        if self.called.len() >= DRAIN_CALLS {
+            let slow = self.called.iter().find(|(_, until)| **until <= now)?.0.clone();
+            self.set_step(&slow, Step::Waiting(now + DRAIN_RETRY), cx);
+        }
+        self.set_step(&name, Step::Calling, cx);
+        let to = self.others[&name].to;
+        Some((name, to))
+    }
+
+    /// Returns whether the call is still wanted.
+    pub(super) fn on_calling(&mut self, name: &Text, reply: &Reply, cx: &mut Cx<'_>) -> bool {
+        let Some(other) = self.others.get_mut(name).filter(|other| other.step == Step::Calling) else {
+            return false;
+        };
+        match reply {
+            Reply::Calling { call } => other.step = Step::Asked(*call),
+            _ => self.set_step(name, Step::Waiting(cx.clock.now + DRAIN_RETRY), cx),
+        }
+        true
+    }
+
+    /// Does nothing if the call is not one of these.
+    pub(super) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+        let Some(name) =
+            self.called.keys().find(|name| self.others[*name].step == Step::Asked(call)).cloned()
+        else {
+            return;
+        };
+        let (step, why) = match progress(news) {
+            Some(Some(blocker)) => (None, blocker),
+            Some(None) => (Some(Step::Applied), Blocker::Agent(String::new())),
+            None => (
+                Some(Step::Waiting(cx.clock.now + DRAIN_RETRY)),
+                Blocker::Agent("is not responding".to_owned()),
+            ),
+        };
+        self.others.get_mut(&name).expect("it was called").why = why;
+        if let Some(step) = step {
+            self.set_step(&name, step, cx);
+        }
+    }
+
+    /// Counts the members as done that only wait for their readers.
+    pub(super) fn give_up_on_readers(&mut self, cx: &mut Cx<'_>) {
+        let only_has_readers = |name: &&Text| {
+            matches!(&self.others[*name], Other { step: Step::Asked(_), why: Blocker::Readers(_), .. })
+        };
+        for name in self.called.keys().filter(only_has_readers).cloned().collect::<Vec<_>>() {
+            self.set_step(&name, Step::Applied, cx);
+        }
+    }
+
+    /// The members that have not applied the change, each with the reason.
+    pub(super) fn blockers(&self) -> impl Iterator<Item = (Text, String)> {
+        self.behind.iter().map(|name| {
+            let why = match &self.others[name] {
+                Other { step: Step::Waiting(_), was_called: false, .. } => "has not been asked yet",
+                other => other.why.text(),
+            };
+            (name.clone(), why.to_owned())
+        })
+    }
+
+    /// The members whose readers were given up on, each with the text that names them.
+    pub(super) fn late_readers(&self) -> impl Iterator<Item = (&Text, &String)> {
+        self.others.iter().filter_map(|(name, other)| match (other.step, &other.why) {
+            (Step::Applied, Blocker::Readers(who)) => Some((name, who)),
+            _ => None,
+        })
+    }
+
+    /// Time at which something changes although nobody says anything.
+    pub(super) fn next_poll(&self, now: Instant) -> Option<Instant> {
+        let room_at = self.called.values().min().copied().filter(|_| self.called.len() >= DRAIN_CALLS);
+        let call_at = self.waiting.first().map(|(at, _)| room_at.map_or(*at, |room_at| room_at.max(*at)));
+        call_at
+            .into_iter()
+            .chain(self.unsupported.first().map(|(until, _)| *until))
+            .filter(|at| *at > now)
+            .min()
+    }
+
+    pub(super) fn hang_up(&self, cx: &mut Cx<'_>) {
+        for name in self.called.keys() {
+            if let Step::Asked(call) = self.others[name].step {
+                cx.hang_up(call);
+            }
+        }
+    }
+}
+
+/// What a member says that blocks it; `None` if the call has failed.
+#[expect(clippy::option_option, reason = "the inner one is that of the message")]
+fn progress(news: &CallNews) -> Option<Option<Blocker>> {
+    let CallNews::Heard { body, .. } = news else { return None };
+    let PeerMessage::DrainProgress(blocker) = PeerMessage::decode(body)? else { return None };
+    let readers = postcard::from_bytes(PeerMessage::trailer(body));
+    Some(blocker.map(|why| readers.map_or_else(|_| Blocker::Agent(why.to_owned()), Blocker::Readers)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cx::testing::{TestCx, config};
+
+    #[test]
+    fn members_that_hang_keep_no_other_from_being_asked() {
+        let (mut test, mut roster) = (TestCx::new(config()), Roster::default());
+        let names: Vec<Text> = (0..3 * DRAIN_CALLS).map(|number| format!("{number:03}").into()).collect();
+        let to = SocketAddr::from(([10, 0, 0, 2], 7946));
+        roster.replace_members(names.iter().map(|name| (name.clone(), to)).collect(), &mut test.cx());
+        for name in &names {
+            roster.set_step(name, Step::Waiting(Instant::ORIGIN), &mut test.cx());
+        }
+        let mut asked = Vec::new();
+        for round in 1..=3 {
+            while let Some((name, _)) = roster.next_call(&mut test.cx()) {
+                let call = StreamId::dialed(asked.len() as u64);
+                assert!(roster.on_calling(&name, &Reply::Calling { call }, &mut test.cx()));
+                asked.push(name);
+            }
+            assert_eq!(asked, names[..round * DRAIN_CALLS]);
+            let unasked = roster.blockers().filter(|(_, why)| why == "has not been asked yet");
+            assert_eq!(unasked.count(), names.len() - asked.len());
+            assert_eq!(roster.next_poll(test.clock.now), Some(test.clock.now + DRAIN_TURNS[0]));
+            test.advance(DRAIN_TURNS[0]);
+        }
+    }
+}
