@@ -73,8 +73,9 @@ impl From<bool> for Verdict {
 }
 
 /// Ten seeds whose runs must not have changed, 200 worlds with faults, 500 with leases, 500 with managed voters,
-/// 300 with whole agents, their planted bugs, 200 with an operator, a rolling deployment, and a thousand nodes that join at once.
-const SIMULATIONS: [&[&str]; 11] = [
+/// 300 with whole agents, their planted bugs, 200 with an operator, a rolling deployment, a fleet of 300, and a
+/// thousand nodes that join at once.
+const SIMULATIONS: [&[&str]; 12] = [
     &["sim", "digests"],
     &["sim", "swarm", "--seeds=200"],
     &["sim", "leases", "--seeds=500"],
@@ -85,6 +86,7 @@ const SIMULATIONS: [&[&str]; 11] = [
     &["sim", "agents", "--planted"],
     &["sim", "agents", "--operator", "--seeds=200"],
     &["sim", "agents", "--rollout=200", "--servers=20"],
+    &["sim", "fleet", "--hosts=30,300"],
     &["sim", "bootstrap"],
 ];
 

@@ -24,6 +24,11 @@ pub mod agents {
 }
 
 #[cfg(feature = "tools")]
+pub mod fleet {
+    pub use crate::agents::fleet::{ABOUT, Options, run};
+}
+
+#[cfg(feature = "tools")]
 pub mod leases {
     pub use crate::leases::planted::PlantedBug;
     pub use crate::leases::world::violation_with;

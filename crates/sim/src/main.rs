@@ -5,7 +5,7 @@ mod fuzzing;
 use clap::{CommandFactory, Parser};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use villein_sim::internal::{agents, store};
+use villein_sim::internal::{agents, fleet, store};
 use villein_sim::scenarios::{self, ClusterArguments, Request, Scenario, Size};
 use villein_sim::seed::Seed;
 use villein_sim::{leases, pages, say, swarm};
@@ -14,7 +14,7 @@ use villein_sim::{leases, pages, say, swarm};
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask sim", disable_help_flag = true)]
 struct Arguments {
-    /// What to run: `swarm`, `leases`, `store`, `agents`, `all`, or scenario names
+    /// What to run: `swarm`, `leases`, `store`, `agents`, `fleet`, `all`, or scenario names
     what: Vec<String>,
     /// Any string, such as a commit hash; the same seed gives the same run
     #[arg(long, default_value = "1")]
@@ -35,6 +35,8 @@ struct Arguments {
     swarm: swarm::Campaign,
     #[command(flatten)]
     agents: agents::Options,
+    #[command(flatten)]
+    fleet: fleet::Options,
     #[command(flatten)]
     cluster: ClusterArguments,
 }
@@ -64,6 +66,7 @@ fn list() -> String {
         ("leases", leases::ABOUT),
         ("store", store::ABOUT),
         ("agents", agents::ABOUT),
+        ("fleet", fleet::ABOUT),
         ("digests", "check that ten fixed seeds still produce the recorded runs"),
     ]
     .map(line);
@@ -145,6 +148,10 @@ fn run(arguments: &Arguments) -> Result<bool, String> {
         if name == "agents" {
             let swarm::Campaign { seeds, trace, .. } = arguments.swarm;
             holds &= agents::run(&Seed::new(&arguments.seed), seeds, &arguments.agents, trace);
+            continue;
+        }
+        if name == "fleet" {
+            holds &= fleet::run(&Seed::new(&arguments.seed), &arguments.fleet, arguments.swarm.trace);
             continue;
         }
         if name == "swarm" {

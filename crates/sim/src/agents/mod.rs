@@ -4,6 +4,7 @@
 //! a [`site`], [`truth`] records what the operator has been promised, and [`rules`] compare the two. A failing plan is shrunk
 //! to the operations that it needs.
 
+pub(crate) mod fleet;
 pub(crate) mod handwritten;
 pub(crate) mod operator;
 pub(crate) mod partial;

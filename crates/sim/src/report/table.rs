@@ -34,7 +34,7 @@ impl Table {
         self.rows.iter().all(|row| is_figure(&row[column]))
     }
 
-    pub(super) fn text_form(&self) -> String {
+    pub(crate) fn text_form(&self) -> String {
         let widths: Vec<usize> = (0..self.columns.len())
             .map(|column| {
                 let cells = self.rows.iter().map(|row| &row[column]);

@@ -7,7 +7,7 @@ use villein_core::crypto::Key;
 use villein_core::member::Status;
 use villein_core::time::Duration;
 use villein_rpc::internal::{AnyRequest, Expel, Expelled};
-use villein_rpc::request;
+use villein_rpc::{Text, request};
 
 const LEADER_EXPELLED: &str = "the store's leader was expelled";
 const ENDED_IN_RECOVERY: &str = "an expulsion ended in a recovery";
@@ -17,6 +17,8 @@ pub(super) const RESULTS: [&str; 2] = [LEADER_EXPELLED, ENDED_IN_RECOVERY];
 
 /// Time in which the others declare a host failed that cannot read them.
 const FAILURE: Duration = Duration::from_secs(20);
+/// The same for an agent that has restarted and has reached no member since.
+const ALONE: Duration = Duration::from_mins(5);
 
 fn body(key: &Key) -> request::Key {
     request::Key { key: key.to_base64().as_str().into() }
@@ -70,6 +72,11 @@ impl Operator<'_> {
             self.recover(self.hosts[0])?;
             self.import(&backup)?;
         }
+        if let [last] = self.hosts[..]
+            && self.world.hosts[last.index()].agent.node().awaits(name.as_bytes())
+        {
+            self.pass(ALONE)?;
+        }
         // It counts as alive for a while if it has announced a restart.
         self.wait(|this| {
             let is_alive = |host: &HostId| {
@@ -112,6 +119,14 @@ impl Operator<'_> {
         self.wait(|this| {
             let reply = this.call::<Expelled>(host, AnyRequest::Expel(request.clone()))?;
             last = reply.clone().unwrap_or_default();
+            // Gossip may not have taken the removal of an earlier thief to this host.
+            let is_gone = |name: &&Text| this.hosts.iter().all(|host| **name != this.name(*host));
+            let removals =
+                last.hosts.iter().filter(|(_, why)| why.to_string().contains("villein force-leave"));
+            let gone: Vec<Text> = removals.map(|(name, _)| name).filter(is_gone).cloned().collect();
+            for node in gone {
+                this.call_all(&[(host, AnyRequest::ForceLeave(request::ForceLeave { node, prune: false }))])?;
+            }
             Ok((!last.is_done).then(|| format!("{request:?} on {} ends with {reply:?}", this.name(host))))
         })?;
         Ok(last)

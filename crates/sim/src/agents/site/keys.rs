@@ -23,13 +23,15 @@ pub(in crate::agents) const TTL: Duration = Duration::from_secs(10);
 
 /// The file of a load balancer that has the key `setting`, and its template.
 pub(in crate::agents) const SETTING_FILE: &str = "/etc/app/setting.conf";
-pub(super) const SETTING_TEMPLATE: (&str, &str) = ("/etc/villein/setting.j2", "{{ kv('setting', 'none') }}");
+pub(in crate::agents) const SETTING_TEMPLATE: (&str, &str) =
+    ("/etc/villein/setting.j2", "{{ kv('setting', 'none') }}");
 
 /// Pause after a request that has succeeded.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Bytes of a value that needs TCP, and of a key that needs the second version of the log.
-const LONG_VALUE: usize = 3000;
+/// Bytes of the values in turn: a short one, one whose answer comes in parts, and one that needs TCP both ways.
+const VALUES: [usize; 8] = [0, 3000, 0, 3000, 0, 3000, 0, 20_000];
+/// Bytes of a key that needs the second version of the log.
 const LONG_KEY: usize = 600;
 
 #[derive(Default)]
@@ -97,7 +99,7 @@ impl KeyClient {
         match request {
             Request::Write(value) => (
                 format!("PUT {key}"),
-                format!("{value:0width$}", width = if self.turn.is_multiple_of(2) { LONG_VALUE } else { 0 }),
+                format!("{value:0width$}", width = VALUES[value as usize % VALUES.len()]),
             ),
             Request::Read => (format!("GET {key}?raw"), String::new()),
             Request::CreateSession => {

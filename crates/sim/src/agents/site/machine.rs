@@ -42,14 +42,14 @@ pub(super) const ON_MEMBERS: &str = "on-members";
 pub(super) const ON_SERVICES: &str = "on-services";
 pub(super) const ON_USER: &str = "on-user";
 pub(super) const DEPLOY: &str = "deploy";
-pub(super) const DUTY: &str = "job";
+pub(in crate::agents) const DUTY: &str = "job";
 
 pub(in crate::agents) const SNAPSHOT: &str = "/var/lib/villein/snapshot";
 pub(super) const REGISTER_TOKEN: &str = "token-of-applications";
 pub(super) const KV_TOKEN: &str = "token-for-all-keys";
 pub(super) const RUN_FILES: &str = "/run/villein/agent";
-const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
-const KEYRING_FILE: &str = "/var/lib/villein/keyring.json";
+pub(in crate::agents) const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
+pub(in crate::agents) const KEYRING_FILE: &str = "/var/lib/villein/keyring.json";
 const TAGS_FILE: &str = "/var/lib/villein/tags";
 const TEMPLATE: (&str, &str) =
     ("/etc/villein/lb.j2", "{% for member in members %}{{ member.name }}\n{% endfor %}");
@@ -113,6 +113,8 @@ pub(in crate::agents) struct Machine {
     pub(in crate::agents) status: Option<Status>,
     /// Set in the worlds of an [operator](crate::agents::operator), where it replaces a part of the configuration.
     pub(in crate::agents) provision: Option<Provision>,
+    /// Set in a [fleet](crate::agents::fleet): an object whose keys replace those of the configuration.
+    pub(in crate::agents) settings: Option<Value>,
 }
 
 /// What an operator has set up on a host.
@@ -224,6 +226,9 @@ impl Machine {
         set(is_voter, "duties", json!([{"name": DUTY, "run": DUTY}]));
         if let Some(provision) = &self.provision {
             provision.apply(&mut config);
+        }
+        for (key, value) in self.settings.iter().filter_map(Value::as_object).flatten() {
+            config[key] = value.clone();
         }
         ConfigFile { path: "/etc/villein/config.json".to_owned(), bytes: config.to_string().into_bytes() }
     }

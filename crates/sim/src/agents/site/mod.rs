@@ -200,6 +200,21 @@ impl Environment for Site<'_> {
 impl<'a> SiteWorld<'a> {
     /// Creates a world whose hosts are about to boot.
     pub(super) fn of(plan: &'a Plan, is_traced: bool) -> SiteWorld<'a> {
+        let mut world = SiteWorld::without_boots(plan, is_traced);
+        for id in (0..plan.roles.len() as u32).map(HostId) {
+            world.plan(Duration::from_millis(20) * id.0, Event::Start(id));
+        }
+        if plan.store.is_some() {
+            world.plan(FIRST_STEP.since(world.now) / 2, Event::Init);
+        }
+        for step in &plan.steps {
+            world.plan(step.at.since(world.now), Event::Step(*step));
+        }
+        world
+    }
+
+    /// Creates a world whose hosts are off, and in which nothing is planned.
+    pub(super) fn without_boots(plan: &'a Plan, is_traced: bool) -> SiteWorld<'a> {
         let site = Site {
             plan,
             truth: Truth::default(),
@@ -223,13 +238,6 @@ impl<'a> SiteWorld<'a> {
             world.add(agent, addr(id), machine);
             let host = &mut world.hosts[index];
             (host.exit, host.has_power) = (Some(0), false);
-            world.plan(Duration::from_millis(20) * id.0, Event::Start(id));
-        }
-        if plan.store.is_some() {
-            world.plan(FIRST_STEP.since(world.now) / 2, Event::Init);
-        }
-        for step in &plan.steps {
-            world.plan(step.at.since(world.now), Event::Step(*step));
         }
         world
     }

@@ -248,6 +248,9 @@ impl SiteWorld<'_> {
                 let is_over = is_fresh && slot == REPORTING && last.sent < host.run.started
                     || !host.history.has_frozen
                         && last.sent + ttl + TTL_GRACE + DOCKER_START < host.run.started;
+                // An agent takes no registration until it has read the stored ones.
+                let hung_until = Some(host.run.first_hung_until).filter(|until| *until > host.run.started);
+                let steady = hung_until.map_or(steady, |until| steady.max(until + SLACK * 10));
                 let noticed = if is_over { host.run.started } else { last.sent.max(steady) + ttl };
                 Some(Exclusion { cause: Cause::Expired, since: last.sent, noticed })
             }
