@@ -196,7 +196,8 @@ impl Instances {
     }
 
     fn start(&mut self, cx: &mut Cx<'_>) {
-        self.phase = Phase::Reading(Some(cx.clock.now + INSTANCES_UNREAD));
+        // After a restart, the instances of the previous run still serve. On a clone they are gone.
+        self.phase = Phase::Reading(cx.settings.is_state_copied.then(|| cx.clock.now + INSTANCES_UNREAD));
         if !StateFile::Instances.open(true, cx) {
             self.restore(None, cx);
         }

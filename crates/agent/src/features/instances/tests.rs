@@ -153,9 +153,10 @@ impl Host {
 }
 
 #[test]
-fn start_that_waits_for_a_hung_disk_withdraws_instances_once() {
+fn clone_that_waits_for_a_hung_disk_withdraws_instances_once() {
     let mut settings = Settings::of_json("{}");
     settings.snapshot_path = Some("snapshot".into());
+    settings.is_state_copied = true;
     let (mut feature, mut test) = (Instances::default(), TestCx::of(settings));
     feature.handle(Input::ProcessStarted, &mut test.cx());
     for expected in [0, 1, 1] {
