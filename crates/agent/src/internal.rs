@@ -196,6 +196,10 @@ pub mod model {
         pub use crate::model::host::*;
     }
 
+    pub mod alerts {
+        pub use crate::model::alerts::rewrite;
+    }
+
     pub mod problem {
         pub use crate::model::problem::{CLUSTER_PREFIX, listed};
     }
@@ -275,6 +279,10 @@ pub mod render {
 
     pub mod template {
         pub use crate::render::template::*;
+    }
+
+    pub mod voters {
+        pub use crate::render::voters::json;
     }
 }
 

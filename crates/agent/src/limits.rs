@@ -1,5 +1,6 @@
 //! Bounds of the crate, each with the reason for its number. The agent logs a line when one is reached.
 
+mod alerts;
 mod allowances;
 mod consul;
 mod dns;
@@ -12,6 +13,7 @@ mod leaders;
 mod outages;
 mod store;
 
+pub(crate) use self::alerts::*;
 pub(crate) use self::allowances::*;
 pub(crate) use self::consul::*;
 pub(crate) use self::dns::*;
@@ -286,6 +288,9 @@ pub const FILE_LOOK: Duration = Duration::from_secs(45);
 
 /// Times that a file is made anew because somebody else has changed it while it was written.
 pub const FILE_TRIES: u32 = 20;
+
+/// Time for one operation of a disk, or for one command of a generated file, after which the wait for it is a problem.
+pub(crate) const STEP_OVERDUE: Duration = Duration::from_secs(20);
 
 /// Time that a command may take that checks a file or has a service read it. Service managers give a reload 90 s.
 pub const FILE_COMMAND: Duration = Duration::from_secs(100);

@@ -123,6 +123,8 @@ commands! {
         Init(InitArgs) = "init",
         /// Read and write the key/value store
         Kv(KvArgs) = "kv",
+        /// Send a test message through the handlers of problems
+        NotifyTest(NotifyTestArgs) = "notify-test",
         /// Register a service instance on this host
         Register(Box<RegisterArgs>) = "register",
         /// Print a join token for new hosts
@@ -218,9 +220,21 @@ pub struct AskArgs {
     pub(crate) words: Vec<Text>,
 }
 
+/// Flags of `notify-test`.
+#[derive(Args, Debug)]
+pub(crate) struct NotifyTestArgs {
+    #[command(flatten)]
+    pub(crate) rpc: RpcArgs,
+    #[arg(words = "")]
+    ignored: Vec<Text>,
+}
+
 /// Flags and arguments of `duties`.
 #[derive(Args, Debug)]
 pub struct DutiesArgs {
+    /// Stop reporting that a duty has failed over repeatedly, as after a drill. Later failovers count anew
+    #[arg(long, text = "NAME")]
+    pub(crate) dismiss: Option<Text>,
     /// Release a stuck duty on this host. Confirms that you have stopped it by hand, so that a standby can take over
     #[arg(long, text = "NAME")]
     pub ended: Option<Text>,

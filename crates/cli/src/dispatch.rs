@@ -261,6 +261,7 @@ impl Shell {
                     Added::Compose(args) => commands::compose::run(&args, out),
                     Added::Deregister(args) => commands::register::deregister(&args, out),
                     Added::Expel(args) => commands::expel::run(&args, out),
+                    Added::NotifyTest(args) => commands::notify_test::run(&args, out),
                     Added::FromConsul(args) => commands::from_consul::run(&args, out),
                     Added::Init(args) => commands::voters::init(&args, out),
                     Added::Kv(args) => commands::kv::run(&args, out),

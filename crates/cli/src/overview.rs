@@ -6,7 +6,7 @@ use crate::args;
 
 /// Each command under one heading, the most used first.
 const TASKS: [(&str, &[&str]); 7] = [
-    ("Check the cluster", &["status", "doctor", "members", "why"]),
+    ("Check the cluster", &["status", "doctor", "members", "why", "notify-test"]),
     ("Run services", &["services", "drain", "register", "deregister", "compose", "render"]),
     ("Coordinate hosts", &["duties", "lock", "kv", "exec", "event", "query", "wait"]),
     ("Set up a cluster", &["agent", "init", "token", "join", "validate", "from-consul"]),

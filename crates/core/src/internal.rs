@@ -9,6 +9,9 @@ pub use crate::snapshot::whole::Snapshot;
 use crate::text::Text;
 use crate::time::{Instant, earlier};
 
+/// First date that can be true, in seconds since 1970 (2020-01-01). An earlier one is of a clock that was never set.
+pub const FIRST_DATE: u64 = 1_577_836_800;
+
 /// The earliest of some deadlines, for code that runs after every input. `flatten().min()` takes several times the instructions.
 #[inline]
 pub fn earliest<const N: usize>(deadlines: [Option<Instant>; N]) -> Option<Instant> {

@@ -205,6 +205,18 @@ records! {
         pub seconds: u64 = "Seconds",
         /// Version of the store's log; 0 if it is unknown.
         pub log_version: u64 = "LogVersion",
+        /// Whether the leader has set the following fields. One of release 0.5 does not.
+        pub is_observed: bool = "Observed",
+        /// Seconds since the last commit.
+        pub last_commit: u64 = "LastCommit",
+        /// Seconds for which an entry has been waiting, once that is too long; otherwise 0.
+        pub stalled: u64 = "Stalled",
+        /// Keys in the store.
+        pub keys: u64 = "Keys",
+        /// Bytes of their names and values.
+        pub bytes: u64 = "Bytes",
+        /// Sessions in the store.
+        pub sessions: u64 = "Sessions",
     }
 
     /// One voter or learner.
@@ -219,8 +231,12 @@ records! {
         pub zone: Text = "Zone",
         /// `voter`, `joining`, `leaving` or `learner`.
         pub role: Text = "Role",
-        /// Empty if it is up.
+        /// Empty if it works.
         pub why: Text = "Why",
+        /// Seconds for which it has lacked an entry.
+        pub lag: u64 = "Lag",
+        /// Seconds for which it has not answered the leader.
+        pub silence: u64 = "Silence",
     }
 
     /// Body of `change-voters`.
@@ -370,6 +386,12 @@ records! {
     pub struct Dismiss {
         /// Name of the service.
         pub service: Text = "Service",
+    }
+
+    /// Body of `dismiss-moves`.
+    pub struct DismissMoves {
+        /// Name of the duty.
+        pub name: Text = "Name",
     }
 
     /// Body of `deregister`.

@@ -231,6 +231,10 @@ requests! {
         ExecProof(crate::internal::ExecProof) = "exec-proof" => Header,
         /// `expel`: take a step of replacing a compromised key on this host.
         Expel(crate::internal::Expel) = "expel" => Body,
+        /// `dismiss-moves`: declare that the recent failovers of a duty were no fault.
+        DismissMoves(crate::internal::DismissMoves) = "dismiss-moves" => Header,
+        /// `notify-test`: run this host's handlers of `problem` with a test message.
+        NotifyTest = "notify-test" => Header,
     }
 }
 

@@ -18,7 +18,7 @@ pub(crate) struct Entry {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Command {
-    /// The first entry of a term.
+    /// The first entry of a term, or the probe of an idle log.
     Noop,
     /// Replaces the list. It changes the role of at most one seat.
     Configure(Box<VoterList>),

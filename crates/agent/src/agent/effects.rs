@@ -13,9 +13,11 @@ use crate::ops;
 use villein_core::command::{Command, CommandId};
 use villein_core::internal::{catalog, replace_keyring, seal};
 use villein_core::io as node_io;
+use villein_rpc::internal::Voters;
 
 impl Agent {
     pub(super) fn apply_effects(&mut self, out: &mut Outbox) {
+        let unix_seconds = u64::try_from(self.clock.unix_seconds).unwrap_or(0);
         while let Some(effect) = self.effects.pop_front() {
             match effect {
                 Effect::Command(reply_to, command) => self.command(reply_to, command, out),
@@ -42,11 +44,9 @@ impl Agent {
                     self.ops.discovery.index.on_checks(states, self.clock.unix_seconds);
                 }
                 Effect::PublishInstances(list) => {
-                    let unix_seconds = u64::try_from(self.clock.unix_seconds).unwrap_or(0);
                     self.drive_catalog(catalog::Input::Publish { list, unix_seconds }, out);
                 }
                 Effect::WithdrawInstances => {
-                    let unix_seconds = u64::try_from(self.clock.unix_seconds).unwrap_or(0);
                     self.drive_catalog(catalog::Input::Withdraw { unix_seconds }, out);
                 }
                 Effect::Voters(voters) => self.on_voters(*voters, out),
@@ -56,6 +56,11 @@ impl Agent {
                 }
                 Effect::StoreAnswered(KvClient::Files(scope), answer) => {
                     self.send(files::Input::Value(&scope, answer.outcome), out);
+                }
+                Effect::InspectStore => self.send_to_store(store::Input::Inspect, out),
+                Effect::StoreInspected(voters) => self.on_store_inspected(voters, out),
+                Effect::HandlerEnded(program, failure) => {
+                    self.send(handlers::Input::Ended(&program, failure.as_deref()), out);
                 }
                 Effect::ForcedOut(name) => {
                     self.send(cluster::Input::ForcedOut(&name), out);
@@ -79,6 +84,10 @@ impl Agent {
                 Effect::Transition(transition) => self.transition(transition, out),
             }
         }
+    }
+
+    fn on_store_inspected(&mut self, voters: Option<Box<Voters>>, out: &mut Outbox) {
+        with_cx!(self, out, |cx| self.ops.status.on_store(voters, &mut self.ops.doctor, view!(self), cx));
     }
 
     fn command(&mut self, reply_to: ReplyTo, command: Command, out: &mut Outbox) {

@@ -39,6 +39,7 @@ impl Agent {
             Input::Saved { id, result } => self.send(cluster::Input::Saved(id, result), out),
             Input::File { id, result } => self.on_file(id, result, out),
             Input::Surroundings(environment) => {
+                self.settings.has_booted = self.features.health.report().has_booted(&environment.boot);
                 self.settings.process_env = environment;
                 self.send(health::Input::BootKnown, out);
             }

@@ -59,6 +59,8 @@ impl Agent {
             Body::LockState(body) => self.send(duties::Input::GuardState(id, body), out),
             Body::Ended(body) => self.send(duties::Input::ConfirmEnded(id, &body.name), out),
             Body::MoveDuty(body) => self.send(duties::Input::Move(id, body), out),
+            Body::DismissMoves(body) => self.send(duties::Input::DismissMoves(id, &body.name), out),
+            Body::NotifyTest => with_cx!(self, out, |cx| self.ops.alerts.send_test(id, cx)),
             Body::Voters => self.send_to_store(store::Input::List(id), out),
             Body::ChangeVoters(body) => self.send_to_store(store::Input::Change(id, body), out),
             Body::Margin(body) => self.send_to_store(store::Input::Margin(id, body), out),

@@ -38,6 +38,9 @@ impl Agent {
             ChildOwner::Exec => self.send(exec::Input::Child { id, status, output, errors }, out),
             ChildOwner::Guards => self.send(duties::Input::GuardExited(id, &status, errors), out),
             ChildOwner::Lifecycle => self.send(cluster::Input::Child(id, output), out),
+            ChildOwner::Alerts => {
+                with_cx!(self, out, |cx| self.ops.alerts.on_child(id, &status, output.last, cx));
+            }
         }
     }
 
@@ -74,6 +77,7 @@ impl Agent {
                 &mut self.ops.service_events,
                 cx
             )),
+            FileOwner::Alerts => with_cx!(self, out, |cx| self.ops.alerts.on_file(id, &result, cx)),
             FileOwner::KeyAge => with_cx!(self, out, |cx| self.ops.doctor.key_age.on_file(id, &result, cx)),
             FileOwner::Departures => with_cx!(self, out, |cx| self.ops.departures.on_file(id, &result, cx)),
             FileOwner::History => with_cx!(self, out, |cx| {
@@ -106,6 +110,7 @@ impl Agent {
             CallOwner::Doctor => self.ops.doctor.on_call(call, news, cx),
             CallOwner::Drain => self.ops.drain.on_call(call, news, cx),
             CallOwner::Status => StatusCollector::on_call(call, news, view!(self), cx),
+            CallOwner::Alerts => self.ops.alerts.on_call(call, news, cx),
             CallOwner::Why => Why::on_call(call, news, view!(self), cx),
         });
     }
@@ -136,6 +141,7 @@ impl Agent {
             FanOutOwner::Expulsion => self.features.handle(cluster::Input::Answers(*number, answers), cx),
             FanOutOwner::Status =>
                 self.ops.status.on_answers(*number, answers, &mut self.ops.doctor, view!(self), cx),
+            FanOutOwner::Alerts => self.ops.alerts.on_answers(*number, answers, cx),
             FanOutOwner::Why => self.ops.why.on_answers(*number, answers, view!(self), cx),
         });
     }
@@ -198,6 +204,7 @@ fn callee(first_message: &[u8]) -> CallOwner {
         Some(PeerMessage::Catalog(_)) => CallOwner::Catalog,
         Some(PeerMessage::Store(_)) => CallOwner::Store,
         Some(PeerMessage::AskReplacement) => CallOwner::Expulsion,
+        Some(PeerMessage::Alerts(_)) => CallOwner::Alerts,
         Some(PeerMessage::Recall { .. }) => CallOwner::Why,
         Some(PeerMessage::Report { .. } | PeerMessage::ListOutages) => CallOwner::Status,
         // It hangs up on everything but a command.

@@ -35,7 +35,7 @@ impl Agent {
 
     pub(super) fn on_store_datagram(&mut self, from: SocketAddr, bytes: &[u8], out: &mut Outbox) {
         let Some(envelope) = Envelope::decode(bytes) else { return };
-        if let Body::List(_) = envelope.body {
+        if let Body::List(..) = envelope.body {
             self.send(duties::Input::Announced(&envelope.from), out);
         }
         self.send_to_store(store::Input::Message(from, envelope.into()), out);

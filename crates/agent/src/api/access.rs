@@ -66,7 +66,9 @@ impl Need {
             | Request::DrainWithReason(_)
             | Request::Heed(_)
             | Request::AwaitDrain(_)
-| Request::Margin(_)
+            | Request::Margin(_)
+            | Request::DismissMoves(_)
+            | Request::NotifyTest
             | Request::Retire
             | Request::Join(_)
             | Request::Leave

@@ -170,7 +170,7 @@ impl DrainClient {
         let outcome = match (self.stage, answer) {
             (_, Answer::Done) => {
                 self.stage = Stage::Awaiting;
-                return Step::Await(self.barrier());
+                return Step::Await(self.order.barrier());
             }
             (_, Answer::Blockers(mut entries)) => {
                 self.needs_vote =
@@ -218,13 +218,14 @@ impl DrainClient {
             needs_vote: self.needs_vote.take(),
         }
     }
+}
 
-    fn barrier(&self) -> Heed {
-        let Order { target, off, timeout_ns, .. } = &self.order;
-        let service = target.name();
+impl Order {
+    /// The request that waits until it is carried out.
+    pub fn barrier(&self) -> Heed {
         // At a shutdown, the end of duties may have to wait for the end of this command.
-        let duties = !off && *target == Target::Host;
-        Heed { service, work: *off, duties, timeout: *timeout_ns }
+        let duties = !self.off && self.target == Target::Host;
+        Heed { service: self.target.name(), work: self.off, duties, timeout: self.timeout_ns }
     }
 }
 

@@ -228,6 +228,10 @@ macro_rules! table {
                     /// Ed25519 public keys, each the line of a .pub file from ssh-keygen; if there are any, this host runs only requests signed with one of them
                     exec_authorized_keys: Texts { key: "exec.authorized_keys", reload: true },
                 }
+                "Failover": {
+                    /// On the only voter: accept that no duty fails over when this host fails, and stop the warning about it
+                    accept_single_voter: Flag { default: "false", reload: true },
+                }
             }
         }
 

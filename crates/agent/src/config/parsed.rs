@@ -17,6 +17,7 @@ use super::entry::service::{self, ServiceRule};
 use super::raw::RawConfig;
 use super::{Changes, Discover, Facility, HostFacts, LogFormat, Machine, ServiceManager, values};
 use crate::io::{Aliases, ProcessEnv, Sink};
+use crate::model::alerts::Group;
 use crate::model::domain::Domain;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -92,6 +93,8 @@ pub(crate) struct Settings {
     pub(crate) snapshot_path: Option<PathBuf>,
     /// Whether the state directory was copied from another host, so that what the last agent has left is not meant for this one.
     pub(crate) is_state_copied: bool,
+    /// Whether the snapshot shows that the host has booted without a shutdown of the last agent.
+    pub(crate) has_booted: bool,
     /// How this agent signs its state; `None` if its driver does not detect copies.
     pub(crate) state_owner: Option<villein_core::internal::Owner>,
     /// Time by which the uptime of the host is ahead of the agent's clock, once the driver has reported it.
@@ -120,6 +123,7 @@ pub(crate) struct Dynamic {
     pub(crate) http_register_loopback: bool,
     pub(crate) kv_tokens: Vec<KvToken>,
     pub(crate) kv_optional: bool,
+    pub(crate) accepts_single_voter: bool,
     /// The valid `encrypt_key`, if any. Only a restart applies it; status compares it with the key in use.
     pub(crate) configured_key: Option<Key>,
     pub(crate) away_time: Duration,
@@ -200,6 +204,7 @@ impl Settings {
             is_embedded: false,
             snapshot_path: file.snapshot_path.clone(),
             is_state_copied: false,
+            has_booted: false,
             state_owner: None,
             uptime_ahead: None,
             tags_file: file.tags_file.clone(),
@@ -232,6 +237,19 @@ impl Settings {
 }
 
 impl Dynamic {
+    /// The handlers of the event `problem`.
+    pub(crate) fn problem_handlers(&self) -> impl Iterator<Item = &Handler> {
+        self.handlers
+            .iter()
+            .filter(|handler| handler.filter.names_problems())
+            .take(crate::limits::ALERT_HANDLERS)
+    }
+
+    /// Hosts that have the same of those handlers share their alerts. `None` without any.
+    pub(crate) fn alert_group(&self) -> Option<Group> {
+        Group::of(self.problem_handlers().map(|handler| &*handler.command))
+    }
+
     /// Parses the settings at a start, or at a reload that replaces `current`. There an invalid log level keeps the current
     /// one. `Err` is the message for the operator.
     fn parse(file: &RawConfig, scope: LeaseScope<'_>, current: Option<&Dynamic>) -> Result<Dynamic, String> {
@@ -257,6 +275,7 @@ impl Dynamic {
             http_register_loopback: values::on(file.http_register_loopback),
             kv_tokens: entries(&file.kv_tokens, kv_token::parse).strict()?,
             kv_optional: values::on(file.kv_optional),
+            accepts_single_voter: values::on(file.accept_single_voter),
             duties: duty::validate_merged(file).map(|()| duty::rules(&file.duties, scope))?,
             services: services?,
             configured_key: values::configured_key(file),

@@ -62,6 +62,12 @@ pub(crate) enum Effect {
     AskStore(KvClient, Option<Box<KvAsk>>),
     /// Give it the outcome.
     StoreAnswered(KvClient, KvAnswer),
+    /// Ask the store's leader whether it works.
+    InspectStore,
+    /// Give `status` the result; `None` if this agent could not ask.
+    StoreInspected(Option<Box<villein_rpc::internal::Voters>>),
+    /// Record how a handler of `problem` has ended: its program, and the reason if it has failed.
+    HandlerEnded(String, Option<String>),
     /// An operator has removed this member, so its vote may go to another host.
     ForcedOut(Text),
     /// Seal the node against these hosts, or end its seal.

@@ -16,6 +16,7 @@ pub(crate) enum ChildOwner {
     Exec,
     Guards,
     Lifecycle,
+    Alerts,
 }
 
 /// Part that works on files. Its place here is the first byte of its numbers, which recordings hold.
@@ -35,6 +36,7 @@ pub(crate) enum FileOwner {
     Leaders,
     Store,
     KeyAge,
+    Alerts,
 }
 
 /// Part that talks in calls.
@@ -50,6 +52,7 @@ pub(crate) enum CallOwner {
     Why,
     Catalog,
     Expulsion,
+    Alerts,
 }
 
 /// Part that asks several agents at once.
@@ -61,6 +64,7 @@ pub(crate) enum FanOutOwner {
     Why,
     Catalog,
     Expulsion,
+    Alerts,
 }
 
 /// Numbers that were given out, and their owners.
@@ -117,6 +121,7 @@ impl FileOwner {
             FileOwner::Leaders,
             FileOwner::Store,
             FileOwner::KeyAge,
+            FileOwner::Alerts,
         ];
         all.get((id.0 >> 56) as usize).copied()
     }

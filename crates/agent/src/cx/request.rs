@@ -39,6 +39,8 @@ pub(crate) enum Response {
     Body(AnyReply),
     /// The body of `status`, which all clients that ask at the same time share.
     Status(Arc<Status>),
+    /// The request cannot be served at the moment.
+    Unavailable(String),
     /// The number of nodes that a join has reached, or why it has failed.
     Joined(Result<usize, String>),
     /// The node's reply to the command that the request stands for.

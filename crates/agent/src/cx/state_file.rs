@@ -19,6 +19,7 @@ use xxhash_rust::xxh64::xxh64;
 /// A file in which the agent stores state for its next run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StateFile {
+    Alerts,
     Catalog,
     Drains,
     Departures,
@@ -71,6 +72,7 @@ struct Slot {
     unsaved: Option<Change>,
     /// The operation under way, with the version that it writes.
     busy: Option<(FileId, Version)>,
+    busy_since: Instant,
     /// Whether the owner waits for [`Outcome::Read`].
     is_opening: bool,
     failure: Option<Failure>,
@@ -84,7 +86,8 @@ enum Change {
 
 impl StateFile {
     /// The files that a clone must not use. It has the generated files too, so their list stays true.
-    pub(crate) const PERSONAL: [StateFile; 10] = [
+    pub(crate) const PERSONAL: [StateFile; 11] = [
+        StateFile::Alerts,
         StateFile::Catalog,
         StateFile::Drains,
         StateFile::Departures,
@@ -100,6 +103,7 @@ impl StateFile {
     /// The file's extension, and who gets the results of its operations.
     fn row(self) -> (&'static str, FileOwner) {
         match self {
+            StateFile::Alerts => ("alerts", FileOwner::Alerts),
             StateFile::Catalog => ("catalog", FileOwner::Catalog),
             StateFile::Drains => ("drains", FileOwner::Drains),
             StateFile::Departures => ("departures", FileOwner::Departures),
@@ -143,6 +147,7 @@ impl StateFile {
             slot.change(Change::Remove);
         }
         (slot.busy, slot.is_opening) = (Some((id, slot.version)), is_wanted);
+        slot.busy_since = cx.clock.now;
         cx.out.file(id, path, op);
         is_wanted
     }
@@ -214,7 +219,7 @@ impl StateFile {
 
     /// Hands the unsaved change to the disk, unless an operation is under way.
     fn submit(self, cx: &mut Cx<'_>) {
-        if let Some(Slot { unsaved: Some(change), busy: busy @ None, version, .. }) =
+        if let Some(Slot { unsaved: Some(change), busy: busy @ None, busy_since, version, .. }) =
             cx.state_files.slots.get_mut(&self)
             && let Some(path) = self.path(cx.settings)
         {
@@ -224,7 +229,7 @@ impl StateFile {
                 path,
                 change.contents().map_or(FileOp::Remove, |bytes| FileOp::Keep(Contents(bytes))),
             );
-            *busy = Some((id, *version));
+            (*busy, *busy_since) = (Some((id, *version)), cx.clock.now);
         }
     }
 
@@ -262,6 +267,13 @@ impl StateFiles {
     /// The files whose last write has failed.
     pub(crate) fn failures(&self) -> impl Iterator<Item = &Failure> {
         self.slots.values().filter_map(|slot| slot.failure.as_ref())
+    }
+
+    /// The path of the file whose operation has been under way for the longest time, and since when.
+    pub(crate) fn oldest_operation(&self, settings: &Settings) -> Option<(String, Instant)> {
+        let busy = self.slots.iter().filter(|(_, slot)| slot.busy.is_some());
+        busy.min_by_key(|(_, slot)| slot.busy_since)
+            .map(|(file, slot)| (file.shown(settings), slot.busy_since))
     }
 
     /// Repeats the failed writes when that is due.

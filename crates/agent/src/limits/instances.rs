@@ -41,7 +41,7 @@ pub(crate) const INSTANCE_WARM_UP_PAUSE: Duration = Duration::from_millis(250);
 /// Time for which an agent that starts waits for Docker before it announces its other instances.
 pub(crate) const DOCKER_START: Duration = Duration::from_secs(5);
 
-/// Time for which others keep the instances of the previous agent while a clone waits for a hung disk.
+/// Time for which others keep the instances of the previous agent while a host that has booted waits for a hung disk.
 pub(crate) const INSTANCES_UNREAD: Duration = Duration::from_secs(10);
 
 /// Time for one answer of Docker.

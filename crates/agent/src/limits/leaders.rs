@@ -38,3 +38,6 @@ pub(crate) const DUTY_FLAPPING: (usize, Duration) = (3, Duration::from_mins(30))
 
 /// Time after a duty's last term for which its name stays reserved. It outlasts an outage, and frees a removed duty's name.
 pub(crate) const DUTY_NAME_RESERVED: Duration = Duration::from_hours(24);
+
+/// Time without a leader, beside two lease times, after which a duty is no longer taken to be failing over.
+pub(crate) const DUTY_VACANT: Duration = Duration::from_secs(20);

@@ -58,3 +58,15 @@ pub(crate) const STORE_UNOWNED: Duration = Duration::from_secs(5);
 
 /// Pause between two requests of a sealed leader to remove the seat of an expelled host. One is carried out after 2 s of silence.
 pub(crate) const STORE_UNSEAT_PAUSE: Duration = Duration::from_secs(1);
+
+/// Time for which a failed request shows that this host cannot use the store, unless a later one succeeds.
+pub(crate) const STORE_FAILURE_MEMORY: Duration = Duration::from_secs(15);
+
+/// Silence of all voters that is a problem. Each announces its list once a minute, and two of those may be lost.
+pub(crate) const STORE_UNHEARD: Duration = Duration::from_secs(190);
+
+/// Time within which a host that knows of a store gets its list of voters.
+pub(crate) const STORE_UNKNOWN: Duration = Duration::from_secs(15);
+
+/// Time after which a change of voters that still waits for hosts is a problem.
+pub(crate) const VOTER_CHANGE: Duration = Duration::from_mins(2);

@@ -3,6 +3,7 @@
 //! Nothing here knows the configuration or emits an action.
 
 pub(crate) mod account;
+pub(crate) mod alerts;
 pub(crate) mod contact;
 pub(crate) mod domain;
 pub(crate) mod drain;

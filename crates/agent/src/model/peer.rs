@@ -3,6 +3,7 @@
 //! The encoding is postcard, which is positional: new variants go last, and a new field needs a new message.
 
 use crate::io::{ChildStatus, raw};
+use crate::model::alerts::Exchange;
 use crate::model::expulsion::Progress;
 use crate::model::leaders::Term;
 use crate::model::outages::Outages;
@@ -126,6 +127,8 @@ pub(crate) enum PeerMessage<'a> {
     AskReplacement,
     /// The answer to that, and whether this host is a voter that cannot grant a lease yet.
     Replacement(Progress, bool),
+    /// The alerts of one notifying host, and in the answer those of the other. Only for members with the same handlers.
+    Alerts(Box<Exchange>),
 }
 
 /// A duty in the configuration of a host, or a lock that is stuck there.

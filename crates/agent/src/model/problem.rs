@@ -36,10 +36,11 @@ pub(crate) mod kind {
     pub(crate) const SILENT: &str = "silent";
     pub(crate) const STANDBY: &str = "standby";
     pub(crate) const STORE: &str = "store";
+    pub(crate) const STOPPED: &str = "stopped";
     pub(crate) const UNAVAILABLE: &str = "unavailable";
 
     /// Problems of a service, a duty or the voters as a whole, which belong to no host.
-    pub(crate) const OF_CLUSTER: [&str; 5] = [UNAVAILABLE, QUORUM, NO_HOLDER, STANDBY, MOVES];
+    pub(crate) const OF_CLUSTER: [&str; 6] = [QUORUM, STOPPED, UNAVAILABLE, NO_HOLDER, STANDBY, MOVES];
     pub(crate) const VOTER: &str = "voter";
 }
 

@@ -12,6 +12,11 @@ pub(crate) struct Remedy(String);
 impl Remedy {
     /// For a note that calls for no action.
     pub(crate) const NONE: Remedy = Remedy(String::new());
+
+    /// Whether this is the remedy of a problem, which may have come from another host.
+    pub(crate) fn is(&self, text: &[u8]) -> bool {
+        self.0.as_bytes() == text
+    }
 }
 
 impl Display for Remedy {
@@ -24,6 +29,14 @@ impl From<Remedy> for String {
     fn from(remedy: Remedy) -> String {
         remedy.0
     }
+}
+
+/// A name or a path as one argument of a command. Remedies put commands in single quotes, so it has backslashes instead.
+pub(crate) fn argument(bytes: &[u8]) -> String {
+    let is_plain = |character: char| character.is_alphanumeric() || "_-./:=@%+,".contains(character);
+    let escaped = |character| (!is_plain(character)).then_some('\\').into_iter().chain([character]);
+    let word: String = crate::text::escape::line(bytes).chars().flat_map(escaped).collect();
+    if word.starts_with('-') { format!("-- {word}") } else { word }
 }
 
 macro_rules! remedies {
@@ -39,8 +52,9 @@ macro_rules! remedies {
 
 remedies! {
     // Hosts
-    failed_host() = "run 'systemctl status villein' on that host; if it is gone for good, remove it with 'villein force-leave NAME'";
-    unreachable_host(ip) = "try 'ping {ip}', and run 'systemctl status villein' on that host; if it is gone for good, remove it with 'villein force-leave NAME'";
+    failed_host(host) = "run 'systemctl status villein' on that host; if it is gone for good, remove it with 'villein force-leave {host}'";
+    failed_hosts(first) = "run 'systemctl status villein' on those hosts; remove each that is gone for good, as with 'villein force-leave {first}'";
+    unreachable_host(ip, host) = "try 'ping {ip}', and run 'systemctl status villein' on that host; if it is gone for good, remove it with 'villein force-leave {host}'";
     stopped_agent() = "start the agent on that host with 'systemctl start villein'; 'journalctl -u villein' shows why it exited";
     flapping_host() = "run 'villein why' for the evidence, and 'villein doctor' to test the network";
     unresponsive_host() = "run 'villein doctor' to test the network path to it";
@@ -51,7 +65,8 @@ remedies! {
     unknown_member() = "list the members with 'villein members'";
     drained_host() = "run 'villein drain -off' on that host to end the drain";
     overload() = "on that host, find what uses the CPU, memory or disk with 'top' and 'vmstat 1'";
-    write_failure() = "on that host, check free disk space with 'df -h', and file permissions with 'namei -l PATH'";
+    write_failure(path) = "on that host, check free disk space with 'df -h', and file permissions with 'namei -l {path}'";
+    hung_disk() = "on that host, look for a failing or overloaded disk with 'journalctl -k' and 'vmstat 1'";
     clock() = "synchronise the clocks with NTP: 'timedatectl set-ntp true' turns it on, and 'timedatectl' shows the status";
     old_release() = "upgrade those hosts to this release of Villein; 'villein version' shows the installed one";
 
@@ -61,21 +76,23 @@ remedies! {
     pending_voters() = "undo the change and run 'systemctl reload villein', or make it on all hosts with the voters stopped, as docs/guides/voters.md describes";
 
     // Encryption
-    missed_rotation() = "if that host was removed or stolen, run 'villein force-leave -prune NAME' on a member; if it has only missed a key rotation, copy the keyring file from another member to it, and run 'systemctl restart villein' there";
+    missed_rotation(host) = "if that host has missed a key rotation, copy the keyring file from another member to it, and run 'systemctl restart villein' there; if it was removed or stolen, run 'villein force-leave -prune {host}' on a member";
+    other_key() = "if this host has missed a key rotation, copy the keyring file from a member to it, and run 'systemctl restart villein'";
     locked_out() = "nothing, if that host was removed on purpose; otherwise run 'villein doctor' on it";
     old_key() = "set encrypt_key to the key that 'villein keys -list' shows, or remove it on hosts with a keyring file; then run 'systemctl reload villein'";
     worn_key() = "run 'villein keys -rotate'";
     sealed() = "run 'villein expel' to see how far each host is, and take the remaining steps on all";
     unfinished_encryption() = "remove gossip_verify_outgoing and then gossip_verify_incoming on all hosts, each followed by 'systemctl restart villein', as docs/guides/encryption.md describes";
-    open_keys() = "upgrade those hosts to this release of Villein, or set rpc_auth on them; 'villein status NAME' shows what a host runs";
+    open_keys(host) = "upgrade those hosts to this release of Villein, or set rpc_auth on them; 'villein status {host}' shows what that one runs";
     other_key_or_label() = "check that 'encrypt_key' and 'label' are the same on both hosts; 'journalctl -u villein' there shows what it rejects";
 
     // Addresses and joining
     busy_port() = "stop the process that is using the port ('ss -lntup' names it), bring the address up, or configure another one";
     lost_address() = "see 'ip address'; if the change is permanent, replace the old address in 'bind' and 'advertise', and run 'systemctl restart villein'";
     minority() = "run 'villein status' on one of those hosts; if it is up, this host is in a minority partition";
-    not_joined() = "run 'villein join ADDRESS' with a member's address to see the error; this host needs the cluster's label and its current key, from a new join token or a member's keyring file";
-    unresolved_seed() = "correct the name in retry_join, or its DNS record; test it with 'getent hosts NAME'";
+    not_joined(address) = "run 'villein join {address}' to see the error; this host needs the cluster's label and its current key, from a new join token or a member's keyring file";
+    no_seed() = "set retry_join to the addresses of members, and run 'systemctl restart villein'";
+    unresolved_seed(name) = "correct the name in retry_join, or its DNS record; test it with 'getent hosts {name}'";
     refusing_seed(place) = "start the agent at {place} with 'systemctl start villein'; if it is running, allow TCP and UDP to that port";
     unrouted_seed(place) = "add a route to {place}; 'ip route' shows the existing ones";
     silent_seed(ip, place) = "try 'ping {ip}', and allow TCP and UDP to {place}";
@@ -87,11 +104,11 @@ remedies! {
     // Network tests
     blocked_both_ways(hosts) = "check the firewalls and routes between {hosts} with 'nft list ruleset' and 'ip route'";
     blocked(protocols, place) = "allow {protocols} to {place}; if neither 'nft list ruleset' nor the provider's firewall blocks it, look for overload with 'uptime'";
-    small_mtu(host) = "lower the interface MTU on {host} with 'ip link set DEVICE mtu 1280', or allow ICMP 'fragmentation needed'";
+    small_mtu(host) = "on {host}, lower the MTU of the interface that 'ip route' shows to 1280, or allow ICMP 'fragmentation needed'";
     packet_loss() = "look for a congested or faulty link with 'ip -s link', and for rate limits with 'nft list ruleset'";
     overloaded_peer(host) = "{host} is overloaded, which has the same symptoms: run 'villein doctor' again when 'uptime' shows a normal load there";
     too_many_tests() = "run 'villein doctor' again in a minute";
-    untested_members() = "to test others, run 'villein doctor NAME'";
+    untested_members(host) = "to test others, name them, as in 'villein doctor {host}'";
 
     // Checks and services
     failing_check() = "run the check by hand on that host, and read 'journalctl -u villein'; the host returns to service when it passes";
@@ -105,7 +122,7 @@ remedies! {
     unknown_service() = "start an instance, or compare the name in that entry of \"files\", or in its template, with 'villein services'";
     spellings(service) = "use one spelling on the hosts that 'villein services {service}' lists, or rename one if they are different services";
     full_catalog() = "remove instances that 'villein services' lists, or split the cluster";
-    unseen_instances() = "upgrade the hosts that route to these services; 'villein status NAME' shows what a host runs";
+    unseen_instances(host) = "upgrade the hosts that route to these services; 'villein status {host}' shows what that one runs";
     dropped_registrations() = "run 'villein register' for them at each boot, or put them under 'services' in the configuration";
     missing_reader() = "restart that client; a container must mount the directory of catalog_socket. If it is gone for good, run 'systemctl restart villein'";
 
@@ -120,9 +137,11 @@ remedies! {
 
     // Generated files and handlers
     failing_file() = "on that host, test the template with 'villein validate /etc/villein', and read the output of its commands in 'journalctl -u villein'; the agent retries automatically";
-    unwritable_file() = "give the agent write access, or the next update will fail; see 'namei -l PATH', and ReadWritePaths in 'systemctl cat villein'";
+    unwritable_file(path) = "give the agent write access, or the next update will fail; see 'namei -l {path}', and ReadWritePaths in 'systemctl cat villein'";
+    failing_file_with_keys(template) = "on that host, see the file or the error with 'sudo villein render {template}', and run its check and reload commands by hand; the agent retries automatically";
+    slow_file_command() = "on that host, find the command with 'systemctl status villein'; the agent ends it after 100 s, and retries";
     too_few_members() = "bring back the members that 'villein members' or 'villein services' shows as out, or lower 'at_least'";
-    kept_instances() = "'villein services NAME' shows why each instance is out of service; the file is updated when one is back";
+    kept_instances(service) = "'villein services {service}' shows why each instance is out of service; the file is updated when one is back";
     unreadable_keys() = "see 'villein voters'";
     file_warning() = "correct the member's name or tags (see 'villein members'), or change the file's entry or template and run 'systemctl reload villein'";
     failed_handler() = "read its output with 'journalctl -u villein' on that host";
@@ -134,7 +153,7 @@ remedies! {
     blocked_duty() = "read the command's output with 'journalctl -u villein' on that host; it retries automatically";
     locked_duty() = "on that host, stop the lock command or the program that holds a lease with the duty's name, and give its lock another name; 'ss -xtp' shows the agent's clients";
     unhealthy_leader() = "run the duty's check by hand on the hosts that 'villein duties' lists; the duty moves to the first one that passes";
-    flapping_duty(duty) = "run 'villein why {duty}' for the reasons; if a check is too strict, raise its 'failures' or 'timeout'";
+    flapping_duty(duty) = "run 'villein why {duty}' for the reasons; if a check is too strict, raise its 'failures' or 'timeout'; after a drill, run 'villein duties -dismiss={duty}'";
     move_history(duty) = "'villein why {duty}' shows the reasons";
     stuck_duty(duty) = "on that host, read the stop command's output with 'journalctl -u villein', or stop the job by hand and run 'villein duties -ended={duty}'";
     address_conflict() = "on the host with that MAC address ('ip link'), stop keepalived or remove the address; if 'villein duties' lists this duty under two names, correct the misspelled one";
@@ -146,10 +165,16 @@ remedies! {
     lost_quorum(hosts) = "start the agents of {hosts}, or test the network to them with 'villein doctor'; if they are lost for good, run 'villein voters recover'";
     lost_static_quorum(hosts) = "start the agents of {hosts}, or test the network to them with 'villein doctor'; if they are lost for good, change lease_voters as docs/guides/voters.md describes";
     no_store_leader() = "start the agents that 'villein voters' lists, or repair the network to them; if they are lost for good, run 'villein voters recover'";
+    stopped_store(hosts) = "on {hosts}, check the disk with 'df -h' and 'vmstat 1', and read 'journalctl -u villein'; 'villein doctor' tests the network";
+    silent_replica() = "on that host, check the disk and the load with 'vmstat 1', and read 'journalctl -u villein'; 'villein doctor' tests the network";
+    unreachable_store() = "on that host, run 'villein voters', and test the network with 'villein doctor'";
+    unknown_voters() = "compare the addresses in 'villein members' on both hosts; if the token has this host's own address, set 'advertise' on the host that made it, and join with a new one";
+    unfinished_change() = "see 'villein voters' for the host that it waits for, and check that host's disk and network; 'villein voters auto' lets the cluster choose others";
+    single_voter() = "add a third host with 'villein join -token-file=-', and run 'villein voters auto' if the voters are pinned; or set accept_single_voter on the voter, and run 'systemctl reload villein' there";
     recovering() = "see 'villein voters'; if a host that it waits for is gone, run 'villein voters recover' again";
     stateless_voter() = "set snapshot_path, and run 'systemctl restart villein'";
     stateless_embedded_voter() = "call 'Builder::state_dir' in its program";
-    unreadable_voter_list() = "check the file's permissions with 'ls -l /var/lib/villein', or delete it";
+    unreadable_voter_list(path) = "check the file's permissions with 'namei -l {path}', and the disk with 'journalctl -k'; the agent keeps trying";
     different_voters() = "set the same lease_voters and lease_time on all hosts; compare 'grep -r lease_ /etc/villein'";
     blocking_voters(hosts) = "stop the agents of {hosts} with 'systemctl stop villein', and set the same lease_voters and lease_time on all hosts";
     obsolete_voters() = "remove it from the configuration, and run 'systemctl restart villein'";
@@ -157,9 +182,30 @@ remedies! {
     failed_replica() = "if its log needs a later release, install that; if it cannot write, check free disk space with 'df -h'; the agent restarts it, and this warning ends once it has run for 30 s";
     lagging_replica() = "check that host's disk with 'vmstat 1' and its network with 'villein doctor', or replace it with 'villein voters set'";
     diverged_store() = "writes that only one copy has may be lost, so check the keys with 'villein kv export', and then run 'villein voters dismiss'; if the problem returns, no majority agrees, and docs/guides/voters.md describes how to choose a copy";
-    kept_log(path) = "it may have keys that the store lacks, which 'villein kv export -log=FILE' prints; once you do not need it, remove it on that host with 'rm {path}'";
+    kept_log(path) = "it may have keys that the store lacks, which 'villein kv export -log={path}' prints on that host; once you do not need it, remove it with 'rm {path}'";
     unowned_log() = "if its cluster still runs, reach that with 'villein join'; if all voters were renamed or restored, run 'villein voters recover'; to discard the keys, run 'villein voters reset' on that host";
     two_stores() = "on each host of the store to give up, run 'villein voters reset', and join with a token of the other";
     many_sessions() = "find the client that leaks them in the Consul API, with 'curl 127.0.0.1:8500/v1/session/list'";
     full_store() = "see 'villein kv list', and make room with 'villein kv delete'";
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_command_has_a_placeholder() {
+        for text in ALL {
+            for word in ["NAME", "PATH", "ADDRESS", "FILE", "DEVICE", "HOST"] {
+                assert!(!text.contains(word), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn argument_stays_one_word() {
+        for (name, expected) in [("web1", "web1"), ("a b;$(c)", r"a\ b\;\$\(c\)"), ("-prune", "-- -prune")] {
+            assert_eq!(argument(name.as_bytes()), expected);
+        }
+    }
 }

@@ -6,7 +6,7 @@ use crate::text::time::span;
 use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::internal::knows_store;
-use villein_core::internal::store::{Link, Phase, ReplicaId, Seat, UnownedLog, VoterList};
+use villein_core::internal::store::{Leadership, Link, Phase, ReplicaId, Seat, UnownedLog, VoterList};
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -98,13 +98,25 @@ impl Voters {
     /// How many more voters may fail, going by the member list; `None` without a quorum.
     pub(crate) fn spare(&self, node: &Node) -> Option<usize> {
         match self.managed() {
-            Some((list, _)) => list.lease_spare(|seat| !seat.is_evicted && is_alive(&seat.name, node)),
+            Some((list, _)) => list.lease_spare(|seat| may_work(seat, node)),
             None => self
                 .names
                 .iter()
                 .filter(|name| is_alive(name, node))
                 .count()
                 .checked_sub(self.names.len() / 2 + 1),
+        }
+    }
+
+    /// How many more working replicas may fail, going by the leader's last word too; `None` if the store does not work.
+    pub(crate) fn tolerance(&self, leadership: &Leadership, node: &Node) -> Option<usize> {
+        let Some((list, _)) = self.managed() else { return self.spare(node) };
+        match leadership {
+            Leadership::Unknown => list.least_spare(|seat| may_work(seat, node)),
+            Leadership::Held(observation) if observation.commits() => {
+                list.least_spare(|seat| observation.works(seat.id) && may_work(seat, node))
+            }
+            Leadership::Held(_) | Leadership::Vacant => None,
         }
     }
 
@@ -151,6 +163,11 @@ impl Voters {
 /// Whether the managed voters have no quorum without these hosts, however well the others are.
 pub(crate) fn lacks_quorum_without(absent: &[Text], voters: &Voters) -> bool {
     voters.managed().is_some_and(|(list, _)| !list.has_quorum(|seat| !absent.contains(&seat.name)))
+}
+
+/// Whether the member list leaves it possible that a replica works.
+pub(crate) fn may_work(seat: &Seat, node: &Node) -> bool {
+    !seat.is_evicted && is_alive(&seat.name, node)
 }
 
 pub(crate) fn is_alive(name: &[u8], node: &Node) -> bool {

@@ -1,6 +1,7 @@
 //! Operations that span features.
 //!
 //! - `status`, `doctor`, `why` and `drain` (its barrier) answer the commands of those names.
+//! - `alerts` tells the handlers of `problem` what `status` finds.
 //! - `discovery` tracks the indexes and readers of the Consul API.
 //! - `service_events` and `catch_up` bring handlers and event streams up to date with services and members.
 //! - `catalog_file` and `history_file` keep their records across a restart.
@@ -9,6 +10,7 @@
 //! one list ([`Ops`]), and each part that has timers or a file has `handle(input, cx)` and `deadline()`. The agent routes
 //! requests and answers to their owners itself.
 
+pub(crate) mod alerts;
 pub(crate) mod catalog_file;
 pub(crate) mod catch_up;
 pub(crate) mod discovery;
@@ -19,6 +21,7 @@ pub(crate) mod service_events;
 pub(crate) mod status;
 pub(crate) mod why;
 
+use self::alerts::Alerts;
 use self::catalog_file::CatalogFile;
 use self::catch_up::CatchUp;
 use self::discovery::Discovery;
@@ -60,6 +63,7 @@ pub(crate) enum Input {
 /// All operations.
 #[derive(Debug)]
 pub(crate) struct Ops {
+    pub(crate) alerts: Alerts,
     pub(crate) catch_up: CatchUp,
     pub(crate) catalog_file: CatalogFile,
     pub(crate) doctor: Doctor,
@@ -115,6 +119,7 @@ pub(crate) use view_of;
 impl Ops {
     pub(crate) fn new(settings: &Settings, seeds: &Seeds) -> Ops {
         Ops {
+            alerts: Alerts::default(),
             catch_up: CatchUp::default(),
             catalog_file: CatalogFile::default(),
             doctor: Doctor::new(seeds.doctor),
@@ -141,6 +146,7 @@ impl Ops {
         self.discovery.handle(input, cx);
         self.local.handle(input, cx);
         self.departures.handle(input, cx);
+        self.alerts.handle(input, &mut self.status, view_of!(self, features), cx);
         self.drain.handle(input, &mut Parts { features, discovery: &mut self.discovery }, cx);
     }
 
@@ -185,6 +191,7 @@ impl Ops {
             self.history_file.deadline(&self.history),
             self.local.deadline(),
             self.departures.deadline(),
+            self.alerts.deadline(),
             self.drain.deadline(),
         ])
     }

@@ -14,6 +14,7 @@ pub(crate) mod prometheus;
 pub(crate) mod record;
 pub(crate) mod selector;
 pub(crate) mod template;
+pub(crate) mod voters;
 
 use self::selector::Chosen;
 use self::template::Template;

@@ -8,7 +8,7 @@ use villein_agent::io::{Caller, Conn, ConnEvent, Signal};
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::framing::{Limits, Objects};
-use villein_rpc::internal::{AnyRequest, GuardReport, MoveDuty, Moved};
+use villein_rpc::internal::{AnyRequest, DismissMoves, GuardReport, MoveDuty, Moved};
 use villein_rpc::request::{Drain, Handshake, Lock, LockState, Resume, StatusOf, Stop, Why};
 use villein_rpc::response::{Account, FromReply, Held, LeaseRecord, ResponseHeader, Status};
 
@@ -279,6 +279,24 @@ fn repeated_restarts_are_counted_and_are_a_problem_for_a_while() {
     }
     cluster.hosts[3].clock_ahead = 1800;
     assert!(problems(&mut cluster, "moves").is_empty());
+}
+
+#[test]
+fn dismissed_failovers_count_on_no_host_and_later_ones_do() {
+    let mut cluster = idle();
+    request(&mut cluster, 0, vip());
+    for _ in 0..2 {
+        for _ in 0..3 {
+            assert!(problems(&mut cluster, "moves").is_empty());
+            fail_check(&mut cluster, 0);
+            request(&mut cluster, 0, vip());
+        }
+        assert_eq!(problems(&mut cluster, "moves").len(), 1);
+        send(&mut cluster, 2, OPERATOR, &AnyRequest::DismissMoves(DismissMoves { name: "vip".into() }));
+        cluster.pass(SECOND);
+    }
+    assert!(problems(&mut cluster, "moves").is_empty());
+    assert_eq!(history(&mut cluster, 3).len(), 7);
 }
 
 #[test]

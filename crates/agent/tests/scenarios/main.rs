@@ -1,6 +1,7 @@
 //! Scenarios of whole agents in a simulated world, with one module per subject. `lab` is their environment.
 
 mod access;
+mod alerts;
 mod allowances;
 mod compat;
 mod consul;
@@ -32,4 +33,5 @@ mod service_view;
 mod services;
 mod signed_exec;
 mod status;
+mod store_health;
 mod voters;

@@ -6,11 +6,12 @@ use std::time::Duration;
 use villein_agent::internal::render;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
-use villein_rpc::internal::{MoveDuty, Moved, move_duty};
+use villein_rpc::internal::{AnyRequest, DismissMoves, MoveDuty, Moved, move_duty, perform_any};
 use villein_rpc::response::{Duties, Duty, VoterState, refusal};
 use villein_rpc::{RpcError, Text};
 
-use super::{Failure, Format, Outcome, connect_without_secrets, failed, output_format, warn};
+use super::waiting::Reminder;
+use super::{Failure, Format, Outcome, connect_without_secrets, failed, failed_in_0_6, output_format, warn};
 use crate::args::DutiesArgs;
 use crate::output::table;
 
@@ -22,6 +23,11 @@ pub(crate) fn run(args: &DutiesArgs, out: &mut impl Write) -> Outcome {
     let mut client = connect_without_secrets(&args.rpc)?;
     if let Some(name) = &args.ended {
         return client.ended(name.clone()).map_err(failed("Error releasing the duty"));
+    }
+    if let Some(name) = &args.dismiss {
+        perform_any(&mut client, &AnyRequest::DismissMoves(DismissMoves { name: name.clone() }))
+            .map_err(|error| failed_in_0_6("Error dismissing the failovers", error))?;
+        return Ok(writeln!(out, "Dismissed the failovers of {}.", escape::line(name))?);
     }
     let mut duties = client.duties().map_err(failed("Error querying the agent"))?;
     let unknown = |name: &&Text| !duties.leases.iter().any(|lease| lease.name == **name);
@@ -55,6 +61,10 @@ fn run_move(args: &DutiesArgs, format: Format, out: &mut impl Write) -> Outcome 
         return misuse("-move takes neither -ended nor arguments. Name the new leader with -to=HOST.");
     }
     let request = MoveDuty { name: name.clone(), to: args.to.clone().unwrap_or_default() };
+    let duty = escape::line(name).into_owned();
+    let _reminder = Reminder::new(move || {
+        Some(format!("Waiting for {duty} to stop on its leader, and to start on the next one."))
+    });
     let Moved { from, to } =
         move_duty(&mut connect_without_secrets(&args.rpc)?, request).map_err(|error| match error {
             RpcError::Refused(why) if why == refusal::UNSUPPORTED_COMMAND => Failure::Message(

@@ -44,6 +44,7 @@ pub(crate) mod lock;
 mod margin;
 pub(crate) mod members;
 pub(crate) mod monitor;
+pub(crate) mod notify_test;
 pub(crate) mod query;
 pub(crate) mod reachability;
 pub(crate) mod register;
@@ -60,6 +61,7 @@ pub(crate) mod validate;
 pub(crate) mod version;
 pub(crate) mod voters;
 pub(crate) mod wait;
+mod waiting;
 pub(crate) mod why;
 
 /// Socket of the packaged service.
@@ -345,6 +347,18 @@ fn print_line(out: &mut impl io::Write, parts: &[&[u8]]) -> io::Result<()> {
     let mut line = parts.concat();
     line.push(b'\n');
     out.write_all(&line)
+}
+
+/// Like [`failed`], for a request that release 0.6 has added.
+fn failed_in_0_6(what: &'static str, error: RpcError) -> Failure {
+    match error {
+        RpcError::Refused(why) if why == villein_rpc::response::refusal::UNSUPPORTED_COMMAND => {
+            Failure::Message(
+                format!("{what}: the agent is older than Villein 0.6: upgrade and restart it").into(),
+            )
+        }
+        error => failed(what)(error),
+    }
 }
 
 #[cfg(test)]

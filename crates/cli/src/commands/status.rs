@@ -73,10 +73,13 @@ fn show(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Res
 fn text(status: &Status, is_member: bool, terminal: Terminal) -> String {
     let colour = (status.verdict != verdict::WELL).then_some(Colour::Bad);
     let mut text = terminal.paint(&escape::line(&status.headline), colour) + "\n";
-    let faults = if is_member { status.faults.clone() } else { summary::problems(&status.faults) };
+    let faults = if is_member { status.faults.clone() } else { summary::folded(&status.faults) };
     let faults = faults.iter().map(|fault| {
-        let (severity, colour) =
-            if fault.weight == "bad" { ("critical", Colour::Bad) } else { ("warning", Colour::Odd) };
+        let (severity, colour) = match fault.weight.as_bytes() {
+            b"bad" => ("critical", Colour::Bad),
+            summary::EFFECT => ("  effect", Colour::Odd),
+            _ => ("warning", Colour::Odd),
+        };
         vec![
             (severity.to_owned(), Some(colour)),
             (fault.subject.to_string(), None),

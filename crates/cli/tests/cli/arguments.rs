@@ -11,7 +11,7 @@ const MARK: &str = "MarkMark";
 /// Nobody listens here.
 const UNUSED_ADDRESS: &str = "127.47.255.254:7373";
 
-const COMMANDS: [&str; 36] = [
+const COMMANDS: [&str; 37] = [
     "agent",
     "compose",
     "deregister",
@@ -33,6 +33,7 @@ const COMMANDS: [&str; 36] = [
     "lock",
     "members",
     "monitor",
+    "notify-test",
     "query",
     "reachability",
     "register",

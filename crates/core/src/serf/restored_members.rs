@@ -15,6 +15,7 @@ use super::entry::{Memory, Phase};
 use crate::cx::Cx;
 use crate::exchange_error::ExchangeError;
 use crate::identity::Identity;
+use crate::internal::FIRST_DATE;
 use crate::limits;
 use crate::member::{Status, Versions, WireAddr};
 use crate::snapshot::{Details, Restored};
@@ -25,9 +26,6 @@ use std::net::SocketAddr;
 
 /// Time for which a node that hears nobody waits for others that are silent. A host may be up minutes before its network.
 pub(super) const LONELY: Duration = Duration::from_mins(5);
-
-/// First date that can be true, in seconds since 1970 (2020-01-01). An earlier one is of a clock that was never set.
-const FIRST_DATE: u64 = 1_577_836_800;
 
 impl Serf {
     /// Takes the members of the snapshot into the table, once, and reports the notes about the snapshot.

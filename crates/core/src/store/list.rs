@@ -176,9 +176,14 @@ impl VoterList {
         if self.phase == Phase::Joint { new.min(self.spare(|seat| seat.is_outgoing, &is_up)) } else { new }
     }
 
+    /// The same for the log and the leases together.
+    pub fn least_spare(&self, is_up: impl Fn(&Seat) -> bool) -> Option<usize> {
+        self.log_spare(&is_up).min(self.lease_spare(&is_up))
+    }
+
     /// Whether both the log and the leases have a quorum among these seats.
     pub fn has_quorum(&self, is_up: impl Fn(&Seat) -> bool) -> bool {
-        self.log_spare(&is_up).is_some() && self.lease_spare(&is_up).is_some()
+        self.least_spare(is_up).is_some()
     }
 
     /// Whether a list from a peer or a disk is within the limits.

@@ -5,7 +5,7 @@
 use super::kv::{self, Answers, Asks};
 use super::list::{ListVersion, ReplicaId, VoterList};
 use super::pipe::{Status, UnownedLog};
-use super::{LogVersion, appended};
+use super::{Leadership, LogVersion, Observation, appended};
 use crate::lease::managed::LeaseStatus;
 use crate::limits;
 use crate::text::Text;
@@ -23,7 +23,11 @@ pub struct Envelope {
 pub enum Body {
     /// Only the version. A receiver with a newer list sends it.
     Hello,
-    List(VoterList),
+    List(
+        VoterList,
+        #[serde(deserialize_with = "appended::or_default", skip_serializing_if = "appended::is_default")]
+        Leadership,
+    ),
     /// From one replica to another.
     Log(Text),
     /// From the log's leader, which gets a `HostReport`.
@@ -170,6 +174,8 @@ pub struct ProgressDetails {
     pub margin: Option<Margin>,
     /// For a reservation, the hosts that have an earlier one.
     pub earlier: Vec<Text>,
+    /// Set in the answer to [`Request::Describe`].
+    pub observation: Option<Box<Observation>>,
 }
 
 /// What a change of voters waits for.
@@ -218,7 +224,8 @@ impl Envelope {
     pub fn decode(bytes: &[u8]) -> Option<Envelope> {
         let envelope: Envelope = postcard::from_bytes(bytes).ok()?;
         let is_valid = match &envelope.body {
-            Body::List(list) => list.is_valid() && envelope.version == Some(list.version),
+            Body::List(_, Leadership::Held(observation)) if !observation.is_valid() => false,
+            Body::List(list, _) => list.is_valid() && envelope.version == Some(list.version),
             Body::Found(_, list) => list.is_valid(),
             Body::Part(Part { index, count, bytes, .. }) => {
                 index < count

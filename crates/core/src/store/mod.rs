@@ -8,6 +8,7 @@ pub mod kv;
 mod link;
 mod list;
 mod message;
+mod observation;
 mod pipe;
 mod stored;
 mod version;
@@ -22,6 +23,7 @@ pub use message::{
     Body, Envelope, HostDetails, HostReport, Intent, Margin, Part, Poll, Progress, ProgressDetails, Refusal,
     Request, StaticList, Step,
 };
+pub use observation::{Leadership, Observation, Replication};
 pub use pipe::{Frames, Host, Open, Position, Status, ToAgent, ToReplica, UnownedLog, frame};
 pub use stored::{Divergence, Stored};
 pub use version::LogVersion;

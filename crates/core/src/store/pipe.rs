@@ -2,10 +2,10 @@
 //!
 //! Both are the same binary, but recordings contain these frames. So the order of variants and fields must not change.
 
-use super::LogVersion;
 use super::kv::{Answers, Asks, Usage};
 use super::list::{ListVersion, LogId, ReplicaId, VoterList};
 use super::message::{HostReport, Poll, Progress, Refusal, Request};
+use super::{LogVersion, Observation};
 use crate::lease::TIMES;
 use crate::limits;
 use crate::text::Text;
@@ -105,6 +105,8 @@ pub enum ToAgent {
     Upgraded(LogVersion),
     /// Precedes the first status. The replica leaves that log alone until it gets a seat, founds a log, or is discarded.
     Unowned(Box<UnownedLog>),
+    /// Comes from the leader, after each change that matters, and every few seconds.
+    Observed(Box<Observation>),
 }
 
 /// An intact log whose identity no replica may use, because its host was renamed, cloned or restored.

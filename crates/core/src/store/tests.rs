@@ -5,9 +5,9 @@ mod released;
 
 use super::kv;
 use villein_core::internal::store::{
-    Body, Divergence, Envelope, Frames, HostDetails, HostReport, ListVersion, LogId, LogVersion, Part, Phase,
-    Poll, Progress, ProgressDetails, Refusal, Request, Role, SEATS, Seat, Stored, ToAgent, VoterList, encode,
-    frame,
+    Body, Divergence, Envelope, Frames, HostDetails, HostReport, Leadership, ListVersion, LogId, LogVersion,
+    Part, Phase, Poll, Progress, ProgressDetails, Refusal, Request, Role, SEATS, Seat, Stored, ToAgent,
+    VoterList, encode, frame,
 };
 use villein_core::rng::Rng;
 use villein_core::time::Duration;
@@ -64,7 +64,7 @@ fn random_envelopes(rng: &mut Rng) -> [Envelope; 13] {
     let report = HostReport { run: rng.u64(), id: Some(rng.u64()), ..HostReport::default() };
     [
         Body::Hello,
-        Body::List(random_list(rng)),
+        Body::List(random_list(rng), Leadership::Unknown),
         Body::Log(random_bytes(rng).into()),
         Body::Poll(Poll::default()),
         Body::HostReport(report.clone()),
@@ -115,6 +115,7 @@ fn appended_fields_follow_the_released_bytes() {
     let asks = |takes_parts| Body::Asks(kv::Asks { run: 1, asks: Vec::new(), takes_parts });
     for (released, extended) in [
         (asks(false), asks(true)),
+        (Body::List(list(), Leadership::Unknown), Body::List(list(), Leadership::Held(Box::default()))),
         (
             report(HostDetails::default()),
             report(HostDetails { supports: version, has_divergence: true, ..HostDetails::default() }),
@@ -144,7 +145,7 @@ fn mutated_envelope_is_rejected_or_valid() {
             let at = rng.below(bytes.len());
             bytes[at] = rng.u64() as u8;
             let Some(decoded) = Envelope::decode(&bytes) else { continue };
-            if let Body::List(list) = &decoded.body {
+            if let Body::List(list, _) = &decoded.body {
                 assert!(list.is_valid() && decoded.version == Some(list.version), "{decoded:?}");
             }
             assert_eq!(Envelope::decode(&encode(&decoded)), Some(decoded));
@@ -166,7 +167,7 @@ fn list_beyond_limits_is_rejected() {
         VoterList { floor: u64::MAX, ..list() },
         VoterList { size: 8, ..list() },
     ] {
-        assert_eq!(Envelope::decode(&encode(&envelope(Body::List(list.clone())))), None);
+        assert_eq!(Envelope::decode(&encode(&envelope(Body::List(list.clone(), Leadership::Unknown)))), None);
         assert_eq!(Envelope::decode(&encode(&envelope(Body::Found(1, list.clone())))), None);
         assert_eq!(Stored::decode(&stored(list).encode()), None);
     }

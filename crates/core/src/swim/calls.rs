@@ -17,7 +17,7 @@ use crate::member::{CallNews, Event};
 use crate::time::Instant;
 use crate::wire::message::{StreamMessage, Words};
 use crate::wire::native;
-use crate::wire::serf::{Side, StreamReader};
+use crate::wire::serf::{Side, StreamReader, encode_stream_err};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
@@ -140,9 +140,11 @@ impl Swim {
             Ok(StreamMessage::Call(words)) => words.from.to_vec(),
             _ => Vec::new(),
         };
-        let own_number = number(&theirs, cx);
+        let (own_number, has_room) = (number(&theirs, cx), self.calls.has_room(false));
         self.calls.open.insert(id, Call::new(from, reader, own_number, cx.now));
-        if !self.calls.has_room(false) {
+        if !has_room {
+            let why = format!("its agent is busy with {} requests, which is its limit", limits::CALLS_TAKEN);
+            write(id, cx, |plain| encode_stream_err(why.as_bytes(), plain));
             return self.lose_call(id, ExchangeError::TooMany, cx);
         }
         self.read_call(id, cx);

@@ -18,10 +18,12 @@ groups:
         annotations: {summary: "The voters have lost quorum, so no duty can run. Run 'villein doctor' to see which are missing."}
 
       - alert: VilleinStoreNoLeader
-        expr: max(max_over_time(villein_store_leader[1m])) == 0 unless on () max(villein_quorum) == 0
+        expr: |
+          (max(max_over_time(villein_store_leader[1m])) == 0 or max(villein_store_commits) == 0)
+            unless on () max(villein_quorum) == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "The store has no leader, so keys cannot be written and lost voters are not replaced. Run 'villein voters'."}
+        annotations: {summary: "The store has no leader that commits, so keys cannot be written and lost voters are not replaced. Run 'villein voters'."}
 
       # A planned reboot does not fire this: after a clean shutdown, a host is not a target until its away_time expires.
       - alert: VilleinHostDown

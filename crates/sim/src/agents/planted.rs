@@ -53,6 +53,12 @@ pub enum Fault {
     SilentDrain,
     /// `status` omits its problems.
     SilentStatus,
+    /// `status` is always green.
+    GreenStatus,
+    /// `status` names every host.
+    BlamingStatus,
+    /// No alert reaches a handler.
+    MuteHandler,
     /// Requests for keys get no answer while the leader's disk hangs.
     StubbornLeader,
     /// An agent acknowledges every third write without passing it on.
@@ -65,7 +71,7 @@ pub enum Fault {
 
 impl Fault {
     /// Each fault with the rule that must notice it.
-    pub(super) const ALL: [(Fault, Rule); 28] = [
+    pub(super) const ALL: [(Fault, Rule); 31] = [
         (Fault::EarlyConfirmation, Rule::DrainedGetsNoTraffic),
         (Fault::DrainNotStored, Rule::OutcomeIsTrue),
         (Fault::SnapshotOverridesCluster, Rule::BalancersFollow),
@@ -90,6 +96,9 @@ impl Fault {
         (Fault::SilentStatus, Rule::WriteFailuresShow),
         (Fault::SilentStatus, Rule::StatusIsTrue),
         (Fault::SilentStatus, Rule::OutagesAreCritical),
+        (Fault::GreenStatus, Rule::BrokenIsNotGreen),
+        (Fault::BlamingStatus, Rule::IsolatedBlamesNobody),
+        (Fault::MuteHandler, Rule::FailuresAreNotified),
         (Fault::StubbornLeader, Rule::StoreServes),
         (Fault::LostWrites, Rule::KeysAreKept),
         (Fault::LostRenewals, Rule::SessionsLast),
@@ -108,7 +117,8 @@ impl Fault {
             Fault::StubbornLeader | Fault::LostWrites | Fault::LostRenewals | Fault::UnwatchedKey => {
                 &[Kind::Tag]
             }
-            Fault::SilentStatus => &[Kind::Retire, Kind::Tag],
+            Fault::SilentStatus | Fault::MuteHandler => &[Kind::Retire, Kind::Tag],
+            Fault::GreenStatus | Fault::BlamingStatus => &[Kind::Isolate, Kind::Tag],
             _ => &[],
         }
     }

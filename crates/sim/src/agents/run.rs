@@ -92,6 +92,9 @@ impl Run<'_> {
         let found = rest::consumers(&mut self.world);
         self.conclude(Rule::ConsumersAgree, found)?;
         self.check_status()?;
+        if status::failed_for_notifier(&self.world).next().is_some() {
+            self.require(Rule::FailuresAreNotified, DELIVERY, status::unnotified)?;
+        }
         if status::depends_on_memory(&self.world) {
             self.restart_all()?;
             self.check_status()?;
@@ -151,6 +154,7 @@ impl Run<'_> {
             self.world.ask_agents(false);
             self.world.use_keys();
             self.oracle.check(&self.world)?;
+            self.oracle.diagnosis(&mut self.world).map_err(|(rule, what)| self.violation(rule, what))?;
         }
         Ok(())
     }

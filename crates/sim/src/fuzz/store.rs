@@ -218,7 +218,7 @@ pub(super) fn seeds(voter_file: &[u8], log: &[u8]) -> Vec<Vec<u8>> {
     let list = stored.list.clone().expect("it has a list");
     let piece = |how: u8, bytes: &[u8]| [&[how], bytes].concat();
     let bodies = [
-        Body::List(list.clone()),
+        Body::List(list.clone(), villein_core::internal::store::Leadership::Held(Box::default())),
         Body::Poll(Poll { invites: true, keeps: false }),
         Body::Part(Part { message: 1, index: 0, count: 2, bytes: "part".into() }),
         Body::ReportRequest(1),

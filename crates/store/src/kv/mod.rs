@@ -14,7 +14,7 @@ mod watchers;
 
 pub(crate) use self::data::Data;
 pub(crate) use self::receipts::Receipts;
-pub(crate) use self::service::{Service, UpgradeRequest};
+pub(crate) use self::service::{Service, UpgradeRequest, probe};
 
 use serde::{Deserialize, Serialize};
 

@@ -362,6 +362,13 @@ fn takes_entries(node: &RawNode<Log>) -> bool {
     node.raft.state == StateRole::Leader && node.raft.lead_transferee.is_none()
 }
 
+/// Appends an entry that changes nothing, and that every release knows.
+pub(crate) fn probe(node: &mut RawNode<Log>) {
+    if takes_entries(node) {
+        propose(node, [Command::Noop]);
+    }
+}
+
 /// Makes one proposal of all commands, so that they share a message to each follower, and a sync there.
 fn propose(node: &mut RawNode<Log>, commands: impl IntoIterator<Item = Command>) {
     let entry = |command| Entry { context: encode(&command).into(), ..Entry::default() };

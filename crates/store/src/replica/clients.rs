@@ -95,8 +95,13 @@ impl Replica {
         let leader = self.node.raft.leader_id;
         if leader == self.header.id {
             let Numbered { number, version, body } = request;
+            let mut observation = (body == Request::Describe).then(|| self.observation(now)).flatten();
             self.reconfigure(now, out, |reconfiguration, view| {
-                reconfiguration.on_request(host, number, version, body, view)
+                let decision = reconfiguration.on_request(host, number, version, body, view);
+                if let Some(ToAgent::Response { result: Ok(progress), .. }) = view.outputs.last_mut() {
+                    progress.details.observation = observation.take();
+                }
+                decision
             });
         } else if leader != raft::INVALID_ID {
             self.send_packet(

@@ -3,7 +3,7 @@
 //! `peers` exchanges packets with other replicas, `ready` carries out what the engine decides, `writes` orders the disk's work,
 //! and `status` reports to the agent. `election` times elections, and `fitness` ends the term of a leader that is half broken.
 //! `clients` and `relay` carry the questions of agents, `currency` says whether a follower keeps up, `upgrade` raises the log's
-//! version, and `comparison` finds replicas that differ.
+//! version, `comparison` finds replicas that differ, and `observer` those that lag.
 //!
 //! Invariant: a replica takes part in nothing until its ID is on its disk, and never uses a
 //! log under another ID than the one with which that log has voted.
@@ -13,6 +13,7 @@ mod comparison;
 mod currency;
 mod election;
 mod fitness;
+mod observer;
 mod peers;
 mod ready;
 mod relay;
@@ -25,8 +26,8 @@ use self::comparison::Comparison;
 use self::currency::Currency;
 use self::election::{ELECTION, ElectionTimer};
 use self::fitness::{Fault, Fitness, TcpFailures};
+use self::observer::Observer;
 use self::relay::Relay;
-use self::status::Lag;
 use self::unowned::Unowned;
 use self::writes::{Extent, Writes};
 use crate::file::{self, DiskOp, Header, Unreadable};
@@ -97,14 +98,14 @@ pub struct Replica {
     /// The state of the snapshot that the engine is deciding on.
     offered: Option<State>,
     service: Service,
-    lag: Lag,
     hosts: Hosts,
     maintenance: BTreeSet<Text>,
     relay: Relay,
     currency: Currency,
-    /// Both are set while this replica leads.
+    /// These three are set while this replica leads.
     reconfiguration: Option<Reconfiguration>,
     fitness: Option<Fitness>,
+    observer: Option<Observer>,
     tcp_failures: TcpFailures,
     comparison: Comparison,
     /// Whether its contents have differed from those of any leader.
@@ -163,18 +164,17 @@ impl Replica {
             keeps_entries_until: now,
             offered: None,
             service: Service::default(),
-            lag: Lag::default(),
             hosts: Hosts::new(),
             maintenance: BTreeSet::new(),
             relay: Relay::default(),
             currency: Currency::default(),
             reconfiguration: None,
             fitness: None,
+            observer: None,
             tcp_failures: TcpFailures::default(),
             comparison: Comparison::default(),
             has_differed: false,
             has_given_way_to_majority: false,
-
             unowned,
         };
         if replica.unowned.is_none() {
@@ -209,6 +209,7 @@ impl Replica {
         if now.since(self.tick_at) > STALL {
             self.reconfiguration = None;
             self.fitness = None;
+            self.observer = None;
             self.service.on_stall();
             self.comparison.on_stall();
         }
@@ -299,7 +300,7 @@ impl Replica {
         if !self.fitness.as_ref().is_some_and(|fitness| fitness.has_stalled(now)) {
             self.service.end_sessions(&mut self.node, &self.hosts, now);
         }
-        self.lag.on_tick(&self.node, now);
+        self.observe(now, out);
         // Stale reads after a restart see only what is known to be committed.
         if self.writes.submitted_commit() < self.log().hard_state.commit {
             self.writes.require(Extent::HardState);
@@ -410,6 +411,7 @@ impl Replica {
         self.reported = None;
         self.reconfiguration = None;
         self.fitness = None;
+        self.observer = None;
     }
 
     fn on_written(&mut self, now: Instant, out: &mut Vec<Action>) {

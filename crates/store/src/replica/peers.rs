@@ -95,7 +95,6 @@ impl Replica {
             matches!(message.msg_type, MessageType::MsgHeartbeatResponse | MessageType::MsgAppendResponse);
         if is_response && let Some(reconfiguration) = &mut self.reconfiguration {
             reconfiguration.on_answer(message.from, now);
-            self.lag.on_answer(message.from);
         }
         let is_member = self.node.raft.prs().get(message.from).is_some();
         if is_response

@@ -142,6 +142,11 @@ impl Reconfiguration {
         self.term
     }
 
+    /// Whether a change of voters waits for something that may never come.
+    pub(crate) fn awaits_hosts(&self) -> bool {
+        matches!(self.step, Some(Step::Preparing(_) | Step::Confirming(_)))
+    }
+
     /// Comes before every other call with this view.
     pub(crate) fn follow(&mut self, view: &View<'_>) {
         self.peers.retain(|id, _| view.matched.contains_key(id));

@@ -10,13 +10,14 @@ use crate::features::handlers::HandlerCounts;
 use crate::model::problem::kind;
 use crate::model::service::Health;
 use crate::model::tags::UNAVAILABLE_TAG;
+use crate::model::voters::may_work;
 use crate::ops::View;
 use crate::ops::status::services::Services;
 use crate::ops::status::{flapping, local};
 use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use villein_core::internal::store::Link;
+use villein_core::internal::store::{Leadership, Link, VoterList};
 use villein_core::limits::SERF_QUEUE;
 use villein_core::member::Status;
 use villein_core::metric::Metric;
@@ -277,12 +278,14 @@ fn of_duties(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
 /// Writes the state of managed voters.
 fn of_store(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     let Some((list, id)) = cx.voters.managed() else { return };
+    let leadership = view.features.store.report().leadership(cx.clock.now);
+    of_commits(page, list, &leadership, cx);
     let mut gauge = |name, help, value: f64| page.put(name, "gauge", help, &[("", value)]);
     gauge("voters", "Number of voters.", cx.voters.names().len() as f64);
     gauge(
         "voter_failures_tolerated",
-        "Further voters that may fail without losing the quorum.",
-        cx.voters.spare(cx.node).unwrap_or(0) as f64,
+        "Further working voters that may fail without losing the quorum.",
+        cx.voters.tolerance(&leadership, cx.node).unwrap_or(0) as f64,
     );
     if id.is_some_and(|id| list.seat(id).is_some()) {
         let leads = view.features.store.report().link.is_some_and(Link::leads);
@@ -301,6 +304,40 @@ fn of_store(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
             crate::model::kv::shares(status.usage).map(|(_, share)| share).into_iter().fold(0.0, f64::max);
         gauge("store_usage_ratio", "The largest share of a limit that the store uses.", fullest);
     }
+}
+
+/// Writes what the store's leader has last observed. One of release 0.5 says nothing.
+fn of_commits(page: &mut Page, list: &VoterList, leadership: &Leadership, cx: &Cx<'_>) {
+    if *leadership == Leadership::Unknown {
+        return;
+    }
+    let commits = f64::from(cx.voters.tolerance(leadership, cx.node).is_some());
+    page.put(
+        "store_commits",
+        "gauge",
+        "1 while the store has a leader that commits its entries.",
+        &[("", commits)],
+    );
+    let Leadership::Held(observation) = leadership else { return };
+    let help = "Time since the last commit that this agent knows of.";
+    page.put("store_last_commit_age_seconds", "gauge", help, &[("", observation.committed.as_secs() as f64)]);
+    // A rebuilt host has two seats for a while, of which the later one counts.
+    let replicas: BTreeMap<String, (bool, u64)> = list
+        .seats
+        .iter()
+        .filter_map(|seat| {
+            let replica = observation.replica(seat.id)?;
+            let works = replica.works() && may_work(seat, cx.node);
+            Some((label("replica", &seat.name.to_string()), (works, replica.lag.as_secs())))
+        })
+        .collect();
+    let values = |value: fn(&(bool, u64)) -> f64| -> Vec<(&str, f64)> {
+        replicas.iter().map(|(label, state)| (label.as_str(), value(state))).collect()
+    };
+    let help = "1 if the replica answers the leader, and stores its entries.";
+    page.put("store_replica_working", "gauge", help, &values(|(works, _)| f64::from(*works)));
+    let help = "Time for which the replica has lacked an entry.";
+    page.put("store_replica_lag_seconds", "gauge", help, &values(|(_, lag)| *lag as f64));
 }
 
 /// Counts the moves of the duties that this host offers or votes on. With all duties on all agents, a large cluster would
@@ -338,7 +375,11 @@ fn of_moves(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
 }
 
 fn duty_label(name: &str) -> String {
-    format!("duty={}", escape::line(name.as_bytes()).replace('\\', "\\\\").replace('"', "\\\""))
+    label("duty", name)
+}
+
+fn label(name: &str, value: &str) -> String {
+    format!("{name}={}", escape::line(value.as_bytes()).replace('\\', "\\\\").replace('"', "\\\""))
 }
 
 /// Writes what the node counts and measures.

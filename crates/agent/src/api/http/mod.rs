@@ -237,6 +237,8 @@ impl Http {
                 routes::duties(&duties, cx).into()
             }
             Outcome::Body(AnyReply::Released(villein_rpc::Reply::Stats(stats))) => routes::info(stats).into(),
+            Outcome::Body(AnyReply::Voters(voters)) => routes::voters(&voters).into(),
+            Outcome::Unavailable(why) => refuse(503, &why).into(),
             Outcome::Done(Ok(())) => Response::new(JSON, b"{}\n".to_vec()).into(),
             Outcome::Unregistered(error, why) => {
                 let status = match error {

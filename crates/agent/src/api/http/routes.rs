@@ -21,6 +21,7 @@ use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::command::{Command, QueryParams};
 use villein_core::text::Text;
+use villein_rpc::internal::Voters;
 use villein_rpc::internal::{AnyRequest, Deregister, Register};
 use villein_rpc::request::{MemberFilter, StatusOf};
 use villein_rpc::response::{Duties, Stats};
@@ -36,6 +37,7 @@ const PAGE: &str = concat!(
     include_str!("ui/cluster.js"),
     include_str!("ui/catalog.js"),
     include_str!("ui/views.js"),
+    include_str!("ui/store.js"),
     include_str!("ui/services.js"),
     include_str!("ui/hosts.js"),
     include_str!("ui/map.js"),
@@ -71,7 +73,7 @@ pub(super) enum Next {
 fn route(path: &[&str], method: Method) -> Option<(Method, Need, &'static [&'static str])> {
     Some(match path {
         ["" | "livez" | "readyz"] => (Method::Get, Need::Nothing, &[]),
-        ["metrics"] | ["v1", "info" | "coordinates" | "duties"] => (Method::Get, Need::Read, &[]),
+        ["metrics"] | ["v1", "info" | "coordinates" | "duties" | "voters"] => (Method::Get, Need::Read, &[]),
         ["v1", "status"] => (Method::Get, Need::Read, &["node"]),
         ["v1", "members"] => (Method::Get, Need::Read, &["name", "status", "tag", "near"]),
         ["v1", "targets"] => (Method::Get, Need::Read, &["port", "service", "name", "status", "tag"]),
@@ -127,10 +129,7 @@ pub(super) fn next(
         may_change: access::check(request, peer, Need::Change, cx.settings).is_ok(),
     };
     let result = match path[..] {
-        [""] => Ok(Response {
-            headers: POLICY.into(),
-            ..Response::new("text/html; charset=utf-8", PAGE.as_bytes())
-        }),
+        [""] => Ok(page()),
         ["livez"] => Ok(health(true, "the agent is running", cx)),
         ["readyz"] if view.features.cluster.report().is_ready => Ok(health(true, "ready", cx)),
         ["readyz"] => Ok(health(false, "the first join attempt is in progress", cx)),
@@ -152,6 +151,7 @@ pub(super) fn next(
         },
         ["v1", "targets"] => targets(request, cx),
         ["v1", "info"] => return forward(AnyRequest::Stats),
+        ["v1", "voters"] => return forward(AnyRequest::Voters),
         ["v1", "duties"] if cx.voters.are_absent() => Ok(duties(&Duties::default(), cx)),
         ["v1", "duties"] => return forward(AnyRequest::Duties),
         ["v1", "coordinates"] => coordinates(cx),
@@ -166,6 +166,11 @@ pub(super) fn next(
         }
     };
     result.map_or_else(invalid, Next::Answer)
+}
+
+/// The web UI.
+fn page() -> Response {
+    Response { headers: POLICY.into(), ..Response::new("text/html; charset=utf-8", PAGE.as_bytes()) }
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "it takes the error of a result")]
@@ -298,6 +303,10 @@ pub(super) fn duties(duties: &Duties, cx: &Cx<'_>) -> Response {
         body["store_leader"] = leader.to_string().into();
     }
     Response::new(JSON, line(&body))
+}
+
+pub(super) fn voters(voters: &Voters) -> Response {
+    Response::new(JSON, line(&crate::render::voters::json(voters)))
 }
 
 pub(super) fn info(stats: Stats) -> Response {

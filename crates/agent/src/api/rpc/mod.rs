@@ -231,7 +231,9 @@ impl Rpc {
         let ticket = Ticket { conn, seq };
         match response {
             Response::Done(result) => self.answer(ticket, result, None, cx),
-            Response::Unregistered(_, why) => self.answer(ticket, Err(why), None, cx),
+            Response::Unregistered(_, why) | Response::Unavailable(why) => {
+                self.answer(ticket, Err(why), None, cx);
+            }
             Response::Body(body) => self.answer(ticket, Ok(()), Some(&body), cx),
             Response::Status(status) => {
                 self.answer(ticket, Ok(()), Some(&Body::Status((*status).clone()).into()), cx);

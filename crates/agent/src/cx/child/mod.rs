@@ -23,7 +23,6 @@ pub(crate) struct Command {
 impl Command {
     /// Starts a command line in a shell.
     pub(crate) fn start(owner: ChildOwner, line: &[u8], longest: Duration, cx: &mut Cx<'_>) -> Command {
-        let id = cx.ids.new_child(owner);
         let spawn = Spawn {
             command: line.to_vec(),
             env: Vec::new(),
@@ -31,6 +30,12 @@ impl Command {
             stdin: [].into(),
             own_group: true,
         };
+        Command::spawn(owner, spawn, longest, cx)
+    }
+
+    /// The same for a command with an input or an environment.
+    pub(crate) fn spawn(owner: ChildOwner, spawn: Spawn, longest: Duration, cx: &mut Cx<'_>) -> Command {
+        let id = cx.ids.new_child(owner);
         cx.out.spawn(id, spawn);
         Command { id, longest, limit: Limit::new(Some(cx.clock.now + longest)) }
     }

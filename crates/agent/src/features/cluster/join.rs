@@ -44,12 +44,13 @@ pub(crate) struct JoinFailure {
 }
 
 /// The step of a join that has failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum JoinFailureKind {
-    Resolve,
+    /// The lookup of this address, as it was written.
+    Resolve(Text),
     Connect(SocketAddr, ConnectFailure),
     /// The connection was made, but the exchange has failed.
-    Exchange,
+    Exchange(SocketAddr),
 }
 
 #[derive(Debug)]
@@ -333,7 +334,7 @@ fn take_failures<'a>(
 
 fn failed_lookup(text: &[u8], why: &str) -> JoinFailure {
     let message = format!("Failed to resolve {}: {}", escape::line(text), escape::line(why.as_bytes()));
-    JoinFailure { kind: JoinFailureKind::Resolve, message }
+    JoinFailure { kind: JoinFailureKind::Resolve(text.into()), message }
 }
 
 fn failed_join(addr: SocketAddr, error: &ExchangeError) -> JoinFailure {
@@ -345,7 +346,7 @@ fn failed_join(addr: SocketAddr, error: &ExchangeError) -> JoinFailure {
         other => escape::line(other.to_string().as_bytes()).into_owned(),
     };
     let kind = ConnectFailure::of(error)
-        .map_or(JoinFailureKind::Exchange, |how| JoinFailureKind::Connect(addr, how));
+        .map_or(JoinFailureKind::Exchange(addr), |how| JoinFailureKind::Connect(addr, how));
     JoinFailure { kind, message: format!("Failed to join {}: {why}", addr.ip()) }
 }
 
@@ -423,7 +424,10 @@ mod tests {
     #[test]
     fn one_error_is_singular() {
         assert_eq!(
-            error_list(&[JoinFailure { kind: JoinFailureKind::Exchange, message: "x".to_owned() }]),
+            error_list(&[JoinFailure {
+                kind: JoinFailureKind::Resolve("x".into()),
+                message: "x".to_owned()
+            }]),
             "1 error occurred:\n\t* x\n\n"
         );
     }

@@ -41,7 +41,7 @@ fn a_failed_join_is_reported_with_its_cause() {
     let report = cluster.report();
     assert_eq!(report.stale, Some(StaleReason::NotJoined));
     assert_eq!(
-        report.join_failure.map(|failure| failure.kind),
+        report.join_failure.map(|failure| failure.kind.clone()),
         Some(JoinFailureKind::Connect(seed, ConnectFailure::Refused))
     );
 }

@@ -46,6 +46,8 @@ pub(crate) enum Input<'a> {
     List(RequestId),
     /// An operator moves a duty.
     Move(RequestId, MoveDuty),
+    /// An operator declares that the recent failovers of this duty were no fault.
+    DismissMoves(RequestId, &'a Text),
     /// Another agent has answered with its terms, or has failed to.
     TermsExchanged(&'a Answers),
     TermsFile(FileId, &'a Result<Option<FileContents>, &'a str>),
@@ -106,6 +108,10 @@ impl Duties {
             Input::List(client) => {
                 let (listing, questions) = self.report().listing(cx);
                 self.listings.insert(cx.fan_out(FanOutOwner::Duties, questions), (client, listing));
+            }
+            Input::DismissMoves(client, name) => {
+                let result = self.leaders.dismiss(name, cx);
+                cx.respond(client, Response::Done(result));
             }
             Input::Move(client, request) => self.begin_handover(client, request, cx),
             Input::TermsExchanged(answers) => self.leaders.on_answers(answers, cx),

@@ -4,7 +4,7 @@
 
 use super::file::GeneratedFile;
 use super::manifest::Manifest;
-use super::report::HoldReason;
+use super::report::{HoldReason, Wait};
 use super::round::{Answer, Change, End, Round, Step};
 use super::schedule::{Schedule, Urgency};
 use crate::config::entry::file::{FileRule, Plan};
@@ -57,6 +57,7 @@ impl Reader {
 struct OpenRound {
     round: Round,
     awaited: Awaited,
+    awaited_since: Instant,
     purpose: Purpose,
     /// Files that it leaves as they are. Its success says nothing about them, although it may make up for their reload.
     spared: BTreeSet<PathBuf>,
@@ -110,6 +111,15 @@ impl Group {
     /// Whether a round is under way.
     pub(super) fn is_busy(&self) -> bool {
         self.running.is_some()
+    }
+
+    /// What the running round waits for, and since when.
+    pub(super) fn wait(&self) -> Option<(Wait, Instant)> {
+        let OpenRound { awaited, awaited_since, .. } = self.running.as_ref()?;
+        Some((
+            if matches!(awaited, Awaited::Command(_)) { Wait::Command } else { Wait::Disk },
+            *awaited_since,
+        ))
     }
 
     /// The files of the running round that a reload has taken from this group.
@@ -188,6 +198,7 @@ impl Group {
         let running = OpenRound {
             round,
             awaited: Awaited::File(FileId(0)),
+            awaited_since: cx.clock.now,
             purpose,
             spared: BTreeSet::new(),
             has_values: false,
@@ -232,7 +243,9 @@ impl Group {
         {
             let result = command.outcome(status).map_err(|ending| {
                 if *has_values {
-                    return format!("{ending}; its output is hidden, because it may quote a value: try it with 'sudo villein render'");
+                    return format!(
+                        "{ending}; its output is hidden, because it may quote a value: see 'villein doctor'"
+                    );
                 }
                 log_unredacted("a file's check or reload command", status, output, cx);
                 explained(ending, &redacted(status, output))
@@ -259,6 +272,7 @@ impl Group {
 
     /// Does what a round wants.
     fn pursue(&mut self, mut running: OpenRound, manifest: &mut Manifest, cx: &mut Cx<'_>) {
+        running.awaited_since = cx.clock.now;
         running.awaited = match running.round.wish() {
             Step::Make(path, now) => {
                 let mut file = self.files.iter_mut().find(|file| file.rule.plan.path == path);

@@ -31,6 +31,11 @@ impl Groups {
         self.all.iter().flat_map(|group| &group.files)
     }
 
+    /// The groups whose round is under way.
+    pub(super) fn busy(&self) -> impl Iterator<Item = &Group> {
+        self.busy.iter().map(|at| &self.all[*at])
+    }
+
     /// Takes all files out, until [`restart`](Groups::restart) brings them back.
     pub(super) fn take_files(&mut self) -> impl Iterator<Item = GeneratedFile> {
         self.all.iter_mut().flat_map(|group| std::mem::take(&mut group.files))

@@ -18,12 +18,11 @@ pub(crate) mod round;
 mod schedule;
 pub(crate) mod values;
 
-pub(crate) use self::report::{Blocker, FileState, HoldReason, Report, counted};
+pub(crate) use self::report::{Blocker, FileReport, FileState, HoldReason, Report, Wait, counted};
 
 use self::file::GeneratedFile;
 use self::groups::Groups;
 use self::manifest::Manifest;
-use self::report::FileReport;
 use self::schedule::Urgency;
 use crate::cx::Cx;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId};

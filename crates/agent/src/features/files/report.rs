@@ -2,10 +2,12 @@
 
 use super::Files;
 use super::file::GeneratedFile;
+use crate::config::entry::file::Source;
 use crate::io::Clock;
 use crate::model::contact::StaleReason;
 use crate::model::service::Services;
 use std::fmt;
+use std::path::Path;
 use villein_core::internal::store::kv;
 use villein_core::member::Member;
 use villein_core::time::Instant;
@@ -74,6 +76,13 @@ pub(crate) enum Blocker<'a> {
     },
 }
 
+/// What the update of a file waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wait {
+    Disk,
+    Command,
+}
+
 impl<'a> Report<'a> {
     /// Whether a template looks this service up by its name.
     pub(crate) fn names_service(self, service: &str) -> bool {
@@ -87,6 +96,20 @@ impl<'a> Report<'a> {
     /// Each file by its path, which is escaped for people.
     pub(crate) fn files(self) -> impl Iterator<Item = (String, &'a FileReport)> {
         self.0.groups.files().map(|file| (file.shown(), &file.report))
+    }
+
+    /// The files that are being updated, with what that waits for, and since when.
+    pub(crate) fn waits(self) -> impl Iterator<Item = (String, (Wait, Instant))> {
+        self.0
+            .groups
+            .busy()
+            .flat_map(|group| group.files.iter().filter_map(|file| Some((file.shown(), group.wait()?))))
+    }
+
+    /// The template of the file at this path, if it reads keys. Its errors are hidden then.
+    pub(crate) fn template_with_keys(self, path: &str) -> Option<&'a Path> {
+        let file = self.0.groups.files().find(|file| file.lookups.is_some() && file.shown() == path)?;
+        if let Source::Template(template) = &file.rule.source { Some(template) } else { None }
     }
 
     /// The files that have cached values, each with the oldest failure to refresh one.

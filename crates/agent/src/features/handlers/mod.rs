@@ -37,6 +37,8 @@ pub(crate) enum Input<'a> {
     /// The beginning of a script's output, which may be the response to a query.
     Output(ChildId, &'a [u8]),
     Child(ChildId, &'a ChildStatus, &'a Printed<'a>),
+    /// A handler of `problem`, which runs outside the queues, has ended: its program, and the reason if it has failed.
+    Ended(&'a str, Option<&'a str>),
     /// The node's reply to a response of this many bytes.
     Responded {
         query: &'a Text,
@@ -64,6 +66,7 @@ impl Handlers {
             Input::ServicesSaved => self.on_services_saved(cx),
             Input::Output(id, beginning) => self.on_output(id, beginning),
             Input::Child(id, status, output) => self.on_child((id, status), output.last, output.total, cx),
+            Input::Ended(program, failure) => self.record_end(program, failure.map(str::to_owned), cx),
             Input::Responded { query, length, reply } => responses::on_reply(query, length, reply, cx),
             Input::EventsFile(_) if cx.settings.is_state_copied => self.restore(&[], cx),
             Input::EventsFile(file) => self.restore(file, cx),

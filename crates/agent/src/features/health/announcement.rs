@@ -6,6 +6,7 @@ use super::Health;
 use super::report::Excess;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
+use crate::model::alerts::Group;
 use crate::model::service::endpoint::{Endpoint, WARNING_TAG, host_limit};
 use crate::model::service::{SERVICES, Service, ServiceName};
 use crate::model::tags::{self, Fitted, TAGS_TOO_LONG_REMEDY, TagChange, UNAVAILABLE_TAG};
@@ -22,10 +23,10 @@ impl Health {
         let wanted: Vec<Service> = in_tag.iter().map(|one| one.service.clone()).collect();
         in_tag.truncate(self.fitted(&tags, protocol).services);
         let room = cx.settings.catalog_room;
-        let (mut listed, mut left_out) = self.fit_list(&in_tag, room, true);
+        let (mut listed, mut left_out) = self.fit_list(&in_tag, true, cx);
         if !left_out.is_empty() {
             // Details of health must never cost an instance its place.
-            (listed, left_out) = self.fit_list(&in_tag, room, false);
+            (listed, left_out) = self.fit_list(&in_tag, false, cx);
         }
         if left_out.is_empty() {
             self.excess = None;
@@ -57,7 +58,8 @@ impl Health {
     }
 
     /// The entries of the list, and the labels of the instances for which it has no room.
-    fn fit_list(&self, in_tag: &[Endpoint], room: Size, with_details: bool) -> (Vec<Instance>, Vec<String>) {
+    fn fit_list(&self, in_tag: &[Endpoint], with_details: bool, cx: &Cx<'_>) -> (Vec<Instance>, Vec<String>) {
+        let (room, group) = (cx.settings.catalog_room, cx.settings.dynamic.alert_group());
         let (mut listed, mut size, mut left_out) = (Vec::new(), Size::default(), Vec::new());
         // The tag has no place for an ID or a failure.
         let needs_list = |one: &Endpoint| {
@@ -75,6 +77,10 @@ impl Health {
             } else {
                 left_out.push(endpoint.label());
             }
+        }
+        if let Some(marker) = group.map(Group::marker).filter(|marker| (size + Size::of(marker)).fits(room)) {
+            size = size + Size::of(&marker);
+            listed.push(marker);
         }
         for marker in &self.retired {
             let is_offered = listed

@@ -67,6 +67,11 @@ pub(crate) struct Excess {
 }
 
 impl<'a> Report<'a> {
+    /// Whether the snapshot shows that the host has booted without a shutdown of the last agent. Valid until the first check.
+    pub(crate) fn has_booted(self, boot: &str) -> bool {
+        super::saved::SavedHealth::parse(&self.0.stored).is_of_another_boot(boot)
+    }
+
     /// Whether the disk has all drains of services and instances.
     pub(crate) fn has_stored_drains(self) -> bool {
         !self.0.backup.is_behind

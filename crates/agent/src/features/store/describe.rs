@@ -5,8 +5,12 @@ use crate::model::problem::listed;
 use crate::model::voters::{is_alive, zone};
 use crate::text::escape;
 use crate::text::time::span;
-use villein_core::internal::store::{Link, Note, Phase, Progress, Refusal, Role, Seat, Step, VoterList};
+use villein_core::internal::store::kv::Usage;
+use villein_core::internal::store::{
+    Link, Note, Observation, Outcome, Phase, Progress, Refusal, Role, Seat, Step, VoterList,
+};
 use villein_core::text::Text;
+use villein_core::time::Duration;
 use villein_rpc::internal::{VoterInfo, Voters};
 
 pub(super) fn names(names: &[Text]) -> String {
@@ -70,42 +74,24 @@ pub(super) fn timeout(link: &Link) -> String {
     format!("{why}, so the outcome is unknown. See 'villein voters' and 'villein status'")
 }
 
-/// `progress` is the leader's answer. Without one, the member list has to tell who is up.
-pub(super) fn voters(list: Option<&VoterList>, progress: Option<&Progress>, cx: &Cx<'_>) -> Voters {
+/// The voters after the question to their leader has had this outcome.
+pub(super) fn voters(list: Option<&VoterList>, outcome: &Outcome, cx: &Cx<'_>) -> Voters {
     let Some(list) = list else {
         let voters = cx.voters.names().iter().map(|name| of_member(name, cx)).collect();
         return Voters { voters, tolerates: tolerance(cx.voters.spare(cx.node)), ..Voters::default() };
     };
-    let silence = |seat: &Seat| progress?.silent.iter().find(|(id, _)| *id == seat.id).map(|(_, time)| *time);
-    let is_up = |seat: &Seat| {
-        if progress.is_some() { silence(seat).is_none() } else { is_alive(&seat.name, cx.node) }
-    };
-    let voter = |seat: &Seat| {
-        let role = match (seat.votes, seat.is_outgoing) {
-            (true, false) if list.phase == Phase::Joint => "joining",
-            (true, _) => "voter",
-            (false, true) => "leaving",
-            (false, false) => "learner",
-        };
-        let member = of_member(&seat.name, cx);
-        let why = match silence(seat) {
-            _ if is_up(seat) => Text::default(),
-            Some(_) if seat.is_evicted => "awaits a successor".into(),
-            Some(time) => format!("no answer for {}", span(time)).into(),
-            None => member.why,
-        };
-        VoterInfo {
-            id: format!("{:016x}", seat.id).into(),
-            address: seat.addr.to_string().into(),
-            role: role.into(),
-            why,
-            ..member
-        }
-    };
-    let mut voters: Vec<VoterInfo> =
-        list.seats.iter().filter(|seat| seat.role != Role::Survivor).map(voter).collect();
+    let seats = list.seats.iter().filter(|seat| seat.role != Role::Survivor);
+    let mut voters: Vec<VoterInfo> = seats.map(|seat| of_seat(seat, list, outcome, cx)).collect();
     voters.sort_by(|one, other| one.node.cmp(&other.node));
-    let spare = if list.is_in_force() { list.lease_spare(is_up) } else { cx.voters.spare(cx.node) };
+    let progress = if let Outcome::Answered(progress) = outcome { Some(progress) } else { None };
+    let observation = progress.and_then(|progress| progress.details.observation.as_deref());
+    let works = |seat: &Seat| why_down(seat, outcome, cx).is_none();
+    let spare = match (progress, observation) {
+        _ if !list.is_in_force() => cx.voters.spare(cx.node),
+        (None, _) => None,
+        (_, Some(observation)) if !observation.commits() => None,
+        _ => list.least_spare(works),
+    };
     let step = progress.and_then(|progress| progress.step.as_ref());
     Voters {
         store: format!("{:016x}", list.version.log.store).into(),
@@ -116,7 +102,67 @@ pub(super) fn voters(list: Option<&VoterList>, progress: Option<&Progress>, cx: 
         change: step.map(change).unwrap_or_default().into(),
         seconds: if let Some(Step::Expiring(time)) = step { time.as_secs() + 1 } else { 0 },
         log_version: progress.map_or(0, |progress| progress.details.log_version.0.into()),
+        ..observation.map(observed).unwrap_or_default()
     }
+}
+
+fn observed(observation: &Observation) -> Voters {
+    let Usage { keys, bytes, sessions } = observation.usage;
+    Voters {
+        is_observed: true,
+        last_commit: observation.committed.as_secs(),
+        stalled: if observation.commits() { 0 } else { observation.waiting.as_secs() },
+        keys: keys as u64,
+        bytes: bytes as u64,
+        sessions: sessions as u64,
+        ..Voters::default()
+    }
+}
+
+fn of_seat(seat: &Seat, list: &VoterList, outcome: &Outcome, cx: &Cx<'_>) -> VoterInfo {
+    let role = match (seat.votes, seat.is_outgoing) {
+        (true, false) if list.phase == Phase::Joint => "joining",
+        (true, _) => "voter",
+        (false, true) => "leaving",
+        (false, false) => "learner",
+    };
+    let progress = if let Outcome::Answered(progress) = outcome { Some(progress) } else { None };
+    VoterInfo {
+        id: format!("{:016x}", seat.id).into(),
+        address: seat.addr.to_string().into(),
+        role: role.into(),
+        why: why_down(seat, outcome, cx).unwrap_or_default().into(),
+        lag: progress.map_or(0, |progress| lag(seat, progress).as_secs()),
+        silence: progress.and_then(|progress| silence(seat, progress)).unwrap_or_default().as_secs(),
+        ..of_member(&seat.name, cx)
+    }
+}
+
+/// Only the leader sees which replicas work. Without its answer, their agents can still tell which ones run.
+fn why_down(seat: &Seat, outcome: &Outcome, cx: &Cx<'_>) -> Option<String> {
+    match outcome {
+        Outcome::Answered(progress) => match (silence(seat, progress), lag(seat, progress)) {
+            (Some(_), _) if seat.is_evicted => Some("awaits a successor".to_owned()),
+            (Some(time), _) => Some(format!("no answer for {}", span(time))),
+            (None, lag) => {
+                (lag >= Observation::PATIENCE).then(|| format!("has lacked an entry for {}", span(lag)))
+            }
+        },
+        Outcome::Leaderless(agents) if agents.contains_key(&seat.name) => {
+            (agents[&seat.name] != Some(seat.id)).then(|| "its replica is not running".to_owned())
+        }
+        _ if is_alive(&seat.name, cx.node) => Some("its agent does not answer".to_owned()),
+        _ => Some(of_member(&seat.name, cx).why.to_string()),
+    }
+}
+
+fn silence(seat: &Seat, progress: &Progress) -> Option<Duration> {
+    progress.silent.iter().find(|(id, _)| *id == seat.id).map(|(_, time)| *time)
+}
+
+fn lag(seat: &Seat, progress: &Progress) -> Duration {
+    let replica = progress.details.observation.as_ref().and_then(|observation| observation.replica(seat.id));
+    replica.map_or(Duration::ZERO, |replica| replica.lag)
 }
 
 fn tolerance(spare: Option<usize>) -> i64 {
@@ -135,6 +181,8 @@ fn of_member(name: &Text, cx: &Cx<'_>) -> VoterInfo {
         zone: member.as_ref().map(zone).unwrap_or_default(),
         role: "voter".into(),
         why: why.into(),
+        lag: 0,
+        silence: 0,
     }
 }
 

@@ -148,7 +148,9 @@ impl Store {
     }
 
     pub(super) fn on_answer(&mut self, number: u64, outcome: Outcome, cx: &mut Cx<'_>) {
-        let is_probe = self.clients.pending.get(&number).is_some_and(|pending| pending.unsent.is_some());
+        let Some(pending) = self.clients.pending.get(&number) else { return };
+        let is_probe = pending.unsent.is_some();
+        self.reach.on_outcome(&outcome, pending.is_read || is_probe, cx.clock.now);
         match outcome {
             Ok(present) if is_probe => self.send_write(number, Some(&present), cx),
             outcome => self.clients.finish(number, outcome, cx),

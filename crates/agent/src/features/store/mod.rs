@@ -2,7 +2,7 @@
 //!
 //! [`Link`] decides. This feature gives it its file, its replica's process and the members. `transport` carries its messages,
 //! `requests` serves operators, `margin` a host that is to go, and `describe` makes their sentences. `keys` serves clients, within their
-//! `allowances` and the `reserve`, and `audit` logs their changes. Others read `cx.voters`.
+//! `allowances` and the `reserve`; `audit` logs their changes, and `reach` notes their failures. Others read `cx.voters`.
 //!
 //! Invariant: until the file is read, the voters are unknown, so a host with a store never votes under `lease_voters`.
 
@@ -15,6 +15,7 @@ mod kept_logs;
 mod keys;
 mod mailbox;
 mod margin;
+mod reach;
 mod requests;
 mod reserve;
 mod transport;
@@ -22,6 +23,8 @@ mod transport;
 use self::kept_logs::KeptLogs;
 use self::keys::Clients;
 pub(crate) use self::margin::warning as margin_warning;
+pub(crate) use self::reach::Obstacle;
+use self::reach::Reach;
 use self::requests::Requests;
 pub(crate) use self::transport::STORE_MARK;
 use self::transport::Transport;
@@ -38,7 +41,8 @@ use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::Reply;
 use villein_core::internal::store::{
-    self, Action, Body, Config, DepartureKind, Envelope, Frames, Host, LeaseStatus, Link, Local, Note, frame,
+    self, Action, Body, Config, DepartureKind, Envelope, Frames, Host, Leadership, LeaseStatus, Link, Local,
+    Note, frame,
 };
 use villein_core::internal::{earliest, is_expelled, knows_store};
 use villein_core::io::StreamId;
@@ -77,6 +81,8 @@ pub(crate) enum Input<'a> {
     /// The names in the replica's directory.
     Listed(&'a [String]),
     List(RequestId),
+    /// `status` wants an [`Effect::StoreInspected`].
+    Inspect,
     Change(RequestId, ChangeVoters),
     Margin(RequestId, MarginFor),
     /// Whether a drain waits until the quorum holds without this host.
@@ -103,6 +109,7 @@ pub(crate) struct Store {
     frames: Frames,
     requests: Requests,
     clients: Clients,
+    reach: Reach,
     kept_logs: KeptLogs,
     /// Set while the replica leads.
     hosts: Option<SentHosts>,
@@ -150,9 +157,20 @@ pub(crate) struct Report<'a> {
     pub(crate) kept_logs: &'a [String],
     /// Whether a shutdown waits for a successor.
     pub(crate) delays_exit: bool,
+    reach: &'a Reach,
 }
 
 impl Report<'_> {
+    /// Why this host cannot use the store, and since when.
+    pub(crate) fn obstacle(self, now: Instant) -> Option<(Obstacle, Instant)> {
+        self.reach.obstacle(self.link?, now)
+    }
+
+    /// What the store's leader has last said.
+    pub(crate) fn leadership(self, now: Instant) -> Leadership {
+        self.link.map(|link| link.leadership(now)).unwrap_or_default()
+    }
+
     /// Whether this host knows of no store.
     pub(crate) fn is_absent(self) -> bool {
         self.link.is_some_and(|link| link.list().is_none() && link.allows_static_list())
@@ -171,6 +189,7 @@ impl Store {
             frames: Frames::default(),
             requests: Requests::default(),
             clients: Clients::default(),
+            reach: Reach::default(),
             kept_logs: KeptLogs::default(),
             hosts: None,
             hosts_due: None,
@@ -218,6 +237,7 @@ impl Store {
             }
             Input::Listed(names) => self.kept_logs.on_listed(names, cx),
             Input::List(client) => self.list(client, cx),
+            Input::Inspect => self.inspect(cx),
             Input::Change(client, change) => self.change(client, change, cx),
             Input::Margin(client, wanted) => self.ask_margin(client, &wanted, cx),
             Input::WatchMargin(is_wanted) => self.drive(store::Input::WatchMargin(is_wanted), cx),
@@ -259,6 +279,7 @@ impl Store {
             link,
             unreadable: self.unreadable.as_ref().map(|failed| failed.reason.as_str()),
             kept_logs: &self.kept_logs.paths,
+            reach: &self.reach,
             delays_exit: self.is_departing && !link.is_some_and(Link::may_exit),
         }
     }
@@ -282,6 +303,7 @@ impl Store {
         publish(&link, cx);
         self.kept_logs.follow(&link, cx);
         self.link = Some(link.into());
+        self.reach.on_list(cx.clock.now);
         self.unreadable = None;
         if self.has_log {
             self.drive(store::Input::LogFound, cx);
@@ -315,6 +337,9 @@ impl Store {
 
     fn on_message(&mut self, mut envelope: Envelope, cx: &mut Cx<'_>) {
         let list = self.link.as_deref().and_then(Link::list);
+        if list.is_some_and(|list| list.seats.iter().any(|seat| seat.name == envelope.from)) {
+            self.reach.on_heard(cx.clock.now);
+        }
         if let Body::Asks(asks) = &mut envelope.body
             && !self.transport.drop_repetitions(&envelope.from, asks, list, cx)
         {
@@ -422,6 +447,7 @@ impl Store {
                 Action::Broadcast(bytes) => self.transport.broadcast(&bytes, cx),
                 Action::Save(bytes) => is_saved = file(FileOp::Keep(Contents(&bytes)), cx).is_none(),
                 Action::Changed => {
+                    self.reach.on_list(cx.clock.now);
                     publish(link, cx);
                     self.kept_logs.follow(link, cx);
                 }

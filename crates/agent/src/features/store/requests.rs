@@ -2,6 +2,7 @@
 
 use super::{Store, accepts_plaintext, describe, hosts, margin};
 use crate::cx::Cx;
+use crate::cx::effect::Effect;
 use crate::cx::request::{RequestId, Response};
 use crate::limits::STORE_REQUESTS;
 use crate::model::voters::{describe_unowned, is_present, lacks_store};
@@ -23,6 +24,7 @@ pub(super) struct Requests {
 #[derive(Debug)]
 pub(super) enum Waiter {
     List(RequestId),
+    Inspection,
     Change(RequestId),
     Eviction(Text),
     Margin { client: RequestId, intent: Intent, reserves: bool },
@@ -53,7 +55,7 @@ impl Requests {
                 })
             }
             Outcome::Refused(refusal) => Err(describe::refusal(refusal)),
-            Outcome::TimedOut => Err(describe::timeout(link)),
+            Outcome::TimedOut | Outcome::Leaderless(_) => Err(describe::timeout(link)),
         };
         match (waiter, result) {
             (Waiter::Margin { client, intent, reserves }, _) => {
@@ -64,8 +66,11 @@ impl Requests {
             (Waiter::List(client), _) => {
                 cx.respond(
                     client,
-                    Response::Body(AnyReply::Voters(describe::voters(link.list(), progress, cx))),
+                    Response::Body(AnyReply::Voters(describe::voters(link.list(), outcome, cx))),
                 );
+            }
+            (Waiter::Inspection, _) => {
+                cx.emit(Effect::StoreInspected(Some(describe::voters(link.list(), outcome, cx).into())));
             }
             (Waiter::Change(client), result) => respond(client, result, cx),
             (Waiter::Eviction(_), Ok(_)) | (Waiter::Nobody, _) => {}
@@ -86,7 +91,14 @@ impl Store {
         // Every user may list, so lists leave room for changes.
         match self.admit(STORE_REQUESTS / 2) {
             Ok(()) => self.begin(Waiter::List(client), Command::Ask(Request::Describe), cx),
-            Err(why) => respond(client, Err(why), cx),
+            Err(why) => cx.respond(client, Response::Unavailable(why)),
+        }
+    }
+
+    pub(super) fn inspect(&mut self, cx: &mut Cx<'_>) {
+        match self.admit(STORE_REQUESTS) {
+            Ok(()) => self.begin(Waiter::Inspection, Command::Ask(Request::Describe), cx),
+            Err(_) => cx.emit(Effect::StoreInspected(None)),
         }
     }
 

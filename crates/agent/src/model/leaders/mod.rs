@@ -24,7 +24,7 @@ pub(crate) struct Term {
     pub(crate) token: u64,
     /// Seconds since 1970, by the leader's clock.
     pub(crate) began: i64,
-    /// Whether an operator has moved the duty to this host.
+    /// Whether an operator has moved the duty to this host, or has dismissed the failover.
     pub(crate) is_claimed: bool,
     /// `None` while it lasts, and if its host could not report the end.
     pub(crate) end: Option<End>,
@@ -138,6 +138,11 @@ impl<'a> Move<'a> {
     pub(crate) fn is_planned(self) -> bool {
         use Reason::{AgentStopped, Drained, Preempted, Reconfigured, ShutDown};
         matches!(self.reason(), Some(Preempted | Reconfigured | Drained | AgentStopped | ShutDown))
+    }
+
+    /// Whether it counts towards flapping.
+    pub(crate) fn counts_as_failure(self) -> bool {
+        !self.is_planned() && !self.to.is_claimed
     }
 
     fn reason(self) -> Option<&'a Reason> {

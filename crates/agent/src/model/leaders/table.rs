@@ -101,7 +101,7 @@ impl Table {
     pub(crate) fn flapping(&self, unix_seconds: i64) -> BTreeMap<&Text, Vec<Move<'_>>> {
         let (count, window) = DUTY_FLAPPING;
         let mut recent = BTreeMap::<_, Vec<Move<'_>>>::new();
-        for one in self.moves().filter(|one| !one.is_planned()) {
+        for one in self.moves().filter(|one| one.counts_as_failure()) {
             if one.to.began.abs_diff(unix_seconds) < window.as_secs() {
                 recent.entry((&one.to.id.duty, one.to.id.slot)).or_default().push(one);
             }

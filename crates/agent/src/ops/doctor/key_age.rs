@@ -12,11 +12,10 @@ use crate::model::problem::Severity;
 use crate::model::remedy;
 use crate::text::time::span;
 use sha2::{Digest, Sha256};
+use villein_core::internal::FIRST_DATE;
 use villein_core::time::{Duration, Instant};
 
 const FORMAT: &str = "villein key-age 1";
-/// A time before 2020 is that of a clock that has not been set.
-const FIRST_DATE: i64 = 1_577_836_800;
 
 #[derive(Debug, Default)]
 pub(crate) struct KeyAge {
@@ -70,7 +69,7 @@ impl KeyAge {
             self.stage = if StateFile::KeyAge.open(true, cx) { Stage::Reading } else { Stage::Read };
         }
         let is_known = self.record.is_some_and(|record| record.fingerprint == fingerprint);
-        if self.stage == Stage::Read && !is_known && cx.clock.unix_seconds >= FIRST_DATE {
+        if self.stage == Stage::Read && !is_known && cx.clock.unix_seconds >= FIRST_DATE.cast_signed() {
             let record = Record { fingerprint, unix_seconds: cx.clock.unix_seconds };
             self.record = Some(record);
             StateFile::KeyAge.write(record.encode(), cx);

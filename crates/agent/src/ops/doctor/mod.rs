@@ -16,7 +16,7 @@ mod settings;
 mod watch;
 
 use self::probe::{Test, Visit};
-use self::problems::{Diagnosis, Hosts};
+use self::problems::{Diagnosis, Hosts, Rank};
 use self::watch::Watch;
 use crate::cx::Cx;
 use crate::cx::effect::{DoctorCall, ReplyTo};
@@ -25,6 +25,7 @@ use crate::limits::{EXAM_MEMBERS, EXAM_MEMORY, EXAMS};
 use crate::model::peer::{Examine, Got, PeerMessage};
 use crate::model::problem::{Placed, Severity, folded, kind};
 use crate::model::remedy;
+use crate::ops::status::causes;
 use crate::ops::why::absence;
 use crate::ops::{Input, View};
 use std::collections::BTreeMap;
@@ -136,9 +137,10 @@ impl Doctor {
         self.rng.shuffle(&mut members);
         members.sort_by_key(|member| member.status != Status::Failed);
         if members.len() > EXAM_MEMBERS {
+            let remedy = remedy::untested_members(remedy::argument(&members[EXAM_MEMBERS].name));
             members.truncate(EXAM_MEMBERS);
             let what = format!("{EXAM_MEMBERS} of {all} other members were tested");
-            findings.push(Diagnosis::new(Severity::Info, &own[..].into(), &what, remedy::untested_members()));
+            findings.push(Diagnosis::new(Severity::Info, &own[..].into(), &what, remedy));
         }
         let overloaded = add_known(known, names, &members, &mut findings, &own);
         let round = self.rng.u64();
@@ -402,6 +404,15 @@ fn add_known(
     });
     let overloaded = known.iter().filter(|(_, finding)| finding.kind == kind::OVERLOAD);
     let overloaded = overloaded.map(|(host, _)| host.clone()).collect();
-    findings.extend(folded(known).into_iter().map(|(hosts, finding)| Diagnosis::of_status(&hosts, &finding)));
+    let known = folded(known);
+    let causes = causes::of(known.iter().map(|(hosts, problem)| causes::Facts::new(hosts, problem)));
+    for (at, (hosts, problem)) in known.iter().enumerate() {
+        let diagnosis = Diagnosis::of_status(hosts, problem);
+        findings.push(match causes[at] {
+            Some(_) => diagnosis.into_effect(),
+            None if causes.contains(&Some(at)) => Diagnosis { rank: Rank::Cause, ..diagnosis },
+            None => diagnosis,
+        });
+    }
     overloaded
 }

@@ -10,7 +10,7 @@ use crate::limits::{CLOCK_DIFFERENCE, PROBLEM_NAMES};
 use crate::model::contact::ConnectFailure;
 use crate::model::peer::{Examined, Got};
 use crate::model::problem::{self, CLUSTER_PREFIX, Severity, kind, listed};
-use crate::model::remedy::{self, Remedy};
+use crate::model::remedy::{self, Remedy, argument};
 use crate::model::voters::is_present;
 use crate::ops::View;
 use crate::ops::why::absence;
@@ -30,6 +30,15 @@ pub(super) struct Diagnosis {
     pub(super) remedy: String,
     /// The fault between this host and that node, if it is one.
     pub(super) fault: Option<Fault>,
+    pub(super) rank: Rank,
+}
+
+/// Orders the diagnoses of one severity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rank {
+    Cause,
+    Plain,
+    Effect,
 }
 
 impl Diagnosis {
@@ -40,7 +49,7 @@ impl Diagnosis {
     /// A diagnosis whose remedy is text already, such as one from another agent.
     pub(super) fn verbatim(weight: Severity, about: &Text, what: &str, remedy: &str) -> Diagnosis {
         let (what, remedy) = (what.to_owned(), remedy.to_owned());
-        Diagnosis { severity: weight, about: about.clone(), what, remedy, fault: None }
+        Diagnosis { severity: weight, about: about.clone(), what, remedy, fault: None, rank: Rank::Plain }
     }
 
     /// A problem from `status` that these hosts share.
@@ -55,9 +64,15 @@ impl Diagnosis {
         Diagnosis::verbatim(finding.severity, &hosts[0], &what, &finding.remedy)
     }
 
-    /// Position among others: the worst first, then by name.
-    pub(super) fn order(&self) -> (Severity, &Text) {
-        (self.severity, &self.about)
+    /// The same as an effect of another diagnosis, whose remedy is the only one that helps.
+    pub(super) fn into_effect(self) -> Diagnosis {
+        let what = format!("{} (an effect of a problem above)", self.what);
+        Diagnosis { what, remedy: String::new(), rank: Rank::Effect, ..self }
+    }
+
+    /// Position among others: the worst first, causes before their effects, then by name.
+    pub(super) fn order(&self) -> (Severity, Rank, &Text) {
+        (self.severity, self.rank, &self.about)
     }
 
     /// The problem for the client.
@@ -85,7 +100,12 @@ pub(super) fn expected(member: &Member, cx: &Cx<'_>) -> Option<Diagnosis> {
 /// About a member whose agent cannot be asked.
 pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Diagnosis {
     if let Some(failure) = absence::failure(&member.name, cx) {
-        return Diagnosis::new(Severity::Critical, &member.name, &failure, remedy::failed_host());
+        return Diagnosis::new(
+            Severity::Critical,
+            &member.name,
+            &failure,
+            remedy::failed_host(argument(&member.name)),
+        );
     }
     // The snapshot does not say which agent a member runs.
     let what = if is_present(member, cx.node) {
@@ -187,11 +207,14 @@ fn unanswered(test: &Test, view: View<'_>, cx: &Cx<'_>) -> Diagnosis {
     // A peer reports a wrong key in Serf's words, and the protocol has no code for it.
     let has_other_key = matches!(&why.0, Some(ExchangeError::Remote(text) | ExchangeError::Malformed(text)) if text.contains("decrypt"));
     if has_other_key || cx.node.strangers().any(|host| host == ip.to_canonical()) {
-        return bad("has no encryption key in common with this host".to_owned(), remedy::missed_rotation());
+        return bad(
+            "has no encryption key in common with this host".to_owned(),
+            remedy::missed_rotation(argument(&test.name)),
+        );
     }
     if let Some(failure) = absence::failure(&test.name, cx) {
         let what = format!("{failure}: no response from {addr} ({why})");
-        let remedy = remedy::unreachable_host(ip);
+        let remedy = remedy::unreachable_host(ip, argument(&test.name));
         return bad(what, remedy);
     }
     if why.0 == Some(ExchangeError::Closed) {

@@ -44,6 +44,8 @@ pub(crate) struct Barrier {
 #[derive(Debug)]
 struct Client {
     until: Instant,
+    /// Whether it has a timeout at all.
+    waits: bool,
     /// Since when this host itself is as the client wants it.
     ready_at: Option<Instant>,
     /// Whether it tells notes from blockers.
@@ -82,6 +84,7 @@ impl Barrier {
         let timeout = Duration::from_nanos(wanted.timeout);
         let client_of = Client {
             until: now + timeout,
+            waits: !timeout.is_zero(),
             ready_at: None,
             wants_notes,
             wants_unasked: wanted.unasked,
@@ -166,7 +169,12 @@ impl Barrier {
             )
         };
         let (inquiry, now) = (self.inquiries.entry(service.clone()).or_insert_with(new), cx.clock.now);
-        let clients = self.clients.values_mut().filter(|client| client.service == *service);
+        let is_awaited = self.clients.values().any(|client| client.service == *service && client.waits);
+        // A client that only looks must not cut short the time that another one gives the readers.
+        let clients = self
+            .clients
+            .values_mut()
+            .filter(|client| client.service == *service && client.waits == is_awaited);
         let patience = clients.filter_map(|client| client.patience(parts.features, now)).min();
         let blockers = inquiry.blockers(patience.is_none_or(|until| now < until), parts, cx);
         inquiry.next = inquiry.next_poll(patience, now);

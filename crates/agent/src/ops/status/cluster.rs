@@ -58,7 +58,7 @@ fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Pla
     }
     found.extend(gathered.outages.problems(cx));
     found.extend(of_clocks(gathered, &own));
-    let of_duties = duties::problems(&gathered.summary, cx);
+    let of_duties = duties::problems(&gathered.summary, view, cx);
     // The line of a duty without a leader or a standby has the reasons of its hosts, and that of a voter says whether it answers.
     let subjects = |kind: &str| -> BTreeSet<(&Text, &str)> {
         of_duties
@@ -83,6 +83,7 @@ fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Pla
     });
     found.extend(of_duties);
     super::voters::complete(&mut found, &gathered.summary.duties.voters, cx);
+    super::store::complete(&mut found, gathered, cx);
     found.extend(duties::flapping(view, cx));
     found
 }
@@ -96,6 +97,7 @@ pub(super) fn of_member(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<
             |absence| format!("it {}", absence::describe(absence).1),
         );
         return Some(failed(
+            name,
             &why,
             cx.node.gone_for(name).map_or(Age::Unknown, |time| Age::Ago(time.as_secs())),
         ));
@@ -104,8 +106,8 @@ pub(super) fn of_member(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<
 }
 
 /// The problem of a failed host.
-pub(super) fn failed(why: &str, age: Age) -> Problem {
-    let remedy = remedy::failed_host();
+pub(super) fn failed(host: &Text, why: &str, age: Age) -> Problem {
+    let remedy = remedy::failed_host(remedy::argument(host));
     Problem::new(Severity::Critical, kind::FAILED, "failed", remedy).because(why).aged(age)
 }
 

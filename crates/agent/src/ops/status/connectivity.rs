@@ -60,17 +60,27 @@ fn isolation(view: View<'_>, cx: &Cx<'_>) -> Option<(String, Remedy)> {
     }
     let stale = cx.stale?;
     Some(match cluster.join_failure.filter(|_| is_alone) {
-        Some(JoinFailure { kind, message }) => (format!("{stale}: {message}"), remedy_for_join(*kind)),
-        None => (stale.to_string(), remedy::not_joined()),
+        Some(JoinFailure { kind, message }) => (format!("{stale}: {message}"), remedy_for_join(kind)),
+        None => (stale.to_string(), known_address(cx).map_or_else(remedy::no_seed, remedy::not_joined)),
     })
 }
 
-fn remedy_for_join(kind: JoinFailureKind) -> Remedy {
-    let (addr, how) = match kind {
-        JoinFailureKind::Resolve => {
-            return remedy::unresolved_seed();
+/// A member's address, or else a seed.
+fn known_address(cx: &Cx<'_>) -> Option<String> {
+    let member = cx.node.members().find(|member| *member.name != *cx.node.name());
+    let seed = || cx.settings.retry_join.first().map(|seed| remedy::argument(seed.as_bytes()));
+    member.map(|member| member.socket_addr().to_string()).or_else(seed)
+}
+
+fn remedy_for_join(kind: &JoinFailureKind) -> Remedy {
+    let (addr, how) = match *kind {
+        JoinFailureKind::Resolve(ref seed) => {
+            // A seed is `[NAME/]HOST[:PORT]`.
+            let place = seed.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
+            let host = place.split(|byte| *byte == b':').next().unwrap_or_default();
+            return remedy::unresolved_seed(remedy::argument(host));
         }
-        JoinFailureKind::Exchange => return remedy::not_joined(),
+        JoinFailureKind::Exchange(addr) => return remedy::not_joined(addr),
         JoinFailureKind::Connect(addr, how) => (addr, how),
     };
     let place = format!("{} port {}", addr.ip(), addr.port());
@@ -98,10 +108,10 @@ mod tests {
             (connect("10.0.0.1:7946", None), "allow TCP and UDP to 10.0.0.1 port 7946"),
             (connect("[fd00::1]:7", Some("connection refused")), "start the agent at fd00::1 port 7"),
             (connect("10.0.0.1:7", Some("network is unreachable")), "a route to 10.0.0.1"),
-            (JoinFailureKind::Resolve, "correct the name"),
-            (JoinFailureKind::Exchange, "its current key"),
+            (JoinFailureKind::Resolve("db/db.lan:7946".into()), "'getent hosts db.lan'"),
+            (JoinFailureKind::Exchange(([10, 0, 0, 1], 7).into()), "'villein join 10.0.0.1:7'"),
         ] {
-            assert!(remedy_for_join(kind).to_string().contains(remedy), "{kind:?}");
+            assert!(remedy_for_join(&kind).to_string().contains(remedy), "{kind:?}");
         }
     }
 }

@@ -3,17 +3,20 @@
 use super::overview::item;
 use crate::cx::Cx;
 use crate::features::duties::Summary;
-use crate::limits::{DUTY_FLAPPING, WHY_DAY};
+use crate::limits::{DUTY_FLAPPING, DUTY_VACANT, WHY_DAY};
 use crate::model::problem::{Placed, Problem, Severity, kind};
 use crate::model::remedy;
 use crate::ops::View;
 use crate::ops::why::absence::is_expected;
 use crate::text::time::span;
 use villein_core::member::{Absence, Status};
+use villein_core::text::Text;
+use villein_core::time::Duration;
 use villein_rpc::response::{Duty, StatusItem, VoterState};
 
 pub(super) fn problems(
     Summary { duties, starting_voters, failing_over, without_standby, foreign_holders }: &Summary,
+    view: View<'_>,
     cx: &Cx<'_>,
 ) -> Vec<Placed> {
     let mut found = Vec::new();
@@ -42,7 +45,8 @@ pub(super) fn problems(
         found.push((host.clone(), problem.of(name.to_string())));
     }
     for Duty { name, holders, why, stuck: hosts, .. } in &duties.leases {
-        if holders.is_empty() && !failing_over.contains(name) && !is_passing && !duties.voters.is_empty() {
+        let is_expected = (failing_over.contains(name) || is_passing) && !is_overdue(name, view, cx);
+        if holders.is_empty() && !is_expected && !duties.voters.is_empty() {
             let finding = Problem::new(Severity::Critical, kind::NO_HOLDER, "no leader", remedy::no_leader());
             found.push((own(), finding.of(name.to_string()).because(&why.to_string())));
         }
@@ -66,12 +70,42 @@ pub(super) fn problems(
     found
 }
 
+/// Whether the last term of a duty has ended longer ago than any failover takes.
+fn is_overdue(duty: &Text, view: View<'_>, cx: &Cx<'_>) -> bool {
+    let slots = view.features.duties.report().terms().slots().filter_map(<[_]>::last);
+    let vacancies = slots.filter(|term| term.id.duty == *duty).map(|term| match &term.end {
+        Some(end) => {
+            u64::try_from(cx.clock.unix_seconds.saturating_sub(end.at)).ok().map(Duration::from_secs)
+        }
+        None => cx.node.gone_for(&term.node),
+    });
+    vacancies.min().flatten() > Some(DUTY_VACANT + cx.voters.lease_time * 2)
+}
+
+/// On the only voter: the duties whose standbys would be useless without it.
+pub(super) fn of_single_voter(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
+    // A cluster that has three replicas is about to have three voters.
+    let is_growing = cx.voters.managed().is_some_and(|(list, _)| list.seats.len() > 2);
+    if cx.voters.all().count() != 1 || is_growing || cx.settings.dynamic.accepts_single_voter {
+        return Vec::new();
+    }
+    let Some((_, offers)) = view.features.duties.report().as_voter(cx) else { return Vec::new() };
+    let mut names: Vec<Text> = offers.into_iter().map(|(_, offer)| offer.name).collect();
+    names.sort();
+    let problem = |offers: &[Text]| {
+        let what = "cannot fail over if this host fails, because it is the only voter";
+        Problem::new(Severity::Warning, kind::VOTERS, what, remedy::single_voter())
+            .of(format!("duty {}", offers[0]))
+    };
+    names.chunk_by(Text::eq).filter(|offers| offers.len() > 1).map(problem).collect()
+}
+
 /// The duties that keep failing over.
 pub(super) fn flapping(view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
     let mut found = Vec::new();
     for (name, moves) in view.features.duties.report().terms().flapping(cx.clock.unix_seconds) {
         let what = format!("failed over {} times within {}", moves.len(), span(DUTY_FLAPPING.1));
-        let remedy = remedy::flapping_duty(name);
+        let remedy = remedy::flapping_duty(remedy::argument(name));
         let problem = Problem::new(Severity::Warning, kind::MOVES, what, remedy).of(name.to_string());
         found.push((cx.node.name().into(), problem));
     }
@@ -108,6 +142,6 @@ pub(super) fn moves(view: View<'_>, cx: &Cx<'_>) -> Vec<StatusItem> {
 
 /// A host cannot end the work under a lease.
 pub(super) fn stuck(name: &str, why: &str) -> Problem {
-    let remedy = remedy::stuck_duty(name);
+    let remedy = remedy::stuck_duty(remedy::argument(name.as_bytes()));
     Problem::new(Severity::Critical, kind::STUCK, "stuck on this host", remedy).of(name).because(why)
 }

@@ -103,7 +103,12 @@ pub(super) fn of_unaware(cx: &Cx<'_>) -> Vec<Problem> {
         let services: BTreeSet<&str> = missed.map(|one| one.service().0).collect();
         let services: Vec<Text> = services.into_iter().map(Text::from).collect();
         let what = format!("cannot see all instances of {}", listed(&services));
-        let problem = Problem::new(Severity::Info, kind::SETTINGS, what, remedy::unseen_instances());
+        let problem = Problem::new(
+            Severity::Info,
+            kind::SETTINGS,
+            what,
+            remedy::unseen_instances(remedy::argument(&hosts[0])),
+        );
         let why = format!("that needs Villein {release} or later, without -dialect=serf");
         (!services.is_empty()).then(|| problem.because(&why).of(listed(&hosts)))
     };

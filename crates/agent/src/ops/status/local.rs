@@ -2,23 +2,20 @@
 
 use super::config::ConfigState;
 use super::departures::is_member;
-use super::{checks, connectivity, duties, instances, voters};
+use super::{checks, connectivity, duties, files, instances, voters};
 use crate::cx::Cx;
 use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::state_file::Failure;
 use crate::features::duties::{Blocked, Cause, stateless_voter_warning};
-use crate::features::files::{FileState, HoldReason};
-use crate::limits::{HANDLER_STILL_RUNNING, PROBLEM_NAMES, VALUE_OUTAGE, WRITABLE_RETRY};
-use crate::model::kv::describe;
+use crate::limits::{HANDLER_STILL_RUNNING, PROBLEM_NAMES, STEP_OVERDUE, WRITABLE_RETRY};
 use crate::model::problem::{Age, Problem, Severity, kind, listed};
-use crate::model::remedy;
+use crate::model::remedy::{self, argument};
 use crate::model::voters::is_present;
 use crate::ops::{Input, View};
 use crate::text::escape;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use villein_core::internal::expelled;
-use villein_core::internal::store::{Link, kv};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -36,7 +33,7 @@ pub(crate) struct LocalState {
     pub(crate) config: ConfigState,
     /// The generated files that cannot be written, with the errors. An attempt to write one would reveal that only at the
     /// next change, which is when it matters.
-    unwritable: BTreeMap<String, String>,
+    pub(super) unwritable: BTreeMap<String, String>,
     /// Time at which they are tested again.
     next_test: Option<Instant>,
 }
@@ -97,12 +94,13 @@ fn has_old_key(cx: &Cx<'_>) -> bool {
 /// All problems of this host.
 pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let now = cx.clock.now;
-    let mut all: Vec<Problem> = cx.faults.recent(now).map(|(age, fault)| of_fault(fault, age)).collect();
+    let mut all: Vec<Problem> = cx.faults.recent(now).map(|(age, fault)| of_fault(fault, age, cx)).collect();
     all.extend(cx.state_files.failures().map(|failure| of_state_file(failure, now)));
+    all.extend(of_hung_disk(cx));
     all.extend(checks::problems(view.features.health.report(), cx.settings.node.addr.ip(), now));
     all.extend(instances::problems(view.features.instances.report(), cx));
     all.extend(view.local.config.problem(cx));
-    all.extend(of_files(view, now));
+    all.extend(files::problems(view, now));
     all.extend(of_handlers(view, now));
     all.sort_by(|one, other| (&one.kind, &one.subject).cmp(&(&other.kind, &other.subject)));
     all.extend(connectivity::problems(view, cx));
@@ -110,16 +108,18 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(of_duties(view, cx));
     all.extend(voters::of_host(view, cx));
     all.extend(duties::of_leader(view));
-    all.extend(file_warnings(view));
+    all.extend(duties::of_single_voter(view, cx));
+    all.extend(super::store::of_host(view, cx));
+    all.extend(files::warnings(view));
     all.extend(slow_handler(view, now));
     all
 }
 
-fn lasting(since: Instant, now: Instant) -> Age {
+pub(super) fn lasting(since: Instant, now: Instant) -> Age {
     Age::For(now.since(since).as_secs())
 }
 
-fn of_fault(fault: &Fault, age: Duration) -> Problem {
+fn of_fault(fault: &Fault, age: Duration, cx: &Cx<'_>) -> Problem {
     let overload = |what: &str| Problem::new(Severity::Warning, kind::OVERLOAD, what, remedy::overload());
     let problem = match fault {
         Fault::Stalled(time) => overload(&format!("agent stalled for {} s, most recently", time.as_secs())),
@@ -127,6 +127,12 @@ fn of_fault(fault: &Fault, age: Duration) -> Problem {
             overload("could not keep up and dropped incoming packets, most recently").of("the agent")
         }
         Fault::WriteFailed(file, why) => {
+            let path = match file {
+                FailedFile::Keyring => &cx.settings.keyring_file,
+                FailedFile::Tags => &cx.settings.tags_file,
+                _ => &cx.settings.snapshot_path,
+            };
+            let path = path.as_deref().map(|path| path.as_os_str().as_encoded_bytes()).unwrap_or_default();
             let file = match file {
                 FailedFile::Events => "the events file",
                 FailedFile::Keyring => "the keyring file",
@@ -136,85 +142,34 @@ fn of_fault(fault: &Fault, age: Duration) -> Problem {
                 FailedFile::VoterList => "the voter list",
                 FailedFile::LongestLease => "the voter's lease duration",
             };
-            Problem::new(Severity::Warning, kind::WRITE, "not saved, last attempt", remedy::write_failure())
-                .of(file)
-                .because(why)
+            Problem::new(
+                Severity::Warning,
+                kind::WRITE,
+                "not saved, last attempt",
+                remedy::write_failure(argument(path)),
+            )
+            .of(file)
+            .because(why)
         }
     };
     problem.aged(Age::Ago(age.as_secs()))
 }
 
 fn of_state_file(Failure { path, why, since }: &Failure, now: Instant) -> Problem {
-    let problem = Problem::new(Severity::Warning, kind::WRITE, "not saved", remedy::write_failure());
+    let problem = Problem::new(
+        Severity::Warning,
+        kind::WRITE,
+        "not saved",
+        remedy::write_failure(argument(path.as_bytes())),
+    );
     problem.of(path).because(why).aged(lasting(*since, now))
 }
 
-/// The files whose values may be outdated, with the time since which that is so, and the reason.
-fn unfollowed(view: View<'_>, now: Instant) -> BTreeMap<String, (Instant, kv::Error)> {
-    // A watch that no replica serves does not fail.
-    let silence =
-        view.features.store.report().link.and_then(Link::answered_at).map(|at| (at, kv::Error::Unreachable));
-    let is_lasting = |(since, _): &(Instant, kv::Error)| now.since(*since) >= VALUE_OUTAGE;
-    let followers = view.features.files.report().followers();
-    followers
-        .filter_map(|(path, failure)| Some((path, failure.into_iter().chain(silence).find(is_lasting)?)))
-        .collect()
-}
-
-fn of_files(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
-    let unfollowed = unfollowed(view, now);
-    view.features.files.report().files().filter_map(move |(path, file)| {
-        let problem = match (&file.failure, view.local.unwritable.get(&path), &file.state) {
-            (Some((since, why)), ..) => {
-                let remedy = remedy::failing_file();
-                Problem::new(Severity::Critical, kind::FILE, "failing to update", remedy)
-                    .because(why)
-                    .aged(lasting(*since, now))
-            }
-            (_, Some(why), _) => {
-                let remedy = remedy::unwritable_file();
-                Problem::new(Severity::Warning, kind::FILE, "not writable", remedy).because(why)
-            }
-            (.., Some(FileState::Held(reason @ HoldReason::TooFewMembers { .. }))) => {
-                let remedy = remedy::too_few_members();
-                Problem::new(Severity::Warning, kind::FILE, "not updated", remedy)
-                    .because(&reason.to_string())
-            }
-            (.., Some(FileState::Held(reason @ HoldReason::NoValues(_)))) => {
-                Problem::new(Severity::Critical, kind::FILE, "not updated", remedy::unreadable_keys())
-                    .because(&reason.to_string())
-            }
-            _ if file.lacks_values => {
-                let what = "uses defaults for keys that are not cached, because it cannot read them";
-                Problem::new(Severity::Warning, kind::FILE, what, remedy::unreadable_keys())
-            }
-            _ if unfollowed.contains_key(&path) => {
-                let (since, error) = unfollowed[&path];
-                Problem::new(
-                    Severity::Warning,
-                    kind::FILE,
-                    "not following its keys",
-                    remedy::unreadable_keys(),
-                )
-                .because(&describe(error))
-                .aged(lasting(since, now))
-            }
-            _ if !file.kept.is_empty() => {
-                let services: Vec<Text> = file.kept.iter().map(|(name, _)| Text::from(&**name)).collect();
-                let why = format!("keeping the last known instances of {}", listed(&services));
-                let remedy = remedy::kept_instances();
-                Problem::new(Severity::Warning, kind::FILE, "not updated", remedy).because(&why)
-            }
-            _ => return None,
-        };
-        Some(problem.of(path))
-    })
-}
-
-fn file_warnings(view: View<'_>) -> impl Iterator<Item = Problem> {
-    let by_path: BTreeMap<_, _> = view.features.files.report().files().collect();
-    let warnings = by_path.into_values().flat_map(|file| &file.warnings);
-    warnings.map(move |what| Problem::new(Severity::Warning, kind::FILE, what, remedy::file_warning()))
+fn of_hung_disk(cx: &Cx<'_>) -> Option<Problem> {
+    let (path, since) = cx.state_files.oldest_operation(cx.settings)?;
+    let problem =
+        Problem::new(Severity::Warning, kind::WRITE, "has been waiting for the disk", remedy::hung_disk());
+    (cx.clock.now.since(since) >= STEP_OVERDUE).then(|| problem.of(path).aged(lasting(since, cx.clock.now)))
 }
 
 fn of_handlers(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
@@ -240,13 +195,18 @@ fn of_key_mismatches(cx: &Cx<'_>) -> Vec<Problem> {
     }
     let missed =
         cx.node.members().filter(|member| is_member(&member.name, cx) && !is_present(member, cx.node));
-    let missed: BTreeSet<IpAddr> = missed.map(|member| member.addr.ip().to_canonical()).collect();
+    let missed: BTreeMap<IpAddr, Text> =
+        missed.map(|member| (member.addr.ip().to_canonical(), member.name)).collect();
     let (members, others): (Vec<IpAddr>, Vec<IpAddr>) =
-        cx.node.strangers().partition(|ip| cx.stale.is_some() || missed.contains(ip));
-    let members: Vec<Text> = members.iter().map(|ip| ip.to_string().into()).collect();
-    let critical = (!members.is_empty()).then(|| {
+        cx.node.strangers().partition(|ip| cx.stale.is_some() || missed.contains_key(ip));
+    let critical = members.first().map(|first| {
+        let remedy = match missed.get(first).filter(|_| cx.stale.is_none()) {
+            Some(name) => remedy::missed_rotation(argument(name)),
+            None => remedy::other_key(),
+        };
+        let members: Vec<Text> = members.iter().map(|ip| ip.to_string().into()).collect();
         let what = format!("no encryption key in common with {}", listed(&members));
-        Problem::new(Severity::Critical, kind::KEY, what, remedy::missed_rotation())
+        Problem::new(Severity::Critical, kind::KEY, what, remedy)
     });
     let note = |ip: &IpAddr| {
         let what = format!("locked out a sender at {ip}, which is not a member and lacks the encryption key");
@@ -290,7 +250,7 @@ fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
                 "any local user on {} may be able to change the cluster's keys, and so run the commands that 'exec' allows on this host",
                 listed(&names)
             );
-            let remedy = remedy::open_keys();
+            let remedy = remedy::open_keys(argument(&names[0]));
             all.push(Problem::new(Severity::Warning, kind::KEY, what, remedy));
         }
     }

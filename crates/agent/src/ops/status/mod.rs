@@ -2,11 +2,13 @@
 //!
 //! Each agent knows the problems of its own host ([`local`]). When a client asks, this agent collects the [`report`]s of all
 //! others, and adds what only others can see ([`cluster`]), including [`services`] and [`duties`] as a whole, and the
-//! [`outages`] from before it joined. [`overview`] and [`member`] make the text.
+//! [`outages`] from before it joined, and what the [`store`] commits. [`causes`] relates them, and [`overview`] and [`member`] make the text.
 //!
 //! Invariants: every request is answered once. Other agents are asked at most once in [`STATUS_PAUSE`]; what this agent sees
 //! itself is always current.
 
+mod assessment;
+pub mod causes;
 mod checks;
 mod cluster;
 mod config;
@@ -16,27 +18,32 @@ pub(crate) mod departures;
 pub(crate) mod details;
 mod drain_reasons;
 mod duties;
+mod files;
 pub(crate) mod history;
 pub(crate) mod instances;
 mod json;
 pub(crate) mod local;
 mod member;
+mod notifiers;
 mod outages;
 mod overview;
 mod report;
 pub(crate) mod services;
+mod store;
 mod voters;
 
+pub(crate) use self::assessment::{Assessment, Finding};
 pub(crate) use self::cluster::flapping;
 pub use self::details::is_failure;
 pub use self::json::json;
 pub(crate) use self::local::LocalState;
+pub(crate) use self::notifiers::notifiers;
 pub use self::overview::service_counts;
 
 use self::outages::{ReportedOutages, Witnesses};
 use self::report::{Gathered, can_report, is_there};
 use crate::cx::Cx;
-use crate::cx::effect::ReplyTo;
+use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
 use crate::cx::request::{RequestId, Response};
@@ -55,6 +62,7 @@ use villein_core::member::CallNews;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_core::wire::native;
+use villein_rpc::internal::Voters;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
 
@@ -93,6 +101,9 @@ struct Round {
     stage: Stage,
     /// Clients that want the overview, or with an [`Examination`] the problems for `doctor`.
     waiting: Vec<Waiting>,
+    /// Whether the store's leader has been asked, and has not answered yet; and its answer.
+    awaits_store: bool,
+    voters: Option<Box<Voters>>,
 }
 
 #[derive(Debug)]
@@ -101,6 +112,8 @@ enum Stage {
     Reports(i64, Listing),
     /// Some were then asked for the outages that they know.
     Outages(Box<Gathered>, Witnesses),
+    /// Only the store is still awaited.
+    Store(Box<Gathered>),
 }
 
 #[derive(Debug)]
@@ -145,6 +158,21 @@ impl StatusCollector {
         }
     }
 
+    /// Begins a round that no client waits for, unless one is under way.
+    pub(crate) fn survey(&mut self, view: View<'_>, cx: &mut Cx<'_>) {
+        self.refresh(view, cx);
+    }
+
+    /// The earliest time for a new round.
+    pub(crate) fn next_round(&self) -> Instant {
+        self.next_round
+    }
+
+    /// The problems, once no round is under way.
+    pub(crate) fn assessment(&self, view: View<'_>, cx: &Cx<'_>) -> Option<Assessment> {
+        self.round.is_none().then(|| Assessment::new(self.gathered.as_ref(), view, cx))
+    }
+
     /// Asks all other agents, unless that is pointless or was just done. Returns the queue for their answers, if any are due.
     fn refresh(&mut self, view: View<'_>, cx: &mut Cx<'_>) -> Option<&mut Vec<Waiting>> {
         if cx.stale.is_some() {
@@ -157,8 +185,12 @@ impl StatusCollector {
             asked.extend(others.map(|member| (member, PeerMessage::Report { has_details: false })));
             cx.fan_out(FanOutOwner::Status, asked);
             self.asked = cx.clock.now;
-            self.round =
-                Some(Round { stage: Stage::Reports(cx.clock.unix_seconds, listing), waiting: Vec::new() });
+            let awaits_store = cx.voters.managed().is_some();
+            if awaits_store {
+                cx.emit(Effect::InspectStore);
+            }
+            let stage = Stage::Reports(cx.clock.unix_seconds, listing);
+            self.round = Some(Round { stage, waiting: Vec::new(), awaits_store, voters: None });
         }
         self.round.as_mut().map(|round| &mut round.waiting)
     }
@@ -175,8 +207,8 @@ impl StatusCollector {
         if let Some((client, question)) = self.members.remove(&number) {
             return Self::respond_about_member(client, question, answers, view, cx);
         }
-        let Some(Round { stage, waiting }) = self.round.take() else { return };
-        let gathered = match stage {
+        let Some(round) = self.round.take() else { return };
+        let gathered = match round.stage {
             Stage::Reports(began, listing) => {
                 let gathered = Gathered::new(began, listing, answers, cx);
                 let witnesses = Witnesses::among(answers, outages::digest(view, cx));
@@ -187,7 +219,7 @@ impl StatusCollector {
                         FanOutOwner::Status,
                         members.into_iter().map(|member| (member, PeerMessage::ListOutages)),
                     );
-                    self.round = Some(Round { stage: Stage::Outages(gathered.into(), witnesses), waiting });
+                    self.round = Some(Round { stage: Stage::Outages(gathered.into(), witnesses), ..round });
                     return;
                 }
                 gathered
@@ -198,7 +230,34 @@ impl StatusCollector {
                 gathered.reports.extend(silent.map(|(name, why)| (name.clone(), Err(why.clone()))));
                 Gathered { outages: ReportedOutages::merge(&witnesses, answers, view, cx), ..*gathered }
             }
+            Stage::Store(gathered) => *gathered,
         };
+        self.round = Some(Round { stage: Stage::Store(gathered.into()), ..round });
+        self.finish(doctor, view, cx);
+    }
+
+    /// Takes the answer of the store's leader.
+    pub(crate) fn on_store(
+        &mut self,
+        voters: Option<Box<Voters>>,
+        doctor: &mut Doctor,
+        view: View<'_>,
+        cx: &mut Cx<'_>,
+    ) {
+        if let Some(round) = &mut self.round {
+            (round.awaits_store, round.voters) = (false, voters);
+        }
+        self.finish(doctor, view, cx);
+    }
+
+    /// Ends the round if it has all its answers.
+    fn finish(&mut self, doctor: &mut Doctor, view: View<'_>, cx: &mut Cx<'_>) {
+        let is_over = |round: &mut Round| matches!(round.stage, Stage::Store(_)) && !round.awaits_store;
+        let Some(Round { stage: Stage::Store(gathered), waiting, voters, .. }) = self.round.take_if(is_over)
+        else {
+            return;
+        };
+        let gathered = Gathered { voters, ..*gathered };
         self.next_round = self.asked + STATUS_PAUSE.max(cx.clock.now.since(self.asked) * 2);
         (self.gathered, self.cached) = (Some(gathered), None);
         for waiting in waiting {

@@ -134,8 +134,11 @@ impl ReportedOutages {
 
     pub(super) fn problems(&self, cx: &Cx<'_>) -> impl Iterator<Item = Placed> {
         self.failed(cx).map(|(host, witness)| {
-            let problem =
-                failed(&format!("reported by {}", escape::line(witness)), Age::Ago(host.age.into()));
+            let problem = failed(
+                &host.name,
+                &format!("reported by {}", escape::line(witness)),
+                Age::Ago(host.age.into()),
+            );
             (host.name.clone(), problem.later(cx.clock.now.since(self.at)))
         })
     }

@@ -3,7 +3,7 @@
 use super::history::History;
 use super::report::{Gathered, is_there};
 use super::services::{Service, Services};
-use super::title;
+use super::{causes, store, title};
 use crate::cx::Cx;
 use crate::limits::{FAILED_APART, FAILED_TOGETHER, HISTORY_SHOWN, HISTORY_TOGETHER};
 use crate::model::contact::StaleReason;
@@ -44,7 +44,7 @@ pub(super) fn of_cluster(
         folded(others).into_iter().partition(|(_, finding)| finding.is_fault());
     let mut lines = of_failed(failed, &hosts);
     lines.extend(faults.into_iter().map(|(hosts, finding)| line(hosts, &finding)));
-    // What users notice comes first.
+    // Causes come first, and then what users notice.
     let is_critical = |line: &StatusFault| line.weight == Severity::Critical.word();
     lines.sort_by_key(|line| {
         (
@@ -52,8 +52,9 @@ pub(super) fn of_cluster(
             kind::OF_CLUSTER.iter().position(|kind| line.kind == *kind).unwrap_or(usize::MAX),
         )
     });
+    let roots = lines.iter().zip(causes::of_faults(&lines)).filter(|(_, cause)| cause.is_none());
     let problems = counted(
-        lines.iter().map(|line| if is_critical(line) { Severity::Critical } else { Severity::Warning }),
+        roots.map(|(line, _)| if is_critical(line) { Severity::Critical } else { Severity::Warning }),
     );
     let (verdict, headline) = match cx.stale {
         Some(stale) => (verdict::UNSURE, unsure(stale, view, cx)),
@@ -79,7 +80,9 @@ pub(super) fn of_cluster(
         (title::OUT_OF_SERVICE, hosts.iter().flat_map(out).collect()),
         (title::SERVICES, services.0.iter().map(service_item).collect()),
         (title::DUTIES, gathered.map(held).unwrap_or_default()),
-        ("Voters", Vec::from_iter(super::voters::summary(gathered.map(|all| &all.summary), cx))),
+        ("Voters", Vec::from_iter(store::summary(gathered, view, cx))),
+        ("Store", Vec::from_iter(gathered.and_then(store::last_commit))),
+        ("Notifying", Vec::from_iter(notifying(cx))),
         ("Not asked", gathered.map(|gathered| not_asked(&hosts, gathered, cx)).unwrap_or_default()),
         ("Releases", gathered.map(|gathered| releases(gathered, cx)).unwrap_or_default()),
         (title::NOTES, notes.collect()),
@@ -87,6 +90,14 @@ pub(super) fn of_cluster(
         (title::CHANGES, changes),
     ];
     Status { alive: alive as u64, hosts: total as u64, ..status(verdict, &headline, lines, lists, cx) }
+}
+
+/// The hosts that run the handlers of `problem` which this one has.
+fn notifying(cx: &Cx<'_>) -> Option<StatusItem> {
+    let hosts = super::notifiers(cx);
+    let (first, others) = hosts.split_first()?;
+    let others = if others.is_empty() { "no other host".to_owned() } else { listed(others) };
+    Some(item(first.clone(), format!("(then {others})")))
 }
 
 fn alive_of(alive: usize, hosts: usize) -> String {
@@ -177,10 +188,8 @@ fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<StatusFault> {
             ages.max().unwrap_or(Age::Unknown).describe(),
         );
         let when = if newest == oldest { newest } else { format!(", the last{newest}") };
-        let (remedy, hosts) = (
-            group[0].1.remedy.as_str().into(),
-            group.into_iter().map(|(host, _)| host).collect::<Vec<Text>>(),
-        );
+        let hosts: Vec<Text> = group.into_iter().map(|(host, _)| host).collect();
+        let remedy = String::from(remedy::failed_hosts(remedy::argument(&hosts[0]))).into();
         let text = format!("{of}failed{when}: {}", listed(&hosts));
         StatusFault {
             weight: Severity::Critical.word().into(),

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_rpc::internal::Voters;
 
 impl HostReport {
     /// The report of this host.
@@ -115,6 +116,8 @@ pub(crate) struct Gathered {
     pub(super) reports: BTreeMap<Text, Result<HostReport, NoAnswer>>,
     pub(super) summary: Summary,
     pub(super) outages: ReportedOutages,
+    /// What the question to the store's leader has shown.
+    pub(super) voters: Option<Box<Voters>>,
 }
 
 impl Gathered {
@@ -133,6 +136,7 @@ impl Gathered {
                 .collect(),
             summary: listing.merged(answers, cx),
             outages: ReportedOutages::default(),
+            voters: None,
         }
     }
 }

@@ -1,8 +1,7 @@
 //! Problems of the voter list and of the store that decides it.
 
-use super::overview::item;
+use super::causes::STORE;
 use crate::cx::Cx;
-use crate::features::duties::Summary;
 use crate::limits::{STORE_LEADERLESS, STORE_NEARLY_FULL, STORE_UNOWNED};
 use crate::model::contact::StaleReason;
 use crate::model::kv::{refuses_tokens, shares};
@@ -13,11 +12,10 @@ use crate::ops::View;
 use villein_core::gotext::duration;
 use villein_core::internal::store::{Divergence, Link, Phase};
 use villein_core::text::Text;
-use villein_rpc::response::{StatusItem, VoterState};
+use villein_rpc::response::VoterState;
 
-/// Subjects of the problems that the cluster's view takes up.
+/// Subject of a problem that the cluster's view takes up.
 const STATIC_LIST: &str = "lease_voters";
-const STORE: &str = "the store";
 
 /// What this host can see by itself.
 pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
@@ -25,21 +23,28 @@ pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let (report, has_duties) = (view.features.store.report(), !cx.settings.dynamic.duties.is_empty());
     let mut all = report.link.map(|link| of_link(link, cx)).unwrap_or_default();
     if let Some(why) = report.unreadable {
-        all.push(
-            problem(Severity::Critical, "cannot read the voter list", remedy::unreadable_voter_list())
-                .because(why),
-        );
+        let path = cx.settings.state_file("voter").unwrap_or_default();
+        let remedy = remedy::unreadable_voter_list(remedy::argument(path.as_os_str().as_encoded_bytes()));
+        all.push(problem(Severity::Critical, "cannot read the voter list", remedy).because(why));
     }
     for path in report.kept_logs {
         let what = "is a log of the store that was set aside";
-        all.push(Problem::new(Severity::Info, kind::STORE, what, remedy::kept_log(path)).of(path));
+        all.push(
+            Problem::new(
+                Severity::Info,
+                kind::STORE,
+                what,
+                remedy::kept_log(remedy::argument(path.as_bytes())),
+            )
+            .of(path),
+        );
     }
     if let Some(rival) = view.features.duties.report().rival() {
         let what = format!("conflicts with the list of {rival}, so this voter grants no new lease");
         all.push(problem(Severity::Warning, &what, remedy::different_voters()).of(STATIC_LIST));
     }
     let has_unowned_log = report.link.is_some_and(|link| link.unowned_log().is_some());
-    if has_duties && cx.voters.are_absent() && cx.stale.is_none() && !has_unowned_log {
+    if has_duties && cx.voters.are_absent() && cx.stale.is_none() && !has_unowned_log && report.is_absent() {
         all.push(problem(
             Severity::Critical,
             "duties cannot run without voters, which 'villein init' sets up",
@@ -159,7 +164,7 @@ pub(super) fn quorum_remedy(voters: &[VoterState], cx: &Cx<'_>) -> Remedy {
     }
 }
 
-/// Adds what only the reports of all hosts show, and removes what a lost quorum explains.
+/// Adds what only the reports of all hosts show.
 pub(super) fn complete(found: &mut Vec<Placed>, voters: &[VoterState], cx: &Cx<'_>) {
     let is_about = |problem: &Problem, subject| problem.kind == kind::VOTERS && problem.subject == subject;
     let blocked: Vec<Text> = found
@@ -168,9 +173,8 @@ pub(super) fn complete(found: &mut Vec<Placed>, voters: &[VoterState], cx: &Cx<'
         .map(|(host, _)| host.clone())
         .collect();
     let voting: Vec<&Text> = voters.iter().filter(|voter| voter.votes).map(|voter| &voter.node).collect();
-    if found.iter().any(|(_, problem)| problem.kind == kind::QUORUM) {
-        found.retain(|(_, problem)| !is_about(problem, STORE));
-    } else if voting.len() > voters.len() / 2
+    if !found.iter().any(|(_, problem)| problem.kind == kind::QUORUM)
+        && voting.len() > voters.len() / 2
         && voting.iter().filter(|name| !blocked.contains(name)).count() <= voters.len() / 2
     {
         let others: Vec<Text> = blocked.iter().filter(|name| !voting.contains(name)).cloned().collect();
@@ -190,24 +194,4 @@ pub(super) fn complete(found: &mut Vec<Placed>, voters: &[VoterState], cx: &Cx<'
         let old = cx.node.members().filter(|member| lacks_store(member) && is_present(member, cx.node));
         found.extend(old.map(|member| (member.name, problem.clone())));
     }
-}
-
-/// The managed voters and their state.
-pub(super) fn summary(asked: Option<&Summary>, cx: &Cx<'_>) -> Option<StatusItem> {
-    let (list, _) = cx.voters.managed()?;
-    let mut spare = cx.voters.spare(cx.node);
-    // Their answers show a failure before the member list does.
-    if let Some(Summary { duties, starting_voters, .. }) = asked {
-        let up = duties.voters.iter().filter(|voter| voter.votes || starting_voters.contains(&voter.node));
-        spare = spare.min(up.count().checked_sub(duties.voters.len() / 2 + 1));
-    }
-    let names: Vec<String> = cx.voters.names().iter().map(Text::to_string).collect();
-    let leader = spare.and(cx.voters.leader()).map(|name| format!("{name} leads, ")).unwrap_or_default();
-    let tolerance = match spare {
-        None => "no quorum".to_owned(),
-        Some(0) => "none may fail".to_owned(),
-        Some(count) => format!("{count} may fail"),
-    };
-    let change = if list.phase == Phase::Joint { ", changing" } else { "" };
-    (!names.is_empty()).then(|| item(names.join(", "), format!("({leader}{tolerance}{change})")))
 }

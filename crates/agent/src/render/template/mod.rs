@@ -295,7 +295,7 @@ pub(super) fn render_with(
 fn hide_values(mut result: Result<blame::Outcome, Fault>, extras: &Extras) -> Result<blame::Outcome, Fault> {
     let hide = |fault: &mut Fault| {
         if !matches!(fault.cause, Cause::Undefined | Cause::Steps) {
-            "fails; 'sudo villein render' shows the reason, which may quote a value"
+            "fails; the reason is hidden, because it may quote a value: see 'villein doctor'"
                 .clone_into(&mut fault.why);
         }
     };

@@ -73,6 +73,9 @@ pub(crate) struct Machine {
     /// Scripts that run until a test ends them, and the command lines of those that have ended at once.
     pub(crate) spawned: Vec<(ChildId, Spawn)>,
     pub(crate) ran: Vec<String>,
+    /// The command lines that begin with `notify`, with their inputs, and those that fail on this host.
+    pub(crate) alerts: Vec<(String, String)>,
+    pub(crate) failing: BTreeSet<String>,
     /// Programs that run, until a test ends them.
     pub(crate) programs: Vec<(ChildId, Program)>,
     /// Findings of probes, by port. Other ports refuse connections.
@@ -185,7 +188,12 @@ impl Machine {
             }
             Action::Spawn { id, spawn } if self.is_answered => {
                 let line = String::from_utf8_lossy(&spawn.command).into_owned();
-                let status = ChildStatus::Exited(script.failing.contains(&line).into());
+                let status = ChildStatus::Exited(
+                    (script.failing.contains(&line) || self.failing.contains(&line)).into(),
+                );
+                if line.starts_with("notify") {
+                    self.alerts.push((line.clone(), String::from_utf8_lossy(&spawn.stdin).into_owned()));
+                }
                 self.ran.push(line);
                 Message::Exited(id, status, script.prints.get(&spawn.command).cloned().unwrap_or_default())
             }

@@ -469,7 +469,7 @@ pub(crate) const FAULTS: &[Row] = &[
                 (4..6).for_each(|at| send(all, at, &Request::Leave));
             })
         },
-        "2 critical problems, 1 warning. All 4 hosts are alive.\nquorum | lost: 1 of 3 voters available\nvip | no leader: no quorum…\n2 hosts | (web5 and web6) voter unavailable…",
+        "1 critical problem. All 4 hosts are alive.\nquorum | lost: 1 of 3 voters available\nvip | no leader: no quorum…\n2 hosts | (web5 and web6) voter unavailable…",
         &["QuorumLost"],
     ),
     (

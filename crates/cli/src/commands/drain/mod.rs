@@ -14,10 +14,12 @@ use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::model::service::Instance;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
+use villein_rpc::internal::{AnyRequest, AwaitDrain, call};
 use villein_rpc::response::Finding;
 use villein_rpc::{Client, RpcError, Text};
 
 use super::catalog::Catalog;
+use super::waiting::Reminder;
 use super::{Failure, Outcome, OwnerCheck, connect_quietly_with, connect_without_secrets, failed, warn};
 use crate::args::DrainArgs;
 
@@ -27,6 +29,9 @@ const UNASKED: Duration = Duration::from_secs(3);
 
 /// Time for the agent to find a container that has only just been started.
 const DISCOVERY: Duration = Duration::from_secs(2);
+
+/// Obstacles that a slow drain names while it waits.
+const REMINDER_LINES: usize = 5;
 
 const NO_ARGUMENTS: &str = "\
 drain takes no arguments: it drains the host of the agent that it connects to.
@@ -39,6 +44,8 @@ struct Agent {
     host: String,
     /// Whether it knows the request `await-drain`. An older one would close the connection.
     has_notes: bool,
+    /// Whether a second barrier leaves the first one alone.
+    takes_looks: bool,
     /// For each target of `-off`, the other drains that still apply to it.
     remaining: Vec<(Target, Target)>,
     /// The names of its leases before the drain; `None` if they are unknown.
@@ -47,7 +54,13 @@ struct Agent {
 
 impl Agent {
     fn unknown(has_notes: bool) -> Agent {
-        Agent { host: "this host".to_owned(), has_notes, remaining: Vec::new(), leases: None }
+        Agent {
+            host: "this host".to_owned(),
+            has_notes,
+            takes_looks: false,
+            remaining: Vec::new(),
+            leases: None,
+        }
     }
 }
 
@@ -84,6 +97,7 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
             reason: DrainReason::new(&args.reason),
             timeout_ns: timeout,
         };
+        let _reminder = agent.takes_looks.then(|| remind(args, &order));
         let ending = drain_one(&mut client, &order, &agent, reservation.as_ref(), out);
         unconfirmed.extend(ending.inspect_err(|_| safe::release(&mut client, reservation.as_ref()))?);
     }
@@ -92,6 +106,23 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
         warn_of_duties(args, &agent);
     }
     if unconfirmed.is_empty() { Ok(()) } else { Err(Failure::Message(unconfirmed.join("\n").into())) }
+}
+
+/// Says what a slow drain waits for. A second barrier that ends at once shares the answers of the first.
+fn remind(args: &DrainArgs, order: &Order) -> Reminder {
+    let (rpc, barrier) = (args.rpc.clone(), order.barrier());
+    let describe = move || {
+        let mut client = connect_quietly_with(&rpc, OwnerCheck::ForToken)?;
+        let request = AwaitDrain { timeout: 0, unasked: false, ..barrier.into() };
+        let findings: Vec<Finding> = call(&mut client, &AnyRequest::AwaitDrain(request)).ok()?;
+        let blockers = findings.iter().filter(|finding| finding.weight.is_empty());
+        let line = |Finding { node, what, .. }: &Finding| {
+            format!("\n  {}: {}", escape::line(node), escape::line(what))
+        };
+        let lines: String = blockers.take(REMINDER_LINES).map(line).collect();
+        (!lines.is_empty()).then(|| format!("Waiting for:{lines}"))
+    };
+    Reminder::new(describe)
 }
 
 /// Rejects a list of targets unless this host has them all, and warns of what the drain cannot do. Returns `None` if the
@@ -137,7 +168,14 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Resu
         }
         let leases = catalog.stats.get(&b"duties"[..]).into_iter().flat_map(|leases| leases.keys().cloned());
         let leases = has_notes.then(|| leases.collect());
-        return Ok(Some(Agent { host: escape::line(host).into_owned(), has_notes, remaining, leases }));
+        let takes_looks = villein_rpc::internal::is_at_least(&catalog.stats, [0, 6]);
+        return Ok(Some(Agent {
+            host: escape::line(host).into_owned(),
+            has_notes,
+            takes_looks,
+            remaining,
+            leases,
+        }));
     }
 }
 

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use villein_agent::internal::model::problem::listed;
-use villein_agent::internal::ops::status::service_counts;
+use villein_agent::internal::ops::status::{causes, service_counts};
 use villein_rpc::Text;
 use villein_rpc::response::{StatusFault, StatusItem};
 
@@ -19,8 +19,40 @@ const SERVICES: usize = 5;
 
 const HINT: &str = "-format=json lists all";
 
-/// The problems to print. The agent has sorted them by severity; within a kind, those of the most hosts come first.
-pub(super) fn problems(all: &[StatusFault]) -> Vec<StatusFault> {
+/// `weight` of a line that follows its cause.
+pub(super) const EFFECT: &[u8] = b"effect";
+
+/// Lines for the effects of one cause.
+const EFFECT_LINES: usize = 5;
+
+/// The problems to print, each followed by its effects.
+pub(super) fn folded(all: &[StatusFault]) -> Vec<StatusFault> {
+    let mut effects = BTreeMap::<usize, Vec<&StatusFault>>::new();
+    let mut roots = Vec::new();
+    for (fault, cause) in all.iter().zip(causes::of_faults(all)) {
+        match cause {
+            Some(at) => effects.entry(at).or_default().push(fault),
+            None => roots.push(fault.clone()),
+        }
+    }
+    let mut lines = Vec::new();
+    for root in problems(&roots) {
+        let own = effects.iter().find(|(at, _)| all[**at] == root).map_or(&[][..], |(_, effects)| effects);
+        let (shown, rest) = own.split_at(if own.len() > EFFECT_LINES { EFFECT_LINES - 1 } else { own.len() });
+        let more = (!rest.is_empty()).then(|| StatusFault {
+            subject: format!("{} more", rest.len()).into(),
+            text: format!("({HINT})").into(),
+            ..StatusFault::default()
+        });
+        lines.push(root);
+        let effects = shown.iter().copied().cloned().chain(more);
+        lines.extend(effects.map(|effect| StatusFault { weight: EFFECT.into(), ..effect }));
+    }
+    lines
+}
+
+/// The agent has sorted them by severity; within a kind, those of the most hosts come first.
+fn problems(all: &[StatusFault]) -> Vec<StatusFault> {
     let mut groups = BTreeMap::new();
     for (at, fault) in all.iter().enumerate() {
         groups.entry((&fault.weight, &fault.kind)).or_insert((at, Vec::new())).1.push(fault);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
 use villein_agent::internal::text::escape;
+use villein_agent::internal::text::time::span;
 use villein_core::gotext::duration;
 use villein_rpc::Text;
 use villein_rpc::internal::{VoterInfo, Voters, VotersChanged};
@@ -31,13 +31,19 @@ pub(super) fn text(all: &Voters) -> String {
     let mut lines =
         vec![String::from_utf8_lossy(&table(&all.voters.iter().map(row).collect::<Vec<_>>())).into_owned()];
     lines.push(tolerance(all));
+    if all.is_observed && all.stalled == 0 {
+        lines.push(format!(
+            "The last entry was committed {} ago.",
+            span(Duration::from_secs(all.last_commit))
+        ));
+    }
     lines.extend(match () {
         () if all.store.is_empty() => Some(
             "These are the hosts in lease_voters. After 'villein init', the cluster replaces lost voters."
                 .to_owned(),
         ),
         () if all.leader.is_empty() => Some(
-            "No leader answers, so this only shows whose agent is alive. If most voters are lost for good, run 'villein voters recover'.".to_owned(),
+            "No leader answers, so this only shows whose replica runs. If most voters are lost for good, run 'villein voters recover'.".to_owned(),
         ),
         () if !all.change.is_empty() => Some(progress(all)),
         () if all.pinned.is_empty() && all.voters.iter().filter(|voter| voter.role != "learner").count() == 1 => {
@@ -63,7 +69,15 @@ pub(super) fn text(all: &Voters) -> String {
 pub(super) fn tolerance(all: &Voters) -> String {
     match all.tolerates {
         // The others may have one without this host.
-        ..0 if all.leader.is_empty() => "No quorum answers this host, so no duty can run on it.".to_owned(),
+        ..0 if all.store.is_empty() => "No quorum answers this host, so no duty can run on it.".to_owned(),
+        // Leases need only the agents of the voters.
+        ..0 if all.leader.is_empty() => {
+            "No quorum answers this host, so it can use no keys. 'villein duties' shows whether duties still run.".to_owned()
+        }
+        ..0 if all.stalled > 0 => format!(
+            "No quorum stores entries: one has been waiting for {}, so no key can be written.",
+            span(Duration::from_secs(all.stalled))
+        ),
         ..0 => "No quorum: no duty can run.".to_owned(),
         0 => "The quorum tolerates no failure.".to_owned(),
         1 => "The quorum tolerates 1 failure.".to_owned(),
@@ -78,27 +92,6 @@ pub(super) fn progress(Voters { change, seconds, .. }: &Voters) -> String {
         format!(" (at most {})", duration(Duration::from_secs(*seconds)))
     };
     format!("Changing: {}{left}.", escape::line(change))
-}
-
-pub(super) fn json(all: &Voters) -> Value {
-    let optional = |text: &Text| (!text.is_empty()).then(|| text.to_string());
-    let voter = |VoterInfo { node, id, address, zone, role, why }: &VoterInfo| {
-        json!({
-            "node": node.to_string(), "id": optional(id), "address": optional(address), "zone": optional(zone),
-            "role": role.to_string(), "up": why.is_empty(), "why": why.to_string(),
-        })
-    };
-    json!({
-        "store": optional(&all.store),
-        "leader": optional(&all.leader),
-        "quorum": all.tolerates >= 0,
-        "tolerates": all.tolerates.max(0),
-        "pinned": all.pinned.iter().map(Text::to_string).collect::<Value>(),
-        "change": optional(&all.change),
-        "seconds_left": (all.seconds > 0).then_some(all.seconds),
-        "log_version": (all.log_version > 0).then_some(all.log_version),
-        "voters": all.voters.iter().map(voter).collect::<Value>(),
-    })
 }
 
 /// What an operator must know before a recovery.

@@ -12,6 +12,7 @@ use std::io::{self, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use villein_agent::internal::render;
 use villein_agent::internal::text::escape;
 use villein_rpc::internal::{
     AnyRequest, ChangeVoters, VOTERS_UNKNOWN, Voters, VotersChanged, call, change_voters, intent,
@@ -108,7 +109,7 @@ pub(crate) fn run(args: &VotersArgs, out: &mut impl Write) -> Outcome {
     };
     let text = match format {
         Format::Text => listing::text(&voters),
-        Format::Json => format!("{:#}\n", listing::json(&voters)),
+        Format::Json => format!("{:#}\n", render::voters::json(&voters)),
     };
     out.write_all(text.as_bytes())?;
     let has_leader = voters.store.is_empty() || !voters.leader.is_empty();

@@ -8,4 +8,5 @@ mod generated_files;
 mod http_api;
 mod instances;
 mod load_balancers;
+mod notifications;
 mod template_errors;

@@ -6,9 +6,10 @@
 use super::founding::{self, Founder, Recovery, Reports, Respondent};
 use super::{Action, Cx, Link};
 use crate::store::list::successor;
-use crate::store::{Body, Host, HostReport, Progress, Refusal, Request, VoterList};
+use crate::store::{Body, Host, HostReport, Progress, Refusal, ReplicaId, Request, SEATS, VoterList};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
+use std::collections::BTreeMap;
 
 /// Pause before a message is repeated.
 const REPEAT: Duration = Duration::from_millis(250);
@@ -49,6 +50,8 @@ pub enum Outcome {
     Unconfirmed(Recovery),
     /// The request is committed.
     Answered(Progress),
+    /// No leader has answered a [`Request::Describe`]. The agents of these hosts have, each with the replica that it runs.
+    Leaderless(BTreeMap<Text, Option<ReplicaId>>),
     /// No member that answers reports a divergence any more.
     Dismissed,
     Refused(Refusal),
@@ -80,6 +83,11 @@ enum Stage {
         list: VoterList,
     },
     Asking(Request),
+    /// Asks the leader, and the agents of all replicas too once it has had to repeat that.
+    Describing {
+        is_repeated: bool,
+        agents: BTreeMap<Text, Option<ReplicaId>>,
+    },
 }
 
 #[derive(Debug, PartialEq)]
@@ -125,7 +133,11 @@ impl Link {
     /// Whether an `init` or a recovery runs here.
     pub(super) fn coordinates(&self) -> bool {
         self.commands.values().any(|pending| {
-            !matches!(pending.stage, Stage::Asking(_) | Stage::Collecting { purpose: Purpose::Dismiss, .. })
+            matches!(
+                pending.stage,
+                Stage::Founding { .. }
+                    | Stage::Collecting { purpose: Purpose::Init | Purpose::Recover(_), .. }
+            )
         })
     }
 
@@ -146,9 +158,10 @@ impl Link {
             (_, None) if self.unowned.is_some() => Err(Refusal::UnownedLog(self.config.name.clone())),
             (_, None) if self.config.token_store.is_some() => Err(Refusal::Invited),
             (Command::Ask(_) | Command::Dismiss(_), None) => Err(Refusal::NoStore),
-            (Command::Ask(request @ (Request::Describe | Request::Release)), _) => {
-                Ok((Stage::Asking(request), cx.now + DESCRIBE))
+            (Command::Ask(Request::Describe), _) => {
+                Ok((Stage::Describing { is_repeated: false, agents: BTreeMap::new() }, cx.now + DESCRIBE))
             }
+            (Command::Ask(request @ Request::Release), _) => Ok((Stage::Asking(request), cx.now + DESCRIBE)),
             (Command::Ask(request @ Request::Reserve(_)), _) => {
                 Ok((Stage::Asking(request), cx.now + RESERVE))
             }
@@ -166,10 +179,16 @@ impl Link {
     }
 
     pub(super) fn on_report_response(&mut self, number: u64, from: &Text, report: HostReport) {
-        if let Some(Pending { stage: Stage::Collecting { reports, .. }, .. }) = self.commands.get_mut(&number)
-            && let Some(respondent) = reports.get_mut(from)
-        {
-            respondent.report = Some(report);
+        match self.commands.get_mut(&number).map(|pending| &mut pending.stage) {
+            Some(Stage::Collecting { reports, .. }) => {
+                if let Some(respondent) = reports.get_mut(from) {
+                    respondent.report = Some(report);
+                }
+            }
+            Some(Stage::Describing { agents, .. }) if agents.len() < SEATS => {
+                agents.insert(from.clone(), report.replica.map(|status| status.id));
+            }
+            _ => {}
         }
     }
 
@@ -204,9 +223,18 @@ impl Link {
             Stage::Founding { list, .. } if epoch >= Some(list.version.log.epoch) => {
                 return Err(Outcome::Founded);
             }
+            Stage::Describing { agents, .. } if pending.until <= cx.now => {
+                return Err(Outcome::Leaderless(std::mem::take(agents)));
+            }
             _ if pending.until <= cx.now => return Err(Outcome::TimedOut),
             _ if pending.send_at > cx.now => return Ok(()),
             Stage::Asking(request) => self.send_to_leader(&Body::Request(number, request.clone()), cx),
+            Stage::Describing { is_repeated, .. } => {
+                self.send_to_leader(&Body::Request(number, Request::Describe), cx);
+                if std::mem::replace(is_repeated, true) {
+                    self.send_to_leader(&Body::ReportRequest(number), cx);
+                }
+            }
             Stage::Founding { founder, list } => {
                 self.send(&founder.name, Body::Found(founder.run, list.clone()), cx);
             }

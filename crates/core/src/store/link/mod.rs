@@ -8,6 +8,7 @@ mod departure;
 mod divergence;
 mod founding;
 mod keys;
+mod leadership;
 mod margin;
 mod parts;
 mod supervisor;
@@ -18,13 +19,15 @@ pub use self::commands::{Command, Outcome};
 use self::departure::Departure;
 pub use self::departure::DepartureKind;
 pub use self::founding::Recovery;
+use self::leadership::LeadershipNews;
 use self::margin::MarginWatch;
 use self::parts::Parts;
 use self::supervisor::Supervisor;
 use self::unowned::Unowned;
 use super::{
-    Body, Envelope, Host, HostDetails, HostReport, LeaseStatus, ListVersion, LogVersion, Open, Poll,
-    ReplicaId, Seat, StaticList, Status, Stored, ToAgent, ToReplica, VoterList, are_related, encode, kv,
+    Body, Envelope, Host, HostDetails, HostReport, Leadership, LeaseStatus, ListVersion, LogVersion, Open,
+    Poll, ReplicaId, Seat, StaticList, Status, Stored, ToAgent, ToReplica, VoterList, are_related, encode,
+    kv,
 };
 use crate::rng::Rng;
 use crate::text::Text;
@@ -36,8 +39,8 @@ use std::net::SocketAddr;
 const ANNOUNCEMENTS: [Duration; 3] =
     [Duration::from_millis(50), Duration::from_secs(1), Duration::from_mins(1)];
 
-/// Time for which another store is reported after its last message. Two announcements may be lost.
-const FOREIGN: Duration = Duration::from_secs(190);
+/// Time for which what a voter has announced counts. Two announcements may be lost.
+const ANNOUNCEMENTS_MISSED: Duration = Duration::from_secs(190);
 
 /// Pause after a failed write.
 const SAVE_RETRY: Duration = Duration::from_secs(1);
@@ -160,6 +163,7 @@ pub struct Link {
     client: kv::Client,
     parts: Parts,
     announcement: Announcement,
+    leadership: LeadershipNews,
     foreign: Option<Foreign>,
     departure: Option<Departure>,
     margin: MarginWatch,
@@ -214,6 +218,7 @@ impl Link {
             supervisor: Supervisor::default(),
             commands: BTreeMap::new(),
             announcement: Announcement { due: now, pause: 0 },
+            leadership: LeadershipNews::default(),
             foreign: None,
             departure: None,
             margin: MarginWatch::default(),
@@ -229,7 +234,7 @@ impl Link {
             Input::Message(envelope) if envelope.from == self.config.name => {}
             Input::Message(envelope) => self.on_envelope(envelope, cx),
             Input::Joined(_) if self.seat().is_none() => {}
-            Input::Meet(name) | Input::Joined(name) => self.send(&name.into(), self.introduction(), cx),
+            Input::Meet(name) | Input::Joined(name) => self.send(&name.into(), self.introduction(cx.now), cx),
             Input::Hosts(hosts) => self.send_to_replica(ToReplica::Hosts(hosts), cx),
             Input::Maintenance(names) => self.send_to_replica(ToReplica::Maintenance(names), cx),
             // Only a replica can tell whose log it is. With an ID, one starts anyway.
@@ -307,7 +312,7 @@ impl Link {
     pub fn foreign(&self, now: Instant) -> Option<&Text> {
         self.foreign
             .as_ref()
-            .filter(|foreign| now.since(foreign.heard_at) < FOREIGN)
+            .filter(|foreign| now.since(foreign.heard_at) < ANNOUNCEMENTS_MISSED)
             .map(|foreign| &foreign.name)
     }
 
@@ -326,8 +331,10 @@ impl Link {
         (is_outdated && self.saving.is_none()).then_some(self.save_at)
     }
 
-    fn introduction(&self) -> Body {
-        self.list().cloned().map_or(Body::Hello, Body::List)
+    fn introduction(&self, now: Instant) -> Body {
+        let leadership =
+            if self.is_listed_as_leader() { self.own_leadership(now) } else { Leadership::Unknown };
+        self.list().map_or(Body::Hello, |list| Body::List(list.clone(), leadership))
     }
 
     fn seal(&self, body: Body) -> Vec<u8> {
@@ -353,7 +360,7 @@ impl Link {
     fn on_envelope(&mut self, Envelope { from, version, body }: Envelope, cx: &mut Cx<'_>) {
         let own = self.version();
 
-        let is_list = matches!(body, Body::List(_));
+        let is_list = matches!(body, Body::List(..));
         let is_foreign = version.is_some_and(|theirs| match own {
             Some(own) => own.log.store != theirs.log.store,
             None => self.config.token_store.is_some_and(|store| !are_related(store, theirs.log.store)),
@@ -370,7 +377,7 @@ impl Link {
         }
         self.foreign.take_if(|foreign| foreign.name == from);
         if version < own {
-            self.send(&from, self.introduction(), cx);
+            self.send(&from, self.introduction(cx.now), cx);
         } else if version > own && !is_list {
             self.send(&from, Body::Hello, cx);
         }
@@ -381,7 +388,11 @@ impl Link {
         // Indexes, terms and replica IDs mean something only within one log.
         let shared = version.filter(|theirs| self.version().is_some_and(|own| own.log == theirs.log));
         match (body, shared) {
-            (Body::List(list), _) => self.accept(list, cx),
+            (Body::List(list, leadership), _) => {
+                let version = list.version;
+                self.accept(list, cx);
+                self.on_leadership(&from, version, leadership, cx.now);
+            }
             (Body::ReportRequest(number), _) => {
                 let mut report = self.report(cx);
                 // A join token or a log proves that a store has existed, so its host does not consent to an `init`.
@@ -437,10 +448,14 @@ impl Link {
     }
 
     fn announce(&mut self, cx: &mut Cx<'_>) {
+        if let Some(due) = self.news_deadline(cx.now) {
+            self.announcement.due = self.announcement.due.min(due);
+        }
         if self.announcement.due <= cx.now && self.seat().is_some() {
+            self.leadership.on_announced(self.own_leadership(cx.now), cx.now);
             let pause = (self.announcement.pause + 1).min(ANNOUNCEMENTS.len() - 1);
             self.announcement = Announcement { due: cx.now + ANNOUNCEMENTS[pause], pause };
-            cx.out.push(Action::Broadcast(self.seal(self.introduction())));
+            cx.out.push(Action::Broadcast(self.seal(self.introduction(cx.now))));
         }
     }
 

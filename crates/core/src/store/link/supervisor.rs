@@ -135,10 +135,10 @@ impl Link {
             _ if self.supervisor.process == Process::Stopping => {}
             ToAgent::Status(status) => self.on_status(status, cx),
             ToAgent::List(list) => self.accept(list, cx),
-
             ToAgent::Unowned(log) => self.on_unowned(log, cx.now),
             ToAgent::Diverged(other) => self.on_diverged(other, cx),
             ToAgent::Upgraded(version) => cx.out.push(Action::Note(Note::Upgraded(version))),
+            ToAgent::Observed(observation) => self.leadership.on_observed(observation, cx.now),
             // Its messages would carry the version of a list from another log.
             _ if self.replica().is_none() => {}
             ToAgent::Packet { to, bytes } => self.send(&to, Body::Log(bytes), cx),

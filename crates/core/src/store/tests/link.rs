@@ -6,7 +6,8 @@ use villein_core::internal::store::kv::{
     Verb, limits,
 };
 use villein_core::internal::store::{
-    Action, Body, Config, Envelope, Input, LeaseStatus, Link, ListVersion, Local, LogVersion, Stored, ToAgent,
+    Action, Body, Config, Envelope, Input, Leadership, LeaseStatus, Link, ListVersion, Local, LogVersion,
+    Stored, ToAgent,
 };
 use villein_core::time::{Duration, Instant};
 
@@ -53,12 +54,27 @@ fn sent(actions: &[Action]) -> Vec<Body> {
 #[test]
 fn message_with_another_version_makes_the_newer_side_send_its_list() {
     let own = list().version;
-    for (index, expected) in
-        [(own.index - 1, vec![Body::List(list())]), (own.index, vec![]), (own.index + 1, vec![Body::Hello])]
-    {
+    for (index, expected) in [
+        (own.index - 1, vec![Body::List(list(), Leadership::Unknown)]),
+        (own.index, vec![]),
+        (own.index + 1, vec![Body::Hello]),
+    ] {
         let hello = Envelope { version: Some(ListVersion { index, ..own }), ..envelope(Body::Hello) };
         assert_eq!(sent(&give(&mut link(None, true), Input::Message(hello))), expected, "{index}");
     }
+}
+
+#[test]
+fn leadership_is_what_the_leader_has_reported_recently() {
+    let (mut link, held) = (link(None, true), Leadership::Held(Box::default()));
+    let leader = list().seat(list().leader).expect("the list has its leader").name.clone();
+    for (from, expected) in [("other".into(), &Leadership::Unknown), (leader, &held)] {
+        give(&mut link, Input::Message(Envelope { from, ..envelope(Body::List(list(), held.clone())) }));
+        assert_eq!(link.leadership(Instant::ORIGIN), *expected);
+    }
+    let after = |seconds| link.leadership(Instant::ORIGIN + Duration::from_secs(seconds));
+    assert!(matches!(after(189), Leadership::Held(observation) if observation.committed.as_secs() == 189));
+    assert_eq!(after(190), Leadership::Vacant);
 }
 
 #[test]

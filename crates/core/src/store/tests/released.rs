@@ -196,7 +196,7 @@ fn every_message() -> Vec<(String, Envelope)> {
         );
     };
     add("hello", vec![Body::Hello]);
-    add("list", vec![Body::List(list())]);
+    add("list", vec![Body::List(list(), villein_core::internal::store::Leadership::Unknown)]);
     add("packet", vec![Body::Log("packet".into())]);
     add("poll", [true, false].map(|invites| Body::Poll(Poll { invites, keeps: !invites })).into());
     add("report", reports().map(Body::HostReport).into());

@@ -5,6 +5,7 @@ use villein_core::command::{Command, Reply};
 use villein_core::crypto::{Key, Keyring};
 use villein_core::exchange_error::ExchangeError;
 use villein_core::io::StreamId;
+use villein_core::limits::CALLS_TAKEN;
 use villein_core::member::{CallNews, Event};
 use villein_core::time::Duration;
 use villein_core::wire::message::{StreamMessage, Words};
@@ -78,6 +79,16 @@ fn call_ends_when_the_peer_is_gone() {
     lab.pause(1);
     lab.run_for(Duration::from_secs(30));
     assert_eq!(news(&mut lab, 0), [(begun, CallNews::Lost(ExchangeError::TimedOut))]);
+}
+
+#[test]
+fn call_beyond_the_limit_is_refused_with_it() {
+    let mut lab = Lab::cluster(2);
+    let calls: Vec<StreamId> = (0..=CALLS_TAKEN).map(|_| call(&mut lab, 0, 1, b"run")).collect();
+    lab.run_for(Duration::from_secs(1));
+    let [(refused, CallNews::Lost(why))] = &news(&mut lab, 0)[..] else { panic!("not one refusal") };
+    assert!(calls.contains(refused));
+    assert_eq!(why.to_string(), "remote error: its agent is busy with 64 requests, which is its limit");
 }
 
 /// Without the number that the node has just issued, nobody can say something, and so nobody can say it again.

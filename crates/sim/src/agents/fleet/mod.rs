@@ -37,6 +37,8 @@ enum Goal {
     Linear,
     /// The count grows no faster than its logarithm.
     Logarithmic,
+    /// Per cent, at every size.
+    AtMost(f64),
 }
 
 /// One figure of one fleet, or what went wrong instead.
@@ -58,6 +60,7 @@ impl Goal {
             Goal::Within(seconds) => format!("within {seconds} s"),
             Goal::Linear => "grows with N".to_owned(),
             Goal::Logarithmic => "grows with log N".to_owned(),
+            Goal::AtMost(percent) => format!("at most {percent} %"),
         }
     }
 
@@ -65,13 +68,14 @@ impl Goal {
         match self {
             Goal::Within(_) | Goal::Linear => format!("{value:.1} s"),
             Goal::Logarithmic => format!("{value:.0}"),
+            Goal::AtMost(_) => format!("{value:.1} %"),
         }
     }
 
     /// The highest value for so many hosts. `smaller` is the size and the value of the fleet before.
     fn limit(self, hosts: u32, smaller: Option<(u32, f64)>) -> Option<f64> {
         match (self, smaller) {
-            (Goal::Within(seconds), _) => Some(seconds),
+            (Goal::Within(limit) | Goal::AtMost(limit), _) => Some(limit),
             (_, None) => None,
             (Goal::Linear, Some((few, value))) => Some(SLACK * value * f64::from(hosts) / f64::from(few)),
             (Goal::Logarithmic, Some((few, value))) => {

@@ -34,6 +34,9 @@ const BOOT_SPREAD: Duration = Duration::from_secs(10);
 /// Pause between two trials.
 const REST: Duration = Duration::from_secs(5);
 
+/// Time over which idle traffic is measured. All periodic work repeats within it.
+const IDLE: Duration = Duration::from_mins(1);
+
 type Outcome = Result<f64, String>;
 
 fn certificate(number: u32) -> String {
@@ -66,6 +69,7 @@ impl Fleet<'_> {
         trial("keys -rotate", Goal::Linear, Fleet::rotate);
         trial("loss of the leader's zone", Goal::Linear, Fleet::lose_zone);
         trial("connections per host if all boot", Goal::Logarithmic, Fleet::boot_all);
+        trial("idle traffic that a handler of problems adds", Goal::AtMost(10.0), Fleet::notify);
     }
 
     /// The time from a write until the last file has it, and the longest time of a read meanwhile.
@@ -227,6 +231,29 @@ impl Fleet<'_> {
         self.settle(&certificate(RENEWALS))?;
         self.pass(REST * 5);
         Ok((self.world.connections() - before) as f64 / self.world.hosts.len() as f64)
+    }
+
+    /// The growth in per cent of what the median host sends, once all hosts have a handler of `problem`.
+    fn notify(&mut self) -> Outcome {
+        let without = self.idle_traffic();
+        for id in self.ids() {
+            self.world.add_problem_handler(id);
+        }
+        self.pass(REST * 3);
+        let status: Status = decode(&self.call(Fleet::client(0), &AnyRequest::Status(StatusOf::default()))?);
+        if !status.lists.iter().any(|list| list.title == "Notifying") {
+            return Err("no host notifies".to_owned());
+        }
+        Ok((self.idle_traffic() as f64 / without as f64 - 1.0) * 100.0)
+    }
+
+    fn idle_traffic(&mut self) -> u64 {
+        let before: Vec<u64> = self.world.hosts.iter().map(|host| host.sent_bytes).collect();
+        self.pass(IDLE);
+        let mut sent: Vec<u64> =
+            self.world.hosts.iter().zip(before).map(|(host, before)| host.sent_bytes - before).collect();
+        sent.sort_unstable();
+        sent[sent.len() / 2]
     }
 
     fn cut_power(&mut self, host: HostId) {

@@ -2,6 +2,7 @@
 //! that hold when all faults are over. Each has a test that breaks it.
 
 mod consumers;
+mod diagnosis;
 pub(super) mod instances;
 pub(super) mod keys;
 pub(super) mod readers;
@@ -51,6 +52,10 @@ pub enum Rule {
     DrainNamesUnasked,
     /// `status` names a state file that cannot be written.
     WriteFailuresShow,
+    /// While a client of keys is not served, the duty has no leader or a load balancer is outdated, `status` is not green.
+    BrokenIsNotGreen,
+    /// A host that reaches no other one blames none of them.
+    IsolatedBlamesNobody,
     /// A container that has been announced stays so while it runs, through restarts of the agent and outages of Docker.
     InstancesStay,
     /// A container that crashes, or is asked to stop, is out at once.
@@ -93,13 +98,18 @@ pub enum Rule {
     OutagesAreCritical,
     /// At rest, `status` is clean if nothing is wrong, once its memory of flapping and failed handlers is over.
     StatusIsClean,
+    /// At rest, the last word of the handlers of `problem` about each failed host is that it has failed.
+    FailuresAreNotified,
     /// At rest, a drain and its end succeed.
     DrainSucceeds,
 }
 
 impl Rule {
     /// The rules that apply only at times, which a campaign must therefore meet.
-    pub(super) const COUNTED: [Rule; 27] = [
+    pub(super) const COUNTED: [Rule; 30] = [
+        Rule::BrokenIsNotGreen,
+        Rule::IsolatedBlamesNobody,
+        Rule::FailuresAreNotified,
         Rule::OutInTime,
         Rule::StaysOut,
         Rule::ReadyTogether,
@@ -167,9 +177,10 @@ pub(super) struct Oracle {
     consumers: BTreeMap<HostId, consumers::Memory>,
     /// The clients that wait for the store although it should work for them, and since when.
     unserved: BTreeMap<HostId, Instant>,
+    diagnosis: diagnosis::Diagnosis,
 }
 
-type Verdict = Result<(), (Rule, String)>;
+pub(super) type Verdict = Result<(), (Rule, String)>;
 
 impl Oracle {
     pub(super) fn new(only: Option<Rule>) -> Oracle {

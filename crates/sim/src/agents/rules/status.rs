@@ -154,3 +154,25 @@ pub(in crate::agents) fn false_problem(world: &SiteWorld<'_>) -> Option<String> 
         Some(format!("status on {} reports: {} {:?}", name(host.id), status.headline, status.faults))
     })
 }
+
+/// The hosts that `status` has last reported as failed on the first host with a handler of `problem`.
+pub(in crate::agents) fn failed_for_notifier<'a>(
+    world: &'a SiteWorld<'_>,
+) -> impl Iterator<Item = String> + 'a {
+    let notifier = present(world).find(|host| host.role.has_listeners && !host.role.speaks_serf);
+    let faults = notifier.and_then(|host| host.status.as_ref()).into_iter().flat_map(|status| &status.faults);
+    let certain = |failed: &String| {
+        world.hosts.iter().any(|host| name(host.id) == *failed && has_failed(world, host) == Some(true))
+    };
+    faults
+        .filter(|fault| fault.kind == "failed")
+        .flat_map(|fault| &fault.hosts)
+        .map(ToString::to_string)
+        .filter(certain)
+}
+
+pub(in crate::agents) fn unnotified(world: &SiteWorld<'_>) -> Option<String> {
+    let notified = &world.env.truth.notified_failures;
+    let missed = failed_for_notifier(world).find(|host| !notified.contains(host))?;
+    Some(format!("{missed} has failed, but the handlers know only of {notified:?}"))
+}

@@ -1,6 +1,6 @@
 //! The children of agents: checks, reload commands, handlers and the commands of `exec`. They outlive their agent.
 
-use super::machine::{CHECK, DEPLOY, ON_MEMBERS, ON_SERVICES, ON_USER};
+use super::machine::{CHECK, DEPLOY, ON_MEMBERS, ON_PROBLEM, ON_SERVICES, ON_USER};
 use super::operations::{PACKAGED_RESTART, RESTART};
 use super::{Event, SiteWorld};
 use crate::agents::plan::{FIRST_STEP, Scope, Service};
@@ -36,6 +36,10 @@ pub(in crate::agents) enum Job {
     List,
     /// The handler of user events, which has a timeout.
     User,
+    /// The handler of `problem`, which fails while checks hang.
+    Alert {
+        fails: bool,
+    },
     Deploy,
 }
 
@@ -69,6 +73,13 @@ impl SiteWorld<'_> {
                 self.env.truth.events.on_run(&variable("SERF_USER_EVENT"), id, now);
                 Job::User
             }
+            ON_PROBLEM => {
+                let fails = now < host.hangs_until;
+                if !fails && !host.role.speaks_serf && self.env.plan.planted != Some(Fault::MuteHandler) {
+                    self.env.truth.on_alerts(&input);
+                }
+                Job::Alert { fails }
+            }
             reload => Job::Reload {
                 fails: now < host.bad_reload.1 && reload == format!("reload-{}", host.bad_reload.0),
             },
@@ -80,10 +91,13 @@ impl SiteWorld<'_> {
                 format_args!("HANDLER {} {} {input:?}", variable("SERF_EVENT"), variable("SERF_USER_EVENT")),
             );
         }
+        if let Job::Alert { fails } = job {
+            self.trace(id, format_args!("ALERT {:?}, fails: {fails}", variable("VILLEIN_TEXT")));
+        }
         let longest = match job {
             // It ends by itself at last, because its agent may have lost track of it.
             Job::Check | Job::User if hangs => 60_000..61_000,
-            Job::Check | Job::List => 0..20,
+            Job::Check | Job::List | Job::Alert { .. } => 0..20,
             Job::User => 0..1500,
             Job::Reload { fails: false } => 0..300,
             Job::Reload { fails: true } | Job::Deploy => 0..6000,
@@ -173,7 +187,7 @@ impl SiteWorld<'_> {
                 self.trace(id, format_args!("the load balancer loaded {:?}", self.hosts[id.index()].loaded));
                 false
             }
-            job => job == Job::Reload { fails: true },
+            job => matches!(job, Job::Reload { fails: true } | Job::Alert { fails: true }),
         };
         self.reap(id, key, ChildStatus::Exited(has_failed.into()));
     }

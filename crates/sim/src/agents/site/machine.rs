@@ -41,6 +41,7 @@ pub(super) const CHECK: &str = "check-host";
 pub(super) const ON_MEMBERS: &str = "on-members";
 pub(super) const ON_SERVICES: &str = "on-services";
 pub(super) const ON_USER: &str = "on-user";
+pub(super) const ON_PROBLEM: &str = "on-problem";
 pub(super) const DEPLOY: &str = "deploy";
 pub(in crate::agents) const DUTY: &str = "job";
 
@@ -217,6 +218,7 @@ impl Machine {
             format!("member-join,member-update,member-leave,member-failed,member-reap={ON_MEMBERS}"),
             format!("service-change={ON_SERVICES}"),
             format!("{{timeout={}}}user={ON_USER}", seconds(CHECK_TIMEOUTS[1])),
+            format!("problem={ON_PROBLEM}"),
         ]);
         set(role.has_listeners, "event_handlers", handlers);
         let is_voter = plan.has_duty && self.index < VOTERS;
@@ -270,6 +272,11 @@ impl Machine {
         let provisioned = self.provision.as_ref().and_then(|provision| provision.key.clone());
         let primary = stored.first().map(|text| key(text)).or(provisioned).unwrap_or_else(|| key(KEY));
         Keyring::new(primary, stored.iter().map(|text| key(text))).expect("the agent has had these keys")
+    }
+
+    /// Whether it knows the voters of leases.
+    pub(in crate::agents) fn has_voters(&self, plan: &Plan) -> bool {
+        plan.store.is_some() || self.index < VOTERS
     }
 
     /// The name of a service as this host writes it.

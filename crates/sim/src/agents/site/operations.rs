@@ -167,6 +167,13 @@ impl SiteWorld<'_> {
         }
     }
 
+    /// In a fleet: adds a handler of `problem` to the configuration, and reloads.
+    pub(in crate::agents) fn add_problem_handler(&mut self, id: HostId) {
+        let settings = self.hosts[id.index()].settings.as_mut().expect("each host of a fleet has settings");
+        settings["event_handlers"] = serde_json::json!([format!("problem={}", super::machine::ON_PROBLEM)]);
+        self.post(id, Duration::ZERO, Input::Signal(Signal::Hangup));
+    }
+
     fn reconfigure(&mut self, id: HostId, operation: Operation) {
         let host = &mut self.hosts[id.index()];
         match operation {

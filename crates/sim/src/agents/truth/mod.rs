@@ -38,6 +38,8 @@ const SHORT_LOSS: Duration = Duration::from_millis(1500);
 
 #[derive(Default)]
 pub(super) struct Truth {
+    /// The hosts whose last alert has said that they have failed.
+    pub(super) notified_failures: BTreeSet<String>,
     /// In the order in which agents got them.
     changes: Vec<Change>,
     /// Faults of the network, each with the host that it isolates, if it does.
@@ -115,6 +117,21 @@ impl Change {
 }
 
 impl Truth {
+    /// A handler of `problem` has got this input.
+    pub(super) fn on_alerts(&mut self, input: &str) {
+        let message: serde_json::Value = serde_json::from_str(input).expect("the agent writes JSON");
+        for alert in
+            message["alerts"].as_array().into_iter().flatten().filter(|alert| alert["kind"] == "failed")
+        {
+            let host = alert["host"].as_str().unwrap_or_default().to_owned();
+            if alert["state"] == "ended" {
+                self.notified_failures.remove(&host);
+            } else {
+                self.notified_failures.insert(host);
+            }
+        }
+    }
+
     pub(super) fn on_command(
         &mut self,
         conn: u64,

@@ -29,6 +29,9 @@ use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
+/// Bytes of the headers of Ethernet, IP and UDP.
+const DATAGRAM_HEADERS: u64 = 42;
+
 /// Time of day at which each world begins: 2026-11-22 20:08:16 UTC.
 const EPOCH: i64 = 1_795_378_096;
 
@@ -119,6 +122,8 @@ pub struct Host<L> {
     pub(super) first_answered: BTreeMap<HostId, Instant>,
     /// Whether a firewall drops the connections that others open.
     pub is_firewalled: bool,
+    /// Bytes that it has sent, with the headers of their packets.
+    pub(super) sent_bytes: u64,
     /// Until then operations on files take up to a second.
     pub(super) slow_until: Instant,
     /// Until then none ends.
@@ -257,6 +262,7 @@ impl<E: Environment> World<E> {
             answered: BTreeMap::new(),
             first_answered: BTreeMap::new(),
             is_firewalled: false,
+            sent_bytes: 0,
             run: Run::default(),
             local,
         });
@@ -460,6 +466,7 @@ impl<E: Environment> World<E> {
 
     /// Sends a packet to a gossip port.
     pub(super) fn send(&mut self, from: HostId, to: SocketAddr, bytes: &[u8]) {
+        self.hosts[from.index()].sent_bytes += DATAGRAM_HEADERS + bytes.len() as u64;
         let Some(to) = self.host_at(to) else { return };
         let delay = if self.has_slow_link(from, to) { SLOW_LINK_DELAY } else { Duration::ZERO };
         for arrival in self.network.send(self.now, from, to, bytes.len()).arrivals.into_iter().flatten() {

@@ -10,6 +10,9 @@ use villein_core::time::{Duration, Instant};
 const REFUSED: &str = "connection refused";
 const RETRANSMISSION: Duration = Duration::from_millis(400);
 
+/// Bytes of the headers of Ethernet, IP and TCP.
+const SEGMENT_HEADERS: u64 = 66;
+
 /// Time that a byte takes on a slow link, which has 4 Mbit/s.
 const SLOW_BYTE: Duration = Duration::from_micros(2);
 
@@ -79,6 +82,11 @@ impl<E: Environment> World<E> {
     }
 
     fn send_segment(&mut self, end: usize, segment: Segment) {
+        let bytes = if let Segment::Data(bytes) = &segment { bytes.len() as u64 } else { 0 };
+        let [from, to] = [end, end ^ 1].map(|end| self.streams.ends[end].host.index());
+        // The other end acknowledges each segment.
+        self.hosts[from].sent_bytes += SEGMENT_HEADERS + bytes;
+        self.hosts[to].sent_bytes += SEGMENT_HEADERS;
         let outgoing = &mut self.streams.ends[end].outgoing;
         outgoing.push_back((segment, self.now));
         if outgoing.len() == 1 {

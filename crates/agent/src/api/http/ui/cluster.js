@@ -15,6 +15,7 @@ const cluster = {
   status: null,
   clockOffset: 0,     // of the browser against the agent, in milliseconds
   duties: { duties: [], voters: [] },
+  voters: null,
   hostStatus: null,   // of the host that is being viewed
   shown: [],          // the visible rows of the table of instances
   details: new Map(), // their own tags and why they are not serving, by the `key` of each instance

@@ -82,6 +82,7 @@ function redraw() {
   drawStatus(cluster.status);
   drawServices(services);
   drawDuties();
+  drawStore();
   drawHosts();
   drawActivity();
   drawMap();
@@ -90,6 +91,7 @@ function redraw() {
 const refreshStatus = poll(2, loadStatus, statusPause);
 const refreshDetails = poll(5, loadDetails);
 poll(5, loadDuties);
+poll(5, loadVoters);
 poll(10, async () => {
   const info = await getJson("/v1/info");
   if (!info.error) cluster.info = info;

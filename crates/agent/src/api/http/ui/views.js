@@ -48,7 +48,10 @@ function drawProblems(list) {
   // Thirty failing replicas must not hide another problem, so all but the first of each service come last.
   const seen = new Set();
   const isRepeat = (problem) => problem.kind === "service" && seen.size === seen.add(subjectName(problem)).size;
-  const sorted = list.map((problem) => ({ ...problem, look: severity(problem), isRepeat: isRepeat(problem) }))
+  const effects = groupBy(list, ({ cause }) => cause);
+  const sorted = list.map((problem, index) => ({ ...problem, effects: effects.get(index) ?? [] }))
+    .filter(({ cause }) => cause === undefined)
+    .map((problem) => ({ ...problem, look: severity(problem), isRepeat: isRepeat(problem) }))
     .sort((a, b) => byTone(a, b) || a.isRepeat - b.isRepeat);
   const prepare = (problem) => {
     const id = `${problem.kind} ${problem.subject} ${problem.hosts[0]}`;
@@ -67,7 +70,14 @@ function problemItem(problem) {
   return make("li", `problem ${status.tone}`, badge(status), make("div", "",
     make("p", "", make("b", "", problemSubject(problem)), " ", untrusted(isCut ? truncate(text, PROBLEM_CHARS_MAX) : text),
       isCut && [" ", button("Show all", expand)]),
+    problem.effects.length > 0 && effectList(problem.effects),
     remedy && make("p", "quiet small", "Remedy: ", withCommands(remedy))));
+}
+
+function effectList(effects) {
+  const line = ({ subject, text }) => make("p", "", make("b", "", untrusted(subject)), " ", untrusted(truncate(text, PROBLEM_CHARS_MAX)));
+  const more = effects.length - NAMES_MAX;
+  return make("div", "effects small", effects.slice(0, NAMES_MAX).map(line), more > 0 && make("p", "quiet", `and ${plural(more, "more effect")}`));
 }
 
 /** Links to the service or the host, or to the rows of several failed hosts. */
@@ -86,7 +96,7 @@ const withCommands = (text) => text.split(/\B'([^']+)'\B/)
 // ---- Duties ----
 
 function drawDuties() {
-  const { duties, voters, store_leader: storeLeader } = cluster.duties;
+  const { duties, voters } = cluster.duties;
   $("duties-card").hidden = !voters.length;
   const sorted = duties.map((duty) => ({ ...duty, look: dutyLook(duty) })).sort(byTone);
   const prepare = (duty) => ({ ...duty, holders: duty.holders.map((holder) => ({ ...holder, seconds: duration(holder.seconds) })) });
@@ -99,17 +109,18 @@ function drawDuties() {
       [why, ...stuck.map((one) => `stuck on ${one.node}: ${one.why}`)].map((text) => text
         && make("small", "", untrusted(capitalize(text))))]);
   fillList($("duties"), sorted, create, { limit: 8, prepare, empty: "No duties are running or waiting." });
-  fill($("voters"), [{ voters, leader: storeLeader }], voterSummary);
+  // Managed voters have a card of their own.
+  $("voters").hidden = Boolean(cluster.voters?.store);
+  fill($("voters"), [voters], voterSummary);
 }
 
-function voterSummary({ voters, leader }) {
+function voterSummary(voters) {
   const [voting, needed] = [voters.filter(({ votes }) => votes).length, Math.floor(voters.length / 2) + 1];
   const quorum = voting < needed ? look("critical", "No quorum") : look(voting < voters.length ? "warning" : "healthy", "Quorum");
   return [
     badge(quorum), make("span", "quiet", `${voting} of ${plural(voters.length, "voter")}, ${needed} needed`),
     make("span", "chips", voters.map(({ node, votes }) =>
       chip(hostUrl(node), node, votes ? look("healthy", "Voting") : look("warning", "Not voting")))),
-    ...(leader && voting >= needed ? [make("span", "quiet", untrusted(`managed by ${leader}`))] : []),
     ...voters.filter(({ votes }) => !votes).map(({ node, why }) => make("p", "quiet small", untrusted(`${node} is not voting: ${why}`))),
   ];
 }
@@ -132,8 +143,8 @@ function sentence({ name, text }) {
 }
 
 function drawActivity() {
-  const { changes = [], last, services, duties, ...others } = cluster.status?.lists ?? {};
-  const notes = Object.values(others).flat();
+  const { changes = [], last, services, duties, voters, store, notifying = [], ...others } = cluster.status?.lists ?? {};
+  const notes = [...Object.values(others).flat(), ...notifying.map(({ name, text }) => ({ name, text: `sends the alerts ${text}` }))];
   $("notes-card").hidden = !notes.length;
   fillList($("notes"), notes, (note) => make("li", "", sentence(note)), { limit: 5 });
   fillList($("changes"), changes, (change) => timedItem(change.time, sentence(change)),

@@ -10,6 +10,7 @@
 mod suggest;
 
 use crate::limits::{HANDLER_CONCURRENCY_MAX, HANDLER_QUEUE, HANDLER_QUEUE_MAX};
+use crate::model::alerts;
 use crate::model::contact::Contact;
 use crate::model::service::changes::EVENT;
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,8 @@ enum Word {
     Contact(Contact),
     /// The same.
     Services,
+    /// The same.
+    Problems,
 }
 
 pub(crate) const MEMBER_KINDS: [MemberEventKind; 5] = [
@@ -73,6 +76,7 @@ impl EventFilter {
             Word::parse(word)
                 .or_else(|| contact(word).map(Word::Contact))
                 .or_else(|| (word == EVENT.as_bytes()).then_some(Word::Services))
+                .or_else(|| (word == alerts::EVENT.as_bytes()).then_some(Word::Problems))
         };
         let words = words.map(|word| known(word).ok_or_else(|| shown(word)));
         Ok(EventFilter { words: words.collect::<Result<Vec<Word>, String>>()? })
@@ -91,6 +95,11 @@ impl EventFilter {
     /// Whether the filter names the changes of services.
     pub(crate) fn names_services(&self) -> bool {
         self.words.contains(&Word::Services)
+    }
+
+    /// Whether the filter names the problems of `status`.
+    pub(crate) fn names_problems(&self) -> bool {
+        self.words.contains(&Word::Problems)
     }
 
     /// The words of the list, as they are written in a filter.
@@ -156,6 +165,7 @@ impl Word {
             Word::User(name) => named("user", name),
             Word::Query(name) => named("query", name),
             Word::Services => EVENT.into(),
+            Word::Problems => alerts::EVENT.into(),
             Word::Contact(contact) => contact.name().as_bytes().to_vec(),
         }
     }

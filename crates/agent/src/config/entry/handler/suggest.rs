@@ -57,6 +57,7 @@ fn word(text: &str) -> Option<String> {
         ("user" | "event", name) => Some(format!("user:{name}")),
         ("query", name) => Some(format!("query:{name}")),
         ("member" | "members", "" | "*") => Some(MEMBER_KINDS.map(MemberEventKind::name).join(",")),
+        ("problem" | "problems" | "alert" | "alerts", _) => Some(crate::model::alerts::EVENT.to_owned()),
         (kind, _) if kind.starts_with("service") => Some(crate::model::service::changes::EVENT.to_owned()),
         (kind, "") => {
             let start = kind.get(..TELLING)?;

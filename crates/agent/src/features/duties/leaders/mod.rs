@@ -122,6 +122,23 @@ impl Replica {
         true
     }
 
+    /// Marks the unplanned moves of a duty, so that they no longer count as flapping on any host.
+    pub(super) fn dismiss(&mut self, duty: &Text, cx: &mut Cx<'_>) -> Result<(), String> {
+        let name = escape::line(duty);
+        if !self.table.terms().iter().any(|term| term.id.duty == *duty) {
+            return Err(format!("no duty is named '{name}'; see 'villein duties'"));
+        }
+        let counted = self.table.moves().filter(|one| one.to.id.duty == *duty && one.counts_as_failure());
+        let marked: Vec<Term> = counted.map(|one| Term { is_claimed: true, ..one.to.clone() }).collect();
+        for term in &marked {
+            self.announcer.add(term.id.clone());
+        }
+        if self.merge(marked, cx) {
+            cx.log(Level::Info, "agent", &format!("an operator has dismissed the failovers of duty {name}"));
+        }
+        Ok(())
+    }
+
     /// Lets new or restarted members compare their terms at once. Only leaders do so, or thousands of agents would.
     pub(super) fn greet<'a>(&self, names: impl IntoIterator<Item = &'a Text>, cx: &mut Cx<'_>) {
         if self.table.open().any(|term| *term.node == *cx.node.name()) {

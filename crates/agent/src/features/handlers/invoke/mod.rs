@@ -302,15 +302,19 @@ impl Handlers {
         cx.out.spawn(id, spawn);
     }
 
+    pub(super) fn record_end(&mut self, program: &str, failure: Option<String>, cx: &Cx<'_>) {
+        let now = cx.clock.now;
+        self.failures.retain(|known, (at, _)| known != program && now.since(*at) < HANDLER_FAULT_MEMORY);
+        self.failures.extend(failure.map(|how| (program.to_owned(), (now, how))));
+    }
+
     /// Handles a script that has ended, was given up, or could not be started.
     fn end(&mut self, mut run: Run, end: End<'_>, cx: &mut Cx<'_>) {
         self.events_file.done(run.event.number, run.lane);
         let (exit, took, failure) = run.report(end, cx);
         // The failure of a query's handler is an answer. The output behind the reason is only for those who may read the log.
         if run.query.is_none() {
-            let (program, now) = (program_name(&run.handler.command), cx.clock.now);
-            self.failures.retain(|known, (at, _)| *known != program && now.since(*at) < HANDLER_FAULT_MEMORY);
-            self.failures.extend(run.how_it_failed(end.status).map(|how| (program, (now, how))));
+            self.record_end(&program_name(&run.handler.command), run.how_it_failed(end.status), cx);
         }
         if let Some(lane) = self.queues.iter_mut().find(|lane| lane.id == run.lane) {
             lane.on_end(&run.handler, exit, took);

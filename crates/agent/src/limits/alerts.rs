@@ -1,0 +1,46 @@
+//! Bounds and times of the event `problem` (alerts.md).
+
+use villein_core::time::Duration;
+
+/// Hosts that keep the alerts, and take turns if a handler fails.
+pub(crate) const ALERT_HOSTS: usize = 3;
+
+/// Handlers of `problem` that count. Each has a bit in an alert.
+pub(crate) const ALERT_HANDLERS: usize = u32::BITS as usize;
+
+/// Alerts that are kept, the bytes of each of their texts, and the effects that one names. All fit into one message of a call.
+pub(crate) const ALERTS: usize = 500;
+pub(crate) const ALERT_TEXT: usize = 400;
+pub(crate) const ALERT_EFFECTS: usize = 3;
+
+/// Alerts in the text for people. A variable holds 128 KiB at most, and the JSON has them all.
+pub(crate) const ALERTS_SHOWN: usize = 20;
+
+/// Time for which a change must last, and the longest further wait for others that follow it.
+pub(crate) const ALERT_SETTLE: Duration = Duration::from_secs(8);
+pub(crate) const ALERT_BATCH: Duration = Duration::from_secs(10);
+
+/// Time for which a problem must be over, by how often it has come back within [`ALERT_FLAPPING`] of its end.
+pub(crate) const ALERT_ENDS: [Duration; 4] =
+    [ALERT_SETTLE, ALERT_SETTLE, Duration::from_mins(2), Duration::from_mins(15)];
+pub(crate) const ALERT_FLAPPING: Duration = Duration::from_mins(30);
+
+/// Age up to which the move of a duty is reported, and for which an alert that is over is kept. Clocks may differ by the rest.
+pub(crate) const ALERT_MOVE_AGE: Duration = Duration::from_hours(1);
+pub(crate) const ALERT_MEMORY: Duration = Duration::from_hours(3);
+
+/// Time after its start in which a host's problems are taken for a part of that start.
+pub(crate) const ALERT_RECOVERY: Duration = Duration::from_mins(1);
+
+/// Pause between two surveys of all hosts while this agent sees no change, and what each host adds to it in a large cluster. A survey
+/// costs a host one connection. After a change, the pause is a sixth.
+pub(crate) const ALERT_SURVEY: [Duration; 2] = [Duration::from_secs(30), Duration::from_millis(12)];
+
+/// Pause between two looks at who notifies while members change, and between two questions about a delivery.
+pub(crate) const ALERT_POLL: Duration = Duration::from_secs(1);
+
+/// Pause after a failed delivery. It doubles up to the second value.
+pub(crate) const ALERT_RETRY: [Duration; 2] = [Duration::from_secs(2), Duration::from_mins(5)];
+
+/// Time limit of a handler that has none of its own.
+pub(crate) const ALERT_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,0 +1,103 @@
+//! The problems of this host's generated files.
+
+use super::local::lasting;
+use crate::features::files::{FileReport, FileState, HoldReason, Wait};
+use crate::limits::{STEP_OVERDUE, VALUE_OUTAGE};
+use crate::model::kv::describe;
+use crate::model::problem::{Problem, Severity, kind, listed};
+use crate::model::remedy::{self, Remedy, argument};
+use crate::ops::View;
+use std::collections::BTreeMap;
+use villein_core::internal::store::{Link, kv};
+use villein_core::text::Text;
+use villein_core::time::Instant;
+
+/// At most one for each file.
+pub(super) fn problems(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
+    let (files, unfollowed) = (view.features.files.report(), unfollowed(view, now));
+    let overdue: BTreeMap<_, _> =
+        files.waits().filter(|(_, (_, since))| now.since(*since) >= STEP_OVERDUE).collect();
+    files.files().filter_map(move |(path, file)| {
+        let problem = of_failure(&path, file, view, now)
+            .or_else(|| of_hold(file))
+            .or_else(|| overdue.get(&path).map(|(wait, since)| of_wait(*wait).aged(lasting(*since, now))))
+            .or_else(|| {
+                let (since, error) = unfollowed.get(&path)?;
+                let problem = warning("not following its keys", remedy::unreadable_keys());
+                Some(problem.because(&describe(*error)).aged(lasting(*since, now)))
+            })
+            .or_else(|| of_kept(file));
+        Some(problem?.of(path))
+    })
+}
+
+/// Those of the files' contents.
+pub(super) fn warnings(view: View<'_>) -> impl Iterator<Item = Problem> {
+    let by_path: BTreeMap<_, _> = view.features.files.report().files().collect();
+    by_path.into_values().flat_map(|file| &file.warnings).map(|what| warning(what, remedy::file_warning()))
+}
+
+fn warning(what: &str, remedy: Remedy) -> Problem {
+    Problem::new(Severity::Warning, kind::FILE, what, remedy)
+}
+
+fn of_failure(path: &str, file: &FileReport, view: View<'_>, now: Instant) -> Option<Problem> {
+    let Some((since, why)) = &file.failure else {
+        let why = view.local.unwritable.get(path)?;
+        return Some(
+            warning("not writable", remedy::unwritable_file(argument(path.as_bytes()))).because(why),
+        );
+    };
+    let remedy = match view.features.files.report().template_with_keys(path) {
+        Some(template) => remedy::failing_file_with_keys(argument(template.as_os_str().as_encoded_bytes())),
+        None => remedy::failing_file(),
+    };
+    let problem = Problem::new(Severity::Critical, kind::FILE, "failing to update", remedy);
+    Some(problem.because(why).aged(lasting(*since, now)))
+}
+
+fn of_hold(file: &FileReport) -> Option<Problem> {
+    match &file.state {
+        Some(FileState::Held(reason @ HoldReason::TooFewMembers { .. })) => {
+            Some(warning("not updated", remedy::too_few_members()).because(&reason.to_string()))
+        }
+        Some(FileState::Held(reason @ HoldReason::NoValues(_))) => {
+            let problem =
+                Problem::new(Severity::Critical, kind::FILE, "not updated", remedy::unreadable_keys());
+            Some(problem.because(&reason.to_string()))
+        }
+        _ => file.lacks_values.then(|| {
+            warning(
+                "uses defaults for keys that are not cached, because it cannot read them",
+                remedy::unreadable_keys(),
+            )
+        }),
+    }
+}
+
+fn of_wait(wait: Wait) -> Problem {
+    match wait {
+        Wait::Disk => warning("has been waiting for the disk", remedy::hung_disk()),
+        Wait::Command => {
+            warning("has been waiting for its check or reload command", remedy::slow_file_command())
+        }
+    }
+}
+
+fn of_kept(file: &FileReport) -> Option<Problem> {
+    let services: Vec<Text> = file.kept.iter().map(|(name, _)| Text::from(&**name)).collect();
+    let problem = warning("not updated", remedy::kept_instances(argument(services.first()?)));
+    Some(problem.because(&format!("keeping the last known instances of {}", listed(&services))))
+}
+
+/// The files whose values may be outdated, with the time since which that is so, and the reason.
+fn unfollowed(view: View<'_>, now: Instant) -> BTreeMap<String, (Instant, kv::Error)> {
+    // A watch that no replica serves does not fail.
+    let silence =
+        view.features.store.report().link.and_then(Link::answered_at).map(|at| (at, kv::Error::Unreachable));
+    let is_lasting = |(since, _): &(Instant, kv::Error)| now.since(*since) >= VALUE_OUTAGE;
+    let followers = view.features.files.report().followers();
+    followers
+        .filter_map(|(path, failure)| Some((path, failure.into_iter().chain(silence).find(is_lasting)?)))
+        .collect()
+}

@@ -1,0 +1,125 @@
+//! Whether the store works, by what its leader has seen of its entries. Live agents prove nothing.
+
+use super::causes::STORE;
+use super::overview::item;
+use super::report::{Gathered, is_there};
+use crate::cx::Cx;
+use crate::features::store::Obstacle;
+use crate::limits::VOTER_CHANGE;
+use crate::model::kv::describe;
+use crate::model::problem::{Age, Placed, Problem, Severity, kind, listed};
+use crate::model::remedy;
+use crate::ops::View;
+use crate::text::time::span;
+use villein_core::internal::store::{Leadership, Link, Observation, Phase};
+use villein_core::text::Text;
+use villein_core::time::Duration;
+use villein_rpc::internal::{VoterInfo, Voters};
+use villein_rpc::response::StatusItem;
+
+/// What this host knows without asking.
+pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> impl Iterator<Item = Problem> {
+    [of_reach(view, cx), of_change(view, cx)].into_iter().flatten()
+}
+
+fn of_reach(view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
+    let (report, now) = (view.features.store.report(), cx.clock.now);
+    let (obstacle, since) = report.obstacle(now)?;
+    let unable =
+        Problem::new(Severity::Warning, kind::VOTERS, "unable to use the store", remedy::unreachable_store());
+    let problem = match obstacle {
+        Obstacle::RequestsFail(error) => unable.because(&describe(error)),
+        Obstacle::Unheard => unable.because("no voter has been heard"),
+        // Each of these is a problem of its own.
+        Obstacle::NoList
+            if cx.stale.is_some()
+                || report
+                    .link
+                    .is_some_and(|link| link.unowned_log().is_some() || link.foreign(now).is_some()) =>
+        {
+            return None;
+        }
+        Obstacle::NoList => {
+            let what = "has joined a cluster with a store, but has not heard from its voters";
+            Problem::new(Severity::Critical, kind::VOTERS, what, remedy::unknown_voters())
+        }
+    };
+    Some(problem.aged(Age::For(now.since(since).as_secs())))
+}
+
+/// Only the leader reports it, so that it appears once.
+fn of_change(view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
+    let report = view.features.store.report();
+    let Leadership::Held(observation) = report.leadership(cx.clock.now) else { return None };
+    let time =
+        observation.changing.filter(|time| *time >= VOTER_CHANGE && report.link.is_some_and(Link::leads))?;
+    let problem =
+        Problem::new(Severity::Warning, kind::STORE, "has not finished", remedy::unfinished_change());
+    Some(problem.of("the change of voters").aged(Age::For(time.as_secs())))
+}
+
+/// Adds what the answer of the leader shows, or the lack of one.
+pub(super) fn complete(found: &mut Vec<Placed>, gathered: &Gathered, cx: &Cx<'_>) {
+    let is_recovering =
+        cx.voters.managed().is_some_and(|(list, _)| matches!(list.phase, Phase::Recovering(_)));
+    let Some(voters) = gathered.voters.as_ref().filter(|_| !is_recovering) else { return };
+    if voters.leader.is_empty() || voters.stalled > 0 {
+        return found.push((cx.node.name().into(), stopped(voters, cx)));
+    }
+    for voter in &voters.voters {
+        let explains = |(host, problem): &Placed| {
+            *host == voter.node
+                && (problem.kind == kind::VOTER || remedy::failed_replica().is(problem.remedy.as_bytes()))
+        };
+        // A host that has failed, or is expected back, has its line already. One that has just returned is starting its replica.
+        let is_up = cx.node.member(&voter.node).is_some_and(|member| is_there(&member, cx))
+            && !gathered.summary.starting_voters.contains(&voter.node);
+        if voter.silence >= Observation::PATIENCE.as_secs() && is_up && !found.iter().any(explains) {
+            let what = format!("its replica has not answered the store's leader, {},", voters.leader);
+            let problem = Problem::new(Severity::Warning, kind::VOTER, what, remedy::silent_replica());
+            found.push((voter.node.clone(), problem.aged(Age::For(voter.silence))));
+        }
+    }
+}
+
+fn stopped(voters: &Voters, cx: &Cx<'_>) -> Problem {
+    let down: Vec<&VoterInfo> = voters.voters.iter().filter(|voter| !voter.why.is_empty()).collect();
+    let suspects = if down.is_empty() { voters.voters.iter().collect() } else { down.clone() };
+    let names: Vec<Text> = suspects.iter().map(|voter| voter.node.clone()).collect();
+    let (what, age) = match voters.stalled {
+        0 => (format!("has no leader that answers {}", Text::from(cx.node.name())), Age::Unknown),
+        seconds => ("has committed no write".to_owned(), Age::For(seconds)),
+    };
+    let why: Vec<String> = down.iter().map(|voter| format!("{}: {}", voter.node, voter.why)).collect();
+    let problem =
+        Problem::new(Severity::Critical, kind::STOPPED, what, remedy::stopped_store(listed(&names)));
+    problem.of(STORE).aged(age).because(&why.join("; "))
+}
+
+/// The managed voters, and how many of them may fail.
+pub(super) fn summary(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Option<StatusItem> {
+    let (list, _) = cx.voters.managed()?;
+    let spare = match gathered.and_then(|gathered| gathered.voters.as_ref()) {
+        // The member list may have changed since.
+        Some(voters) => usize::try_from(voters.tolerates).ok().min(cx.voters.spare(cx.node)),
+        None => cx.voters.tolerance(&view.features.store.report().leadership(cx.clock.now), cx.node),
+    };
+    let names: Vec<String> = cx.voters.names().iter().map(Text::to_string).collect();
+    let leader = spare.and(cx.voters.leader()).map(|name| format!("{name} leads, ")).unwrap_or_default();
+    let tolerance = match spare {
+        None => "no quorum".to_owned(),
+        Some(0) => "none may fail".to_owned(),
+        Some(count) => format!("{count} may fail"),
+    };
+    let change = if list.phase == Phase::Joint { ", changing" } else { "" };
+    (!names.is_empty()).then(|| item(names.join(", "), format!("({leader}{tolerance}{change})")))
+}
+
+/// When the store has last committed an entry, and which replicas keep up.
+pub(super) fn last_commit(gathered: &Gathered) -> Option<StatusItem> {
+    let voters = gathered.voters.as_ref().filter(|voters| voters.is_observed && voters.stalled == 0)?;
+    let working = voters.voters.iter().filter(|voter| voter.why.is_empty());
+    let names: Vec<Text> = working.map(|voter| voter.node.clone()).collect();
+    let ago = span(Duration::from_secs(voters.last_commit));
+    Some(item("last commit", format!("{ago} ago, stored on {}", listed(&names))))
+}

@@ -1,0 +1,15 @@
+//! `notify-test`: has the agent run its handlers of `problem` with a test message.
+
+use super::waiting::Reminder;
+use super::{Outcome, connect_without_secrets, failed_in_0_6};
+use crate::args::NotifyTestArgs;
+use std::io::Write;
+use villein_rpc::internal::{AnyRequest, perform_any};
+
+pub(crate) fn run(args: &NotifyTestArgs, out: &mut impl Write) -> Outcome {
+    let mut client = connect_without_secrets(&args.rpc)?;
+    let _reminder = Reminder::new(|| Some("Waiting for the handlers to exit.".to_owned()));
+    perform_any(&mut client, &AnyRequest::NotifyTest)
+        .map_err(|error| failed_in_0_6("Error sending the test", error))?;
+    Ok(writeln!(out, "This host's handlers of 'problem' have accepted a test message.")?)
+}

@@ -1,0 +1,72 @@
+//! The shipped handlers of `problem`, run by real agents.
+
+use crate::harness::namespaces::can_run;
+use crate::support::host::{Host, succeeds, villein};
+use crate::support::{Runtime, wait_until};
+use serde_json::{Value, json};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::sync::{Arc, Mutex};
+use std::thread;
+
+const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../dist/examples/notify");
+
+/// Returns the URL of a server, and the bodies that it gets.
+fn webhook() -> (String, Arc<Mutex<Vec<Value>>>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let (url, bodies) =
+        (format!("http://{}/hook", listener.local_addr().expect("it is bound")), Arc::default());
+    let received: Arc<Mutex<Vec<Value>>> = Arc::clone(&bodies);
+    thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let mut reader = BufReader::new(&stream);
+            let head: Vec<String> =
+                (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+            let length = head.iter().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
+            let body =
+                serde_json::from_reader(reader.take(length.expect("curl sends it"))).expect("it is JSON");
+            received.lock().expect("no thread has panicked").push(body);
+            (&stream).write_all(b"HTTP/1.0 204 No Content\r\n\r\n").expect("curl waits for it");
+        }
+    });
+    (url, bodies)
+}
+
+#[test]
+fn failed_host_reaches_the_webhook_and_the_mail_as_text() {
+    if !can_run(&[("curl", "curl")]) {
+        return;
+    }
+    let (url, bodies) = webhook();
+    let notifier = Host::new("alerts", "127.69.84.1", Runtime::Smol, |dir| {
+        dir.script("sendmail", &format!("{{ echo \"$@\"; cat; }} >> {}", dir.path("mail").display()));
+        let mail = format!("problem=PATH={}:$PATH sh {EXAMPLES}/mail root", dir.root().display());
+        json!({"event_handlers": [mail, format!("problem=sh {EXAMPLES}/webhook {url}")], "failure_after": "2s"})
+    });
+    let name = r#"x"$(reboot)'y"#;
+    let mut other = Host::new(
+        "alerts-other",
+        "127.69.84.2",
+        Runtime::Smol,
+        |_| json!({"node_name": name, "retry_join": ["127.69.84.1"]}),
+    );
+    succeeds(&notifier, "wait -count=2");
+    assert!(villein(&other, "notify-test").stdout.contains("has no handler of the event 'problem'"));
+    succeeds(&notifier, "notify-test");
+    assert!(notifier.dir.read("mail").contains("Subject: [villein] info: this is a test from alerts\n"));
+
+    other.agent.signal("KILL");
+    other.agent.wait();
+    let alerts = || {
+        bodies
+            .lock()
+            .expect("no thread has panicked")
+            .iter()
+            .map(|body| body["alerts"][0].clone())
+            .collect::<Vec<_>>()
+    };
+    let has_mail =
+        || notifier.dir.read("mail").contains(&format!("Subject: [villein] critical: {name}: failed"));
+    wait_until("both report the failure", || alerts().len() == 2 && has_mail(), || notifier.agent.output());
+    assert_eq!([&alerts()[1]["state"], &alerts()[1]["host"]], ["began", name]);
+}
