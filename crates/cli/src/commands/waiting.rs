@@ -1,6 +1,7 @@
 //! Has a command that takes a while say what it waits for.
 
 use super::warn;
+use std::io::{self, IsTerminal};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::Duration;
@@ -8,7 +9,8 @@ use std::time::Duration;
 /// Time for which a command may be silent.
 const SILENCE: Duration = Duration::from_secs(2);
 
-/// Prints one message to standard error, unless it is dropped first.
+/// Prints one message to standard error, unless it is dropped first. Only a terminal gets it, because cron and many
+/// scripts take any output there for a failure.
 pub(super) struct Reminder {
     _alive: Sender<()>,
 }
@@ -17,6 +19,9 @@ impl Reminder {
     /// `describe` runs on a thread of its own, and may take a moment.
     pub(super) fn new(describe: impl FnOnce() -> Option<String> + Send + 'static) -> Reminder {
         let (alive, ended) = mpsc::channel();
+        if !io::stderr().is_terminal() {
+            return Reminder { _alive: alive };
+        }
         // Without a thread, the command is only silent.
         let _ = thread::Builder::new().spawn(move || {
             let lasts = |time| ended.recv_timeout(time) == Err(RecvTimeoutError::Timeout);

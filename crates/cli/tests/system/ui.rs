@@ -197,7 +197,7 @@ fn services_and_duties_are_shown_with_a_token() {
         let config = json!({
             "http_addr": [format!("127.0.0.{number}:7380")], "http_read_token": "secret", "retry_join": ["127.0.0.1"],
             "snapshot_path": dir.path(&format!("{number}.snap")),
-            "lease_voters": ["web1"], "duties": [{"name": "backup", "run": "sleep 600"}],
+            "lease_voters": ["web1"], "accept_single_voter": true, "duties": [{"name": "backup", "run": "sleep 600"}],
             "services": [{"name": "shop", "port": 8080, "check": check, "every": "1s", "failures": 1}],
         });
         let path = dir.path(&format!("{number}.json"));

@@ -30,13 +30,14 @@ pub(super) fn text(all: &Voters) -> String {
     };
     let mut lines =
         vec![String::from_utf8_lossy(&table(&all.voters.iter().map(row).collect::<Vec<_>>())).into_owned()];
-    lines.push(tolerance(all));
     if all.is_observed && all.stalled == 0 {
         lines.push(format!(
             "The last entry was committed {} ago.",
             span(Duration::from_secs(all.last_commit))
         ));
     }
+    // If nothing needs attention, this is the last line, which scripts rely on.
+    lines.push(tolerance(all));
     lines.extend(match () {
         () if all.store.is_empty() => Some(
             "These are the hosts in lease_voters. After 'villein init', the cluster replaces lost voters."

@@ -2,10 +2,13 @@
 
 use crate::harness::namespaces::can_run;
 use crate::support::host::{Host, succeeds, villein};
-use crate::support::{Runtime, wait_until};
+use crate::support::terminal::Terminal;
+use crate::support::{Program, Runtime, wait_until};
 use serde_json::{Value, json};
+use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
@@ -69,4 +72,18 @@ fn failed_host_reaches_the_webhook_and_the_mail_as_text() {
         || notifier.dir.read("mail").contains(&format!("Subject: [villein] critical: {name}: failed"));
     wait_until("both report the failure", || alerts().len() == 2 && has_mail(), || notifier.agent.output());
     assert_eq!([&alerts()[1]["state"], &alerts()[1]["host"]], ["began", name]);
+}
+
+#[test]
+fn slow_command_names_what_it_waits_for_on_a_terminal() {
+    let host = Host::new("alerts-slow", "127.69.84.3", Runtime::Smol, |dir| {
+        let handler = format!("problem=until [ -e {} ]; do sleep 0.1; done", dir.path("go").display());
+        json!({"event_handlers": [handler]})
+    });
+    let mut command = Command::new(Program::Villein.path());
+    command.arg("notify-test").env("SERF_RPC_ADDR", &host.agent.rpc);
+    let mut terminal = Terminal::new(command);
+    terminal.wait("Waiting for the handlers to exit.");
+    fs::write(host.dir.path("go"), "").expect("the directory is ours");
+    assert!(terminal.child.wait().expect("it is ours").success());
 }
