@@ -81,7 +81,7 @@ fn slow_command_names_what_it_waits_for_on_a_terminal() {
         json!({"event_handlers": [handler]})
     });
     let mut command = Command::new(Program::Villein.path());
-    command.arg("notify-test").env("SERF_RPC_ADDR", &host.agent.rpc);
+    command.args(["notify-test", "-rpc-addr", &host.agent.rpc]).current_dir(host.dir.root());
     let mut terminal = Terminal::new(command);
     terminal.wait("Waiting for the handlers to exit.");
     fs::write(host.dir.path("go"), "").expect("the directory is ours");
