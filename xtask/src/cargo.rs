@@ -100,7 +100,9 @@ pub(crate) fn test(command: Command, skips: Skips) -> Result<(), String> {
 /// The beginning of each panic's message in the output of tests.
 fn panics(lines: &[String]) -> String {
     let is_panic = |line: &str| line.starts_with("thread '") && line.contains(" panicked at ");
-    let is_end = |line: &str| line.starts_with("---- ") || line == "failures:" || is_panic(line);
+    let is_end = |line: &str| {
+        line.starts_with("---- ") || ["failures:", "stack backtrace:"].contains(&line) || is_panic(line)
+    };
     let mut excerpts = Vec::new();
     for (at, first) in lines.iter().enumerate().filter(|(_, line)| is_panic(line)) {
         let rest = lines[at + 1..].iter().take_while(|line| !is_end(line)).filter(|line| !line.is_empty());
@@ -145,7 +147,8 @@ mod tests {
 
     #[test]
     fn only_the_messages_of_panics_are_repeated() {
-        let output = "test a ... FAILED\n---- a stdout ----\nnoise\n\nthread 'a' (7) panicked at a.rs:1:1:\nlost\n\n\
+        let output = "test a ... FAILED\n---- a stdout ----\nnoise\n\nthread 'a' (7) panicked at a.rs:1:1:\nlost\n\
+            stack backtrace:\n0: main\n\n\
             ---- b stdout ----\nthread 'b' panicked at b.rs:2:2:\nleft: 1\nright: 2\n\nfailures:\n    a\n    b";
         assert_eq!(
             panics(&output.lines().map(str::to_owned).collect::<Vec<_>>()),

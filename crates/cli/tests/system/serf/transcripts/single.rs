@@ -1,10 +1,11 @@
 //! One agent, and what is no agent at all: bad connections, odd bytes, agents that die.
 
 use super::{Host, Ongoing};
-use crate::support::Runtime;
 use crate::support::transcript::{Case, Replay};
+use crate::support::{Runtime, wait_until};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::time::{Duration, Instant};
 
 const ALPHA: &str = "serf agent -node=alpha -bind=127.0.0.1 -rpc-addr=127.0.0.1:7373";
 
@@ -105,16 +106,19 @@ fn is_acknowledged(host: &Host, lost: &Replay, case: &Case) -> (Ongoing, Ongoing
 }
 
 /// An agent, and a monitor that has seen its own join. That comes a second after the start, and on a busy machine the
-/// monitor may be later.
+/// monitor may subscribe later. Nothing shows when it has, so a monitor that stays silent is replaced.
 fn sees_the_join(host: &Host, lost: &Replay, case: &Case) -> (Ongoing, Ongoing) {
-    loop {
+    const ATTEMPTS: usize = 20;
+    const SILENCE: Duration = Duration::from_secs(5);
+    for _ in 0..ATTEMPTS {
         let alpha = host.agent(ALPHA);
         let waiting = Ongoing::start(&lost.shell, case.clone());
-        alpha.wait_for("Accepted client");
-        let log = alpha.stdout();
-        if log.split_once("Accepted client").is_some_and(|(before, _)| !before.contains("Received event")) {
-            waiting.wait_for("Event Info");
+        alpha.wait_for("Received event");
+        let (joined, has_seen_it) = (Instant::now(), || waiting.stdout().contains("Event Info"));
+        wait_until("the monitor prints", || has_seen_it() || joined.elapsed() > SILENCE, || waiting.stdout());
+        if has_seen_it() {
             return (alpha, waiting);
         }
     }
+    panic!("no monitor has seen the join in {ATTEMPTS} attempts");
 }
