@@ -219,7 +219,8 @@ fn contradictory_packet_is_rejected() {
 #[test]
 fn replica_that_lost_its_last_batch_sets_log_aside() {
     for (lost, sets_aside) in [(0, false), (1, true)] {
-        let open = Open { name: "a".into(), id: Some(9), log: Some(header().log), seed: [6; 32] };
+        let open =
+            Open { name: "a".into(), id: Some(9), log: Some(header().log), shared: None, seed: [6; 32] };
         let (now, out) = (Instant::ORIGIN, &mut Vec::new());
         let mut replica =
             Replica::open(&open, Some(&GOLDEN[..GOLDEN.len() - lost]), now, out).expect("it opens");
@@ -241,7 +242,8 @@ fn replica_that_lost_its_last_batch_sets_log_aside() {
 #[test]
 fn entries_that_follow_no_entry_are_ignored() {
     for (file, index) in [(None, 0), (Some(GOLDEN), 20)] {
-        let open = Open { name: "a".into(), id: Some(9), log: Some(header().log), seed: [6; 32] };
+        let open =
+            Open { name: "a".into(), id: Some(9), log: Some(header().log), shared: None, seed: [6; 32] };
         let (now, out) = (Instant::ORIGIN, &mut Vec::new());
         let mut replica = Replica::open(&open, file, now, out).expect("it opens");
         replica.handle(now, Input::Written, out);

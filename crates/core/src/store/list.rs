@@ -181,6 +181,10 @@ impl VoterList {
         self.log_spare(&is_up).min(self.lease_spare(&is_up))
     }
 
+    pub(super) fn has_several_log_voters(&self) -> bool {
+        self.seats.iter().filter(|seat| seat.role == Role::Voter).count() > 1
+    }
+
     /// Whether both the log and the leases have a quorum among these seats.
     pub fn has_quorum(&self, is_up: impl Fn(&Seat) -> bool) -> bool {
         self.least_spare(is_up).is_some()

@@ -24,6 +24,8 @@ pub struct Open {
     pub id: Option<ReplicaId>,
     /// The newest log that the agent knows.
     pub log: Option<LogId>,
+    /// The version of the agent's list, if the log has several voters in it.
+    pub shared: Option<ListVersion>,
     pub seed: [u8; 32],
 }
 

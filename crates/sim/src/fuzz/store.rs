@@ -79,7 +79,8 @@ struct Voter {
 
 impl Voter {
     fn new() -> Voter {
-        let (now, open) = (Instant::ORIGIN, Open { name: "a".into(), id: None, log: None, seed: [4; 32] });
+        let (now, open) =
+            (Instant::ORIGIN, Open { name: "a".into(), id: None, log: None, shared: None, seed: [4; 32] });
         let mut replica = Replica::open(&open, None, now, &mut Vec::new()).expect("there is no file");
         replica.compact_after(200);
         let mut voter = Voter { replica, id: 0, file: Vec::new() };
@@ -203,7 +204,13 @@ fn open(file: &[u8]) {
         salvaged.is_ok_and(|found| found.is_first_intact && found.lost_from.is_none()),
         "an intact log is exported whole"
     );
-    let open = Open { name: header.owner.clone(), id: Some(header.id), log: Some(header.log), seed: [3; 32] };
+    let open = Open {
+        name: header.owner.clone(),
+        id: Some(header.id),
+        log: Some(header.log),
+        shared: None,
+        seed: [3; 32],
+    };
     let mut out = Vec::new();
     Replica::open(&open, Some(file), Instant::ORIGIN, &mut out).expect("the format is known");
     let [log::Action::Disk(ops)] = &out[..] else { panic!("{out:?}") };

@@ -82,6 +82,8 @@ pub enum Action {
 
 pub struct Replica {
     header: Header,
+    /// See [`Open::shared`].
+    shared: Option<ListVersion>,
     node: RawNode<Log>,
     rng: Rng,
     election: ElectionTimer,
@@ -153,6 +155,7 @@ impl Replica {
             election: ElectionTimer::new(log.hard_state.term, now),
             node: engine(header.id, log),
             header,
+            shared: open.shared,
             rng,
             tick_at: now,
             log_bytes: LOG_BYTES,
@@ -279,7 +282,19 @@ impl Replica {
 
     /// The engine asserts that a candidate's log is on the disk.
     fn may_campaign(&self) -> bool {
-        self.node.raft.raft_log.persisted == self.log().position().index
+        self.node.raft.raft_log.persisted == self.log().position().index && !self.has_lost_other_voters()
+    }
+
+    fn is_only_voter(&self) -> bool {
+        self.log().state.as_ref().is_some_and(|state| state.members().voters == [self.header.id])
+    }
+
+    /// Whether the log has lost its tail back to a time when this replica was the only voter. It would elect itself, and
+    /// overwrite what the others have committed.
+    fn has_lost_other_voters(&self) -> bool {
+        let is_lost =
+            |list: ListVersion| list.log == self.header.log && list.index > self.log().position().index;
+        self.shared.is_some_and(is_lost) && self.is_only_voter()
     }
 
     /// Returns whether a tick was due.
@@ -428,9 +443,7 @@ impl Replica {
         self.reported = Some(status);
         out.push(Action::ToAgent(ToAgent::Status(status)));
         self.publish(out);
-        let is_only_voter =
-            self.log().state.as_ref().is_some_and(|state| state.members().voters == [self.header.id]);
-        if is_only_voter {
+        if self.is_only_voter() && !self.has_lost_other_voters() {
             self.node.campaign().expect("a voter can campaign");
         }
     }

@@ -31,7 +31,8 @@ impl Single {
             None,
         ));
         let file = written(Cursor::default().rewrite(&header(), &log, 1));
-        let open = Open { name: "a".into(), id: Some(OWN), log: Some(header().log), seed: [6; 32] };
+        let open =
+            Open { name: "a".into(), id: Some(OWN), log: Some(header().log), shared: None, seed: [6; 32] };
         let now = Instant::ORIGIN;
         let replica = Replica::open(&open, Some(&file), now, &mut Vec::new()).expect("it opens");
         let mut single = Single { replica, now, sent: Vec::new(), answers: Vec::new() };

@@ -188,8 +188,10 @@ impl Link {
                 self.unowned = None;
                 self.supervisor.process = Process::Starting;
                 self.supervisor.start_at = cx.now;
-                let open =
-                    Open { name: self.config.name.clone(), id: self.state.id, log, seed: self.rng.seed() };
+                let shared =
+                    self.list().filter(|list| list.has_several_log_voters()).map(|list| list.version);
+                let (name, seed) = (self.config.name.clone(), self.rng.seed());
+                let open = Open { name, id: self.state.id, log, shared, seed };
                 cx.out.push(Action::StartReplica(open));
             }
             Process::Running(status) if log.is_some_and(|log| log.excludes(status.log)) => {
