@@ -3,7 +3,7 @@
 use crate::cx::Cx;
 use crate::features::cluster::{JoinFailure, JoinFailureKind};
 use crate::model::contact::ConnectFailure;
-use crate::model::problem::{Problem, Severity, kind};
+use crate::model::problem::{Placed, Problem, Severity, kind, listed};
 use crate::model::remedy::{self, Remedy};
 use crate::ops::View;
 use villein_core::member::Status;
@@ -34,6 +34,20 @@ pub(crate) fn minority(cx: &Cx<'_>) -> Option<Problem> {
     let remedy = remedy::minority();
     (cx.stale.is_none() && failed > alive)
         .then(|| Problem::new(Severity::Warning, kind::CONTACT, what, remedy))
+}
+
+/// The problem of an agent that has lost all others one by one. Nobody can confirm their failures, so it blames none of them.
+/// Its member list stays in use, or the last host of a site would keep sending traffic to the dead ones.
+pub(super) fn last_member(failed: &[Placed], cx: &Cx<'_>) -> Option<Problem> {
+    if cx.node.others_live() || failed.len() < 2 {
+        return None;
+    }
+    let mut names: Vec<_> = failed.iter().map(|(name, _)| name.clone()).collect();
+    names.sort();
+    let why = format!("{} have failed, or this host is partitioned", listed(&names));
+    let problem =
+        Problem::new(Severity::Critical, kind::CONTACT, "reaches no other member", remedy::minority());
+    Some(problem.because(&why))
 }
 
 /// Why this agent is without its cluster, as exactly as that is known, and the remedy.

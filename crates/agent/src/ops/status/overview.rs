@@ -3,7 +3,7 @@
 use super::history::History;
 use super::report::{Gathered, is_there};
 use super::services::{Service, Services};
-use super::{causes, store, title};
+use super::{causes, connectivity, store, title};
 use crate::cx::Cx;
 use crate::limits::{FAILED_APART, FAILED_TOGETHER, HISTORY_SHOWN, HISTORY_TOGETHER};
 use crate::model::contact::StaleReason;
@@ -42,7 +42,10 @@ pub(super) fn of_cluster(
         findings.into_iter().partition(|(_, finding)| finding.kind == kind::FAILED);
     let (faults, notes): (Vec<_>, Vec<_>) =
         folded(others).into_iter().partition(|(_, finding)| finding.is_fault());
-    let mut lines = of_failed(failed, &hosts);
+    let mut lines = match connectivity::last_member(&failed, cx) {
+        Some(problem) => vec![line(vec![cx.node.name().into()], &problem)],
+        None => of_failed(failed, &hosts),
+    };
     lines.extend(faults.into_iter().map(|(hosts, finding)| line(hosts, &finding)));
     // Causes come first, and then what users notice.
     let is_critical = |line: &StatusFault| line.weight == Severity::Critical.word();

@@ -150,7 +150,12 @@ fn problems(world: &SiteWorld<'_>) -> Vec<Problem> {
         {
             all.push(Problem::Unserved(host.id));
         }
-        if host.loaded.iter().any(|(service, servers)| servers.iter().any(|server| is_out(server, *service)))
+        // Another host may have the files of a load balancer from its image, and nothing that reads them.
+        if host.role.is_proxy
+            && host
+                .loaded
+                .iter()
+                .any(|(service, servers)| servers.iter().any(|server| is_out(server, *service)))
         {
             all.push(Problem::Outdated(host.id));
         }

@@ -5,6 +5,7 @@ use super::is_drained;
 use super::rest::{expected, present, tags_of};
 use crate::agents::plan::{BATCH, REPORTING, Scope, name};
 use crate::agents::site::docker::State as Run;
+use crate::agents::site::keys::stored;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::agents::truth::history::End;
 use crate::agents::truth::instances::{Target, service_at};
@@ -145,7 +146,19 @@ pub(in crate::agents) fn is_nothing_wrong(world: &SiteWorld<'_>) -> bool {
             && host.docker.containers.values().all(|one| one.state == Run::Running)
     };
     let has_leader = !world.env.plan.has_duty || world.hosts.iter().any(|host| host.runs_duty());
-    has_leader && unavailable(world).is_empty() && world.hosts.iter().all(is_in_order)
+    has_leader
+        && !is_left_with_one_voter(world)
+        && unavailable(world).is_empty()
+        && world.hosts.iter().all(is_in_order)
+}
+
+/// Whether the duty depends on a single voter, and too few hosts are in service for more.
+fn is_left_with_one_voter(world: &SiteWorld<'_>) -> bool {
+    let newest = world.hosts.iter().filter_map(|host| stored(host)?.list).max_by_key(|list| list.version);
+    let in_service = present(world).filter(|host| is_drained(&tags_of(host), Scope::Host) != Some(true));
+    world.env.plan.has_duty
+        && newest.is_some_and(|list| list.seats.iter().filter(|seat| seat.votes).count() == 1)
+        && in_service.count() < 3
 }
 
 pub(in crate::agents) fn false_problem(world: &SiteWorld<'_>) -> Option<String> {
