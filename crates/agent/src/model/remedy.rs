@@ -179,7 +179,7 @@ remedies! {
     blocking_voters(hosts) = "stop the agents of {hosts} with 'systemctl stop villein', and set the same lease_voters and lease_time on all hosts";
     obsolete_voters() = "remove it from the configuration, and run 'systemctl restart villein'";
     lease_time(time) = "set lease_time to {time}, and run 'systemctl restart villein'";
-    failed_replica() = "if its log needs a later release, install that; if it cannot write, check free disk space with 'df -h'; the agent restarts it, and this warning ends once it has run for 30 s";
+    failed_replica() = "the agent restarts it, and this warning ends once it has run for 30 s; if it keeps failing, check the disk with 'df -h' and 'vmstat 1'; if its log needs a later release, install that";
     lagging_replica() = "check that host's disk with 'vmstat 1' and its network with 'villein doctor', or replace it with 'villein voters set'";
     diverged_store() = "writes that only one copy has may be lost, so check the keys with 'villein kv export', and then run 'villein voters dismiss'; if the problem returns, no majority agrees, and docs/guides/voters.md describes how to choose a copy";
     kept_log(path) = "it may have keys that the store lacks, which 'villein kv export -log={path}' prints on that host; once you do not need it, remove it with 'rm {path}'";

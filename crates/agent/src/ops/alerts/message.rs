@@ -14,8 +14,10 @@ use villein_core::time::Duration;
 
 /// The process for these alerts, of which there is at least one.
 pub(super) fn spawn(command: &[u8], mut alerts: Vec<(AlertId, &Alert)>, cx: &Cx<'_>) -> Spawn {
-    // What concerns the whole cluster explains the rest.
-    alerts.sort_by_key(|(_, alert)| (alert.state == State::Ended, alert.severity, !alert.host.is_empty()));
+    // What concerns the whole cluster explains the rest. A move must not hide the end of the outage that has caused it.
+    alerts.sort_by_key(|(_, alert)| {
+        (matches!(alert.state, State::Ended | State::Moved), alert.severity, !alert.host.is_empty())
+    });
     let (own, (_, first)) = (escape::line(cx.node.name()), alerts[0]);
     let more = if alerts.len() > 1 { format!(" (and {} more)", alerts.len() - 1) } else { String::new() };
     let (summary, text) = (line(first) + &more, text(&alerts, &own));

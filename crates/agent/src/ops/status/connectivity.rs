@@ -39,12 +39,14 @@ pub(crate) fn minority(cx: &Cx<'_>) -> Option<Problem> {
 /// The problem of an agent that has lost all others one by one. Nobody can confirm their failures, so it blames none of them.
 /// Its member list stays in use, or the last host of a site would keep sending traffic to the dead ones.
 pub(super) fn last_member(failed: &[Placed], cx: &Cx<'_>) -> Option<Problem> {
-    if cx.node.others_live() || failed.len() < 2 {
+    // In a pair, the failure of the other host is believed. A new host may know only one of many, but has their addresses.
+    let is_pair = failed.len() == 1 && cx.settings.retry_join.len().max(cx.settings.start_join.len()) <= 2;
+    if cx.node.others_live() || failed.is_empty() || is_pair {
         return None;
     }
     let mut names: Vec<_> = failed.iter().map(|(name, _)| name.clone()).collect();
     names.sort();
-    let why = format!("{} have failed, or this host is partitioned", listed(&names));
+    let why = format!("either this host is partitioned, or {} failed", listed(&names));
     let problem =
         Problem::new(Severity::Critical, kind::CONTACT, "reaches no other member", remedy::minority());
     Some(problem.because(&why))

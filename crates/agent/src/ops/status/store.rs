@@ -107,6 +107,8 @@ pub(super) fn summary(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) 
     let names: Vec<String> = cx.voters.names().iter().map(Text::to_string).collect();
     let leader = spare.and(cx.voters.leader()).map(|name| format!("{name} leads, ")).unwrap_or_default();
     let tolerance = match spare {
+        // Leases need only the agents of the voters.
+        None if cx.voters.spare(cx.node).is_some() => "no quorum for keys".to_owned(),
         None => "no quorum".to_owned(),
         Some(0) => "none may fail".to_owned(),
         Some(count) => format!("{count} may fail"),

@@ -44,7 +44,7 @@ pub(super) fn text(all: &Voters) -> String {
                 .to_owned(),
         ),
         () if all.leader.is_empty() => Some(
-            "No leader answers, so this only shows whose replica runs. If most voters are lost for good, run 'villein voters recover'.".to_owned(),
+            "No leader answers, so a replica that is up may still hang; see 'villein status'. If most voters are lost for good, run 'villein voters recover'.".to_owned(),
         ),
         () if !all.change.is_empty() => Some(progress(all)),
         () if all.pinned.is_empty() && all.voters.iter().filter(|voter| voter.role != "learner").count() == 1 => {
