@@ -280,7 +280,7 @@ impl Replica {
         out.extend(self.list().cloned().map(ToAgent::List).map(Action::ToAgent));
     }
 
-    /// The engine asserts that a candidate's log is on the disk.
+    /// The engine asserts that a candidate's log is on the disk, and does not notice one that has lost its tail.
     fn may_campaign(&self) -> bool {
         self.node.raft.raft_log.persisted == self.log().position().index && !self.has_lost_other_voters()
     }
