@@ -13,7 +13,7 @@ use villein_core::internal::is_gone;
 use villein_core::text::Text;
 use villein_rpc::ResponseHeader;
 use villein_rpc::internal::{AgentState, AnyReply, AnyRequest, Instances, Listed, state};
-use villein_rpc::response::LeaseRecord;
+use villein_rpc::response::{Held, LeaseRecord};
 
 /// The part of a session that only clients of release 0.5 or later use.
 #[derive(Debug, Default)]
@@ -26,12 +26,23 @@ pub(super) struct Program {
     pub(super) acknowledges: bool,
     /// On the clock of leases: when the work must stop under the first renewal since the client's last byte.
     silent_until: Option<u64>,
+    /// The same under the last renewal.
+    renewed_until: u64,
 }
 
 impl Program {
     /// Any byte counts, because an `ack` may have to wait behind another request.
     pub(super) fn on_data(&mut self) {
         self.silent_until = None;
+    }
+
+    /// Takes note of a renewal, and returns whether the client has ignored the earlier ones for too long.
+    fn is_stopped(&mut self, held: &Held) -> bool {
+        // A renewal that comes too late may follow a stall of this agent, which then has not read the client's answer yet.
+        if std::mem::replace(&mut self.renewed_until, held.stop) <= held.clock {
+            self.silent_until = None;
+        }
+        self.acknowledges && *self.silent_until.get_or_insert(held.stop) <= held.clock
     }
 
     /// These requests wait for other hosts, and the program's view must not freeze meanwhile.
@@ -74,8 +85,7 @@ impl Rpc {
     pub(super) fn put_lease(&mut self, conn: u64, seq: u64, record: LeaseRecord, cx: &mut Cx<'_>) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         if let LeaseRecord::Held(held) = &record
-            && session.program.acknowledges
-            && *session.program.silent_until.get_or_insert(held.stop) <= held.clock
+            && session.program.is_stopped(held)
         {
             return self.close_with_reason(
                 conn,
@@ -122,5 +132,26 @@ fn word(stale: Option<StaleReason>) -> &'static str {
             state::JOINING
         }
         Some(_) => state::PARTITIONED,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The first of these renewals at which a silent client counts as stopped. Each lets it work for 3 more seconds.
+    fn stopped_at(renewals: &[u64]) -> Option<u64> {
+        let mut program = Program { acknowledges: true, ..Program::default() };
+        renewals
+            .iter()
+            .copied()
+            .find(|&clock| program.is_stopped(&Held { clock, stop: clock + 3, ..Held::default() }))
+    }
+
+    #[test]
+    fn client_is_not_blamed_for_a_stall_of_the_agent() {
+        assert_eq!(stopped_at(&[1, 2, 3, 4, 5]), Some(4));
+        assert_eq!(stopped_at(&[1, 9]), None);
+        assert_eq!(stopped_at(&[1, 9, 10, 11, 12, 13]), Some(12));
     }
 }
