@@ -77,6 +77,10 @@ impl Client {
 
     /// Waits until exactly these containers answer new requests, and returns the requests lost since the last call.
     pub(crate) fn served_by(&self, names: &[&str]) -> Vec<String> {
+        self.answers_until(names).into_iter().filter_map(Result::err).collect()
+    }
+
+    fn answers_until(&self, names: &[&str]) -> Vec<Result<String, String>> {
         let enough = self.answers().len() + 2 * names.len() + 1;
         let wanted: BTreeSet<&str> = names.iter().copied().collect();
         let is_so = || {
@@ -86,12 +90,17 @@ impl Client {
                 && last.map(|one| one.as_deref().unwrap_or("")).collect::<BTreeSet<_>>() == wanted
         };
         wait_until(&format!("{names:?} answer"), is_so, || format!("{:?}", self.answers()));
-        self.answers.lock().expect("no holder panics").drain(..).filter_map(Result::err).collect()
+        std::mem::take(&mut self.answers.lock().expect("no holder panics"))
     }
 
     #[track_caller]
     pub(crate) fn loses_nothing(&self, names: &[&str]) {
-        assert_eq!(self.served_by(names), [""; 0], "requests were lost");
+        let answers = self.answers_until(names);
+        if let Some(first) = answers.iter().position(Result::is_err) {
+            let lost = answers.iter().filter(|answer| answer.is_err()).count();
+            let around = &answers[first.saturating_sub(6)..answers.len().min(first + 7)];
+            panic!("{lost} of {} requests were lost, from number {first} on: {around:?}", answers.len());
+        }
     }
 }
 

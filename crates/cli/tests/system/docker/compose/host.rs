@@ -34,7 +34,7 @@ impl Host {
         let (name, dir) = (format!("{}-{number}", images.name), TempDir::new("compose"));
         docker_output(&["network", "create", &name]);
         let ip = docker_output(&["network", "inspect", "--format={{(index .IPAM.Config 0).Gateway}}", &name]);
-        for directory in ["srv/shop", "srv/villein", "etc", "cli-plugins", "bin"] {
+        for directory in ["srv/shop", "srv/villein", "etc", "cli-plugins", "bin", "tls"] {
             fs::create_dir_all(dir.path(directory)).expect("the directory is writable");
         }
         symlink(compose, dir.path("cli-plugins/docker-compose")).expect("the directory is writable");
@@ -45,6 +45,7 @@ impl Host {
             assert!(GUIDE.contains(text), "the guide and the example {file} differ");
             host.write(file, &host.localized(text, number, &images.name));
         }
+        host.create_default_certificate();
         let cluster = json!({
             "node_name": host.name, "encrypt_key": "MDEyMzQ1Njc4OWFiY2RlZg==", "rpc_addr": format!("127.54.{number}.1:7373"), "failure_after": "3m",
         });
@@ -61,6 +62,19 @@ impl Host {
         host
     }
 
+    /// The guide advises one for a busy host. Without it, Traefik generates a key before it applies a drain.
+    fn create_default_certificate(&self) {
+        let files = json!({"certFile": "/tls/default.crt", "keyFile": "/tls/default.key"});
+        self.write(
+            "tls/tls.yml",
+            &json!({"tls": {"stores": {"default": {"defaultCertificate": files}}}}).to_string(),
+        );
+        self.exits(
+            0,
+            "cd ../../tls && openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=default -keyout default.key -out default.crt",
+        );
+    }
+
     /// Replaces what several hosts on one machine cannot share, and the images.
     fn localized(&self, text: &str, number: u8, images: &str) -> String {
         let mut text = text.to_owned();
@@ -72,6 +86,8 @@ impl Host {
             ("Host(`shop.example.com`)", "PathPrefix(`/`)"),
             ("80:80", &format!("{}:80", front(number))),
             ("5432:5432", "5432:80"),
+            ("catalog:ro]", &format!("catalog:ro, {}:/tls:ro]", self.path("tls"))),
+            ("watch=true\n", "watch=true\n      - --providers.file.filename=/tls/tls.yml\n"),
             ("172.17.0.1", &self.ip),
             ("127.0.0.1", &format!("127.54.{number}.1")),
             (r#""docker": true"#, r#""docker": "/var/run/docker.sock""#),
