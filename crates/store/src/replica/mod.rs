@@ -1,9 +1,9 @@
 //! One replica: opens its log, and gives the engine its ticks and its agent's messages.
 //!
-//! `peers` exchanges packets with other replicas, `ready` carries out what the engine decides, `writes` orders the disk's work,
-//! and `status` reports to the agent. `election` times elections, and `fitness` ends the term of a leader that is half broken.
-//! `clients` and `relay` carry the questions of agents, `currency` says whether a follower keeps up, `upgrade` raises the log's
-//! version, `comparison` finds replicas that differ, and `observer` those that lag.
+//! `peers` exchanges packets with other replicas, `repeats` paces long ones, `ready` carries out what the engine decides, `writes`
+//! orders the disk's work, and `status` reports to the agent. `election` times elections, and `fitness` ends the term of a leader
+//! that is half broken. `clients` and `relay` carry the questions of agents, `currency` says whether a follower keeps up, `upgrade`
+//! raises the log's version, `comparison` finds replicas that differ, and `observer` those that lag.
 //!
 //! Invariant: a replica takes part in nothing until its ID is on its disk, and never uses a
 //! log under another ID than the one with which that log has voted.
@@ -17,6 +17,7 @@ mod observer;
 mod peers;
 mod ready;
 mod relay;
+mod repeats;
 mod status;
 mod unowned;
 mod upgrade;
@@ -28,6 +29,7 @@ use self::election::{ELECTION, ElectionTimer};
 use self::fitness::{Fault, Fitness, TcpFailures};
 use self::observer::Observer;
 use self::relay::Relay;
+use self::repeats::Repeats;
 use self::unowned::Unowned;
 use self::writes::{Extent, Writes};
 use crate::file::{self, DiskOp, Header, Unreadable};
@@ -95,6 +97,7 @@ pub struct Replica {
     report_at: Instant,
     /// Hosts of replicas that this one's list does not have yet.
     senders: BTreeMap<ReplicaId, Text>,
+    repeats: Repeats,
     transfers: Transfers,
     keeps_entries_until: Instant,
     /// The state of the snapshot that the engine is deciding on.
@@ -163,6 +166,7 @@ impl Replica {
             reported: None,
             report_at: now,
             senders: BTreeMap::new(),
+            repeats: Repeats::default(),
             transfers: Transfers::default(),
             keeps_entries_until: now,
             offered: None,

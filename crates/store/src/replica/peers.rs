@@ -145,8 +145,12 @@ impl Replica {
             "votes, entries and acknowledgements wait until their term is synced"
         );
 
+        let is_append = message.msg_type == MessageType::MsgAppend;
+        if is_append && !self.repeats.admits(message, now) {
+            return;
+        }
         if let Some(packet) = Packet::of(message) {
-            self.send_packet(message.to, &packet, message.msg_type == MessageType::MsgAppend, out);
+            self.send_packet(message.to, &packet, is_append, out);
         } else if message.msg_type == MessageType::MsgSnapshot
             && message.term == self.node.raft.term
             && let Some(state) = &self.node.store().state
