@@ -102,11 +102,23 @@ impl Swim {
                 self.timers.cancel(Timer::Mismatch);
             }
             self.agreement = Agreement { is_confirmed: true, ..Agreement::default() };
-        } else if self.agreement.doubt.is_none() {
+        } else {
+            self.doubt(with, cx);
+        }
+    }
+
+    /// Plans a comparison, unless one is planned already.
+    pub(super) fn doubt(&mut self, with: Option<SocketAddr>, cx: &Cx<'_>) {
+        if self.agreement.doubt.is_none() && !self.profile.push_pull_interval.is_zero() {
             self.agreement.doubt = Some(Mismatch { with, view: cx.view });
             let patience = self.profile.gossip_interval.saturating_mul(2);
             self.timers.set(Timer::Mismatch, self.agreement.next.max(cx.now + patience));
         }
+    }
+
+    /// Whether this node has never had another one in its table, or has forgotten them all.
+    pub(super) fn knows_nobody(&self) -> bool {
+        self.table.len() <= 1
     }
 
     /// Handles a doubt, after new messages have had time to arrive.
@@ -119,7 +131,7 @@ impl Swim {
         *pause =
             pause.saturating_mul(2).max(self.profile.probe_interval).min(self.profile.push_pull_interval);
         *next = cx.now + *pause;
-        if view != cx.view && !has_waited {
+        if view != cx.view && !has_waited && !self.knows_nobody() {
             return;
         }
         // Most other nodes know what this node lacks.

@@ -267,7 +267,12 @@ impl Swim {
         if from.dialect == Dialect::Native && ping.source.addr.is_empty() && ping.source.port != 0 {
             self.rounds.hear(ping.source.port, cx.now);
         }
-        self.on_view(None, &ping.view, cx);
+        if self.knows_nobody() && from.dialect == Dialect::Native && !ping.node.is_empty() {
+            // This node has lost its state, and the prober, which knows its name, is of its cluster.
+            self.doubt(Some(from.addr), cx);
+        } else {
+            self.on_view(None, &ping.view, cx);
+        }
         self.scratch.clear();
         let locates = cx.coordinates.is_enabled();
         if locates {
