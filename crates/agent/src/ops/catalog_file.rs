@@ -30,6 +30,8 @@ pub(crate) struct CatalogFile {
     /// When the file should be written, if it lacks a change, and the earliest time that its size allows.
     due: Option<Instant>,
     next_write: Instant,
+    /// Whether the next change is a drain that this agent confirms.
+    is_urgent: bool,
 }
 
 impl CatalogFile {
@@ -39,7 +41,7 @@ impl CatalogFile {
             // After a crash, a stream begins anew, but a handler must hear that an instance has gone.
             let has_handler =
                 cx.settings.dynamic.handlers.iter().any(|handler| handler.filter.names_services());
-            self.due.get_or_insert(if has_handler {
+            self.due.get_or_insert(if has_handler || self.is_urgent {
                 cx.clock.now
             } else {
                 cx.clock.now + CATALOG_WRITE_DELAY
@@ -61,6 +63,12 @@ impl CatalogFile {
             }
             _ => {}
         }
+    }
+
+    /// Stores a confirmed drain without the usual delay. After a crash, no other member may be left that knows of it.
+    pub(crate) fn hurry(&mut self, now: Instant) {
+        self.is_urgent = true;
+        self.due = self.due.map(|due| due.min(now));
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
@@ -94,6 +102,7 @@ impl CatalogFile {
         if self.due.take().is_none() || StateFile::Catalog.path(cx.settings).is_none() {
             return;
         }
+        self.is_urgent = false;
         let hosts = events.known().filter_map(|host| {
             let (name, list) = (&host.member.name, host.list()?);
             // The version must be that of these very instances.

@@ -147,7 +147,9 @@ impl Ops {
         self.local.handle(input, cx);
         self.departures.handle(input, cx);
         self.alerts.handle(input, &mut self.status, view_of!(self, features), cx);
-        self.drain.handle(input, &mut Parts { features, discovery: &mut self.discovery }, cx);
+        let mut parts =
+            Parts { features, discovery: &mut self.discovery, catalog_file: &mut self.catalog_file };
+        self.drain.handle(input, &mut parts, cx);
     }
 
     /// Gives a change of the view of services to the operations that follow it.

@@ -25,6 +25,7 @@ use crate::io::Conn;
 use crate::model::service::SERVICES;
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::Input;
+use crate::ops::catalog_file::CatalogFile;
 use crate::ops::discovery::Discovery;
 use villein_core::command::Reply;
 use villein_core::internal::catalog::Size;
@@ -46,6 +47,7 @@ pub(crate) struct DrainBarrier {
 pub(crate) struct Parts<'a> {
     pub(crate) features: &'a mut Features,
     pub(crate) discovery: &'a mut Discovery,
+    pub(crate) catalog_file: &'a mut CatalogFile,
 }
 
 /// Why a member has not applied a change yet.
@@ -140,7 +142,7 @@ impl Announcement {
 
     /// Why this agent has not followed yet; `None` if it has.
     fn blocker(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) -> Option<Blocker> {
-        let of_agent = self.agent_blocker(parts.features, cx);
+        let of_agent = self.agent_blocker(parts, cx);
         if self.known.is_none() {
             self.readers = ReaderWait::default();
             return of_agent.map(Blocker::Agent);
@@ -149,7 +151,8 @@ impl Announcement {
         of_agent.map(Blocker::Agent).or(of_readers.map(Blocker::Readers))
     }
 
-    fn agent_blocker(&mut self, features: &mut Features, cx: &mut Cx<'_>) -> Option<String> {
+    fn agent_blocker(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) -> Option<String> {
+        let Parts { features, catalog_file, .. } = parts;
         let member = cx.node.member(&self.node);
         // No list ever arrives in a catalog without room.
         let has_list =
@@ -161,6 +164,9 @@ impl Announcement {
         let known = *self.known.get_or_insert_with(|| {
             features.handle(dns::Input::Refresh, cx);
             features.handle(files::Input::Hurry(&member), cx);
+            if self.version > 0 {
+                catalog_file.hurry(cx.clock.now);
+            }
             cx.changes()
         });
         let blocker = features
