@@ -91,6 +91,17 @@ fn lost_quorum_gives_one_message_with_or_without_other_hosts() {
 }
 
 #[test]
+fn last_host_blames_no_further_one_and_ends_no_earlier_failure() {
+    let cluster = &mut site(3, &settings());
+    kill(cluster, 2);
+    assert_eq!(soon(cluster), ["n1: began failed n3"]);
+    kill(cluster, 1);
+    assert_eq!(soon(cluster), ["n1: began quorum cluster, began contact n1"]);
+    start(cluster, 2, &settings(), Some(1));
+    assert_eq!(soon(cluster), ["n1: ended quorum cluster, ended contact n1"]);
+}
+
+#[test]
 fn at_most_three_hosts_try_and_a_handler_that_works_is_not_repeated() {
     let mut settings = settings();
     settings["event_handlers"] = json!(["problem=notify-mail", "problem=notify-chat"]);

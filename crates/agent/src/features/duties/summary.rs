@@ -23,6 +23,8 @@ pub(crate) struct Summary {
     pub(crate) duties: Duties,
     /// Voters that have just started, and will vote within moments.
     pub(crate) starting_voters: BTreeSet<Text>,
+    /// The names that hosts offer as duties. Other leases are those of locks.
+    pub(crate) offered: BTreeSet<Text>,
     /// Duties without a holder that are in the middle of a normal failover.
     pub(crate) failing_over: BTreeSet<Text>,
     /// Duties that have a leader and have lost their last standby, with the hosts that cannot run them and their reasons.
@@ -44,7 +46,7 @@ pub(super) fn merged(
     let lists = || voters.iter().filter_map(|(_, known)| Some(known.as_ref().ok()?.list));
     // The list that most voters have is the one that counts.
     let list = lists().max_by_key(|list| lists().filter(|other| other == list).count());
-    let mut summary = Summary::default();
+    let mut summary = Summary { offered: offers.keys().cloned().collect(), ..Summary::default() };
     let mut leases: BTreeMap<Text, Vec<KnownLease>> =
         offers.keys().map(|name| (name.clone(), Vec::new())).collect();
     for (node, answer) in voters {

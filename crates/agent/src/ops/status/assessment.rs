@@ -27,6 +27,8 @@ pub(crate) struct Assessment {
     /// The members that have given no report; `None` if this agent knows only its own host.
     unheard: Option<BTreeSet<Text>>,
     own: Text,
+    /// Whether no other member is left that could confirm a failure.
+    is_alone: bool,
 }
 
 #[derive(Debug)]
@@ -75,6 +77,7 @@ impl Assessment {
             findings: problems.into_iter().zip(causes).map(finding).collect(),
             unheard,
             own: cx.node.name().into(),
+            is_alone: !cx.node.others_live(),
         }
     }
 
@@ -82,6 +85,7 @@ impl Assessment {
     pub(crate) fn covers(&self, host: &Text, kind: &str) -> bool {
         let is_seen_from_outside = [kind::FAILED, kind::FLAPPING, kind::SILENT, kind::VOTER].contains(&kind);
         match &self.unheard {
+            Some(unheard) if self.is_alone && kind == kind::FAILED => !unheard.contains(host),
             Some(unheard) => is_seen_from_outside || !unheard.contains(host),
             None => *host == self.own && !is_seen_from_outside && kind != kind::STANDBY,
         }

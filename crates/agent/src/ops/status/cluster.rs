@@ -4,7 +4,7 @@
 
 use super::report::{Gathered, is_there};
 use super::services::Services;
-use super::{duties, local};
+use super::{connectivity, duties, local};
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
 use crate::limits::{CLOCK_DIFFERENCE, FLAPPING};
@@ -85,6 +85,7 @@ fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Pla
     super::voters::complete(&mut found, &gathered.summary.duties.voters, cx);
     super::store::complete(&mut found, gathered, cx);
     found.extend(duties::flapping(view, cx));
+    connectivity::withhold_blame(&mut found, cx);
     found
 }
 

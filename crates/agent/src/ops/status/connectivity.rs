@@ -32,24 +32,27 @@ pub(crate) fn minority(cx: &Cx<'_>) -> Option<Problem> {
     let (alive, failed) = (cx.node.live_nodes(), cx.node.stats().failed);
     let what = format!("most members are marked as failed: {failed} failed, {alive} alive");
     let remedy = remedy::minority();
-    (cx.stale.is_none() && failed > alive)
+    (cx.stale.is_none() && failed > alive && cx.node.others_live())
         .then(|| Problem::new(Severity::Warning, kind::CONTACT, what, remedy))
 }
 
-/// The problem of an agent that has lost all others one by one. Nobody can confirm their failures, so it blames none of them.
-/// Its member list stays in use, or the last host of a site would keep sending traffic to the dead ones.
-pub(super) fn last_member(failed: &[Placed], cx: &Cx<'_>) -> Option<Problem> {
+/// On an agent that has lost all others one by one, replaces their failures with one problem of its own, because nobody can
+/// confirm them. Its member list stays in use, or the last host of a site would keep sending traffic to the dead ones.
+pub(super) fn withhold_blame(problems: &mut Vec<Placed>, cx: &Cx<'_>) {
+    let is_failure = |(_, problem): &Placed| problem.kind == kind::FAILED;
+    let failed = problems.iter().filter(|placed| is_failure(placed));
+    let mut names: Vec<_> = failed.map(|(name, _)| name.clone()).collect();
     // In a pair, the failure of the other host is believed. A new host may know only one of many, but has their addresses.
-    let is_pair = failed.len() == 1 && cx.settings.retry_join.len().max(cx.settings.start_join.len()) <= 2;
-    if cx.node.others_live() || failed.is_empty() || is_pair {
-        return None;
+    let is_pair = names.len() == 1 && cx.settings.retry_join.len().max(cx.settings.start_join.len()) <= 2;
+    if cx.node.others_live() || names.is_empty() || is_pair {
+        return;
     }
-    let mut names: Vec<_> = failed.iter().map(|(name, _)| name.clone()).collect();
     names.sort();
     let why = format!("either this host is partitioned, or {} failed", listed(&names));
     let problem =
         Problem::new(Severity::Critical, kind::CONTACT, "reaches no other member", remedy::minority());
-    Some(problem.because(&why))
+    problems.retain(|placed| !is_failure(placed));
+    problems.push((cx.node.name().into(), problem.because(&why)));
 }
 
 /// Why this agent is without its cluster, as exactly as that is known, and the remedy.

@@ -15,7 +15,7 @@ use villein_core::time::Duration;
 use villein_rpc::response::{Duty, StatusItem, VoterState};
 
 pub(super) fn problems(
-    Summary { duties, starting_voters, failing_over, without_standby, foreign_holders }: &Summary,
+    Summary { duties, starting_voters, offered, failing_over, without_standby, foreign_holders }: &Summary,
     view: View<'_>,
     cx: &Cx<'_>,
 ) -> Vec<Placed> {
@@ -45,10 +45,12 @@ pub(super) fn problems(
         found.push((host.clone(), problem.of(name.to_string())));
     }
     for Duty { name, holders, why, stuck: hosts, .. } in &duties.leases {
-        let is_expected = (failing_over.contains(name) || is_passing) && !is_overdue(name, view, cx);
-        if holders.is_empty() && !is_expected && !duties.voters.is_empty() {
-            let finding = Problem::new(Severity::Critical, kind::NO_HOLDER, "no leader", remedy::no_leader());
-            found.push((own(), finding.of(name.to_string()).because(&why.to_string())));
+        if holders.is_empty() && !duties.voters.is_empty() {
+            let is_electing = failing_over.contains(name) || is_passing;
+            let problem = vacancy(name, is_electing, offered.contains(name), view, cx);
+            found.extend(
+                problem.map(|problem| (own(), problem.of(name.to_string()).because(&why.to_string()))),
+            );
         }
         found.extend(
             hosts.iter().map(|host| (host.node.clone(), stuck(&name.to_string(), &host.why.to_string()))),
@@ -70,16 +72,26 @@ pub(super) fn problems(
     found
 }
 
-/// Whether the last term of a duty has ended longer ago than any failover takes.
-fn is_overdue(duty: &Text, view: View<'_>, cx: &Cx<'_>) -> bool {
+/// The problem of a lease without a holder. A failover is none, unless it has taken longer than any should.
+fn vacancy(name: &Text, is_electing: bool, is_duty: bool, view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
     let slots = view.features.duties.report().terms().slots().filter_map(<[_]>::last);
-    let vacancies = slots.filter(|term| term.id.duty == *duty).map(|term| match &term.end {
+    let vacancies = slots.filter(|term| term.id.duty == *name).map(|term| match &term.end {
         Some(end) => {
             u64::try_from(cx.clock.unix_seconds.saturating_sub(end.at)).ok().map(Duration::from_secs)
         }
         None => cx.node.gone_for(&term.node),
     });
-    vacancies.min().flatten() > Some(DUTY_VACANT + cx.voters.lease_time * 2)
+    let shortest = vacancies.min();
+    let (severity, what) =
+        if !is_electing || shortest.flatten() > Some(DUTY_VACANT + cx.voters.lease_time * 2) {
+            (Severity::Critical, "no leader")
+        } else if is_duty && shortest.is_none() {
+            // Without an earlier term, nothing shows for how long the duty has not run.
+            (Severity::Warning, "no leader yet")
+        } else {
+            return None;
+        };
+    Some(Problem::new(severity, kind::NO_HOLDER, what, remedy::no_leader()))
 }
 
 /// On the only voter: the duties whose standbys would be useless without it.

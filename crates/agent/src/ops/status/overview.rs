@@ -3,7 +3,7 @@
 use super::history::History;
 use super::report::{Gathered, is_there};
 use super::services::{Service, Services};
-use super::{causes, connectivity, store, title};
+use super::{causes, store, title};
 use crate::cx::Cx;
 use crate::limits::{FAILED_APART, FAILED_TOGETHER, HISTORY_SHOWN, HISTORY_TOGETHER};
 use crate::model::contact::StaleReason;
@@ -42,7 +42,7 @@ pub(super) fn of_cluster(
         findings.into_iter().partition(|(_, finding)| finding.kind == kind::FAILED);
     let (faults, notes): (Vec<_>, Vec<_>) =
         folded(others).into_iter().partition(|(_, finding)| finding.is_fault());
-    let mut lines = of_unreachable(failed, &hosts, cx);
+    let mut lines = of_failed(failed, &hosts);
     lines.extend(faults.into_iter().map(|(hosts, finding)| line(hosts, &finding)));
     // Causes come first, and then what users notice.
     let is_critical = |line: &StatusFault| line.weight == Severity::Critical.word();
@@ -169,14 +169,6 @@ pub(super) fn line(hosts: Vec<Text>, finding: &Problem) -> StatusFault {
         why: finding.why.as_str().into(),
         remedy,
         hosts,
-    }
-}
-
-/// Lines for the hosts that are marked as failed, or one for this host if the fault may be its own.
-fn of_unreachable(failed: Vec<Placed>, hosts: &[Member], cx: &Cx<'_>) -> Vec<StatusFault> {
-    match connectivity::last_member(&failed, cx) {
-        Some(problem) => vec![line(vec![cx.node.name().into()], &problem)],
-        None => of_failed(failed, hosts),
     }
 }
 
