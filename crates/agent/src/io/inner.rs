@@ -375,7 +375,7 @@ enum_table! {
         },
         /// Start the store's replica on this directory. No other one runs.
         StartReplica(#[serde(serialize_with = "raw_path")] &'a Path),
-        /// Send it a frame.
+        /// Send it whole frames.
         WriteReplica(Contents<'a>),
         /// End it.
         StopReplica,

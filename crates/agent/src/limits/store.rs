@@ -9,6 +9,9 @@ pub(crate) const STORE_PARTS_PACE: (usize, Duration) = (64, Duration::from_milli
 /// Time after an agent's last question for which its answer is kept. One that waits asks every second.
 pub(crate) const STORE_ANSWER_WANTED: Duration = Duration::from_millis(2500);
 
+/// Longest wait of a ping for another message to the replica. Its sender looks for another replica after twice that.
+pub(crate) const STORE_PING_DELAY: Duration = Duration::from_millis(100);
+
 /// Calls for longer messages that stay open in each direction, beside those with replicas and the slow ones.
 pub(crate) const STORE_CALLS: usize = 16;
 

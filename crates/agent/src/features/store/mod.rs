@@ -1,8 +1,9 @@
 //! Managed voters, keys and sessions: this host's part in the replicated log (store.md).
 //!
 //! [`Link`] decides. This feature gives it its file, its replica's process and the members. `transport` carries its messages,
-//! `requests` serves operators, `margin` a host that is to go, and `describe` makes their sentences. `keys` serves clients, within their
-//! `allowances` and the `reserve`; `audit` logs their changes, and `reach` notes their failures. Others read `cx.voters`.
+//! `feed` those for the replica, `requests` serves operators, `margin` a host that is to go, and `describe` makes their sentences.
+//! `keys` serves clients, within their `allowances` and the `reserve`; `audit` logs their changes, and `reach` notes their failures.
+//! Others read `cx.voters`.
 //!
 //! Invariant: until the file is read, the voters are unknown, so a host with a store never votes under `lease_voters`.
 
@@ -11,6 +12,7 @@ mod audit;
 mod channels;
 mod describe;
 mod expelled;
+mod feed;
 mod kept_logs;
 mod keys;
 mod mailbox;
@@ -20,6 +22,7 @@ mod requests;
 mod reserve;
 mod transport;
 
+use self::feed::Feed;
 use self::kept_logs::KeptLogs;
 use self::keys::Clients;
 pub(crate) use self::margin::warning as margin_warning;
@@ -106,6 +109,7 @@ pub(crate) struct Store {
     lease_status: LeaseStatus,
     is_drained: bool,
     transport: Transport,
+    feed: Feed,
     frames: Frames,
     requests: Requests,
     clients: Clients,
@@ -186,6 +190,7 @@ impl Store {
             lease_status: LeaseStatus::default(),
             is_drained: false,
             transport: Transport::default(),
+            feed: Feed::default(),
             frames: Frames::default(),
             requests: Requests::default(),
             clients: Clients::default(),
@@ -265,6 +270,7 @@ impl Store {
             self.link.as_deref().and_then(Link::deadline),
             self.unreadable.as_ref().map(|failed| failed.retry_at).filter(|at| *at != Instant::NEVER),
             self.transport.deadline(),
+            self.feed.deadline(),
             self.clients.deadline(),
             self.kept_logs.look_at,
             self.hosts_due,
@@ -374,6 +380,9 @@ impl Store {
         self.unseat_expelled(cx);
         self.search(cx);
         self.transport.on_tick(cx);
+        if let Some(frames) = self.feed.take_due(now) {
+            cx.out.write_replica(frames);
+        }
     }
 
     /// Keeps a leading replica informed of the members.
@@ -452,13 +461,17 @@ impl Store {
                     self.kept_logs.follow(link, cx);
                 }
                 Action::StartReplica(open) => {
-                    self.frames = Frames::default();
+                    (self.feed, self.frames) = Default::default();
                     self.hosts = None;
                     self.maintenance.clear();
                     cx.out.start_replica(cx.settings.state_file("store").unwrap_or_default());
                     cx.out.write_replica(frame(&open));
                 }
-                Action::ToReplica(message) => cx.out.write_replica(frame(&message)),
+                Action::ToReplica(message) => {
+                    if let Some(frames) = self.feed.push(&message, cx.clock.now) {
+                        cx.out.write_replica(frames);
+                    }
+                }
                 Action::StopReplica => cx.out.stop_replica(),
                 Action::Done(number, outcome) => releases |= self.requests.finish(number, &outcome, link, cx),
                 Action::Note(note) => {

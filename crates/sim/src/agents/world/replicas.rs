@@ -44,7 +44,12 @@ impl<E: Environment> World<E> {
                     Some(Process { number: self.inputs, log, replica: None, tick: None, leads: false });
             }
             (Action::WriteReplica(bytes), &mut Some(Process { number, .. })) => {
-                self.on_replica_due(id, Due(number, Job::Frame(bytes.0.to_vec())));
+                let mut rest = bytes.0;
+                while let Some(length) = rest.first_chunk() {
+                    let frame;
+                    (frame, rest) = rest.split_at(length.len() + u32::from_le_bytes(*length) as usize);
+                    self.on_replica_due(id, Due(number, Job::Frame(frame.to_vec())));
+                }
             }
             _ => self.kill_replica(id),
         }
