@@ -172,7 +172,8 @@ impl Fitness {
 
         // One is enough: it may reach voters that this leader does not.
         let has_successor = self.successor(raft).is_some();
-        if self.is_disk_behind(now) && has_successor {
+        // Of two voters, the other one could neither be elected nor commit without this disk.
+        if self.is_disk_behind(now) && has_successor && is_quorum(raft, |id| id != raft.id) {
             return Some(Fault::Disk);
         }
         let test = self.test.as_mut()?;
