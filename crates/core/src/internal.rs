@@ -60,6 +60,11 @@ pub fn is_snapshot_behind(node: &Node) -> bool {
     node.serf.is_snapshot_behind()
 }
 
+/// Has the node sync its snapshot without the usual pause, so that what it knows now outlasts a power failure.
+pub fn hurry_snapshot(node: &mut Node, now: Instant) {
+    node.due = earliest([node.due, node.serf.hurry_snapshot(now)]);
+}
+
 /// Does what [`new_node`] does, for an application that has a [`Catalog`](catalog::Catalog). The node announces that, unless
 /// it speaks an older dialect.
 pub fn new_node_with_catalog(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {

@@ -48,7 +48,7 @@ pub struct Node {
     /// Set while the Serf layer rests, that is, until something is passed to it.
     rest: Option<Rest>,
     /// Time of the next deadline, as of the end of the last input.
-    due: Option<Instant>,
+    pub(crate) due: Option<Instant>,
     /// Time at which a packet of another node was last understood.
     heard: Option<Instant>,
     /// Whether the last datagram has come unencrypted, although this node has keys.

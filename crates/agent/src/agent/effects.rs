@@ -49,6 +49,9 @@ impl Agent {
                 Effect::WithdrawInstances => {
                     self.drive_catalog(catalog::Input::Withdraw { unix_seconds }, out);
                 }
+                Effect::HurrySnapshot => {
+                    villein_core::internal::hurry_snapshot(&mut self.node, self.clock.now)
+                }
                 Effect::Voters(voters) => self.on_voters(*voters, out),
                 Effect::AskStore(client, request) => self.send(store::Input::Kv(client, request), out),
                 Effect::StoreAnswered(KvClient::Api(id), answer) => {

@@ -56,6 +56,8 @@ pub(crate) enum Effect {
     PublishInstances(List),
     /// The instances that other hosts know of this one have ended with the previous boot.
     WithdrawInstances,
+    /// What the node knows of its members must outlast a power failure.
+    HurrySnapshot,
     /// These are the voters now.
     Voters(Box<Voters>),
     /// Replace the client's request for keys or sessions.

@@ -274,8 +274,13 @@ impl SnapshotWriter {
     /// Records a command of the operator, who may kill the agent or cut the power next.
     fn record_at_once(&mut self, record: Record, cx: &mut Cx<'_>) {
         self.record(record, cx);
-        self.flush_at = self.flush_at.map(|_| cx.now);
-        (self.sync_at, self.synced) = (self.sync_at.map(|_| cx.now), None);
+        self.hurry(cx.now);
+    }
+
+    /// Has all that is recorded written and synced at the next tick.
+    fn hurry(&mut self, now: Instant) {
+        self.flush_at = self.flush_at.map(|_| now);
+        (self.sync_at, self.synced) = (self.sync_at.map(|_| now), None);
     }
 
     /// Records that this node leaves. From now on the file is that of a node that no longer knows the cluster, unless
@@ -412,6 +417,12 @@ impl SnapshotWriter {
 impl Serf {
     pub(crate) fn is_snapshot_behind(&self) -> bool {
         self.snapshot.rewrite
+    }
+
+    /// Returns the time of the next write.
+    pub(crate) fn hurry_snapshot(&mut self, now: Instant) -> Option<Instant> {
+        self.snapshot.hurry(now);
+        self.snapshot.deadline()
     }
 
     pub(super) fn record_delivered(&mut self, now: Instant) {

@@ -17,6 +17,7 @@ use self::barrier::Barrier;
 use self::readers::ReaderWait;
 use self::responder::Responder;
 use crate::cx::Cx;
+use crate::cx::effect::Effect;
 use crate::cx::request::RequestId;
 use crate::features::Features;
 use crate::features::dns;
@@ -164,8 +165,12 @@ impl Announcement {
         let known = *self.known.get_or_insert_with(|| {
             features.handle(dns::Input::Refresh, cx);
             features.handle(files::Input::Hurry(&member), cx);
+            // After a crash, this agent makes its files from what it has stored until it has synced with another.
             if self.version > 0 {
                 catalog_file.hurry(cx.clock.now);
+            }
+            if features.files.report().has_files() {
+                cx.emit(Effect::HurrySnapshot);
             }
             cx.changes()
         });
