@@ -10,6 +10,7 @@ use villein_rpc::framing::{Limits, Objects};
 use villein_rpc::internal::{AnyRequest, ChangeVoters, Voters, VotersChanged};
 use villein_rpc::request::{Doctor, ForceLeave, Key, StatusOf};
 use villein_rpc::response::{Finding, FromReply, KeyReport, ResponseHeader, Status};
+use villein_sim::network::HostId;
 
 pub(crate) const CLIENT: u64 = 1;
 const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
@@ -260,6 +261,15 @@ fn test_of_a_firewalled_host_does_not_spread_to_those_that_relay_it() {
     ask_on::<Vec<Finding>>(cluster, (0, CLIENT), &request).expect("all may ask");
     cluster.pass(seconds(20));
     assert_eq!((1..5).find(|at| cluster.log_since(*at, 0).contains("Remedy")), None);
+}
+
+#[test]
+fn doctor_takes_a_late_answer_for_no_firewall() {
+    let cluster = &mut cluster(&vec![json!({}); 4]);
+    cluster.freeze(HostId(3), Duration::from_millis(800));
+    let request = AnyRequest::Doctor(Doctor { nodes: vec!["n4".into()] });
+    let findings: Vec<Finding> = ask_on(cluster, (0, CLIENT), &request).expect("all may ask");
+    assert!(findings.iter().all(|finding| finding.weight == "note"), "{findings:?}");
 }
 
 #[test]

@@ -306,7 +306,9 @@ impl Doctor {
 
     /// Begins with what another agent asks for. Without a call, the answer is a datagram.
     fn visit(&mut self, call: Option<StreamId>, question: &Examine<'_>, cx: &mut Cx<'_>) {
-        if call.is_none() && self.visits.contains_key(&question.test) {
+        // If the answer is late, the question comes again by other ways. It must still take the direct one, which shows that TCP works.
+        if self.visits.get(&question.test).is_some_and(|visit| call.is_none() || visit.call.is_some()) {
+            call.inspect(|call| cx.hang_up(*call));
             return;
         }
         let asker = cx.node.members().find(|member| *member.name == *question.from);

@@ -111,6 +111,7 @@ impl Test {
             CallNews::Heard { body, .. } => {
                 if let Some(PeerMessage::Examined(answer)) = PeerMessage::decode(body) {
                     self.answer.get_or_insert(answer);
+                    self.unconnected.take_if(|_| self.calls.first() == Some(&call));
                 }
                 cx.hang_up(call);
             }
@@ -171,7 +172,7 @@ impl Test {
 #[derive(Debug)]
 pub(super) struct Visit {
     /// Call in which the answer is given.
-    call: Option<StreamId>,
+    pub(super) call: Option<StreamId>,
     began: Instant,
     packets: Packets,
     /// Call that shows whether a connection can be made to the agent that asks.
