@@ -46,7 +46,7 @@ impl Agent {
         if change.is_bad_news() {
             self.send(files::Input::BadNews, out);
         }
-        self.ops.on_change(&change, self.clock);
+        self.ops.on_change(&change, **name == *self.node.name(), self.clock);
     }
 
     /// The new state of a host. One that has a list returns to service only when it has confirmed that list.

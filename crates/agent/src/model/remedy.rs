@@ -89,6 +89,7 @@ remedies! {
     // Addresses and joining
     busy_port() = "stop the process that is using the port ('ss -lntup' names it), bring the address up, or configure another one";
     lost_address() = "see 'ip address'; if the change is permanent, replace the old address in 'bind' and 'advertise', and run 'systemctl restart villein'";
+    rejoining() = "wait some seconds, and run 'villein status' again";
     minority() = "run 'villein status' on one of those hosts; if it is up, this host is in a minority partition";
     not_joined(address) = "run 'villein join {address}' to see the error; this host needs the cluster's label and its current key, from a new join token or a member's keyring file";
     no_seed() = "set retry_join to the addresses of members, and run 'systemctl restart villein'";

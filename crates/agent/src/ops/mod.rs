@@ -153,12 +153,15 @@ impl Ops {
     }
 
     /// Gives a change of the view of services to the operations that follow it.
-    pub(crate) fn on_change(&mut self, change: &Change<'_>, clock: Clock) {
+    pub(crate) fn on_change(&mut self, change: &Change<'_>, is_own: bool, clock: Clock) {
         self.service_events.on_change(change);
         self.discovery.index.on_change(change, clock.unix_seconds);
         // What an agent loads at its start has not changed then.
         if self.service_events.is_ready() {
             self.history.on_change(change, clock.now);
+        } else if is_own {
+            // Departures usually come from the events, but an agent that has not joined has none for its own list.
+            change.gone().for_each(|instance| self.departures.on_gone(instance.service().0, clock.now));
         }
     }
 

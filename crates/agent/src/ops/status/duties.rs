@@ -14,11 +14,8 @@ use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::response::{Duty, StatusItem, VoterState};
 
-pub(super) fn problems(
-    Summary { duties, starting_voters, offered, failing_over, without_standby, foreign_holders }: &Summary,
-    view: View<'_>,
-    cx: &Cx<'_>,
-) -> Vec<Placed> {
+pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
+    let Summary { duties, starting_voters, without_standby, foreign_holders, .. } = summary;
     let mut found = Vec::new();
     let is_starting = |voter: &VoterState| {
         starting_voters.contains(&voter.node) || cx.node.absence(&voter.node) == Some(Absence::Restarting)
@@ -46,8 +43,7 @@ pub(super) fn problems(
     }
     for Duty { name, holders, why, stuck: hosts, .. } in &duties.leases {
         if holders.is_empty() && !duties.voters.is_empty() {
-            let is_electing = failing_over.contains(name) || is_passing;
-            let problem = vacancy(name, is_electing, offered.contains(name), view, cx);
+            let problem = vacancy(name, summary, is_passing, view, cx);
             found.extend(
                 problem.map(|problem| (own(), problem.of(name.to_string()).because(&why.to_string()))),
             );
@@ -72,8 +68,9 @@ pub(super) fn problems(
     found
 }
 
-/// The problem of a lease without a holder. A failover is none, unless it has taken longer than any should.
-fn vacancy(name: &Text, is_electing: bool, is_duty: bool, view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
+/// The problem of a lease without a holder. A failover is none, unless it has taken longer than any should. `is_passing` says
+/// whether the quorum only lacks voters that are starting.
+fn vacancy(name: &Text, summary: &Summary, is_passing: bool, view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
     let slots = view.features.duties.report().terms().slots().filter_map(<[_]>::last);
     let vacancies = slots.filter(|term| term.id.duty == *name).map(|term| match &term.end {
         Some(end) => {
@@ -82,15 +79,20 @@ fn vacancy(name: &Text, is_electing: bool, is_duty: bool, view: View<'_>, cx: &C
         None => cx.node.gone_for(&term.node),
     });
     let shortest = vacancies.min();
-    let (severity, what) =
-        if !is_electing || shortest.flatten() > Some(DUTY_VACANT + cx.voters.lease_time * 2) {
-            (Severity::Critical, "no leader")
-        } else if is_duty && shortest.is_none() {
-            // Without an earlier term, nothing shows for how long the duty has not run.
-            (Severity::Warning, "no leader yet")
-        } else {
-            return None;
-        };
+    let is_overdue = shortest.flatten() > Some(DUTY_VACANT + cx.voters.lease_time * 2);
+    // A leader goes on while agents are restarted, but hardly while voters boot. Otherwise only a term's end shows a failover.
+    let is_unconfirmed = if is_passing {
+        shortest.is_none() || !summary.starting_voters.is_empty()
+    } else {
+        shortest.flatten().is_none()
+    };
+    let (severity, what) = if is_overdue || !(is_passing || summary.failing_over.contains(name)) {
+        (Severity::Critical, "no leader")
+    } else if is_unconfirmed && summary.offered.contains(name) {
+        (Severity::Warning, "no confirmed leader yet")
+    } else {
+        return None;
+    };
     Some(Problem::new(severity, kind::NO_HOLDER, what, remedy::no_leader()))
 }
 

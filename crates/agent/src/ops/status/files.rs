@@ -3,6 +3,7 @@
 use super::local::lasting;
 use crate::features::files::{FileReport, FileState, HoldReason, Wait};
 use crate::limits::{STEP_OVERDUE, VALUE_OUTAGE};
+use crate::model::contact::StaleReason;
 use crate::model::kv::describe;
 use crate::model::problem::{Problem, Severity, kind, listed};
 use crate::model::remedy::{self, Remedy, argument};
@@ -60,6 +61,10 @@ fn of_hold(file: &FileReport) -> Option<Problem> {
     match &file.state {
         Some(FileState::Held(reason @ HoldReason::TooFewMembers { .. })) => {
             Some(warning("not updated", remedy::too_few_members()).because(&reason.to_string()))
+        }
+        // The partition itself is no longer reported, but its effect is not over.
+        Some(FileState::Held(reason @ HoldReason::Stale(StaleReason::Rejoining))) => {
+            Some(warning("not updated", remedy::rejoining()).because(&reason.to_string()))
         }
         Some(FileState::Held(reason @ HoldReason::NoValues(_))) => {
             let problem =
