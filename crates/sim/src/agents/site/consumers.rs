@@ -160,9 +160,10 @@ impl SiteWorld<'_> {
                 ),
             );
         }
+        let run = self.hosts[id.index()].run.number;
         let host = &mut *self.hosts[id.index()];
         if let Some(states) = &http {
-            host.watcher.on_list(states);
+            host.watcher.on_list(run, states);
         }
         (host.answers.dns, host.answers.http, host.answers.has_consul) = (dns, http, has_consul);
     }

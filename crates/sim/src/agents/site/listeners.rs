@@ -49,6 +49,8 @@ pub(in crate::agents) struct Watcher {
     pub(super) run: u64,
     /// Whether it has yet to fetch `/v1/services`.
     pub(super) needs_list: bool,
+    /// Whether that run has sent it a record. Only then does the stream cover what follows a list of that run.
+    is_streaming: bool,
     last_id: Option<String>,
     /// The beginning of a line.
     partial: Vec<u8>,
@@ -124,8 +126,8 @@ impl Folded {
 
 impl Watcher {
     /// `/v1/services` has answered.
-    pub(super) fn on_list(&mut self, states: &States) {
-        if std::mem::take(&mut self.needs_list) {
+    pub(super) fn on_list(&mut self, run: u64, states: &States) {
+        if self.is_streaming && self.run == run && std::mem::take(&mut self.needs_list) {
             self.folded.services = states.clone();
         }
     }
@@ -133,7 +135,7 @@ impl Watcher {
     fn on_record(&mut self, record: &Value, agent: &Agent) {
         let text = |value: &Value, key: &str| value[key].as_str().unwrap_or_default().to_owned();
         let list = |key: &str| record[key].as_array().into_iter().flatten();
-        self.last_id = Some(text(record, "id"));
+        (self.last_id, self.is_streaming) = (Some(text(record, "id")), true);
         match &*text(record, "type") {
             "members" => (self.folded, self.needs_list) = (Folded::of(agent, States::new()), true),
             "service-change" => {
@@ -154,7 +156,7 @@ impl SiteWorld<'_> {
         let conn = Conn::Http(self.new_number());
         let watcher = &mut self.hosts[id.index()].watcher;
         watcher.partial.clear();
-        watcher.run = run;
+        (watcher.run, watcher.is_streaming) = (run, false);
         let since = watcher.last_id.as_ref().map(|id| format!("?since={id}")).unwrap_or_default();
         let request = format!("GET /v1/events{since} HTTP/1.0\r\nHost: localhost\r\n\r\n");
         self.deliver(id, Input::Conn { conn, event: ConnEvent::Accepted { from: LOCAL } }.into());
