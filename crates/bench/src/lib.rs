@@ -83,7 +83,7 @@ Usage: cargo xtask bench [SCENARIO ...] [OPTIONS]
   --villein PATH   Measure this binary instead of building one; can be repeated
   --consul PATH    The binary of Consul [default: consul in $PATH]
   --etcd PATH      The binary of etcd [default: etcd in $PATH]
-  --baseline PATH  An earlier release of Villein, for comparison in convergence and rpc
+  --baseline PATH  An earlier release of Villein, for comparison in convergence, rpc and watches
   --alone          Skip all comparisons with other programs
   --out DIR        Output directory for HTML reports, plots, JSON and profiles [default: target/bench]
 

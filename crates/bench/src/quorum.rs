@@ -39,15 +39,20 @@ pub(crate) struct Quorum {
 impl Quorum {
     /// Starts the voters in a new network.
     pub(crate) fn start(program: &Program) -> io::Result<Quorum> {
+        Quorum::among(program, SERVERS)
+    }
+
+    /// Starts so many agents, of which the first three vote. Only Villein may have more.
+    pub(crate) fn among(program: &Program, agents: usize) -> io::Result<Quorum> {
         let _network = Network::new();
         let directory = env::temp_dir().join(format!("villein-quorum-{}", std::process::id()));
         let mut quorum = Quorum { program: program.clone(), agents: Vec::new(), directory };
-        for voter in 0..SERVERS {
-            let command = command(program, voter, &quorum.directory.join(name(voter)))?;
+        for agent in 0..agents {
+            let command = command(program, agent, &quorum.directory.join(name(agent)))?;
             quorum.agents.push(Agent::start(&command).map_err(io::Error::other)?);
         }
         if is_villein(program) {
-            (0..SERVERS).try_for_each(|voter| wait_for(voter, "/v1/catalog/nodes", SERVERS))?;
+            (0..agents).try_for_each(|agent| wait_for(agent, "/v1/catalog/nodes", agents))?;
             quorum.villein(0, &["init"])?;
         }
         Ok(quorum)
@@ -205,6 +210,13 @@ impl Client {
         }
     }
 
+    /// The same with a read that needs no quorum.
+    pub(crate) fn begin_stale_watch(&mut self, key: &str) -> io::Result<()> {
+        let Client::Http(client) = self else { return Err(io::ErrorKind::Unsupported.into()) };
+        let index = client.get(&format!("/v1/kv/{key}?stale"))?.index;
+        client.send("GET", &format!("/v1/kv/{key}?raw&stale&index={index}"), "")
+    }
+
     /// Waits for a response, which must contain this text.
     pub(crate) fn receive(&mut self, expected: &str) -> io::Result<()> {
         let body = match self {
@@ -231,6 +243,7 @@ fn command(program: &Program, voter: usize, directory: &Path) -> io::Result<Comm
         config = villein_config(voter, directory, json!([]));
         (config["rpc_auth"], config["encrypt_key"]) = (TOKEN.into(), KEY.into());
         config["lease_voters"] = (0..SERVERS).map(name).collect();
+        config["voter"] = (voter < SERVERS).into();
         command.arg("agent");
     } else if program.name == "consul" {
         config = consul_config(voter, directory, json!([]));

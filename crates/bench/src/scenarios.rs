@@ -21,6 +21,7 @@ mod query;
 mod rpc;
 mod store;
 mod voters;
+mod watches;
 mod wire;
 
 use crate::cluster::Program;
@@ -81,6 +82,9 @@ scenarios! {
         handlers, "handler throughput, and whether a slow handler blocks anything";
         overload, "maximum event rate that reaches all agents, and behaviour above it";
         loss, "false positives and missed events under packet loss";
+    }
+    ["baseline"] {
+        watches, "CPU time of the voters while every host watches a key, compared with an earlier release";
     }
     ["consul"] {
         consul, "latency, throughput and cost of the Consul API, compared with Consul";
