@@ -73,9 +73,9 @@ impl From<bool> for Verdict {
 }
 
 /// Ten seeds whose runs must not have changed, 200 worlds with faults, 500 with leases, 500 with managed voters,
-/// 300 with whole agents, their planted bugs, 200 with an operator, a rolling deployment, a fleet of 300, and a
-/// thousand nodes that join at once.
-const SIMULATIONS: [&[&str]; 12] = [
+/// 300 with whole agents, their planted bugs, 200 with an operator, 200 without a quorum, a rolling deployment, a
+/// fleet of 300, and a thousand nodes that join at once.
+const SIMULATIONS: [&[&str]; 13] = [
     &["sim", "digests"],
     &["sim", "swarm", "--seeds=200"],
     &["sim", "leases", "--seeds=500"],
@@ -85,6 +85,7 @@ const SIMULATIONS: [&[&str]; 12] = [
     &["sim", "agents", "--seeds=30", "--store=lost"],
     &["sim", "agents", "--planted"],
     &["sim", "agents", "--operator", "--seeds=200"],
+    &["sim", "agents", "--elections", "--seeds=200"],
     &["sim", "agents", "--rollout=200", "--servers=20"],
     &["sim", "fleet", "--hosts=30,300"],
     &["sim", "bootstrap"],

@@ -12,6 +12,7 @@ const CLUSTER: &str = include_str!("../../dist/examples/tutorial/cluster.json");
 
 /// Number of hosts that share an address.
 pub(crate) const HOSTS: usize = 3;
+pub(crate) const PAIR: usize = 2;
 
 /// An HTTP health check, with the tutorial's interval and number of failures, and a duty's default timeout.
 const HEALTH: &str = "http://127.0.0.1:8404/health";
@@ -47,12 +48,23 @@ pub(crate) fn checked_duty(name: &str, addresses: &[String]) -> Value {
     json!({"name": name, "addresses": addresses, "check": HEALTH, "every": format!("{EVERY_SECONDS}s"), "failures": FAILURES})
 }
 
+/// The same for hosts that elect among themselves.
+pub(crate) fn duty_without_quorum(name: &str, address: &str) -> Value {
+    let mut duty = checked_duty(name, &[address.to_owned()]);
+    duty["quorum"] = false.into();
+    duty
+}
+
+/// A host of three voters, or of a pair if no duty needs a quorum.
 pub(crate) fn villein(number: usize, lease_time: Duration, duties: &[Value]) -> ConfigFile {
-    let seeds: Vec<String> = (0..HOSTS).map(hosts::address).collect();
+    let (size, voters) =
+        if duties.iter().all(|duty| duty["quorum"] == false) { (PAIR, 0) } else { (HOSTS, HOSTS) };
+    let voters: Vec<String> = (0..voters).map(|number| format!("host{number}")).collect();
+    let seeds: Vec<String> = (0..size).map(hosts::address).collect();
     let value = json!({
         "node_name": format!("host{number}"), "bind": hosts::address(number), "snapshot_path": "snapshot",
         "retry_join": seeds, "retry_interval": "1s", "rejoin_after_leave": true,
-        "lease_voters": ["host0", "host1", "host2"], "duties": duties,
+        "lease_voters": voters, "duties": duties,
         "lease_time": format!("{}ms", lease_time.as_millis()),
     });
     ("agent.json", value.to_string())

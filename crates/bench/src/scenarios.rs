@@ -17,6 +17,7 @@ mod instructions;
 mod join;
 mod loss;
 mod overload;
+mod pair;
 mod query;
 mod rpc;
 mod store;

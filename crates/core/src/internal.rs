@@ -155,6 +155,11 @@ pub mod catalog {
     pub use crate::catalog::*;
 }
 
+/// The election of a duty without a quorum.
+pub mod election {
+    pub use crate::election::*;
+}
+
 /// The voter list, and an agent's link to the replicated log.
 pub mod store {
     pub use crate::store::*;

@@ -58,6 +58,7 @@ pub mod config;
 pub mod coordinate;
 pub mod crypto;
 mod cx;
+mod election;
 #[doc(hidden)]
 pub mod excerpt;
 #[doc(hidden)]

@@ -340,6 +340,15 @@ pub const BALLOT_LEAP: u64 = 1 << 52;
 /// Voters about leases. More of them would make each lease slower, and not noticeably safer.
 pub const LEASE_VOTERS: usize = 7;
 
+/// Hosts whose adverts one election without a quorum follows: several times as many as agents let take part.
+pub(crate) const ELECTION_PEERS: usize = 64;
+
+/// Longest pause between a leader's adverts. Two leaders that meet find each other within 2 s, even if some are lost.
+pub(crate) const ADVERT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Time after which an advert with news is repeated, so that one lost packet does not delay a handover.
+pub(crate) const ADVERT_REPEAT: Duration = Duration::from_millis(50);
+
 /// Instances in the list of one host: more containers than a host usually runs.
 pub(crate) const HOST_INSTANCES: usize = 256;
 

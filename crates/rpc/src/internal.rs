@@ -14,7 +14,7 @@ use crate::client::{Client, RpcError};
 use crate::framing::{Decoder, FrameError};
 pub use crate::request::any::AnyRequest;
 use crate::request::{Heed, RequestHeader, StatusOf};
-use crate::response::{Finding, FromReply, Member, Reply, Stats, Status};
+use crate::response::{Duties, Duty, Finding, FromReply, Member, Reply, Stats, Status, VoterState};
 use crate::session::Session;
 use crate::table::records;
 use crate::text::Text;
@@ -106,6 +106,8 @@ replies! {
     Margin(Margin),
     /// Reply to `expel`.
     Expelled(Expelled),
+    /// Reply to `duties` if one of them needs no quorum.
+    DutyList(DutyList),
 }
 
 records! {
@@ -126,6 +128,16 @@ impl fmt::Debug for Token {
 
 records! {
     derive(Debug, Eq);
+
+    /// [`Duties`], with a field that released clients ignore.
+    pub struct DutyList {
+        /// See [`Duties::leases`].
+        pub leases: Vec<Duty> = "Leases",
+        /// See [`Duties::voters`].
+        pub voters: Vec<VoterState> = "Voters",
+        /// Names of the duties that have `"quorum": false`. Their holders have the number 0.
+        pub without_quorum: Vec<Text> = "WithoutQuorum",
+    }
 
     /// Body of `state`, and of its reply.
     pub struct AgentState {
@@ -460,6 +472,11 @@ pub fn subscribe(client: &mut Client, request: &AnyRequest) -> Result<u64, RpcEr
     client.subscribe(request)
 }
 
+/// Does what [`Client::duties`] does, with all fields of the reply.
+pub fn duties(client: &mut Client) -> Result<DutyList, RpcError> {
+    client.call_with_timeout(&AnyRequest::Duties)
+}
+
 /// Moves a duty, and waits until the agent reports the outcome. Agents before release 0.5 refuse, and close the connection.
 pub fn move_duty(client: &mut Client, request: MoveDuty) -> Result<Moved, RpcError> {
     client.call(&AnyRequest::MoveDuty(request), None)
@@ -468,6 +485,13 @@ pub fn move_duty(client: &mut Client, request: MoveDuty) -> Result<Moved, RpcErr
 /// Changes the voters, and waits until the agent reports the outcome.
 pub fn change_voters(client: &mut Client, request: ChangeVoters) -> Result<VotersChanged, RpcError> {
     client.call(&AnyRequest::ChangeVoters(request), None)
+}
+
+impl DutyList {
+    /// The released part, and [`without_quorum`](DutyList::without_quorum).
+    pub fn into_parts(self) -> (Duties, Vec<Text>) {
+        (Duties { leases: self.leases, voters: self.voters }, self.without_quorum)
+    }
 }
 
 impl From<Reply> for AnyReply {

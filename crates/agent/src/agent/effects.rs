@@ -8,10 +8,11 @@ use crate::cx::request::{KvClient, Response};
 use crate::cx::state_file::StateFiles;
 use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
 use crate::io::Outbox;
+use crate::model::service::check_state::CheckState;
 use crate::model::shutdown::Ending;
 use crate::ops;
 use villein_core::command::{Command, CommandId};
-use villein_core::internal::{catalog, replace_keyring, seal};
+use villein_core::internal::{catalog, hurry_snapshot, replace_keyring, seal};
 use villein_core::io as node_io;
 use villein_rpc::internal::Voters;
 
@@ -39,19 +40,15 @@ impl Agent {
                 Effect::Discovered(rules) => self.send(health::Input::Discovered(&rules), out),
                 Effect::Retired(markers) => self.send(health::Input::Retired(&markers), out),
                 Effect::HostChecks(rules) => self.send(health::Input::HostChecks(&rules), out),
-                Effect::CheckStates(states) => {
-                    self.send(instances::Input::CheckStates(&states), out);
-                    self.ops.discovery.index.on_checks(states, self.clock.unix_seconds);
-                }
+                Effect::CheckStates(states) => self.on_check_states(states, out),
                 Effect::PublishInstances(list) => {
                     self.drive_catalog(catalog::Input::Publish { list, unix_seconds }, out);
                 }
                 Effect::WithdrawInstances => {
                     self.drive_catalog(catalog::Input::Withdraw { unix_seconds }, out);
                 }
-                Effect::HurrySnapshot => {
-                    villein_core::internal::hurry_snapshot(&mut self.node, self.clock.now)
-                }
+                Effect::HurrySnapshot => hurry_snapshot(&mut self.node, self.clock.now),
+                Effect::DialSeeds => self.send(cluster::Input::DialSeeds, out),
                 Effect::Voters(voters) => self.on_voters(*voters, out),
                 Effect::AskStore(client, request) => self.send(store::Input::Kv(client, request), out),
                 Effect::StoreAnswered(KvClient::Api(id), answer) => {
@@ -87,6 +84,11 @@ impl Agent {
                 Effect::Transition(transition) => self.transition(transition, out),
             }
         }
+    }
+
+    fn on_check_states(&mut self, states: Vec<CheckState>, out: &mut Outbox) {
+        self.send(instances::Input::CheckStates(&states), out);
+        self.ops.discovery.index.on_checks(states, self.clock.unix_seconds);
     }
 
     fn on_store_inspected(&mut self, voters: Option<Box<Voters>>, out: &mut Outbox) {

@@ -4,7 +4,7 @@
 
 use super::Agent;
 use crate::api::http::records;
-use crate::features::{files, handlers};
+use crate::features::{duties, files, handlers};
 use crate::io::Outbox;
 use crate::model::service::changes::Change;
 use crate::model::service::{Health, Provider};
@@ -25,6 +25,9 @@ impl Agent {
     /// Follows an input of the catalog.
     pub(super) fn follow_lists(&mut self, out: &mut Outbox) {
         for name in self.catalog.take_changed() {
+            if self.features.duties.report().follows_list(&name, self.catalog.lists()) {
+                self.send(duties::Input::ListChanged(&name), out);
+            }
             let before = self.services.provider(&name).is_none().then(|| self.node.member(&name)).flatten();
             self.follow_host(&name, before, out);
         }

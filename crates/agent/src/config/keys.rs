@@ -414,7 +414,7 @@ macro_rules! table {
                     take_back: Flag { default: "false" },
                     /// Maximum number of hosts that hold the duty at once, up to 64
                     at_most: Positive { default: "1" },
-                    /// Health check that must pass for this host to acquire and keep the duty: a command, http://HOST:PORT/PATH or tcp://HOST:PORT; an empty HOST means this host
+                    /// Health check that must pass for this host to acquire and keep the duty: a command, http://HOST:PORT/PATH, the same with https, or tcp://HOST:PORT; an empty HOST means this host
                     check: Text {},
                     /// Command that fences the previous holder, which may be frozen; it must succeed before this host starts the duty
                     fence: Text {},
@@ -448,6 +448,16 @@ macro_rules! table {
                     may_fail: Flag { default: "false" },
                     /// Preempt a holder that has a lower priority once this host has been healthy for this long
                     take_back_after_ns: Duration { key: "take_back_after" },
+                }
+            }
+            since "0.6" {
+                "Duties": {
+                    /// Elect the leader by a quorum of voters; if false, the duty's own hosts elect it, so two are enough, but each side of a partition runs it
+                    quorum: Flag { default: "true" },
+                    /// Command that runs whenever this host becomes a standby, also after a boot; it must succeed before this host can lead
+                    standby: Text {},
+                    /// Accept any certificate in an HTTPS check
+                    tls_skip_verify: Flag { default: "false" },
                 }
             }
         }

@@ -285,6 +285,21 @@ impl Dynamic {
         })
     }
 
+    /// The duties of this host that need voters.
+    pub(crate) fn duties_with_quorum(&self) -> impl Iterator<Item = &DutyRule> {
+        self.duties.iter().filter(|duty| duty.needs_quorum)
+    }
+
+    /// Names of those that do not.
+    pub(crate) fn duties_without_quorum(&self) -> impl Iterator<Item = &Text> {
+        self.duties.iter().filter(|duty| !duty.needs_quorum).map(|duty| &duty.name)
+    }
+
+    /// Whether this host offers this duty with `"quorum": false`.
+    pub(crate) fn elects(&self, duty: &Text) -> bool {
+        self.duties_without_quorum().any(|name| name == duty)
+    }
+
     /// Names of the duties that this host offers.
     pub(crate) fn duty_names(&self) -> impl Iterator<Item = &Text> {
         self.duties.iter().map(|duty| &duty.name).filter(|name| !name.is_empty())

@@ -58,6 +58,8 @@ pub(crate) enum Effect {
     WithdrawInstances,
     /// What the node knows of its members must outlast a power failure.
     HurrySnapshot,
+    /// Contact the seeds now, because this host is about to take a duty without having heard its leader.
+    DialSeeds,
     /// These are the voters now.
     Voters(Box<Voters>),
     /// Replace the client's request for keys or sessions.

@@ -36,6 +36,7 @@ use crate::cx::request::{RequestId, Response};
 use crate::io::{Clock, Outbox};
 use crate::limits::ORDINARY_INTERVAL;
 use crate::model::contact::StaleReason;
+use crate::model::elections;
 use crate::model::leaders::Leaders;
 use crate::model::peer::PeerMessage;
 use crate::model::service::Services;
@@ -93,6 +94,13 @@ impl Cx<'_> {
     pub(crate) fn is_duty(&self, name: &[u8]) -> bool {
         self.settings.dynamic.duty_names().any(|duty| **duty == *name)
             || self.leaders.knows(name, self.clock.unix_seconds)
+    }
+
+    /// Whether it is certain that there is no lease to list or move.
+    pub(crate) fn lacks_leases(&self) -> bool {
+        self.voters.are_absent()
+            && self.settings.dynamic.duties_without_quorum().next().is_none()
+            && !elections::exist(self.lists)
     }
 
     /// Why the instances of services may be wrong. Files, DNS, HTTP and the Consul API all wait for this one condition.

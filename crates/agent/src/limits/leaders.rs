@@ -41,3 +41,21 @@ pub(crate) const DUTY_NAME_RESERVED: Duration = Duration::from_hours(24);
 
 /// Time without a leader, beside two lease times, after which a duty is no longer taken to be failing over.
 pub(crate) const DUTY_VACANT: Duration = Duration::from_secs(20);
+
+/// Hosts that take part in the election of a duty without a quorum. Each sends all others a few datagrams a second.
+pub(crate) const ELECTION_HOSTS: usize = 16;
+
+/// Interval at which a host that offers a duty with a quorum says so to those that offer it without one.
+pub(crate) const QUORUM_OFFER_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Time for which they remember that of a live member. One that is partitioned is marked as failed sooner.
+pub(crate) const QUORUM_OFFER_SILENCE: Duration = Duration::from_secs(30);
+
+/// Time for which two hosts must both have led to be reported. The answers of a fan-out are not of the same moment.
+pub(crate) const OVERLAP_REPORTED: Duration = Duration::from_secs(3);
+
+/// Time after which a guard that has not confirmed a renewal counts as hung.
+pub(crate) const GUARD_SILENCE: Duration = Duration::from_secs(5);
+
+/// Shortest time between two dials of failed members whose adverts arrive. In a one-way partition, all of them fail.
+pub(crate) const ELECTION_REJOIN_PAUSE: Duration = Duration::from_secs(5);

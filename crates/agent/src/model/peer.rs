@@ -10,6 +10,7 @@ use crate::model::outages::Outages;
 use crate::model::problem::Problem;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
+use villein_core::internal::election::Advert;
 use villein_core::text::Text;
 use villein_core::wire::native;
 
@@ -129,6 +130,11 @@ pub(crate) enum PeerMessage<'a> {
     Replacement(Progress, bool),
     /// The alerts of one notifying host, and in the answer those of the other. Only for members with the same handlers.
     Alerts(Box<Exchange>),
+    /// The state of a host in the election of a duty, in a datagram. Like the next one, only for members that offer that duty
+    /// without a quorum.
+    Advert { from: &'a [u8], duty: &'a [u8], advert: Advert },
+    /// This host offers the duty with a quorum, or has ceased to.
+    QuorumOffer { from: &'a [u8], duty: &'a [u8], is_withdrawn: bool },
 }
 
 /// A duty in the configuration of a host, or a lock that is stuck there.

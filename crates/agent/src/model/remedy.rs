@@ -90,6 +90,7 @@ remedies! {
     busy_port() = "stop the process that is using the port ('ss -lntup' names it), bring the address up, or configure another one";
     lost_address() = "see 'ip address'; if the change is permanent, replace the old address in 'bind' and 'advertise', and run 'systemctl restart villein'";
     rejoining() = "wait some seconds, and run 'villein status' again";
+    lost_tcp() = "run 'villein doctor' on that host to find the blocked direction, and 'villein status' on another one";
     minority() = "run 'villein status' on one of those hosts; if it is up, this host is in a minority partition";
     not_joined(address) = "run 'villein join {address}' to see the error; this host needs the cluster's label and its current key, from a new join token or a member's keyring file";
     no_seed() = "set retry_join to the addresses of members, and run 'systemctl restart villein'";
@@ -151,17 +152,22 @@ remedies! {
     // Duties
     no_leader() = "see 'villein duties', and 'journalctl -u villein' on the duty's hosts; they retry automatically, but a failed unit needs 'systemctl reset-failed'";
     no_standby() = "on a standby, run the duty's check by hand and read 'journalctl -u villein'; a failed unit needs 'systemctl reset-failed'; if the check can only pass on the leader, make it a leader_check or set may_fail";
+    no_elected_leader() = "see 'villein duties', and 'journalctl -u villein' on the duty's hosts; they need no voters, and retry automatically";
+    no_elected_standby() = "on a standby, run the duty's check by hand and read 'journalctl -u villein'; if it does not hear the leader, 'villein doctor' there tests the network";
+    mixed_quorum() = "give the duty the same value of quorum on all hosts, and run 'systemctl reload villein' there; keep the standbys drained until then";
+    several_leaders() = "run 'villein doctor' on one of them, and repair UDP between them; until then, 'villein drain' takes the duty off a host";
+    hung_guard() = "find its lock-guard processes with 'systemctl status villein', and send them SIGCONT; if that does not help, send them SIGKILL";
     blocked_duty() = "read the command's output with 'journalctl -u villein' on that host; it retries automatically";
     locked_duty() = "on that host, stop the lock command or the program that holds a lease with the duty's name, and give its lock another name; 'ss -xtp' shows the agent's clients";
     unhealthy_leader() = "run the duty's check by hand on the hosts that 'villein duties' lists; the duty moves to the first one that passes";
     flapping_duty(duty) = "run 'villein why {duty}' for the reasons; if a check is too strict, raise its 'failures' or 'timeout'; after a drill, run 'villein duties -dismiss={duty}'";
     move_history(duty) = "'villein why {duty}' shows the reasons";
     stuck_duty(duty) = "on that host, read the stop command's output with 'journalctl -u villein', or stop the job by hand and run 'villein duties -ended={duty}'";
-    address_conflict() = "on the host with that MAC address ('ip link'), stop keepalived or remove the address; if 'villein duties' lists this duty under two names, correct the misspelled one";
+    address_conflict() = "on the host with that MAC address ('ip link'), stop keepalived or remove the address; if 'villein duties' lists this duty under two names, correct the misspelled one; if the duty needs no quorum and that host offers it too, repair the network between the two";
 
     // Voters and the store
     no_voters() = "run 'villein init' once, on any host; or join a cluster that has had it; after a restore from a backup, run 'villein voters recover'";
-    missing_voter() = "start its agent, or add a host that can take its vote; 'villein voters' shows the progress";
+    missing_voter() = "start its agent, test the network to it with 'villein doctor', or add a host that can take its vote; 'villein voters' shows the progress";
     missing_static_voter() = "run Villein on that host, or correct lease_voters to names from 'villein members'; duties need a quorum of voters";
     lost_quorum(hosts) = "start the agents of {hosts}, or test the network to them with 'villein doctor'; if they are lost for good, run 'villein voters recover'";
     lost_static_quorum(hosts) = "start the agents of {hosts}, or test the network to them with 'villein doctor'; if they are lost for good, change lease_voters as docs/guides/voters.md describes";
@@ -171,7 +177,7 @@ remedies! {
     unreachable_store() = "on that host, run 'villein voters', and test the network with 'villein doctor'";
     unknown_voters() = "compare the addresses in 'villein members' on both hosts; if the token has this host's own address, set 'advertise' on the host that made it, and join with a new one";
     unfinished_change() = "see 'villein voters' for the host that it waits for, and check that host's disk and network; 'villein voters auto' lets the cluster choose others";
-    single_voter() = "have three hosts in service: end their drains, or add one with 'villein join -token-file=-', and run 'villein voters auto' if the voters are pinned; or set accept_single_voter on the voter, and run 'systemctl reload villein' there";
+    single_voter() = "have three hosts in service: end their drains, or add one with 'villein join -token-file=-', and run 'villein voters auto' if the voters are pinned; or give the duty \"quorum\": false, if it may run twice in a partition; or set accept_single_voter on the voter, and run 'systemctl reload villein' there";
     recovering() = "see 'villein voters'; if a host that it waits for is gone, run 'villein voters recover' again";
     stateless_voter() = "set snapshot_path, and run 'systemctl restart villein'";
     stateless_embedded_voter() = "call 'Builder::state_dir' in its program";

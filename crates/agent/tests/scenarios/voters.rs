@@ -10,7 +10,6 @@ use villein_rpc::framing::{Limits, Objects};
 use villein_rpc::internal::{AnyRequest, ChangeVoters, Voters, VotersChanged};
 use villein_rpc::request::{Doctor, ForceLeave, Key, StatusOf};
 use villein_rpc::response::{Finding, FromReply, KeyReport, ResponseHeader, Status};
-use villein_sim::network::HostId;
 
 pub(crate) const CLIENT: u64 = 1;
 const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
@@ -264,9 +263,24 @@ fn test_of_a_firewalled_host_does_not_spread_to_those_that_relay_it() {
 }
 
 #[test]
+fn host_without_tcp_blames_neither_the_quorum_nor_other_hosts() {
+    let cluster = &mut cluster(&vec![json!({"lease_voters": ["n1", "n2", "n3"]}); 4]);
+    cluster.pass(seconds(10));
+    for at in 0..3 {
+        cluster.hosts[at].is_firewalled = true;
+    }
+    let status: Status =
+        ask_on(cluster, (3, CLIENT), &AnyRequest::Status(StatusOf::default())).expect("all may ask");
+    let found: Vec<String> =
+        status.faults.iter().map(|fault| format!("{} {}", fault.kind, fault.hosts[0])).collect();
+    assert_eq!(found, ["contact n4"], "{status:?}");
+}
+
+#[test]
 fn doctor_takes_a_late_answer_for_no_firewall() {
     let cluster = &mut cluster(&vec![json!({}); 4]);
-    cluster.freeze(HostId(3), Duration::from_millis(800));
+    let slow = cluster.id(3);
+cluster.freeze(slow, Duration::from_millis(800));
     let request = AnyRequest::Doctor(Doctor { nodes: vec!["n4".into()] });
     let findings: Vec<Finding> = ask_on(cluster, (0, CLIENT), &request).expect("all may ask");
     assert!(findings.iter().all(|finding| finding.weight == "note"), "{findings:?}");

@@ -1,10 +1,11 @@
 //! Do floating addresses stay where they are while their hosts are overloaded?
 //!
-//! The same three hosts run HAProxy, keepalived, and Villein with a duty of one address and a duty of 26. All processes
+//! The same three hosts run HAProxy, and Villein with a duty of one address and a duty of 26. Two of them also run keepalived, and
+//! a duty without a quorum. All processes
 //! share this program's session, cgroup and CPU affinity with the busy ones, so only their nice level can protect them.
 
 use super::Run;
-use crate::balancers::{self, HOSTS};
+use crate::balancers::{self, HOSTS, PAIR};
 use crate::beat::{self, Interval};
 use crate::cluster::Program;
 use crate::figures::{self, Figures, Target, Unit};
@@ -14,6 +15,7 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
+const PAIR_ADDRESS: &str = "10.78.0.102";
 const BUSY_PER_HOST: usize = 50;
 /// Time within which all addresses must have a host at the beginning.
 const START: Duration = Duration::from_secs(60);
@@ -21,20 +23,31 @@ const START: Duration = Duration::from_secs(60);
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     let many: Vec<String> = (200..226).map(|last| format!("10.78.0.{last}")).collect();
     let one = vec![Kind::Villein.address().to_owned()];
-    let duties = [balancers::checked_duty("one", &one), balancers::checked_duty("many", &many)];
-    let mut rows = vec![(Kind::Villein, "1 address", one), (Kind::Villein, "26 addresses", many)];
-    let mut common = vec![balancers::haproxy()?];
+    let duties = [
+        balancers::checked_duty("one", &one),
+        balancers::checked_duty("many", &many),
+        balancers::duty_without_quorum("pair", PAIR_ADDRESS),
+    ];
+    let mut rows = vec![
+        (Kind::Villein, "1 address", one),
+        (Kind::Villein, "26 addresses", many),
+        (Kind::Villein, "pair", vec![PAIR_ADDRESS.to_owned()]),
+    ];
+    let (haproxy, mut keepalived) = (balancers::haproxy()?, None);
     if Program::find("keepalived").is_some() {
         let address = Kind::Keepalived.address();
-        common.push(balancers::keepalived(address, true));
-        rows.push((Kind::Keepalived, "1 address", vec![address.to_owned()]));
+        keepalived = Some(balancers::keepalived(address, true));
+        rows.push((Kind::Keepalived, "pair", vec![address.to_owned()]));
     } else {
         figures.note(figures::skipped("the comparison with keepalived", "keepalived"));
     }
     Site::with(run.out.join("busy-hosts"), |site| {
         let mut hosts = Vec::new();
         for number in 0..HOSTS {
-            let mut files = common.clone();
+            let mut files = vec![haproxy.clone()];
+            files.extend(keepalived.clone().filter(|_| number < PAIR));
+            let duties: Vec<_> =
+                duties.iter().filter(|duty| number < PAIR || duty["quorum"] != false).cloned().collect();
             files.push(balancers::villein(number, balancers::tutorial_lease_time(), &duties));
             hosts.push(Host::new(site, &run.program.path, number, &files)?);
         }

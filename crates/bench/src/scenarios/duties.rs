@@ -73,6 +73,8 @@ pub(super) enum Fault {
 /// How a scenario configures its hosts.
 pub(super) struct Setup<'a> {
     pub(super) name: &'static str,
+    /// Hosts in each group.
+    pub(super) hosts: usize,
     /// The names of Villein's duties.
     pub(super) duties: &'static [&'static str],
     /// Returns the files of the host with this number.
@@ -116,7 +118,7 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
         Kind::Villein => vec![balancers::villein(number, Duration::from_secs(5), &duties)],
         Kind::Keepalived => vec![balancers::keepalived(kind.address(), false)],
     };
-    let setup = Setup { name: "duties", duties: &DUTIES, configure: &configure };
+    let setup = Setup { name: "duties", hosts: HOSTS, duties: &DUTIES, configure: &configure };
     let faults = run.pick(20, 1) * FAULTS.len();
     compare(
         run,
@@ -157,7 +159,7 @@ impl<'a> Group<'a> {
             Kind::Keepalived => (HOSTS, &DUTIES[..1]),
         };
         let mut hosts = Vec::new();
-        for number in first..first + HOSTS {
+        for number in first..first + setup.hosts {
             hosts.push(Host::new(site, villein, number, &(setup.configure)(kind, number))?);
         }
         hosts.iter_mut().try_for_each(Host::start)?;

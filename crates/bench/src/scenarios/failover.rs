@@ -1,6 +1,7 @@
 //! How fast does a floating address fail over with the tutorial's settings, and is it still safe and stable?
 //!
-//! The hosts and faults are those of [`duties`]. If keepalived is installed, its hosts run at the same time.
+//! The hosts and faults are those of [`duties`]. If keepalived is installed, its hosts run at the same time. The same
+//! follows for a [`pair`](super::pair).
 //! Overload is a scenario of its own, [`busy`](super::busy), because it needs the whole machine.
 
 use super::Run;
@@ -20,7 +21,7 @@ const ADVERTISEMENT: Duration = Duration::from_secs(1);
 /// Heartbeats after which a standby has taken over, and a voter that crashed votes again.
 const SETTLE: u32 = 5;
 /// Time after which a failover has failed.
-const TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(2200);
 const FROZEN_HOST: Fault = Fault::Freeze(&[]);
 
@@ -71,14 +72,13 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
         Kind::Keepalived => vec![haproxy.clone(), balancers::keepalived(kind.address(), true)],
     };
     let observe = |group: &Group<'_>| {
-        let heartbeat = if group.kind == Kind::Villein { lease_time * 3 / 10 } else { ADVERTISEMENT };
-        let trials = Trials { group, heartbeat, run };
+        let trials = Trials::new(group, run);
         group.wait_for_duties()?;
         let measure = |(name, trial)| trials.measure(trial).map_err(|why| format!("{name}: {why}"));
         ROWS.into_iter().map(measure).collect::<Result<Vec<_>, _>>()
     };
     let mut groups = Vec::new();
-    let setup = duties::Setup { name: "failover", duties: &["address"], configure: &configure };
+    let setup = duties::Setup { name: "failover", hosts: HOSTS, duties: &["address"], configure: &configure };
     duties::compare(run, figures, &setup, observe, |group, outcomes, _| groups.push((group.kind, outcomes)))?;
     for (row, (name, trial)) in ROWS.into_iter().enumerate() {
         for (kind, outcomes) in &groups {
@@ -88,17 +88,26 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
             compare(name, fault, median(&ours[row].outages), median(&theirs[row].outages), figures);
         }
     }
-    Ok(())
+    super::pair::run(run, figures)
 }
 
-struct Trials<'a> {
+pub(super) struct Trials<'a> {
     group: &'a Group<'a>,
     /// The interval at which the leader renews its claim.
     heartbeat: Duration,
     run: &'a Run<'a>,
 }
 
-impl Trials<'_> {
+impl<'a> Trials<'a> {
+    pub(super) fn new(group: &'a Group<'a>, run: &'a Run<'a>) -> Trials<'a> {
+        let heartbeat = if group.kind == Kind::Villein {
+            balancers::tutorial_lease_time() * 3 / 10
+        } else {
+            ADVERTISEMENT
+        };
+        Trials { group, heartbeat, run }
+    }
+
     fn measure(&self, trial: Trial) -> Result<Outcome, String> {
         let (group, from, mut outages) = (self.group, beat::now(), Vec::new());
         let settle = self.heartbeat * SETTLE;
@@ -136,7 +145,7 @@ impl Trials<'_> {
     }
 
     /// Returns the seconds from each fault until another host has the address and a client is served.
-    fn take_over(&self, fault: Fault, times: u32) -> Result<Vec<f64>, String> {
+    pub(super) fn take_over(&self, fault: Fault, times: u32) -> Result<Vec<f64>, String> {
         let (group, mut takeovers, mut elected) = (self.group, Vec::new(), Instant::now());
         for turn in 0..times {
             // The result depends on the age of the last heartbeat. Evenly spread ages need far fewer samples than random ones.
@@ -167,17 +176,17 @@ impl Trials<'_> {
         Ok(outage.as_secs_f64())
     }
 
-    fn hold(&self, fault: Fault, victim: usize, duration: Duration) -> Result<(), String> {
+    pub(super) fn hold(&self, fault: Fault, victim: usize, duration: Duration) -> Result<(), String> {
         self.group.apply(fault, victim, true)?;
         thread::sleep(duration);
         self.group.apply(fault, victim, false)
     }
 
-    fn holders(&self) -> impl Iterator<Item = usize> {
+    pub(super) fn holders(&self) -> impl Iterator<Item = usize> {
         self.group.timeline.holders(self.group.address).into_iter().map(|number| number % HOSTS)
     }
 
-    fn leader(&self) -> Result<usize, String> {
+    pub(super) fn leader(&self) -> Result<usize, String> {
         self.wait_for(|| self.holders().next())
     }
 

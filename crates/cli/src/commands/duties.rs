@@ -6,7 +6,7 @@ use std::time::Duration;
 use villein_agent::internal::render;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
-use villein_rpc::internal::{AnyRequest, DismissMoves, MoveDuty, Moved, move_duty, perform_any};
+use villein_rpc::internal::{self, AnyRequest, DismissMoves, MoveDuty, Moved, move_duty, perform_any};
 use villein_rpc::response::{Duties, Duty, VoterState, refusal};
 use villein_rpc::{RpcError, Text};
 
@@ -29,7 +29,8 @@ pub(crate) fn run(args: &DutiesArgs, out: &mut impl Write) -> Outcome {
             .map_err(|error| failed_in_0_6("Error dismissing the failovers", error))?;
         return Ok(writeln!(out, "Dismissed the failovers of {}.", escape::line(name))?);
     }
-    let mut duties = client.duties().map_err(failed("Error querying the agent"))?;
+    let (mut duties, without_quorum) =
+        internal::duties(&mut client).map_err(failed("Error querying the agent"))?.into_parts();
     let unknown = |name: &&Text| !duties.leases.iter().any(|lease| lease.name == **name);
     let mut are_held = true;
     for name in args.words.iter().filter(unknown) {
@@ -44,8 +45,8 @@ pub(crate) fn run(args: &DutiesArgs, out: &mut impl Write) -> Outcome {
         are_held &= duties.leases.iter().all(|lease| !lease.holders.is_empty());
     }
     let text = match format {
-        Format::Text => text(&duties, args.words.is_empty()),
-        Format::Json => json(&duties),
+        Format::Text => text(&duties, &without_quorum, args.words.is_empty()),
+        Format::Json => format!("{:#}\n", render::duties::json(&duties, &without_quorum)),
     };
     out.write_all(text.as_bytes())?;
     if are_held { Ok(()) } else { Err(Failure::AlreadyReported) }
@@ -85,22 +86,24 @@ fn run_move(args: &DutiesArgs, format: Format, out: &mut impl Write) -> Outcome 
     Ok(writeln!(out, "{text}")?)
 }
 
-fn text(duties: &Duties, with_voters: bool) -> String {
+fn text(duties: &Duties, without_quorum: &[Text], with_voters: bool) -> String {
     let list = |names: &[Text]| {
         names.iter().map(|name| escape::line(name).into_owned()).collect::<Vec<_>>().join(", ")
     };
     let mut rows = Vec::new();
     for Duty { name, holders, waiting, why, .. } in &duties.leases {
+        let mark = if without_quorum.contains(name) { " (needs no quorum)" } else { "" };
         let name = escape::line(name);
         let waiting = if waiting.is_empty() { String::new() } else { format!("waiting: {}", list(waiting)) };
         if holders.is_empty() {
-            rows.push(format!("{name}|nobody|{}|{waiting}", escape::line(why)).into_bytes());
+            rows.push(format!("{name}|nobody|{}{mark}|{waiting}", escape::line(why)).into_bytes());
         }
         for (index, holder) in holders.iter().enumerate() {
             let since = duration(Duration::from_secs(holder.seconds));
             let node = escape::line(&holder.node);
             let waiting = if index == 0 { &*waiting } else { "" };
-            rows.push(format!("{name}|{node}|for {since}, lease {}|{waiting}", holder.number).into_bytes());
+            let token = if mark.is_empty() { format!(", lease {}", holder.number) } else { String::new() };
+            rows.push(format!("{name}|{node}|for {since}{token}{mark}|{waiting}").into_bytes());
         }
     }
     let mut text = String::from_utf8_lossy(&table(&rows)).into_owned();
@@ -128,10 +131,6 @@ fn text(duties: &Duties, with_voters: bool) -> String {
         }
     }
     text
-}
-
-fn json(duties: &Duties) -> String {
-    format!("{:#}\n", render::duties::json(duties))
 }
 
 #[cfg(test)]
@@ -167,7 +166,7 @@ Stuck: vip on b: no
 Voters: a, b (2 of 3 voting)
 c does not vote: it is gone
 ";
-        assert_eq!(text(&duties, true), expected);
-        assert_eq!(text(&Duties::default(), true), "Voters: none\n");
+        assert_eq!(text(&duties, &[], true), expected);
+        assert_eq!(text(&Duties::default(), &[], true), "Voters: none\n");
     }
 }

@@ -51,9 +51,9 @@ pub(super) struct JoinTime {
 
 impl JoinTime {
     pub(super) fn new(replay: bool, Snapshot { restored, is_copy, former, .. }: &Snapshot) -> JoinTime {
-        let knows_nobody =
+        let knows_no_member =
             [&restored.alive, &restored.failed, &restored.away].iter().all(|all| all.is_empty());
-        let is_new = *is_copy || knows_nobody && former.is_empty() && restored.event_clock == 0;
+        let is_new = *is_copy || knows_no_member && former.is_empty() && restored.event_clock == 0;
         JoinTime {
             is_new,
             was_new: is_new,

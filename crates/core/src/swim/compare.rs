@@ -117,7 +117,7 @@ impl Swim {
     }
 
     /// Whether this node has never had another one in its table, or has forgotten them all.
-    pub(super) fn knows_nobody(&self) -> bool {
+    pub(super) fn knows_no_member(&self) -> bool {
         self.table.len() <= 1
     }
 
@@ -131,7 +131,7 @@ impl Swim {
         *pause =
             pause.saturating_mul(2).max(self.profile.probe_interval).min(self.profile.push_pull_interval);
         *next = cx.now + *pause;
-        if view != cx.view && !has_waited && !self.knows_nobody() {
+        if view != cx.view && !has_waited && !self.knows_no_member() {
             return;
         }
         // Most other nodes know what this node lacks.

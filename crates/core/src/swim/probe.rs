@@ -267,7 +267,7 @@ impl Swim {
         if from.dialect == Dialect::Native && ping.source.addr.is_empty() && ping.source.port != 0 {
             self.rounds.hear(ping.source.port, cx.now);
         }
-        if self.knows_nobody() && from.dialect == Dialect::Native && !ping.node.is_empty() {
+        if self.knows_no_member() && from.dialect == Dialect::Native && !ping.node.is_empty() {
             // This node has lost its state, and the prober, which knows its name, is of its cluster.
             self.doubt(Some(from.addr), cx);
         } else {

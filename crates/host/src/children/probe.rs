@@ -22,7 +22,8 @@ pub fn perform(probe: &Probe) -> Result<Vec<u8>, String> {
     }
 }
 
-pub(crate) fn perform_url(probe: &UrlProbe) -> Result<Vec<u8>, String> {
+/// The same for a probe that may use TLS.
+pub fn perform_url(probe: &UrlProbe) -> Result<Vec<u8>, String> {
     let end = Instant::now() + probe.longest;
     let mut attempts = probe.hosts.iter().map(|host| connect(host, probe.port, probe.avoids_link_local, end));
     let first = attempts.next().ok_or("the check has no host")?;

@@ -4,6 +4,7 @@
 //! a [`site`], [`truth`] records what the operator has been promised, and [`rules`] compare the two. A failing plan is shrunk
 //! to the operations that it needs.
 
+pub(crate) mod elections;
 pub(crate) mod fleet;
 pub(crate) mod handwritten;
 pub(crate) mod operator;
@@ -75,6 +76,9 @@ pub struct Options {
     /// Instead of worlds with faults, run those in which an operator follows the manual
     #[arg(long)]
     operator: bool,
+    /// Instead of those, run worlds of two to five hosts whose duty has no quorum
+    #[arg(long)]
+    elections: bool,
     /// Instead of random worlds, run a rolling deployment in a cluster of this size
     #[arg(long, value_name = "AGENTS")]
     rollout: Option<usize>,
@@ -112,6 +116,8 @@ pub fn run(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> bool
         let result = rollout::run(seed, hosts, options.servers, is_traced);
         say::line(result.as_ref().unwrap_or_else(|what| what));
         result.is_ok()
+    } else if options.elections {
+        elections::campaign(seed, worlds, is_traced)
     } else if options.operator {
         operator::campaign(seed, worlds, is_traced)
     } else if let Some(path) = &options.plan {

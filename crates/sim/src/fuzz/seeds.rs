@@ -281,6 +281,7 @@ fn of_leases() -> Seed {
         ]),
         letter(vec![ask(ballot + 1, Request::Release { number: ballot })]),
         lease::Message::Tells(roll).encode(),
+        leases::advert(),
     ];
     ("leases", packets.map(|packet| [&b"\x02"[..], &packet].concat()).join(SEPARATOR))
 }

@@ -58,7 +58,8 @@ impl Duty {
         let guard = GuardSpec { duty: 1, waits: true, at_most: 1, start, stop, ..GuardSpec::default() };
         let settings =
             GuardSettings { grace, ends_in: ends_in.as_nanos() as u64, ..GuardSettings::default() };
-        let (wishes, spec) = (guard.wishes(), DutySpec { work: 1, has_no_command, group, settings });
+        let (wishes, spec) =
+            (guard.wishes(), DutySpec { work: 1, has_no_command, has_no_quorum: false, group, settings });
         let ending = time * 3 / 10 + ends_in;
         // After `run`, half of the time is left. The guard's clock may be fast.
         Duty { guard, spec, wishes, ends_in, ending, stop: ending * 9 / if serves { 10 } else { 20 } }

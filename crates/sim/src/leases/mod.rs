@@ -6,7 +6,7 @@ mod duty;
 mod faults;
 mod guards;
 mod inject;
-mod kernel;
+pub(crate) mod kernel;
 pub(crate) mod planted;
 mod rules;
 mod scheduled;

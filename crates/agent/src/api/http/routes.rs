@@ -152,7 +152,7 @@ pub(super) fn next(
         ["v1", "targets"] => targets(request, cx),
         ["v1", "info"] => return forward(AnyRequest::Stats),
         ["v1", "voters"] => return forward(AnyRequest::Voters),
-        ["v1", "duties"] if cx.voters.are_absent() => Ok(duties(&Duties::default(), cx)),
+        ["v1", "duties"] if cx.lacks_leases() => Ok(duties(&Duties::default(), &[], cx)),
         ["v1", "duties"] => return forward(AnyRequest::Duties),
         ["v1", "coordinates"] => coordinates(cx),
         ["v1", "events"] => return stream(request),
@@ -297,8 +297,8 @@ fn services(name: Option<&str>, request: &Request, view: View<'_>, cx: &mut Cx<'
     }
 }
 
-pub(super) fn duties(duties: &Duties, cx: &Cx<'_>) -> Response {
-    let mut body = crate::render::duties::json(duties);
+pub(super) fn duties(duties: &Duties, without_quorum: &[Text], cx: &Cx<'_>) -> Response {
+    let mut body = crate::render::duties::json(duties, without_quorum);
     if let Some(leader) = cx.voters.leader() {
         body["store_leader"] = leader.to_string().into();
     }

@@ -22,11 +22,13 @@ use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::status::instances::unaware;
 use crate::text::escape;
 use villein_core::command::{Command, CommandError, KeyRequest, QueryParams};
+use villein_core::internal::election::is_term;
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::internal::{AnyReply, AnyRequest as Request, Instances, Leader, NO_VOTERS};
+use villein_rpc::request::Lock;
 use villein_rpc::request::{self, Query, Respond, TagChange, UserEvent, VERSION};
 use villein_rpc::response::{Listing, incomplete, refusal};
 use villein_rpc::{Reply as Body, ResponseHeader};
@@ -69,9 +71,8 @@ impl Session {
             }
             Request::ForceLeave(body) => self.force_leave(seq, &body, cx),
             Request::Tags(body) => self.tags(seq, body, cx),
-            Request::Lock(_) | Request::Duties | Request::MoveDuty(_) if cx.voters.are_absent() => {
-                self.refuse(seq, NO_VOTERS, cx)
-            }
+            Request::Lock(lock) if lacks_voters(&lock, cx) => self.refuse(seq, NO_VOTERS, cx),
+            Request::Duties | Request::MoveDuty(_) if cx.lacks_leases() => self.refuse(seq, NO_VOTERS, cx),
 
             // These are acknowledged at once, and records follow.
             Request::Exec(_)
@@ -378,6 +379,12 @@ fn if_any(payload: Option<Vec<u8>>) -> Option<Box<[u8]>> {
 pub(crate) fn equal_in_constant_time(given: &[u8], wanted: &[u8]) -> bool {
     let difference = given.iter().zip(wanted).fold(0, |bits, (left, right)| bits | (left ^ right));
     given.len() == wanted.len() && std::hint::black_box(difference) == 0
+}
+
+/// Only the guard of a duty without a quorum needs none. It may still have to stop one that is no longer configured.
+fn lacks_voters(lock: &Lock, cx: &Cx<'_>) -> bool {
+    let resumes_term = lock.resume.as_ref().is_some_and(|lease| is_term(lease.number));
+    cx.voters.are_absent() && (lock.duty == 0 || !(resumes_term || cx.settings.dynamic.elects(&lock.name)))
 }
 
 #[cfg(test)]

@@ -95,14 +95,14 @@ impl Method {
 
     /// Parses a check of a duty, which has no default port.
     pub(crate) fn of_duty(check: &[u8]) -> Result<Method, String> {
-        match (Method::of_service(check, 80)?.without_tls()?, Method::of_service(check, 0)) {
+        match (Method::of_service(check, 80)?, Method::of_service(check, 0)) {
             (Method::Listens(_), _) => Ok(Method::Command(check.into())),
             (_, Err(_)) => Err("has no port: add one, as in \"tcp://:80\"".to_owned()),
             (method, Ok(_)) => Ok(method),
         }
     }
 
-    /// For those who run their probes without the agent.
+    /// For the released interface, whose probes have no TLS.
     pub(crate) fn without_tls(self) -> Result<Method, String> {
         match self {
             Method::Http(Url { is_tls: true, .. }, _) => {

@@ -25,7 +25,7 @@ const GRACE: u64 = 10_000_000_000;
 const CHECK_TIME: i64 = 5_000_000_000;
 
 /// The keys that define the work. A change of any other is applied while it runs.
-const WORK: [&str; 8] = ["name", "run", "start", "stop", "fence", "at_most", "addresses", "routes"];
+const WORK: [&str; 9] = ["name", "run", "start", "stop", "fence", "at_most", "addresses", "routes", "quorum"];
 
 /// A duty that this host offers, with defaults applied. The fields are the keys of [`RawDuty`].
 #[derive(Clone, Debug, PartialEq)]
@@ -36,10 +36,12 @@ pub(crate) struct DutyRule {
     /// The same for the keys of [`WORK`] alone, and without the voters, which may change while the duty runs. It differs
     /// from every `fingerprint`.
     pub(crate) work: u64,
+    pub(crate) needs_quorum: bool,
     pub(crate) group: AddressGroup,
     pub(crate) run: Option<Text>,
     pub(crate) start: Option<Text>,
     pub(crate) stop: Option<Text>,
+    pub(crate) standby: Option<Text>,
     pub(crate) check: Option<CheckRule>,
     pub(crate) leader_check: Option<CheckRule>,
     pub(crate) may_fail: bool,
@@ -95,6 +97,8 @@ impl DutyRule {
             run: given(&spec.run),
             start: given(&spec.start),
             stop: given(&spec.stop),
+            standby: given(&spec.standby),
+            needs_quorum: needs_quorum(spec),
             check,
             leader_check,
             may_fail: spec.may_fail == Some(true),
@@ -107,6 +111,10 @@ impl DutyRule {
             ends_in_ns: spec.ends_in_ns.map_or(0, nanos).max(for_addresses),
         }
     }
+}
+
+fn needs_quorum(spec: &RawDuty) -> bool {
+    spec.quorum != Some(false)
 }
 
 fn group(spec: &RawDuty) -> Result<AddressGroup, Diagnostic> {
@@ -144,7 +152,9 @@ fn checks(spec: &RawDuty) -> Result<[Option<CheckRule>; 2], Diagnostic> {
             Err(_) if key == "check" && spec.addresses.is_empty() => Method::Command(text.clone()),
             Err(why) => return Err(Diagnostic::fatal(key, why)),
         };
-        CheckRule::new(CheckTarget::Host, key.to_owned(), method, times).map(Some)
+        let mut rule = CheckRule::new(CheckTarget::Host, key.to_owned(), method, times)?;
+        rule.options.tls_skip_verify = spec.tls_skip_verify == Some(true);
+        Ok(Some(rule))
     };
     let both = [rule("check", &spec.check)?, rule("leader_check", &spec.leader_check)?];
     if http != HttpCheck::default()
@@ -187,7 +197,8 @@ fn fingerprint(spec: &RawDuty, scope: LeaseScope<'_>, is_included: fn(&str) -> b
             hash.update(part);
         }
     };
-    let mut spec = spec.clone();
+    // Writing out the default must not restart the work.
+    let mut spec = RawDuty { quorum: spec.quorum.filter(|quorum| !quorum), ..spec.clone() };
     for (setting, slot) in spec.places().filter(|(setting, _)| is_included(setting.key)) {
         match slot {
             Slot::Text(Some(text)) => add(setting.key, text),
@@ -215,7 +226,7 @@ fn fingerprint(spec: &RawDuty, scope: LeaseScope<'_>, is_included: fn(&str) -> b
 
 /// Checks that duties have voters. The two may be set in different files, so this applies only to merged settings.
 pub(crate) fn need_voters(file: &RawConfig) -> Result<(), Diagnostic> {
-    if file.lease_voters.is_empty() && !file.duties.is_empty() && !may_have_store(file) {
+    if file.lease_voters.is_empty() && file.duties.iter().any(needs_quorum) && !may_have_store(file) {
         let reason = "need voters: set snapshot_path and run 'villein init', or set lease_voters to the same \
                       1, 3, 5 or 7 node names on every host";
         return Err(Diagnostic::fatal("duties", reason));
@@ -263,6 +274,9 @@ fn validate_entry(spec: &RawDuty) -> Result<(), Diagnostic> {
         () if !spec.addresses.is_empty() && spec.at_most.is_some_and(|most| most > 1) => {
             Diagnostic::fatal("at_most", "would put the addresses on several hosts: remove it")
         }
+        () if !needs_quorum(spec) && spec.at_most.is_some_and(|most| most > 1) => {
+            Diagnostic::fatal("at_most", "above 1 needs a quorum: remove it, or remove \"quorum\": false")
+        }
         () if spec.take_back_after_ns.is_some_and(|time| time < 0) => {
             Diagnostic::fatal("take_back_after", "must not be negative")
         }
@@ -298,7 +312,9 @@ mod tests {
         for (keys, expected) in [
             (r#""routes": ["default via 10.0.0.1"]"#, "valid"),
             (r#""run": "x", "check": "https://x/""#, "valid"),
-            (r#""addresses": ["10.0.0.1"], "check": "https://x/""#, "check' does not support https"),
+            (r#""addresses": ["10.0.0.1"], "check": "https://x/""#, "valid"),
+            (r#""addresses": ["10.0.0.1"], "check": "ftp://x/""#, "check' does not support ftp"),
+            (r#""run": "x", "quorum": false, "at_most": 2"#, "at_most' above 1 needs a quorum"),
             (r#""addresses": ["10.0.0.1", "eth0"]"#, "addresses[1]' has 'eth0' in place of an IP address"),
             (
                 r#""addresses": ["10.0.0.1"]}, {"name": "b", "addresses": ["10.0.0.1/24"]"#,
@@ -341,7 +357,13 @@ mod tests {
         let scope = LeaseScope { node_name: &"a".into(), time: Duration::from_secs(5), voters: &[] };
         let work = |more: &str| rules(&file(&format!(r#""run": "x"{more}"#)).duties, scope)[0].work;
         assert_eq!(work(r#", "priority": 3, "check": "y", "grace": "1s", "ends_in": "9s""#), work(""));
-        for more in [r#", "stop": "y""#, r#", "addresses": ["10.0.0.1"]"#, r#", "at_most": 2"#] {
+        assert_eq!(work(r#", "quorum": true, "standby": "y""#), work(""));
+        for more in [
+            r#", "stop": "y""#,
+            r#", "quorum": false"#,
+            r#", "addresses": ["10.0.0.1"]"#,
+            r#", "at_most": 2"#,
+        ] {
             assert_ne!(work(more), work(""), "{more}");
         }
     }

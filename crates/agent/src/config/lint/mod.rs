@@ -64,7 +64,8 @@ impl Kind {
         Some(match general(key).as_str() {
             "event_handlers" | "event_handlers.command" | "checks.command" => Kind::Command,
             "files.check" | "files.reload" | "services.check" | "duties.leader_check" => Kind::Command,
-            "duties.run" | "duties.start" | "duties.stop" | "duties.check" | "duties.fence" => Kind::Command,
+            "duties.run" | "duties.start" | "duties.stop" | "duties.check" | "duties.fence"
+            | "duties.standby" => Kind::Command,
             "exec.allow" => Kind::Words,
             "node_name" => Kind::OwnName,
             "lease_voters" => Kind::Member,

@@ -46,6 +46,7 @@ const OTHER_WORDS: &[(&str, &str, &[&str], &str)] = &[
     ("duties", "run", &["command", "cmd", "script"], ""),
     ("duties", "run", &["execstart"], "systemd"),
     ("duties", "stop", &["execstop"], "systemd"),
+    ("duties", "standby", &["notify_backup"], "keepalived"),
     ("duties", "take_back", &["preempt"], ""),
     ("event_handlers", "command", &["script", "cmd", "run"], ""),
     ("event_handlers", "filter", &["event", "events", "type"], ""),

@@ -91,6 +91,7 @@ pub(crate) enum Input<'a> {
     Answers(u64, &'a Answers),
     /// The duties of this host have stopped, or are left to the next agent.
     DutiesStopped,
+    DialSeeds,
     /// The members know that this agent will come back.
     AbsenceAnnounced,
     LeaveReply(&'a Reply),
@@ -199,6 +200,7 @@ impl Cluster {
             }
             Input::Reload => {}
             Input::Stop => self.seeds.stop(),
+            Input::DialSeeds => self.seeds.dial(cx.clock.now),
             Input::Tick => self.on_tick(cx),
             Input::ProcessStarted => Lifecycle::start(cx),
             Input::NodeStarted => {

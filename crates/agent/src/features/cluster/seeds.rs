@@ -89,6 +89,16 @@ impl Seeds {
         self.healing = Healing::Off;
     }
 
+    /// Makes the next attempts due now. One that is under way may have begun without a link, so it does not count.
+    pub(crate) fn dial(&mut self, now: Instant) {
+        if let Some(retry) = &mut self.retry {
+            retry.early = Some(now);
+        }
+        if self.healing != Healing::Off {
+            self.healing = Healing::Waits(now);
+        }
+    }
+
     /// Starts the joins that are due.
     pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
         if let Some(retry) = &mut self.retry
@@ -104,9 +114,16 @@ impl Seeds {
         {
             // While the first attempt waits for a name server, the addresses need none.
             let is_waiting = retry.attempts == 0;
-            let texts =
+            let texts: Vec<Text> =
                 if is_waiting { addresses(cx).collect() } else { texts(&cx.settings.retry_join).collect() };
-            cx.emit(Effect::Join { purpose: JoinPurpose::Early, texts, replay: cx.settings.replay_on_join });
+            // A join without addresses would succeed.
+            if !texts.is_empty() {
+                cx.emit(Effect::Join {
+                    purpose: JoinPurpose::Early,
+                    texts,
+                    replay: cx.settings.replay_on_join,
+                });
+            }
         }
         let Healing::Waits(at) = &mut self.healing else { return };
         let soon = cx.clock.now + cx.settings.retry_interval;

@@ -5,7 +5,9 @@ use super::{Client, Duties, LockRequest, notify, voters};
 use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
 use crate::io::Conn;
+use crate::model::leaders::lease_text;
 use crate::text::escape;
+use villein_core::internal::election;
 use villein_core::lease::{self, Grip, Want, WantId};
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -28,7 +30,10 @@ impl Duties {
 
     /// Begins to ask for a lease for this client.
     pub(super) fn lock(&mut self, request: LockRequest, cx: &mut Cx<'_>) {
-        if self.leases.is_none() && !cx.voters.are_absent() {
+        let is_elected = self.is_for_election(&request);
+        let is_ready =
+            if is_elected { self.ahead.is_some() } else { self.leases.is_some() || cx.voters.are_absent() };
+        if !is_ready {
             return self.early.push(request);
         }
         let LockRequest { id: ticket, lock, may_hold_duty } = request;
@@ -66,7 +71,9 @@ impl Duties {
         }
         let ends_in = Duration::from_nanos(ends_in);
         let want = Want { name, at_most, priority, takes_back, waits, ends_in };
-        if self.leases.is_some() {
+        if is_elected {
+            self.enter_election(id, &want, resume.as_ref(), cx);
+        } else if self.leases.is_some() {
             let input = match resume {
                 None => lease::Input::Want { id, want },
                 Some(lease) if !voters::can_resume(&lease, cx) => {
@@ -97,8 +104,9 @@ impl Duties {
         for id in self.wants_of(|client| client.request == ticket) {
             self.end_term(id, cx);
             if let Some((name, held)) = self.remove(id) {
-                cx.log(Level::Info, "agent", &format!("released {name} (lease {})", held.number));
+                cx.log(Level::Info, "agent", &format!("released {name} ({})", lease_text(held.number)));
             }
+            self.leave_election(id, election::Input::Release, cx);
             self.drive(lease::Input::GiveBack { id }, cx);
         }
     }
@@ -111,11 +119,14 @@ impl Duties {
         self.handovers.forget(conn);
         for id in self.wants_of(|client| client.request.conn == conn) {
             if let Some((name, held)) = self.remove(id) {
-                let text =
-                    format!("the client that held {name} disconnected: lease {} will expire", held.number);
+                let text = format!(
+                    "the client that held {name} disconnected: {} will expire",
+                    lease_text(held.number)
+                );
                 cx.log(Level::Warn, "agent", &text);
                 self.leaders.await_resume(cx);
             }
+            self.leave_election(id, election::Input::Abandon, cx);
             self.drive(lease::Input::Abandon { id }, cx);
         }
     }

@@ -7,12 +7,14 @@ use super::{Duties, launch};
 use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
 use crate::io::Conn;
-use crate::limits::DUTY_ADDRESSES;
+use crate::limits::{DUTY_ADDRESSES, GUARD_SILENCE};
+use crate::model::floating::mac_text;
 use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use villein_core::note::Level;
 use villein_core::text::Text;
+use villein_core::time::Instant;
 use villein_rpc::internal::GuardReport;
 use villein_rpc::request::{Ability, LockState};
 use villein_rpc::response::LeaseRecord;
@@ -33,6 +35,8 @@ struct Subscriber {
     status: GuardStatus,
     /// The duty's fingerprint and this host's address in the settings that it was sent last.
     configured: Option<(u64, IpAddr)>,
+    /// Time of the first grant since its last status.
+    silent_since: Option<Instant>,
 }
 
 impl Subscriber {
@@ -56,18 +60,20 @@ impl Guards {
             .map(|known| (known.status, known.configured))
             .unwrap_or_default();
         for (ip, mac) in status.conflicts.iter().filter(|conflict| !before.conflicts.contains(conflict)) {
-            let (name, mac) = (escape::line(&name), mac.map(|byte| format!("{byte:02x}")).join(":"));
+            let (name, mac) = (escape::line(&name), mac_text(*mac));
             cx.log(
                 Level::Err,
                 "agent",
                 &format!("another host ({mac}) answers for {ip}, which belongs to duty {name}"),
             );
         }
-        self.subscribers.insert(request.conn, Subscriber { request, name, status, configured });
+        self.subscribers
+            .insert(request.conn, Subscriber { request, name, status, configured, silent_since: None });
     }
 
-    /// Sends the guards their settings, if those may have changed.
-    pub(super) fn configure(&mut self, cx: &mut Cx<'_>) {
+    /// Sends the guards their settings, if those may have changed. Returns the duties whose guards are too old for them.
+    pub(super) fn configure(&mut self, cx: &mut Cx<'_>) -> Vec<Text> {
+        let mut outdated = Vec::new();
         let (rules, own) = (&cx.settings.dynamic.duties, cx.settings.node.addr.ip());
         for guard in self.subscribers.values_mut() {
             let Some(rule) =
@@ -76,9 +82,35 @@ impl Guards {
                 continue;
             };
             if guard.configured.replace((rule.fingerprint, own)) != guard.configured {
-                guard.send(&GuardOrder::Configure(launch::settings(rule, own).into()), cx);
+                let settings = launch::settings(rule, own);
+                if guard.status.grants.is_none() && settings.need_release_0_6() {
+                    outdated.push(guard.name.clone());
+                } else {
+                    guard.send(&GuardOrder::Configure(settings.into()), cx);
+                }
             }
         }
+        outdated
+    }
+
+    pub(super) fn order(&self, conn: Conn, order: &GuardOrder, cx: &mut Cx<'_>) {
+        if let Some(guard) = self.subscribers.get(&conn) {
+            guard.send(order, cx);
+        }
+    }
+
+    /// A guard is sent its lease, and must answer with its status.
+    pub(super) fn on_granted(&mut self, conn: Conn, now: Instant) {
+        if let Some(guard) = self.subscribers.get_mut(&conn).filter(|guard| guard.status.grants.is_some()) {
+            guard.silent_since.get_or_insert(now);
+        }
+    }
+
+    /// The duties whose guards have not done so for too long.
+    pub(super) fn hung(&self, now: Instant) -> impl Iterator<Item = &Text> {
+        let is_hung =
+            move |guard: &&Subscriber| guard.silent_since.is_some_and(|since| now >= since + GUARD_SILENCE);
+        self.subscribers.values().filter(is_hung).map(|guard| &guard.name)
     }
 
     /// Has this host's guard of a duty preempt the leader. `Err` says why it cannot.
@@ -92,7 +124,7 @@ impl Guards {
         Ok(())
     }
 
-    fn status(&self, conn: Conn) -> Option<&GuardStatus> {
+    pub(super) fn status(&self, conn: Conn) -> Option<&GuardStatus> {
         self.subscribers.get(&conn).map(|guard| &guard.status)
     }
 

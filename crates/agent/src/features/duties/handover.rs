@@ -13,6 +13,7 @@ use crate::model::leaders::{Table, Term};
 use crate::model::peer::PeerMessage;
 use crate::text::escape;
 use std::collections::BTreeMap;
+use villein_core::internal::election::is_term;
 use villein_core::internal::tracks_leaders;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
@@ -35,7 +36,7 @@ struct Handover {
     client: RequestId,
     duty: Text,
     to: Text,
-    /// The leaders before the move, and their highest fencing token.
+    /// The leaders before the move, and their highest [`order`].
     from: Vec<Text>,
     token: u64,
 }
@@ -49,7 +50,7 @@ impl Duties {
     /// Takes the answers of a fan-out, if a move has started it.
     pub(super) fn continue_handover(&mut self, number: u64, answers: &Answers, cx: &mut Cx<'_>) {
         if let Some((client, request, listing)) = self.handovers.listing.remove(&number) {
-            match plan(client, request, &listing.merged(answers, cx), cx) {
+            match plan(client, request, &listing.merged(answers, cx), &self.leaders.table, cx) {
                 Err(why) => fail(client, &why, cx),
                 Ok((handover, target)) if *target.name == *cx.node.name() => {
                     let result = self.claim_duty(&target.name, &handover.duty, cx);
@@ -102,7 +103,7 @@ impl Handovers {
 
     pub(super) fn on_tick(&mut self, table: &Table, cx: &mut Cx<'_>) {
         self.waiting.retain(|(until, Handover { client, duty, to, from, token })| {
-            let is_new = |term: &&Term| term.id.duty == *duty && term.node == *to && term.token > *token;
+            let is_new = |term: &&Term| term.id.duty == *duty && term.node == *to && order(term) > *token;
             match table.terms().iter().rfind(is_new) {
                 Some(Term { end: Some(end), .. }) => {
                     fail(
@@ -148,10 +149,15 @@ fn plan(
     client: RequestId,
     MoveDuty { name, to }: MoveDuty,
     summary: &Summary,
+    table: &Table,
     cx: &Cx<'_>,
 ) -> Result<(Handover, Member), String> {
     let voters = &summary.duties.voters;
-    if voters.iter().filter(|voter| voter.votes).count() <= voters.len() / 2 {
+    let needs_quorum = !summary.without_quorum.contains(&name);
+    if needs_quorum
+        && !cx.voters.are_absent()
+        && voters.iter().filter(|voter| voter.votes).count() <= voters.len() / 2
+    {
         return Err("there is no quorum; 'villein duties' lists the voters".to_owned());
     }
     let duty = summary.duties.leases.iter().find(|duty| duty.name == name);
@@ -159,6 +165,7 @@ fn plan(
     let Some(token) = duty.holders.iter().map(|holder| holder.number).max() else {
         return Err(format!("{name} has no leader: {}", duty.why));
     };
+    let token = if needs_quorum { token } else { table.slot(&name, 0).last().map_or(0, order) };
     let from: Vec<Text> = duty.holders.iter().map(|holder| holder.node.clone()).collect();
     if from.contains(&to) {
         return Err(format!("{name} is already on {to}"));
@@ -174,6 +181,11 @@ fn plan(
     };
     let target = target?;
     Ok((Handover { client, duty: name, to: target.name.clone(), from, token }, target))
+}
+
+/// A number that is higher for each later lease of a duty.
+fn order(term: &Term) -> u64 {
+    if is_term(term.token) { term.id.rank } else { term.token }
 }
 
 /// The member with this name, if its agent can take a claim.

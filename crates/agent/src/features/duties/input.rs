@@ -56,6 +56,8 @@ pub(crate) enum Input<'a> {
     Disconnected(Conn),
     Members(MemberEventKind, &'a [Member]),
     MemberRestarted(&'a Text),
+    /// The list of this host has changed, and has or had a duty without a quorum.
+    ListChanged(&'a Text),
     /// A lease message of another agent.
     Datagram(SocketAddr, &'a [u8]),
     Call(StreamId, &'a CallNews),
@@ -119,8 +121,8 @@ impl Duties {
             Input::Answers(number, answers) => {
                 self.continue_handover(number, answers, cx);
                 if let Some((client, listing)) = self.listings.remove(&number) {
-                    let duties = listing.merged(answers, cx).duties;
-                    cx.respond(client, Response::Body(villein_rpc::Reply::Duties(duties).into()));
+                    let reply = listing.merged(answers, cx).into_reply();
+                    cx.respond(client, Response::Body(reply));
                 }
             }
             Input::Disconnected(conn) => self.forget(conn, cx),
@@ -129,6 +131,7 @@ impl Duties {
                 self.on_joined(name, cx);
                 self.leaders.greet([name], cx);
             }
+            Input::ListChanged(host) => self.elections.roster.follow(host, cx.lists),
             Input::Datagram(from, message) => self.on_datagram(from, message, cx),
             Input::Call(call, news) => self.on_call(call, news, cx),
             Input::Sealed(want, reply) => self.on_sealed(want, reply, cx),

@@ -1,6 +1,6 @@
 //! Turns a configured duty into the command line, environment and settings of its guard.
 
-use super::guard::protocol::{self, CheckMethod, DutySpec, GuardSettings};
+use super::guard::protocol::{self, CheckMethod, DutySpec, GuardSettings, Tls};
 use super::guard::{self, Nanos};
 use crate::config::entry::check::{CheckRule, Method};
 use crate::config::entry::duty::DutyRule;
@@ -20,6 +20,7 @@ pub(super) fn guard_of(rule: &DutyRule, only_clears: bool, cx: &Cx<'_>) -> Progr
     let duty = DutySpec {
         work: rule.work,
         has_no_command: rule.run.is_none() && rule.start.is_none(),
+        has_no_quorum: !rule.needs_quorum,
         group: rule.group.clone(),
         settings: settings(rule, cx.settings.node.addr.ip()),
     };
@@ -77,7 +78,11 @@ pub(super) fn settings(rule: &DutyRule, own: IpAddr) -> GuardSettings {
             _ => unreachable!("the other methods need the port of a service"),
         };
         let request = http.as_ref().map(|http| http.request(url, own)).unwrap_or_default();
-        CheckMethod::Connect { host: url.host(own), port: url.port, request, http }
+        let tls = http.as_ref().filter(|_| url.is_tls).map(|http| Tls {
+            name: http.virtual_host(url, own),
+            skip_verify: check.options.tls_skip_verify,
+        });
+        CheckMethod::Connect { host: url.host(own), port: url.port, request, http, tls }
     };
     let timing = rule.check.as_ref().or(rule.leader_check.as_ref());
     GuardSettings {
@@ -94,5 +99,6 @@ pub(super) fn settings(rule: &DutyRule, own: IpAddr) -> GuardSettings {
         failures: timing.map_or(0, |check| check.failures),
         successes: timing.map_or(0, |check| check.successes),
         may_fail: rule.may_fail,
+        standby: rule.standby.as_ref().map(|line| CheckMethod::Command(line.to_vec())),
     }
 }

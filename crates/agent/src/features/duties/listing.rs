@@ -1,5 +1,6 @@
-//! Collects the voters' views of all leases for a client.
+//! Collects the voters' views of all leases for a client, and those of the hosts that elect without them.
 
+use super::elections::Survey;
 use super::summary::{OfferTable, Summary, merged};
 use crate::cx::Cx;
 use crate::cx::fanout::{Answers, NoAnswer};
@@ -31,6 +32,7 @@ pub(super) fn own(leases: &Leases, now: Instant) -> Option<KnownLeases> {
 #[derive(Debug)]
 pub(crate) struct Listing {
     offers: OfferTable,
+    survey: Survey,
     /// The voters, with the knowledge of each or why there is none.
     voters: Vec<(Text, Result<KnownLeases, String>)>,
 }
@@ -40,9 +42,10 @@ impl Listing {
     pub(super) fn new(
         mut own: Option<KnownLeases>,
         offers: Vec<(Text, Offer)>,
+        survey: Survey,
         cx: &Cx<'_>,
     ) -> (Listing, Vec<(Member, PeerMessage<'static>)>) {
-        let mut listing = Listing { offers: OfferTable::new(), voters: Vec::new() };
+        let mut listing = Listing { offers: OfferTable::new(), survey, voters: Vec::new() };
         add(&mut listing.offers, offers);
         let mut asked: Vec<(Member, PeerMessage<'_>)> = Vec::new();
         for name in cx.voters.names() {
@@ -67,6 +70,9 @@ impl Listing {
             };
             listing.voters.push((name.clone(), known));
         }
+        let others =
+            listing.survey.hosts_to_ask(cx).filter(|member| !cx.voters.names().contains(&member.name));
+        asked.extend(others.map(|member| (member, PeerMessage::ListDuties)));
         (listing, asked)
     }
 
@@ -87,7 +93,9 @@ impl Listing {
                 Ok(known)
             });
         }
-        merged(self.voters, &self.offers, cx)
+        let mut summary = merged(self.voters, &self.offers, cx);
+        self.survey.complete(&mut summary, &self.offers, answers, cx);
+        summary
     }
 }
 

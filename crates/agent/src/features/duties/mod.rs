@@ -4,12 +4,13 @@
 //! notifies clients about their leases. A job runs under a guard, which is a separate process and a client of this feature
 //! (`villein lock`). `supervisor` starts one for each duty of the configuration, `listing` asks the voters what they know,
 //! and `storage` persists what a voter must not forget. `leaders` tells all hosts who leads each duty, and `handover` moves one
-//! for an operator.
+//! for an operator. For a duty without a quorum, `elections` takes the place of the leases.
 //!
 //! Invariant: a lease is released only when its client confirms that nothing runs under it any more. If a client disconnects
 //! without doing so, the lease expires.
 
 mod clients;
+mod elections;
 pub(crate) mod guard;
 mod guards;
 mod handover;
@@ -28,6 +29,7 @@ mod summary;
 pub(crate) mod supervisor;
 mod voters;
 
+use self::elections::Elections;
 use self::guards::Guards;
 use self::handover::Handovers;
 pub(crate) use self::input::{Input, LockRequest};
@@ -53,7 +55,7 @@ use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
-use villein_core::internal::is_expelled;
+use villein_core::internal::{earliest, is_expelled};
 use villein_core::io::StreamId;
 use villein_core::lease::{self, Leases, WantId};
 use villein_core::member::{CallNews, Member, MemberEventKind, Versions};
@@ -104,6 +106,7 @@ pub(crate) struct Duties {
     routes: Routes,
     leaders: Replica,
     handovers: Handovers,
+    elections: Elections,
     /// Set when the agent is about to end.
     shutdown: Option<Shutdown>,
 }
@@ -147,6 +150,7 @@ impl Duties {
             routes: Routes::default(),
             leaders: Replica::new(seed),
             handovers: Handovers::default(),
+            elections: Elections::new(seed),
             shutdown: None,
         }
     }
@@ -172,6 +176,7 @@ impl Duties {
         self.ahead = self.ahead.max(Some(ahead));
         self.start(cx);
         self.drive(lease::Input::Tick, cx);
+        self.serve_early(cx);
     }
 
     /// Gives the machine an input and carries out its actions.
@@ -267,18 +272,21 @@ impl Duties {
     fn on_sealed(&mut self, id: WantId, reply: &Reply, cx: &mut Cx<'_>) {
         let (Reply::Sealed(packet), Some(client)) = (reply, self.clients.get(&id)) else { return };
         let Some(held) = &client.held else { return };
-        let others = cx.voters.all().filter(|voter| ***voter != *cx.node.name());
+        let voters = || cx.voters.all().map(|voter| (voter.clone(), self.routes.to(voter, cx))).collect();
+        let hosts = self.election_hosts(id, cx).unwrap_or_else(voters);
+        let others = hosts.iter().filter(|(node, _)| **node != *cx.node.name());
         let parting = |to: SocketAddr| Parting { packet: packet.to_vec(), to: to.to_string().into() };
-        let farewell = others.filter_map(|voter| self.routes.to(voter, cx)).map(parting).collect();
-        let voter = |node: &Text| {
-            let to = self.routes.to(node, cx).map(|to| to.to_string()).unwrap_or_default();
-            Voter { node: node.clone(), to: to.into() }
+        let farewell = others.filter_map(|(_, to)| *to).map(parting).collect();
+        let voter = |(node, to): (Text, Option<SocketAddr>)| Voter {
+            node,
+            to: to.map(|to| to.to_string()).unwrap_or_default().into(),
         };
-        let voters = cx.voters.all().map(voter).collect();
+        let voters = hosts.into_iter().map(voter).collect();
         let clock = self.now(cx).as_nanos();
         let (boot, folder) =
             (cx.settings.process_env.boot.as_str().into(), cx.settings.process_env.run_files.clone());
         let held = Held { farewell, voters, clock, boot, folder, ..held.clone() };
+        self.guards.on_granted(client.request.conn, cx.clock.now);
         notify(&mut self.states, client, LeaseRecord::Held(held), cx);
     }
 
@@ -310,7 +318,17 @@ impl Duties {
     fn on_datagram(&mut self, sender: SocketAddr, words: &[u8], cx: &mut Cx<'_>) {
         match PeerMessage::decode(words) {
             // It would get leases that it cannot read, and keep them from the standbys.
-            Some(PeerMessage::Lease { from, .. }) if is_expelled(cx.node, from) => {}
+            Some(
+                PeerMessage::Lease { from, .. }
+                | PeerMessage::Advert { from, .. }
+                | PeerMessage::QuorumOffer { from, .. },
+            ) if is_expelled(cx.node, from) => {}
+            Some(PeerMessage::Advert { from, duty, advert }) => {
+                self.on_advert((from, sender), duty, advert, cx);
+            }
+            Some(PeerMessage::QuorumOffer { from, duty, is_withdrawn }) => {
+                self.elections.on_quorum_offer(from, duty, is_withdrawn, cx);
+            }
             Some(PeerMessage::Lease { from, message }) => {
                 if let Some(lease::Message::Tells(_)) = lease::Message::decode(message) {
                     self.offers.repeat(from, cx);
@@ -341,12 +359,15 @@ impl Duties {
                 PeerMessage::Terms(self.leaders.table.terms().to_vec())
             }
             Some(PeerMessage::Claim { node, duty }) => PeerMessage::Claimed(self.claim_duty(node, duty, cx)),
-            question => match self.known(cx) {
-                Some(known) if question == Some(PeerMessage::ListDuties) => {
+            Some(PeerMessage::ListDuties) => {
+                let answer = self.known(cx).map_or(PeerMessage::Leases(None), |known| {
                     PeerMessage::Duties(known, self.offers.known(cx))
-                }
-                known => PeerMessage::Leases(known),
-            },
+                });
+                let mut body = answer.encode().into_vec();
+                self.report().append_elections(&mut body, cx);
+                return cx.command(ReplyTo::Nobody, Command::Say { call, body: body.into() });
+            }
+            _ => PeerMessage::Leases(self.known(cx)),
         };
         cx.send(call, &answer);
     }
@@ -357,8 +378,12 @@ impl Duties {
         if self.leases.as_ref().is_some_and(|leases| leases.deadline() <= now) {
             self.drive(lease::Input::Tick, cx);
         }
+        self.tick_elections(cx);
+        self.begin_guards(cx);
         self.supervisor.on_tick(self.is_in_service, cx);
-        self.guards.configure(cx);
+        for name in self.guards.configure(cx) {
+            self.supervisor.renew(&name, cx);
+        }
         self.send_offers(self.is_in_service, cx);
         if self.missing_voters.deadline().is_some_and(|due| due <= cx.clock.now) {
             self.missing_voters.poll(cx);
@@ -373,8 +398,8 @@ impl Duties {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let ahead = self.ahead.unwrap_or_default();
         let leases = self.leases.as_ref().map(Leases::deadline).filter(|due| *due != Instant::NEVER);
-        let leases =
-            leases.map(|due| Instant::from_nanos(due.as_nanos().saturating_sub(ahead.as_nanos() as u64)));
+        let leases = earliest([leases, self.elections.deadline()])
+            .map(|due| Instant::from_nanos(due.as_nanos().saturating_sub(ahead.as_nanos() as u64)));
         let own = [
             self.supervisor.deadline(),
             self.missing_voters.deadline(),
@@ -424,7 +449,11 @@ fn notify(states: &mut BTreeMap<Text, LeaseState>, client: &Client, record: Leas
 
 /// A message about leases from this agent.
 fn packed(own: &[u8], message: &[u8]) -> Box<[u8]> {
-    [&LEASE_MARK[..], &PeerMessage::Lease { from: own, message }.encode()].concat().into()
+    datagram(&PeerMessage::Lease { from: own, message })
+}
+
+fn datagram(message: &PeerMessage<'_>) -> Box<[u8]> {
+    [&LEASE_MARK[..], &message.encode()].concat().into()
 }
 
 fn address(member: &Member) -> SocketAddr {

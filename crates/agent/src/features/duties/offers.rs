@@ -20,6 +20,8 @@ use villein_core::time::Instant;
 #[derive(Debug, Default)]
 pub(super) struct Offers {
     own: Vec<Offer>,
+    /// Those of this host that do not concern the voters.
+    without_quorum: Vec<Offer>,
     heard: BTreeMap<Text, PeerOffers>,
     /// The offers of all those hosts together.
     count: usize,
@@ -68,13 +70,13 @@ impl Offers {
         }
     }
 
+    pub(super) fn own_offer(&self, duty: &[u8]) -> Option<&Offer> {
+        self.own.iter().chain(&self.without_quorum).find(|offer| *offer.name == *duty)
+    }
+
     /// Why this host cannot run a duty.
     pub(super) fn own_blocker(&self, duty: &[u8]) -> Option<&Text> {
-        self.own
-            .iter()
-            .find(|offer| *offer.name == *duty)
-            .map(|offer| &offer.why)
-            .filter(|why| !why.is_empty())
+        self.own_offer(duty).map(|offer| &offer.why).filter(|why| !why.is_empty())
     }
 
     /// Forgets a host that is no member any more.
@@ -130,7 +132,9 @@ impl Duties {
             };
             Offer { name: name.clone(), why: why[..why.len().min(OFFER_REASON)].into(), is_stuck }
         };
-        let own: Vec<Offer> = names.into_iter().map(offer).collect();
+        let (without_quorum, own): (Vec<Offer>, Vec<Offer>) =
+            names.into_iter().map(offer).partition(|offer| cx.settings.dynamic.elects(&offer.name));
+        self.offers.without_quorum = without_quorum;
         if own != self.offers.own {
             self.offers.own = own;
             for voter in cx.voters.all() {

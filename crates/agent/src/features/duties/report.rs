@@ -7,10 +7,12 @@ use crate::model::leaders::Table;
 use crate::model::peer::{KnownLeases, Offer, PeerMessage};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use villein_core::internal::catalog::Lists;
 use villein_core::internal::store::{LeaseStatus, lease_status, uses_other_list};
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_core::wire::native;
 use villein_rpc::request::Ability;
 
 /// State of the duties feature.
@@ -141,6 +143,23 @@ impl<'a> Report<'a> {
 
     /// The beginning of a list of all leases in the cluster, and the questions to the voters that complete it.
     pub(crate) fn listing(self, cx: &Cx<'_>) -> (Listing, Vec<(Member, PeerMessage<'static>)>) {
-        Listing::new(self.0.known(cx), self.0.offers.known(cx), cx)
+        Listing::new(self.0.known(cx), self.0.offers.known(cx), self.0.survey(cx), cx)
+    }
+
+    /// Completes the trailer of an answer to such a question.
+    pub(crate) fn append_elections(self, body: &mut Vec<u8>, cx: &Cx<'_>) {
+        if !self.0.elections.is_empty() {
+            native::append(&self.0.election_views(cx), body);
+        }
+    }
+
+    /// Whether a change of this host's list can concern a duty without a quorum.
+    pub(crate) fn follows_list(self, host: &Text, lists: &Lists) -> bool {
+        self.0.elections.roster.concerns(host, lists)
+    }
+
+    /// The duties that this host leads although their guards do not respond.
+    pub(crate) fn hung(self, now: Instant) -> impl Iterator<Item = &'a Text> {
+        self.0.guards.hung(now)
     }
 }

@@ -23,6 +23,11 @@ impl Routes {
         self.0.insert(name.into(), to);
     }
 
+    /// Address of an agent that has announced a duty without a quorum. A member from the snapshot has no versions yet.
+    pub(super) fn to_candidate(&self, name: &[u8], cx: &Cx<'_>) -> Option<SocketAddr> {
+        cx.node.member(name).as_ref().map(address).or_else(|| self.0.get(name).copied())
+    }
+
     /// Address of the agent with this name, if it can be spoken to. One that counts as failed may still answer. One that
     /// has left answers until it ends, and if it was restarted the next one does.
     pub(super) fn to(&self, name: &[u8], cx: &Cx<'_>) -> Option<SocketAddr> {

@@ -11,6 +11,7 @@ use crate::limits::{CLEARING, CLEARING_STUCK};
 use crate::model::shutdown::{Departure, Ending};
 use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
+use villein_core::internal::election;
 use villein_core::lease;
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -33,6 +34,7 @@ impl Duties {
     /// Asks for more time for all leases: the agent may end soon.
     pub(super) fn extend(&mut self, cx: &mut Cx<'_>) {
         self.drive(lease::Input::Extend, cx);
+        self.drive_elections(election::Input::Extend, cx);
     }
 
     /// Ends all that is done under leases, or leaves it to the next agent: this one is about to end.
@@ -42,6 +44,7 @@ impl Duties {
             ending == Ending::Restart && spares_others && !cx.settings.process_env.run_files.is_empty();
         let (until, looked) = (cx.clock.now + CLEARING, cx.clock.now);
         self.shutdown = Some(Shutdown { until, stuck: BTreeMap::new(), looked, is_over: goes_on });
+        self.drive_elections(election::Input::Leave, cx);
         if goes_on {
             return self.supervisor.leave();
         }

@@ -14,6 +14,9 @@ use std::collections::BTreeSet;
 use villein_core::internal::tracks_leaders;
 use villein_core::member::Status;
 use villein_core::text::Text;
+use villein_core::time::Duration;
+use villein_rpc::Reply;
+use villein_rpc::internal::{AnyReply, DutyList};
 use villein_rpc::response::{Duties, Duty, Holder, Stuck, VoterState};
 
 /// All leases of the cluster, as the voters know them.
@@ -31,6 +34,45 @@ pub(crate) struct Summary {
     pub(crate) without_standby: BTreeMap<Text, (Vec<Text>, String)>,
     /// Duties with the holders of their leases that do not offer them.
     pub(crate) foreign_holders: Vec<(Text, Text)>,
+    /// The duties that hosts offer with `"quorum": false`.
+    pub(crate) without_quorum: BTreeSet<Text>,
+    /// Those of them that other hosts offer with a quorum: the hosts with one, and those without.
+    pub(crate) mixed: BTreeMap<Text, [Vec<Text>; 2]>,
+    /// Those that several hosts lead, none of which gives way, and since when.
+    pub(crate) overlaps: BTreeMap<Text, Duration>,
+}
+
+impl Summary {
+    pub(super) fn into_reply(self) -> AnyReply {
+        if self.without_quorum.is_empty() {
+            return Reply::Duties(self.duties).into();
+        }
+        let Duties { leases, voters } = self.duties;
+        AnyReply::DutyList(DutyList {
+            leases,
+            voters,
+            without_quorum: self.without_quorum.into_iter().collect(),
+        })
+    }
+
+    /// Adds a lease, with what its hosts say. It `is_vacant` if it has no holder although it could be granted.
+    pub(super) fn add(
+        &mut self,
+        mut duty: Duty,
+        offers: Option<&BTreeMap<Text, Offer>>,
+        is_vacant: bool,
+        cx: &Cx<'_>,
+    ) {
+        if let Some(offers) = offers {
+            explain(&mut duty, offers, is_vacant);
+            self.without_standby
+                .extend(lost_standby(&duty, offers, cx).map(|lost| (duty.name.clone(), lost)));
+        }
+        if is_vacant && offers.is_none_or(has_candidate) {
+            self.failing_over.insert(duty.name.clone());
+        }
+        self.duties.leases.push(duty);
+    }
 }
 
 /// Offers by duty and host.
@@ -62,32 +104,26 @@ pub(super) fn merged(
                     leases.entry(lease.name.clone()).or_default().push(lease);
                 }
                 if known.abstains {
-summary.starting_voters.insert(node.clone());
-reasons::abstaining(cx)
-} else {
-String::new()
-}
+                    summary.starting_voters.insert(node.clone());
+                    reasons::abstaining(cx)
+                } else {
+                    String::new()
+                }
             }
         };
         summary.duties.voters.push(VoterState { node, votes: why.is_empty(), why: why.into() });
     }
     let votes = summary.duties.voters.iter().filter(|voter| voter.votes).count();
     for (name, known) in leases {
-        let mut duty = duty(name, &known, (votes, majority));
+        let duty = duty(name, &known, (votes, majority));
         let is_vacant = duty.holders.is_empty() && votes >= majority;
         if let Some(offers) = offers.get(&duty.name) {
-            explain(&mut duty, offers, is_vacant);
             let foreign =
                 duty.holders.iter().filter(|holder| is_foreign(&holder.node, &duty.name, offers, cx));
             summary.foreign_holders.extend(foreign.map(|holder| (duty.name.clone(), holder.node.clone())));
-            summary
-                .without_standby
-                .extend(lost_standby(&duty, offers, cx).map(|lost| (duty.name.clone(), lost)));
         }
-        if is_vacant && offers.get(&duty.name).is_none_or(has_candidate) {
-            summary.failing_over.insert(duty.name.clone());
-        }
-        summary.duties.leases.push(duty);
+        let offers = offers.get(&duty.name);
+        summary.add(duty, offers, is_vacant, cx);
     }
     summary
 }

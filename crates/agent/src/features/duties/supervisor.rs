@@ -33,6 +33,8 @@ pub(crate) struct Supervisor {
     /// Whether the start of the agent is over. Until then, guards of an earlier agent are left alone.
     has_begun: bool,
     is_running: bool,
+    /// Whether this agent has had voters. Until then only duties without a quorum get guards.
+    has_voters: bool,
     /// Whether the agent runs and this host is in service, as of the last tick.
     is_open: bool,
     duties: Vec<Duty>,
@@ -47,6 +49,7 @@ struct Duty {
     rule: Option<DutyRule>,
     /// Whether the configuration still has it.
     is_offered: bool,
+    awaits_voters: bool,
     guard: Option<Guard>,
     /// Whether the last guard is known to have ended in order.
     is_clear: bool,
@@ -68,12 +71,22 @@ enum Guard {
 impl Duty {
     fn new(name: Text, mark: u64, rule: Option<DutyRule>, cx: &Cx<'_>) -> Duty {
         let (is_offered, next, pause) = (rule.is_some(), cx.clock.now, GUARD_PAUSES.0);
-        Duty { name, fingerprint: mark, rule, is_offered, guard: None, is_clear: false, next, pause }
+        Duty {
+            name,
+            fingerprint: mark,
+            rule,
+            is_offered,
+            awaits_voters: false,
+            guard: None,
+            is_clear: false,
+            next,
+            pause,
+        }
     }
 
     /// Whether it needs a guard, to run it or to clean up after it. `is_open` says whether this host is in service.
     fn needs_guard(&self, is_open: bool) -> bool {
-        is_open && self.is_offered || !self.is_clear && self.rule.is_some()
+        !self.awaits_voters && (is_open && self.is_offered || !self.is_clear && self.rule.is_some())
     }
 
     /// Whether a guard is started when its pause is over. `taken` names duties whose earlier form must end first.
@@ -113,8 +126,12 @@ impl Duty {
 
 impl Supervisor {
     pub(super) fn begin(&mut self, cx: &mut Cx<'_>) {
-        (self.has_begun, self.is_running) = (true, true);
+        (self.has_begun, self.is_running, self.has_voters) = (true, true, cx.voters.exist());
         self.reload(cx);
+    }
+
+    pub(super) fn has_begun(&self) -> bool {
+        self.has_begun
     }
 
     /// Leaves all guards to the next agent.
@@ -139,6 +156,9 @@ impl Supervisor {
                 Some(duty) => (duty.is_offered, duty.rule) = (true, Some(rule.clone())),
                 None => self.duties.push(Duty::new(name, mark, Some(rule.clone()), cx)),
             }
+        }
+        for duty in &mut self.duties {
+            duty.awaits_voters = !self.has_voters && duty.rule.as_ref().is_some_and(|rule| rule.needs_quorum);
         }
     }
 

@@ -27,9 +27,11 @@ impl Duties {
         self.start(cx);
     }
 
-    /// Starts the guards, once the agent runs and has voters.
+    /// Starts the guards, once the agent runs and has voters, or a duty that needs none.
     pub(super) fn begin_guards(&mut self, cx: &mut Cx<'_>) {
-        if cx.voters.exist() && self.shutdown.is_none() && std::mem::take(&mut self.awaits_voters) {
+        let has_work = cx.voters.exist() || !self.supervisor.has_begun() && !self.elections.is_empty();
+        if has_work && self.shutdown.is_none() && self.awaits_voters {
+            self.awaits_voters = !cx.voters.exist();
             self.supervisor.begin(cx);
         }
     }
@@ -54,7 +56,7 @@ impl Duties {
         self.serve_early(cx);
     }
 
-    fn serve_early(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn serve_early(&mut self, cx: &mut Cx<'_>) {
         for request in std::mem::take(&mut self.early) {
             self.lock(request, cx);
         }

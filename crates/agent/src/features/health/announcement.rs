@@ -7,6 +7,7 @@ use super::report::Excess;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::model::alerts::Group;
+use crate::model::elections;
 use crate::model::service::endpoint::{Endpoint, WARNING_TAG, host_limit};
 use crate::model::service::{SERVICES, Service, ServiceName};
 use crate::model::tags::{self, Fitted, TAGS_TOO_LONG_REMEDY, TagChange, UNAVAILABLE_TAG};
@@ -78,9 +79,12 @@ impl Health {
                 left_out.push(endpoint.label());
             }
         }
-        if let Some(marker) = group.map(Group::marker).filter(|marker| (size + Size::of(marker)).fits(room)) {
-            size = size + Size::of(&marker);
-            listed.push(marker);
+        let duties = cx.settings.dynamic.duties_without_quorum().map(elections::marker);
+        for marker in duties.chain(group.map(Group::marker)) {
+            if (size + Size::of(&marker)).fits(room) {
+                size = size + Size::of(&marker);
+                listed.push(marker);
+            }
         }
         for marker in &self.retired {
             let is_offered = listed

@@ -7,6 +7,7 @@ use super::{Report, Store, describe};
 use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
 use crate::limits::STORE_REQUESTS;
+use crate::model::elections;
 use crate::model::voters::{is_alive, is_available};
 use villein_core::internal::store::{Command, Intent, Link, Margin, ProgressDetails, Request, Seat, Status};
 use villein_core::text::Text;
@@ -90,7 +91,8 @@ pub(crate) fn warning(cx: &Cx<'_>) -> String {
         Some(_) => ("The voters are pinned, so no other host takes its vote", ", and no key can be written"),
         None => ("The voters are those in lease_voters", ""),
     };
-    format!("the quorum needs this host{others}. {why}. While it is down, no duty runs{keys}.")
+    let which = if elections::exist(cx.lists) { " with a quorum" } else { "" };
+    format!("the quorum needs this host{others}. {why}. While it is down, no duty{which} runs{keys}.")
 }
 
 /// The only host takes everything down with it, which needs no warning.

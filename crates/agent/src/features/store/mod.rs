@@ -414,7 +414,8 @@ impl Store {
     /// Asks members for the first list, if this host needs one. The voters send it only once a minute, and when they notice
     /// a new member.
     fn search(&mut self, cx: &mut Cx<'_>) {
-        let has_use = cx.settings.lease_voters.is_empty() && !cx.settings.dynamic.duties.is_empty();
+        let has_use =
+            cx.settings.lease_voters.is_empty() && cx.settings.dynamic.duties_with_quorum().next().is_some();
         let lacks_list = self
             .link
             .as_ref()

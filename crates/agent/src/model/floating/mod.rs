@@ -153,3 +153,8 @@ impl AddressGroup {
         self.addresses.is_empty() && self.routes.is_empty()
     }
 }
+
+/// A MAC address as `ip link` shows it.
+pub(crate) fn mac_text(mac: [u8; 6]) -> String {
+    mac.map(|byte| format!("{byte:02x}")).join(":")
+}

@@ -10,6 +10,7 @@ use crate::limits::{DUTY_NAME_RESERVED, TERM_REASON};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use villein_core::Node;
+use villein_core::internal::election::is_term;
 use villein_core::internal::tracks_leaders;
 use villein_core::limits::{LEASE_NAME, LEASE_PLACES, NAME};
 use villein_core::member::{Member, Status};
@@ -20,7 +21,7 @@ use villein_core::text::Text;
 pub(crate) struct Term {
     pub(crate) id: TermId,
     pub(crate) node: Text,
-    /// Fencing token of the lease.
+    /// Fencing token of the lease, or the number of a term without a quorum.
     pub(crate) token: u64,
     /// Seconds since 1970, by the leader's clock.
     pub(crate) began: i64,
@@ -211,6 +212,11 @@ impl Leaders {
             (!is_downgraded).then_some((duty, member))
         })
     }
+}
+
+/// Names a lease for people.
+pub(crate) fn lease_text(number: u64) -> String {
+    if is_term(number) { "lease without a quorum".to_owned() } else { format!("lease {number}") }
 }
 
 /// Decodes the stored terms and encodes them again, for the fuzzer. `None` if the file is damaged.

@@ -61,7 +61,10 @@ impl<'a> Facts<'a> {
     }
 
     fn needs_quorum(self) -> bool {
-        self.needs_store() || [kind::NO_HOLDER, kind::STANDBY, kind::VOTER].iter().any(|kind| self.is(kind))
+        let is_elected =
+            [remedy::no_elected_leader(), remedy::no_elected_standby()].iter().any(|one| one.is(self.remedy));
+        self.needs_store()
+            || !is_elected && [kind::NO_HOLDER, kind::STANDBY, kind::VOTER].iter().any(|kind| self.is(kind))
     }
 }
 

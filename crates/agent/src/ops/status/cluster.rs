@@ -85,6 +85,7 @@ fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Pla
     super::voters::complete(&mut found, &gathered.summary.duties.voters, cx);
     super::store::complete(&mut found, gathered, cx);
     found.extend(duties::flapping(view, cx));
+    connectivity::doubt_own_tcp(&mut found, gathered, cx);
     connectivity::withhold_blame(&mut found, cx);
     found
 }

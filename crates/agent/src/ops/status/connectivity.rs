@@ -1,12 +1,17 @@
 //! Problems with this agent's addresses, and the reasons why it cannot reach its cluster.
 
+use super::report::Gathered;
 use crate::cx::Cx;
+use crate::cx::fanout::NoAnswer;
 use crate::features::cluster::{JoinFailure, JoinFailureKind};
 use crate::model::contact::ConnectFailure;
 use crate::model::problem::{Placed, Problem, Severity, kind, listed};
 use crate::model::remedy::{self, Remedy};
+use crate::model::voters::is_alive;
 use crate::ops::View;
+use villein_core::exchange_error::ExchangeError;
 use villein_core::member::Status;
+use villein_core::text::Text;
 
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let mut found = Vec::new();
@@ -53,6 +58,55 @@ pub(super) fn withhold_blame(problems: &mut Vec<Placed>, cx: &Cx<'_>) {
         Problem::new(Severity::Critical, kind::CONTACT, "reaches no other member", remedy::minority());
     problems.retain(|placed| !is_failure(placed));
     problems.push((cx.node.name().into(), problem.because(&why)));
+}
+
+/// Replaces what unanswered calls seem to show with one problem of this host, if datagrams prove that the other hosts run. Leases and
+/// the store's heartbeats need no TCP, so the quorum may well hold.
+pub(super) fn doubt_own_tcp(problems: &mut Vec<Placed>, gathered: &Gathered, cx: &Cx<'_>) {
+    let has_timed_out = |name: &Text| {
+        let is_timeout = matches!(
+            gathered.reports.get(name),
+            Some(Err(NoAnswer::TimedOut | NoAnswer::Lost(ExchangeError::ConnectTimedOut)))
+        );
+        is_timeout && is_alive(name, cx.node)
+    };
+    let hears_datagrams = cx
+        .node
+        .last_heard()
+        .is_some_and(|at| gathered.at.since(at) <= cx.settings.node.profile.probe_interval);
+    let reaches_none =
+        hears_datagrams && gathered.reports.len() > 1 && gathered.reports.values().all(Result::is_err);
+    let replicas =
+        gathered.voters.iter().filter(|voters| voters.is_observed).flat_map(|voters| &voters.voters);
+    let working: Vec<&Text> =
+        replicas.filter(|voter| voter.why.is_empty()).map(|voter| &voter.node).collect();
+    let unreached: Vec<Text> = gathered
+        .reports
+        .keys()
+        .filter(|name| has_timed_out(name) && (reaches_none || working.contains(name)))
+        .cloned()
+        .collect();
+    let is_unreached = |name: &Text| unreached.binary_search(name).is_ok();
+
+    let voters = &gathered.summary.duties.voters;
+    let votes = voters.iter().filter(|voter| voter.votes).count();
+    let unknown = voters.iter().filter(|voter| is_unreached(&voter.node)).count();
+    let hides_quorum = (votes..votes + unknown).contains(&(voters.len() / 2));
+    if unreached.is_empty() || !(reaches_none || hides_quorum) {
+        return;
+    }
+    problems.retain(|(host, problem)| match &*problem.kind {
+        kind::QUORUM | kind::NO_HOLDER => !hides_quorum,
+        kind::SILENT | kind::VOTER => !is_unreached(host),
+        _ => true,
+    });
+    let what =
+        if hides_quorum { "cannot check the quorum and the duties" } else { "cannot check the other hosts" };
+    let problem = Problem::new(Severity::Warning, kind::CONTACT, what, remedy::lost_tcp());
+    problems.push((
+        cx.node.name().into(),
+        problem.because(&format!("UDP works, but TCP to {} gets no answer", listed(&unreached))),
+    ));
 }
 
 /// Why this agent is without its cluster, as exactly as that is known, and the remedy.
@@ -113,7 +167,6 @@ fn remedy_for_join(kind: &JoinFailureKind) -> Remedy {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use villein_core::exchange_error::ExchangeError;
 
     #[test]
     fn each_failure_of_a_join_has_its_remedy() {

@@ -4,7 +4,8 @@ use super::overview::item;
 use crate::cx::Cx;
 use crate::features::duties::Summary;
 use crate::limits::{DUTY_FLAPPING, DUTY_VACANT, WHY_DAY};
-use crate::model::problem::{Placed, Problem, Severity, kind};
+use crate::model::floating::mac_text;
+use crate::model::problem::{Age, Placed, Problem, Severity, kind, listed};
 use crate::model::remedy;
 use crate::ops::View;
 use crate::ops::why::absence::is_expected;
@@ -16,7 +17,7 @@ use villein_rpc::response::{Duty, StatusItem, VoterState};
 
 pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
     let Summary { duties, starting_voters, without_standby, foreign_holders, .. } = summary;
-    let mut found = Vec::new();
+    let mut found = of_elections(summary);
     let is_starting = |voter: &VoterState| {
         starting_voters.contains(&voter.node) || cx.node.absence(&voter.node) == Some(Absence::Restarting)
     };
@@ -31,7 +32,11 @@ pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Pl
         found.push((own(), Problem::new(Severity::Critical, kind::QUORUM, what, remedy).of("quorum")));
     }
     for (name, (hosts, why)) in without_standby {
-        let remedy = remedy::no_standby();
+        let remedy = if summary.without_quorum.contains(name) {
+            remedy::no_elected_standby()
+        } else {
+            remedy::no_standby()
+        };
         let problem = Problem::new(Severity::Warning, kind::STANDBY, "no standby", remedy);
         let problem = problem.of(name.to_string()).because(why);
         found.extend(hosts.iter().map(|host| (host.clone(), problem.clone())));
@@ -42,8 +47,9 @@ pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Pl
         found.push((host.clone(), problem.of(name.to_string())));
     }
     for Duty { name, holders, why, stuck: hosts, .. } in &duties.leases {
-        if holders.is_empty() && !duties.voters.is_empty() {
-            let problem = vacancy(name, summary, is_passing, view, cx);
+        let needs_quorum = !summary.without_quorum.contains(name);
+        if holders.is_empty() && !(needs_quorum && duties.voters.is_empty()) {
+            let problem = vacancy(name, summary, is_passing && needs_quorum, view, cx);
             found.extend(
                 problem.map(|problem| (own(), problem.of(name.to_string()).because(&why.to_string()))),
             );
@@ -93,7 +99,31 @@ fn vacancy(name: &Text, summary: &Summary, is_passing: bool, view: View<'_>, cx:
     } else {
         return None;
     };
-    Some(Problem::new(severity, kind::NO_HOLDER, what, remedy::no_leader()))
+    let remedy =
+        if summary.without_quorum.contains(name) { remedy::no_elected_leader() } else { remedy::no_leader() };
+    Some(Problem::new(severity, kind::NO_HOLDER, what, remedy))
+}
+
+/// The problems that only a duty without a quorum can have.
+fn of_elections(summary: &Summary) -> Vec<Placed> {
+    let conflict = |name: &Text, what: String, remedy| {
+        Problem::new(Severity::Critical, kind::CONFLICT, what, remedy).of(name.to_string())
+    };
+    let mut found = Vec::new();
+    for (name, [with, without]) in &summary.mixed {
+        let what = format!("needs a quorum here, but has \"quorum\": false on {}", listed(without));
+        let problem = conflict(name, what, remedy::mixed_quorum());
+        found.extend(with.iter().map(|host| (host.clone(), problem.clone())));
+    }
+    for Duty { name, holders, .. } in &summary.duties.leases {
+        let Some(time) = summary.overlaps.get(name) else { continue };
+        let what = "running on several hosts".to_owned();
+        let problem = conflict(name, what, remedy::several_leaders())
+            .aged(Age::For(time.as_secs()))
+            .because("they do not hear each other");
+        found.extend(holders.iter().map(|holder| (holder.node.clone(), problem.clone())));
+    }
+    found
 }
 
 /// On the only voter: the duties whose standbys would be useless without it.
@@ -127,15 +157,20 @@ pub(super) fn flapping(view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
 }
 
 /// The problems of the duties that this host leads.
-pub(super) fn of_leader(view: View<'_>) -> impl Iterator<Item = Problem> {
+pub(super) fn of_leader<'a>(view: View<'a>, cx: &Cx<'_>) -> impl Iterator<Item = Problem> + use<'a> {
     let report = view.features.duties.report();
     let conflicts = report.conflicts().map(|(name, address, mac)| {
-        let mac = mac.map(|byte| format!("{byte:02x}")).join(":");
+        let mac = mac_text(mac);
         let what = format!("another host ({mac}) also answers for {address}");
         let remedy = remedy::address_conflict();
         Problem::new(Severity::Critical, kind::CONFLICT, what, remedy).of(name.to_string())
     });
-    conflicts.chain(report.degraded().map(|(name, why)| {
+    let hung = report.hung(cx.clock.now).map(|name| {
+        Problem::new(Severity::Critical, kind::STUCK, "unsupervised on this host", remedy::hung_guard())
+            .of(name.to_string())
+            .because("its guard does not respond")
+    });
+    conflicts.chain(hung).chain(report.degraded().map(|(name, why)| {
         let remedy = remedy::unhealthy_leader();
         Problem::new(Severity::Warning, kind::DUTY, "runs on an unhealthy leader", remedy)
             .of(name.to_string())

@@ -107,7 +107,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(of_keys(cx));
     all.extend(of_duties(view, cx));
     all.extend(voters::of_host(view, cx));
-    all.extend(duties::of_leader(view));
+    all.extend(duties::of_leader(view, cx));
     all.extend(duties::of_single_voter(view, cx));
     all.extend(super::store::of_host(view, cx));
     all.extend(files::warnings(view));
@@ -267,7 +267,7 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
             .is_some_and(|member| is_present(&member, cx.node) && !member.versions.can_heed())
     };
     let old: Vec<Text> = cx.voters.all().filter(is_old).cloned().collect();
-    if !old.is_empty() && cx.settings.dynamic.duties.iter().any(|duty| duty.ends_in_ns > 0) {
+    if !old.is_empty() && cx.settings.dynamic.duties_with_quorum().any(|duty| duty.ends_in_ns > 0) {
         let what = format!(
             "ends_in has no effect while the quorum depends on voters with an older release: {}",
             listed(&old)

@@ -332,6 +332,7 @@ impl StatusCollector {
                 let report = HostReport { voter, ..HostReport::new(has_details, view, cx) };
                 let mut body = PeerMessage::Reported(Box::new(report)).encode().into_vec();
                 native::append(&outages::digest(view, cx), &mut body);
+                view.features.duties.report().append_elections(&mut body, cx);
                 cx.command(ReplyTo::Nobody, Command::Say { call, body: body.into() });
             }
             Some(PeerMessage::ListOutages) => cx.send(call, &PeerMessage::Outages(outages::own(view, cx))),

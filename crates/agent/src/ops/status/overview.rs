@@ -331,7 +331,8 @@ fn held(gathered: &Gathered) -> Vec<StatusItem> {
     let hosts = |duty: &villein_rpc::response::Duty| {
         listed(&duty.holders.iter().map(|holder| holder.node.clone()).collect::<Vec<_>>())
     };
-    held.map(|duty| item(duty.name.clone(), format!("on {}", hosts(duty)))).collect()
+    let mark = |name| if gathered.summary.without_quorum.contains(name) { " (needs no quorum)" } else { "" };
+    held.map(|duty| item(duty.name.clone(), format!("on {}{}", hosts(duty), mark(&duty.name)))).collect()
 }
 
 /// Live hosts whose agents cannot say what is wrong there.

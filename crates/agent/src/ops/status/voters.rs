@@ -20,7 +20,8 @@ const STATIC_LIST: &str = "lease_voters";
 /// What this host can see by itself.
 pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let problem = |severity, what: &str, remedy| Problem::new(severity, kind::VOTERS, what, remedy);
-    let (report, has_duties) = (view.features.store.report(), !cx.settings.dynamic.duties.is_empty());
+    let (report, has_duties) =
+        (view.features.store.report(), cx.settings.dynamic.duties_with_quorum().next().is_some());
     let mut all = report.link.map(|link| of_link(link, cx)).unwrap_or_default();
     if let Some(why) = report.unreadable {
         let path = cx.settings.state_file("voter").unwrap_or_default();

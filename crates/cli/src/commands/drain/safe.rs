@@ -6,7 +6,7 @@
 
 use villein_agent::internal::client::drain::{self, Order, Target};
 use villein_agent::internal::text::escape;
-use villein_rpc::internal::{Margin, intent, perform_any};
+use villein_rpc::internal::{self, Margin, intent, perform_any};
 use villein_rpc::{Client, Text};
 
 use crate::commands::catalog::Catalog;
@@ -20,6 +20,9 @@ pub(super) struct Reservation {
     services: Vec<String>,
     /// The targets that are drained already.
     drained: Vec<Target>,
+    /// This host, and the duties that it has to leave to others.
+    host: Text,
+    duties: Vec<Text>,
 }
 
 pub(super) fn check(client: &mut Client, targets: &[Target]) -> Result<Reservation, Failure> {
@@ -52,12 +55,11 @@ fn evaluate(client: &mut Client, margin: &Margin, targets: &[Target]) -> Result<
     }
     reasons.extend(drain::last_healthy(&all, &host, targets, &margin.earlier).iter().map(last_instance));
     let drained = drain::in_force(&catalog.stats);
-    if targets == [Target::Host] && !margin.duties.is_empty() && !drained.contains(&Target::Host) {
-        let duties = client.duties().map_err(failed(CHECKING))?;
-        let names = drain::last_candidate(&duties, &margin.duties, &host, &margin.earlier);
-        reasons.extend(
-            names.iter().map(|name| format!("no other host can run the duty {}.", escape::line(name))),
-        );
+    let leaves_duties = targets == [Target::Host] && !drained.contains(&Target::Host);
+    let duties = if leaves_duties { margin.duties.clone() } else { Vec::new() };
+    if !duties.is_empty() {
+        let listed = client.duties().map_err(failed(CHECKING))?;
+        reasons.extend(drain::last_candidate(&listed, &duties, &host, &margin.earlier).iter().map(last_host));
     }
     reasons.extend((!margin.warning.is_empty()).then(|| escape::line(&margin.warning).into_owned()));
     if !reasons.is_empty() {
@@ -65,7 +67,7 @@ fn evaluate(client: &mut Client, margin: &Margin, targets: &[Target]) -> Result<
     }
     let own = all.iter().filter(|one| one.host().name == host && one.health.gets_traffic());
     let own = own.filter(|one| targets.iter().any(|target| target.covers(one)));
-    Ok(Reservation { services: own.map(|one| one.service().to_string()).collect(), drained })
+    Ok(Reservation { services: own.map(|one| one.service().to_string()).collect(), drained, host, duties })
 }
 
 impl Reservation {
@@ -80,6 +82,12 @@ impl Reservation {
         let mut reasons: Vec<String> =
             self.services.iter().filter(|service| !is_served(service)).map(last_instance).collect();
         reasons.dedup();
+        if !self.duties.is_empty() {
+            // The hosts of a duty without a quorum may have no store to order their drains.
+            let (listed, mut names) = internal::duties(client).map_err(failed(CHECKING))?.into_parts();
+            names.retain(|name| self.duties.contains(name));
+            reasons.extend(drain::last_candidate(&listed, &names, &self.host, &[]).iter().map(last_host));
+        }
         reasons.extend(needs_vote.iter().map(|warning| escape::line(warning).into_owned()));
         if reasons.is_empty() {
             return Ok(());
@@ -94,6 +102,10 @@ impl Reservation {
 
 fn last_instance(service: &String) -> String {
     format!("this is the last healthy instance of the service {service}.")
+}
+
+fn last_host(duty: &Text) -> String {
+    format!("no other host can run the duty {}.", escape::line(duty))
 }
 
 fn refusal(reasons: &[String], earlier: &[Text]) -> Failure {

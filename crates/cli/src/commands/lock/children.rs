@@ -19,6 +19,7 @@ use nix::unistd::{ForkResult, Pid, fork, getpid, getppid, setpgid};
 use rustix::process::{PidfdFlags, pidfd_open, pidfd_send_signal};
 use villein_agent::internal::features::duties::guard::Job;
 use villein_agent::internal::text::escape;
+use villein_core::internal::election::is_term;
 use villein_host::internal::os::priority;
 use villein_host::internal::os::process::{self, Stat, stat};
 use villein_host::internal::os_words;
@@ -26,6 +27,12 @@ use villein_host::internal::os_words;
 /// Variables with which a command finds its lease.
 pub(super) const NAME: &str = "VILLEIN_LEASE_NAME";
 pub(super) const NUMBER: &str = "VILLEIN_LEASE_NUMBER";
+
+/// The variable by which a later guard finds the processes of this lease, and its value. A term without a quorum has no fencing
+/// token, and its number must not be taken for one.
+pub(super) fn lease_variable(number: u64) -> (&'static str, String) {
+    (if is_term(number) { "VILLEIN_GUARD_TERM" } else { NUMBER }, number.to_string())
+}
 
 /// Result of reaping a child.
 #[derive(Debug, PartialEq, Eq)]
@@ -151,9 +158,10 @@ fn numbers(folder: &str) -> impl Iterator<Item = i32> {
 }
 
 /// All processes that have this lease in their environment, except this one and its ancestors.
-pub(super) fn under_lease(name: &OsStr, number: &str) -> Vec<Found> {
+pub(super) fn under_lease(name: &OsStr, number: u64) -> Vec<Found> {
+    let (variable, number) = lease_variable(number);
     let wanted =
-        [[NAME.as_bytes(), b"=", name.as_bytes()].concat(), format!("{NUMBER}={number}").into_bytes()];
+        [[NAME.as_bytes(), b"=", name.as_bytes()].concat(), format!("{variable}={number}").into_bytes()];
     let is_meant = |environment: Vec<u8>| {
         wanted.iter().all(|wanted| environment.split(|byte| *byte == 0).any(|found| found == wanted))
     };

@@ -24,12 +24,14 @@ use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
-use villein_agent::internal::features::duties::guard::protocol::{CheckMethod, DUTY, DutySpec};
+use villein_agent::internal::features::duties::guard::protocol::{CheckMethod, DUTY, DutySpec, Tls};
 use villein_agent::internal::features::duties::guard::{
     Action, Conversation, GuardAction, GuardInput, GuardMachine, GuardSpec, Input, Job, Nanos, ORDER, Place,
 };
+use villein_agent::internal::io::UrlProbe;
 use villein_agent::internal::text::escape;
 use villein_agent::io::Probe;
+use villein_host::internal::{probe, probe_url};
 use villein_rpc::request::Ability;
 use villein_rpc::response::Parting;
 use villein_rpc::{Client, Text};
@@ -417,10 +419,23 @@ impl Guard {
         let (mut command, group) = match job {
             Job::Check => match self.machine.check().expect("a check runs") {
                 (CheckMethod::Command(line), _) => (children::shell(OsStr::from_bytes(line)), None),
-                (CheckMethod::Connect { host, port, request, .. }, timeout) => {
-                    let (host, request, longest) =
-                        (host.clone(), request.clone(), Duration::from_nanos(timeout));
-                    return self.start_probe(Probe::Connect { host, port: *port, request, longest });
+                (CheckMethod::Connect { host, port, request, tls, .. }, timeout) => {
+                    let (host, port, request, longest) =
+                        (host.clone(), *port, request.clone(), Duration::from_nanos(timeout));
+                    let Some(Tls { name, skip_verify }) = tls.clone() else {
+                        return self
+                            .start_probe(move || probe(&Probe::Connect { host, port, request, longest }));
+                    };
+                    let url = UrlProbe {
+                        hosts: vec![host],
+                        port,
+                        tls_name: Some(name),
+                        tls_skip_verify: skip_verify,
+                        request,
+                        avoids_link_local: false,
+                        longest,
+                    };
+                    return self.start_probe(move || probe_url(&url));
                 }
             },
             Job::Fence => (line(&spec.fence), None),
@@ -433,7 +448,7 @@ impl Guard {
                 (command, self.terminal)
             }
         };
-        if job == Job::Check {
+        if job == Job::Check && !self.machine.runs_standby() {
             // The output of a check every few seconds is of no use to anybody.
             command.stdout(Stdio::null());
         }
@@ -443,10 +458,7 @@ impl Guard {
             .env_remove(DUTY)
             .env_remove(WAIT_UNTIL)
             .env(children::NAME, OsStr::from_bytes(&self.name));
-        match self.number() {
-            Some(number) => command.env(children::NUMBER, number.to_string()),
-            None => command.env_remove(children::NUMBER),
-        };
+        command.env_remove(children::NUMBER).envs(self.number().map(children::lease_variable));
         if let Err(error) = self.children.start(job, command, group) {
             self.stderr
                 .print(&format!("Cannot start a process: {}", villein_host::internal::os_words(&error)));
@@ -455,11 +467,11 @@ impl Guard {
     }
 
     /// Runs a check in a thread, because connecting and resolving can block.
-    fn start_probe(&mut self, probe: Probe) {
+    fn start_probe(&mut self, perform: impl FnOnce() -> Result<Vec<u8>, String> + Send + 'static) {
         let number = self.probe.0 + 1;
         self.probe = (number, true);
         let started = self.sender.try_clone().and_then(|sender| {
-            let run = move || sender.send(GuardEvent::Probed(number, villein_host::internal::probe(&probe)));
+            let run = move || sender.send(GuardEvent::Probed(number, perform()));
             thread::Builder::new().name("probe".to_owned()).spawn(run)
         });
         if let Err(error) = started {

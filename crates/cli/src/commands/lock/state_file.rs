@@ -287,7 +287,7 @@ fn read(mut file: &File) -> Option<Held> {
 fn end_rest(name: &[u8], number: u64) {
     let [mut pause, longest] = GONE;
     loop {
-        let left = children::under_lease(OsStr::from_bytes(name), &number.to_string());
+        let left = children::under_lease(OsStr::from_bytes(name), number);
         if left.is_empty() {
             return;
         }

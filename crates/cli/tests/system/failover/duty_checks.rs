@@ -1,7 +1,7 @@
 //! The checks of a duty, and reloads that change them.
 
-use crate::harness::gateways::{FIRST, Gateways, SECOND, V4};
-use crate::support::wait_until;
+use crate::harness::gateways::{FIRST, Gateways, NEIGHBOUR, SECOND, V4};
+use crate::support::{Spawned, run, wait_until};
 use serde_json::{Value, json};
 
 /// Appends a line to `HOST.checks`, and fails while `HOST.broken` has content.
@@ -65,4 +65,35 @@ fn leader_check_runs_only_on_leader_and_moves_duty() {
     let journal = site.dir.read("journal");
     assert!(journal.starts_with("stop node1\n") && journal.contains("start node2\n"), "{journal}");
     site.wait_for_standby(FIRST);
+}
+
+#[test]
+fn https_check_verifies_the_certificate_by_default() {
+    let Some(site) = Gateways::with_duty("https", &duty(json!({}))) else { return };
+    let openssl = |args: &str| {
+        let mut command = site.hosts.command(NEIGHBOUR, "openssl");
+        command.args(args.split(' ')).current_dir(site.dir.root());
+        command
+    };
+    let create =
+        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert -subj /CN=test";
+    assert_eq!(run(&mut openssl(create)).status, Some(0));
+    let _server = Spawned::of(&mut openssl("s_server -quiet -www -key key -cert cert -accept 10.61.0.1:443"));
+    site.reload(SECOND, Some(&duty(json!({"check": "https://10.61.0.1/"}))));
+    site.wait_for_output(NEIGHBOUR, "status", "certificate");
+    site.reload(SECOND, Some(&duty(json!({"check": "https://10.61.0.1/", "tls_skip_verify": true}))));
+    site.wait_for_standby(SECOND);
+}
+
+#[test]
+fn failing_standby_command_keeps_host_from_leading() {
+    let Some(site) = Gateways::with_duty("standby", &duty(json!({}))) else { return };
+    set_broken(&site, SECOND, true);
+    site.reload(SECOND, Some(&duty(json!({"standby": CHECK}))));
+    site.wait_for_output(NEIGHBOUR, "status", "its 'standby' command fails with status 1");
+    site.villein(FIRST, "drain");
+    wait_for_checks(&site, SECOND);
+    site.expect_history(V4, "+1 -1");
+    set_broken(&site, SECOND, false);
+    site.expect_history(V4, "+1 -1 +2");
 }

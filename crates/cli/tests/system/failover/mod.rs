@@ -7,4 +7,5 @@ mod floating_address;
 mod hold_address;
 mod leases;
 mod lock;
+mod pair;
 mod priority;

@@ -20,6 +20,8 @@ pub(crate) const HOLD_ADDRESS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../d
 pub(crate) struct Gateways {
     agents: BTreeMap<&'static str, Agent>,
     _monitor: Spawned,
+    /// The value of `lease_voters`.
+    pub(crate) voters: Vec<&'static str>,
     pub(crate) hosts: Hosts,
     /// The working directory of all agents. Its `bin` is their whole `PATH`, and is empty.
     pub(crate) dir: TempDir,
@@ -34,7 +36,13 @@ impl Gateways {
         let mut monitor = hosts.command(NEIGHBOUR, "ip");
         monitor.args(["-oneline", "monitor", "address", "all-nsid"]);
         monitor.stdout(File::create(dir.path("events")).expect("the directory is writable"));
-        let site = Gateways { agents: BTreeMap::new(), _monitor: Spawned::of(&mut monitor), hosts, dir };
+        let site = Gateways {
+            agents: BTreeMap::new(),
+            voters: vec![NEIGHBOUR],
+            _monitor: Spawned::of(&mut monitor),
+            hosts,
+            dir,
+        };
         site.ip(NEIGHBOUR, "link add br1 up address 02:00:00:00:00:01 type bridge mcast_snooping 0");
         site.ip(NEIGHBOUR, "address add 10.61.0.1/24 dev br1");
         site.ip(NEIGHBOUR, "address add fd61::1/64 dev br1 nodad");
@@ -96,7 +104,7 @@ impl Gateways {
         let settings = json!({
             "node_name": host, "bind": format!("10.60.0.{}", number(host)), "retry_join": ["10.60.0.1"],
             "retry_interval": "1s", "snapshot_path": self.dir.path(&format!("{host}.snapshot")), "run_dir": run_dir,
-            "lease_voters": [NEIGHBOUR], "duties": duty.as_slice(),
+            "lease_voters": self.voters, "duties": duty.as_slice(),
         });
         self.write(&format!("{host}.json"), &settings.to_string());
     }

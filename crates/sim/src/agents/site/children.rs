@@ -115,7 +115,7 @@ impl SiteWorld<'_> {
             // The only other program is the question to systemd.
             let host = &self.hosts[id.index()];
             let job = match host.ending.map_or("", |ending| ending.job) {
-                RESTART if host.provision.is_some() => PACKAGED_RESTART,
+                RESTART if host.provision.is_some() || host.settings.is_some() => PACKAGED_RESTART,
                 job => job,
             };
             let output = Printed { first: job.as_bytes(), last: &[], total: job.len() as u64 };

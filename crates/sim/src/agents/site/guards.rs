@@ -1,9 +1,10 @@
 //! The guard of the duty: the production state machine, as a process that talks RPC to its agent and outlives it.
 //!
-//! Guards are neither killed nor frozen here; the worlds of [`leases`](crate::leases) do that.
+//! Guards are not killed here; the worlds of [`leases`](crate::leases) do that.
 
 use super::machine::{DUTY, RUN_FILES};
 use super::{Event, Machine, SiteWorld};
+use crate::agents::plan::Scope;
 use crate::agents::planted::Fault;
 use crate::agents::world::Message;
 use crate::network::HostId;
@@ -13,6 +14,7 @@ use villein_agent::internal::features::duties::guard::{
 };
 use villein_agent::internal::features::duties::supervisor::guard_file;
 use villein_agent::internal::io::Input as AgentInput;
+use villein_agent::internal::model::floating::KernelEvent;
 use villein_agent::io::{ChildId, ChildStatus, Conn, Printed, Program};
 use villein_core::time::{Duration, Instant};
 
@@ -68,7 +70,7 @@ impl SiteWorld<'_> {
         self.hosts[id.index()].guard.as_mut()
     }
 
-    fn send_to_guard(&mut self, id: HostId, delay: Duration, input: impl Into<GuardInput>) {
+    pub(super) fn send_to_guard(&mut self, id: HostId, delay: Duration, input: impl Into<GuardInput>) {
         if let Some(number) = self.guard(id).map(|guard| guard.number) {
             self.plan(delay, Event::Guard(id, number, input.into()));
         }
@@ -113,7 +115,14 @@ impl SiteWorld<'_> {
     }
 
     pub(super) fn on_guard_event(&mut self, id: HostId, number: u64, input: GuardInput) {
-        let now = self.now;
+        let (now, thaw) = (self.now, self.hosts[id.index()].work.frozen_until);
+        if now < thaw {
+            return self.plan(thaw.since(now), Event::Guard(id, number, input));
+        }
+        // A state must not be older than the guard's last request.
+        let is_state = matches!(input, GuardInput::Kernel(KernelEvent::State(_)));
+        let input =
+            if is_state { GuardInput::Kernel(self.hosts[id.index()].work.kernel.state()) } else { input };
         let Some(guard) = self.guard(id).filter(|guard| guard.number == number) else { return };
         guard.runs_job &= !matches!(input, GuardInput::Basic(Input::Ended(Job::Main, _)));
         let mut actions = guard.machine.handle(now.as_nanos(), input);
@@ -138,7 +147,7 @@ impl SiteWorld<'_> {
                 GuardAction::Status(status) => {
                     self.send_to_agent(id, |conversation| conversation.report(DUTY.into(), &status));
                 }
-                GuardAction::Kernel(_) => unreachable!("this duty has no addresses"),
+                GuardAction::Kernel(request) => self.perform_in_kernel(id, request),
             }
         }
     }
@@ -148,7 +157,11 @@ impl SiteWorld<'_> {
         let Some(guard) = self.guard(id) else { return };
         match action {
             Action::Clear => self.send_to_guard(id, quick, Input::Cleared(false)),
-            Action::Prepare => self.send_to_guard(id, quick, Input::Ready),
+            Action::Prepare => {
+                let work = &mut self.hosts[id.index()].work;
+                (work.starts, work.is_demoted) = (work.starts + 1, false);
+                self.send_to_guard(id, quick, Input::Ready);
+            }
             Action::Ask { .. } | Action::Resume => {
                 let (request, now) =
                     (guard.machine.lock_request(action == Action::Resume), self.now.as_nanos());
@@ -168,9 +181,20 @@ impl SiteWorld<'_> {
                     );
                 }
             }
+            Action::Run(Job::Check) => {
+                let (is_standby, host) = (guard.machine.runs_standby(), &mut self.hosts[id.index()]);
+                host.work.is_demoted |= is_standby;
+                let fails = !is_standby && host.down_since(Scope::Host, self.now).is_some();
+                self.send_to_guard(id, quick, Input::Ended(Job::Check, fails.into()));
+            }
             Action::Run(_) => guard.runs_job = true,
             Action::Terminate | Action::Kill if guard.runs_job && !ignores_signals => {
-                self.send_to_guard(id, quick, Input::Ended(Job::Main, TERMINATED));
+                let slow = if action == Action::Kill {
+                    Duration::ZERO
+                } else {
+                    self.hosts[id.index()].work.stop_time
+                };
+                self.send_to_guard(id, quick + slow, Input::Ended(Job::Main, TERMINATED));
             }
             Action::Exit(status) => self.end_guard(id, status),
             _ => {}

@@ -4,6 +4,7 @@ use super::SiteHost;
 use super::children::{Child, ChildKey};
 use super::consumers::Answers;
 use super::docker::Docker;
+use super::floating::Work;
 use super::guards::Guard;
 use super::keys::{KeyClient, SETTING_FILE, SETTING_TEMPLATE};
 use super::listeners::{Folded, Watcher};
@@ -82,6 +83,7 @@ pub(in crate::agents) struct Machine {
     pub(super) backup: Option<Image>,
     pub(in crate::agents) children: BTreeMap<ChildKey, Child>,
     pub(super) guard: Option<Guard>,
+    pub(in crate::agents) work: Work,
     /// Names of the hosts to which the load balancer sends the traffic of each service.
     pub(in crate::agents) loaded: BTreeMap<Service, BTreeSet<String>>,
     /// The same for the instances of [`APP`]: host and port.
@@ -114,7 +116,7 @@ pub(in crate::agents) struct Machine {
     pub(in crate::agents) status: Option<Status>,
     /// Set in the worlds of an [operator](crate::agents::operator), where it replaces a part of the configuration.
     pub(in crate::agents) provision: Option<Provision>,
-    /// Set in a [fleet](crate::agents::fleet): an object whose keys replace those of the configuration.
+    /// Set in a [fleet](crate::agents::fleet) and in [elections](crate::agents::elections): an object whose keys replace those of the configuration.
     pub(in crate::agents) settings: Option<Value>,
 }
 

@@ -9,6 +9,7 @@ pub(super) mod clients;
 pub(super) mod consumers;
 mod deploy;
 pub(super) mod docker;
+pub(super) mod floating;
 mod guards;
 pub(super) mod keys;
 pub(super) mod listeners;
@@ -80,6 +81,10 @@ pub(super) enum Event {
     FileTouched(HostId),
     /// Something for the guard with this number.
     Guard(HostId, u64, guard::GuardInput),
+    /// A floating address may have expired.
+    AddressExpires(HostId),
+    /// The host gets its carrier back.
+    PlugIn(HostId),
     /// That guard looks for an agent.
     GuardSeeks(HostId, u64),
     /// The deadline of the `exec` on this connection.
@@ -111,6 +116,8 @@ impl Environment for Site<'_> {
             Event::FileTouched(host) => world.sample_readiness(host),
             Event::Guard(host, number, input) => world.on_guard_event(host, number, input),
             Event::GuardSeeks(host, number) => world.connect_guard(host, number),
+            Event::AddressExpires(host) => world.expire_addresses(host),
+            Event::PlugIn(host) => world.set_carrier(host, true),
             Event::ExecTick(conn) => world.on_exec_tick(conn),
             Event::ContainerExits(host, slot, port) => world.remove_container(host, slot, port),
             Event::DockerWakes(host) => world.wake_docker(host),

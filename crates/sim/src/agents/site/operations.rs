@@ -263,6 +263,7 @@ impl SiteWorld<'_> {
     fn power_off(&mut self, id: HostId, pause: Duration) {
         let host = &mut self.hosts[id.index()];
         (host.has_power, host.guard) = (false, None);
+        host.work.power_off();
         host.children.clear();
         host.loaded.clear();
         host.loaded_instances.clear();

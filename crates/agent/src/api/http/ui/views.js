@@ -97,20 +97,20 @@ const withCommands = (text) => text.split(/\B'([^']+)'\B/)
 
 function drawDuties() {
   const { duties, voters } = cluster.duties;
-  $("duties-card").hidden = !voters.length;
+  $("duties-card").hidden = !voters.length && !duties.length;
   const sorted = duties.map((duty) => ({ ...duty, look: dutyLook(duty) })).sort(byTone);
   const prepare = (duty) => ({ ...duty, holders: duty.holders.map((holder) => ({ ...holder, seconds: duration(holder.seconds) })) });
   const leader = ({ node, seconds, lease }) =>
-    Object.assign(make("span", "", hostLink(node), make("span", "quiet small", ` for ${seconds}`)), { title: `Fencing token ${lease}` });
-  const create = ({ name, look: status, holders, waiting, why, stuck = [] }) => row(
-    ["name", untrusted(name)], ["", badge(status)],
+    Object.assign(make("span", "", hostLink(node), make("span", "quiet small", ` for ${seconds}`)), { title: lease ? `Fencing token ${lease}` : "" });
+  const create = ({ name, look: status, holders, waiting, why, stuck = [], quorum = true }) => row(
+    ["name", untrusted(name), quorum ? "" : make("small", "", "Needs no quorum")], ["", badge(status)],
     ["", holders.length ? joined(holders.map(leader), ", ") : make("span", "quiet", "None")],
     ["", waiting.length ? hostLinks(waiting) : make("span", "quiet", "None"),
       [why, ...stuck.map((one) => `stuck on ${one.node}: ${one.why}`)].map((text) => text
         && make("small", "", untrusted(capitalize(text))))]);
   fillList($("duties"), sorted, create, { limit: 8, prepare, empty: "No duties are running or waiting." });
   // Managed voters have a card of their own.
-  $("voters").hidden = Boolean(cluster.voters?.store);
+  $("voters").hidden = Boolean(cluster.voters?.store) || !voters.length;
   fill($("voters"), [voters], voterSummary);
 }
 

@@ -1,10 +1,15 @@
-//! Schedules a guard's checks, one at a time, and turns their results into verdicts.
+//! Schedules a guard's checks, one at a time, and turns their results into verdicts. The command `standby` is scheduled like
+//! a check that ends with its first success.
 //!
 //! What a verdict means for the lease is not its concern. Invariant: the result of a cancelled check never counts.
 
 use super::protocol::{CheckMethod, GuardSettings};
-use super::{Action, Job, Nanos};
+use super::{Action, Job, Nanos, SECOND};
 use std::fmt;
+
+/// Timeout of `standby`, and the interval at which it is retried.
+const STANDBY_TIMEOUT: Nanos = 30 * SECOND;
+const STANDBY_RETRY: Nanos = 2 * SECOND;
 
 /// Which of a duty's checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,6 +18,8 @@ pub(super) enum CheckKind {
     Host,
     /// `leader_check`
     Leader,
+    /// `standby`
+    Standby,
 }
 
 impl CheckKind {
@@ -20,14 +27,19 @@ impl CheckKind {
         match self {
             CheckKind::Host => settings.check.as_ref(),
             CheckKind::Leader => settings.leader_check.as_ref(),
+            CheckKind::Standby => settings.standby.as_ref(),
         }
+    }
+
+    fn timeout(self, settings: &GuardSettings) -> Nanos {
+        if self == CheckKind::Standby { STANDBY_TIMEOUT } else { settings.timeout }
     }
 }
 
 /// The state of the checks that apply now.
 #[derive(Debug, Default)]
 pub(super) struct Checks {
-    by_kind: [Option<Check>; 2],
+    by_kind: [Option<Check>; 3],
     running: Option<Run>,
 }
 
@@ -76,30 +88,44 @@ impl Checks {
     /// Runs the checks again now, because their settings have changed. Their verdicts stay.
     pub(super) fn restart(&mut self, out: &mut Vec<Action>) {
         self.cancel(out);
-        for check in self.by_kind.iter_mut().flatten() {
+        for check in self.by_kind.iter_mut().flatten().filter(|check| check.due != Nanos::MAX) {
             check.due = 0;
         }
     }
 
     /// Whether `check` has had no result yet.
     pub(super) fn is_pending(&self) -> bool {
-        self.by_kind.iter().flatten().any(|check| check.verdict.is_none())
+        self.by_kind[CheckKind::Host as usize].as_ref().is_some_and(|check| check.verdict.is_none())
+    }
+
+    pub(super) fn has_passed(&self, kind: CheckKind) -> bool {
+        self.by_kind[kind as usize].as_ref().is_some_and(|check| check.verdict == Some(Ok(())))
+    }
+
+    pub(super) fn is_running(&self, kind: CheckKind) -> bool {
+        self.running.is_some_and(|run| run.kind == kind)
     }
 
     pub(super) fn failure(&self, kind: CheckKind) -> Option<&CheckFailure> {
         self.by_kind[kind as usize].as_ref()?.verdict.as_ref()?.as_ref().err()
     }
 
-    /// The method of the check that runs.
-    pub(super) fn method<'a>(&self, settings: &'a GuardSettings) -> Option<&'a CheckMethod> {
-        self.running?.kind.method(settings)
+    /// The method and the timeout of the check that runs.
+    pub(super) fn running<'a>(&self, settings: &'a GuardSettings) -> Option<(&'a CheckMethod, Nanos)> {
+        let kind = self.running?.kind;
+        Some((kind.method(settings)?, kind.timeout(settings)))
     }
 
     /// Runs a check that is due, and kills one that takes too long. Returns whether one has started.
-    pub(super) fn poll(&mut self, now: Nanos, timeout: Nanos, out: &mut Vec<Action>) -> bool {
+    pub(super) fn poll(&mut self, now: Nanos, settings: &GuardSettings, out: &mut Vec<Action>) -> bool {
         match (self.running, self.next()) {
             (None, Some(NextCheck { due, kind })) if now >= due => {
-                self.running = Some(Run { kind, started_at: now, timeout_at: now + timeout, killed: None });
+                self.running = Some(Run {
+                    kind,
+                    started_at: now,
+                    timeout_at: now + kind.timeout(settings),
+                    killed: None,
+                });
                 out.push(Action::Run(Job::Check));
                 return true;
             }
@@ -136,6 +162,11 @@ impl Checks {
             Some(Killed::TimedOut) => Err(CheckFailure::TimedOut),
             None => result,
         };
+        if kind == CheckKind::Standby {
+            check.due = if result.is_ok() { Nanos::MAX } else { started_at + STANDBY_RETRY };
+            check.verdict = Some(result);
+            return Some(kind);
+        }
         check.due = started_at + settings.every;
         let is_contrary = check.verdict.as_ref().is_some_and(|verdict| verdict.is_ok() != result.is_ok());
         check.contrary += 1;
@@ -159,7 +190,10 @@ impl Checks {
     fn next(&self) -> Option<NextCheck> {
         let next_of =
             |kind: CheckKind| Some(NextCheck { due: self.by_kind[kind as usize].as_ref()?.due, kind });
-        [CheckKind::Host, CheckKind::Leader].into_iter().filter_map(next_of).min_by_key(|next| next.due)
+        [CheckKind::Host, CheckKind::Leader, CheckKind::Standby]
+            .into_iter()
+            .filter_map(next_of)
+            .min_by_key(|next| next.due)
     }
 }
 

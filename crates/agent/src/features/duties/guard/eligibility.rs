@@ -129,6 +129,11 @@ impl GuardState {
         self.is_healthy() || is_only_degraded
     }
 
+    /// Whether `standby` has yet to succeed.
+    pub(super) fn awaits_standby(&self) -> bool {
+        self.settings.standby.is_some() && !self.checks.has_passed(CheckKind::Standby)
+    }
+
     fn is_healthy(&self) -> bool {
         let passes_check = !self.checks.is_pending() && self.checks.failure(CheckKind::Host).is_none();
         passes_check && self.addresses.is_eligible()
@@ -152,6 +157,9 @@ impl GuardState {
             && let Some(failure) = self.check_failure()
         {
             return failure;
+        }
+        if let Some(failure) = self.checks.failure(CheckKind::Standby) {
+            return format!("its 'standby' command {failure}");
         }
         self.candidacy.failures.as_ref().map(|failures| failures.last_reason.clone()).unwrap_or_default()
     }
@@ -177,7 +185,10 @@ impl GuardState {
         } else if self.phase.is_active() {
             // Only the next claim moves a duty that was claimed.
             let priority = if candidacy.is_claimed() { i32::MAX - 1 } else { settings.priority };
-            Bid { priority, preempts: candidacy.bid.preempts, ends_in }
+            // Without a quorum there can be another leader to preempt.
+            let preempts =
+                if self.has_no_quorum { candidacy.may_take_back(settings) } else { candidacy.bid.preempts };
+            Bid { priority, preempts, ends_in }
         } else if candidacy.is_claimed() {
             Bid { priority: i32::MAX, preempts: true, ends_in }
         } else if candidacy.may_take_back(settings) {
@@ -218,6 +229,9 @@ impl GuardState {
         let fails_fast = !self.wishes.waits && self.runs_checks() && self.check_failure().is_some();
         if is_disqualified || fails_fast {
             self.stop_as_ineligible(out);
+        } else if self.phase.is_requesting() && self.awaits_standby() {
+            // A reload has brought the command.
+            self.begin_stopping(NextStep::Retry(0), out);
         } else if self.is_bid_outdated() {
             if self.phase.is_active() {
                 self.renew_bid();
@@ -275,6 +289,9 @@ impl GuardState {
         match order {
             GuardOrder::Configure(settings) if *settings == self.settings => {}
             GuardOrder::Configure(settings) => {
+                if settings.standby != self.settings.standby {
+                    self.checks.disable(CheckKind::Standby);
+                }
                 self.settings = *settings;
                 if self.settings.check.is_some() {
                     self.checks.enable(CheckKind::Host, now, self.phase.is_active());
@@ -285,6 +302,14 @@ impl GuardState {
                 // The new settings may have fixed the cause of earlier failures.
                 self.candidacy.failures = None;
                 self.candidacy.required_passes = 0;
+            }
+            GuardOrder::Probe(is_on) => self.addresses.probe(is_on && self.phase.is_requesting()),
+            GuardOrder::Announce => self.addresses.announce_again(),
+            GuardOrder::Yield => {
+                if self.phase.is_active() {
+                    self.lose_lease(out);
+                }
+                self.addresses.remove();
             }
             GuardOrder::Claim => {
                 let until = (now + CLAIM_TIMEOUT + self.settings.ends_in).saturating_add(self.settings.grace);
@@ -306,8 +331,13 @@ impl GuardState {
         } else {
             self.checks.disable(CheckKind::Leader);
         }
+        if self.settings.standby.is_some() && self.is_eligible() && !self.phase.is_active() {
+            self.checks.enable(CheckKind::Standby, now, false);
+        } else {
+            self.checks.disable(CheckKind::Standby);
+        }
         if self.runs_checks() {
-            let has_started = self.checks.poll(now, self.settings.timeout, out);
+            let has_started = self.checks.poll(now, &self.settings, out);
             self.is_busy |= has_started;
         }
     }

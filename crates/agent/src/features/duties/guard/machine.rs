@@ -1,11 +1,12 @@
 //! The complete interface of a guard. [`GuardState`] and its inputs and actions are released, so what came later is added here.
 
-use super::checks::CheckFailure;
+use super::checks::{CheckFailure, CheckKind};
 use super::protocol::{CheckMethod, DutySpec, GuardOrder, GuardSettings, GuardStatus};
 use super::{Action, AddressHolder, GuardSpec, GuardState, Input, Nanos};
 use crate::model::floating::{KernelEvent, KernelRequest};
 use villein_core::text::Text;
 use villein_rpc::request::{Ability, Lock, LockState};
+use villein_rpc::response::LeaseRecord;
 
 /// Any input of a guard.
 #[derive(Clone, Debug)]
@@ -46,6 +47,7 @@ pub struct GuardMachine {
     work: Option<u64>,
     /// The status that the current agent has got last.
     reported: Option<GuardStatus>,
+    grants: u64,
 }
 
 impl GuardMachine {
@@ -63,6 +65,7 @@ impl GuardMachine {
             request: spec.request(name),
             work,
             reported: None,
+            grants: 0,
         }
     }
 
@@ -79,6 +82,7 @@ impl GuardMachine {
         if matches!(input, GuardInput::Basic(Input::Connected)) {
             self.reported = None;
         }
+        self.grants += u64::from(matches!(input, GuardInput::Basic(Input::Lease(LeaseRecord::Held(_)))));
         let mut basic_actions = Vec::new();
         self.state.step(now, input, &mut basic_actions);
         let mut actions: Vec<GuardAction> = self.state.requests.drain(..).map(GuardAction::Kernel).collect();
@@ -105,7 +109,12 @@ impl GuardMachine {
 
     /// Method and timeout of the check that [`Action::Run`] has asked for.
     pub fn check(&self) -> Option<(&CheckMethod, Nanos)> {
-        Some((self.state.checks.method(&self.state.settings)?, self.state.settings.timeout))
+        self.state.checks.running(&self.state.settings)
+    }
+
+    /// Whether that is the command `standby`, whose output belongs in the log.
+    pub fn runs_standby(&self) -> bool {
+        self.state.checks.is_running(CheckKind::Standby)
     }
 
     /// The request for [`Action::Ask`], or for [`Action::Resume`] if it `resumes`.
@@ -150,14 +159,17 @@ impl GuardMachine {
             release_reason: state.history.release_reason.clone(),
             degraded: state.degraded(),
             conflicts: state.addresses.conflicts(),
+            occupied: state.addresses.occupied(),
+            has_no_quorum: state.has_no_quorum,
+            grants: Some(self.grants),
         })
     }
 }
 
 impl GuardState {
     pub(super) fn on_probed(&mut self, now: Nanos, result: Result<Vec<u8>, String>, out: &mut Vec<Action>) {
-        let result = result.and_then(|response| match self.checks.method(&self.settings) {
-            Some(CheckMethod::Connect { http: Some(http), .. }) => http.judge(&response),
+        let result = result.and_then(|response| match self.checks.running(&self.settings) {
+            Some((CheckMethod::Connect { http: Some(http), .. }, _)) => http.judge(&response),
             _ => Ok(()),
         });
         self.on_checked(now, result.map_err(CheckFailure::Probe), out);

@@ -21,6 +21,8 @@ pub struct DutySpec {
     pub work: u64,
     /// Whether there is no `run` and no `start`.
     pub has_no_command: bool,
+    /// Whether the duty has `"quorum": false`.
+    pub has_no_quorum: bool,
     /// The addresses and routes.
     pub group: AddressGroup,
     /// The first settings.
@@ -53,9 +55,16 @@ pub struct GuardSettings {
     pub failures: u32,
     pub successes: u32,
     pub may_fail: bool,
+    pub standby: Option<CheckMethod>,
 }
 
 impl GuardSettings {
+    /// Whether a guard of release 0.5 would ignore a part of them.
+    pub(crate) fn need_release_0_6(&self) -> bool {
+        let uses_tls = |check: &CheckMethod| matches!(check, CheckMethod::Connect { tls: Some(_), .. });
+        self.standby.is_some() || self.check.iter().chain(&self.leader_check).any(uses_tls)
+    }
+
     /// The settings of `villein lock`, which has one interval for its check, and acts on each result.
     pub(super) fn of_lock(wishes: &Wishes, check: &[u8]) -> GuardSettings {
         let every = wishes.check.unwrap_or_default();
@@ -78,7 +87,16 @@ pub enum CheckMethod {
     /// A command line that must succeed.
     Command(Vec<u8>),
     /// A TCP connection. For HTTP, `request` is sent on it, and `http` evaluates the response.
-    Connect { host: String, port: u16, request: String, http: Option<HttpCheck> },
+    Connect { host: String, port: u16, request: String, http: Option<HttpCheck>, tls: Option<Tls> },
+}
+
+/// How a check verifies its server.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Tls {
+    /// The name or address that the certificate must have.
+    pub name: String,
+    /// Whether any certificate will do.
+    pub skip_verify: bool,
 }
 
 /// An order of the agent.
@@ -88,6 +106,12 @@ pub enum GuardOrder {
     Configure(Box<GuardSettings>),
     /// An operator moves the duty to this host.
     Claim,
+    /// Whether to find out if another host answers for the addresses. Like the next two, only for a duty without a quorum.
+    Probe(bool),
+    /// Another host leads too, and goes on. Remove the addresses without waiting for the commands.
+    Yield,
+    /// Announce the addresses again.
+    Announce,
 }
 
 /// What a guard reports in addition to its `lock-state`.
@@ -106,6 +130,12 @@ pub struct GuardStatus {
     pub degraded: Option<String>,
     /// The addresses for which another host answers, with its MAC address.
     pub conflicts: Vec<(IpAddr, [u8; 6])>,
+    /// The same for one address that this host does not hold, during [`GuardOrder::Probe`].
+    pub occupied: Option<(IpAddr, [u8; 6])>,
+    /// See [`DutySpec::has_no_quorum`].
+    pub has_no_quorum: bool,
+    /// Number of grants and renewals that the guard has read, which shows that it runs. Guards of release 0.5 have none.
+    pub grants: Option<u64>,
 }
 
 impl GuardStatus {

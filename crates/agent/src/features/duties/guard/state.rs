@@ -27,6 +27,7 @@ pub struct GuardState {
     /// The options that cannot change. `settings` has the rest.
     pub(super) wishes: Wishes,
     pub(super) has_command: bool,
+    pub(super) has_no_quorum: bool,
     pub(super) settings: GuardSettings,
     /// Only `transitions` changes from one phase or step to another.
     pub(super) phase: Phase,
@@ -67,7 +68,7 @@ impl GuardState {
     }
 
     pub(super) fn with_duty(wishes: Wishes, duty: DutySpec) -> GuardState {
-        let DutySpec { has_no_command, group, settings, .. } = duty;
+        let DutySpec { has_no_command, has_no_quorum, group, settings, .. } = duty;
         let mut checks = Checks::default();
         if settings.check.is_some() {
             checks.enable(CheckKind::Host, 0, false);
@@ -75,6 +76,7 @@ impl GuardState {
         let min_hold = if wishes.only_clears { 0 } else { wishes.at_least };
         GuardState {
             has_command: !has_no_command,
+            has_no_quorum,
             phase: Phase::New,
             is_busy: false,
             wait_until: None,
@@ -242,7 +244,7 @@ impl GuardState {
     }
 
     fn may_request(&self) -> bool {
-        self.agent.is_connected() && self.is_eligible()
+        self.agent.is_connected() && self.is_eligible() && !self.awaits_standby()
     }
 
     /// Whether work may start or continue: it could still be stopped before the lease expires.

@@ -174,6 +174,7 @@ impl GuardState {
 
     fn enter_stopping(&mut self, cleanup: Cleanup, next: NextStep, out: &mut Vec<Action>) {
         self.checks.cancel(out);
+        self.addresses.probe(false);
         if self.phase.is_active() {
             // A claim lasts for one lease.
             self.candidacy.drop_claim();

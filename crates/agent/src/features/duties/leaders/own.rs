@@ -8,6 +8,7 @@ use crate::features::duties::{Client, Duties};
 use crate::model::drain::{SHUTTING_DOWN, is_drain};
 use crate::model::leaders::{End, Reason, Term, TermId};
 use crate::model::tags::UNAVAILABLE_TAG;
+use crate::model::voters::is_alive;
 use villein_core::lease::{Event, WantId};
 
 /// What the agent knows about the guard of a duty that asks for its lease.
@@ -65,6 +66,33 @@ impl Duties {
             }
             Event::Waiting(_) => {}
         }
+    }
+
+    /// Records that this host leads a duty without a quorum.
+    pub(in crate::features::duties) fn track_elected_term(&mut self, id: WantId, token: u64, cx: &Cx<'_>) {
+        let Some(Client { name, request, held, .. }) = self.clients.get(&id) else { return };
+        // Two leaders that only a third host hears would otherwise replace each other's terms for ever.
+        let is_rival = |last: &Term| {
+            last.end.is_none() && *last.node != *cx.node.name() && is_alive(&last.node, cx.node)
+        };
+        if held.is_some() && self.leaders.table.slot(name, 0).last().is_some_and(is_rival) {
+            return;
+        }
+        // Ranks count microseconds, as tokens do. The random part keeps the terms of two partitions apart.
+        let began = cx.clock.unix_seconds;
+        let rank = u64::try_from(began).unwrap_or(0).saturating_mul(1_000_000);
+        let after = self.leaders.table.slot(name, 0).last().map_or(0, |last| last.id.rank);
+        let id = TermId { duty: name.clone(), slot: 0, rank: rank.max(after).saturating_add(token % 1000) };
+        let is_claimed = self.guards.is_claimed(request.conn);
+        self.leaders.lead(Term { id, node: cx.node.name().into(), token, began, is_claimed, end: None }, cx);
+    }
+
+    /// Ends a term before its work has stopped, because another host has the traffic already.
+    pub(in crate::features::duties) fn concede_term(&mut self, id: WantId, why: &str, cx: &Cx<'_>) {
+        if let Some(candidacy) = self.clients.get_mut(&id).and_then(|client| client.candidacy.as_mut()) {
+            candidacy.stopped = Some(Reason::of_guard(why));
+        }
+        self.end_term(id, cx);
     }
 
     /// Ends the term of a client that has released or lost its lease.
@@ -135,7 +163,7 @@ impl Replica {
             return;
         }
         let previous = previous.map(|last| last.id.clone());
-        term.id.rank = previous.as_ref().map_or(0, |id| id.rank.saturating_add(1)).max(term.token);
+        term.id.rank = previous.as_ref().map_or(0, |id| id.rank.saturating_add(1)).max(term.id.rank);
         let id = term.id.clone();
         if self.merge(vec![term], cx) {
             // The previous term has the reason for the move.

@@ -23,6 +23,11 @@ const ANNOUNCEMENTS: [Nanos; 5] = [SECOND / 4, SECOND, SECOND, 2 * SECOND, 5 * S
 /// A conflict is over when the other host has not answered two probes.
 const CONFLICT_TIMEOUT: Nanos = 11 * SECOND;
 
+/// Interval at which a standby asks who has the addresses, and the time for which an answer counts. That outlasts a stall of
+/// a leader that it cannot hear.
+const PROBE_INTERVAL: Nanos = SECOND / 4;
+const OCCUPIED_TIMEOUT: Nanos = 2 * SECOND;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Goal {
     /// Change nothing.
@@ -74,6 +79,9 @@ pub struct AddressHolder {
     warning: Option<String>,
     has_warned: bool,
     conflicts: BTreeMap<IpAddr, Conflict>,
+    /// Set while a standby asks who has the addresses, to the time of its next question.
+    probe_at: Option<Nanos>,
+    occupied: Option<(IpAddr, Conflict)>,
 }
 
 impl AddressHolder {
@@ -97,6 +105,8 @@ impl AddressHolder {
             warning: None,
             has_warned: false,
             conflicts: BTreeMap::new(),
+            probe_at: None,
+            occupied: None,
             network,
             group,
         }
@@ -118,6 +128,22 @@ impl AddressHolder {
         self.is_dirty = true;
         self.compare_at = 0;
         self.renew_at = 0;
+    }
+
+    /// Begins or ends to ask whether another host has one of the addresses.
+    pub(super) fn probe(&mut self, is_on: bool) {
+        (self.probe_at, self.occupied) = (is_on.then_some(0), None);
+    }
+
+    /// An address for which another host has answered that question lately, with its MAC address.
+    pub(super) fn occupied(&self) -> Option<(IpAddr, [u8; 6])> {
+        self.occupied.as_ref().map(|(ip, owner)| (*ip, owner.mac))
+    }
+
+    /// Wins the neighbours back from a host that has had the addresses too. If it still has, the next probe shows that.
+    pub(super) fn announce_again(&mut self) {
+        (self.announce_at, self.announced) = (0, 0);
+        self.conflicts.clear();
     }
 
     /// The argument of [`hold`](AddressHolder::hold) that gives the addresses this lifetime once.
@@ -231,6 +257,9 @@ impl AddressHolder {
                     // The first MAC address stays, or the report would alternate between two other hosts.
                     let conflict = self.conflicts.entry(ip).or_insert(Conflict { mac, forget_at: 0 });
                     conflict.forget_at = now + CONFLICT_TIMEOUT;
+                } else if is_in_group && self.probe_at.is_some() {
+                    let (_, owner) = self.occupied.get_or_insert((ip, Conflict { mac, forget_at: 0 }));
+                    owner.forget_at = now + OCCUPIED_TIMEOUT;
                 }
             }
         }
@@ -267,6 +296,12 @@ impl AddressHolder {
             self.compare_at = Nanos::MAX;
             self.compare(now, out);
         }
+        if let Some(at) = self.probe_at.as_mut().filter(|at| now >= **at) {
+            // Only a question that was asked in time can be unanswered.
+            self.occupied.take_if(|(_, owner)| *at >= owner.forget_at);
+            *at = now + PROBE_INTERVAL;
+            out.extend(self.placed().map(|(link, ip)| KernelRequest::Probe { link, ip }));
+        }
         let Some(until) = self.active_lease() else { return };
         if now >= self.renew_at {
             self.renew_at = lifetime::next_renewal(now, until);
@@ -288,6 +323,7 @@ impl AddressHolder {
         self.conflicts
             .values()
             .map(|conflict| conflict.forget_at)
+            .chain(self.probe_at)
             .fold(upkeep.min(self.compare_at), Nanos::min)
     }
 
@@ -363,14 +399,18 @@ impl AddressHolder {
     }
 
     fn announce(&mut self, now: Nanos, out: &mut Vec<KernelRequest>) {
-        let all = || self.address_links().zip(self.group.addresses.iter().map(|address| address.prefix.ip));
         // Probes must not delay the first announcements.
         if self.announced > 0 {
-            out.extend(all().map(|(link, ip)| KernelRequest::Probe { link, ip }));
+            out.extend(self.placed().map(|(link, ip)| KernelRequest::Probe { link, ip }));
         }
-        out.extend(all().map(|(link, ip)| KernelRequest::Announce { link, ip }));
+        out.extend(self.placed().map(|(link, ip)| KernelRequest::Announce { link, ip }));
         self.announce_at = now + ANNOUNCEMENTS[self.announced];
         self.announced = (self.announced + 1).min(ANNOUNCEMENTS.len() - 1);
+    }
+
+    /// Each address with its link.
+    fn placed(&self) -> impl Iterator<Item = (u32, IpAddr)> {
+        self.address_links().zip(self.group.addresses.iter().map(|address| address.prefix.ip))
     }
 
     fn address_links(&self) -> impl Iterator<Item = u32> {

@@ -44,7 +44,7 @@ fn group() -> AddressGroup {
 
 impl Host {
     fn new(settings: GuardSettings) -> Host {
-        let duty = DutySpec { work: 1, has_no_command: true, group: group(), settings };
+        let duty = DutySpec { has_no_quorum: false, work: 1, has_no_command: true, group: group(), settings };
         let links = [0, 1].map(|index| Link { index, name: format!("eth{index}"), is_up: true }).into();
         let mut host = Host {
             guard: GuardMachine::new(

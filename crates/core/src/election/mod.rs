@@ -1,0 +1,340 @@
+//! Elects the leader of one duty among the hosts that offer it, without a quorum (elections.md).
+//!
+//! Hosts send each other adverts. The best standby that hears no leader claims the duty, and leads once all others have seen
+//! that claim or are silent. Of two leaders that meet, one gives way. Finding the hosts and stopping the work are left to the
+//! driver, whose clock is that of [leases](crate::lease).
+//!
+//! Invariant: while the hosts hear each other, at most one leads.
+
+mod advert;
+mod io;
+mod peer;
+#[cfg(test)]
+mod tests;
+
+use self::advert::AdvertId;
+pub use self::advert::{Advert, Bid, Leadership, Role};
+pub use self::io::{Action, Cause, Input, Lease};
+use self::peer::Peer;
+use crate::limits::{ADVERT_INTERVAL, ADVERT_REPEAT, ELECTION_PEERS};
+use crate::rng::Rng;
+use crate::text::Text;
+use crate::time::{Duration, Instant};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// Set in the number of each term. Fencing tokens count microseconds, so none has it.
+const TERM_MARK: u64 = 1 << 63;
+
+/// Whether the number of a lease is that of a term without a quorum, and so no fencing token.
+pub fn is_term(number: u64) -> bool {
+    number & TERM_MARK != 0
+}
+
+/// One host's part in the election of one duty.
+#[derive(Clone, Debug)]
+pub struct Election {
+    own: Text,
+    lease_time: Duration,
+    rng: Rng,
+    now: Instant,
+    state: State,
+    peers: BTreeMap<Text, Peer>,
+    /// Set while there may be a leader that this host has never heard, to the time until which it listens for one.
+    listening: Option<Instant>,
+    /// After a stall, silence means nothing until this time: the adverts may still be in the socket.
+    awake_at: Instant,
+    is_vetoed: bool,
+    is_leaving: bool,
+    released: Option<u64>,
+    /// The last advert, and the time of the next one.
+    sent: AdvertId,
+    advert_at: Instant,
+    /// Whether the others should hear of a change at once.
+    has_news: bool,
+}
+
+#[derive(Clone, Debug)]
+enum State {
+    Idle,
+    Standby { bid: Bid, claim: Option<Claim> },
+    Leader { bid: Bid, lease: Lease, renew_at: Instant, stop: Option<Cause> },
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Claim {
+    /// The first advert that the others must acknowledge.
+    advert: AdvertId,
+    /// A host that has not done so by then cannot hear this one.
+    until: Instant,
+}
+
+impl Election {
+    /// An idle host that knows no other.
+    pub fn new(own: Text, lease_time: Duration, seed: [u8; 32], now: Instant) -> Election {
+        let mut rng = Rng::new(seed);
+        Election {
+            sent: AdvertId { run: rng.u64(), sequence: 0 },
+            own,
+            lease_time,
+            rng,
+            now,
+            state: State::Idle,
+            peers: BTreeMap::new(),
+            listening: Some(now),
+            awake_at: now,
+            is_vetoed: false,
+            is_leaving: false,
+            released: None,
+            advert_at: now,
+            has_news: false,
+        }
+    }
+
+    /// Handles an input, and appends the resulting actions in their order.
+    pub fn handle(&mut self, now: Instant, input: Input<'_>, out: &mut Vec<Action>) {
+        self.now = self.now.max(now);
+        if self.now > self.advert_at + self.interval() * 2 {
+            (self.awake_at, self.has_news) = (self.now + self.interval() * 2, true);
+        }
+        self.has_news |= !matches!(input, Input::Tick | Input::Hosts(_) | Input::Advert(..));
+        match input {
+            Input::Tick => {}
+            Input::Hosts(hosts) => self.expect(hosts),
+            Input::Advert(from, advert) => self.receive(from, advert, out),
+            Input::Want(bid) => self.want(bid, out),
+            Input::Resume(bid, lease) => self.resume(bid, lease, out),
+            Input::Release => {
+                if let State::Leader { lease, .. } = std::mem::replace(&mut self.state, State::Idle) {
+                    self.released = Some(lease.term);
+                }
+            }
+            Input::Abandon => self.state = State::Idle,
+            Input::Extend => {
+                if let State::Leader { renew_at, .. } = &mut self.state {
+                    *renew_at = self.now;
+                }
+            }
+            Input::Veto(is_vetoed) => self.is_vetoed = is_vetoed,
+            Input::Leave => self.is_leaving = true,
+        }
+        let now = self.now;
+        self.peers.retain(|_, peer| peer.is_expected || peer.role(now).is_some());
+        self.poll_standby();
+        self.poll_leader(out);
+        if self.has_news || now >= self.advert_at {
+            self.advertise(out);
+        } else if let Input::Advert(from, Advert { wants_reply: true, .. }) = input {
+            self.sent.sequence += 1;
+            out.extend(self.peers.get(from).map(|peer| Action::Send(from.into(), self.advert(peer))));
+        }
+    }
+
+    /// Time at which [`Input::Tick`] is wanted next.
+    pub fn deadline(&self) -> Instant {
+        match self.state {
+            State::Idle => self.advert_at,
+            State::Leader { renew_at, .. } => self.advert_at.min(renew_at),
+            State::Standby { claim, .. } => {
+                let own = [self.listening, Some(self.awake_at), claim.map(|claim| claim.until)];
+                let timeouts = self.peers.values().flat_map(Peer::timeouts).chain(own.into_iter().flatten());
+                timeouts.filter(|at| *at > self.now).fold(self.advert_at, Instant::min)
+            }
+        }
+    }
+
+    /// The role that this host advertises.
+    pub fn role(&self) -> Role {
+        match self.state {
+            State::Leader { bid, lease, ref stop, .. } => {
+                let (age, is_stopping) = (self.now.since(lease.since), stop.is_some());
+                Role::Leader(Leadership { term: lease.term, bid, age, is_stopping })
+            }
+            _ if self.is_leaving => Role::Leaving,
+            // A leader must not give way to a host that does not hear it.
+            State::Standby { bid, .. } if !self.is_vetoed => {
+                Role::Standby(Bid { preempts: bid.preempts && self.listening.is_none(), ..bid })
+            }
+            State::Standby { .. } | State::Idle => Role::Idle,
+        }
+    }
+
+    /// The other hosts, each with its role unless it is silent.
+    pub fn peers(&self) -> impl Iterator<Item = (&Text, Option<Role>)> {
+        self.peers.iter().map(|(name, peer)| (name, peer.role(self.now)))
+    }
+
+    /// Whether this host is a standby that has heard no leader since it got its link.
+    pub fn is_listening(&self) -> bool {
+        self.listening.is_some() && matches!(self.state, State::Standby { .. })
+    }
+
+    /// An advert for all hosts which says that this term has ended. A guard that outlives its agent can send it.
+    pub fn release_advert(&self, term: u64) -> Advert {
+        let id = AdvertId { sequence: 0, ..self.sent };
+        Advert { id, role: Role::Idle, released: Some(term), ..self.advert(&Peer::new(self.now)) }
+    }
+
+    fn interval(&self) -> Duration {
+        (self.lease_time / 10).min(ADVERT_INTERVAL)
+    }
+
+    fn expect(&mut self, hosts: &[Text]) {
+        for name in hosts.iter().filter(|name| **name != self.own) {
+            if !self.peers.contains_key(name) {
+                self.peers.insert(name.clone(), Peer::new(self.now + self.lease_time));
+                self.has_news = true;
+            }
+        }
+        for (name, peer) in &mut self.peers {
+            peer.is_expected = hosts.contains(name);
+        }
+    }
+
+    fn receive(&mut self, from: &[u8], advert: Advert, out: &mut Vec<Action>) {
+        let has_room = self.peers.len() < ELECTION_PEERS || self.peers.contains_key(from);
+        if !advert.is_valid() || !has_room || *from == *self.own {
+            return;
+        }
+        let now = self.now;
+        let peer = self.peers.entry(from.into()).or_insert_with(|| Peer::new(now));
+        let (was_silent, was_rival) = (peer.is_silent(now), peer.rival(now).is_some());
+        peer.receive(now, advert);
+        if peer.leadership(now).is_some() {
+            self.listening = None;
+        }
+        let is_rival = peer.rival(now).is_some();
+        if matches!(self.state, State::Leader { stop: None, .. }) {
+            self.has_news |= is_rival && !was_rival;
+            if !is_rival && (was_rival || was_silent) {
+                out.push(Action::Announce);
+            }
+        }
+    }
+
+    fn want(&mut self, bid: Bid, out: &mut Vec<Action>) {
+        self.state = State::Standby { bid, claim: None };
+        // The link may have come up only now.
+        if self.listening.is_some() || !self.peers.values().any(|peer| peer.is_heard(self.now)) {
+            self.listening = Some(self.now + self.lease_time);
+            out.push(Action::Dial);
+        }
+    }
+
+    fn resume(&mut self, bid: Bid, lease: Lease, out: &mut Vec<Action>) {
+        let (lease, stop) = match &self.state {
+            State::Leader { lease: known, stop, .. } if known.term == lease.term => (*known, stop.clone()),
+            _ => (lease, None),
+        };
+        // A guard ignores what answers its earlier request.
+        out.extend(stop.clone().map(Action::Stop));
+        (self.state, self.listening) = (State::Leader { bid, lease, renew_at: self.now, stop }, None);
+    }
+
+    fn poll_standby(&mut self) {
+        let (now, is_next) = (self.now, self.is_next());
+        let State::Standby { bid, claim } = &mut self.state else { return };
+        if !is_next {
+            *claim = None;
+            return;
+        }
+        self.has_news |= claim.is_none();
+        let advert = AdvertId { sequence: self.sent.sequence + 1, ..self.sent };
+        let claim = claim.get_or_insert(Claim { advert, until: now + self.lease_time });
+        if now >= claim.until || self.peers.values().all(|peer| peer.consents(now, claim.advert)) {
+            let lease = Lease { term: self.rng.u64() | TERM_MARK, since: now, until: Instant::NEVER };
+            self.state = State::Leader { bid: *bid, lease, renew_at: now, stop: None };
+            (self.listening, self.has_news) = (None, true);
+        }
+    }
+
+    /// Whether this host has listened for long enough, and knows neither a leader nor a better standby.
+    fn is_next(&self) -> bool {
+        let (now, Role::Standby(own)) = (self.now, self.role()) else { return false };
+        let is_ahead = |(name, peer): (&Text, &Peer)| {
+            let is_better = |bid: Bid| (bid.priority, Reverse(name)) > (own.priority, Reverse(&self.own));
+            peer.leadership(now).is_some() || peer.bid(now).is_some_and(is_better)
+        };
+        now >= self.awake_at
+            && self.listening.is_none_or(|until| now >= until)
+            && !self.peers.iter().any(is_ahead)
+    }
+
+    fn poll_leader(&mut self, out: &mut Vec<Action>) {
+        let (now, cause) = (self.now, self.cause_to_stop());
+        let State::Leader { bid, lease, renew_at, stop } = &mut self.state else { return };
+        if let Some(cause) = cause {
+            out.push(Action::Stop(cause.clone()));
+            (*stop, self.has_news) = (Some(cause), true);
+        }
+        if now >= lease.until {
+            *renew_at = Instant::NEVER;
+        } else if now >= *renew_at {
+            // These are the times of a lease with a quorum, so a guard survives the same stalls and restarts.
+            let tenth = self.lease_time / 10;
+            (*renew_at, lease.until) = (now + tenth * 3, now + tenth * 9 + bid.ends_in);
+            out.push(Action::Lead(*lease, now + tenth * 6));
+            // The others must wait for longer than this lease lasts.
+            self.advert_at = now;
+        }
+    }
+
+    /// A cause that the leader has not been given yet.
+    fn cause_to_stop(&self) -> Option<Cause> {
+        let State::Leader { lease, stop: None | Some(Cause::Preempted), .. } = self.state else {
+            return None;
+        };
+        let (now, Role::Leader(own)) = (self.now, self.role()) else { return None };
+        if now >= lease.until {
+            return Some(Cause::Expired);
+        }
+        for (name, peer) in &self.peers {
+            // Each sees the other's term shorter by the time of a packet, so both may think theirs the longer. Then the host
+            // with the lower name decides.
+            let is_overruled = *name < self.own && peer.outranks(own.term);
+            let wins = |rival: &Leadership| {
+                rival.bid.displaces(own.bid)
+                    || !own.bid.displaces(rival.bid) && (rival.age > own.age || is_overruled)
+            };
+            if let Some(rival) = peer.rival(now).filter(|rival| own.is_stopping || wins(rival)) {
+                return Some(Cause::Outranked(name.clone(), rival.age.min(own.age)));
+            }
+        }
+        // A new leader is about to replace the bid with which it has waited.
+        let is_settled = !own.is_stopping && own.age >= self.interval();
+        let mut bids = self.peers.values().filter_map(|peer| peer.bid(now));
+        (is_settled && bids.any(|bid| bid.displaces(own.bid))).then_some(Cause::Preempted)
+    }
+
+    fn advertise(&mut self, out: &mut Vec<Action>) {
+        let now = self.now;
+        let hears_leader =
+            self.peers.values().any(|peer| peer.leadership(now).is_some() && peer.is_heard(now));
+        let wants_reply = matches!(self.state, State::Standby { .. }) && !hears_leader;
+        let pause = if std::mem::take(&mut self.has_news) {
+            ADVERT_REPEAT
+        } else if wants_reply || matches!(self.state, State::Leader { .. }) {
+            self.interval()
+        } else {
+            self.interval() * 2
+        };
+        self.advert_at = now + pause;
+        self.sent.sequence += 1;
+        for (name, peer) in &self.peers {
+            out.push(Action::Send(name.clone(), Advert { wants_reply, ..self.advert(peer) }));
+        }
+    }
+
+    fn advert(&self, to: &Peer) -> Advert {
+        let goes_on = matches!(self.state, State::Leader { stop: None, .. });
+        Advert {
+            id: self.sent,
+            ack: to.last_id(),
+            wants_reply: false,
+            lease_time: self.lease_time,
+            role: self.role(),
+            released: self.released,
+            outranks: to.rival(self.now).filter(|_| goes_on).map(|rival| rival.term),
+        }
+    }
+}

@@ -1,0 +1,173 @@
+use super::*;
+use proptest::prelude::*;
+use std::collections::VecDeque;
+
+const STEP: Duration = Duration::from_millis(10);
+const NAMES: [&str; 2] = ["a", "b"];
+const PREFERRED: Bid = Bid { priority: 9, preempts: true, ends_in: Duration::ZERO };
+
+/// Two hosts with a lease time of 3 s, whose packets take one step. Their work stops only when the test says so.
+struct Pair {
+    now: Instant,
+    hosts: [Election; 2],
+    is_deaf: [bool; 2],
+    packets: VecDeque<(usize, Advert)>,
+    actions: [Vec<Action>; 2],
+}
+
+impl Pair {
+    fn new(is_deaf: [bool; 2]) -> Pair {
+        let now = Instant::ORIGIN;
+        let hosts =
+            [0, 1].map(|at| Election::new(NAMES[at].into(), Duration::from_secs(3), [at as u8; 32], now));
+        let mut pair = Pair { now, hosts, is_deaf, packets: VecDeque::new(), actions: Default::default() };
+        (0..2).for_each(|at| pair.give(at, Input::Hosts(&NAMES.map(Text::from))));
+        pair
+    }
+
+    /// Both are standbys at the same moment, and have had time to elect.
+    fn booted(is_deaf: [bool; 2]) -> Pair {
+        let mut pair = Pair::new(is_deaf);
+        (0..2).for_each(|at| pair.give(at, Input::Want(Bid::default())));
+        pair.pass(7000);
+        pair
+    }
+
+    fn give(&mut self, at: usize, input: Input<'_>) {
+        let mut out = Vec::new();
+        self.hosts[at].handle(self.now, input, &mut out);
+        assert!(self.hosts[at].deadline() > self.now);
+        for action in out {
+            match action {
+                Action::Send(_, advert) => self.packets.push_back((1 - at, advert)),
+                action => self.actions[at].push(action),
+            }
+        }
+    }
+
+    fn pass(&mut self, millis: u64) {
+        let end = self.now + Duration::from_millis(millis);
+        while self.now < end {
+            self.now = self.now + STEP;
+            for (to, advert) in std::mem::take(&mut self.packets) {
+                if !self.is_deaf[to] {
+                    self.give(to, Input::Advert(NAMES[1 - to].as_bytes(), advert));
+                }
+            }
+            for at in 0..2 {
+                if self.hosts[at].deadline() <= self.now {
+                    self.give(at, Input::Tick);
+                }
+            }
+        }
+    }
+
+    fn leaders(&self) -> [bool; 2] {
+        self.hosts.each_ref().map(|host| matches!(host.state, State::Leader { stop: None, .. }))
+    }
+}
+
+#[test]
+fn lone_host_listens_from_its_first_bid() {
+    let mut pair = Pair::new([true; 2]);
+    pair.pass(9000);
+    pair.give(0, Input::Want(Bid::default()));
+    pair.pass(2990);
+    assert_eq!(pair.actions[0], [Action::Dial]);
+    pair.pass(10);
+    assert_eq!(pair.leaders(), [true, false]);
+}
+
+#[test]
+fn standby_waits_for_the_lease_time_of_the_leader() {
+    let mut pair = Pair::booted([false; 2]);
+    pair.hosts[0].lease_time = Duration::from_secs(8);
+    pair.pass(1000);
+    pair.is_deaf = [true; 2];
+    pair.pass(7400);
+    assert_eq!(pair.leaders(), [true, false]);
+    pair.pass(600);
+    assert_eq!(pair.leaders(), [true, true]);
+}
+
+#[test]
+fn preemption_waits_for_the_release() {
+    let mut pair = Pair::booted([false; 2]);
+    pair.give(1, Input::Want(PREFERRED));
+    pair.pass(9000);
+    assert!(pair.actions[0].contains(&Action::Stop(Cause::Preempted)));
+    assert_eq!(pair.leaders(), [false, false]);
+    pair.give(0, Input::Release);
+    pair.pass(30);
+    assert_eq!(pair.leaders(), [false, true]);
+}
+
+#[test]
+fn longer_term_wins_unless_the_other_takes_back() {
+    for (bid, winner) in [(Bid { preempts: false, ..PREFERRED }, 1), (PREFERRED, 0)] {
+        let mut pair = Pair::new([true; 2]);
+        pair.give(1, Input::Want(Bid::default()));
+        pair.pass(1000);
+        pair.give(0, Input::Want(bid));
+        pair.pass(13_000);
+        pair.is_deaf = [false; 2];
+        pair.pass(400);
+        assert_eq!(pair.leaders(), [winner == 0, winner == 1]);
+        assert!(pair.actions[winner].contains(&Action::Announce));
+        let is_overlap = |action: &Action| matches!(action, Action::Stop(Cause::Outranked(_, time)) if time.as_secs() == 10);
+        assert!(pair.actions[1 - winner].iter().any(is_overlap), "{:?}", pair.actions);
+    }
+}
+
+#[test]
+fn equal_terms_leave_one_leader() {
+    let mut pair = Pair::booted([true; 2]);
+    assert_eq!(pair.leaders(), [true, true]);
+    pair.is_deaf = [false; 2];
+    pair.pass(400);
+    assert_eq!(pair.leaders(), [true, false]);
+}
+
+#[test]
+fn one_way_partition_ends_no_term() {
+    let mut pair = Pair::booted([false; 2]);
+    pair.is_deaf = [false, true];
+    pair.pass(60_000);
+    assert_eq!(pair.leaders(), [true, true]);
+}
+
+#[test]
+fn stalled_standby_reads_its_socket_first() {
+    let mut pair = Pair::booted([false; 2]);
+    pair.now = pair.now + Duration::from_secs(10);
+    pair.give(1, Input::Tick);
+    assert_eq!(pair.leaders(), [true, false]);
+}
+
+#[test]
+fn restarted_leader_is_believed_while_it_is_idle() {
+    let mut pair = Pair::booted([false; 2]);
+    let State::Leader { lease, bid, .. } = pair.hosts[0].state else { panic!("the lower name leads") };
+    pair.hosts[0] = Election::new("a".into(), Duration::from_secs(3), [7; 32], pair.now);
+    pair.pass(1500);
+    pair.give(0, Input::Resume(bid, lease));
+    pair.pass(9000);
+    assert_eq!((pair.leaders(), &pair.actions[1][..]), ([true, false], &[Action::Dial][..]));
+}
+
+proptest! {
+    #[test]
+    fn racing_bids_never_make_two_leaders(steps in prop::collection::vec((0..2usize, -1..3i32, 0..4u64), 0..60)) {
+        let mut pair = Pair::booted([false; 2]);
+        for (at, priority, pause) in steps {
+            pair.give(at, Input::Release);
+            if priority >= 0 {
+                pair.give(at, Input::Want(Bid { priority, ..Bid::default() }));
+            }
+            for _ in 0..pause {
+                pair.pass(10);
+                prop_assert_ne!(pair.leaders(), [true, true]);
+            }
+        }
+    }
+}

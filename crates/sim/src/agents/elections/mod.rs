@@ -1,0 +1,299 @@
+//! Worlds of two to five whole agents whose duty has `"quorum": false`.
+//!
+//! A world is a series of `episodes`. The rules look at the kernels and the processes, whatever the agents believe.
+
+mod episodes;
+
+use self::episodes::Episode;
+use super::plan::{Plan, Role, name};
+use super::site::clients::decode;
+use super::site::machine::DUTY;
+use super::site::{Event, SiteHost, SiteWorld};
+use super::{FULL_CAMPAIGN, run_worlds};
+use crate::host::addr;
+use crate::leases::kernel::{ADDRESSES, ROUTE};
+use crate::network::{Chance, Change, HostId, Weather};
+use crate::seed::Seed;
+use serde_json::{Value, json};
+use villein_core::rng::Rng;
+use villein_core::time::{Duration, Instant};
+use villein_rpc::internal::{AnyRequest, DutyList, Instances, InstancesOf};
+use villein_rpc::response::FromReply;
+
+const EPISODES: usize = 3;
+
+/// Time between two checks of the rules.
+const LOOK: Duration = Duration::from_millis(50);
+
+/// Time in which one of two leaders gives way once they hear each other.
+const REUNION: Duration = Duration::from_secs(2);
+
+/// Longest wait for anything that gossip has to repair.
+const PATIENCE: Duration = Duration::from_secs(90);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Rule {
+    /// Two hosts run the duty only in a partition or after a stall, and for [`REUNION`] afterwards.
+    OneLeader,
+    /// A host runs it within a bound after faults have ended, even if it is the last one.
+    HasLeader,
+    /// A harmless fault moves nothing, and leaders do not alternate in a partition.
+    StaysPut,
+    /// At rest every host names the true leader, and the others have run `standby`.
+    IsKnown,
+}
+
+/// Ends a world.
+type Verdict<T = ()> = Result<T, (Rule, String)>;
+
+struct Trial<'a> {
+    world: SiteWorld<'a>,
+    rng: Rng,
+    lease_time: Duration,
+    has_addresses: bool,
+    has_command: bool,
+    /// Until then two hosts may run the duty.
+    excused_until: Instant,
+}
+
+/// Runs so many worlds, and returns whether every rule held in each.
+pub(super) fn campaign(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
+    let tally = run_worlds(seed, worlds, |seed, tally| {
+        let plan = plan(&seed);
+        let mut trial = Trial::new(&plan, is_traced);
+        let verdict = trial.run();
+        tally.lock().expect("no worker panics").add(
+            verdict.is_err(),
+            &trial.world.env.coverage,
+            trial.world.inputs,
+        );
+        let (rule, what) = verdict.err()?;
+        Some(format!(
+            "{rule:?}: {what}\n    cargo xtask sim agents --elections --seeds 1 --seed '{seed}' --trace"
+        ))
+    });
+    tally.print(Episode::ALL.map(Episode::counter).into_iter().filter(|_| worlds >= FULL_CAMPAIGN))
+}
+
+fn plan(seed: &Seed) -> Plan {
+    let hosts = [2, 2, 2, 3, 4, 5][seed.rng("size").below(6)];
+    Plan {
+        seed: seed.clone(),
+        roles: vec![Role::default(); hosts],
+        at_least: 0,
+        has_duty: false,
+        store: None,
+        has_instances: false,
+        deploy_drains: false,
+        steps: Vec::new(),
+        planted: None,
+        only_rule: None,
+    }
+}
+
+impl<'a> Trial<'a> {
+    fn new(plan: &'a Plan, is_traced: bool) -> Trial<'a> {
+        let mut rng = plan.seed.rng("elections");
+        let (has_addresses, has_command) = [(true, false), (true, true), (false, true)][rng.below(3)];
+        let lease_time = Duration::from_secs([3, 3, 5][rng.below(3)]);
+        let world = SiteWorld::without_boots(plan, is_traced);
+        let mut trial =
+            Trial { world, rng, lease_time, has_addresses, has_command, excused_until: Instant::ORIGIN };
+        let seeds: Vec<String> = trial.ids().map(|id| addr(id).to_string()).collect();
+        let (spread, may_fail) = (trial.pick([LOOK, lease_time * 2]), trial.pick([false, false, true]));
+        for id in trial.ids() {
+            let duty = trial.draw_duty(may_fail);
+            trial.world.trace(id, &duty);
+            let host = &mut trial.world.hosts[id.index()];
+            host.settings =
+                Some(json!({"duties": [duty], "retry_join": seeds, "lease_time": format!("{lease_time:?}")}));
+            host.work.stop_time = trial.rng.duration_below(lease_time / 8);
+            trial.world.plan(trial.rng.duration_below(spread), Event::Start(id));
+        }
+        let chance = Chance::of(trial.pick([0.0, 0.01]));
+        let weather =
+            Weather { loss: chance, duplication: chance, reordering: chance, delay: LOOK, ..Weather::CALM };
+        trial.world.network.change(&Change::Weather(weather));
+        trial
+    }
+
+    fn draw_duty(&mut self, may_fail: bool) -> Value {
+        let mut duty = json!({
+            "name": DUTY, "quorum": false, "standby": "demote", "check": "check", "every": "1s", "may_fail": may_fail,
+            "priority": self.rng.below(3),
+        });
+        if self.pick([false, false, true]) {
+            duty["take_back_after"] = "1s".into();
+        }
+        if self.has_addresses {
+            (duty["addresses"], duty["routes"]) = (json!(ADDRESSES), json!([ROUTE]));
+        }
+        if self.has_command {
+            duty["run"] = DUTY.into();
+        }
+        duty
+    }
+
+    fn run(&mut self) -> Verdict {
+        self.pass(self.lease_time * 2)?;
+        for _ in 0..EPISODES {
+            let (leader, episode) = (self.settle()?, self.pick(Episode::ALL));
+            self.world.trace(leader, format_args!("leads at the EPISODE {episode:?}"));
+            self.world.count(episode.counter());
+            self.play(episode, leader).map_err(|(rule, what)| (rule, format!("{what} ({episode:?})")))?;
+        }
+        self.settle().map(drop)
+    }
+
+    fn ids(&self) -> impl Iterator<Item = HostId> + use<> {
+        (0..self.world.hosts.len() as u32).map(HostId)
+    }
+
+    fn pick<T: Copy, const N: usize>(&mut self, choices: [T; N]) -> T {
+        choices[self.rng.below(N)]
+    }
+
+    /// The hosts that have any part of the duty.
+    fn active(&self) -> Vec<HostId> {
+        let now = self.world.now;
+        let has_part = |host: &&SiteHost| {
+            host.work.kernel.floating(now) > 0 || host.runs_duty() && host.work.frozen_until <= now
+        };
+        self.world.hosts.iter().filter(has_part).map(|host| host.id).collect()
+    }
+
+    /// The host that has all of it, if no other has any.
+    fn leader(&self) -> Option<HostId> {
+        let [id] = self.active()[..] else { return None };
+        let host = &self.world.hosts[id.index()];
+        let has_addresses = host.work.kernel.held(self.world.now) > ADDRESSES.len();
+        (has_addresses == self.has_addresses && host.runs_duty() == self.has_command).then_some(id)
+    }
+
+    fn pass(&mut self, time: Duration) -> Verdict {
+        let end = self.world.now + time;
+        while self.world.now < end {
+            self.world.run_until(end.min(self.world.now + LOOK));
+            if let [one, other, ..] = self.active()[..]
+                && self.world.now > self.excused_until
+            {
+                return Err((
+                    Rule::OneLeader,
+                    format!("{} and {} both run the duty", name(one), name(other)),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets time pass in which the duty must start nowhere.
+    fn stay_put(&mut self, time: Duration) -> Verdict {
+        let starts = |trial: &Self| trial.world.hosts.iter().map(|host| host.work.starts).collect::<Vec<_>>();
+        let before = starts(self);
+        self.pass(time)?;
+        if starts(self) == before {
+            return Ok(());
+        }
+        Err((Rule::StaysPut, format!("the numbers of starts went from {before:?} to {:?}", starts(self))))
+    }
+
+    fn await_leader(&mut self, bound: Duration, is_meant: impl Fn(HostId) -> bool) -> Verdict<HostId> {
+        let end = self.world.now + bound;
+        while self.world.now <= end {
+            if let Some(leader) = self.leader().filter(|leader| is_meant(*leader)) {
+                return Ok(leader);
+            }
+            self.pass(LOOK)?;
+        }
+        Err((Rule::HasLeader, format!("after {bound:?}, the duty is on {:?}", self.active())))
+    }
+
+    /// Waits for the end of all that faults have caused, and returns the leader.
+    fn settle(&mut self) -> Verdict<HostId> {
+        // The last host to return may listen, and then wait for one that has just been heard of.
+        self.await_leader(self.lease_time * 2 + REUNION, |_| true)?;
+        let end = self.world.now + PATIENCE;
+        // A preferred host takes the duty back meanwhile.
+        self.pass(Duration::from_secs(4))?;
+        loop {
+            let leader = self.await_leader(self.lease_time, |_| true)?;
+            match self.misconception(leader)? {
+                None => return Ok(leader),
+                Some(what) if self.world.now >= end => return Err((Rule::IsKnown, what)),
+                Some(_) => self.pass(Duration::from_secs(2))?,
+            }
+        }
+    }
+
+    fn misconception(&mut self, leader: HostId) -> Verdict<Option<String>> {
+        let hosts = self.world.hosts.len();
+        for id in self.ids() {
+            let list: DutyList = self.call(id, &AnyRequest::Duties)?;
+            let instances: Instances = self.call(id, &AnyRequest::Instances(InstancesOf::default()))?;
+            let holders = list.leases.iter().flat_map(|duty| &duty.holders).map(|holder| &holder.node);
+            let named: Vec<String> = holders
+                .chain(instances.leaders.iter().map(|one| &one.node))
+                .map(ToString::to_string)
+                .collect();
+            if named != [name(leader), name(leader)]
+                || list.leases.iter().any(|duty| duty.waiting.len() + 1 != hosts)
+            {
+                return Ok(Some(format!(
+                    "{} leads, but {} names {named:?} and lists {list:?}",
+                    name(leader),
+                    name(id)
+                )));
+            }
+            let host = &self.world.hosts[id.index()];
+            if host.work.is_demoted == (id == leader) || host.agent.node().live_nodes() != hosts {
+                return Ok(Some(format!("{} lacks members, or is wrong about 'standby'", name(id))));
+            }
+        }
+        Ok(None)
+    }
+
+    /// A failed request gives the default.
+    fn call<T: FromReply + Default>(&mut self, host: HostId, request: &AnyRequest) -> Verdict<T> {
+        let Some(conn) = self.world.send_plain(host, request) else { return Ok(T::default()) };
+        while self.world.is_waiting(conn) {
+            self.pass(LOOK)?;
+        }
+        Ok(self
+            .world
+            .env
+            .replies
+            .remove(&conn)
+            .and_then(Result::ok)
+            .map(|body| decode(&body))
+            .unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::agents::plan::Operation;
+
+    /// Each rule breaks under a fault of which the trial knows nothing.
+    #[test]
+    fn rules_can_fail() {
+        let plan = Plan { roles: vec![Role::default(); 2], ..plan(&Seed::new("rules")) };
+        let broken = |operation: fn(Duration) -> Operation, check: fn(&mut Trial<'_>, HostId) -> Verdict| {
+            let mut trial = Trial::new(&plan, false);
+            let leader =
+                trial.pass(REUNION * 5).and_then(|()| trial.settle()).expect("nothing has failed yet");
+            trial.operate(leader, operation(PATIENCE * 2));
+            check(&mut trial, leader).err().map(|(rule, _)| rule)
+        };
+        assert_eq!(broken(Operation::Isolate, |trial, _| trial.pass(PATIENCE)), Some(Rule::OneLeader));
+        assert_eq!(
+            broken(Operation::PowerLoss, |trial, _| trial.stay_put(REUNION * 5)),
+            Some(Rule::StaysPut)
+        );
+        assert_eq!(
+            broken(Operation::PowerLoss, |trial, old| trial.await_leader(REUNION, |id| id != old).map(drop)),
+            Some(Rule::HasLeader)
+        );
+        assert_eq!(broken(Operation::PowerLoss, |trial, _| trial.settle().map(drop)), Some(Rule::IsKnown));
+    }
+}
