@@ -114,7 +114,7 @@ fn every_key_of_a_duty_changes_its_fingerprint() {
             Some((_, Slot::Text(text))) => *text = Some("x".into()),
             Some((_, Slot::Texts(texts))) => texts.push("x".into()),
             Some((_, Slot::Tags(tags))) => tags.push(("x".into(), "y".into())),
-            Some((_, Slot::Flag(flag))) => *flag = Some(true),
+            Some((setting, Slot::Flag(flag))) => *flag = Some(setting.key != "quorum"),
             Some((_, Slot::Number(number) | Slot::Positive(number) | Slot::Duration(number))) => {
                 *number = Some(2);
             }

@@ -280,7 +280,7 @@ fn host_without_tcp_blames_neither_the_quorum_nor_other_hosts() {
 fn doctor_takes_a_late_answer_for_no_firewall() {
     let cluster = &mut cluster(&vec![json!({}); 4]);
     let slow = cluster.id(3);
-cluster.freeze(slow, Duration::from_millis(800));
+    cluster.freeze(slow, Duration::from_millis(800));
     let request = AnyRequest::Doctor(Doctor { nodes: vec!["n4".into()] });
     let findings: Vec<Finding> = ask_on(cluster, (0, CLIENT), &request).expect("all may ask");
     assert!(findings.iter().all(|finding| finding.weight == "note"), "{findings:?}");
