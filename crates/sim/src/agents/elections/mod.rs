@@ -274,6 +274,22 @@ mod tests {
     use super::*;
     use crate::agents::plan::Operation;
 
+    #[test]
+    #[ignore = "slow"]
+    fn seventeenth_host_takes_no_part() {
+        let plan = Plan { roles: vec![Role::default(); 17], ..plan(&Seed::new("many")) };
+        let (mut trial, last_by_name) = (Trial::new(&plan, false), HostId(9));
+        let duty = &mut trial.world.hosts[last_by_name.index()]
+            .settings
+            .as_mut()
+            .expect("each host has some")["duties"][0];
+        (duty["priority"], duty["take_back"]) = (9.into(), true.into());
+        trial.pass(trial.lease_time * 4).expect("no two hosts lead");
+        let list: DutyList = trial.call(last_by_name, &AnyRequest::Duties).expect("no two hosts lead");
+        assert!(trial.leader().is_some_and(|leader| leader != last_by_name));
+        assert_eq!(list.leases[0].waiting.len(), 15);
+    }
+
     /// Each rule breaks under a fault of which the trial knows nothing.
     #[test]
     fn rules_can_fail() {
