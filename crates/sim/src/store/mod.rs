@@ -135,6 +135,12 @@ mod tests {
         assert_eq!((one, other), (run("a"), run("b")));
     }
 
+    /// The two survivors in this world draw the same timeout several times in a row.
+    #[test]
+    fn crossed_pre_votes_elect_a_leader_on_slow_disks() {
+        assert_eq!(simulate(&Seed::new("rowan/6784"), &Options::default()).broken, None);
+    }
+
     /// Seeds name other worlds whenever the faults change, so these worlds have none but the one under test.
     #[test]
     #[ignore = "slow"]

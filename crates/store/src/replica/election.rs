@@ -6,7 +6,8 @@
 use super::TICK;
 use super::writes::Writes;
 use crate::log::Log;
-use raft::Raft;
+use raft::eraftpb::Message;
+use raft::{Raft, StateRole};
 use std::ops::Range;
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
@@ -97,6 +98,18 @@ impl ElectionTimer {
             self.paused_until = now + if self.was_last_leader { HEAD_START * 2 } else { HEAD_START };
         }
         true
+    }
+}
+
+/// Withdraws a pre-vote that has crossed that of a better candidate. Otherwise each grants the other's, both vote for themselves,
+/// and slow disks make the next attempt wait for seconds.
+pub(super) fn break_tie(raft: &mut Raft<Log>, request: &Message) {
+    let has_crossed =
+        raft.state == StateRole::PreCandidate && raft.election_elapsed == 0 && request.term == raft.term + 1;
+    let own = raft.store().position();
+    if has_crossed && (request.log_term, request.index, request.from) > (own.term, own.index, raft.id) {
+        let term = raft.term;
+        raft.become_follower(term, raft::INVALID_ID);
     }
 }
 

@@ -54,6 +54,8 @@ pub(super) struct Fitness {
     test: Option<TcpTest>,
     /// The earliest time for a long heartbeat.
     test_at: Instant,
+    /// When the engine has first given up the present transfer.
+    transfer_overdue_at: Option<Instant>,
 }
 
 /// The times in a row that a replica has given way for TCP. It outlasts a term.
@@ -117,6 +119,7 @@ impl Fitness {
             answered_at: BTreeMap::new(),
             test: None,
             test_at: now,
+            transfer_overdue_at: None,
         }
     }
 
@@ -197,6 +200,25 @@ impl Fitness {
             }
         }
         None
+    }
+
+    /// Whether to go on with a transfer that the engine has given up. A successor that has fallen silent may be syncing its own
+    /// vote, and one more entry here would cost it the election. `own_sync` is the time that this disk takes.
+    pub(super) fn awaits_successor(
+        &mut self,
+        raft: &Raft<Log>,
+        successor: ReplicaId,
+        own_sync: Duration,
+        now: Instant,
+    ) -> bool {
+        let since = self.transfer_overdue_at.take().unwrap_or(now);
+        let answers =
+            |id| id == raft.id || self.answered_at.get(&id).is_some_and(|at| now.since(*at) < STALLED);
+        let may_be_syncing = now.since(since) + STALLED < own_sync.min(PATIENCE) * 2;
+        // Without a quorum, waiting delays no write.
+        let waits = !answers(successor) && (may_be_syncing || !is_quorum(raft, answers));
+        self.transfer_overdue_at = waits.then_some(since);
+        waits
     }
 
     /// The heartbeats of a test that are due.

@@ -312,7 +312,7 @@ impl Replica {
         self.election.draw_timeout(&mut self.node.raft, &mut self.rng, now);
         let leads = self.node.raft.state == StateRole::Leader;
         if leads || (self.election.runs(&self.node.raft, &self.writes, now) && self.may_campaign()) {
-            self.node.tick();
+            self.tick_engine(now);
         }
         self.service.on_tick(self.node.store(), now);
         // A leader that answers no renewals must not take their absence for the end of a session.
@@ -325,6 +325,17 @@ impl Replica {
             self.writes.require(Extent::HardState);
         }
         true
+    }
+
+    fn tick_engine(&mut self, now: Instant) {
+        let successor = self.node.raft.lead_transferee;
+        self.node.tick();
+        let raft = &mut self.node.raft;
+        let has_given_up = raft.state == StateRole::Leader && raft.lead_transferee.is_none();
+        if let Some(fitness) = self.fitness.as_mut().filter(|_| has_given_up) {
+            raft.lead_transferee = successor
+                .filter(|id| fitness.awaits_successor(raft, *id, self.writes.last_write_time(), now));
+        }
     }
 
     /// Has a leader give way if it cannot apply entries, and others could.

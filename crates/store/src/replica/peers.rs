@@ -2,6 +2,7 @@
 //!
 //! The engine trusts its peers, and panics if they contradict its log. So this file drops or reports such a message first.
 
+use super::election::break_tie;
 use super::fitness::is_long_heartbeat;
 use super::{Action, CATCH_UP, Replica};
 use crate::wire::{Packet, Part};
@@ -81,6 +82,7 @@ impl Replica {
                 return Ok(());
             }
             MessageType::MsgAppendResponse if self.is_overtaken(&message) => return Ok(()),
+            MessageType::MsgRequestPreVote => break_tie(&mut self.node.raft, &message),
             MessageType::MsgHeartbeat if is_long_heartbeat(&message) => self.election.be_willing(now),
             _ => {}
         }
