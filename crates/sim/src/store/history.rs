@@ -68,10 +68,12 @@ impl History {
         self.read(number, []);
     }
 
-    /// Whether further calls should go to other keys. The search is exponential in the writes that have not returned.
+    /// Whether further calls should go to other keys. The search is exponential in the calls that overlap, above all in writes.
     pub fn is_full(&self) -> bool {
-        let open = self.operations.iter().filter(|one| one.has_succeeded.is_none() && !one.steps.is_empty());
-        self.operations.len() >= 40 || open.count() >= 6
+        let open = self.operations.iter().filter(|one| one.has_succeeded.is_none());
+        self.operations.len() >= 40
+            || open.clone().count() >= 18
+            || open.filter(|one| !one.steps.is_empty()).count() >= 6
     }
 
     /// Whether the operations can have taken effect one at a time, each between its call and its return.

@@ -141,6 +141,16 @@ mod tests {
         assert_eq!(simulate(&Seed::new("rowan/6784"), &Options::default()).broken, None);
     }
 
+    #[test]
+    fn founder_keeps_its_id_on_a_failing_disk() {
+        assert_eq!(simulate(&Seed::new("juniper/4200"), &Options::default()).broken, None);
+    }
+
+    #[test]
+    fn difference_is_reported_after_the_seat_is_lost() {
+        assert_eq!(simulate(&Seed::new("juniper/3738"), &Options::default()).broken, None);
+    }
+
     /// Seeds name other worlds whenever the faults change, so these worlds have none but the one under test.
     #[test]
     #[ignore = "slow"]

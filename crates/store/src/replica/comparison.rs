@@ -119,7 +119,9 @@ impl Replica {
         if raft.state == StateRole::Leader {
             let is_member = |id: &ReplicaId| raft.prs().get(*id).is_some();
             self.comparison.agreements.retain(|id, _| is_member(id));
-            self.comparison.differences.retain(|id, _| is_member(id));
+            // A replica may lose its seat before its first report is due, and would then remove its log.
+            let awaits_report = |one: &Difference| !one.is_reported && now.since(one.seen_at) < FRESH;
+            self.comparison.differences.retain(|id, one| is_member(id) || awaits_report(one));
             self.handle_differences(now, out);
         } else if raft.leader_id != raft::INVALID_ID && self.comparison.send_at <= now {
             self.comparison.send_at = now + INTERVAL;
@@ -191,8 +193,8 @@ impl Replica {
     fn handle_differences(&mut self, now: Instant, out: &mut Vec<Action>) {
         let due = self.comparison.take_due(now);
         for &(id, is_reported) in &due {
-            let Some(seat) = self.list().and_then(|list| list.seat(id)) else { continue };
-            out.push(Action::ToAgent(ToAgent::Diverged(seat.name.clone())));
+            let Some(host) = self.host_of(id) else { continue };
+            out.push(Action::ToAgent(ToAgent::Diverged(host.clone())));
             // Both agents have had time to store the first report.
             let remedy =
                 if is_reported && self.may_rebuild(id, now) { Remedy::Rebuild } else { Remedy::Report };

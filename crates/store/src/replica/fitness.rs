@@ -98,10 +98,15 @@ struct TcpTest {
 impl TcpTest {
     /// It names this test, because a late answer to an earlier one says nothing about the present.
     fn context(&self) -> Vec<u8> {
-        let mut context = self.since.as_nanos().to_le_bytes().to_vec();
-        context.resize(LONG, 0);
-        context
+        long_context(self.since)
     }
+}
+
+/// The context of a heartbeat that needs TCP, and that was sent at this time or later.
+pub(super) fn long_context(since: Instant) -> Vec<u8> {
+    let mut context = since.as_nanos().to_le_bytes().to_vec();
+    context.resize(LONG, 0);
+    context
 }
 
 /// Whether a message of another replica has needed TCP.

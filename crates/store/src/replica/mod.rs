@@ -204,6 +204,12 @@ impl Replica {
         self.service.set_page_size(self.part_bytes());
     }
 
+    /// Entries are worth keeping at least while they are smaller than the snapshot that would replace them.
+    fn catch_up_bytes(&self) -> usize {
+        let state = self.log().state.as_ref().map_or(0, |state| state.data.usage().bytes);
+        state.max(self.log_bytes * TAIL)
+    }
+
     fn part_bytes(&self) -> usize {
         self.log_bytes.clamp(200, limits::MESSAGE)
     }
@@ -252,7 +258,7 @@ impl Replica {
         }
         self.offered = None;
         self.advance_transfers(now, out);
-        let tail = if now < self.keeps_entries_until { self.log_bytes * TAIL } else { self.log_bytes / TAIL };
+        let tail = if now < self.keeps_entries_until { self.catch_up_bytes() } else { self.log_bytes / TAIL };
         self.node.mut_store().compact(tail);
         self.send_answers(now, out);
         self.report(is_due, now, out);

@@ -4,6 +4,7 @@
 
 use super::election::break_tie;
 use super::fitness::is_long_heartbeat;
+use super::repeats::Pace;
 use super::{Action, CATCH_UP, Replica};
 use crate::wire::{Packet, Part};
 use raft::eraftpb::{Message, MessageType};
@@ -84,6 +85,9 @@ impl Replica {
             MessageType::MsgAppendResponse if self.is_overtaken(&message) => return Ok(()),
             MessageType::MsgRequestPreVote => break_tie(&mut self.node.raft, &message),
             MessageType::MsgHeartbeat if is_long_heartbeat(&message) => self.election.be_willing(now),
+            MessageType::MsgHeartbeatResponse if is_long_heartbeat(&message) => {
+                self.repeats.on_long_response(&message);
+            }
             _ => {}
         }
         if message.msg_type == MessageType::MsgHeartbeat && is_current {
@@ -148,8 +152,10 @@ impl Replica {
         );
 
         let is_append = message.msg_type == MessageType::MsgAppend;
-        if is_append && !self.repeats.admits(message, now) {
-            return;
+        match if is_append { self.repeats.pace(message, now) } else { Pace::Send } {
+            Pace::Send => {}
+            Pace::Drop => return,
+            Pace::Probe(heartbeat) => return self.send(now, &heartbeat, out),
         }
         if let Some(packet) = Packet::of(message) {
             self.send_packet(message.to, &packet, is_append, out);
@@ -183,6 +189,10 @@ impl Replica {
         }
     }
 
+    pub(super) fn host_of(&self, id: ReplicaId) -> Option<&Text> {
+        self.list().and_then(|list| list.seat(id)).map(|seat| &seat.name).or(self.senders.get(&id))
+    }
+
     /// A packet for a replica whose host is unknown is dropped.
     pub(super) fn send_packet(
         &self,
@@ -191,8 +201,7 @@ impl Replica {
         is_ordered: bool,
         out: &mut Vec<Action>,
     ) {
-        let seat = self.list().and_then(|list| list.seat(to));
-        if let Some(host) = seat.map(|seat| &seat.name).or(self.senders.get(&to)) {
+        if let Some(host) = self.host_of(to) {
             let (to, bytes) = (host.clone(), encode(packet).into());
             let message =
                 if is_ordered { ToAgent::OrderedPacket { to, bytes } } else { ToAgent::Packet { to, bytes } };

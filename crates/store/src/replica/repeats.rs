@@ -2,8 +2,12 @@
 //!
 //! While a follower has not acknowledged an append, the engine repeats it after every heartbeat. A long one travels over TCP, so
 //! its copies would pile up on a slow link or before a slow disk, ahead of later entries and of the answers for that host.
+//!
+//! No pause suits every bandwidth. So a bulky append is followed by long heartbeats, which cannot overtake it, and is repeated only
+//! once one of them has come back.
 
-use raft::eraftpb::Message;
+use super::fitness::long_context;
+use raft::eraftpb::{Message, MessageType};
 use std::collections::BTreeMap;
 use villein_core::internal::store::kv::limits::DATAGRAM;
 use villein_core::internal::store::{ReplicaId, SEATS};
@@ -11,6 +15,9 @@ use villein_core::time::{Duration, Instant};
 
 /// The pause before a repetition doubles from the first to the second.
 const PAUSE: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(2)];
+
+/// Bytes from which an append is bulky. A copy of a shorter one costs little more than a long heartbeat and its response.
+const BULKY: usize = 8 << 10;
 
 /// The last long append for each follower.
 #[derive(Debug, Default)]
@@ -22,26 +29,55 @@ struct Sent {
     start: (u64, u64),
     at: Instant,
     pause: Duration,
+    /// The time of the last copy, while that may still be under way.
+    pending_since: Option<Instant>,
+}
+
+/// What to do with an append.
+pub(super) enum Pace {
+    Send,
+    Drop,
+    /// Send this heartbeat instead.
+    Probe(Box<Message>),
 }
 
 impl Repeats {
-    /// Whether an append may be sent now.
-    pub(super) fn admits(&mut self, append: &Message, now: Instant) -> bool {
+    pub(super) fn pace(&mut self, append: &Message, now: Instant) -> Pace {
         // An entry has its command in `context`.
-        if append.entries.iter().map(|entry| entry.context.len()).sum::<usize>() <= DATAGRAM {
-            return true;
+        let bytes: usize = append.entries.iter().map(|entry| entry.context.len()).sum();
+        if bytes <= DATAGRAM {
+            return Pace::Send;
         }
         let start = (append.term, append.index);
-        let pause = match self.0.get(&append.to).filter(|sent| sent.start == start) {
-            Some(sent) if now.since(sent.at) < sent.pause => return false,
+        let pause = match self.0.get_mut(&append.to).filter(|sent| sent.start == start) {
+            Some(sent) if now.since(sent.at) < sent.pause => return Pace::Drop,
+            Some(Sent { pending_since: Some(since), at, pause, .. }) => {
+                (*at, *pause) = (now, (*pause * 2).min(PAUSE[1]));
+                let Message { from, to, term, .. } = *append;
+                let (msg_type, context) = (MessageType::MsgHeartbeat, long_context(*since).into());
+                return Pace::Probe(
+                    Message { msg_type, from, to, term, context, ..Message::default() }.into(),
+                );
+            }
             Some(sent) => (sent.pause * 2).min(PAUSE[1]),
             None => PAUSE[0],
         };
         if self.0.len() > SEATS {
             self.0.clear();
         }
-        self.0.insert(append.to, Sent { start, at: now, pause });
-        true
+        self.0.insert(
+            append.to,
+            Sent { start, at: now, pause, pending_since: (bytes >= BULKY).then_some(now) },
+        );
+        Pace::Send
+    }
+
+    pub(super) fn on_long_response(&mut self, response: &Message) {
+        if let Some(sent) = self.0.get_mut(&response.from)
+            && let Some(since) = sent.pending_since.take_if(|since| *response.context == long_context(*since))
+        {
+            sent.at = since;
+        }
     }
 }
 
@@ -57,9 +93,26 @@ mod tests {
         let is_admitted = |tenth: &u32| {
             let append =
                 Message { index: index(*tenth), entries: entries.clone().into(), ..Message::default() };
-            repeats.admits(&append, Instant::ORIGIN + Duration::from_millis(100) * *tenth)
+            matches!(repeats.pace(&append, Instant::ORIGIN + Duration::from_millis(100) * *tenth), Pace::Send)
         };
         (0..60).filter(is_admitted).collect()
+    }
+
+    #[test]
+    fn bulky_append_is_repeated_once_a_later_heartbeat_has_returned() {
+        assert_eq!(admitted(BULKY, |_| 7), [0]);
+        let entries = vec![Entry { context: vec![0; BULKY].into(), ..Entry::default() }];
+        let (mut repeats, append) =
+            (Repeats::default(), Message { entries: entries.into(), ..Message::default() });
+        let after = |pauses| Instant::ORIGIN + PAUSE[1] * pauses;
+        repeats.pace(&append, after(0));
+        let Pace::Probe(heartbeat) = repeats.pace(&append, after(1)) else {
+            panic!("the first copy is under way")
+        };
+        repeats.on_long_response(&heartbeat);
+        assert!(matches!(repeats.pace(&append, after(1)), Pace::Send));
+        repeats.on_long_response(&heartbeat);
+        assert!(matches!(repeats.pace(&append, after(2)), Pace::Probe(_)), "it has preceded the second copy");
     }
 
     #[test]

@@ -178,8 +178,9 @@ impl Link {
             || self.unowned_log().is_some();
         // Its successor's disk may be the only other one with the last writes, and the maintenance may be that of the whole site.
         let keeps_log = cx.local.is_drained || self.shuts_down();
-        // A replica that is not needed starts only to remove its files.
-        let is_hopeless = |failures: &Failures| failures.count > FAILURES_MAX || self.state.id.is_none();
+        // A replica that is not needed starts only to remove its files. Without a list, it may have founded the store.
+        let is_hopeless =
+            |failures: &Failures| failures.count > FAILURES_MAX && log.is_some() || self.state.id.is_none();
         match self.supervisor.process {
             Process::Stopped if !is_needed && self.supervisor.failures.as_ref().is_some_and(is_hopeless) => {
                 self.retire(cx);
