@@ -343,6 +343,9 @@ pub const LEASE_VOTERS: usize = 7;
 /// Hosts whose adverts one election without a quorum follows: several times as many as agents let take part.
 pub(crate) const ELECTION_PEERS: usize = 64;
 
+/// Pause between two dials of a leader that knows no other host of its duty. Two leaders have 2 s to meet and decide.
+pub(crate) const ELECTION_REDIAL: Duration = Duration::from_millis(900);
+
 /// Longest pause between a leader's adverts. Two leaders that meet find each other within 2 s, even if some are lost.
 pub(crate) const ADVERT_INTERVAL: Duration = Duration::from_millis(500);
 

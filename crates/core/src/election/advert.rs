@@ -14,6 +14,8 @@ pub struct Advert {
     /// The newest advert that the sender has from the receiver.
     pub(super) ack: Option<AdvertId>,
     pub(super) wants_reply: bool,
+    /// Whether the sender hears a leader that goes on. After a partition, the receiver may not hear that one yet.
+    pub(super) hears_leader: bool,
     /// The sender counts as gone if it is silent for this long.
     pub(super) lease_time: Duration,
     pub(super) role: Role,

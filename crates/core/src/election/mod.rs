@@ -16,7 +16,7 @@ use self::advert::AdvertId;
 pub use self::advert::{Advert, Bid, Leadership, Role};
 pub use self::io::{Action, Cause, Input, Lease};
 use self::peer::Peer;
-use crate::limits::{ADVERT_INTERVAL, ADVERT_REPEAT, ELECTION_PEERS};
+use crate::limits::{ADVERT_INTERVAL, ADVERT_REPEAT, ELECTION_PEERS, ELECTION_REDIAL};
 use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
@@ -44,6 +44,8 @@ pub struct Election {
     listening: Option<Instant>,
     /// After a stall, silence means nothing until this time: the adverts may still be in the socket.
     awake_at: Instant,
+    /// Earliest time at which a leader that knows no other host looks for one again.
+    dial_at: Instant,
     is_vetoed: bool,
     is_leaving: bool,
     released: Option<u64>,
@@ -65,7 +67,7 @@ enum State {
 struct Claim {
     /// The first advert that the others must acknowledge.
     advert: AdvertId,
-    /// A host that has not done so by then cannot hear this one.
+    /// A host that has not done so by then cannot hear this one, or hears a leader that this one cannot.
     until: Instant,
 }
 
@@ -83,6 +85,7 @@ impl Election {
             peers: BTreeMap::new(),
             listening: Some(now),
             awake_at: now,
+            dial_at: now,
             is_vetoed: false,
             is_leaving: false,
             released: None,
@@ -267,6 +270,11 @@ impl Election {
             out.push(Action::Stop(cause.clone()));
             (*stop, self.has_news) = (Some(cause), true);
         }
+        // Hosts that have never met get no adverts from each other when a partition heals.
+        if self.peers.is_empty() && now >= self.dial_at {
+            self.dial_at = now + ELECTION_REDIAL;
+            out.push(Action::Dial);
+        }
         if now >= lease.until {
             *renew_at = Instant::NEVER;
         } else if now >= *renew_at {
@@ -331,6 +339,10 @@ impl Election {
             id: self.sent,
             ack: to.last_id(),
             wants_reply: false,
+            hears_leader: self
+                .peers
+                .values()
+                .any(|peer| peer.rival(self.now).is_some() && peer.is_heard(self.now)),
             lease_time: self.lease_time,
             role: self.role(),
             released: self.released,

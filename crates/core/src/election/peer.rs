@@ -89,11 +89,11 @@ impl Peer {
         if let Role::Standby(bid) = self.role(now)? { Some(bid) } else { None }
     }
 
-    /// Whether it has seen this claim, or cannot make one of its own.
+    /// Whether it has seen this claim and hears no leader, or cannot make one of its own.
     pub(super) fn consents(&self, now: Instant, claim: AdvertId) -> bool {
-        let has_seen = |advert: Advert| advert.ack.is_some_and(|ack| ack.covers(claim));
+        let agrees = |advert: Advert| !advert.hears_leader && advert.ack.is_some_and(|ack| ack.covers(claim));
         self.is_silent(now)
-            || self.last.is_some_and(|(advert, _)| advert.role == Role::Leaving || has_seen(advert))
+            || self.last.is_some_and(|(advert, _)| advert.role == Role::Leaving || agrees(advert))
     }
 
     /// Whether it says that it has won against this term.

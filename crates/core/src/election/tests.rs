@@ -39,7 +39,7 @@ impl Pair {
         assert!(self.hosts[at].deadline() > self.now);
         for action in out {
             match action {
-                Action::Send(_, advert) => self.packets.push_back((1 - at, advert)),
+                Action::Send(to, advert) if to == *NAMES[1 - at] => self.packets.push_back((1 - at, advert)),
                 action => self.actions[at].push(action),
             }
         }
@@ -153,6 +153,29 @@ fn restarted_leader_is_believed_while_it_is_idle() {
     pair.give(0, Input::Resume(bid, lease));
     pair.pass(9000);
     assert_eq!((pair.leaders(), &pair.actions[1][..]), ([true, false], &[Action::Dial][..]));
+}
+
+#[test]
+fn leader_dials_until_it_knows_another_host() {
+    let mut pair = Pair::booted([true; 2]);
+    for (hosts, dials) in [(&[][..], 4), (&NAMES.map(Text::from), 0)] {
+        pair.actions[0].clear();
+        pair.give(0, Input::Hosts(hosts));
+        pair.pass(3400);
+        assert_eq!(pair.actions[0].iter().filter(|action| **action == Action::Dial).count(), dials);
+    }
+}
+
+#[test]
+fn standby_waits_while_another_host_hears_a_leader() {
+    let mut pair = Pair::booted([false; 2]);
+    let third = pair.hosts[0].advert(&Peer::new(pair.now));
+    pair.give(0, Input::Advert(b"c", third));
+    pair.give(0, Input::Release);
+    pair.pass(1000);
+    assert_eq!(pair.leaders(), [false, false]);
+    pair.pass(1000);
+    assert_eq!(pair.leaders(), [false, true]);
 }
 
 proptest! {

@@ -175,7 +175,7 @@ impl<'a> Trial<'a> {
         while self.world.now < end {
             self.world.run_until(end.min(self.world.now + LOOK));
             if let [one, other, ..] = self.active()[..]
-                && self.world.now > self.excused_until
+                && self.world.now > self.excused_until + self.time_apart([one, other])
             {
                 return Err((
                     Rule::OneLeader,
@@ -184,6 +184,12 @@ impl<'a> Trial<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Hosts do not meet at the end of a partition if the agent of one is down. Its guard then leads until its lease ends.
+    fn time_apart(&self, hosts: [HostId; 2]) -> Duration {
+        let have_met = hosts.iter().all(|id| self.world.working(*id).is_some());
+        if have_met { Duration::ZERO } else { self.lease_time.saturating_sub(REUNION) }
     }
 
     /// Lets time pass in which the duty must start nowhere.
