@@ -39,7 +39,8 @@ impl Agent {
             Input::Saved { id, result } => self.send(cluster::Input::Saved(id, result), out),
             Input::File { id, result } => self.on_file(id, result, out),
             Input::Surroundings(environment) => {
-                self.settings.has_booted = self.features.health.report().has_booted(&environment.boot);
+                self.settings.may_have_booted =
+                    !self.features.health.report().has_results_of(&environment.boot);
                 self.settings.process_env = environment;
                 self.send(health::Input::BootKnown, out);
             }

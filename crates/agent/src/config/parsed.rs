@@ -93,8 +93,8 @@ pub(crate) struct Settings {
     pub(crate) snapshot_path: Option<PathBuf>,
     /// Whether the state directory was copied from another host, so that what the last agent has left is not meant for this one.
     pub(crate) is_state_copied: bool,
-    /// Whether the snapshot shows that the host has booted without a shutdown of the last agent.
-    pub(crate) has_booted: bool,
+    /// Whether the snapshot lacks the proof that only the agent has restarted.
+    pub(crate) may_have_booted: bool,
     /// How this agent signs its state; `None` if its driver does not detect copies.
     pub(crate) state_owner: Option<villein_core::internal::Owner>,
     /// Time by which the uptime of the host is ahead of the agent's clock, once the driver has reported it.
@@ -204,7 +204,7 @@ impl Settings {
             is_embedded: false,
             snapshot_path: file.snapshot_path.clone(),
             is_state_copied: false,
-            has_booted: false,
+            may_have_booted: false,
             state_owner: None,
             uptime_ahead: None,
             tags_file: file.tags_file.clone(),

@@ -67,9 +67,9 @@ pub(crate) struct Excess {
 }
 
 impl<'a> Report<'a> {
-    /// Whether the snapshot shows that the host has booted without a shutdown of the last agent. Valid until the first check.
-    pub(crate) fn has_booted(self, boot: &str) -> bool {
-        super::saved::SavedHealth::parse(&self.0.stored).is_of_another_boot(boot)
+    /// Whether the snapshot has results of checks from this boot, as after a restart of the agent. Valid until the first check.
+    pub(crate) fn has_results_of(self, boot: &str) -> bool {
+        super::saved::SavedHealth::parse(&self.0.stored).has_results_of(boot)
     }
 
     /// Whether the disk has all drains of services and instances.

@@ -137,12 +137,6 @@ impl SavedHealth {
         self.services.iter_mut().for_each(|service| service.result = None);
     }
 
-    /// Whether its check results prove that the host has booted since.
-    pub(super) fn is_of_another_boot(&self, boot: &str) -> bool {
-        let has_results = self.boot.is_some() || self.services.iter().any(|service| service.result.is_some());
-        has_results && !self.has_results_of(boot)
-    }
-
     /// Whether any check result is from this boot.
     pub(super) fn has_results_of(&self, boot: &str) -> bool {
         let of_services = self.services.iter().filter_map(|service| Some(&service.result.as_ref()?.boot));

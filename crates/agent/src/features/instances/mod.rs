@@ -197,7 +197,7 @@ impl Instances {
 
     fn start(&mut self, cx: &mut Cx<'_>) {
         // After a restart, the instances of the previous run still serve. After a boot, and on a clone, they are gone.
-        let are_gone = cx.settings.has_booted || cx.settings.is_state_copied;
+        let are_gone = cx.settings.may_have_booted || cx.settings.is_state_copied;
         self.phase = Phase::Reading(are_gone.then(|| cx.clock.now + INSTANCES_UNREAD));
         if !StateFile::Instances.open(true, cx) {
             self.restore(None, cx);

@@ -92,6 +92,8 @@ impl Oracle {
         now: Instant,
     ) -> Verdict {
         let has_published = lists(&host.agent).version(name(host.id).as_bytes()) > 0;
+        // Without those and without its disk, an agent cannot tell this start from a boot, after which they must go.
+        let is_in_doubt = host.history.lacks_results && host.hung_until > host.run.started && own.is_empty();
 
         for container in host.docker.containers.values() {
             let (port, state) = (container.port, own.get(&container.port));
@@ -99,7 +101,7 @@ impl Oracle {
                 if state.is_some() && stored.contains(&format!(":{port}")) {
                     self.announced.insert((host.id, port));
                 }
-                if has_published && self.announced.contains(&(host.id, port)) {
+                if has_published && !is_in_doubt && self.announced.contains(&(host.id, port)) {
                     self.require(Rule::InstancesStay, state.is_some(), || {
                         format!("{} has dropped its running container at port {port}", name(host.id))
                     })?;

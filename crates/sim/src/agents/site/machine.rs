@@ -351,6 +351,14 @@ impl SiteHost {
         Image { snapshot: self.snapshot.clone(), events: self.events.clone(), files: self.files.clone() }
     }
 
+    /// Whether the snapshot has results of checks from this boot.
+    pub(super) fn has_stored_results(&self) -> bool {
+        let text = String::from_utf8_lossy(self.snapshot.bytes());
+        text.lines()
+            .rfind(|line| line.starts_with("# drained:"))
+            .is_some_and(|line| line.contains(&format!("boot {}", self.boot)))
+    }
+
     pub(super) fn replace_disk(&mut self, Image { snapshot, events, files }: Image) {
         (self.snapshot, self.events, self.files) = (snapshot, events, files);
     }

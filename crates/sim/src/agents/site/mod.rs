@@ -308,6 +308,7 @@ impl<'a> SiteWorld<'a> {
         (host.ending, host.reloaded) = (None, self.now);
         let agent: Agent = host.agent(plan, (host.snapshot.bytes(), &host.files), seed, self.now);
         let (boot, events) = (host.boot.to_string(), host.events.clone());
+        host.history.lacks_results = !host.has_stored_results();
         if let Some(paths) = copied_files(&agent) {
             host.files.retain(|name, _| !paths.iter().any(|path| path == name));
             host.events.clear();
