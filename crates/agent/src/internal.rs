@@ -168,6 +168,10 @@ pub mod io {
 }
 
 pub mod model {
+    pub mod traefik {
+        pub use crate::model::traefik::{Conflict, Objects, Routing};
+    }
+
     pub mod join_token {
         pub use crate::model::join_token::*;
     }
@@ -204,7 +208,7 @@ pub mod model {
         pub use crate::model::problem::{CLUSTER_PREFIX, listed};
     }
     pub mod remedy {
-        pub use crate::model::remedy::ALL;
+        pub use crate::model::remedy::{ALL, argument};
     }
 
     pub mod service {

@@ -129,6 +129,9 @@ impl Agent {
                 if departure.ending == Ending::Restart {
                     self.is_restarting = true;
                     self.send(dns::Input::Restart, out);
+                    if self.settings.process_env.is_first {
+                        self.send(instances::Input::ContainerStops, out);
+                    }
                 } else {
                     self.send(health::Input::StopsForGood, out);
                     self.send(instances::Input::StopsForGood, out);

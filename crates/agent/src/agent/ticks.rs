@@ -125,11 +125,13 @@ impl Agent {
         self.propagate_duties_stopped(out);
     }
 
-    /// Lets a shutdown continue once the duties of this host have stopped, and it has handed its vote on.
+    /// Lets a shutdown continue once the duties of this host have stopped, it has handed its vote on, and it knows whether
+    /// its containers go on.
     pub(super) fn propagate_duties_stopped(&mut self, out: &mut Outbox) {
         if self.features.cluster.report().state == LifecycleState::StoppingDuties
             && self.features.duties.report().is_stopped()
             && !self.features.store.report().delays_exit
+            && !self.features.instances.report().docker.delays_exit()
         {
             self.send(cluster::Input::DutiesStopped, out);
         }

@@ -47,6 +47,12 @@ pub(crate) const INSTANCES_UNREAD: Duration = Duration::from_secs(10);
 /// Time for one answer of Docker.
 pub(crate) const DOCKER_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Time for Docker to answer an agent whose container is stopped. Under socket activation, a daemon that stops refuses nothing.
+pub(crate) const DOCKER_LAST_PING: Duration = Duration::from_secs(2);
+
+/// Time for which that agent then stays, so that the others learn that its containers are out. Docker kills it after 10 s.
+pub(crate) const DOCKER_LINGER: Duration = Duration::from_secs(1);
+
 /// Pause after Docker has failed.
 pub(crate) const DOCKER_RETRY: Duration = Duration::from_secs(1);
 

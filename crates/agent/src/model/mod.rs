@@ -26,4 +26,5 @@ pub(crate) mod service;
 pub(crate) mod shutdown;
 pub(crate) mod ssh;
 pub(crate) mod tags;
+pub(crate) mod traefik;
 pub(crate) mod voters;

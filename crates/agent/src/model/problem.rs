@@ -33,6 +33,7 @@ pub(crate) mod kind {
     pub(crate) const MOVES: &str = "moves";
     pub(crate) const NO_HOLDER: &str = "nobody";
     pub(crate) const QUORUM: &str = "quorum";
+    pub(crate) const ROUTE: &str = "route";
     pub(crate) const SILENT: &str = "silent";
     pub(crate) const STANDBY: &str = "standby";
     pub(crate) const STORE: &str = "store";
@@ -40,7 +41,7 @@ pub(crate) mod kind {
     pub(crate) const UNAVAILABLE: &str = "unavailable";
 
     /// Problems of a service, a duty or the voters as a whole, which belong to no host.
-    pub(crate) const OF_CLUSTER: [&str; 6] = [QUORUM, STOPPED, UNAVAILABLE, NO_HOLDER, STANDBY, MOVES];
+    pub(crate) const OF_CLUSTER: [&str; 7] = [QUORUM, STOPPED, UNAVAILABLE, ROUTE, NO_HOLDER, STANDBY, MOVES];
     pub(crate) const VOTER: &str = "voter";
 }
 

@@ -32,7 +32,7 @@ impl From<Remedy> for String {
 }
 
 /// A name or a path as one argument of a command. Remedies put commands in single quotes, so it has backslashes instead.
-pub(crate) fn argument(bytes: &[u8]) -> String {
+pub fn argument(bytes: &[u8]) -> String {
     let is_plain = |character: char| character.is_alphanumeric() || "_-./:=@%+,".contains(character);
     let escaped = |character| (!is_plain(character)).then_some('\\').into_iter().chain([character]);
     let word: String = crate::text::escape::line(bytes).chars().flat_map(escaped).collect();
@@ -132,6 +132,8 @@ remedies! {
     rejected_instance() = "change its labels, ports or registration as described; 'villein services' then lists it";
     silent_docker() = "start it, and check that 'docker ps' works for the agent's user; until then, checks can only take its containers out";
     held_container() = "see 'docker logs', then restart or remove the container";
+    route_conflict() = "make the labels the same on all hosts, or give each definition a name of its own; until then, 'villein drain' on the hosts of one side restores the route";
+    unhealthy_middleware() = "repair that instance, which 'villein services' lists; or repeat the labels of the middleware on each container that uses it";
     crash_loop(container) = "see 'docker logs {container}'";
     unpublished(ip) = "run 'villein compose publish' in its project, or start it with -p {ip}::PORT";
     public_port(container) = "publish the port only on the cluster's private address (see 'docker port {container}'); if this is intended, add the label villein.public=true";

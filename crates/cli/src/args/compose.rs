@@ -1,5 +1,7 @@
 //! Flags of `compose`.
 
+use std::time::Duration;
+
 use clap::Args;
 use villein_core::text::Text;
 
@@ -13,15 +15,30 @@ pub(crate) struct ComposeArgs {
     /// Directory of the project [default: the current one]
     #[arg(long, text = "PATH", default_value = ".")]
     pub(crate) dir: Text,
+    /// Compose file, as for docker compose. May be repeated
+    #[arg(long = "f", alias = "file", text = "PATH")]
+    pub(crate) files: Vec<Text>,
+    /// File of variables, as for docker compose. May be repeated
+    #[arg(long = "env-file", text = "PATH")]
+    pub(crate) env_files: Vec<Text>,
+    /// Name of the project, as for docker compose
+    #[arg(long = "p", alias = "project-name", text = "NAME")]
+    pub(crate) name: Option<Text>,
+    /// Profile to enable, as for docker compose. May be repeated
+    #[arg(long = "profile", text = "NAME")]
+    pub(crate) profiles: Vec<Text>,
     /// For publish: publish the ports even if the cluster's address is public
     #[arg(long, switch = false)]
     pub(crate) force: bool,
-    /// For rollout: time to wait for the project's lock, and for new containers to become healthy [default: 2m]
+    /// Time to wait for the project's lock, for a restarting agent, for a job, and for new containers to become healthy [default: 2m]
     #[arg(long = "timeout", time = "DURATION", default_value = "2m")]
     pub(crate) timeout_ns: i64,
     /// For rollout: time for drained containers to finish their requests before they are stopped [default: 2s]
     #[arg(long = "grace", time = "DURATION", default_value = "2s")]
     pub(crate) grace_ns: i64,
+    /// For rollout: also update workers and services that cannot run twice, by recreating them in place
+    #[arg(long, switch = false)]
+    pub(crate) recreate: bool,
     /// For rollout: let old and new containers write to the same volumes
     #[arg(long, switch = false)]
     pub(crate) shared_volumes: bool,
@@ -29,4 +46,14 @@ pub(crate) struct ComposeArgs {
     pub(crate) rpc: RpcArgs,
     #[arg(words = "publish | rollout [SERVICE...]")]
     pub(crate) words: Vec<Text>,
+}
+
+impl ComposeArgs {
+    pub(crate) fn timeout(&self) -> Duration {
+        Duration::from_nanos(self.timeout_ns.unsigned_abs())
+    }
+
+    pub(crate) fn grace(&self) -> Duration {
+        Duration::from_nanos(self.grace_ns.unsigned_abs())
+    }
 }

@@ -95,6 +95,8 @@ pub(crate) enum Input<'a> {
     HostShutsDown,
     /// The agent is about to end, and not for a restart.
     StopsForGood,
+    /// The agent is the first process of a container, and was signaled to restart. Docker may be stopping all others too.
+    ContainerStops,
     /// The process is about to exit.
     Close,
     Request(RequestId, InstanceChange),
@@ -142,6 +144,7 @@ impl Instances {
                 self.stops_for_good = true;
                 self.write(cx);
             }
+            Input::ContainerStops => self.docker.ping_before_exit(cx),
             Input::Close => {
                 if self.is_renewed {
                     self.write(cx);

@@ -140,9 +140,13 @@ impl Maintenance {
 
     fn explains(&self, (host, problem): &Placed, services: &Services<'_>) -> bool {
         match &*problem.kind {
-            kind::FAILED | kind::QUORUM | kind::STOPPED | kind::NO_HOLDER | kind::STUCK | kind::CONFLICT => {
-                false
-            }
+            kind::FAILED
+            | kind::QUORUM
+            | kind::STOPPED
+            | kind::NO_HOLDER
+            | kind::STUCK
+            | kind::CONFLICT
+            | kind::ROUTE => false,
             kind::UNAVAILABLE => {
                 let service = services.0.get(&ServiceName(problem.subject.clone()));
                 let instances = service.map(|service| &service.instances[..]).unwrap_or_default();

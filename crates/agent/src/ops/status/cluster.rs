@@ -32,7 +32,9 @@ pub(super) fn assess<'a>(
     problems.retain(|placed| !services.is_of_drained(placed));
     problems.extend(services.problems().map(|problem| (cx.node.name().into(), problem)));
     let notes = super::instances::of_unaware(cx).into_iter().chain(super::instances::of_spellings(cx));
-    problems.extend(notes.map(|problem| (cx.node.name().into(), problem)));
+    problems.extend(
+        super::routes::problems(cx).into_iter().chain(notes).map(|problem| (cx.node.name().into(), problem)),
+    );
     (problems, services)
 }
 

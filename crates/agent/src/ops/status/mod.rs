@@ -28,6 +28,7 @@ mod notifiers;
 mod outages;
 mod overview;
 mod report;
+mod routes;
 pub(crate) mod services;
 mod store;
 mod voters;

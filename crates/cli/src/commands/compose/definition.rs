@@ -1,30 +1,36 @@
 //! A project as `docker compose config` prints it, and what the agent would make of its services.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use villein_agent::internal::features::docker::{Preview, preview};
+use villein_agent::internal::features::docker::{Preview, RECREATE, preview};
 
 /// The labels that Compose gives each container.
-pub(super) const PROJECT: &str = "com.docker.compose.project";
-pub(super) const SERVICE: &str = "com.docker.compose.service";
+const PROJECT: &str = "com.docker.compose.project";
+const SERVICE: &str = "com.docker.compose.service";
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Definition {
     pub(super) name: String,
     pub(super) services: BTreeMap<String, Service>,
-    networks: Value,
+    networks: BTreeMap<String, Value>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Service {
-    image: Option<String>,
+    /// Whether `up` starts it with the user's profiles.
+    #[serde(skip)]
+    pub(super) is_active: bool,
+    pub(super) profiles: Vec<String>,
+    pub(super) image: Option<String>,
+    pub(super) build: Option<Value>,
+    pub(super) pre_stop: Vec<Hook>,
     pub(super) pull_policy: String,
-    pub(super) labels: BTreeMap<String, String>,
+    labels: BTreeMap<String, String>,
     environment: BTreeMap<String, Option<String>>,
     pub(super) ports: Vec<Port>,
     expose: Vec<String>,
@@ -33,7 +39,7 @@ pub(super) struct Service {
     networks: BTreeMap<String, Value>,
     volumes: Vec<Value>,
     volumes_from: Vec<String>,
-    depends_on: BTreeMap<String, Value>,
+    depends_on: BTreeMap<String, Dependency>,
     deploy: Value,
     scale: Option<u64>,
 }
@@ -46,6 +52,30 @@ pub(super) struct Port {
     published: String,
     target: u16,
     protocol: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Dependency {
+    pub(super) condition: String,
+    restart: bool,
+    required: Option<bool>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Hook {
+    pub(super) command: Vec<String>,
+    pub(super) user: Option<String>,
+    pub(super) privileged: bool,
+    pub(super) working_dir: Option<String>,
+    pub(super) environment: BTreeMap<String, Option<String>>,
+}
+
+impl Dependency {
+    pub(super) fn is_required(&self) -> bool {
+        self.required != Some(false)
+    }
 }
 
 impl Port {
@@ -69,15 +99,49 @@ impl Definition {
         self.services[name].image.clone().unwrap_or_else(|| format!("{}-{name}", self.name))
     }
 
-    /// The names of the services, each after those that it depends on.
+    /// Adds the services of further profiles.
+    pub(super) fn add(&mut self, mut more: Definition) {
+        more.services.append(&mut self.services);
+        self.services = more.services;
+        self.networks.append(&mut more.networks);
+    }
+
+    /// The dependencies of a service that Compose starts with it.
+    pub(super) fn dependencies(&self, name: &str) -> impl Iterator<Item = (&str, &Dependency)> {
+        let all = self.services[name].depends_on.iter().map(|(other, how)| (other.as_str(), how));
+        all.filter(|(other, how)| {
+            self.services.get(*other).is_some_and(|other| other.is_active || how.is_required())
+        })
+    }
+
+    /// These services, and all that they depend on.
+    pub(super) fn with_dependencies<'a>(&'a self, mut names: Vec<&'a str>) -> BTreeSet<&'a str> {
+        let mut all = BTreeSet::new();
+        while let Some(name) = names.pop() {
+            if all.insert(name) {
+                names.extend(self.dependencies(name).map(|(other, _)| other));
+            }
+        }
+        all
+    }
+
+    /// Whether another service waits for this one to complete, as for a migration.
+    pub(super) fn is_job(&self, name: &str) -> bool {
+        let mut dependents = self.services.values().filter_map(|service| service.depends_on.get(name));
+        dependents.any(|how| how.condition == "service_completed_successfully")
+    }
+
+    /// The names of the services, each after those that it depends on. Jobs come as early as they can.
     pub(super) fn in_order(&self) -> Vec<&str> {
-        let (mut waiting, mut ordered) = (self.services.iter().collect::<BTreeMap<_, _>>(), Vec::new());
-        while let Some((&name, _)) = (waiting.iter())
-            .find(|(_, service)| !service.depends_on.keys().any(|other| waiting.contains_key(other)))
-            .or_else(|| waiting.first_key_value())
-        {
-            waiting.remove(name);
-            ordered.push(name.as_str());
+        let (mut waiting, mut ordered) =
+            (self.services.keys().map(String::as_str).collect::<Vec<_>>(), Vec::new());
+        let early =
+            self.with_dependencies(waiting.iter().copied().filter(|name| self.is_job(name)).collect());
+        waiting.sort_by_key(|name| !early.contains(name));
+        while !waiting.is_empty() {
+            let is_ready = |name: &&str| !self.dependencies(name).any(|(other, _)| waiting.contains(&other));
+            let next = waiting.iter().position(is_ready).unwrap_or(0);
+            ordered.push(waiting.remove(next));
         }
         ordered
     }
@@ -86,7 +150,8 @@ impl Definition {
     pub(super) fn preview(&self, name: &str, image: &Value, own: IpAddr) -> Preview {
         let service = &self.services[name];
         let found = preview(&service.inspection(&self.name, name), &image["Config"], own);
-        let is_internal = |network: &String| self.networks[network]["internal"] == true;
+        let is_internal =
+            |network: &String| self.networks.get(network).is_some_and(|one| one["internal"] == true);
         let is_ours = |label: &String| label == "traefik.enable" || label.starts_with("villein.");
         let has_swarm_labels =
             service.deploy["labels"].as_object().is_some_and(|all| all.keys().any(is_ours));
@@ -110,6 +175,16 @@ impl Definition {
 }
 
 impl Service {
+    pub(super) fn may_be_recreated(&self) -> bool {
+        self.labels.get(RECREATE).is_some_and(|value| value.eq_ignore_ascii_case("true") || value == "1")
+    }
+
+    /// Whether Compose restarts or recreates it when it recreates the other service.
+    pub(super) fn follows(&self, other: &str) -> bool {
+        self.depends_on.get(other).is_some_and(|how| how.restart)
+            || self.volumes_from.iter().any(|from| from.split(':').next() == Some(other))
+    }
+
     pub(super) fn replicas(&self) -> Option<usize> {
         self.scale.or_else(|| self.deploy["replicas"].as_u64())?.try_into().ok()
     }
@@ -182,7 +257,17 @@ mod tests {
             (json!({"labels": on, "ports": [{"target": 80}]}), ""),
             (json!({"labels": on, "ports": [{"target": 80, "host_ip": "127.0.0.1"}]}), "10.0.0.1::80"),
             (json!({"labels": {"villein.service": "a", "villein.port": "53/udp"}}), "10.0.0.1::53/udp"),
-            (json!({"environment": {"SERVICE_NAME": "a", "B": null}}), "10.0.0.1::80"),
+            (
+                json!({"environment": {"SERVICE_NAME": "a", "B": null}}),
+                "its variable SERVICE_NAME may be the application's own",
+            ),
+            (json!({"environment": {"SERVICE_80_NAME": "a"}}), "10.0.0.1::80"),
+            (json!({"labels": {"SERVICE_NAME": "a"}}), "10.0.0.1::80"),
+            (json!({"labels": {"villein.recreate": "true"}}), ""),
+            (
+                json!({"labels": {"traefik.enable": "true", "villein.service": "a"}, "ports": [{"target": 9100}]}),
+                "10.0.0.1::80",
+            ),
             (json!({"labels": on, "network_mode": "service:vpn"}), "it uses the network of vpn"),
             (
                 json!({"labels": on, "networks": {"closed": null}}),
@@ -199,6 +284,8 @@ mod tests {
     #[test]
     fn dependencies_come_first() {
         let services = json!({"a": {"depends_on": {"c": {}}}, "b": {"depends_on": {"b": {}}}, "c": {"depends_on": {"x": {}}}});
+        assert_eq!(project(&services).in_order(), ["c", "a", "b"]);
+        let services = json!({"a": {}, "b": {"depends_on": {"c": {"condition": "service_completed_successfully"}}}, "c": {}});
         assert_eq!(project(&services).in_order(), ["c", "a", "b"]);
     }
 }

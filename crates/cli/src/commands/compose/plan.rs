@@ -1,41 +1,11 @@
-//! What a rollout has to do for one service.
+//! Which containers of one service stay, go and are missing.
 //!
 //! Invariant: it follows from the containers that exist, so a rollout needs no record to continue after an interruption.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use serde::Deserialize;
-use serde_json::Value;
-use villein_agent::internal::features::docker::conflict;
-
-use super::definition::{SERVICE, Service};
-
-const HASH: &str = "com.docker.compose.config-hash";
-
-/// A new container that Docker has restarted so often is given up. Fewer failures may be due to a slow dependency.
-const RESTARTS: u64 = 5;
-
-/// A container as `docker inspect` prints it.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct Container {
-    pub(super) id: String,
-    name: String,
-    image: String,
-    restart_count: u64,
-    state: Value,
-    config: Config,
-    mounts: Option<Vec<Value>>,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct Config {
-    labels: BTreeMap<String, String>,
-}
-
-/// The hash of a definition, and the ID of its image.
-pub(super) type Version<'a> = (&'a str, &'a str);
+use super::container::Container;
+use super::definition::Service;
 
 #[derive(Debug, Default)]
 pub(super) struct Plan {
@@ -51,62 +21,30 @@ pub(super) struct Plan {
     pub(super) stopped: Vec<Container>,
 }
 
-impl Container {
-    pub(super) fn name(&self) -> &str {
-        self.name.trim_start_matches('/')
-    }
-
-    fn label(&self, name: &str) -> &str {
-        self.config.labels.get(name).map_or("", String::as_str)
-    }
-
-    pub(super) fn service(&self) -> &str {
-        self.label(SERVICE)
-    }
-
-    fn version(&self) -> Version<'_> {
-        (self.label(HASH), &self.image)
-    }
-
-    /// That includes one that is paused or between two restarts.
-    pub(super) fn is_running(&self) -> bool {
-        self.state["Running"] == true
-    }
-
-    /// Why it is no use to wait until it is healthy.
-    pub(super) fn failure(&self) -> Option<String> {
-        if !self.is_running() {
-            return Some(format!("{} exited with status {}", self.name(), self.state["ExitCode"]));
-        }
-        (self.restart_count >= RESTARTS && self.state["Restarting"] == true)
-            .then(|| format!("{} keeps crashing", self.name()))
-    }
-
-    /// Whether the instance with this ID is its own, and not that of another container of the project.
-    pub(super) fn owns(&self, instance: &str, all: &[Container]) -> bool {
-        let fits = |one: &Container| {
-            instance.strip_prefix(one.name()).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
-        };
-        fits(self) && !all.iter().any(|other| other.name().len() > self.name().len() && fits(other))
-    }
-}
-
 impl Plan {
     /// `containers` are those of the service, oldest first.
-    pub(super) fn new(containers: Vec<Container>, wanted: Version<'_>, replicas: Option<usize>) -> Plan {
+    pub(super) fn new(
+        containers: Vec<Container>,
+        is_current: impl Fn(&Container) -> bool,
+        replicas: Option<usize>,
+    ) -> Plan {
         let (running, mut stopped): (Vec<_>, Vec<_>) =
             containers.into_iter().partition(Container::is_running);
         // Keeps a number that was set with `--scale`. During a rollout, one version is always complete.
         let alike =
             running.iter().map(|one| running.iter().filter(|other| other.version() == one.version()).count());
         let replicas = replicas.or_else(|| alike.max()).unwrap_or(1);
-        let (mut current, mut old): (Vec<_>, Vec<_>) =
-            running.into_iter().partition(|one| one.version() == wanted);
+        let (mut current, mut old): (Vec<_>, Vec<_>) = running.into_iter().partition(&is_current);
         let is_resumed = !current.is_empty() && !old.is_empty();
         old.extend(current.split_off(replicas.min(current.len())));
         let missing = replicas - current.len();
-        stopped.retain(|one| missing > 0 || one.version() != wanted);
+        stopped.retain(|one| missing > 0 || !is_current(one));
         Plan { current, missing, old, is_resumed, stopped }
+    }
+
+    /// The number of containers afterwards.
+    pub(super) fn replicas(&self) -> usize {
+        self.current.len() + self.missing
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -117,23 +55,12 @@ impl Plan {
     pub(super) fn refusals(&self, service: &Service, shares_volumes: bool) -> Vec<String> {
         let mut all = service.exclusive();
         // An image may declare volumes too.
-        let mounts = self
-            .old
-            .iter()
-            .flat_map(|one| one.mounts.iter().flatten())
-            .filter(|one| one["RW"] == true && one["Type"] == "volume");
+        let mounts = self.old.iter().flat_map(Container::volumes).filter(|one| one["RW"] == true);
         let volumes: BTreeSet<&str> =
             mounts.filter_map(|one| one["Destination"].as_str()).chain(service.writable_volumes()).collect();
         all.extend(volumes.iter().filter(|_| !shares_volumes).map(|volume| {
             format!("it has the writable volume {volume}: if two containers may use that at once, pass -shared-volumes")
         }));
-        all.extend(self.old.iter().find_map(|one| conflict(&one.config.labels, &service.labels)).map(
-            |object| {
-                format!(
-                    "{object} has changed, and Traefik drops it while containers disagree: give it a new name"
-                )
-            },
-        ));
         all
     }
 }
@@ -141,12 +68,13 @@ impl Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde::Deserialize;
     use serde_json::json;
 
     /// One container for each letter, which is its version. Capitals are stopped.
     fn containers(letters: &str) -> Vec<Container> {
         let one = |letter: char| {
-            let labels = json!({HASH: letter.to_ascii_lowercase(), "traefik.http.routers.r.rule": "a"});
+            let labels = json!({"com.docker.compose.config-hash": letter.to_ascii_lowercase()});
             json!({"Name": letter, "State": {"Running": letter.is_lowercase()}, "Config": {"Labels": labels}})
         };
         serde_json::from_value(letters.chars().map(one).collect()).expect("they are valid")
@@ -166,7 +94,7 @@ mod tests {
             ("A", None, "start 1, keep , replace , remove A"),
         ] {
             let Plan { current, missing, old, stopped, .. } =
-                Plan::new(containers(present), ("b", ""), replicas);
+                Plan::new(containers(present), |one| one.version().0 == "b", replicas);
             let [current, old, stopped] =
                 [current, old, stopped].map(|all| all.iter().map(Container::name).collect::<String>());
             assert_eq!(
@@ -193,25 +121,10 @@ mod tests {
                 false,
                 "[]",
             ),
-            (
-                json!({"labels": {"traefik.http.routers.r.rule": "b"}}),
-                false,
-                "traefik.http.routers.r has changed",
-            ),
-            (json!({"labels": {"traefik.http.routers.s.rule": "b"}}), false, "[]"),
         ] {
             let parsed = Service::deserialize(&service).expect("it is valid");
-            let refusals = Plan::new(containers("a"), ("b", ""), None).refusals(&parsed, shares_volumes);
+            let refusals = Plan::new(containers("a"), |_| false, None).refusals(&parsed, shares_volumes);
             assert!(format!("{refusals:?}").contains(expected), "{service}: {refusals:?}");
         }
-    }
-
-    #[test]
-    fn an_instance_belongs_to_the_container_with_the_longest_matching_name() {
-        let all =
-            ["/p-a-1", "/p-a-1-1"].map(|name| Container { name: name.to_owned(), ..Container::default() });
-        let owned =
-            ["p-a-1", "p-a-1-443", "p-a-10", "p-a-1-1", "p-a-1-1-443"].map(|id| all[0].owns(id, &all));
-        assert_eq!(owned, [true, true, false, false, false]);
     }
 }

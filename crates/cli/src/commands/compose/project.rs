@@ -1,195 +1,229 @@
-//! Runs `docker` and `docker compose` for one project. Only Compose reads the user's files.
+//! Runs `docker compose` for one project, with the user's options. Only Compose reads the user's files.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{File, TryLockError};
-use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
-use std::{env, thread};
+use std::{env, io, thread};
 
 use rustix::io::{FdFlags, fcntl_setfd};
-use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
+use villein_rpc::Text;
 use villein_rpc::system::os_words;
 
-use super::definition::{Definition, PROJECT};
+use super::container::Container;
+use super::definition::{Definition, Hook};
+use super::docker::{self, decode};
+use super::dry_run::DryRun;
 use super::failure;
-use super::plan::Container;
-use crate::commands::{Failure, warn};
-
-/// The files that Compose looks for, in its order.
-const FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+use super::files::{Files, MAIN, OVERRIDES, Selection, first_in};
+use crate::args::ComposeArgs;
+use crate::commands::{Failure, Outcome, warn};
 
 /// Pause between two attempts to lock a project.
 const LOCK_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(super) struct Project {
+pub(super) struct Project<'a> {
+    /// Where Compose runs.
     pub(super) dir: PathBuf,
-    compose: &'static [&'static str],
+    args: &'a ComposeArgs,
+    program: &'static [&'static str],
     _lock: File,
 }
 
-impl Project {
-    /// Finds the project as Compose does, and waits until no other `villein compose` works on it, for at most `timeout`.
-    pub(super) fn open(dir: &[u8], timeout: Option<Duration>) -> Result<Project, Failure> {
-        let given = Path::new(OsStr::from_bytes(dir));
-        let unusable = |error: io::Error| {
-            failure(format!("Cannot use the directory {}: {}", given.display(), os_words(&error)))
-        };
-        // Compose names the project after the path as the shell has it, with its symbolic links.
-        let current = env::current_dir().map_err(unusable)?;
-        let logical = env::var_os("PWD")
-            .map(PathBuf::from)
-            .filter(|path| path.canonicalize().is_ok_and(|real| real == current));
-        let mut start: PathBuf = logical.unwrap_or(current).join(given).components().collect();
-        let real = start.join(".").canonicalize().map_err(unusable)?;
-        if start.iter().any(|part| part == "..") {
-            start = real;
+impl Project<'_> {
+    /// Finds the project as Compose does, and waits until no other `villein compose` works on it.
+    pub(super) fn open(args: &ComposeArgs) -> Result<Project<'_>, Failure> {
+        if args.files.iter().any(|file| *file == "-") {
+            return Err(failure("-f needs a file, because Compose reads it several times."));
         }
-        let may_name_files = env::var_os("COMPOSE_FILE").is_some() || start.join(".env").exists();
-        let Some(dir) = start.ancestors().find(|dir| may_name_files || main_file(dir).is_some()) else {
+        let start = logical(path(&args.dir)).map_err(|error| unusable(path(&args.dir), &error))?;
+        let has_flags = !args.files.is_empty() || !args.env_files.is_empty();
+        let may_name_files =
+            has_flags || env::var_os("COMPOSE_FILE").is_some() || start.join(".env").exists();
+        let Some(dir) = start.ancestors().find(|dir| may_name_files || first_in(dir, MAIN).is_some()) else {
             return Err(failure(format!(
-                "There is no compose.yaml in {}: change to the project, or use -dir.",
+                "There is no compose.yaml in {}: change to the project, or use -dir or -f.",
                 start.display()
             )));
         };
-        let lock = File::open(dir).map_err(unusable)?;
-        if lock.try_lock().is_err() {
-            warn("Waiting for another 'villein compose' in this project.");
-            if !wait_for_lock(&lock, timeout).map_err(unusable)? {
-                return Err(failure(format!(
-                    "{0} is still locked by another process, so nothing was changed. Find it with 'fuser -v {0}', or raise -timeout.",
-                    dir.display()
-                )));
-            }
-        }
-        // If this process is killed, its Compose may still be creating containers. That keeps the lock.
-        fcntl_setfd(&lock, FdFlags::empty()).map_err(io::Error::from)?;
-        let mut project = Project { dir: dir.to_owned(), compose: &["docker", "compose"], _lock: lock };
-        if project.compose(&["version"]).is_err() {
-            project.compose = &["docker-compose"];
-            if !project.compose(&["version", "--short"]).is_ok_and(|version| !version.starts_with("1.")) {
-                return Err(failure("Cannot run 'docker compose': install Docker Compose 2 or later."));
+        let first = args.files.first().map(|file| dir.join(path(file)));
+        let lock = lock(first.as_deref().and_then(Path::parent).unwrap_or(dir), args.timeout())?;
+        let mut project = Project { dir: dir.to_owned(), args, program: &["docker", "compose"], _lock: lock };
+        let version = |project: &Project<'_>| docker::run(project.plain().args(["version", "--short"]), "");
+        if version(&project).is_err() {
+            project.program = &["docker-compose"];
+            if !version(&project).is_ok_and(|(version, _)| !version.starts_with("1.")) {
+                return Err(failure("Cannot run 'docker compose': install Docker Compose 2.20 or later."));
             }
         }
         Ok(project)
     }
 
-    /// All services, whatever their profiles. The override file may still name one that was deleted.
+    /// All services, with those of inactive profiles as far as Compose can load them on this host.
     pub(super) fn definition(&self) -> Result<Definition, Failure> {
+        let mut definition = self.resolve(&[])?;
+        definition.services.values_mut().for_each(|service| service.is_active = true);
+        if let Ok(all) = self.resolve(&["--profile=*"]) {
+            definition.add(all);
+            return Ok(definition);
+        }
+        for profile in self.compose(&["config", "--no-consistency", "--profiles"])?.lines() {
+            if let Ok(more) = self.resolve(&["--profile", profile]) {
+                definition.add(more);
+            }
+        }
+        Ok(definition)
+    }
+
+    /// The file of `publish` may still name a service that was deleted.
+    fn resolve(&self, options: &[&str]) -> Result<Definition, Failure> {
+        let json = self.compose(&[options, &["config", "--no-consistency", "--format=json"]].concat())?;
         // Compose doubles each `$`, so that it can read its own output.
-        decode(&self.resolved()?.replace("$$", "$"))
+        decode(&json.replace("$$", "$"))
     }
 
-    fn resolved(&self) -> Result<String, Failure> {
-        self.compose(&["--profile=*", "config", "--no-consistency", "--format=json"])
+    /// The variables that name files may be in `.env`, so Compose expands them, in a project that has nothing else.
+    pub(super) fn files(&self) -> Result<Files, Failure> {
+        let labels = json!({"files": "${COMPOSE_FILE:-}", "separator": "${COMPOSE_PATH_SEPARATOR:-:}", "env": "${COMPOSE_ENV_FILES:-}"});
+        let probe = json!({"name": "probe", "services": {"probe": {"image": "probe", "labels": labels}}});
+        let mut command = self.plain();
+        add_option(&mut command, "--env-file", &self.args.env_files);
+        let (json, _) =
+            docker::run(command.args(["--file=-", "config", "--format=json"]), &probe.to_string())?;
+        let found: Value = decode(&json)?;
+        let variable = |name| found["services"]["probe"]["labels"][name].as_str().unwrap_or_default();
+        let [files, env] =
+            [&self.args.files, &self.args.env_files].map(|all| all.iter().map(Text::to_string).collect());
+        let defaults = [MAIN, OVERRIDES].map(|names| first_in(&self.dir, names));
+        Ok(Files {
+            dir: self.dir.clone(),
+            compose: Selection::new(files, variable("files"), variable("separator"), &defaults),
+            env: Selection::new(env, variable("env"), ",", &[Some(".env")]),
+            separator: variable("separator").to_owned(),
+        })
     }
 
-    /// What Compose would record in a new container of this service to tell whether it is up to date.
-    pub(super) fn hash(&self, service: &str) -> Result<String, Failure> {
-        // On the user's own files, `--hash` leaves the variables of `env_file` out.
-        let args = ["--profile=*", "--file=-", "config", &format!("--hash={service}")];
-        let line = self.run(&[self.compose, &args].concat(), &self.resolved()?)?.0;
-        Ok(line.split_whitespace().last().unwrap_or_default().to_owned())
+    /// Whether `docker compose` can load the project in a new shell, without any option.
+    pub(super) fn loads_without_options(&self) -> bool {
+        docker::run(self.plain().env_remove("COMPOSE_FILE").args(["config", "--quiet"]), "").is_ok()
     }
 
-    /// The inspection of an image; null if this host does not have it.
-    pub(super) fn image(&self, name: &str) -> Value {
-        let found =
-            self.docker(&["image", "inspect", "--", name]).and_then(|text| decode::<Vec<Value>>(&text));
-        found.ok().and_then(|mut all| all.pop()).unwrap_or_default()
+    /// What `up` would do to a service that has so many containers.
+    pub(super) fn dry_run(&self, service: &str, containers: usize) -> Result<DryRun, Failure> {
+        let (mut command, scale) = (self.command(), format!("--scale={service}={}", containers.max(1)));
+        command.args([
+            "--dry-run",
+            "up",
+            "--no-start",
+            "--no-deps",
+            "--no-build",
+            "--pull=never",
+            &scale,
+            "--",
+            service,
+        ]);
+        let (stdout, stderr) = docker::run(&mut command, "")?;
+        Ok(DryRun::parse(&format!("{stdout}\n{stderr}")))
     }
 
-    /// The containers of the project with this name, oldest first, except those of `docker compose run`.
-    pub(super) fn containers(&self, name: &str) -> Result<Vec<Container>, Failure> {
-        let project = format!("--filter=label={PROJECT}={name}");
-        let ids = self.docker(&[
-            "ps",
-            "--all",
-            "--quiet",
-            &project,
-            "--filter=label=com.docker.compose.oneoff=False",
-        ])?;
-        if ids.is_empty() {
-            return Ok(Vec::new());
-        }
-        decode(
-            &self
-                .docker(&["container", "inspect"].into_iter().chain(ids.lines().rev()).collect::<Vec<_>>())?,
+    /// Brings one service to so many running containers. Its image is there already.
+    pub(super) fn up(&self, service: &str, replicas: usize, flags: &[&str]) -> Outcome {
+        let scale = format!("--scale={service}={replicas}");
+        self.compose(
+            &[
+                &["up", "--detach", "--no-deps", "--no-build", "--pull=never", &scale],
+                flags,
+                &["--", service],
+            ]
+            .concat(),
         )
+        .map(drop)
     }
 
-    /// The end of a container's output.
-    pub(super) fn logs(&self, container: &Container) -> String {
-        self.run(&["docker", "logs", "--tail=20", &container.id], "")
-            .map(|(out, err)| out + &err)
-            .unwrap_or_default()
-    }
-
-    /// Stops containers with their own signals and grace periods, and removes them. Their volumes stay.
-    pub(super) fn remove(&self, containers: &[Container]) -> Result<(), Failure> {
-        for action in ["stop", "rm"].into_iter().filter(|_| !containers.is_empty()) {
-            self.docker(
-                &[action].into_iter().chain(containers.iter().map(|one| &*one.id)).collect::<Vec<_>>(),
-            )?;
-        }
-        Ok(())
+    /// `docker compose stop` takes only whole services, and Compose 5 runs no hook when it scales down.
+    pub(super) fn run_hook(&self, hook: &Hook, container: &Container) -> Outcome {
+        let mut command = self.command();
+        command.args(["exec", "-T", "--index", container.label("container-number")]);
+        command.args(hook.user.iter().map(|user| format!("--user={user}")));
+        command.args(hook.working_dir.iter().map(|dir| format!("--workdir={dir}")));
+        command.args(hook.privileged.then_some("--privileged")).args(env_flags(&hook.environment));
+        docker::run(command.args(["--", container.service()]).args(&hook.command), "").map(drop)
     }
 
     pub(super) fn compose(&self, args: &[&str]) -> Result<String, Failure> {
-        Ok(self.run(&[self.compose, args].concat(), "")?.0)
+        Ok(docker::run(self.command().args(args), "")?.0)
     }
 
-    fn docker(&self, args: &[&str]) -> Result<String, Failure> {
-        Ok(self.run(&[&["docker"], args].concat(), "")?.0)
+    fn command(&self) -> Command {
+        let (mut command, args) = (self.plain(), self.args);
+        add_option(&mut command, "--file", &args.files);
+        add_option(&mut command, "--env-file", &args.env_files);
+        add_option(&mut command, "--project-name", args.name.as_slice());
+        add_option(&mut command, "--profile", &args.profiles);
+        command
     }
 
-    /// Returns the standard output and the standard error of a command that has succeeded.
-    fn run(&self, words: &[&str], input: &str) -> Result<(String, String), Failure> {
-        let mut command = Command::new(words[0]);
-        command.args(&words[1..]).current_dir(&self.dir).env("PWD", &self.dir);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command
-            .spawn()
-            .map_err(|error| failure(format!("Cannot run {}: {}", words[0], os_words(&error))))?;
-        let stdin = child.stdin.take();
-        let output = thread::scope(|scope| {
-            // A command that does not read its input says why.
-            scope.spawn(|| stdin.map(|mut stdin| stdin.write_all(input.as_bytes())));
-            child.wait_with_output()
-        })?;
-        let [stdout, stderr] =
-            [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-        if output.status.success() {
-            Ok((stdout, stderr))
-        } else {
-            Err(failure(format!("'{}' failed:\n{stderr}", words.join(" "))))
+    fn plain(&self) -> Command {
+        let mut command = Command::new(self.program[0]);
+        command.args(&self.program[1..]).current_dir(&self.dir).env("PWD", &self.dir);
+        command.env("COMPOSE_PROGRESS", "plain").env("COMPOSE_ANSI", "never");
+        command
+    }
+}
+
+fn env_flags(variables: &BTreeMap<String, Option<String>>) -> impl Iterator<Item = String> {
+    variables.iter().filter_map(|(name, value)| Some(format!("--env={name}={}", value.as_ref()?)))
+}
+
+fn add_option(command: &mut Command, option: &str, values: &[Text]) {
+    for value in values {
+        command.arg(option).arg(path(value));
+    }
+}
+
+fn path(text: &Text) -> &Path {
+    Path::new(OsStr::from_bytes(text))
+}
+
+fn unusable(dir: &Path, error: &io::Error) -> Failure {
+    failure(format!("Cannot use the directory {}: {}", dir.display(), os_words(error)))
+}
+
+/// Compose names the project after the path as the shell has it, with its symbolic links.
+fn logical(given: &Path) -> io::Result<PathBuf> {
+    let current = env::current_dir()?;
+    let of_shell = env::var_os("PWD")
+        .map(PathBuf::from)
+        .filter(|path| path.canonicalize().is_ok_and(|real| real == current));
+    let path: PathBuf = of_shell.unwrap_or(current).join(given).components().collect();
+    let real = path.join(".").canonicalize()?;
+    Ok(if path.iter().any(|part| part == "..") { real } else { path })
+}
+
+/// Any user who can read the directory can hold its lock.
+fn lock(dir: &Path, timeout: Duration) -> Result<File, Failure> {
+    let (lock, start) = (File::open(dir).map_err(|error| unusable(dir, &error))?, Instant::now());
+    if lock.try_lock().is_err() {
+        warn("Waiting for another 'villein compose' in this project.");
+    }
+    while let Err(error) = lock.try_lock() {
+        if let TryLockError::Error(error) = error {
+            return Err(unusable(dir, &error));
+        } else if start.elapsed() >= timeout {
+            return Err(failure(format!(
+                "{0} is still locked by another process, so nothing was changed. Find it with 'fuser -v {0}', or raise -timeout.",
+                dir.display()
+            )));
         }
+        thread::sleep(LOCK_INTERVAL);
     }
-}
-
-/// Returns whether it has got the lock in time. Any user who can read the directory can hold that.
-fn wait_for_lock(lock: &File, timeout: Option<Duration>) -> io::Result<bool> {
-    let Some(timeout) = timeout else { return lock.lock().map(|()| true) };
-    let start = Instant::now();
-    loop {
-        match lock.try_lock() {
-            Ok(()) => return Ok(true),
-            Err(TryLockError::Error(error)) => return Err(error),
-            Err(TryLockError::WouldBlock) if start.elapsed() >= timeout => return Ok(false),
-            Err(TryLockError::WouldBlock) => thread::sleep(LOCK_INTERVAL),
-        }
-    }
-}
-
-pub(super) fn main_file(dir: &Path) -> Option<&'static str> {
-    FILES.into_iter().find(|name| dir.join(name).exists())
-}
-
-fn decode<T: DeserializeOwned>(json: &str) -> Result<T, Failure> {
-    serde_json::from_str(json).map_err(|error| failure(format!("Cannot read Docker's output: {error}")))
+    // If this process is killed, its Compose may still be creating containers. That keeps the lock.
+    fcntl_setfd(&lock, FdFlags::empty()).map_err(io::Error::from)?;
+    Ok(lock)
 }
 
 #[cfg(test)]
@@ -197,15 +231,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn open_gives_up_on_a_locked_project() {
+    fn locked_project_is_given_up() {
         let dir = env::temp_dir().join(format!("villein-locked-project-{}", std::process::id()));
         std::fs::create_dir_all(&dir).expect("it can be made");
-        std::fs::write(dir.join("compose.yaml"), "").expect("it is writable");
         let other = File::open(&dir).expect("it exists");
         other.lock().expect("it is free");
-        let opened = Project::open(dir.as_os_str().as_bytes(), Some(Duration::from_millis(1)));
+        let locked = lock(&dir, Duration::from_millis(1));
         std::fs::remove_dir_all(&dir).expect("it is ours");
-        let Err(Failure::Message(text)) = opened else { panic!("the project is locked") };
+        let Err(Failure::Message(text)) = locked else { panic!("the project is locked") };
         assert!(String::from_utf8_lossy(&text).contains("is still locked by another process"));
     }
 }

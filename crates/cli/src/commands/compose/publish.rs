@@ -12,18 +12,13 @@ use villein_agent::internal::features::docker::Preview;
 use villein_agent::internal::model::network::is_public;
 use villein_rpc::system::os_words;
 
-use super::project::{Project, main_file};
-use super::{Agent, NO_DOCKER, failure, report};
+use super::agent::Agent;
+use super::definition::Definition;
+use super::files::{Files, OVERRIDE, OVERRIDES, SEPARATE, Source};
+use super::project::Project;
+use super::{NO_DOCKER, docker, failure, report};
 use crate::args::ComposeArgs;
 use crate::commands::{Failure, Outcome, warn};
-
-/// Compose reads the first of these that exists.
-const OVERRIDES: [&str; 4] =
-    ["compose.override.yml", OVERRIDE, "docker-compose.override.yml", "docker-compose.override.yaml"];
-const OVERRIDE: &str = "compose.override.yaml";
-
-/// The file for a project that has an override file of its own.
-const SEPARATE: &str = "compose.villein.yaml";
 
 /// Later releases must recognise it.
 const HEADER: &str = "# Written by 'villein compose publish' for this host. Do not edit or commit it.\n";
@@ -32,7 +27,7 @@ const HEADER: &str = "# Written by 'villein compose publish' for this host. Do n
 type Ports = BTreeMap<String, Vec<String>>;
 
 pub(super) fn run(args: &ComposeArgs, out: &mut impl Write) -> Outcome {
-    let project = Project::open(&args.dir, None)?;
+    let project = Project::open(args)?;
     let Agent { address, has_docker, .. } = Agent::connect(args)?;
     if is_public(address) && !args.force {
         return Err(failure(format!(
@@ -40,44 +35,95 @@ pub(super) fn run(args: &ComposeArgs, out: &mut impl Write) -> Outcome {
              Bind the agent to a private network, or pass -force if an external firewall protects this host."
         )));
     }
-    let foreign = OVERRIDES.into_iter().find(|name| {
-        read(&project.dir.join(name)).is_none_or(|ports| *name != OVERRIDE && !ports.is_empty())
-    });
-    let file = if foreign.is_some() || project.dir.join(SEPARATE).exists() { SEPARATE } else { OVERRIDE };
+    let files = project.files()?;
+    let file = choose_file(&files);
     let path = project.dir.join(file);
     let before = read(&path).ok_or_else(|| {
         failure(format!("{file} was not written by this command, or was edited: rename it."))
     })?;
     let ports = missing_ports(&project, &before, address, out)?;
     if ports != before {
-        write(&path, &ports)
-            .map_err(|error| failure(format!("Cannot write {}: {}", path.display(), os_words(&error))))?;
+        replace(&project, &path, &before, &ports)?;
     }
     if !has_docker {
         warn(NO_DOCKER);
     }
-    let services = project.definition()?.services;
+    let Definition { name, services, .. } = project.definition()?;
+    if let Some(flags) =
+        docker::containers(&name).unwrap_or_default().iter().find_map(|one| files.lacking_for(one))
+    {
+        warn(&format!(
+            "Warning: the project was started with other files. To publish their ports, pass {flags}."
+        ));
+    }
     let has = |name, mapping| {
         services.get(name).is_some_and(|service| service.ports.iter().any(|port| port.is(mapping)))
     };
     if !ports.iter().all(|(name, all)| all.iter().all(|mapping| has(name, mapping))) {
-        let files: Vec<&str> = [main_file(&project.dir), foreign, Some(file)].into_iter().flatten().collect();
         return Err(failure(format!(
-            "Wrote {file}, but Compose does not read it yet. Add it to COMPOSE_FILE in .env, as in:\n  COMPOSE_FILE={}",
-            files.join(":")
+            "Wrote {file}, but Compose does not read it yet. {}",
+            how_to_add(files, file)
         )));
     }
     match (ports == before, ports.is_empty()) {
         (true, true) => writeln!(out, "There is no port to publish.")?,
         (true, false) => writeln!(out, "{file} is up to date.")?,
+        (false, _) if files.compose.source == Source::Flags => {
+            writeln!(out, "Wrote {file}. To apply it, run 'docker compose up -d' with the same options.")?;
+        }
         (false, _) => writeln!(out, "Wrote {file}. To apply it, run 'docker compose up -d'.")?,
     }
     Ok(())
 }
 
+fn choose_file(Files { dir, compose, .. }: &Files) -> &'static str {
+    let is_foreign =
+        |name: &&str| read(&dir.join(name)).is_none() || *name != OVERRIDE && dir.join(name).exists();
+    let is_read = compose.source == Source::Default || compose.names.iter().any(|name| name == OVERRIDE);
+    if is_read && !OVERRIDES.iter().any(is_foreign) && !dir.join(SEPARATE).exists() {
+        OVERRIDE
+    } else {
+        SEPARATE
+    }
+}
+
+fn how_to_add(Files { mut compose, env, separator, .. }: Files, file: &str) -> String {
+    compose.names.push(file.to_owned());
+    if compose.source == Source::Flags {
+        return format!(
+            "From now on, give 'docker compose' and 'villein compose' these files:\n  {}",
+            compose.flags("-f")
+        );
+    }
+    let place = match env.names.last() {
+        Some(file) if std::env::var_os("COMPOSE_FILE").is_none() => file,
+        _ => "the environment",
+    };
+    format!("Set this in {place}:\n  COMPOSE_FILE={}", compose.names.join(&separator))
+}
+
+/// A plain `docker compose` may read the same file, and lack some of these services.
+fn replace(project: &Project<'_>, path: &Path, before: &Ports, after: &Ports) -> Outcome {
+    let write = |ports| {
+        write(path, ports)
+            .map_err(|error| failure(format!("Cannot write {}: {}", path.display(), os_words(&error))))
+    };
+    let has_loaded = project.loads_without_options();
+    write(after)?;
+    if !has_loaded || project.loads_without_options() {
+        return Ok(());
+    }
+    write(before)?;
+    Err(failure(format!(
+        "Nothing was written, because 'docker compose' without options reads {} too, and lacks some of these services. \
+         Name all your files in COMPOSE_FILE in .env.",
+        path.display()
+    )))
+}
+
 /// The ports that the user's own files lack. Reports on each labelled service.
 fn missing_ports(
-    project: &Project,
+    project: &Project<'_>,
     before: &Ports,
     address: std::net::IpAddr,
     out: &mut impl Write,
@@ -89,8 +135,8 @@ fn missing_ports(
             .retain(|port| !before.get(name).is_some_and(|ours| ours.iter().any(|mapping| port.is(mapping))));
     }
     for name in definition.services.keys() {
-        let Preview { missing, services, obstacle, lints } =
-            definition.preview(name, &project.image(&definition.image_of(name)), address);
+        let Preview { missing, services, obstacle, lints, .. } =
+            definition.preview(name, &docker::image(&definition.image_of(name)), address);
         let what = match (obstacle, services.join(", ")) {
             (Some(why), _) => format!("cannot be announced: {why}"),
             (None, services) if services.is_empty() => continue,

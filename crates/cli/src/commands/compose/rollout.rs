@@ -1,280 +1,377 @@
-//! `compose rollout`: starts new containers beside the old ones, and moves the traffic over.
+//! `compose rollout`: takes the planner's steps, and undoes the one that fails.
 //!
-//! Invariant: an old container is stopped only while the new ones are in service and its own drain is confirmed.
+//! Invariant: a container is stopped only once its drain is confirmed. One that is replaced also waits until the new ones are in service.
 
 use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_agent::internal::client::drain::{Order, Target};
-use villein_agent::internal::model::drain::DrainReason;
 use villein_agent::internal::model::service::Health;
 use villein_agent::internal::text::suggest::nearest;
 use villein_core::gotext::duration;
 
+use super::agent::Agent;
+use super::container::{Container, listed};
 use super::definition::Definition;
-use super::plan::{Container, Plan};
+use super::planner::{Action, Planner, Step};
 use super::project::Project;
-use super::{Agent, NO_DOCKER, failure, report};
+use super::{NO_DOCKER, POLL, docker, failure, report, restore};
 use crate::args::ComposeArgs;
-use crate::commands::{Failure, Outcome, drain, warn};
+use crate::commands::{Failure, Outcome, warn};
 use crate::interrupt::end_on_interrupt;
-
-/// Pause between two looks at new containers.
-const POLL: Duration = Duration::from_millis(500);
-
-/// Longest wait for the members to confirm a change, as for `villein drain`.
-const CONFIRMATION_NS: u64 = 60_000_000_000;
 
 struct Rollout<'a, W> {
     args: &'a ComposeArgs,
-    project: Project,
+    project: Project<'a>,
     definition: &'a Definition,
-    agent: Agent,
+    agent: Agent<'a>,
     /// All containers of the project, as last read.
     containers: Vec<Container>,
     out: W,
 }
 
-enum Verdict {
-    Skip(String),
-    Refuse(Vec<String>),
-    Apply(Plan),
+/// What containers are waited for.
+#[derive(Clone, Copy)]
+enum Goal {
+    /// They have instances, all in one of these states.
+    Announced(&'static [Health]),
+    /// They run, and pass their `HEALTHCHECK`.
+    Ready,
+    /// They have exited with status 0.
+    Completed,
+    /// Either of the last two.
+    Started,
 }
 
+/// An interrupted rollback leaves drained containers.
+const CHECKED: Goal = Goal::Announced(&[Health::Healthy, Health::Drained]);
+
 pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) -> Outcome {
-    let timeout = Duration::from_nanos(args.timeout_ns.unsigned_abs());
-    let (project, agent) = (Project::open(&args.dir, Some(timeout))?, Agent::connect(args)?);
+    let (project, mut agent) = (Project::open(args)?, Agent::connect(args)?);
     if !agent.has_docker {
         return Err(failure(NO_DOCKER));
     }
     let definition = &project.definition()?;
-    let mut names = definition.in_order();
     if let Some(unknown) = named.iter().find(|name| !definition.services.contains_key(*name)) {
+        let names = definition.in_order();
         let hint = nearest(unknown, &names).map_or_else(
             || format!("It has {}.", names.join(", ")),
             |meant| format!("Did you mean '{meant}'?"),
         );
         return Err(failure(format!("The project has no service '{unknown}'. {hint}")));
     }
-    names.retain(|name| named.is_empty() || named.iter().any(|one| one == name));
-    let containers = project.containers(&definition.name)?;
-    let mut rollout = Rollout { args, project, definition, agent, containers, out };
-    let (mut plans, mut is_refused) = (Vec::new(), false);
-    for name in names {
-        match rollout.evaluate(name, !named.is_empty())? {
-            Verdict::Apply(plan) => plans.push((name, plan)),
-            Verdict::Skip(why) => report(&mut rollout.out, name, format!("skipped: {why}"))?,
-            Verdict::Refuse(reasons) => {
-                is_refused = true;
-                reasons
-                    .iter()
-                    .try_for_each(|why| report(&mut rollout.out, name, format!("refused: {why}")))?;
-            }
-        }
+    let (containers, running) = (docker::containers(&definition.name)?, docker::running()?);
+    if let Some(other) =
+        running.iter().find(|one| project.dir.as_os_str() == one.label("project.working_dir"))
+        && containers.is_empty()
+        && args.name.is_none()
+    {
+        let name = other.label("project");
+        return Err(failure(format!(
+            "The project runs under another name: pass -p {name}. Nothing was changed."
+        )));
     }
-    if is_refused {
-        return Err(failure(
-            "Nothing was changed. To replace such a service with downtime, run 'docker compose up -d SERVICE'.",
-        ));
-    } else if plans.is_empty() {
+    let (files, catalog) = (project.files()?, agent.catalog()?);
+    let planner = Planner {
+        args,
+        named,
+        definition,
+        project: &project,
+        agent: &agent,
+        files,
+        catalog,
+        containers,
+        running,
+    };
+    let (steps, containers) = (planner.steps()?, planner.containers);
+    announce(&steps, out)?;
+    end_on_interrupt(130, b"\nInterrupted. Run the command again to finish the rollout.\n")?;
+    let mut rollout = Rollout { args, project, definition, agent, containers, out };
+    steps.iter().try_for_each(|step| rollout.take(step))
+}
+
+/// Prints what the user should know before anything changes, and fails if nothing may.
+fn announce(steps: &[Step<'_>], out: &mut impl Write) -> Outcome {
+    if steps.iter().any(|step| !step.refusals.is_empty()) {
+        for step in steps {
+            step.refusals.iter().try_for_each(|why| report(out, step.name, format!("refused: {why}")))?;
+        }
+        return Err(failure("Nothing was changed."));
+    }
+    for step in steps {
+        step.notes.iter().try_for_each(|note| report(out, step.name, note))?;
+    }
+    if steps.iter().all(|step| step.action == Action::Skip) {
         return Err(failure("The project has no running service that is announced. Nothing was changed."));
     }
-    end_on_interrupt(130, b"\nInterrupted. Run the command again to finish the rollout.\n")?;
-    plans.iter().try_for_each(|(name, plan)| rollout.apply(name, plan))
+    Ok(())
 }
 
 impl<W: Write> Rollout<'_, W> {
-    fn evaluate(&mut self, name: &str, is_named: bool) -> Result<Verdict, Failure> {
-        let own: Vec<Container> =
-            self.containers.iter().filter(|one| one.service() == name).cloned().collect();
-        let (service, instances) = (&self.definition.services[name], self.instances(&own)?);
-        let is_announced = !instances.is_empty();
-        if !is_named && !is_announced && !own.iter().any(Container::is_running) {
-            return Ok(Verdict::Skip("it is not running".to_owned()));
-        }
-        let image = || self.project.image(&self.definition.image_of(name));
-        let preview = self.definition.preview(name, &image(), self.agent.address);
-        let obstacle = match preview.obstacle {
-            None if !preview.missing.is_empty() => {
-                Some("its port is not published: run 'villein compose publish'".to_owned())
-            }
-            // The agent may trust the labels of its image.
-            None if preview.services.is_empty() && !is_announced => Some("it is not announced".to_owned()),
-            obstacle => obstacle,
+    fn take(&mut self, step: &Step<'_>) -> Outcome {
+        let act = match step.action {
+            Action::Skip => return Ok(()),
+            Action::Keep => return report(&mut self.out, step.name, "up to date"),
+            Action::Replace => Self::replace,
+            Action::Recreate => Self::recreate,
+            Action::Run => Self::run_job,
         };
-        if let Some(why) = obstacle {
-            return Ok(if is_named || is_announced {
-                Verdict::Refuse(vec![why])
-            } else {
-                Verdict::Skip(why)
-            });
+        let Err(error) = self.await_dependencies(step.name).and_then(|()| act(self, step)) else {
+            return report(&mut self.out, step.name, "done");
+        };
+        self.report_error(step.name, "failed", error)?;
+        let state = |one: &Container| {
+            let age =
+                if step.plan.old.iter().any(|old| old.version() == one.version()) { " (old)" } else { "" };
+            format!(" {}{age} is {}.", one.name(), one.status().replace("exited", "stopped"))
+        };
+        let states: String = self.look(step.name)?.iter().map(state).collect();
+        Err(failure(format!("The rollout of {} has failed.{states}", step.name)))
+    }
+
+    fn await_dependencies(&mut self, name: &str) -> Outcome {
+        for (other, how) in self.definition.dependencies(name) {
+            if how.condition == "service_healthy" && how.is_required() {
+                let containers = self.look(other)?;
+                self.wait(&containers, Goal::Ready, self.args.timeout())?;
+            }
         }
-        match &*service.pull_policy {
-            "always" => drop(self.project.compose(&["pull", "--", name])?),
-            "build" => drop(self.project.compose(&["build", "--", name])?),
-            _ => {}
-        }
-        let plan = Plan::new(
-            own,
-            (&self.project.hash(name)?, image()["Id"].as_str().unwrap_or_default()),
-            service.replicas(),
-        );
-        let mut refusals = plan.refusals(service, self.args.shared_volumes);
-        if !plan.is_done()
-            && let Some(drain) = self.agent.wider_drain(&instances)?
-        {
-            let (subject, command) = drain::how_to_end(&drain);
-            refusals.push(format!("{subject} is drained: run '{command}' first"));
-        }
-        Ok(if refusals.is_empty() || plan.is_done() && !is_named {
-            Verdict::Apply(plan)
-        } else {
-            Verdict::Refuse(refusals)
+        Ok(())
+    }
+
+    /// A job that takes too long goes on, because half a migration may be worse than none. The next rollout waits for it again.
+    fn run_job(&mut self, step: &Step<'_>) -> Outcome {
+        report(&mut self.out, step.name, "running")?;
+        self.project.up(step.name, step.plan.replicas(), &[])?;
+        let containers = self.look(step.name)?;
+        self.wait(&containers, Goal::Completed, self.args.timeout()).or_else(|error| {
+            self.explain(step, error)?;
+            Err(Failure::AlreadyReported)
         })
     }
 
-    fn apply(&mut self, name: &str, plan: &Plan) -> Outcome {
-        if plan.is_done() {
-            return report(&mut self.out, name, "up to date");
+    fn replace(&mut self, step: &Step<'_>) -> Outcome {
+        let Step { name, plan, .. } = step;
+        docker::apply("rm", &plan.stopped)?;
+        let replicas = plan.replicas() + plan.old.len();
+        let new = match self.start(step, replicas, &["--no-recreate"]) {
+            Ok(new) => new,
+            Err(error) => return self.roll_back(step, plan.is_resumed, error),
+        };
+        if plan.old.is_empty() {
+            return Ok(());
         }
-        self.project.remove(&plan.stopped)?;
-        match self.start(name, plan) {
-            Err(Failure::Message(why)) => return self.roll_back(name, plan, plan.is_resumed, &why),
-            started => started?,
+        self.drain_old(step).inspect_err(|_| warn("Run the command again to finish."))?;
+        if let Err(error) = self.wait(&new, Goal::Announced(&[Health::Healthy]), Duration::ZERO) {
+            return self.roll_back(step, true, error);
         }
-        if !plan.old.is_empty() {
-            report(&mut self.out, name, format!("draining {}", listed(&plan.old)))?;
-            self.drain(&plan.old, false).inspect_err(|_| {
-                warn("The old containers are still running. Run the command again to finish.");
-            })?;
-            thread::sleep(Duration::from_nanos(self.args.grace_ns.unsigned_abs()));
-            match self.await_health(name, plan, Duration::ZERO, &[Health::Healthy]) {
-                Err(Failure::Message(why)) => return self.roll_back(name, plan, true, &why),
-                healthy => healthy?,
-            }
-            report(&mut self.out, name, format!("stopping {}", listed(&plan.old)))?;
-            self.project.remove(&plan.old)?;
-        }
-        report(&mut self.out, name, "done")
+        report(&mut self.out, name, format!("stopping {}", listed(&plan.old)))?;
+        self.stop(name, &plan.old)?;
+        docker::apply("rm", &plan.old)
     }
 
-    /// Returns when the new containers are in all load balancers.
-    fn start(&mut self, name: &str, plan: &Plan) -> Outcome {
+    /// Compose replaces the stopped containers itself, which hands their anonymous volumes on.
+    fn recreate(&mut self, step: &Step<'_>) -> Outcome {
+        let Step { name, plan, .. } = step;
+        let mut attempt = || {
+            if !plan.old.is_empty() {
+                self.drain_old(step)?;
+                report(&mut self.out, name, format!("stopping {}", listed(&plan.old)))?;
+                self.stop(name, &plan.old)?;
+            }
+            self.start(step, plan.replicas(), &[]).map(drop)
+        };
+        attempt().or_else(|error| self.roll_back(step, true, error))
+    }
+
+    /// Returns the new containers when they are in all load balancers.
+    fn start(&mut self, step: &Step<'_>, replicas: usize, flags: &[&str]) -> Result<Vec<Container>, Failure> {
+        let (Step { name, plan, .. }, is_in_place) = (step, step.action == Action::Recreate);
         if plan.missing > 0 {
             let noun = if plan.missing == 1 { "container" } else { "containers" };
             report(&mut self.out, name, format!("starting {} new {noun}", plan.missing))?;
-            let scale = format!("--scale={name}={}", plan.current.len() + plan.old.len() + plan.missing);
-            self.project.compose(&["up", "--detach", "--no-deps", "--no-recreate", &scale, "--", name])?;
         }
-        let new = self.new_containers(name, plan)?;
-        report(&mut self.out, name, format!("waiting for {}", listed(&new)))?;
-        // An interrupted rollback leaves drained containers.
-        let timeout = Duration::from_nanos(self.args.timeout_ns.unsigned_abs());
-        self.await_health(name, plan, timeout, &[Health::Healthy, Health::Drained])?;
-        self.drain(&new, true)
+        if plan.missing > 0 || is_in_place {
+            self.project.up(name, replicas, flags)?;
+        }
+        let mut new = self.look(name)?;
+        new.retain(|one| {
+            is_in_place || one.is_among(&plan.current) || plan.missing > 0 && !one.is_among(&plan.old)
+        });
+        if new.len() < plan.replicas() {
+            return Err(failure("a new container was removed"));
+        } else if !new.is_empty() {
+            report(&mut self.out, name, format!("waiting for {}", listed(&new)))?;
+        }
+        if step.is_announced {
+            self.wait(&new, CHECKED, self.args.timeout())?;
+            self.drain(&new, true)?;
+        } else {
+            self.await_workers(&new, if plan.old.is_empty() { Goal::Started } else { Goal::Ready })?;
+        }
+        Ok(new)
     }
 
-    fn await_health(&mut self, name: &str, plan: &Plan, timeout: Duration, accepted: &[Health]) -> Outcome {
-        let began = Instant::now();
+    /// Most workers have no check, so they must also stay up for the grace period.
+    fn await_workers(&mut self, workers: &[Container], goal: Goal) -> Outcome {
+        let (began, mut last) = (Instant::now(), None);
         loop {
-            let (new, instances) = (self.new_containers(name, plan)?, self.agent.instances()?);
-            let vanished = (new.len() < plan.current.len() + plan.missing)
-                .then(|| "a new container was removed".to_owned());
-            if let Some(why) = new.iter().find_map(Container::failure).or(vanished) {
-                return Err(failure(why));
-            }
-            let pending = new.iter().find_map(|container| {
-                let mut own =
-                    instances.iter().filter(|(id, _)| container.owns(id, &self.containers)).peekable();
-                if own.peek().is_none() {
-                    return Some((container.name(), "not announced"));
+            self.wait(workers, goal, self.args.timeout())?;
+            let restarts: u64 =
+                self.containers.iter().filter(|one| one.is_among(workers)).map(|one| one.restart_count).sum();
+            match last.replace(restarts) {
+                Some(before) if before == restarts => return Ok(()),
+                Some(_) if began.elapsed() >= self.args.timeout() => {
+                    return Err(failure(format!("{} keeps crashing", listed(workers))));
                 }
-                own.find(|(_, health)| !accepted.contains(health))
-                    .map(|(id, health)| (id.as_str(), health.word()))
-            });
-            let Some((id, state)) = pending else { return Ok(()) };
+                _ => thread::sleep(self.args.grace()),
+            }
+        }
+    }
+
+    fn wait(&mut self, containers: &[Container], goal: Goal, timeout: Duration) -> Outcome {
+        let began = Instant::now();
+        while let Some((id, state)) = self.pending(containers, goal)? {
             if began.elapsed() >= timeout {
                 let after =
                     if timeout.is_zero() { String::new() } else { format!(" after {}", duration(timeout)) };
-                return Err(failure(format!(
-                    "{id} is {state}{after}{}",
-                    self.reason(id).unwrap_or_default()
-                )));
+                let reason = self.agent.reason(&id).map(|why| format!(": {why}")).unwrap_or_default();
+                return Err(failure(format!("{id} is {state}{after}{reason}")));
             }
             thread::sleep(POLL);
         }
+        Ok(())
     }
 
-    /// What `status` says of an instance.
-    fn reason(&mut self, id: &str) -> Option<String> {
-        let faults = self.agent.client.status("".into()).ok()?.faults;
-        let fault = faults
-            .iter()
-            .find(|one| one.hosts.contains(&self.agent.name) && one.subject.ends_with(id.as_bytes()))?;
-        (!fault.why.is_empty()).then(|| format!(": {}", fault.why))
+    /// A container or an instance that has not reached the goal, with its state. Fails if one never will.
+    fn pending(&mut self, containers: &[Container], goal: Goal) -> Result<Option<(String, String)>, Failure> {
+        let instances = if let Goal::Announced(_) = goal { self.agent.instances()? } else { Vec::new() };
+        self.containers = docker::containers(&self.definition.name)?;
+        let mut pending = None;
+        for known in containers {
+            let found = self.containers.iter().find(|one| one.id == known.id);
+            let one = found.ok_or_else(|| failure(format!("{} was removed", known.name())))?;
+            let mut own = instances.iter().filter(|(id, _)| one.owns(id, &self.containers)).peekable();
+            pending = pending.or(match (goal, one.failure()) {
+                (Goal::Completed | Goal::Started, _) if one.has_completed() => None,
+                (_, Some(why)) => return Err(failure(why)),
+                (Goal::Completed, _) => Some((one.name(), "still running")),
+                (Goal::Ready | Goal::Started, _) => one.unready().map(|state| (one.name(), state)),
+                (Goal::Announced(_), _) if own.peek().is_none() => Some((one.name(), "not announced")),
+                (Goal::Announced(accepted), _) => own
+                    .find(|(_, health)| !accepted.contains(health))
+                    .map(|(id, health)| (id.as_str(), health.word())),
+            });
+        }
+        Ok(pending.map(|(id, state)| (id.to_owned(), state.to_owned())))
     }
 
-    /// Removes the new containers, and always fails. `has_drained` says whether a rollout may have drained the old ones.
-    fn roll_back(&mut self, name: &str, plan: &Plan, has_drained: bool, why: &[u8]) -> Outcome {
-        format!("failed: {}", String::from_utf8_lossy(why))
-            .lines()
-            .try_for_each(|line| report(&mut self.out, name, line))?;
-        let mut new = self.new_containers(name, plan)?;
-        new.retain(|one| plan.is_resumed || !plan.current.iter().any(|kept| kept.id == one.id));
+    /// Prints an error, and the log of a new container. Returns all new ones.
+    fn explain(
+        &mut self,
+        Step { name, plan, .. }: &Step<'_>,
+        error: Failure,
+    ) -> Result<Vec<Container>, Failure> {
+        self.report_error(name, "failed", error)?;
+        let mut new = self.look(name)?;
+        new.retain(|one| !one.is_among(&plan.old) && (plan.is_resumed || !one.is_among(&plan.current)));
         if let Some(container) = new.iter().find(|one| one.failure().is_some()).or(new.first()) {
-            self.project
-                .logs(container)
+            docker::logs(container)
                 .lines()
                 .try_for_each(|line| report(&mut self.out, container.name(), line))?;
         }
-        if has_drained {
-            self.drain(&plan.old, true)?;
+        Ok(new)
+    }
+
+    /// Puts the old containers back, and always fails. `has_drained` says whether a rollout may have drained them.
+    fn roll_back(&mut self, step: &Step<'_>, has_drained: bool, error: Failure) -> Outcome {
+        let (new, is_in_place) = (self.explain(step, error)?, step.action == Action::Recreate);
+        if is_in_place && step.plan.old.is_empty() {
+            // Only these containers may still lead to its anonymous volumes.
+            return Err(Failure::AlreadyReported);
+        }
+        if !is_in_place {
+            self.revive(step, has_drained)?;
         }
         if !new.is_empty() {
-            report(&mut self.out, name, format!("removing {}", listed(&new)))?;
-            // Some may be in service. If their drain is not confirmed, they still have to go.
-            let _ = self.drain(&new, false);
-            thread::sleep(Duration::from_nanos(self.args.grace_ns.unsigned_abs()));
-            self.project.remove(&new)?;
+            // Some may be in service. In place, they are in the way of the old ones even then.
+            match self.drain(&new, false) {
+                Err(error) if is_in_place => self.report_error(step.name, "warning", error)?,
+                drained => drained?,
+            }
+            report(&mut self.out, step.name, format!("removing {}", listed(&new)))?;
+            self.stop(step.name, &new)?;
+            docker::apply("rm", &new)?;
         }
-        let kept = if plan.old.is_empty() { "" } else { " Its old containers are unchanged." };
-        Err(failure(format!("The rollout of {name} has failed.{kept}")))
+        if is_in_place {
+            self.revive(step, has_drained)?;
+        }
+        Err(Failure::AlreadyReported)
     }
 
-    fn new_containers(&mut self, name: &str, plan: &Plan) -> Result<Vec<Container>, Failure> {
-        self.containers = self.project.containers(&self.definition.name)?;
-        let is_new = |one: &&Container| match plan.missing {
-            0 => plan.current.iter().any(|current| current.id == one.id),
-            _ => one.service() == name && !plan.old.iter().any(|old| old.id == one.id),
-        };
-        Ok(self.containers.iter().filter(is_new).cloned().collect())
+    /// Has the old containers run and serve, whatever has become of them.
+    fn revive(&mut self, step: &Step<'_>, has_drained: bool) -> Outcome {
+        let (Step { name, plan, .. }, present) = (step, self.look(step.name)?);
+        let mut down = plan.old.clone();
+        down.retain(|old| !present.iter().any(|one| one.id == old.id && one.is_running()));
+        if !down.is_empty() {
+            report(&mut self.out, name, format!("restoring {}", listed(&down)))?;
+            down.iter().filter(|old| !old.is_among(&present)).try_for_each(restore::create)?;
+            let mut all = self.look(name)?;
+            // Compose also copies secrets into them, and runs hooks. But it may fail for the same reason as before.
+            let started = self.project.up(name, all.len(), &["--no-recreate"]);
+            all.retain(|one| down.iter().any(|old| old.name() == one.name()));
+            started.or_else(|_| docker::apply("start", &all))?;
+            self.wait(&all, if step.is_announced { CHECKED } else { Goal::Ready }, self.args.timeout())?;
+        }
+        if has_drained { self.drain(&plan.old, true) } else { Ok(()) }
     }
 
-    /// The IDs of the instances of these containers.
-    fn instances(&mut self, of: &[Container]) -> Result<Vec<String>, Failure> {
-        let all = self.agent.instances()?.into_iter().map(|(id, _)| id);
-        Ok(all.filter(|id| of.iter().any(|one| one.owns(id, &self.containers))).collect())
+    fn drain_old(&mut self, step: &Step<'_>) -> Outcome {
+        if !step.is_announced {
+            return Ok(());
+        }
+        report(&mut self.out, step.name, format!("draining {}", listed(&step.plan.old)))?;
+        self.drain(&step.plan.old, false)
     }
 
-    /// Drains containers, or ends their drains, and waits for all load balancers.
+    /// Drains containers and lets them finish their requests, or ends their drains.
     fn drain(&mut self, containers: &[Container], off: bool) -> Outcome {
-        let mut ids = self.instances(containers)?;
+        let mut instances = self.agent.instances()?;
+        instances.retain(|(id, _)| containers.iter().any(|one| one.owns(id, &self.containers)));
         // The drain of a container's first instance covers its further ports, so it has to end first.
-        ids.sort();
-        ids.into_iter().try_for_each(|id| {
-            let order = Order {
-                target: Target::Instance(id.into()),
-                off,
-                seconds: 0,
-                reason: DrainReason::default(),
-                timeout_ns: CONFIRMATION_NS,
-            };
-            drain::quietly(&mut self.agent.client, &order)
-        })
+        instances.sort();
+        instances.iter().try_for_each(|(id, _)| self.agent.drain(id, off))?;
+        if !off && !instances.is_empty() {
+            thread::sleep(self.args.grace());
+        }
+        Ok(())
     }
-}
 
-fn listed(containers: &[Container]) -> String {
-    containers.iter().map(Container::name).collect::<Vec<_>>().join(", ")
+    /// Stops containers with their hooks, signals and grace periods. A hook of the new definition may not suit an old image.
+    fn stop(&mut self, name: &str, containers: &[Container]) -> Outcome {
+        let hooks = &self.definition.services[name].pre_stop;
+        for container in containers.iter().filter(|one| one.status() == "running") {
+            if let Err(error) = hooks.iter().try_for_each(|hook| self.project.run_hook(hook, container)) {
+                self.report_error(name, "warning: pre_stop", error)?;
+            }
+        }
+        docker::apply("stop", containers)
+    }
+
+    /// The containers that a service has now.
+    fn look(&mut self, name: &str) -> Result<Vec<Container>, Failure> {
+        self.containers = docker::containers(&self.definition.name)?;
+        Ok(self.containers.iter().filter(|one| one.service() == name).cloned().collect())
+    }
+
+    fn report_error(&mut self, name: &str, prefix: &str, error: Failure) -> Outcome {
+        match error {
+            Failure::Message(why) => format!("{prefix}: {}", String::from_utf8_lossy(&why))
+                .lines()
+                .try_for_each(|line| report(&mut self.out, name, line)),
+            Failure::AlreadyReported => Ok(()),
+            other => Err(other),
+        }
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! A container that was stopped is gone, from the first signal on. One that has crashed keeps its instances, as unhealthy
 //! ones, until it starts or is removed. Docker's state does not tell the two apart, so the events do, and the exit status
-//! where they were missed.
+//! where they were missed. One that ends while Docker is away, or with it, counts as crashed.
 
 use super::api::{Config, Details, Event, State};
 use super::labels::{Labels, Lint, Plan, label_of};
@@ -85,6 +85,8 @@ pub(super) struct Container {
     pub(super) is_verified: bool,
     state: ReportedState,
     has_crashed: bool,
+    /// Whether Docker has gone away since it was last seen running.
+    has_lost_docker: bool,
     /// Why it is not announced.
     error: Option<String>,
     notes: Vec<Note>,
@@ -111,6 +113,8 @@ pub(in crate::features::instances) struct SavedContainer {
     is_stopped: bool,
     #[serde(default)]
     further_ports: usize,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_lost_docker: bool,
     /// That of its daemon. Release 0.4 has only one.
     #[serde(default)]
     pub(super) socket: String,
@@ -131,6 +135,7 @@ impl Container {
             state,
             has_crashed,
             is_stopped,
+            has_lost_docker: saved.has_lost_docker,
             signaled_until,
             ..Container::default()
         }
@@ -146,6 +151,7 @@ impl Container {
             has_crashed: *has_crashed,
             is_stopped: *is_stopped,
             further_ports: self.further_ports,
+            has_lost_docker: self.has_lost_docker,
             socket: socket.to_owned(),
         })
     }
@@ -189,6 +195,19 @@ impl Container {
     pub(super) fn on_unwatched(&mut self) {
         self.is_watched = false;
         self.signals.clear();
+    }
+
+    /// Notes that Docker does not answer. Returns whether that is news.
+    pub(super) fn on_away(&mut self) -> bool {
+        self.has_lost_docker |= !self.requests.is_empty() && !self.has_crashed;
+        self.signature.clear();
+        std::mem::take(&mut self.is_verified)
+    }
+
+    /// Takes its instances out of service until the next inspection.
+    pub(super) fn on_docker_stopping(&mut self) {
+        self.on_away();
+        self.state = ReportedState::Unhealthy("Docker has stopped".to_owned());
     }
 
     pub(super) fn on_stopping(&mut self, now: Instant) {
@@ -259,6 +278,7 @@ impl Container {
             return self.on_exited(details);
         }
         (self.has_crashed, self.has_succeeded, self.state) = (false, false, running_state(details));
+        self.has_lost_docker = false;
         let unknown =
             "its image was removed, so its own labels cannot be told from inherited ones: recreate it";
         let plan = image
@@ -320,12 +340,16 @@ impl Container {
         let may_be_stopped = !self.is_watched && state.may_be_stopped() || state.is_stopped_by_user;
         // `OOMKilled` is also set if another process in the container was the victim.
         let is_oom_killed = state.is_oom_killed && state.exit_code != 0;
-        let has_failed = is_oom_killed || state.exit_code != 0 && !may_be_stopped;
+        // A daemon that stops signals its containers just as an operator would.
+        let is_lost = self.has_lost_docker && !state.is_stopped_by_user;
+        self.is_stopped &= !is_lost;
+        let has_failed = is_lost || is_oom_killed || state.exit_code != 0 && !may_be_stopped;
         self.has_crashed |=
             state.status == "restarting" || ["exited", "stopped"].contains(&&*state.status) && has_failed;
         self.has_crashed &= !self.is_stopped && state.status != "removing";
         let why = match state.exit_code {
             _ if is_oom_killed => "the container ran out of memory".to_owned(),
+            status if is_lost => format!("the container exited with status {status} while Docker was away"),
             status => format!("the container exited with status {status}"),
         };
         self.has_succeeded = !self.has_crashed && !has_failed;

@@ -12,7 +12,8 @@ use super::container::Container;
 use super::labels::{self, Labels};
 use crate::cx::Cx;
 use crate::limits::{
-    DOCKER_LISTING, DOCKER_RESPONSE, DOCKER_RETRY, DOCKER_STOPPING, DOCKER_TIMEOUT, PODMAN_LISTING,
+    DOCKER_LAST_PING, DOCKER_LINGER, DOCKER_LISTING, DOCKER_RESPONSE, DOCKER_RETRY, DOCKER_STOPPING,
+    DOCKER_TIMEOUT, PODMAN_LISTING,
 };
 use crate::model::drain::{Removal, fingerprint};
 use crate::text::escape;
@@ -36,6 +37,9 @@ pub(super) struct Engine {
     /// The Unix time at which the stream was requested, if it begins with earlier events.
     replays_until: Option<i64>,
     request: Option<Exchange>,
+    /// The ping of an agent that is about to exit, and the time until which the result spreads if it has failed.
+    last_ping: Option<Exchange>,
+    lingers_until: Option<Instant>,
     /// The containers that the present round has yet to inspect, with their signatures, and one that waits for its image.
     queue: Vec<(String, String)>,
     inspected: Option<(String, Details)>,
@@ -99,7 +103,32 @@ impl Engine {
         let request =
             self.request.as_ref().map_or(self.may_list().then_some(self.next_round), |request| request.until);
         let survivals = self.containers.values().filter_map(|container| container.signaled_until);
-        events.into_iter().chain(request).chain(survivals).min()
+        let exit = self.last_ping.as_ref().map_or(self.lingers_until, |ping| ping.until);
+        events.into_iter().chain(request).chain(survivals).chain(exit).min()
+    }
+
+    /// Finds out whether the agent is stopped alone. A daemon that stops closes its socket before it signals its containers.
+    pub(super) fn ping_before_exit(&mut self, cx: &mut Cx<'_>) {
+        let until = Some(cx.clock.now + DOCKER_LAST_PING);
+        self.last_ping = Some(Exchange { until, ..self.send(Query::Ping, cx) });
+    }
+
+    pub(super) fn delays_exit(&self) -> bool {
+        self.last_ping.is_some() || self.lingers_until.is_some()
+    }
+
+    /// Without an agent, no check would notice that a container has ended, or that another one has its port.
+    fn on_last_ping(&mut self, response: &[u8], cx: &mut Cx<'_>) {
+        if api::split(response).is_some_and(|(status, _)| status < 500) {
+            return;
+        }
+        cx.log(
+            Level::Warn,
+            "agent",
+            &format!("{} is stopping, so its containers go out of service", self.name()),
+        );
+        self.containers.values_mut().for_each(Container::on_docker_stopping);
+        (self.has_changed, self.lingers_until) = (true, Some(cx.clock.now + DOCKER_LINGER));
     }
 
     /// A listing waits for the stream, so that no change falls between the two.
@@ -112,7 +141,8 @@ impl Engine {
         if self.deadline().is_none_or(|due| due > now) {
             return;
         }
-        let late = [&self.events, &self.request]
+        self.lingers_until.take_if(|until| *until <= now);
+        let late = [&self.events, &self.request, &self.last_ping]
             .into_iter()
             .flatten()
             .filter(|one| one.until.is_some_and(|at| at <= now));
@@ -146,8 +176,10 @@ impl Engine {
     }
 
     pub(super) fn on_data(&mut self, id: u64, bytes: &[u8], cx: &mut Cx<'_>) {
-        let Some(exchange) =
-            [&mut self.events, &mut self.request].into_iter().flatten().find(|one| one.id == id)
+        let Some(exchange) = [&mut self.events, &mut self.request, &mut self.last_ping]
+            .into_iter()
+            .flatten()
+            .find(|one| one.id == id)
         else {
             return;
         };
@@ -202,8 +234,7 @@ impl Engine {
     fn on_away(&mut self, now: Instant) {
         self.next_round = self.next_round.min(now + DOCKER_RETRY);
         for container in self.containers.values_mut() {
-            self.has_changed |= std::mem::take(&mut container.is_verified);
-            container.signature.clear();
+            self.has_changed |= container.on_away();
         }
     }
 
@@ -218,7 +249,11 @@ impl Engine {
 
     pub(super) fn on_end(&mut self, id: u64, error: Option<&str>, cx: &mut Cx<'_>) {
         let error = error.map(|why| escape::line(why.as_bytes()).into_owned());
-        if let Some(Exchange { query, bytes, until, .. }) = self.events.take_if(|events| events.id == id) {
+        if let Some(ping) = self.last_ping.take_if(|ping| ping.id == id) {
+            self.on_last_ping(&ping.bytes, cx);
+        } else if let Some(Exchange { query, bytes, until, .. }) =
+            self.events.take_if(|events| events.id == id)
+        {
             let response = api::split(&bytes).filter(|_| until.is_some());
             if query == Query::Ping && response.is_some() {
                 self.daemon = Daemon::read(&bytes);

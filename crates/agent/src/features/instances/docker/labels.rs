@@ -5,10 +5,11 @@
 
 use super::api::Config;
 use super::ports::{Obstacle, Port, Ports};
-use super::traefik::{self, ENABLE as TRAEFIK, Routes};
+use super::traefik::{self, Routes};
 use crate::config::entry::registration_json::{Field, fields};
 use crate::model::domain::LABEL;
 use crate::model::service::is_name;
+use crate::model::traefik::ENABLE as TRAEFIK;
 use crate::text::suggest::nearest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -24,8 +25,11 @@ const IGNORE: &str = "villein.ignore";
 const INHERIT: &str = "villein.inherit";
 const PUBLIC: &str = "villein.public";
 
+/// The label that lets `villein compose rollout` recreate a service in place.
+pub const RECREATE: &str = "villein.recreate";
+
 /// The labels that do not ask for an announcement by themselves.
-const MODIFIERS: [&str; 3] = [IGNORE, INHERIT, PUBLIC];
+const MODIFIERS: [&str; 4] = [IGNORE, INHERIT, PUBLIC, RECREATE];
 
 /// The variable of nginx-proxy.
 const VIRTUAL_HOST: &str = "VIRTUAL_HOST";
@@ -145,6 +149,13 @@ impl<'a> Labels<'a> {
             || self.take_part() && (self.named_ports().next().is_some() || !ports.exposed(false).is_empty())
     }
 
+    /// Whether only a variable `SERVICE_NAME` asks for an announcement. Many applications have one of their own.
+    pub(super) fn is_doubtful(&self, container: &Config) -> bool {
+        !self.is_explicit()
+            && self.named_ports().next().is_none()
+            && !container.labels.contains_key("SERVICE_NAME")
+    }
+
     /// A label for a proxy that has no effect here.
     pub(super) fn unused(&self) -> Option<Lint> {
         let remedy = "add the label villein.service=NAME and route to that service, or villein.ignore=true";
@@ -176,7 +187,9 @@ impl<'a> Labels<'a> {
     /// Whether they cannot be meant for something else, as a variable `SERVICE_NAME` can.
     pub(super) fn is_explicit(&self) -> bool {
         !self.is_ignored()
-            && (self.with_prefix("villein.").any(|(name, _)| !["ignore", "public"].contains(&name))
+            && (self
+                .with_prefix("villein.")
+                .any(|(name, _)| !["ignore", "public", "recreate"].contains(&name))
                 || self.is_true(TRAEFIK))
     }
 
@@ -199,7 +212,8 @@ impl<'a> Labels<'a> {
         let mut routes =
             Routes::new(self.0.iter().filter(|_| is_routed).map(|(name, value)| (*name, *value)))?;
         let chosen = self.get(PORT).map(|text| Port::parse(PORT, text)).transpose()?.or(routes.first_port());
-        let main = chosen.map_or_else(|| ports.only(self.get(SERVICE).is_none(), routes.is_udp()), Ok);
+        let main =
+            chosen.map_or_else(|| ports.only(is_routed || self.get(SERVICE).is_none(), routes.is_udp()), Ok);
         let named = |name: &str| Register { name: name.into(), ..common.clone() };
         let mut wanted = match self.get(SERVICE) {
             Some(name) => vec![(main.clone()?, named(name))],
@@ -224,7 +238,7 @@ impl<'a> Labels<'a> {
         let own_services = wanted.len();
         if is_routed {
             let main = main.unwrap_or(wanted[0].0);
-            if chosen.is_none() && self.is_borrowed() {
+            if chosen.is_none() {
                 routes.doubt_default(main, ports);
             }
             add_routes(&mut wanted, routes.split(main, ports)?, &common);

@@ -197,6 +197,14 @@ impl Docker {
         all
     }
 
+    pub(super) fn ping_before_exit(&mut self, cx: &mut Cx<'_>) {
+        self.engines.iter_mut().for_each(|engine| engine.ping_before_exit(cx));
+    }
+
+    pub(crate) fn delays_exit(&self) -> bool {
+        self.engines.iter().any(Engine::delays_exit)
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.engines.iter().filter_map(Engine::deadline).chain(self.next_search).min()
     }

@@ -3,14 +3,14 @@
 //! Invariant: it uses the agent's own rules, so the two cannot disagree.
 
 use super::api::{Binding, Config, Details};
+pub use super::labels::RECREATE;
 use super::labels::{Labels, Lint, Plan, label_of};
 use super::ports::Ports;
-use super::traefik::Key;
 use crate::config::entry::registration;
 use crate::config::entry::service::{ReportedState, Source};
+use crate::model::traefik::Objects;
 use serde::Deserialize;
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// The result of [`preview`]. All of it is empty for a container without labels.
@@ -20,6 +20,8 @@ pub struct Preview {
     pub missing: Vec<String>,
     /// The services that it then offers.
     pub services: Vec<String>,
+    /// What Traefik makes of each.
+    pub routes: Vec<Objects>,
     /// Why it cannot be announced even then, with the remedy.
     pub obstacle: Option<String>,
     /// Labels that will not work, each with the remedy.
@@ -50,12 +52,17 @@ pub fn preview(container: &Value, image: &Value, own: IpAddr) -> Preview {
                 Ok(Plan { requests, lints, .. }) => Preview {
                     missing,
                     services: requests.iter().map(|one| one.name.to_string()).collect(),
+                    routes: requests.iter().map(|one| Objects::new(&one.name, &one.tags)).collect(),
                     obstacle: None,
                     lints: lints.iter().chain(&labels.unused()).map(sentence).collect(),
                 },
                 Err(why) => Preview { obstacle: Some(why), ..Preview::default() },
             };
         };
+        if labels.is_doubtful(&details.config) {
+            let why = "its variable SERVICE_NAME may be the application's own: to publish its port, add the label villein.service";
+            return Preview { obstacle: Some(why.to_owned()), ..Preview::default() };
+        }
         missing.push(ports.mapping(port));
         let binding = Binding { ip: own.to_string(), port: port.number.to_string() };
         details.network.ports.insert(port.to_string(), Some(vec![binding]));
@@ -75,23 +82,4 @@ fn validated(plan: Plan, own: IpAddr) -> Result<Plan, String> {
             .map_err(|error| format!("{} {}", label_of(&error.key, request), error.reason))?;
     }
     Ok(plan)
-}
-
-/// An object of Traefik that two sets of labels define differently. Traefik drops it for as long as both are in service.
-pub fn conflict(old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> Option<String> {
-    let [old, new] = [old, new].map(|labels| {
-        let mut objects = BTreeMap::<String, BTreeMap<String, &String>>::new();
-        for (label, value, key) in
-            labels.iter().filter_map(|(label, value)| Some((label, value, Key::read(label)?)))
-        {
-            objects
-                .entry(key.object())
-                .or_default()
-                .extend((!key.is_of_server()).then(|| (label.to_ascii_lowercase(), value)));
-        }
-        objects
-    });
-    let mut differing =
-        old.iter().filter(|(object, options)| new.get(*object).is_some_and(|now| now != *options));
-    differing.next().map(|(object, _)| format!("traefik.{object}"))
 }

@@ -206,6 +206,7 @@ impl Site {
 fn a_stopped_container_is_gone_and_a_crashed_one_stays() {
     let (running, crashed) =
         ("web:a 9000 Running", r#"web:a 9000 Unhealthy("the container exited with status 3")"#);
+    let lost = r#"web:a 9000 Unhealthy("the container exited with status 0 while Docker was away")"#;
     let killed = r#"web:a 9000 Unhealthy("the container exited with status 137")"#;
     for (steps, expected) in [
         ("", running),
@@ -233,11 +234,29 @@ fn a_stopped_container_is_gone_and_a_crashed_one_stays() {
         ("down agent:1", running),
         ("down agent:2", ""),
         ("down destroy up", ""),
-        ("down exit:137 up", ""),
-        ("down exit:3 up", crashed),
+        ("down exit:0 up", lost),
+        ("down agent:1 exit:0 up agent:1", lost),
+        ("kill:15 down exit:0 up", lost),
+        ("kill:15 exit:0 down up", ""),
+        ("down up exit:0", ""),
         ("kill:15 down exit:0 start up", "web:a 9001 Running"),
     ] {
         assert_eq!(Site::web().run(steps), expected, "{steps}");
+    }
+}
+
+#[test]
+fn agent_in_a_container_withdraws_the_others_only_if_docker_stops() {
+    for (is_up, expected) in
+        [(true, "web:a 9000 Running"), (false, r#"web:a 9000 Unhealthy("Docker has stopped")"#)]
+    {
+        let mut site = Site { is_up, ..Site::web() };
+        site.host.give(Input::ContainerStops);
+        assert!(site.host.feature.report().docker.delays_exit());
+        site.serve();
+        assert_eq!(site.run("wait:1"), expected);
+        assert!(!site.host.feature.report().docker.delays_exit());
+        assert_eq!(site.run("up agent:1"), "web:a 9000 Running");
     }
 }
 

@@ -5,25 +5,13 @@
 
 use super::labels::Lint;
 use super::ports::{Obstacle, Port, Ports};
+use crate::model::traefik::{DOCKER, ENABLE, Key};
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::member::Tags;
 use villein_core::text::Text;
 use villein_rpc::internal::Register;
 
-pub(super) const ENABLE: &str = "traefik.enable";
-
 const PORT: &str = "loadbalancer.server.port";
-const DOCKER: &str = "@docker";
-
-/// The name of a label such as `traefik.http.routers.shop.rule`. Traefik ignores case, except in the object's name.
-#[derive(Debug)]
-pub(super) struct Key<'a> {
-    protocol: String,
-    /// `routers`, `services` or `middlewares`.
-    kind: String,
-    name: &'a str,
-    option: String,
-}
 
 /// Traefik's labels of one container.
 pub(super) struct Routes<'a> {
@@ -33,42 +21,6 @@ pub(super) struct Routes<'a> {
     /// The services that name a port, by protocol and name, in the order of their labels.
     ports: Vec<((String, &'a str), Port)>,
     pub(super) lints: Vec<Lint>,
-}
-
-impl Key<'_> {
-    pub(super) fn read(label: &str) -> Option<Key<'_>> {
-        let mut parts = label.strip_prefix("traefik.")?.splitn(4, '.');
-        let (protocol, kind) = (parts.next()?.to_ascii_lowercase(), parts.next()?.to_ascii_lowercase());
-        let key = Key {
-            protocol,
-            kind,
-            name: parts.next()?,
-            option: parts.next().unwrap_or_default().to_ascii_lowercase(),
-        };
-        ["http", "tcp", "udp"].contains(&&*key.protocol).then_some(key)
-    }
-
-    /// Identifies its object.
-    pub(super) fn object(&self) -> String {
-        format!("{}.{}.{}", self.protocol, self.kind, self.name)
-    }
-
-    /// Whether replicas may differ in it.
-    pub(super) fn is_of_server(&self) -> bool {
-        self.option.starts_with("loadbalancer.server.")
-    }
-
-    /// The object that a name in its value means, if that has `@docker`.
-    fn target(&self, name: &str) -> Option<String> {
-        let kind = match self.option.rsplit('.').next()?.split('[').next()? {
-            "middlewares" => "middlewares",
-            "service" | "fallback" | "name" => "services",
-            "serverstransport" => "serverstransports",
-            "parentrefs" => "routers",
-            _ => return None,
-        };
-        Some(format!("{}.{kind}.{}", self.protocol, name.trim().strip_suffix(DOCKER)?))
-    }
 }
 
 impl<'a> Routes<'a> {

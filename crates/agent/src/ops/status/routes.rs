@@ -1,0 +1,36 @@
+//! The routes that Traefik drops although their instances are healthy.
+
+use crate::cx::Cx;
+use crate::model::problem::{Problem, Severity, kind, listed};
+use crate::model::remedy;
+use crate::model::traefik::{Conflict, Routing};
+use crate::text::escape;
+
+pub(super) fn problems(cx: &Cx<'_>) -> Vec<Problem> {
+    if cx.stale_services().is_some() {
+        return Vec::new();
+    }
+    let [healthy, others] = [true, false]
+        .map(|wanted| Routing::new(cx.services.all().filter(|one| one.health.gets_traffic() == wanted)));
+    let problem = |object: &str, what, why: String, remedy| {
+        Problem::new(Severity::Critical, kind::ROUTE, what, remedy)
+            .of(escape::line(object.as_bytes()))
+            .because(&escape::line(why.as_bytes()))
+    };
+    let conflicts = healthy.conflicts().map(|Conflict { object, option, sides }| {
+        let sides: Vec<String> = sides.iter().map(|hosts| listed(hosts)).collect();
+        let why = format!("its {option} has one value on {}", sides.join(", and another on "));
+        problem(&object, "differs between instances, so Traefik drops it", why, remedy::route_conflict())
+    });
+    let missing = healthy.missing_middlewares().into_iter().filter_map(|(object, users)| {
+        let hosts = Some(others.hosts(&object)).filter(|hosts| !hosts.is_empty())?;
+        let why = format!(
+            "it is used by {}, and defined only on {}",
+            listed(&Vec::from_iter(users)),
+            listed(&hosts)
+        );
+        let what = "has no healthy instance, so Traefik drops its routers";
+        Some(problem(&format!("traefik.{object}"), what, why, remedy::unhealthy_middleware()))
+    });
+    conflicts.chain(missing).collect()
+}

@@ -1,0 +1,319 @@
+//! Decides what a rollout does to each service, or why it refuses.
+//!
+//! Invariant: it changes no container. It only pulls and builds images, so that none is missing once a container is stopped.
+
+use std::collections::BTreeSet;
+
+use villein_agent::internal::client::drain::{Target, remaining};
+use villein_agent::internal::features::docker::{Preview, RECREATE};
+use villein_agent::internal::model::problem::listed;
+use villein_agent::internal::model::service::Instance;
+use villein_agent::internal::model::traefik::{Conflict, Routing};
+
+use super::agent::Agent;
+use super::container::Container;
+use super::definition::Definition;
+use super::docker;
+use super::files::Files;
+use super::plan::Plan;
+use super::project::Project;
+use crate::args::ComposeArgs;
+use crate::commands::catalog::Catalog;
+use crate::commands::{Failure, Outcome, drain};
+
+pub(super) struct Planner<'a, 'b> {
+    pub(super) args: &'a ComposeArgs,
+    pub(super) named: &'a [String],
+    pub(super) definition: &'a Definition,
+    pub(super) project: &'b Project<'a>,
+    pub(super) agent: &'b Agent<'a>,
+    pub(super) files: Files,
+    pub(super) catalog: Catalog,
+    /// The containers of the project, and the running ones of the whole host.
+    pub(super) containers: Vec<Container>,
+    pub(super) running: Vec<Container>,
+}
+
+/// What happens to one service.
+pub(super) struct Step<'a> {
+    pub(super) name: &'a str,
+    pub(super) action: Action,
+    pub(super) plan: Plan,
+    /// Whether its new containers will have instances.
+    pub(super) is_announced: bool,
+    /// What the user should know beforehand.
+    pub(super) notes: Vec<String>,
+    pub(super) refusals: Vec<String>,
+    is_outdated: bool,
+    /// Its networks and volumes that Compose would recreate.
+    changed: BTreeSet<String>,
+    preview: Preview,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Skip,
+    /// It is up to date.
+    Keep,
+    /// New containers start beside the old ones.
+    Replace,
+    /// The old containers stop first, if there are any.
+    Recreate,
+    /// It is a job, and must complete.
+    Run,
+}
+
+impl Step<'_> {
+    fn acts(&self) -> bool {
+        !matches!(self.action, Action::Skip | Action::Keep)
+    }
+
+    fn is_running(&self) -> bool {
+        !self.plan.current.is_empty() || !self.plan.old.is_empty()
+    }
+}
+
+impl<'a> Planner<'a, '_> {
+    /// The steps in their order. None may be taken if any has a refusal.
+    pub(super) fn steps(&self) -> Result<Vec<Step<'a>>, Failure> {
+        let (definition, mut steps) = (self.definition, Vec::new());
+        let scope = definition.with_dependencies(self.named.iter().map(String::as_str).collect());
+        for name in definition.in_order().into_iter().filter(|name| scope.is_empty() || scope.contains(name))
+        {
+            steps.push(self.survey(name, &steps)?);
+        }
+        let needed =
+            definition.with_dependencies(steps.iter().filter(|one| one.acts()).map(|one| one.name).collect());
+        for step in &mut steps {
+            let is_job = definition.is_job(step.name);
+            if needed.contains(step.name)
+                && !step.acts()
+                && (is_job || !step.is_running() && step.plan.missing > 0)
+            {
+                self.fetch_image(step.name)?;
+                step.action = if is_job { Action::Run } else { Action::Recreate };
+                step.changed = self.project.dry_run(step.name, self.own(step.name).len())?.changed;
+            }
+            if step.acts() {
+                self.check(step);
+            } else if step.action == Action::Skip {
+                step.notes.extend(self.why_skipped(step).map(|why| format!("skipped: {why}")));
+            }
+        }
+        Ok(steps)
+    }
+
+    fn own(&self, name: &str) -> Vec<Container> {
+        self.containers.iter().filter(|one| one.service() == name).cloned().collect()
+    }
+
+    fn is_of(&self, instance: Instance<'_>, containers: &[Container]) -> bool {
+        instance.host().name == self.agent.name
+            && containers.iter().any(|one| one.owns(instance.id(), &self.containers))
+    }
+
+    fn instances(&self, of: &[Container]) -> Vec<Instance<'_>> {
+        self.catalog.services.on(&self.agent.name).filter(|one| self.is_of(*one, of)).collect()
+    }
+
+    fn may_recreate(&self, name: &str) -> bool {
+        self.args.recreate || self.definition.services[name].may_be_recreated()
+    }
+
+    fn preview(&self, name: &str) -> Preview {
+        self.definition.preview(name, &docker::image(&self.definition.image_of(name)), self.agent.address)
+    }
+
+    /// Finds out what is outdated, and whether the user has asked for that service.
+    fn survey(&self, name: &'a str, earlier: &[Step<'a>]) -> Result<Step<'a>, Failure> {
+        let (service, own) = (&self.definition.services[name], self.own(name));
+        let (has_instances, mut preview) = (!self.instances(&own).is_empty(), self.preview(name));
+        let is_serving = has_instances || is_reachable(&preview) && own.iter().any(Container::is_running);
+        let is_wanted = match self.named {
+            // One that serves may have been started with a flag for its profile.
+            [] if !service.is_active => is_serving && self.args.profiles.is_empty(),
+            [] => is_serving || self.may_recreate(name),
+            named => named.iter().any(|one| one == name),
+        };
+        // With the wrong files, even a build could replace an image that is in use.
+        if is_wanted && own.iter().all(|one| self.files.lacking_for(one).is_none()) {
+            self.fetch_image(name)?;
+            preview = self.preview(name);
+        }
+        let dry_run = (is_wanted || !own.is_empty()).then(|| self.project.dry_run(name, own.len()));
+        let dry_run = dry_run.transpose()?.unwrap_or_default();
+        let follows = earlier.iter().any(|one| one.acts() && one.is_outdated && service.follows(one.name));
+        let is_current = |one: &Container| {
+            let is_kept = one.status() != "running" || dry_run.kept.contains(one.name());
+            is_kept && !follows && dry_run.changed.is_empty() && !dry_run.recreated.contains(one.name())
+        };
+        let is_outdated = !own.iter().all(is_current);
+        let is_complete = !is_outdated && !own.is_empty() && own.iter().all(Container::has_completed);
+        let (plan, is_job) = (Plan::new(own, is_current, service.replicas()), self.definition.is_job(name));
+        let action = match () {
+            () if !is_wanted => Action::Skip,
+            () if is_job && !is_complete => Action::Run,
+            () if is_job || plan.is_done() => Action::Keep,
+            () => Action::Replace,
+        };
+        Ok(Step {
+            name,
+            action,
+            plan,
+            // The agent may trust the labels of its image.
+            is_announced: has_instances || is_reachable(&preview),
+            notes: Vec::new(),
+            refusals: Vec::new(),
+            is_outdated,
+            changed: dry_run.changed,
+            preview,
+        })
+    }
+
+    /// Pulls or builds the image of a service where `up` would.
+    fn fetch_image(&self, name: &str) -> Outcome {
+        let service = &self.definition.services[name];
+        let is_missing = || docker::image(&self.definition.image_of(name)).is_null();
+        let pulls = match &*service.pull_policy {
+            "never" | "build" => false,
+            "" | "missing" | "if_not_present" => is_missing(),
+            _ => true,
+        };
+        if pulls && service.image.is_some() {
+            let pulled = self.project.compose(&["pull", "--", name]);
+            if service.build.is_none() {
+                pulled?;
+            }
+        }
+        if service.build.is_some() && (service.pull_policy == "build" || is_missing()) {
+            self.project.compose(&["build", "--", name])?;
+        }
+        Ok(())
+    }
+
+    fn why_skipped(&self, step: &Step<'_>) -> Option<String> {
+        let service = &self.definition.services[step.name];
+        let is_outdated = step.is_outdated || step.is_running() && !step.plan.is_done();
+        let remedy = match service.profiles.first() {
+            _ if !self.named.is_empty() => {
+                return is_outdated.then(|| "it is outdated, but not named".to_owned());
+            }
+            Some(profile) if !service.is_active => format!("its profile {profile} is not active"),
+            _ => "pass -recreate".to_owned(),
+        };
+        Some(match () {
+            () if is_outdated => format!("it is outdated: {remedy}"),
+            () if self.definition.is_job(step.name) => "no service that needs it has changed".to_owned(),
+            () if !step.is_running() => "it is not running".to_owned(),
+            () if step.is_announced => remedy,
+            () => obstacle(&step.preview).unwrap_or_else(|| "it is not announced".to_owned()),
+        })
+    }
+
+    /// Chooses between replacing and recreating, and finds all reasons to refuse.
+    fn check(&self, step: &mut Step<'_>) {
+        let (service, own) = (&self.definition.services[step.name], self.own(step.name));
+        // With the wrong files, every other finding would mislead.
+        if let Some(flags) = own.iter().find_map(|one| self.files.lacking_for(one)) {
+            return step.refusals.push(format!("it was started with other files: pass {flags}"));
+        }
+        step.refusals.extend(
+            step.changed.iter().map(|what| {
+                format!("the {what} has changed: drain this host, and run 'docker compose up -d'")
+            }),
+        );
+        if docker::image(&self.definition.image_of(step.name)).is_null() {
+            step.refusals.push(format!("this host lacks the image {}", self.definition.image_of(step.name)));
+        }
+        step.refusals.extend(self.shared_namespace(&step.plan.old).into_iter().chain(self.wider_drain(&own)));
+        match obstacle(&step.preview) {
+            Some(why) if step.is_announced => step.refusals.push(why),
+            why => step.notes.extend(why.map(|why| format!("cannot be announced: {why}"))),
+        }
+        let (of_others, of_own) = self.conflicts(step);
+        step.refusals.extend(of_others);
+        if step.action != Action::Replace {
+            return;
+        }
+        let mut exclusive = if step.is_announced {
+            [step.plan.refusals(service, self.args.shared_volumes), of_own].concat()
+        } else {
+            vec!["it is not announced".to_owned()]
+        };
+        if !exclusive.is_empty() && self.may_recreate(step.name) {
+            step.action = Action::Recreate;
+            step.notes.extend(self.gap(step));
+        } else if !exclusive.is_empty() {
+            if step.refusals.is_empty() {
+                exclusive.push(format!(
+                    "to recreate it in place, pass -recreate or add the label {RECREATE}=true"
+                ));
+            }
+            step.refusals.extend(exclusive);
+        }
+    }
+
+    /// A container loses a namespace that it has joined with its owner, and may be what serves the owner's ports.
+    fn shared_namespace(&self, old: &[Container]) -> Option<String> {
+        let is_bound = |other: &&Container| {
+            let is_announced = || !self.instances(std::slice::from_ref(other)).is_empty();
+            old.iter().any(|one| other.joins(one) || one.joins(other) && is_announced())
+        };
+        let other = self.running.iter().find(is_bound)?.name();
+        Some(format!("it shares a namespace with {other}: drain this host, and run 'docker compose up -d'"))
+    }
+
+    /// A drain of the host or of a service would cover the new containers too.
+    fn wider_drain(&self, containers: &[Container]) -> Option<String> {
+        let own: Vec<_> = self.catalog.services.on(&self.agent.name).collect();
+        let targets: Vec<_> =
+            self.instances(containers).iter().map(|one| Target::Instance(one.id().into())).collect();
+        let mut drains = targets.iter().flat_map(|target| remaining(&self.catalog.stats, &own, target, &[]));
+        let (subject, command) =
+            drain::how_to_end(&drains.find(|drain| !matches!(drain, Target::Instance(_)))?);
+        Some(format!("{subject} is drained: run '{command}' first"))
+    }
+
+    fn healthy(&self) -> impl Iterator<Item = Instance<'_>> {
+        self.catalog.services.all().filter(|one| one.health.gets_traffic())
+    }
+
+    /// What Traefik would drop because of instances that stay, and otherwise because of the old containers.
+    fn conflicts(&self, step: &Step<'_>) -> (Vec<String>, Vec<String>) {
+        // What is dropped already cannot get worse, and a rollout is the way to repair it.
+        let mut known: BTreeSet<String> =
+            Routing::new(self.healthy()).conflicts().map(|one| one.object).collect();
+        [false, true].map(|is_old| {
+            let routing = Routing::new(self.healthy().filter(|one| self.is_of(*one, &step.plan.old) == is_old));
+            let all = step.preview.routes.iter().flat_map(|objects| routing.conflicts_with(objects));
+            let describe = |Conflict { object, option, sides }| {
+                format!(
+                    "{object} has another {option} than on {}, so Traefik would drop it on all hosts: give it a new name",
+                    if is_old { "the old containers".to_owned() } else { listed(&sides.concat()) }
+                )
+            };
+            all.filter(|one| known.insert(one.object.clone())).map(describe).collect()
+        }).into()
+    }
+
+    fn gap(&self, step: &Step<'_>) -> Option<String> {
+        let old = &step.plan.old;
+        let is_covered = |one: &Instance<'_>| {
+            self.healthy().any(|other| other.service() == one.service() && !self.is_of(other, old))
+        };
+        if let Some(last) = self.instances(old).into_iter().find(|one| !is_covered(one)) {
+            return Some(format!("there will be a gap: {} has no other healthy instance", last.service().0));
+        }
+        let has_ports = !step.is_announced && !self.definition.services[step.name].ports.is_empty();
+        (has_ports && !old.is_empty()).then(|| "there will be a gap on its published ports".to_owned())
+    }
+}
+
+fn is_reachable(preview: &Preview) -> bool {
+    !preview.services.is_empty() && preview.missing.is_empty()
+}
+
+fn obstacle(preview: &Preview) -> Option<String> {
+    let unpublished = "its port is not published: run 'villein compose publish' with the same options";
+    preview.obstacle.clone().or_else(|| (!preview.missing.is_empty()).then(|| unpublished.to_owned()))
+}

@@ -1,0 +1,61 @@
+//! Creates a container again from its inspection, after Compose has replaced it with one that fails.
+//!
+//! The files that defined it have been changed, so Compose cannot. It keeps its labels, and so is still outdated for the next rollout.
+
+use serde_json::{Value, json};
+
+use super::container::Container;
+use super::docker;
+use crate::commands::Outcome;
+
+pub(super) fn create(old: &Container) -> Outcome {
+    let networks = old.network_settings["Networks"].as_object().into_iter().flatten();
+    let is_first = |name: &str, network: &Value| {
+        let mode = &old.host_config["NetworkMode"];
+        *mode == name || *mode == network["NetworkID"]
+    };
+    // Before version 1.44, the API takes only one network with a new container.
+    let (first, further): (Vec<_>, Vec<_>) = networks.partition(|(name, network)| is_first(name, network));
+    let mut request =
+        request(old, docker::image(old.config["Image"].as_str().unwrap_or_default())["Id"] != old.image);
+    for (name, network) in first {
+        request["NetworkingConfig"]["EndpointsConfig"][name] = endpoint(network);
+    }
+    docker::post(&format!("/containers/create?name={}", old.name()), &request)?;
+    further.into_iter().try_for_each(|(_, network)| {
+        let path = format!("/networks/{}/connect", network["NetworkID"].as_str().unwrap_or_default());
+        docker::post(&path, &json!({"Container": old.name(), "EndpointConfig": endpoint(network)}))
+    })
+}
+
+fn endpoint(network: &Value) -> Value {
+    ["IPAMConfig", "Links", "Aliases", "DriverOpts", "GwPriority"]
+        .into_iter()
+        .map(|key| (key, network[key].clone()))
+        .collect()
+}
+
+fn request(old: &Container, has_tag_moved: bool) -> Value {
+    let (mut request, mut host) = (old.config.clone(), old.host_config.clone());
+    if has_tag_moved {
+        request["Image"] = old.image.clone().into();
+    }
+    // It has the name of the container whose network it uses, and Docker refuses to be given one.
+    if host["NetworkMode"].as_str().is_some_and(|mode| mode.starts_with("container:")) {
+        request["Hostname"] = Value::Null;
+    }
+    // An anonymous volume would start empty.
+    let mut mounts = host["Mounts"].as_array().cloned().unwrap_or_default();
+    let binds = old.host_config["Binds"].as_array().into_iter().flatten();
+    let bound: Vec<_> = binds.map(|bind| bind.as_str()?.split(':').nth(1)).collect();
+    for volume in old.volumes().filter(|volume| !bound.contains(&volume["Destination"].as_str())) {
+        let (name, target) = (&volume["Name"], &volume["Destination"]);
+        match mounts.iter_mut().find(|mount| mount["Target"] == *target) {
+            Some(mount) => mount["Source"] = name.clone(),
+            None => mounts.push(json!({"Type": "volume", "Source": name, "Target": target, "ReadOnly": volume["RW"] == false})),
+        }
+    }
+    host["Mounts"] = mounts.into();
+    request["HostConfig"] = host;
+    request
+}
