@@ -164,6 +164,7 @@ pub mod io {
     pub use crate::io::http_response::ResponseReader;
     pub use crate::io::inner::{Action, Input};
     pub use crate::io::outbox::all_actions;
+    pub use crate::io::ownership::Ownership;
     pub use crate::io::probe::{Aliases, UrlProbe, is_link_local};
 }
 
@@ -177,7 +178,7 @@ pub mod model {
     }
 
     pub mod kv {
-        pub use crate::model::kv::describe;
+        pub use crate::model::kv::{cleaned, describe, from_base64};
     }
 
     pub mod network {

@@ -110,12 +110,13 @@ publish writes compose.override.yaml, which publishes the routed ports of the
 labelled services on the cluster's address.
 
 rollout replaces the containers whose definition or image has changed, without
-losing a request. If the new ones do not become healthy, it removes them and
-exits with 1. After an interruption, run it again.
+losing a request. If the new ones do not become healthy, it returns to the old
+ones and exits with 1. After an interruption, run it again.
 
 Examples:
   villein compose publish && docker compose up -d
-  docker compose pull && villein compose rollout";
+  docker compose pull && villein compose rollout
+  villein compose -f compose.yaml -f compose.prod.yaml rollout -recreate";
 
 /// Text of `init -help` below its flags.
 pub(crate) const INIT_NOTES: &str = "\

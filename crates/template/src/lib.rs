@@ -33,7 +33,7 @@ mod values;
 /// What the other crates of this workspace use. It is outside the compatibility promise.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::values::{FUNCTIONS, Lookup, Values, reads_values};
+    pub use crate::values::{FUNCTIONS, Lookup, Values, cleaned, reads_values};
 }
 
 pub use self::fault::{Cause, Fault};

@@ -4,11 +4,12 @@ use crate::arguments::invalid;
 use crate::budget::Budget;
 use crate::containers::locked;
 use crate::limits::{COPY, EXPRESSIONS, SCAN, WARNINGS};
+use crate::values::Values;
 use minijinja::value::Object;
 use minijinja::{Error, State};
 use regex::{Regex, RegexBuilder};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 /// Sizes of a compiled regular expression, in bytes, between which its cost is told apart. The last is the library's limit.
 const EXPRESSION_SIZES: [usize; 4] = [8 << 10, 96 << 10, 1 << 20, 10 << 20];
@@ -16,6 +17,8 @@ const EXPRESSION_SIZES: [usize; 4] = [8 << 10, 96 << 10, 1 << 20, 10 << 20];
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) budget: Budget,
+    /// Set once the template has looked a key up.
+    pub(crate) values: OnceLock<Arc<Values>>,
     remarks: Mutex<BTreeSet<String>>,
     expressions: Mutex<BTreeMap<String, Arc<Regex>>>,
 }
@@ -26,6 +29,7 @@ impl Run {
     pub(crate) fn of(state: &State) -> Arc<Run> {
         state.get_or_set_temp_object("run", || Run {
             budget: Budget::new(state),
+            values: OnceLock::new(),
             remarks: Mutex::default(),
             expressions: Mutex::default(),
         })

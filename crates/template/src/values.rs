@@ -3,9 +3,12 @@
 //! A key may be computed, so only a render shows which ones a template needs. The caller renders, fetches what was missing, and
 //! renders again.
 
+use crate::containers::locked;
+use crate::limits::WARNINGS;
+use crate::run::Run;
 use crate::{NAME, Template};
 use minijinja::value::Kwargs;
-use minijinja::{Error, ErrorKind, Value};
+use minijinja::{Error, ErrorKind, State, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
@@ -14,7 +17,7 @@ pub const FUNCTIONS: [&str; 2] = ["kv", "kv_tree"];
 
 /// Different lookups of one template, and the bytes of each. Templates watch no more, and no key is longer.
 const LOOKUPS: usize = 1024;
-const KEY: usize = 512;
+const KEY: usize = 4096;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lookup {
@@ -24,77 +27,148 @@ pub enum Lookup {
 
 #[derive(Debug, Default)]
 pub struct Values {
-    /// `Err` is a key whose value is not UTF-8.
-    known: BTreeMap<Lookup, Result<Value, String>>,
-    used: Mutex<BTreeSet<Lookup>>,
+    known: BTreeMap<Lookup, Known>,
+    usage: Mutex<Usage>,
+}
+
+#[derive(Debug)]
+struct Known {
+    value: Value,
+    /// Its keys, by their values.
+    keys: BTreeMap<Arc<str>, Vec<String>>,
+    /// The keys whose values are not UTF-8. No strict filter accepts what stands in for those.
+    binary: Vec<String>,
+}
+
+#[derive(Debug, Default)]
+struct Usage {
+    /// Each with the number of its last use.
+    lookups: BTreeMap<Lookup, u64>,
+    count: u64,
+    /// Searches for a part of a value, each of which reads all values.
+    searches: usize,
+    invalid: BTreeMap<String, String>,
+}
+
+/// A name without leading and doubled slashes, which come from joining a prefix and a key.
+pub fn cleaned(name: &str) -> String {
+    let mut previous = '/';
+    name.chars()
+        .filter(|character| std::mem::replace(&mut previous, *character) != '/' || *character != '/')
+        .collect()
 }
 
 impl Values {
     /// Adds the keys and values that a lookup finds.
-    pub fn insert<'a>(&mut self, lookup: Lookup, mut found: impl Iterator<Item = (&'a [u8], &'a [u8])>) {
-        let text = |(key, value): (&'a [u8], &'a [u8])| {
-            let key = String::from_utf8_lossy(key);
-            match str::from_utf8(value) {
-                Ok(value) => Ok((key, value)),
-                Err(_) => Err(key.into_owned()),
-            }
-        };
-        let value = match &lookup {
-            Lookup::Key(_) => found.next().map_or(Ok(Value::UNDEFINED), |pair| Ok(text(pair)?.1.into())),
-            Lookup::Tree(prefix) => {
+    pub fn insert<'a>(&mut self, lookup: Lookup, found: impl Iterator<Item = (&'a [u8], &'a [u8])>) {
+        let mut known = Known { value: Value::UNDEFINED, keys: BTreeMap::new(), binary: Vec::new() };
+        let mut tree = BTreeMap::new();
+        for (key, bytes) in found {
+            let (key, text) =
+                (String::from_utf8_lossy(key).into_owned(), Arc::<str>::from(String::from_utf8_lossy(bytes)));
+            match &lookup {
+                Lookup::Key(_) => known.value = text.clone().into(),
                 // Consul's UI stores an empty key for each directory.
-                let found = found.filter(|(key, value)| !(key.ends_with(b"/") && value.is_empty()));
-                let name = |key: &str| key.strip_prefix(prefix).unwrap_or(key).to_owned();
-                found.map(|pair| text(pair).map(|(key, value)| (name(&key), value))).collect()
+                Lookup::Tree(_) if key.ends_with('/') && bytes.is_empty() => continue,
+                Lookup::Tree(prefix) => {
+                    tree.insert(key.strip_prefix(prefix).unwrap_or(&key).to_owned(), text.clone());
+                }
             }
-        };
-        self.known.insert(lookup, value);
+            known.binary.extend((text.as_bytes() != bytes).then(|| key.clone()));
+            known.keys.entry(text).or_default().push(key);
+        }
+        if let Lookup::Tree(_) = lookup {
+            known.value = tree.into_iter().collect();
+        }
+        self.known.insert(lookup, known);
     }
 
     /// All lookups so far, known or not.
     pub fn used(&self) -> BTreeSet<Lookup> {
-        self.used.lock().expect("no holder panics").clone()
+        locked(&self.usage).lookups.keys().cloned().collect()
+    }
+
+    /// The keys that strict filters have refused, each with a sentence that does not quote its value.
+    pub fn invalid(&self) -> BTreeMap<String, String> {
+        locked(&self.usage).invalid.clone()
+    }
+
+    /// A key that was read, is not UTF-8, and was not skipped by a strict filter. The output must not be used then.
+    pub fn garbled(&self) -> Option<&String> {
+        let usage = locked(&self.usage);
+        let used = self.known.iter().filter(|(lookup, _)| usage.lookups.contains_key(lookup));
+        used.flat_map(|(_, known)| &known.binary).find(|key| !usage.invalid.contains_key(*key))
+    }
+
+    /// Notes that a text is not what a filter wants, and returns the sentence for its key. A text does not know where it is from,
+    /// so the latest lookup that has it counts.
+    pub(crate) fn blame(&self, text: &str, wanted: &str) -> Option<String> {
+        let usage = &mut *locked(&self.usage);
+        let used =
+            || usage.lookups.iter().filter_map(|(lookup, turn)| Some((turn, &self.known.get(lookup)?.keys)));
+        let mut latest = used().filter_map(|(turn, keys)| Some((turn, keys.get(text)?))).max();
+        if latest.is_none() && usage.searches < WARNINGS {
+            usage.searches += 1;
+            let containing = used().filter_map(|(turn, keys)| {
+                Some((turn, keys.iter().find(|(value, _)| value.contains(text))?.1))
+            });
+            latest = containing.max();
+        }
+        let (_, keys) = latest?;
+        if !usage.invalid.contains_key(&keys[0]) {
+            usage.invalid.extend(
+                keys.iter().map(|key| (key.clone(), format!("the key '{key}' is not a valid {wanted}"))),
+            );
+        }
+        usage.invalid.get(&keys[0]).cloned()
     }
 
     /// The values of [`FUNCTIONS`]. What is not in the table gets a placeholder, so that one render finds most lookups.
     pub fn functions(self: &Arc<Values>) -> [Value; 2] {
         let (for_key, for_tree) = (self.clone(), self.clone());
-        let kv = move |key: &str, rest: minijinja::value::Rest<Value>| {
+        let kv = move |state: &State, key: &str, rest: minijinja::value::Rest<Value>| {
             let default = default(&rest)?;
-            Ok::<_, Error>(match for_key.get(Lookup::Key, key)? {
+            Ok::<_, Error>(match for_key.find(state, Lookup::Key, key)? {
                 Some(value) if value.is_undefined() => default.unwrap_or(value),
                 value => value.or(default).unwrap_or_else(|| "1".into()),
             })
         };
-        let kv_tree = move |prefix: &str| {
-            let directory = format!("{}/", prefix.trim_end_matches('/'));
-            Ok::<_, Error>(
-                for_tree
-                    .get(Lookup::Tree, &directory)?
-                    .unwrap_or_else(|| BTreeMap::<&str, &str>::new().into()),
-            )
+        let kv_tree = move |state: &State, prefix: &str| {
+            let found = for_tree.find(state, Lookup::Tree, &format!("{}/", prefix.trim_end_matches('/')))?;
+            Ok::<_, Error>(found.unwrap_or_else(|| BTreeMap::<&str, &str>::new().into()))
         };
         [Value::from_function(kv), Value::from_function(kv_tree)]
     }
 
-    fn get(&self, kind: fn(String) -> Lookup, key: &str) -> Result<Option<Value>, Error> {
-        let (lookup, mut used) =
-            (kind(key.trim_start_matches('/').to_owned()), self.used.lock().expect("no holder panics"));
+    fn find(
+        self: &Arc<Values>,
+        state: &State,
+        kind: fn(String) -> Lookup,
+        name: &str,
+    ) -> Result<Option<Value>, Error> {
+        Run::of(state).values.get_or_init(|| self.clone());
+        let mut found = self.get(kind, name.trim_start_matches('/'))?;
+        if found.is_some_and(|known| known.keys.is_empty()) {
+            found = self.get(kind, &cleaned(name))?;
+        }
+        Ok(found.map(|known| known.value.clone()))
+    }
+
+    fn get(&self, kind: fn(String) -> Lookup, key: &str) -> Result<Option<&Known>, Error> {
+        let (lookup, usage) = (kind(key.to_owned()), &mut *locked(&self.usage));
         if key.len() > KEY || lookup == Lookup::Key(String::new()) {
             return Err(Error::new(ErrorKind::InvalidOperation, format!("needs a key of 1 to {KEY} bytes")));
         }
-        if used.len() >= LOOKUPS && !used.contains(&lookup) {
+        if usage.lookups.len() >= LOOKUPS && !usage.lookups.contains_key(&lookup) {
             return Err(Error::new(
                 ErrorKind::OutOfFuel,
                 format!("exceeds the limit of {LOOKUPS} keys: use kv_tree"),
             ));
         }
-        let found = self.known.get(&lookup).cloned();
-        used.insert(lookup);
-        found.transpose().map_err(|key| {
-            let why = format!("finds a value that is not UTF-8 in the key '{key}': store it as base64");
-            Error::new(ErrorKind::InvalidOperation, why)
-        })
+        let found = self.known.get(&lookup);
+        usage.count += 1;
+        usage.lookups.insert(lookup, usage.count);
+        Ok(found)
     }
 }
 
@@ -121,14 +195,38 @@ pub fn reads_values(template: &Template) -> bool {
 mod tests {
     use super::*;
 
-    #[test]
-    fn value_that_is_not_utf8_names_its_key() {
+    /// The output or the error, the invalid keys, and the garbled one.
+    fn render(text: &str) -> String {
+        let store: [(&[u8], &[u8]); 5] =
+            [(b"d/a", b"::1\n"), (b"d/b", b"\xff"), (b"max", b"lots"), (b"mode", b"lots"), (b"list", b"1,x")];
         let mut values = Values::default();
-        let found: [(&[u8], &[u8]); 2] = [(b"deny/a", b"text"), (b"deny/b", b"\xff")];
-        values.insert(Lookup::Tree("deny/".to_owned()), found.into_iter());
-        values.insert(Lookup::Key("deny/b".to_owned()), found.into_iter().skip(1));
-        for result in [values.get(Lookup::Tree, "deny/"), values.get(Lookup::Key, "deny/b")] {
-            assert!(result.is_err_and(|error| error.to_string().contains("in the key 'deny/b'")));
+        values.insert(Lookup::Tree("d/".to_owned()), store.into_iter().take(2));
+        for key in ["d/a", "d//a", "max", "mode", "list", "absent"] {
+            values.insert(
+                Lookup::Key(key.to_owned()),
+                store.into_iter().filter(|(name, _)| *name == key.as_bytes()),
+            );
+        }
+        let values = Arc::new(values);
+        let [kv, kv_tree] = values.functions();
+        let filled =
+            Template::compile(text).expect("it is valid").fill(&crate::context! { kv, kv_tree }, 10_000);
+        let text = filled.map_or_else(|fault| fault.why, |filled| filled.text);
+        format!("{text} {:?} {:?}", values.invalid().keys(), values.garbled())
+    }
+
+    #[test]
+    fn invalid_values_are_named_by_their_keys() {
+        for (text, expected) in [
+            ("{{ kv('/d//a', 5) | as_address }}", "::1 [] None"),
+            ("{{ kv('absent') | as_integer(7) }}", "7 [] None"),
+            ("{{ kv('mode') }} {{ kv('max') | as_integer(7) }}", r#"lots 7 ["max"] None"#),
+            ("{{ kv('max') | as_integer }}", r#"fails: the key 'max' is not a valid integer ["max"] None"#),
+            ("{{ kv('list').split(',') | map('as_integer', 0) | sum }}", r#"1 ["list"] None"#),
+            ("{{ kv_tree('d').values() | map('as_network', none) | select | join }}", r#"::1 ["d/b"] None"#),
+            ("{{ kv_tree('d') | length }}", r#"2 [] Some("d/b")"#),
+        ] {
+            assert_eq!(render(text), expected, "{text}");
         }
     }
 }

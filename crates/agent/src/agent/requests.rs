@@ -43,7 +43,7 @@ impl Agent {
                 self.send(health::Input::DrainWithReason(id, &body.name, drain, &reason), out);
             }
             Body::Register(body) => {
-                self.send(change(Change::Register(body.into(), Vec::new(), KeptChecks::Added)), out);
+                self.send(change(Change::Register(body.into(), Vec::new(), KeptChecks::Added, None)), out);
             }
             Body::Deregister(body) => self.send(change(Change::Deregister(body.id)), out),
             Body::Dismiss(body) => self.send(change(Change::Dismiss(body.service)), out),

@@ -154,6 +154,16 @@ impl Grant {
         Grant(own.map(|entry| (entry.prefix.clone(), entry.writes)).collect())
     }
 
+    /// What the entries without a token grant.
+    pub(crate) fn of_loopback(settings: &Settings) -> Grant {
+        Grant::of(b"", settings)
+    }
+
+    pub(crate) fn with(mut self, other: Grant) -> Grant {
+        self.0.extend(other.0);
+        self
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -56,7 +56,16 @@ pub mod follow {
     }
 
     pub mod rule {
-        pub use crate::config::entry::file::{ANY, FORMATS, Fault, FileRule, MODE, Source, form};
+        pub use crate::config::entry::file::{ANY, FORMATS, Fault, FileRule, MODE, form};
+
+        /// Origin of the form of a file.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub enum Source {
+            /// A known format.
+            Format(crate::render::Form),
+            /// The template in this file.
+            Template(std::path::PathBuf),
+        }
     }
 
     pub mod template {

@@ -219,7 +219,7 @@ macro_rules! table {
                 "Keys and sessions": {
                     /// Tokens that allow clients to read or write the keys with a prefix
                     kv_tokens: KvTokens { reload: true },
-                    /// Until 'villein init' has run, answer reads with "no such key" instead of refusing them
+                    /// Answer reads with "no such key" instead of refusing them, before 'villein init' and for keys that a client of Consul may not read
                     kv_optional: Flag { default: "false", reload: true },
                 }
             }
@@ -231,6 +231,10 @@ macro_rules! table {
                 "Failover": {
                     /// On the only voter: accept that no duty fails over when this host fails, and stop the warning about it
                     accept_single_voter: Flag { default: "false", reload: true },
+                }
+                "Service discovery": {
+                    /// Keep registrations across a reboot, as Consul does; they are out of service until their checks pass
+                    keep_registrations: Flag { default: "false", reload: true },
                 }
             }
         }
@@ -274,6 +278,16 @@ macro_rules! table {
                 "Files": {
                     /// If all instances of a service are unhealthy, keep them in `services`, except drained ones
                     keep_last: Flag { default: "false" },
+                }
+            }
+            since "0.6" {
+                "Files": {
+                    /// Key of the store whose value is the whole file; an alternative to format and template
+                    key: Text {},
+                    /// User who owns the file, by name or number
+                    owner: Text {},
+                    /// Group of the file, by name or number; it may read the file unless mode says otherwise
+                    group: Text {},
                 }
             }
         }
@@ -387,6 +401,8 @@ macro_rules! table {
             RawKvToken: "Tokens for keys": {
                 /// The secret that clients send; repeat it in further entries for further prefixes
                 token: Secret {},
+                /// Instead of a token: grant the prefix to every client of the Consul API on loopback
+                loopback: Flag { default: "false" },
                 /// Beginning of the keys that it covers, such as "app/"; "*" covers all
                 prefix: Text {},
                 /// What it allows: read, or write, which includes reading and sessions

@@ -123,6 +123,7 @@ pub(crate) struct Dynamic {
     pub(crate) http_register_loopback: bool,
     pub(crate) kv_tokens: Vec<KvToken>,
     pub(crate) kv_optional: bool,
+    pub(crate) keeps_registrations: bool,
     pub(crate) accepts_single_voter: bool,
     /// The valid `encrypt_key`, if any. Only a restart applies it; status compares it with the key in use.
     pub(crate) configured_key: Option<Key>,
@@ -275,6 +276,7 @@ impl Dynamic {
             http_register_loopback: values::on(file.http_register_loopback),
             kv_tokens: entries(&file.kv_tokens, kv_token::parse).strict()?,
             kv_optional: values::on(file.kv_optional),
+            keeps_registrations: values::on(file.keep_registrations),
             accepts_single_voter: values::on(file.accept_single_voter),
             duties: duty::validate_merged(file).map(|()| duty::rules(&file.duties, scope))?,
             services: services?,

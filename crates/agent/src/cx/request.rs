@@ -74,6 +74,8 @@ pub(crate) struct KvAsk {
     pub(crate) account: Account,
     /// Who makes a write, for the log. It is empty for other requests.
     pub(crate) author: String,
+    /// Set for a read that finds nothing, because its client may not see those keys.
+    pub(crate) is_hidden: bool,
 }
 
 /// Its outcome, which the client gets through [`Buffers::admit`](super::buffers::Buffers::admit).
@@ -87,14 +89,14 @@ pub(crate) struct KvAnswer {
 impl KvAsk {
     pub(crate) fn new(request: kv::Request, account: Account, author: impl FnOnce() -> String) -> Box<KvAsk> {
         let author = if let kv::Request::Write(_) = request { author() } else { String::new() };
-        Box::new(KvAsk { request, account, author })
+        Box::new(KvAsk { request, account, author, is_hidden: false })
     }
 }
 
 /// A change of this host's registrations.
 #[derive(Debug)]
 pub(crate) enum InstanceChange {
-    Register(Box<Register>, Vec<ConsulCheck>, KeptChecks),
+    Register(Box<Register>, Vec<ConsulCheck>, KeptChecks, Option<Box<AsSent>>),
     Deregister(Text),
     /// Declares that this service has vanished on purpose.
     Dismiss(Text),
@@ -106,6 +108,13 @@ pub(crate) enum InstanceChange {
         change: CheckChange,
         has_full_access: bool,
     },
+}
+
+/// The keys of a registration that the catalog normalises. Ansible and Nomad register again unless they read them back unchanged.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct AsSent {
+    pub(crate) tags: Vec<String>,
+    pub(crate) address: String,
 }
 
 /// Which of its earlier checks from the Consul API an instance keeps when it is registered again.

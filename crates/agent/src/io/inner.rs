@@ -2,6 +2,7 @@
 //!
 //! A new one is a row at the end of `added`: recordings identify variants by their positions, so rows are never reordered.
 
+use super::ownership::Ownership;
 use super::table::enum_table;
 use super::{
     Aliases, ChildId, ChildStatus, ConfigFile, Conn, ConnEvent, ConnOp, Contents, FileContents, FileId,
@@ -381,6 +382,18 @@ enum_table! {
         StopReplica,
         /// List the names in a directory.
         ListDirectory(#[serde(serialize_with = "raw_path")] &'a Path),
+        /// Like `File`, for a file that must have this ownership before any other program sees its contents.
+        FileAs {
+            /// Identifies the request in the answer.
+            id: FileId,
+            /// Path of the file.
+            #[serde(serialize_with = "raw_path")]
+            path: &'a Path,
+            /// The operation.
+            op: FileOp<'a>,
+            /// The ownership.
+            ownership: &'a Ownership,
+        },
     }
 }
 

@@ -9,6 +9,7 @@ mod file;
 pub(crate) mod http_response;
 pub(crate) mod inner;
 pub(crate) mod outbox;
+pub(crate) mod ownership;
 pub(crate) mod probe;
 mod process_env;
 mod program;

@@ -1,6 +1,7 @@
 //! Actions that one input causes, in order. Their bytes are in one buffer, which is reused.
 
 use super::inner::Action;
+use super::ownership::Ownership;
 use super::{
     ChildId, Conn, ConnOp, Contents, FileId, FileOp, KeepOp, Kill, Lookup, OwnedFileOp, Probe, Process,
     Program, ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StoreOp,
@@ -49,6 +50,7 @@ enum Entry {
     UnixRequest(u64, Vec<u8>, String),
     StartReplica(PathBuf),
     ListDirectory(PathBuf),
+    FileAs(FileId, PathBuf, Box<(OwnedFileOp, Ownership)>),
     WriteReplica(Vec<u8>),
     ProbeUrl(ChildId, Box<super::UrlProbe>),
 }
@@ -94,6 +96,9 @@ impl Outbox {
             Entry::CheckWritable(paths) => Action::CheckWritable(paths),
             Entry::UnixRequest(id, socket, request) => Action::UnixRequest { id: *id, socket, request },
             Entry::StartReplica(directory) => Action::StartReplica(directory),
+            Entry::FileAs(id, path, job) => {
+                Action::FileAs { id: *id, path, op: job.0.op(), ownership: &job.1 }
+            }
             Entry::ListDirectory(directory) => Action::ListDirectory(directory),
             Entry::WriteReplica(frame) => Action::WriteReplica(Contents(frame)),
             Entry::ProbeUrl(id, probe) => Action::ProbeUrl { id: *id, probe },
@@ -245,6 +250,10 @@ impl Outbox {
 
     pub(crate) fn start_replica(&mut self, directory: PathBuf) {
         self.entries.push(Entry::StartReplica(directory));
+    }
+
+    pub(crate) fn file_as(&mut self, id: FileId, path: PathBuf, op: FileOp<'_>, ownership: Ownership) {
+        self.entries.push(Entry::FileAs(id, path, (OwnedFileOp::of(op), ownership).into()));
     }
 
     pub(crate) fn list_directory(&mut self, directory: PathBuf) {

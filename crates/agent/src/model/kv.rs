@@ -1,7 +1,9 @@
 //! The words for keys and sessions that RPC and the Consul API share. No message has a value.
 
 use crate::limits::{ACCOUNT_BUFFERS, ACCOUNT_WATCHES, TOKEN_CAPACITY};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use villein_core::internal::store::kv::{Conflict, Error, Limit, SessionId, Usage, Verb, limits};
+pub use villein_template::internal::cleaned;
 
 /// A verb of a transaction, by Consul's name.
 pub(crate) fn verb(name: &[u8], index: u64, session: SessionId) -> Option<Verb> {
@@ -139,4 +141,12 @@ fn exceeded(limit: Limit) -> String {
             TOKEN_CAPACITY.sessions
         ),
     }
+}
+
+/// Decodes a value as Consul does: `base64` and many libraries wrap long lines.
+pub fn from_base64(mut text: String) -> Option<Vec<u8>> {
+    if text.contains('\n') {
+        text.retain(|character| character != '\r' && character != '\n');
+    }
+    BASE64_STANDARD.decode(text).ok()
 }

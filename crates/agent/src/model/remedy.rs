@@ -125,7 +125,7 @@ remedies! {
     spellings(service) = "use one spelling on the hosts that 'villein services {service}' lists, or rename one if they are different services";
     full_catalog() = "remove instances that 'villein services' lists, or split the cluster";
     unseen_instances(host) = "upgrade the hosts that route to these services; 'villein status {host}' shows what that one runs";
-    dropped_registrations() = "run 'villein register' for them at each boot, or put them under 'services' in the configuration";
+    dropped_registrations() = "run 'villein register' for them again, and set keep_registrations; or put them under 'services' in the configuration";
     missing_reader() = "restart that client; a container must mount the directory of catalog_socket. If it is gone for good, run 'systemctl restart villein'";
 
     // Containers
@@ -147,6 +147,8 @@ remedies! {
     too_few_members() = "bring back the members that 'villein members' or 'villein services' shows as out, or lower 'at_least'";
     kept_instances(service) = "'villein services {service}' shows why each instance is out of service; the file is updated when one is back";
     unreadable_keys() = "see 'villein voters'";
+    invalid_value(key) = "store a valid value, or delete the key; to see it, run 'sudo villein kv get {key}'";
+    failing_copy(key) = "compare the error with 'sudo villein kv get {key}', and run the file's check and reload commands by hand; the agent retries automatically";
     file_warning() = "correct the member's name or tags (see 'villein members'), or change the file's entry or template and run 'systemctl reload villein'";
     failed_handler() = "read its output with 'journalctl -u villein' on that host";
     slow_handler() = "find its process with 'systemctl status villein', kill it if it is hung, and set a 'timeout' for the handler";

@@ -4,6 +4,7 @@ use super::selector::{Choice, Chosen};
 use super::{Contents, Form, record, template};
 use crate::model::host::Host;
 use crate::model::service::{Health, Services};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_rpc::response::Member;
 pub use villein_template::internal::{Lookup, Values};
@@ -58,6 +59,11 @@ impl Extras {
             }
         }
         Extras { leaders, instances, ..Extras::default() }
+    }
+
+    /// After a render: the keys whose values a strict filter has refused, each with its sentence.
+    pub fn invalid_keys(&self) -> BTreeMap<String, String> {
+        self.values.as_deref().map(Values::invalid).unwrap_or_default()
     }
 
     /// Does what [`Form::render_chosen`] does, and a template gets these too.

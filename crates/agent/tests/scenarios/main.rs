@@ -16,6 +16,7 @@ mod handlers;
 mod hosts_file;
 mod http;
 mod kv;
+mod kv_clients;
 mod lab;
 mod large_responses;
 mod leaders;

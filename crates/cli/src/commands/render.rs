@@ -85,7 +85,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     }
     let make = |now: Option<&[u8]>| {
         let contents = extras.render(&form, &chosen, &me, now)?;
-        for why in &contents.left_out {
+        for why in contents.left_out.iter().chain(extras.invalid_keys().values()) {
             warn(&for_stderr(&format!("skipped: {why}")));
         }
         contents.remarks.iter().for_each(|text| warn(&for_stderr(text)));

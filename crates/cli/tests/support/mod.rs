@@ -303,7 +303,7 @@ pub(crate) fn event(name: &str, payload: Option<Vec<u8>>) -> Request {
 }
 
 /// Repeats a command until its output is accepted: a response may arrive after its query has timed out.
-pub(crate) fn first(what: &str, ask: impl Fn() -> Printed, is_so: impl Fn(&Printed) -> bool) -> Printed {
+pub(crate) fn first<T: std::fmt::Debug>(what: &str, ask: impl Fn() -> T, is_so: impl Fn(&T) -> bool) -> T {
     let start = Instant::now();
     loop {
         let printed = ask();

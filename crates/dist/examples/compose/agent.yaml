@@ -5,7 +5,6 @@ services:
     network_mode: host
     user: "0"              # for Docker's socket and port 53
     stop_signal: SIGTERM   # the image's SIGINT would leave the cluster
-    ulimits: {nice: 35}
     volumes:
       - /etc/villein:/etc/villein:ro
       - /var/run/docker.sock:/var/run/docker.sock

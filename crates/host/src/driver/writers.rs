@@ -9,6 +9,7 @@
 use crate::children::events_file::{Entry, Events, Known};
 use crate::driver::console::Console;
 use crate::driver::inspection::Inspection;
+use crate::fs::owner;
 use crate::fs::recorder::{Recorder, Recording};
 use crate::fs::snapshot::{Snapshot, Writer};
 use crate::fs::{file_ops, files};
@@ -20,6 +21,7 @@ use crate::os::notify;
 use crate::os::worker::{Ending, Worker, thread_named};
 use crate::preflight::lints;
 use std::collections::BTreeMap;
+use villein_agent::internal::io::Ownership;
 
 use std::io;
 
@@ -68,6 +70,7 @@ enum FileJob {
     Save(SaveId, PathBuf, Secret),
     ReadConfig(Vec<PathBuf>, Arc<RawConfig>),
     Shared(FileId, PathBuf, OwnedFileOp),
+    Owned(FileId, PathBuf, OwnedFileOp, Ownership),
 }
 
 impl FileJob {
@@ -93,6 +96,10 @@ impl FileJob {
                 let read = files::read_config(&paths).map(|read| read.files);
                 Arrival::ConfigRead(read.and_then(|files| interface::check(&files, &flags).map(|()| files)))
             }
+            FileJob::Owned(id, path, op, ownership) => Arrival::File {
+                id,
+                result: owner::work_on(&path, op.op(), &ownership).map(|bytes| bytes.map(FileContents)),
+            },
             FileJob::Shared(id, path, op) => Arrival::File {
                 id,
                 result: file_ops::work_on(&path, op.op()).map(|bytes| bytes.map(FileContents)),
@@ -106,7 +113,7 @@ impl FileJob {
             FileJob::Save(id, path, _) => {
                 Arrival::Saved { id, result: Err(format!("open {}: {why}", path.display())) }
             }
-            FileJob::Shared(id, path, _) => {
+            FileJob::Shared(id, path, _) | FileJob::Owned(id, path, ..) => {
                 Arrival::File { id, result: Err(format!("open {}: {why}", path.display())) }
             }
             FileJob::ReadConfig(..) => {
@@ -155,6 +162,20 @@ impl Writers {
     /// returned.
     pub fn work_on(&mut self, id: FileId, path: &Path, op: FileOp<'_>) -> Option<Arrival> {
         submit(&mut self.shared, FileJob::Shared(id, path.to_owned(), OwnedFileOp::of(op)), &self.inbox)
+    }
+
+    pub(crate) fn work_as(
+        &mut self,
+        id: FileId,
+        path: &Path,
+        op: FileOp<'_>,
+        ownership: &Ownership,
+    ) -> Option<Arrival> {
+        submit(
+            &mut self.shared,
+            FileJob::Owned(id, path.to_owned(), OwnedFileOp::of(op), ownership.clone()),
+            &self.inbox,
+        )
     }
 
     /// Tests whether these files could be written.

@@ -23,7 +23,7 @@ pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32, known: Known<'_>) ->
     if old.is_some() {
         check_writable(path, &target)?;
     }
-    match rename_draft(&target, bytes, (old.as_ref(), mode), known) {
+    match rename_draft(&target, bytes, (old.as_ref(), mode), known, &|_| Ok(())) {
         Err(Unsaved::Failed(failure)) if old.is_some() && failure.is_unreplaceable() => {
             known.check(&target)?;
             write_in_place(&target, bytes).map_err(Unsaved::Failed)
@@ -32,11 +32,13 @@ pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32, known: Known<'_>) ->
     }
 }
 
-fn rename_draft(
+/// `prepare` gets the draft while that is still empty.
+pub(super) fn rename_draft(
     target: &Path,
     bytes: &[u8],
     (old, mode): (Option<&Metadata>, u32),
     known: Known<'_>,
+    prepare: &dyn Fn(&File) -> Result<(), Failure>,
 ) -> Result<(), Unsaved> {
     let mut name = OsString::from(".");
     name.push(target.file_name().unwrap_or_default());
@@ -46,6 +48,7 @@ fn rename_draft(
         Some(old) => draft.copy_metadata(target, old)?,
         None => draft.allow(mode)?,
     }
+    prepare(draft.file())?;
     draft.fill(bytes)?;
     // The disk takes a while, in which other programs may have added lines.
     known.check(target)?;

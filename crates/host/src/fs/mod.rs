@@ -5,5 +5,6 @@ mod attributes;
 pub(crate) mod config_dir;
 pub(crate) mod file_ops;
 pub(crate) mod files;
+pub(crate) mod owner;
 pub(crate) mod recorder;
 pub(crate) mod snapshot;

@@ -3,7 +3,7 @@
 //! The start, a reload and `validate` share them. Invariant: nothing is run or changed, and no host name is resolved.
 
 use super::runnable;
-use crate::fs::files;
+use crate::fs::{files, owner};
 use crate::net::address::{GOSSIP_PORT, HostPort};
 use crate::net::bind;
 use crate::os::accounts::{user_named, user_numbered};
@@ -70,20 +70,28 @@ fn of_machine(file: &RawConfig) -> Vec<Problem> {
     found.extend(joins_itself(file).map(|flaw| flaw.at("retry_join")));
     let files = file.files.iter().enumerate();
     found.extend(files.filter_map(|(at, spec)| Some(exposes_values(spec)?.at(&format!("files[{at}].path")))));
+    for (at, spec) in file.files.iter().enumerate() {
+        let user = spec.owner.iter().map(|name| ("owner", owner::uid(&name.to_string())));
+        for (key, id) in user.chain(spec.group.iter().map(|name| ("group", owner::gid(&name.to_string())))) {
+            let flaw = id.err().map(|why| Flaw::new(why, "create it; the file is not written until then"));
+            found.extend(flaw.map(|flaw| flaw.at(&format!("files[{at}].{key}"))));
+        }
+    }
     found
 }
 
 /// Judges a file that gets values of the store. It keeps the mode that it has, so the private default does not protect it.
 fn exposes_values(spec: &RawFile) -> Option<Flaw> {
-    let (path, template) = (spec.path.as_ref()?, spec.template.as_ref()?);
+    let (path, sets_mode) = (spec.path.as_ref()?, spec.owner.is_some() || spec.group.is_some());
     let mode = spec.mode.as_ref().and_then(|mode| u32::from_str_radix(&mode.to_string(), 8).ok());
-    if mode.is_some_and(|mode| mode & 0o004 != 0) || !files::is_world_readable(path) {
+    if mode.is_some_and(|mode| sets_mode || mode & 0o004 != 0) || !files::is_world_readable(path) {
         return None;
     }
-    let template = Template::read(template, &files::read_existing(template).ok()?).ok()?;
+    let template =
+        spec.template.as_ref().and_then(|path| Template::read(path, &files::read_existing(path).ok()?).ok());
     let reason = format!("{} gets values of the store, and every user can read it", path.display());
     let remedy = "run chmod o-r on it, or set \"mode\": \"0644\" if the values are not secret";
-    reads_values(&template).then(|| Flaw::new(reason, remedy))
+    (spec.key.is_some() || reads_values(&template?)).then(|| Flaw::new(reason, remedy))
 }
 
 /// Judges the programs of a command, unless a mistake in its text explains why they are not found.

@@ -23,7 +23,7 @@ pub(crate) fn of_consul(file: &RawConfig) -> Option<Diagnostic> {
     let has_token = file.rpc_auth.is_some()
         || file.http_read_token.is_some()
         || file.http_register_token.is_some()
-        || !file.kv_tokens.is_empty();
+        || file.kv_tokens.iter().any(|entry| entry.token.is_some());
     let shown = file.consul_addr.iter().map(Text::to_string).find(|text| is_open(text) && !has_token)?;
     let why = "without a token, it refuses containers and other hosts: set http_read_token";
     Some(about("consul_addr", format!("the Consul API listens on '{shown}': {why}")))

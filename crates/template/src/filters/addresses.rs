@@ -59,7 +59,7 @@ fn chosen(value: &Value, query: Option<&str>, has_family: fn(&IpAddr) -> bool) -
 }
 
 /// An address with the length of its prefix.
-fn network(text: &str) -> Option<(IpAddr, u32)> {
+pub(super) fn network(text: &str) -> Option<(IpAddr, u32)> {
     let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
     let address = address.parse().ok()?;
     let all = shared_bits(address, address)?;

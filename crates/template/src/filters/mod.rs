@@ -8,6 +8,7 @@ mod data;
 pub(crate) mod numbers;
 mod patterns;
 pub(crate) mod quoting;
+mod strict;
 mod texts;
 
 use crate::costs;
@@ -24,6 +25,7 @@ pub(crate) fn add(environment: &mut Environment<'static>) {
     // It would print every variable, whatever its size. Jinja2 has no such function.
     environment.remove_global("debug");
     add_unchanged(&mut Collection { environment, prefixes: &[""] });
+    strict::add(&mut Collection { environment, prefixes: &[""] });
     let mut builtin = Collection { environment, prefixes: &["", "ansible.builtin."] };
     for add in [collections::add, data::add, numbers::add, patterns::add, texts::add, quoting::add] {
         add(&mut builtin);

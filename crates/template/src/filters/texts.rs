@@ -10,8 +10,10 @@ use minijinja::{State, Value, filters};
 pub(super) fn add(to: &mut Collection<'_>) {
     to.filter("b64encode", |text: String| BASE64_STANDARD.encode(text));
     to.filter("b64decode", |value: &Value| {
-        let bytes = BASE64_STANDARD.decode(text(value)?.trim()).ok();
-        bytes.and_then(|bytes| String::from_utf8(bytes).ok()).ok_or_else(|| unfit(value, "Base64 string"))
+        let bytes = BASE64_STANDARD.decode(text(value)?.trim().replace(['\r', '\n'], ""));
+        String::from_utf8(bytes.map_err(|_| unfit(value, "Base64 string"))?).map_err(|_| {
+            crate::arguments::invalid("decodes to bytes that are not UTF-8, which a template cannot write")
+        })
     });
     to.filter("basename", |path: String| path.rsplit('/').next().unwrap_or_default().to_owned());
     to.filter("dirname", dirname);

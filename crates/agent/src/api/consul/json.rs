@@ -59,9 +59,9 @@ pub(super) struct Service<'a> {
     pub(super) id: Cow<'a, str>,
     #[serde(rename = "Service")]
     name: &'a str,
-    tags: Vec<String>,
-    /// Never empty, although Consul's may be: many programs do not fall back on the node's.
-    address: String,
+    pub(super) tags: Vec<String>,
+    /// Never empty in the catalog, although Consul's may be: many programs do not fall back on the node's.
+    pub(super) address: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     tagged_addresses: TaggedAddresses,
     meta: BTreeMap<String, String>,
@@ -120,7 +120,7 @@ pub(super) struct Check<'a> {
 
 impl Check<'_> {
     pub(super) fn is_maintenance(&self) -> bool {
-        self.kind == "maintenance"
+        self.kind == CheckState::MAINTENANCE
     }
 }
 
@@ -223,7 +223,18 @@ impl<'a> Context<'a> {
             let name = if identity.name.is_empty() { plain.name } else { (&identity.name).into() };
             Check { name, status: *status, notes: (&identity.notes).into(), output, kind, ..plain }
         };
-        self.entries.own_checks(instance.map_or("", |one| &one.id)).map(check).collect()
+        let all = self.entries.own_checks(instance.map_or("", |one| &one.id));
+        all.filter(|(state, _)| state.kind != CheckState::MAINTENANCE).map(check).collect()
+    }
+
+    /// Gives the check of a drain its reason, which only the host's own agent knows. The host itself has an empty ID.
+    fn with_reason(self, mut check: Check<'a>, member: &Member, instance: &str) -> Check<'a> {
+        let mut own = self.entries.own_checks(instance).filter(|_| *member.name == *self.own_name);
+        if let Some((state, index)) = own.find(|(state, _)| state.kind == CheckState::MAINTENANCE) {
+            check.notes = (&state.identity.notes).into();
+            check.modify_index = check.modify_index.max(if self.has_indexes { index } else { 1 });
+        }
+        Check { kind: CheckState::MAINTENANCE, ..check }
     }
 
     /// The checks of a host, beginning with `serfHealth`.
@@ -257,7 +268,7 @@ impl<'a> Context<'a> {
             "_node_maintenance".to_owned(),
             self.index(member, Part::NodeMaintenance),
         );
-        Some(Check { name: "Node Maintenance Mode".into(), notes, kind: "maintenance", ..check })
+        Some(self.with_reason(Check { name: "Node Maintenance Mode".into(), notes, ..check }, member, ""))
     }
 
     /// The checks of an instance. Where they are not known, one check has their verdict.
@@ -282,12 +293,8 @@ impl<'a> Context<'a> {
             let id = format!("_service_maintenance:{}", tags::id(endpoint));
             let check =
                 self.check(member, Some(endpoint), id, self.index(member, Part::Maintenance(&endpoint.id)));
-            Check {
-                name: "Service Maintenance Mode".into(),
-                notes: "drained".into(),
-                kind: "maintenance",
-                ..check
-            }
+            let check = Check { name: "Service Maintenance Mode".into(), notes: "drained".into(), ..check };
+            self.with_reason(check, member, &endpoint.id)
         })
     }
 

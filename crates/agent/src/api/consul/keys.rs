@@ -45,7 +45,7 @@ impl Keys {
         let nanos = match self.take(key)? {
             Value::Null => return Ok(None),
             Value::String(text) => parse_duration(&text).ok().and_then(|nanos| u64::try_from(nanos).ok()),
-            other => other.as_u64(),
+            other => other.as_u64().or_else(|| Some(other.as_f64().filter(|nanos| *nanos >= 0.0)? as u64)),
         };
         let nanos = nanos.ok_or_else(|| format!("'{key}' is not a duration: write one such as \"10s\""))?;
         Ok((nanos > 0).then(|| Duration::from_nanos(nanos)))
@@ -63,6 +63,19 @@ impl Keys {
             .into_iter()
             .filter(|keys| !keys.0.is_empty())
             .collect())
+    }
+
+    pub(super) fn only(mut self, names: &[&str]) -> Keys {
+        self.0.retain(|name, _| names.contains(&name.as_str()));
+        self
+    }
+
+    /// A value that is left for its reader, which also reports a wrong type.
+    pub(super) fn peek<T: DeserializeOwned + Default>(&self, key: &str) -> T {
+        self.0
+            .get(&key.to_ascii_lowercase())
+            .and_then(|(_, value)| T::deserialize(value).ok())
+            .unwrap_or_default()
     }
 
     /// Refuses all keys that are left, except those that make no difference here.

@@ -1,6 +1,6 @@
 //! The routes below `agent/` and `status/` that read: what this agent knows first hand. None of them blocks.
 
-use super::json::{Check, Context, VERSION, encode, node_id};
+use super::json::{Check, Context, Service, VERSION, encode, node_id};
 use super::{Sources, refuse, tags};
 use crate::api::http::request::Request;
 use crate::api::http::response::{JSON, Response};
@@ -55,12 +55,12 @@ pub(super) fn respond(
         Local::Services => json!(
             endpoints(view)?
                 .iter()
-                .map(|one| (tags::id(one), context.service(&own, one)))
+                .map(|one| (tags::id(one), service(one, (&own, context), view)))
                 .collect::<BTreeMap<_, _>>()
         ),
         Local::Service(id) => {
             let found = endpoints(view)?.into_iter().find(|one| one.id == native_id(id));
-            json!(context.service(&own, &found.ok_or_else(|| unknown(id))?))
+            json!(service(&found.ok_or_else(|| unknown(id))?, (&own, context), view))
         }
         Local::Checks => {
             let endpoints = endpoints(view)?;
@@ -69,6 +69,19 @@ pub(super) fn respond(
         }
     };
     Ok(Response::new(JSON, encode(&body, request.parameter("pretty").is_some())))
+}
+
+/// A registration reads back as it was sent.
+fn service<'a>(
+    endpoint: &'a Endpoint,
+    (own, context): (&Member, Context<'a>),
+    view: View<'_>,
+) -> Service<'a> {
+    let mut service = context.service(own, endpoint);
+    if let Some(sent) = view.features.instances.report().as_sent(&endpoint.id).cloned() {
+        (service.tags, service.address) = (sent.tags, sent.address);
+    }
+    service
 }
 
 /// The checks of these instances, where `None` is the host. TTL checks have their latest output.
@@ -113,7 +126,7 @@ fn health(
             .unwrap_or((false, Status::Passing));
         (
             worst,
-            json!({"AggregatedStatus": word(worst), "Service": context.service(own, one), "Checks": checks}),
+            json!({"AggregatedStatus": word(worst), "Service": service(one, (own, context), view), "Checks": checks}),
         )
     };
     let (states, entries): (Vec<_>, Vec<_>) = found.iter().map(entry).unzip();

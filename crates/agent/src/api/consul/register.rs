@@ -8,7 +8,7 @@ use super::tags;
 use crate::api::http::request::decoded;
 use crate::config::entry::registration;
 use crate::config::entry::service::Source;
-use crate::cx::request::{CheckChange, InstanceChange, KeptChecks};
+use crate::cx::request::{AsSent, CheckChange, InstanceChange, KeptChecks};
 use crate::limits::{
     CHECK_PAUSE, CHECKS_PER_INSTANCE, CONSUL_CHECK_BYTES, CONSUL_CHECK_TIMEOUT, CONSUL_REMOVE_AFTER,
     HEARTBEAT_OUTPUT, INSTANCE_CHECK_EVERY, INSTANCE_PAUSE,
@@ -40,6 +40,7 @@ pub(super) fn status(name: &str) -> Option<Status> {
 /// Parses a registration on the host with the address `own`. `Err` names the service, the key and the remedy.
 pub(super) fn service(body: &[u8], kept: KeptChecks, own: IpAddr) -> Result<InstanceChange, String> {
     let mut keys = Keys::parse(body)?;
+    let sent = AsSent { tags: keys.peek("Tags"), address: keys.peek("Address") };
     let (id, mut request) = instance(&mut keys)?;
     let named = |why: String| match &*request.name {
         [] => why,
@@ -65,7 +66,7 @@ pub(super) fn service(body: &[u8], kept: KeptChecks, own: IpAddr) -> Result<Inst
     }
     registration::parse(&request, Source::Registration, own)
         .map_err(|error| named(format!("'{}' {}", consul_key(&error.key), error.reason)))?;
-    Ok(InstanceChange::Register(Box::new(request), checks, kept))
+    Ok(InstanceChange::Register(Box::new(request), checks, kept, Some(sent.into())))
 }
 
 /// Takes all of a service but its checks. Returns it with the ID that its client uses.
@@ -233,7 +234,7 @@ mod tests {
     fn registration(keys: &str) -> Result<(Register, Vec<ConsulCheck>), String> {
         let body = format!(r#"{{"Name": "web", "port": 80{keys}}}"#);
         match service(body.as_bytes(), KeptChecks::All, [10, 0, 0, 1].into())? {
-            InstanceChange::Register(request, checks, _) => Ok((*request, checks)),
+            InstanceChange::Register(request, checks, ..) => Ok((*request, checks)),
             other => panic!("{other:?}"),
         }
     }

@@ -175,7 +175,10 @@ pub(super) fn next(
         None => refuse(404, "no such endpoint in Villein's Consul API"),
     })?;
     let is_read = matches!(route, Route::Cluster(_) | Route::Local(_));
-    permit(if is_read { Need::Read } else { Need::Register }, request, peer, cx)?;
+    // Clients send no token there even if they have one, and learn only this agent's address.
+    if !matches!(route, Route::Local(Local::Leader | Local::Peers)) {
+        permit(if is_read { Need::Read } else { Need::Register }, request, peer, cx)?;
+    }
     check_method(is_read, request.method)?;
     params::check(request, parameters, cx)?;
     follow(route, request, body, (client, peer), from, cx)

@@ -34,12 +34,25 @@ fn kv_tokens(settings: &Settings) -> impl Iterator<Item = &Secret> {
     settings.dynamic.kv_tokens.iter().map(|entry| &entry.token)
 }
 
-/// The keys of the store that a client of the Consul API may use. Loopback and `catalog_socket` grant none.
+/// The keys of the store that a client of the Consul API may use.
 pub(crate) fn grant(request: &Request, peer: SocketAddr, settings: &Settings) -> Grant {
     match request.any_token() {
         _ if is_on_socket(peer) => Grant::all(),
         Some(token) if equal_in_constant_time(token, settings.rpc_auth.reveal()) => Grant::all(),
-        token => token.map(|token| Grant::of(token, settings)).unwrap_or_default(),
+        token => token
+            .map(|token| Grant::of(token, settings))
+            .unwrap_or_default()
+            .with(loopback_grant(request, peer, settings)),
+    }
+}
+
+/// No page in a local browser gets it, whatever its origin is.
+fn loopback_grant(request: &Request, peer: SocketAddr, settings: &Settings) -> Grant {
+    let is_program = !request.is_from_browser && request.origin.is_none();
+    if is_program && peer.ip().to_canonical().is_loopback() && check_origin(request, settings).is_ok() {
+        Grant::of_loopback(settings)
+    } else {
+        Grant::default()
     }
 }
 
@@ -50,6 +63,8 @@ pub(crate) fn account(request: &Request, peer: SocketAddr, settings: &Settings) 
         _ if is_on_socket(peer) => Account::Operator,
         Some(token) if is(&settings.rpc_auth, token) => Account::Operator,
         Some(token) if tokens(settings).any(|known| is(known, token)) => Account::of_token(token),
+        // They share the allowance of one token, and leave root its reserve.
+        _ if !loopback_grant(request, peer, settings).is_empty() => Account::of_token(b""),
         _ => Account::Anonymous,
     }
 }

@@ -31,6 +31,8 @@ pub(crate) struct Request {
     pub(crate) host: Option<String>,
     /// The web page that sends the request, if a browser does.
     pub(crate) origin: Option<String>,
+    /// Whether it has a header that browsers add and web pages cannot remove.
+    pub(crate) is_from_browser: bool,
     /// Token of the header `Authorization`.
     pub(crate) token: Option<Vec<u8>>,
     /// Value of the header `X-Consul-Token`.
@@ -84,6 +86,7 @@ impl Request {
             query,
             host: None,
             origin: None,
+            is_from_browser: false,
             token: None,
             consul_token: None,
             user_agent: String::new(),
@@ -102,6 +105,7 @@ impl Request {
                 "host" if request.host.is_some() => return Err(refuse(400, "duplicate Host header")),
                 "host" => request.host = Some(value()),
                 "origin" => request.origin = Some(value()),
+                "sec-fetch-site" => request.is_from_browser = true,
                 "authorization" => request.token = token(header.value),
                 "x-consul-token" => request.consul_token = Some(header.value.trim_ascii().to_vec()),
                 "user-agent" => request.user_agent = value().chars().take(HTTP_USER_AGENT).collect(),

@@ -4,6 +4,7 @@ use super::Entry;
 use crate::config::diagnostic::Diagnostic;
 use crate::config::raw::RawFile;
 use crate::config::raw::Record;
+use crate::io::ownership::Ownership;
 use crate::model::filter::Filter;
 use crate::render::hosts::is_host_name;
 use crate::render::selector::Choice;
@@ -37,6 +38,7 @@ pub struct FileRule {
     /// Command that reloads the service.
     pub(crate) reload: Option<Text>,
     pub(crate) source: Source,
+    pub(crate) ownership: Option<Ownership>,
     pub(crate) choice: Choice,
     pub(crate) at_least: usize,
     /// Whether a service without a healthy instance keeps its last ones.
@@ -46,11 +48,13 @@ pub struct FileRule {
 
 /// Origin of the form of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Source {
+pub(crate) enum Source {
     /// A known format.
     Format(Form),
     /// The template in this file, which is read when the agent starts and when it reads its configuration again.
     Template(PathBuf),
+    /// The value of this key, byte for byte.
+    Key(Text),
 }
 
 /// An error in an entry, with its key.
@@ -93,6 +97,7 @@ pub(crate) fn parse(spec: &RawFile) -> Result<FileRule, Diagnostic> {
         .map_err(|why| Diagnostic::fatal("mode", why))?;
     let given = |text: &Option<Text>| text.clone().filter(|text| !text.is_empty());
     let source = source(spec)?;
+    let [user, group] = [&spec.owner, &spec.group].map(|name| given(name).map(|name| name.to_string()));
     let keep_last = spec.keep_last == Some(true);
     reject_unused(spec, &[("keep_last", keep_last && matches!(source, Source::Format(_)))])?;
     let at_least = usize::try_from(spec.at_least.unwrap_or(1));
@@ -114,12 +119,20 @@ pub(crate) fn parse(spec: &RawFile) -> Result<FileRule, Diagnostic> {
             settle.map_err(|_| Diagnostic::fatal("settle", "must not be negative"))?,
         ),
         keep_last,
+        ownership: (user.is_some() || group.is_some()).then(|| Ownership {
+            user,
+            group,
+            mode: spec.mode.as_ref().map(|_| mode),
+        }),
         source,
         spec: spec.clone(),
     })
 }
 
 fn source(spec: &RawFile) -> Result<Source, Diagnostic> {
+    if let Some(key) = &spec.key {
+        return of_key(key, spec);
+    }
     let format = spec.format.as_ref().map(Text::to_string);
     let form = match (format.as_deref(), &spec.template) {
         (None, Some(template)) => {
@@ -132,7 +145,7 @@ fn source(spec: &RawFile) -> Result<Source, Diagnostic> {
         (None, None) => {
             return Err(Diagnostic::missing(
                 "format",
-                format!("is missing: use one of {}, or set 'template'", FORMATS.join(", ")),
+                format!("is missing: use one of {}, or set 'template' or 'key'", FORMATS.join(", ")),
             ));
         }
         (Some("prometheus"), None) if spec.service.is_some() && spec.port.is_none() => {
@@ -148,6 +161,31 @@ fn source(spec: &RawFile) -> Result<Source, Diagnostic> {
         ],
     )?;
     Ok(Source::Format(form))
+}
+
+fn of_key(key: &Text, spec: &RawFile) -> Result<Source, Diagnostic> {
+    let others = [
+        ("format", spec.format.is_some()),
+        ("template", spec.template.is_some()),
+        ("port", spec.port.is_some()),
+        ("domain", spec.domain.is_some()),
+        ("service", spec.service.is_some()),
+        ("name", spec.name.is_some()),
+        ("status", spec.status.is_some()),
+        ("tags", !spec.tags.is_empty()),
+        ("at_least", spec.at_least.is_some()),
+        ("keep_last", spec.keep_last == Some(true)),
+    ];
+    if let Some((other, _)) = others.into_iter().find(|(_, is_set)| *is_set) {
+        return Err(Diagnostic::fatal(
+            other,
+            "conflicts with 'key', whose value is the whole file: remove one of them",
+        ));
+    }
+    match key.strip_prefix(b"/").unwrap_or(key) {
+        [] => Err(Diagnostic::fatal("key", "must name a key of the store")),
+        key => Ok(Source::Key(key.into())),
+    }
 }
 
 /// The format with this name.
@@ -205,7 +243,7 @@ fn chosen(spec: &RawFile, source: &Source) -> MemberFilter {
     let status = match spec.status.as_deref() {
         None | Some(b"") => match source {
             Source::Format(form) => form.usual_status().into(),
-            Source::Template(_) => Form::Template(Template::default()).usual_status().into(),
+            Source::Template(_) | Source::Key(_) => Form::Template(Template::default()).usual_status().into(),
         },
         Some(status) if status == ANY.as_bytes() => Text::default(),
         Some(status) => status.into(),
@@ -297,6 +335,9 @@ mod tests {
             assert_eq!(found, key, "{why}");
             assert!(why.contains(told), "{why}");
         }
+        assert!(
+            parse(&RawFile { key: Some("a".into()), ..hosts() }).is_err_and(|error| error.key == "format")
+        );
         let keep_last = |spec| RawFile { keep_last: Some(true), ..spec };
         assert!(parse(&keep_last(template)).is_ok_and(|rule| rule.keep_last));
         assert!(parse(&keep_last(hosts())).is_err_and(|error| error.key == "keep_last"));

@@ -7,6 +7,7 @@ use villein_core::text::{Secret, Text};
 
 #[derive(Clone, Debug)]
 pub(crate) struct KvToken {
+    /// Empty for the clients on loopback.
     pub(crate) token: Secret,
     pub(crate) prefix: Text,
     pub(crate) writes: bool,
@@ -24,8 +25,14 @@ impl Entry for RawKvToken {
 
 pub(crate) fn parse(spec: &RawKvToken) -> Result<KvToken, Diagnostic> {
     let token = spec.token.clone().filter(|token| !token.is_empty());
-    let token =
-        token.ok_or_else(|| Diagnostic::missing("token", "must be set: 'villein keygen' makes one"))?;
+    let token = match (token, spec.loopback == Some(true)) {
+        (Some(token), false) => token,
+        (None, true) => Secret::default(),
+        (Some(_), true) => {
+            return Err(Diagnostic::fatal("loopback", "conflicts with 'token': write two entries"));
+        }
+        (None, false) => return Err(Diagnostic::missing("token", "must be set: 'villein keygen' makes one")),
+    };
     let prefix = match spec.prefix.as_deref().unwrap_or_default() {
         [] => {
             return Err(Diagnostic::missing(

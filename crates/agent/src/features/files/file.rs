@@ -2,7 +2,7 @@
 
 use super::loaded::{Loaded, mentions};
 use super::lookups::{Lack, Lookups};
-use super::report::{Blocker, FileReport, FileState, HoldReason, counted};
+use super::report::{Blocker, FileReport, FileState, HoldReason, summary};
 use super::round::{Change, End, fingerprint};
 use super::{Lost, departed};
 use crate::config::entry::file::{FileRule, Source};
@@ -40,7 +40,7 @@ pub(super) struct GeneratedFile {
     fault: Option<String>,
     /// What the last attempt to make the contents has lacked.
     lack: Option<Lack>,
-    /// Set if the template reads values of the store.
+    /// Set if it has values of the store.
     pub(super) lookups: Option<Lookups>,
     /// Warnings about the contents that were rendered last.
     warnings: BTreeSet<String>,
@@ -61,6 +61,7 @@ pub(super) struct GeneratedFile {
 
 impl GeneratedFile {
     pub(super) fn new(rule: FileRule, lost: Arc<Lost>) -> GeneratedFile {
+        let lookups = if let Source::Key(key) = &rule.source { Some(Lookups::of_key(key)) } else { None };
         GeneratedFile {
             rule,
             lost,
@@ -69,7 +70,7 @@ impl GeneratedFile {
             held_for: None,
             fault: None,
             lack: None,
-            lookups: None,
+            lookups,
             warnings: BTreeSet::new(),
             members: 0,
             distances: Distances::default(),
@@ -118,8 +119,10 @@ impl GeneratedFile {
     pub(super) fn make(&mut self, now: Option<&[u8]>, cx: &mut Cx<'_>) -> Result<Vec<u8>, String> {
         self.lack = None;
         self.report.warnings.clear();
+        self.report.invalid_keys.clear();
         let form = match (&self.rule.source, &self.template) {
             (Source::Format(form), _) => form.clone(),
+            (Source::Key(key), _) => return self.copy(&key.clone(), cx),
             (Source::Template(_), template) => Form::Template(template.clone().unwrap_or_default()),
         };
         let node = cx.node;
@@ -150,6 +153,7 @@ impl GeneratedFile {
             verdict.map_err(|_| "values are missing")?;
         }
         let mut contents = contents?;
+        self.report.invalid_keys = extras.invalid_keys();
         if matches!(form, Form::Prometheus { .. }) && cx.clock.now < self.lost.until {
             let mut lost = self.lost.names.clone();
             let back = cx.node.members().filter(|member| member.status != Status::Failed);
@@ -172,6 +176,15 @@ impl GeneratedFile {
             self.loaded.on_made(hosts.map(|host| host.member.name.clone()).collect());
         }
         Ok(contents.bytes)
+    }
+
+    fn copy(&mut self, key: &[u8], cx: &Cx<'_>) -> Result<Vec<u8>, String> {
+        let value = self.lookups.as_ref().expect("a file with a key looks it up").only_value();
+        (self.lack, self.made_of) = (value.err(), cx.changes());
+        let value = value.map_err(|_| "its value is missing")?;
+        value
+            .map(|bytes| bytes.to_vec())
+            .ok_or_else(|| format!("the key '{}' does not exist", escape::line(key)))
     }
 
     /// Renders the chosen hosts, and those that `keep_last` adds to them.
@@ -236,7 +249,7 @@ impl GeneratedFile {
         let Some(now) = now else { return true };
         match &self.rule.source {
             Source::Format(Form::Hosts { .. }) => !hosts::has_block(now),
-            Source::Format(_) => false,
+            Source::Format(_) | Source::Key(_) => false,
             Source::Template(_) => {
                 let shows_distances =
                     self.template.as_ref().is_some_and(|template| template.text.contains("rtt_ms"));
@@ -257,11 +270,14 @@ impl GeneratedFile {
                 (more > 0).then(|| format!("{name}: {more} more warnings; 'villein render' shows them all"));
             warnings.into_iter().take(LEFT_OUT_NAMED).cloned().chain(rest).collect::<Vec<_>>()
         };
-        for text in some(all.iter().filter(|text| !self.warnings.contains(*text)).collect()) {
+        let invalid = self.report.invalid_keys.values();
+        let skipped: Vec<_> =
+            invalid.map(|why| format!("{name} skips a value: {}", escape::line(why.as_bytes()))).collect();
+        for text in some(all.iter().chain(&skipped).filter(|text| !self.warnings.contains(*text)).collect()) {
             cx.log(Level::Warn, "agent", &format!("file {text}"));
         }
         self.report.warnings = some(all.iter().collect());
-        self.warnings = all.into_iter().collect();
+        self.warnings = all.into_iter().chain(skipped).collect();
     }
 
     /// Leaves the file as it is, and logs why, once.
@@ -284,7 +300,8 @@ impl GeneratedFile {
 
     /// Tells what has become of the file. After a failure it is tried again after a pause.
     pub(super) fn end(&mut self, end: End, pause: Duration, cx: &mut Cx<'_>) {
-        let (name, members) = (self.shown(), counted(self.members));
+        let (name, members) =
+            (self.shown(), (!matches!(self.rule.source, Source::Key(_))).then_some(self.members));
         if let Some(kept) = &end.kept {
             let kept = escape::line(kept.as_os_str().as_encoded_bytes());
             cx.log(
@@ -298,11 +315,11 @@ impl GeneratedFile {
             Ok(change) => {
                 (self.held_for, self.fault, self.right_for) = (None, None, Some(self.made_of));
                 if change == Change::Written {
-                    cx.log(Level::Info, "agent", &format!("file {name} written with {members}"));
+                    cx.log(Level::Info, "agent", &format!("file {name} written with {}", summary(members)));
                     self.written = Some(cx.clock);
                 }
                 self.report.failure = None;
-                self.report.state = Some(FileState::Current { members: self.members, written: self.written });
+                self.report.state = Some(FileState::Current { members, written: self.written });
             }
             Err(_) if self.lack.is_some() => {
                 if let Some(Lack::Lasting(reason)) = self.lack {

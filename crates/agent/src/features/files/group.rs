@@ -302,7 +302,12 @@ impl Group {
             Step::Run(line) => Awaited::Command(Command::start(ChildOwner::Files, &line, FILE_COMMAND, cx)),
             Step::File(path, op) => {
                 let id = cx.ids.new_file(FileOwner::Files);
-                cx.out.file(id, path, op);
+                let shared = running.round.shared_file();
+                let file = self.files.iter().find(|file| Some(&*file.rule.plan.path) == shared);
+                match file.and_then(|file| file.rule.ownership.clone()) {
+                    Some(ownership) => cx.out.file_as(id, path, op, ownership),
+                    None => cx.out.file(id, path, op),
+                }
                 Awaited::File(id)
             }
         };

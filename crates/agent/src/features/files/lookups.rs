@@ -1,4 +1,4 @@
-//! The values of the store that one template reads.
+//! The values of the store that one file reads.
 //!
 //! Invariant: a key that cannot be read counts as missing only if the same template has had all its values before. So a file
 //! follows a new host without the store, but a new host never replaces its file by one of defaults.
@@ -10,6 +10,7 @@ use crate::render::template::Template;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::internal::store::kv::{Outcome, Scope};
+use villein_core::text::Text;
 use xxhash_rust::xxh64::xxh64;
 
 /// Why contents cannot be made, although nothing has failed.
@@ -38,6 +39,19 @@ impl Lookups {
             was_complete: false,
             scopes: BTreeMap::new(),
             has_news: true,
+        }
+    }
+
+    /// For a file that is the value of one key.
+    pub(super) fn of_key(key: &Text) -> Lookups {
+        Lookups { scopes: [(Scope::Key(key.clone()), None)].into(), ..Lookups::new(&Template::default()) }
+    }
+
+    /// That value, if the key exists.
+    pub(super) fn only_value(&self) -> Result<Option<&Text>, Lack> {
+        match self.scopes.values().flatten().next().ok_or(Lack::Brief)? {
+            Ok(found) => Ok(found.entries().next().map(|(_, entry)| &entry.value)),
+            Err(error) => Err(Lack::Lasting(HoldReason::NoValues(*error))),
         }
     }
 

@@ -18,7 +18,7 @@ pub(crate) mod round;
 mod schedule;
 pub(crate) mod values;
 
-pub(crate) use self::report::{Blocker, FileReport, FileState, HoldReason, Report, Wait, counted};
+pub(crate) use self::report::{Blocker, FileReport, FileState, HoldReason, Report, Wait, summary};
 
 use self::file::GeneratedFile;
 use self::groups::Groups;

@@ -6,8 +6,8 @@ use crate::config::entry::file::Source;
 use crate::io::Clock;
 use crate::model::contact::StaleReason;
 use crate::model::service::Services;
+use std::collections::BTreeMap;
 use std::fmt;
-use std::path::Path;
 use villein_core::internal::store::kv;
 use villein_core::member::Member;
 use villein_core::time::Instant;
@@ -29,6 +29,8 @@ pub(crate) struct FileReport {
     pub(crate) kept: Vec<(String, usize)>,
     /// Whether it treats keys as missing that could not be read.
     pub(crate) lacks_values: bool,
+    /// The keys whose values it lacks because they are invalid, each with the reason.
+    pub(crate) invalid_keys: BTreeMap<String, String>,
 }
 
 /// Outcome of an attempt to write a file.
@@ -36,7 +38,8 @@ pub(crate) struct FileReport {
 pub(crate) enum FileState {
     /// It is up to date. `written` is when this agent last changed it.
     Current {
-        members: usize,
+        /// `None` for the value of a key.
+        members: Option<usize>,
         written: Option<Clock>,
     },
     Held(HoldReason),
@@ -106,10 +109,10 @@ impl<'a> Report<'a> {
             .flat_map(|group| group.files.iter().filter_map(|file| Some((file.shown(), group.wait()?))))
     }
 
-    /// The template of the file at this path, if it reads keys. Its errors are hidden then.
-    pub(crate) fn template_with_keys(self, path: &str) -> Option<&'a Path> {
+    /// The source of the file at this path, if it reads keys. Its errors are hidden then.
+    pub(crate) fn source_with_keys(self, path: &str) -> Option<&'a Source> {
         let file = self.0.groups.files().find(|file| file.lookups.is_some() && file.shown() == path)?;
-        if let Source::Template(template) = &file.rule.source { Some(template) } else { None }
+        Some(&file.rule.source)
     }
 
     /// The files that have cached values, each with the oldest failure to refresh one.
@@ -155,7 +158,12 @@ impl fmt::Display for HoldReason {
     }
 }
 
+/// What a file has in it.
+pub(crate) fn summary(members: Option<usize>) -> String {
+    members.map_or_else(|| "1 key".to_owned(), counted)
+}
+
 /// `1 member`, `2 members`.
-pub(crate) fn counted(members: usize) -> String {
+fn counted(members: usize) -> String {
     if members == 1 { "1 member".to_owned() } else { format!("{members} members") }
 }

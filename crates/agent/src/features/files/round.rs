@@ -189,6 +189,12 @@ impl Round {
         self.files[self.at].plan.mode = mode;
     }
 
+    /// The file that the present wish is about, unless that concerns one of its backups, which only the agent reads.
+    pub(super) fn shared_file(&self) -> Option<&Path> {
+        let is_shared = matches!(self.stage, Stage::Look | Stage::Draft | Stage::Replace | Stage::PutBack);
+        is_shared.then(|| &*self.files[self.at].plan.path)
+    }
+
     /// The paths of all its files.
     pub(super) fn paths(&self) -> impl Iterator<Item = &PathBuf> {
         self.files.iter().map(|part| &part.plan.path)

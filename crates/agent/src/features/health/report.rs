@@ -142,7 +142,13 @@ impl<'a> Report<'a> {
 
     /// The checks of all instances, and those of the host that clients have registered.
     pub(crate) fn check_states(self) -> impl Iterator<Item = CheckState> {
-        self.0.checks.registered().filter_map(|check| check.state(None)).chain(self.0.services.check_states())
+        let drain = self.0.drain.as_ref().and_then(|saved| CheckState::of_drain(None, &saved.reason));
+        self.0
+            .checks
+            .registered()
+            .filter_map(|check| check.state(None))
+            .chain(drain)
+            .chain(self.0.services.check_states())
     }
 
     /// Whether the host is out of service on purpose, so that its services may well be stopped.

@@ -124,9 +124,14 @@ impl Services {
     }
 
     pub(super) fn check_states(&self) -> impl Iterator<Item = CheckState> {
-        self.all
-            .iter()
-            .flat_map(|local| local.checks.iter().filter_map(|check| check.state(Some(&local.rule.endpoint))))
+        let explained: Vec<_> =
+            self.drains.iter().filter(|(_, saved)| saved.reason.text().is_some()).collect();
+        self.all.iter().flat_map(move |local| {
+            let instance = Some(&local.rule.endpoint);
+            let drain = explained.iter().find(|(target, _)| covers(target, &local.rule));
+            let drain = drain.and_then(|(_, saved)| CheckState::of_drain(instance, &saved.reason));
+            local.checks.iter().filter_map(move |check| check.state(instance)).chain(drain)
+        })
     }
 
     /// The instances that are not drained, each with its worst check.

@@ -24,7 +24,7 @@ use self::retired::Retired;
 use self::saved::{Deadlines, Saved};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
-use crate::cx::request::{InstanceChange, RegisterError, RequestId, Response};
+use crate::cx::request::{AsSent, InstanceChange, RegisterError, RequestId, Response};
 use crate::cx::state_file::{Outcome, StateFile, Version};
 use crate::io::{FileContents, FileId};
 use crate::limits::{
@@ -122,6 +122,10 @@ pub(crate) struct Report<'a> {
 }
 
 impl<'a> Report<'a> {
+    pub(crate) fn as_sent(self, id: &str) -> Option<&'a AsSent> {
+        self.feature.registrations.get(id)?.sent.as_ref()
+    }
+
     /// The output of the last heartbeat of each TTL check, by its ID.
     pub(crate) fn outputs(self) -> BTreeMap<&'a str, &'a str> {
         self.feature.checks().filter_map(|check| Some((&*check.spec.id, check.output.as_deref()?))).collect()
@@ -151,9 +155,12 @@ impl Instances {
                 }
             }
             Input::HostShutsDown => {
+                // A file that has not been read yet may have registrations to keep.
+                let is_known = self.is_read() || !cx.settings.dynamic.keeps_registrations;
                 self.phase = Phase::Ended;
-                if StateFile::Instances.exists(cx) {
-                    let rest = self.saved(cx).after_reboot().encode("");
+                if is_known && StateFile::Instances.exists(cx) {
+                    let rest =
+                        self.saved(cx).after_reboot(cx.settings.dynamic.keeps_registrations).encode("");
                     StateFile::Instances.write(rest, cx);
                 }
             }
@@ -215,10 +222,13 @@ impl Instances {
         {
             cx.emit(Effect::WithdrawInstances);
         }
-        let saved = file.and_then(|file| Saved::decode(file, &cx.settings.process_env.boot));
+        let saved = file.and_then(|file| {
+            Saved::decode(file, &cx.settings.process_env.boot, cx.settings.dynamic.keeps_registrations)
+        });
         self.phase = Phase::Discovering { until: cx.clock.now + DOCKER_START, has_saved: saved.is_some() };
         let Saved {
             registrations,
+            mut sent,
             retired,
             resolved,
             host_checks,
@@ -232,6 +242,7 @@ impl Instances {
             if let Ok(mut one) = Registration::parse(request, Origin::Accepted, cx)
                 && checks.into_iter().try_for_each(|check| one.add(check, Origin::Accepted, cx)).is_ok()
             {
+                one.sent = sent.remove(&one.endpoint().id);
                 self.registrations.insert(one.endpoint().id.clone(), one);
             }
         }
@@ -432,6 +443,11 @@ impl Instances {
                 .collect(),
             host_checks: specs(&self.host_checks),
             dropped: Vec::new(),
+            sent: self
+                .registrations
+                .iter()
+                .filter_map(|(id, one)| Some((id.clone(), one.sent.clone()?)))
+                .collect(),
             retired: self.retired.all.clone(),
             resolved: self.docker.resolved.clone(),
             containers: self.docker.saved(),

@@ -6,6 +6,7 @@ use crate::config::entry::check::Method;
 use crate::config::entry::registration;
 use crate::config::entry::service::{ServiceRule, Source};
 use crate::cx::Cx;
+use crate::cx::request::AsSent;
 use crate::model::service::consul_check::{CHECK_ID_TAG, ConsulCheck, ID_TAG};
 use crate::model::service::endpoint::Endpoint;
 use villein_core::text::Text;
@@ -15,6 +16,8 @@ use villein_rpc::internal::Register;
 #[derive(Clone, Debug)]
 pub(super) struct Registration {
     pub(super) request: Register,
+    /// Set if it has come through the Consul API.
+    pub(super) sent: Option<AsSent>,
     /// What the request alone amounts to.
     base: ServiceRule,
     pub(super) checks: Vec<TimedCheck>,
@@ -34,6 +37,7 @@ impl Registration {
         }
         Ok(Registration {
             request,
+            sent: None,
             base,
             checks: Vec::new(),
             expires: ttl.map(|ttl| Countdown::new(ttl, cx.uptime())),
@@ -75,6 +79,7 @@ impl Registration {
     /// Whether both would be stored alike.
     pub(super) fn is_like(&self, other: &Registration) -> bool {
         self.request == other.request
+            && self.sent == other.sent
             && self.checks.iter().map(|one| &one.spec).eq(other.checks.iter().map(|one| &one.spec))
     }
 

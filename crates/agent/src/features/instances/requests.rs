@@ -28,8 +28,9 @@ type Outcome = Result<(), Refusal>;
 impl Instances {
     pub(super) fn apply(&mut self, change: InstanceChange, cx: &mut Cx<'_>) -> Outcome {
         match change {
-            InstanceChange::Register(request, checks, kept) => {
-                let new = self.successor(*request, checks, kept, cx).map_err(invalid)?;
+            InstanceChange::Register(request, checks, kept, sent) => {
+                let mut new = self.successor(*request, checks, kept, cx).map_err(invalid)?;
+                new.sent = sent.map(|sent| *sent);
                 self.put(new, cx)
             }
             InstanceChange::Deregister(id) => self.deregister(&id, cx),

@@ -1,4 +1,4 @@
-//! `SNAPSHOT.instances`: the registrations and containers of this host, for the next agent in the same boot.
+//! `SNAPSHOT.instances`: the registrations and containers of this host, for the next agent.
 //!
 //! The file is a [`File`] as JSON. Unknown keys are ignored.
 
@@ -7,6 +7,7 @@ use super::release_0_4::{self, Terms};
 use super::retired::Declarations;
 use crate::config::entry::registration::REGISTERED_CHECK;
 use crate::config::entry::registration_json::{from_json, to_json};
+use crate::cx::request::AsSent;
 use crate::model::service::consul_check::ConsulCheck;
 use crate::model::service::endpoint::{label, native_id};
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,8 @@ const FORMAT: u32 = 1;
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Saved {
     pub(super) registrations: Vec<(Register, Vec<ConsulCheck>)>,
+    /// By the ID of their registration.
+    pub(super) sent: BTreeMap<String, AsSent>,
     pub(super) host_checks: Vec<ConsulCheck>,
     /// The labels of what a reboot has dropped.
     pub(super) dropped: Vec<String>,
@@ -76,6 +79,8 @@ struct File {
     resolved: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_left: bool,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    sent: BTreeMap<String, AsSent>,
 }
 
 impl Saved {
@@ -101,6 +106,7 @@ impl Saved {
             deadlines: self.deadlines,
             has_left: self.has_left,
             terms,
+            sent: self.sent,
             checked,
             host_checks: self.host_checks,
             retired: self.retired,
@@ -110,15 +116,24 @@ impl Saved {
         serde_json::to_vec(&file).expect("keys are strings")
     }
 
-    /// What is left of it in the next boot.
-    pub(super) fn after_reboot(mut self) -> Saved {
-        self.dropped.extend(
-            self.registrations.iter().map(|(request, _)| label(&request.name.to_string(), &id(request))),
-        );
-        self.dropped.extend(
-            self.host_checks.iter().map(|check| format!("{REGISTERED_CHECK}{}", native_id(&check.id))),
-        );
-        Saved { images: self.images, dropped: self.dropped, ..Saved::default() }
+    /// What is left of it in the next boot. A registration with a TTL of its own belongs to a process, which has ended.
+    pub(super) fn after_reboot(self, keeps_registrations: bool) -> Saved {
+        let Saved { mut registrations, mut host_checks, mut dropped, mut sent, images, .. } = self;
+        for (request, _) in
+            registrations.extract_if(.., |(one, _)| !keeps_registrations || !one.ttl.is_empty())
+        {
+            dropped.push(label(&request.name.to_string(), &id(&request)));
+            sent.remove(&id(&request));
+        }
+        if !keeps_registrations {
+            dropped.extend(
+                host_checks.drain(..).map(|check| format!("{REGISTERED_CHECK}{}", native_id(&check.id))),
+            );
+        }
+        for check in registrations.iter_mut().flat_map(|(_, checks)| checks).chain(&mut host_checks) {
+            check.status = None;
+        }
+        Saved { registrations, sent, host_checks, dropped, images, ..Saved::default() }
     }
 
     /// Whether the file proves that the host has booted since it was written.
@@ -126,8 +141,8 @@ impl Saved {
         serde_json::from_slice::<File>(bytes).is_ok_and(|file| file.boot != boot)
     }
 
-    /// `None` if the file is damaged. One from another boot has no instances.
-    pub(super) fn decode(bytes: &[u8], boot: &str) -> Option<Saved> {
+    /// `None` if the file is damaged.
+    pub(super) fn decode(bytes: &[u8], boot: &str, keeps_registrations: bool) -> Option<Saved> {
         let file = serde_json::from_slice::<File>(bytes).ok().filter(|file| file.format == FORMAT)?;
         let plain = file.registrations.iter().filter_map(|value| from_json(value).ok()).map(|request| {
             let terms = file.terms.get(&request.id.to_string()).cloned().unwrap_or_default();
@@ -140,6 +155,7 @@ impl Saved {
             registrations: by_id.into_values().collect(),
             host_checks: file.host_checks,
             dropped: file.dropped,
+            sent: file.sent,
             retired: file.retired,
             resolved: file.resolved,
             containers: file.containers,
@@ -147,7 +163,7 @@ impl Saved {
             deadlines: file.deadlines,
             has_left: file.has_left,
         };
-        Some(if file.boot == boot { saved } else { saved.after_reboot() })
+        Some(if file.boot == boot { saved } else { saved.after_reboot(keeps_registrations) })
     }
 }
 

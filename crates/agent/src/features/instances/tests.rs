@@ -87,7 +87,10 @@ impl Host {
         let mut host = Host::start_at(Some(Duration::from_secs(100)), "{}", "1", None);
         let check = ConsulCheck::new("b".to_owned(), Kind::Ttl(Duration::from_secs(20)));
         let request = Register { name: "b".into(), id: "b".into(), port: 81, ..Register::default() };
-        assert_eq!(host.ask(InstanceChange::Register(request.into(), vec![check], KeptChecks::All)), Ok(()));
+        assert_eq!(
+            host.ask(InstanceChange::Register(request.into(), vec![check], KeptChecks::All, None)),
+            Ok(())
+        );
         host.renew();
         host
     }
@@ -144,11 +147,25 @@ impl Host {
     ) -> Result<(), RegisterError> {
         let mut request = Register { name: "web".into(), id: id.into(), port, ..Register::default() };
         change(&mut request);
-        self.ask(InstanceChange::Register(request.into(), Vec::new(), KeptChecks::Added))
+        self.ask(InstanceChange::Register(request.into(), Vec::new(), KeptChecks::Added, None))
     }
 
     fn ids(&self) -> String {
         self.discovered.iter().flatten().map(|rule| &*rule.endpoint.id).collect::<Vec<_>>().join(" ")
+    }
+}
+
+#[test]
+fn kept_registration_must_pass_again_after_a_boot() {
+    const KEEP: &str = r#"{"keep_registrations": true}"#;
+    for shuts_down in [false, true] {
+        let mut host = Host::start(KEEP, "1", Host::with_ttls().file);
+        if shuts_down {
+            host.give(Input::HostShutsDown);
+        }
+        let booted = Host::start(KEEP, "2", host.file);
+        assert_eq!((&*booted.ids(), booted.feature.report().dropped), ("b", &["web:a".to_owned()][..]));
+        assert_eq!(booted.lifetimes(), [0, 0]);
     }
 }
 

@@ -9,7 +9,7 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{KvAnswer, KvAsk, KvClient, RequestId};
 use crate::io::Conn;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::internal::earliest;
 use villein_core::internal::store::Input;
@@ -25,6 +25,8 @@ pub(super) struct Clients {
     pending: BTreeMap<u64, Pending>,
     /// The reads that wait for a store to exist, by their ends.
     deferred: BTreeMap<(Instant, u64), Read>,
+    /// The ends of the blocking reads that never reach the store.
+    hidden: BTreeSet<(Instant, u64)>,
     allowances: Allowances,
     reserve: Reserve,
 }
@@ -63,7 +65,11 @@ impl Clients {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        earliest([self.deferred_deadline(), self.reserve.deadline()])
+        earliest([
+            self.deferred_deadline(),
+            self.hidden.first().map(|(until, _)| *until),
+            self.reserve.deadline(),
+        ])
     }
 
     fn deferred_deadline(&self) -> Option<Instant> {
@@ -74,7 +80,7 @@ impl Clients {
 impl Store {
     pub(super) fn ask(&mut self, client: KvClient, ask: Option<KvAsk>, cx: &mut Cx<'_>) {
         self.cancel(&client, cx);
-        let Some(KvAsk { request, account, author }) = ask else { return };
+        let Some(KvAsk { request, account, author, is_hidden }) = ask else { return };
         let is_read = matches!(request, Request::Read(..));
         let charge = if is_read && cx.buffers.is_full(account) {
             Err(Limit::Unread)
@@ -100,6 +106,13 @@ impl Store {
             _ => Usage::default(),
         };
         match request {
+            Request::Read(_, block) if is_hidden => {
+                self.clients.pending.insert(number, pending);
+                match block {
+                    Some(Block { wait, .. }) => _ = self.clients.hidden.insert((cx.clock.now + wait, number)),
+                    None => self.clients.finish(number, Ok(nothing()), cx),
+                }
+            }
             Request::Write(change) if most != Usage::default() => {
                 pending.unsent = Some(change);
                 self.clients.pending.insert(number, pending);
@@ -122,6 +135,7 @@ impl Store {
         if pending.charge.watch.is_some() {
             self.clients.finish(number, Err(Error::Unreachable), cx);
             self.clients.deferred.retain(|(_, other), _| *other != number);
+            self.clients.hidden.retain(|(_, other)| *other != number);
             self.drive(Input::Cancel(number), cx);
         }
     }
@@ -170,7 +184,7 @@ impl Store {
                 if let Some(Block { index: 1.., wait }) = block {
                     self.clients.deferred.insert((cx.clock.now + wait, number), read);
                 } else {
-                    self.clients.finish(number, Ok(Arc::new(Found { index: 1, ..Found::default() })), cx);
+                    self.clients.finish(number, Ok(nothing()), cx);
                 }
             }
             request => self.drive(Input::Request(number, request), cx),
@@ -178,6 +192,11 @@ impl Store {
     }
 
     pub(super) fn resume_reads(&mut self, cx: &mut Cx<'_>) {
+        while let Some(due) = self.clients.hidden.first().copied().filter(|(until, _)| *until <= cx.clock.now)
+        {
+            self.clients.hidden.remove(&due);
+            self.clients.finish(due.1, Ok(nothing()), cx);
+        }
         while self
             .clients
             .deferred_deadline()
@@ -205,4 +224,8 @@ impl Store {
             self.cancel(&client, cx);
         }
     }
+}
+
+fn nothing() -> Arc<Found> {
+    Arc::new(Found { index: 1, ..Found::default() })
 }

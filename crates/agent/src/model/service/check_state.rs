@@ -1,5 +1,7 @@
 //! The state of one check. Only its own host knows it; other hosts get the verdict of the whole instance.
 
+use super::endpoint::Endpoint;
+use crate::model::drain::DrainReason;
 use serde::Serialize;
 
 /// The statuses of Consul, from best to worst.
@@ -61,6 +63,18 @@ impl CheckIdentity {
 }
 
 impl CheckState {
+    /// The kind of the check by which Consul shows a drain.
+    pub(crate) const MAINTENANCE: &'static str = "maintenance";
+
+    /// That check for an instance or for the host, if its drain has a reason.
+    pub(crate) fn of_drain(instance: Option<&Endpoint>, reason: &DrainReason) -> Option<CheckState> {
+        let identity = CheckIdentity { notes: reason.text()?.to_owned(), ..CheckIdentity::default() };
+        let (service, instance) =
+            instance.map(|one| (one.service.name.clone(), one.id.clone())).unwrap_or_default();
+        let (kind, status) = (CheckState::MAINTENANCE, Status::Critical);
+        Some(CheckState { service, instance, identity, kind, status, output: String::new() })
+    }
+
     /// The output of a critical check that has no reason yet.
     pub(crate) const PENDING: &str = "the check has not passed yet";
 

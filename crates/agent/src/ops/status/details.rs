@@ -1,7 +1,7 @@
 //! One line about each check, service, file and duty of this host, for `info` and for `status NODE`.
 
 use crate::features::duties::LeaseState;
-use crate::features::files::{FileState, counted};
+use crate::features::files::{FileState, summary};
 use crate::features::health::{CheckOutcome, CheckResult};
 use crate::model::leaders::lease_text;
 use crate::ops::View;
@@ -47,9 +47,9 @@ fn of_check((name, CheckResult { at, outcome }): (&str, &CheckResult)) -> (Strin
 
 pub(crate) fn files(view: View<'_>) -> Lines {
     let line = |state: &FileState| match state {
-        FileState::Current { members, written: None } => format!("{}, up to date", counted(*members)),
+        FileState::Current { members, written: None } => format!("{}, up to date", summary(*members)),
         FileState::Current { members, written: Some(at) } => {
-            format!("{}, written {}", counted(*members), time_text(*at))
+            format!("{}, written {}", summary(*members), time_text(*at))
         }
         FileState::Held(reason) => format!("{HELD}: {reason}"),
         FileState::Failed { at, why } => format!("{NOT_WRITTEN} {}: {why}", time_text(*at)),

@@ -1,6 +1,7 @@
 //! The problems of this host's generated files.
 
 use super::local::lasting;
+use crate::config::entry::file::Source;
 use crate::features::files::{FileReport, FileState, HoldReason, Wait};
 use crate::limits::{STEP_OVERDUE, VALUE_OUTAGE};
 use crate::model::contact::StaleReason;
@@ -8,6 +9,7 @@ use crate::model::kv::describe;
 use crate::model::problem::{Problem, Severity, kind, listed};
 use crate::model::remedy::{self, Remedy, argument};
 use crate::ops::View;
+use crate::text::escape;
 use std::collections::BTreeMap;
 use villein_core::internal::store::{Link, kv};
 use villein_core::text::Text;
@@ -27,7 +29,8 @@ pub(super) fn problems(view: View<'_>, now: Instant) -> impl Iterator<Item = Pro
                 let problem = warning("not following its keys", remedy::unreadable_keys());
                 Some(problem.because(&describe(*error)).aged(lasting(*since, now)))
             })
-            .or_else(|| of_kept(file));
+            .or_else(|| of_kept(file))
+            .or_else(|| of_invalid_keys(file));
         Some(problem?.of(path))
     })
 }
@@ -49,9 +52,12 @@ fn of_failure(path: &str, file: &FileReport, view: View<'_>, now: Instant) -> Op
             warning("not writable", remedy::unwritable_file(argument(path.as_bytes()))).because(why),
         );
     };
-    let remedy = match view.features.files.report().template_with_keys(path) {
-        Some(template) => remedy::failing_file_with_keys(argument(template.as_os_str().as_encoded_bytes())),
-        None => remedy::failing_file(),
+    let remedy = match view.features.files.report().source_with_keys(path) {
+        Some(Source::Key(key)) => remedy::failing_copy(argument(key)),
+        Some(Source::Template(template)) => {
+            remedy::failing_file_with_keys(argument(template.as_os_str().as_encoded_bytes()))
+        }
+        _ => remedy::failing_file(),
     };
     let problem = Problem::new(Severity::Critical, kind::FILE, "failing to update", remedy);
     Some(problem.because(why).aged(lasting(*since, now)))
@@ -87,6 +93,14 @@ fn of_wait(wait: Wait) -> Problem {
             warning("has been waiting for its check or reload command", remedy::slow_file_command())
         }
     }
+}
+
+fn of_invalid_keys(file: &FileReport) -> Option<Problem> {
+    let remedy = remedy::invalid_value(argument(file.invalid_keys.keys().next()?.as_bytes()));
+    let all: Vec<&str> = file.invalid_keys.values().map(String::as_str).collect();
+    let what =
+        if all.len() == 1 { "skips a value".to_owned() } else { format!("skips {} values", all.len()) };
+    Some(warning(&what, remedy).because(&escape::line(all.join("; ").as_bytes())))
 }
 
 fn of_kept(file: &FileReport) -> Option<Problem> {

@@ -16,6 +16,9 @@ use villein_template::{Cause, Fault, Value};
 const PARSERS: [&str; 7] =
     ["from_json", "b64decode", "regex_search", "regex_findall", "ipaddr", "version(", "split"];
 
+/// The same for the strict filters, which may warn instead.
+const STRICT: [&str; 4] = ["as_address", "as_network", "as_integer", "as_number"];
+
 /// Checks a template. `Err` is an error that prevents rendering.
 pub fn rehearse(template: &Template) -> Result<(), String> {
     review(template).map(drop)
@@ -37,6 +40,8 @@ pub fn review(template: &Template) -> Result<Vec<String>, String> {
     let lookups = Arc::new(Values::default());
     let scope = Scope { me, unknown: both, functions: lookups.functions(), ..Scope::default() };
     match compiled.fill(&values(members, &scope), TEMPLATE_STEPS) {
+        Ok(_) | Err(Fault { cause: Cause::Value, .. })
+            if STRICT.iter().any(|name| template.text.contains(name)) => {}
         Ok(filled) => remarks.extend(filled.remarks.iter().map(|text| template.warning(text))),
         Err(fault) => match fault.cause {
             // The real values may have any form.

@@ -258,8 +258,7 @@ pub(super) fn render_with(
         .partition(|((_, host), _)| host.has_control_characters() || host.ip().is_none());
     let (kept, all): (Vec<_>, Vec<Seen<'_>>) =
         kept.into_iter().map(|(entry, value)| (entry, (entry.0, value))).unzip();
-    let (filled, failed) = hide_values(blame::fill(&mut compiled, &all, &scope), extras)
-        .map_err(|fault| template.describe(&fault))?;
+    let (filled, failed) = fill(template, &mut compiled, &all, (&scope, extras))?;
     let mut lengths = BTreeMap::<List<'_>, usize>::new();
     for (list, _) in &all {
         *lengths.entry(*list).or_default() += 1;
@@ -291,10 +290,28 @@ pub(super) fn render_with(
     })
 }
 
+fn fill(
+    template: &Template,
+    compiled: &mut villein_template::Template,
+    hosts: &[Seen<'_>],
+    (scope, extras): (&Scope<'_>, &Extras),
+) -> Result<blame::Outcome, String> {
+    let outcome = hide_values(blame::fill(compiled, hosts, scope), extras)
+        .map_err(|fault| template.describe(&fault))?;
+    extras.values.as_deref().and_then(Values::garbled).map_or(Ok(outcome), |key| {
+        Err(template.warning(&format!(
+            "the key '{key}' is not UTF-8: for a binary file, set \"key\" instead of \"template\""
+        )))
+    })
+}
+
 /// Removes the messages that may quote a value, in whatever form a filter has given it.
 fn hide_values(mut result: Result<blame::Outcome, Fault>, extras: &Extras) -> Result<blame::Outcome, Fault> {
+    let invalid = extras.invalid_keys();
     let hide = |fault: &mut Fault| {
-        if !matches!(fault.cause, Cause::Undefined | Cause::Steps) {
+        if let Some(why) = invalid.values().find(|why| fault.why.ends_with(*why)) {
+            fault.why = format!("fails: {why}");
+        } else if !matches!(fault.cause, Cause::Undefined | Cause::Steps) {
             "fails; the reason is hidden, because it may quote a value: see 'villein doctor'"
                 .clone_into(&mut fault.why);
         }

@@ -123,6 +123,7 @@ impl Environment for Script {
             } => machine.on_client((conn, number), op).map(|event| Input::Conn { conn, event }.into()),
             Action::Conn { .. }
             | Action::File { .. }
+            | Action::FileAs { .. }
             | Action::Store(_)
             | Action::Keep(_)
             | Action::StartReplica(_)

@@ -7,7 +7,7 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
 use serde_json::ser::{PrettyFormatter, Serializer};
-use villein_agent::internal::model::kv::describe;
+use villein_agent::internal::model::kv::{describe, from_base64};
 use villein_agent::internal::text::{encoding, escape};
 use villein_core::internal::store::kv::{Change, Entry, Op, Verb, limits};
 use villein_core::text::Text;
@@ -31,7 +31,7 @@ struct Record {
     key: String,
     #[serde(alias = "Flags", default)]
     flags: u64,
-    #[serde(alias = "Value", deserialize_with = "Option::deserialize")]
+    #[serde(alias = "Value")]
     value: Option<String>,
 }
 
@@ -122,9 +122,8 @@ fn parse(file: &[u8]) -> Result<Vec<KvOp>, String> {
     })?;
     let op = |Record { key, flags, value }| {
         let about = |why: String| format!("key '{:.100}': {why}", escape::line(key.as_bytes()));
-        let value = BASE64_STANDARD
-            .decode(value.unwrap_or_default())
-            .map_err(|_| about("the value is not base64".to_owned()))?;
+        let value = from_base64(value.unwrap_or_default())
+            .ok_or_else(|| about("the value is not base64".to_owned()))?;
         let op = Op { verb: Verb::Set, key: key.as_str().into(), value: value[..].into(), flags };
         Change::Transaction(vec![op]).check().map_err(|error| about(describe(error)))?;
         Ok(KvOp { verb: "set".into(), key: key.into(), value, flags, index: 0 })
@@ -161,11 +160,18 @@ mod tests {
     }
 
     #[test]
+    fn wrapped_and_missing_values_are_accepted() {
+        let ops =
+            parse(br#"[{"key": "a", "value": "YWJj\r\nZA==\n"}, {"key": "b/"}]"#).expect("Consul takes it");
+        assert!(ops.iter().map(|op| &op.value[..]).eq([&b"abcd"[..], b""]));
+    }
+
+    #[test]
     fn errors_name_the_place_but_not_the_value() {
         for (file, expected) in [
             (r#"[{"key": "a", "value": "secret!"}]"#, "key 'a': the value is not base64"),
             (r#"[{"key": "", "value": ""}]"#, "not empty"),
-            (r#"[{"key": "a", "val": "secret"}]"#, "line 1, column 30"),
+            (r#"[{"key": "a", "flags": "secret"}]"#, "line 1, column 31"),
             (r#"["secret"]"#, "no list of objects"),
         ] {
             let why = parse(file.as_bytes()).err().expect(file);

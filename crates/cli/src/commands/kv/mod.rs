@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
+use villein_agent::internal::model::kv::cleaned;
 use villein_agent::internal::text::escape;
 use villein_core::internal::store::kv::limits;
 use villein_rpc::internal::kv::{self, KvEntry, KvOp, KvReply, KvRequest, code};
@@ -36,8 +37,7 @@ pub(crate) fn run(args: &KvArgs, out: &mut impl Write) -> Outcome {
 fn perform(args: &KvArgs, out: &mut impl Write) -> Outcome {
     let is_json = matches!(output_format(&args.format)?, Format::Json);
     let words: Vec<&[u8]> = args.words.iter().map(Text::as_bytes).collect();
-    // As in `consul kv`, a leading slash is no part of a key.
-    let key: Text = words.get(1).map_or(&[][..], |key| key.strip_prefix(b"/").unwrap_or(key)).into();
+    let key = spelling(args, &words)?;
     let read = |action: &str| KvRequest {
         action: action.into(),
         key: key.clone(),
@@ -101,6 +101,33 @@ fn perform(args: &KvArgs, out: &mut impl Write) -> Outcome {
             Err(Failure::Misuse(Some("The action must be get, put, delete, list, watch, export or import.")))
         }
     }
+}
+
+/// The name that a command means. As in `consul kv`, a leading slash is no part of it, unless an import has stored it so. A read
+/// also tries it without doubled slashes.
+fn spelling(args: &KvArgs, words: &[&[u8]]) -> Result<Text, Failure> {
+    let [action, given, ..] = *words else { return Ok(Text::default()) };
+    let (usual, clean) =
+        (given.strip_prefix(b"/").unwrap_or(given), cleaned(&String::from_utf8_lossy(given)));
+    let is_tree = args.recurse || matches!(action, b"list" | b"ls" | b"export");
+    let mut names = match action {
+        _ if args.log.is_some() || is_tree && usual.is_empty() => vec![],
+        b"get" | b"watch" | b"list" | b"ls" | b"export" => vec![given, usual, clean.as_bytes()],
+        b"put" | b"set" | b"delete" | b"del" | b"rm" => vec![given, usual],
+        _ => vec![],
+    };
+    names.dedup();
+    for name in names.iter().filter(|_| names.len() > 1) {
+        let (action, key) = (if is_tree { "list" } else { "get" }.into(), Text::from(*name));
+        let request = KvRequest { action, key: key.clone(), is_stale: args.stale, ..KvRequest::default() };
+        match send(&mut connect(&args.rpc)?, request) {
+            Ok(reply) if !reply.entries.is_empty() => return Ok(key),
+            Ok(reply) if reply.code == code::UNAVAILABLE => return Err(refused(&reply.why.to_string())),
+            // A token need not cover every spelling.
+            _ => {}
+        }
+    }
+    Ok(usual.into())
 }
 
 /// Sends one operation, with the second verb if there is a `-cas`.

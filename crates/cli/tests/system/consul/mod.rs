@@ -3,6 +3,7 @@
 mod checks;
 mod command_line;
 mod comparison;
+mod defaults;
 mod linearizability;
 mod opentofu;
 mod prometheus;

@@ -39,7 +39,7 @@ fn shell(host: &Host, root: &TempDir, line: &str) -> String {
     printed.stdout
 }
 
-/// Creates the guide's key, scripts and template, and gives the load balancer its settings.
+/// Creates the guide's key and scripts, and gives the load balancer its settings.
 fn install(balancer: &mut Host, root: &TempDir) {
     let variant = |language| blocks("Encrypt the private key", language, root);
     root.script("villein", &format!("exec {} \"$@\"", Program::Villein.path()));
@@ -52,8 +52,6 @@ fn install(balancer: &mut Host, root: &TempDir) {
     for line in variant("console")[0].lines() {
         shell(balancer, root, line.split_once("# ").expect("each line has a prompt").1);
     }
-    let template = &blocks("Install it on the load balancers", "jinja", root)[0];
-    fs::write(root.path("etc/villein/example.com.pem.j2"), template).expect("the directory is writable");
     fs::write(balancer.dir.path("etc/2.json"), &variant("json")[0]).expect("the directory is writable");
     balancer.replace("TERM", with_scripts(Kind::from(Runtime::Smol).command(), root));
 }

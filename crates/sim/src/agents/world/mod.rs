@@ -450,7 +450,9 @@ impl<E: Environment> World<E> {
             Action::Store(op) => self.store(host, op),
             Action::Keep(op) => self.keep(host, op),
             Action::Save { id, path, bytes } => self.begin_disk_job(host, DiskJob::save(id, path, bytes)),
-            Action::File { id, path, op } => self.begin_disk_job(host, DiskJob::file(id, path, op)),
+            Action::File { id, path, op } | Action::FileAs { id, path, op, .. } => {
+                self.begin_disk_job(host, DiskJob::file(id, path, op));
+            }
             #[cfg(feature = "store")]
             Action::StartReplica(_) | Action::WriteReplica(_) | Action::StopReplica => {
                 self.perform_on_replica(host, action);

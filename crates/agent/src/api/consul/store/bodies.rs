@@ -2,8 +2,7 @@
 
 use crate::api::consul::keys::Keys;
 use crate::cx::Cx;
-use crate::model::kv::{session_id, verb};
-use base64::prelude::{BASE64_STANDARD, Engine as _};
+use crate::model::kv::{from_base64, session_id, verb};
 use serde_json::Value;
 use villein_core::internal::store::kv::{Op, Session};
 use villein_core::time::Duration;
@@ -30,7 +29,7 @@ fn op(value: Value) -> Result<Op, String> {
         verb: verb(name?.as_bytes(), keys.take("Index")?, session_id(session?.as_bytes()))
             .ok_or("unknown KV verb")?,
         key: key?.into(),
-        value: BASE64_STANDARD.decode(value?).map_err(|_| "'Value' is not base64")?.into(),
+        value: from_base64(value?).ok_or("'Value' is not base64")?.into(),
         flags: keys.take("Flags")?,
     };
     keys.finish(&[]).map(|()| op)
@@ -64,7 +63,8 @@ pub(super) fn session(body: &[u8], cx: &Cx<'_>) -> Result<Session, String> {
     let name = keys.take::<String>("Name")?.into();
     let session =
         Session { name, node, ttl: keys.duration("TTL")?, lock_delay, deletes, ..Session::default() };
-    keys.finish(&["id", "createindex", "modifyindex"]).map(|()| session)
+    // Consul ignores all other keys.
+    keys.only(&["namespace", "partition"]).finish(&[]).map(|()| session)
 }
 
 fn json(body: &[u8]) -> Result<Value, String> {

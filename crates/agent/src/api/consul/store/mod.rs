@@ -5,8 +5,10 @@
 mod bodies;
 mod narrow;
 pub(super) mod responses;
+mod slashes;
 
 use self::narrow::Listing;
+use self::slashes::Spellings;
 use super::routes::{Next, check_method, permit};
 use super::{params, refuse};
 use crate::api::access::{Grant, Need, token_name};
@@ -26,16 +28,27 @@ use villein_core::text::Text;
 const PARAMETERS: [&str; 9] =
     ["recurse", "keys", "separator", "seperator", "raw", "flags", "cas", "acquire", "release"];
 
+const NO_GRANT: &str = "keys and sessions need an entry of kv_tokens, or rpc_auth, as the Consul token; \
+                        an entry with \"loopback\": true admits local programs without one, but no browser";
+const UNCOVERED_ON_LOOPBACK: &str =
+    "no entry of kv_tokens with \"loopback\": true allows that: see their prefix and access";
+
 /// A request that waits for the store.
 #[derive(Debug)]
 pub(super) struct Call {
     form: Form,
     grant: Grant,
-    /// Set if the store is asked for less than the client's list of names.
-    listing: Option<Listing>,
+    reshape: Option<Reshape>,
     is_pretty: bool,
     pub(super) has_body: bool,
     pub(super) blocks: bool,
+}
+
+/// What becomes of the result if the store is asked something else than the client has.
+#[derive(Debug)]
+enum Reshape {
+    List(Listing),
+    Choose(Spellings),
 }
 
 /// The form of its response.
@@ -43,6 +56,8 @@ pub(super) struct Call {
 enum Form {
     Entries,
     Names,
+    /// The names of the whole store, which may be none.
+    AllNames,
     Raw,
     /// `true` or `false`.
     Verdict,
@@ -63,21 +78,19 @@ pub(super) fn next(
     let grant = access::grant(request, peer, cx.settings);
     let is_get = request.path[1] == "kv" && matches!(request.method, Method::Get | Method::Head);
     let is_absent = view.features.store.report().is_absent();
+    let is_optional = is_get && cx.settings.dynamic.kv_optional;
     match is_absent {
-        // There is no secret yet.
-        true if is_get && cx.settings.dynamic.kv_optional => permit(Need::Read, request, peer, cx)?,
+        _ if is_optional => {}
         true if cx.stale.is_some() => return Err(responses::failure(Error::NotJoined)),
         true => {
             let hint = if is_get { ", or set kv_optional to answer that there is no such key" } else { "" };
             return Err(refuse(501, &(describe(Error::NoStore) + hint)));
         }
-        false if grant.is_empty() => {
-            return Err(refuse(
-                403,
-                "Permission denied: keys and sessions need an entry of kv_tokens, or rpc_auth, as the Consul token",
-            ));
-        }
+        false if grant.is_empty() => return Err(denied(NO_GRANT)),
         false => {}
+    }
+    if grant.is_empty() {
+        permit(Need::Read, request, peer, cx)?;
     }
     params::check(request, &PARAMETERS, cx)?;
     let path: Vec<&[u8]> = request.path[1..].iter().map(Text::as_bytes).collect();
@@ -90,21 +103,35 @@ pub(super) fn next(
         }
         path => of_session(path, request, body, cx)?,
     };
+    let mut reshape = match &mut asked {
+        kv::Request::Read(read, _) if is_get && !is_absent => {
+            slashes::widen(&mut read.query, &grant).map(Reshape::Choose)
+        }
+        _ => None,
+    };
     // As in Consul, a tree is filtered. Traefik reads `traefik` for the prefix `traefik/`.
     let is_filtered = matches!(&asked, kv::Request::Read(read, _)
         if is_get && matches!(read.query.scope(), Scope::Tree(tree) if grant.overlaps(&tree)));
-    if !(is_absent || is_filtered || grant.allows(&asked)) {
-        return Err(refuse(403, &format!("Permission denied: {}", Grant::UNCOVERED)));
+    let is_hidden = !(is_absent || is_filtered || grant.allows(&asked));
+    if is_hidden && !is_optional {
+        return Err(denied(if request.token.is_some() { Grant::UNCOVERED } else { UNCOVERED_ON_LOOPBACK }));
     }
     let (is_pretty, blocks) =
         (request.parameter("pretty").is_some(), matches!(asked, kv::Request::Read(_, Some(_))));
-    let listing = match &mut asked {
-        kv::Request::Read(read, _) if is_filtered && !is_absent => narrow::to_grant(&mut read.query, &grant),
-        _ => None,
-    };
+    if let kv::Request::Read(read, _) = &mut asked
+        && is_filtered
+        && !is_absent
+    {
+        reshape = reshape.or_else(|| narrow::to_grant(&mut read.query, &grant).map(Reshape::List));
+    }
     let account = access::account(request, peer, cx.settings);
-    let call = Call { form, grant, listing, is_pretty, has_body: request.wants_body(), blocks };
-    Ok(Next::Store(KvAsk::new(asked, account, || author(account, peer, cx)), call))
+    let mut ask = KvAsk::new(asked, account, || author(account, peer, cx));
+    ask.is_hidden = is_hidden;
+    Ok(Next::Store(ask, Call { form, grant, reshape, is_pretty, has_body: request.wants_body(), blocks }))
+}
+
+fn denied(why: &str) -> Response {
+    refuse(403, &format!("Permission denied: {why}"))
 }
 
 fn author(account: Account, peer: SocketAddr, cx: &Cx<'_>) -> String {
@@ -128,6 +155,9 @@ fn of_key(key: Text, request: &Request, body: &[u8]) -> Result<(kv::Request, For
                 .cloned()
                 .unwrap_or_default();
             let (query, form) = match () {
+                () if has("keys") && key.is_empty() => {
+                    (Query::Names { prefix: key, separator }, Form::AllNames)
+                }
                 () if has("keys") => (Query::Names { prefix: key, separator }, Form::Names),
                 () if has("recurse") => (Query::Get(Scope::Tree(key)), Form::Entries),
                 () => (Query::Get(Scope::Key(key)), if has("raw") { Form::Raw } else { Form::Entries }),

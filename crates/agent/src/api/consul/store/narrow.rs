@@ -10,8 +10,8 @@ use villein_core::text::Text;
 #[derive(Debug)]
 pub(super) struct Listing {
     /// Length of its prefix.
-    start: usize,
-    separator: Text,
+    pub(super) start: usize,
+    pub(super) separator: Text,
 }
 
 /// Returns what turns the result into the client's list, if it has asked for names.

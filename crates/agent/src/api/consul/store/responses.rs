@@ -1,6 +1,6 @@
 //! The store's outcomes in Consul's forms.
 
-use super::{Call, Form};
+use super::{Call, Form, Reshape};
 use crate::api::access::Grant;
 use crate::api::consul::json::encode;
 use crate::api::consul::{refuse, with_index};
@@ -35,8 +35,11 @@ impl Call {
     pub(in crate::api::consul) fn response(&self, outcome: &Outcome) -> Transfer {
         match *outcome {
             Ok(ref found) => {
-                let names = self.listing.as_ref().map(|listing| Arc::new(listing.names(found)));
-                let mut transfer = self.success(names.as_ref().unwrap_or(found));
+                let reshaped = self.reshape.as_ref().map(|reshape| match reshape {
+                    Reshape::List(listing) => Arc::new(listing.names(found)),
+                    Reshape::Choose(spellings) => Arc::new(spellings.choose(found)),
+                });
+                let mut transfer = self.success(reshaped.as_ref().unwrap_or(found));
                 transfer.response = with_index(transfer.response, found.index);
                 transfer
             }
@@ -54,7 +57,10 @@ impl Call {
         let response = match (&self.form, pairs().next(), found.sessions().next()) {
             (Form::Verdict, ..) => self.json(&true),
             (Form::Entries | Form::Names | Form::Raw, None, _) => refuse(404, ""),
-            (Form::Entries | Form::Names, ..) => return List::Keys(KeyList::new(self, found)).into(),
+            (Form::AllNames, None, _) => self.json(&json!([])),
+            (Form::Entries | Form::Names | Form::AllNames, ..) => {
+                return List::Keys(KeyList::new(self, found)).into();
+            }
             (Form::Raw, Some(pair), _) => Response::new("text/plain", pair.value),
             (Form::Transaction, ..) => {
                 let results: Vec<_> = pairs().map(|pair| BTreeMap::from([("KV", pair)])).collect();

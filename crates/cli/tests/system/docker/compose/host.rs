@@ -11,7 +11,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
-const GUIDE: &str = include_str!("../../../../../../docs/guides/compose.md");
+pub(super) const GUIDE: &str = include_str!("../../../../../../docs/guides/compose.md");
 
 const FILES: [(&str, &str); 3] = [
     ("srv/shop/compose.yaml", include_str!("../../../../../dist/examples/compose/compose.yaml")),
@@ -95,8 +95,6 @@ impl Host {
             ("/run/villein", &self.path("run")),
             ("/etc/villein", &self.path("etc")),
             ("-dir=/srv/shop", "-dir=."),
-            // Docker may lack the right to raise it.
-            ("ulimits: {nice: 35}", ""),
         ] {
             text = text.replace(old, new);
         }
@@ -174,7 +172,7 @@ impl Host {
 
 impl Drop for Host {
     fn drop(&mut self) {
-        for suffix in ["", "-agent"] {
+        for suffix in ["", "-agent", "-twin"] {
             run(&mut self.command(&format!(
                 "cd / && docker compose -p {}{suffix} down --volumes --timeout=0",
                 self.name

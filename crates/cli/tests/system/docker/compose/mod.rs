@@ -1,5 +1,8 @@
 //! The Compose guide, with real Compose, Traefik in a container, and a client that never pauses.
 
+mod daemon;
+mod differential;
+mod failures;
 mod host;
 
 use self::host::Host;
@@ -89,11 +92,28 @@ fn guide_loses_no_request() {
     );
     serves(&client, &["1.6"]);
 
+    change_route([&one, &two]);
+    serves(&client, &["1.6"]);
+
     drop(client);
     for host in [&one, &two] {
         host.exits(0, "docker compose down");
     }
     two.awaits("! villein services | grep . && villein status");
+}
+
+/// Changes the rule as the guide says, in a service that has to be recreated in place.
+fn change_route(hosts: [&Host; 2]) {
+    for (number, host) in hosts.into_iter().enumerate() {
+        host.exits(0, "sed -i 's,PathPrefix(`/`),& || Path(`/a`),' compose.yaml");
+        if number == 0 {
+            let refused = host.exits(1, "villein compose rollout -recreate");
+            assert!(refused.contains("traefik.http.routers.shop has another rule than on villein-"), "{refused}");
+        }
+        host.exits(0, r"sed -i 's/routers.shop./routers.shop-v2./; s,^  shop:,&\n    volumes: [/data],' compose.yaml");
+        let printed = host.exits(0, "villein compose rollout -recreate shop");
+        assert!(printed.starts_with("shop: draining"), "{printed}");
+    }
 }
 
 #[test]
