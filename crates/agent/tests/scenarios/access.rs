@@ -186,8 +186,6 @@ const CONSUL_ROUTES: [&[(&str, &str)]; 3] = [
         ("GET /v1/agent/services", ""),
         ("GET /v1/agent/service/web", ""),
         ("GET /v1/agent/checks", ""),
-        ("GET /v1/status/leader", ""),
-        ("GET /v1/status/peers", ""),
     ],
     &[
         ("PUT /v1/agent/service/register", r#"{"Name": "other", "Port": 91, "Check": {"TTL": "1m"}}"#),

@@ -152,7 +152,7 @@ fn bad_requests_are_refused_with_their_reason() {
         let reply = ask(cluster, 0, line, body);
         assert!(reply.status == status && reply.body.contains(text), "{line}: {reply:?}");
     }
-    assert_eq!(ask(cluster, 0, "GET kv/?keys", "").status, 404);
+    assert_eq!(ask(cluster, 0, "GET kv/?keys", "").body, "[]");
 }
 
 #[test]

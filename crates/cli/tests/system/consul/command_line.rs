@@ -111,7 +111,7 @@ fn consul_watch_follows_consul_maint() {
 
         writer.lines("maint -enable -service=web-1 -reason=upgrade");
         handler_has(&[]);
-        writer.prints("maint", &["Service:", "ID: web-1", "Reason: drained"]);
+        writer.prints("maint", &["Service:", "ID: web-1", "Reason: upgrade"]);
         near.sees("web-1=drained");
         writer.lines("maint -disable -service=web-1");
         handler_has(&["web-1"]);
@@ -119,7 +119,7 @@ fn consul_watch_follows_consul_maint() {
         writer.is_refused("maint -enable", &["403"]);
         operator.lines("maint -enable -reason=reboot");
         handler_has(&[]);
-        writer.prints("maint", &["Node:", "Name: n2", "Reason: drained"]);
+        writer.prints("maint", &["Node:", "Name: n2", "Reason: reboot"]);
         operator.lines("maint -disable");
         handler_has(&["web-1"]);
         writer.prints("maint", &[]);
