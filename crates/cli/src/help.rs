@@ -107,7 +107,8 @@ host's exec.allow permits it. 'exec' skips drained hosts unless -all is given.
 /// Text of `compose -help` below its flags.
 pub(crate) const COMPOSE_NOTES: &str = "\
 publish writes compose.override.yaml, which publishes the routed ports of the
-labelled services on the cluster's address.
+labelled services on the cluster's address. With -f, or beside an override file
+of yours, it writes compose.villein.yaml.
 
 rollout replaces the containers whose definition or image has changed, without
 losing a request. If the new ones do not become healthy, it returns to the old

@@ -23,6 +23,7 @@ const CHOICES: &[(&str, &[&str])] = &[
 /// Flags whose value is, or starts with, the path of a file.
 const FILES: &[&str] = &[
     "config-file",
+    "env-file",
     "event-handler",
     "events-file",
     "keyring-file",
@@ -169,6 +170,8 @@ mod tests {
         let commands = || program.get_subcommands();
         for (name, known) in CHOICES {
             let flags: Vec<&Arg> = commands()
+                // Its profiles are those of the user's project.
+                .filter(|command| command.get_name() != "compose" || *name != "profile")
                 .flat_map(Command::get_opts)
                 .filter(|flag| flag.get_long() == Some(name) && flag.get_help().is_some())
                 .collect();

@@ -269,7 +269,7 @@ mod tests {
             "b;middlewares.m.chain.middlewares=p",
         ]);
         assert_eq!(
-            Vec::from_iter(all.missing_middlewares().into_keys()),
+            all.missing_middlewares().into_keys().collect::<Vec<_>>(),
             ["http.middlewares.o", "http.middlewares.p"]
         );
     }

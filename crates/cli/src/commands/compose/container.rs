@@ -49,6 +49,10 @@ impl Container {
         self.state["Running"] == true
     }
 
+    pub(super) fn started_at(&self) -> Option<&str> {
+        self.state["StartedAt"].as_str()
+    }
+
     pub(super) fn has_completed(&self) -> bool {
         self.status() == "exited" && self.state["ExitCode"] == 0
     }

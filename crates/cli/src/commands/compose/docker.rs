@@ -43,7 +43,11 @@ fn inspect(filters: &[&str]) -> Result<Vec<Container>, Failure> {
 
 /// The end of a container's output.
 pub(super) fn logs(container: &Container) -> String {
-    docker(&["logs", "--tail=20", &container.id]).map(|(out, err)| out + &err).unwrap_or_default()
+    // A job is started again in the same container. One that its policy restarts may have printed nothing yet.
+    let since = container.started_at().filter(|_| container.status() == "exited").unwrap_or("0");
+    docker(&["logs", "--tail=20", "--since", since, &container.id])
+        .map(|(out, err)| out + &err)
+        .unwrap_or_default()
 }
 
 /// Runs a command such as `stop` on containers.

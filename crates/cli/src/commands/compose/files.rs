@@ -73,6 +73,14 @@ impl Selection {
 }
 
 impl Files {
+    /// Whether the user's flags leave out what `publish` has written.
+    pub(super) fn omits_separate(&self) -> bool {
+        let Selection { names, source } = &self.compose;
+        *source == Source::Flags
+            && self.dir.join(SEPARATE).exists()
+            && !names.iter().any(|name| name.ends_with(SEPARATE))
+    }
+
     /// The flags with which a container was created, if it had a file that is not read now. Flags of the user are final.
     pub(super) fn lacking_for(&self, container: &Container) -> Option<String> {
         let real = |name: &str| self.dir.join(name).canonicalize().unwrap_or_else(|_| self.dir.join(name));

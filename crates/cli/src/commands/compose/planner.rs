@@ -14,7 +14,7 @@ use super::agent::Agent;
 use super::container::Container;
 use super::definition::Definition;
 use super::docker;
-use super::files::Files;
+use super::files::{Files, SEPARATE};
 use super::plan::Plan;
 use super::project::Project;
 use crate::args::ComposeArgs;
@@ -64,7 +64,7 @@ pub(super) enum Action {
 }
 
 impl Step<'_> {
-    fn acts(&self) -> bool {
+    pub(super) fn acts(&self) -> bool {
         !matches!(self.action, Action::Skip | Action::Keep)
     }
 
@@ -203,10 +203,12 @@ impl<'a> Planner<'a, '_> {
         };
         Some(match () {
             () if is_outdated => format!("it is outdated: {remedy}"),
-            () if self.definition.is_job(step.name) => "no service that needs it has changed".to_owned(),
+            () if self.definition.is_job(step.name) => "no service that needs it is rolled out".to_owned(),
             () if !step.is_running() => "it is not running".to_owned(),
             () if step.is_announced => remedy,
-            () => obstacle(&step.preview).unwrap_or_else(|| "it is not announced".to_owned()),
+            () => self
+                .obstacle(&step.preview)
+                .unwrap_or_else(|| "it is up to date, and not announced".to_owned()),
         })
     }
 
@@ -226,7 +228,7 @@ impl<'a> Planner<'a, '_> {
             step.refusals.push(format!("this host lacks the image {}", self.definition.image_of(step.name)));
         }
         step.refusals.extend(self.shared_namespace(&step.plan.old).into_iter().chain(self.wider_drain(&own)));
-        match obstacle(&step.preview) {
+        match self.obstacle(&step.preview) {
             Some(why) if step.is_announced => step.refusals.push(why),
             why => step.notes.extend(why.map(|why| format!("cannot be announced: {why}"))),
         }
@@ -296,6 +298,18 @@ impl<'a> Planner<'a, '_> {
         }).into()
     }
 
+    fn obstacle(&self, preview: &Preview) -> Option<String> {
+        let remedy = if self.files.omits_separate() {
+            format!("add -f {SEPARATE}")
+        } else {
+            "run 'villein compose publish' with the same options".to_owned()
+        };
+        preview
+            .obstacle
+            .clone()
+            .or_else(|| (!preview.missing.is_empty()).then(|| format!("its port is not published: {remedy}")))
+    }
+
     fn gap(&self, step: &Step<'_>) -> Option<String> {
         let old = &step.plan.old;
         let is_covered = |one: &Instance<'_>| {
@@ -304,16 +318,11 @@ impl<'a> Planner<'a, '_> {
         if let Some(last) = self.instances(old).into_iter().find(|one| !is_covered(one)) {
             return Some(format!("there will be a gap: {} has no other healthy instance", last.service().0));
         }
-        let has_ports = !step.is_announced && !self.definition.services[step.name].ports.is_empty();
-        (has_ports && !old.is_empty()).then(|| "there will be a gap on its published ports".to_owned())
+        (!step.is_announced && !old.is_empty())
+            .then(|| "there will be a gap while it is recreated".to_owned())
     }
 }
 
 fn is_reachable(preview: &Preview) -> bool {
     !preview.services.is_empty() && preview.missing.is_empty()
-}
-
-fn obstacle(preview: &Preview) -> Option<String> {
-    let unpublished = "its port is not published: run 'villein compose publish' with the same options";
-    preview.obstacle.clone().or_else(|| (!preview.missing.is_empty()).then(|| unpublished.to_owned()))
 }

@@ -91,7 +91,7 @@ fn how_to_add(Files { mut compose, env, separator, .. }: Files, file: &str) -> S
     compose.names.push(file.to_owned());
     if compose.source == Source::Flags {
         return format!(
-            "From now on, give 'docker compose' and 'villein compose' these files:\n  {}",
+            "From now on, give 'docker compose' and 'villein compose' these files, beside your other options:\n  {}",
             compose.flags("-f")
         );
     }

@@ -87,7 +87,12 @@ pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) ->
     announce(&steps, out)?;
     end_on_interrupt(130, b"\nInterrupted. Run the command again to finish the rollout.\n")?;
     let mut rollout = Rollout { args, project, definition, agent, containers, out };
-    steps.iter().try_for_each(|step| rollout.take(step))
+    let mut rest = steps.iter();
+    rest.try_for_each(|step| rollout.take(step)).or_else(|failure| {
+        rest.filter(|step| step.acts())
+            .try_for_each(|step| report(&mut rollout.out, step.name, "left as it was"))?;
+        Err(failure)
+    })
 }
 
 /// Prints what the user should know before anything changes, and fails if nothing may.
