@@ -79,6 +79,7 @@ impl Agent {
                     self.send(cluster::Input::Join { purpose, texts: &texts, replay }, out);
                 }
                 Effect::JoinEnded(outcome) => self.send(cluster::Input::JoinEnded(outcome), out),
+                Effect::SeedsResolved(seeds) => self.send_to_store(store::Input::SeedsResolved(&seeds), out),
                 Effect::FanOut(fan_out) => with_cx!(self, out, |cx| self.fan_outs.add(*fan_out, cx)),
                 Effect::FanOutEnded(fan_out) => self.on_fan_out_ended(&fan_out, out),
                 Effect::Transition(transition) => self.transition(transition, out),

@@ -231,6 +231,10 @@ macro_rules! table {
                 "Failover": {
                     /// On the only voter: accept that no duty fails over when this host fails, and stop the warning about it
                     accept_single_voter: Flag { default: "false", reload: true },
+                    /// Create the store without 'villein init', once so many members can vote, and the hosts at all join addresses have answered that they know none
+                    bootstrap_expect: Positive {},
+                    /// ID of the cluster's store, from 'villein voters -format=json'; this host then creates no store, and accepts no other
+                    store_id: Text { reload: true } checked by values::store_id,
                 }
                 "Service discovery": {
                     /// Keep registrations across a reboot, as Consul does; they are out of service until their checks pass

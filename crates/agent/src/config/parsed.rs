@@ -85,6 +85,7 @@ pub(crate) struct Settings {
     pub(crate) may_vote: bool,
     /// ID of the store in this host's join token.
     pub(crate) token_store: Option<u64>,
+    pub(crate) bootstrap_expect: Option<usize>,
     pub(crate) enrollment: Enrollment,
     /// Whether the driver starts the agent again after `EXIT_RESTART`.
     pub(crate) can_restart: bool,
@@ -125,6 +126,7 @@ pub(crate) struct Dynamic {
     pub(crate) kv_optional: bool,
     pub(crate) keeps_registrations: bool,
     pub(crate) accepts_single_voter: bool,
+    pub(crate) store_id: Option<u64>,
     /// The valid `encrypt_key`, if any. Only a restart applies it; status compares it with the key in use.
     pub(crate) configured_key: Option<Key>,
     pub(crate) away_time: Duration,
@@ -137,6 +139,11 @@ impl Settings {
     pub(crate) fn state_file(&self, extension: &str) -> Option<PathBuf> {
         let snapshot = self.snapshot_path.as_ref().filter(|path| path.as_os_str() != "/dev/null")?;
         Some(snapshot.with_added_extension(extension))
+    }
+
+    /// The store that this host must belong to, by its configuration or its join token.
+    pub(crate) fn expected_store(&self) -> Option<u64> {
+        self.dynamic.store_id.or(self.token_store)
     }
 
     /// Whether a node with keys neither sends nor accepts plaintext.
@@ -200,6 +207,7 @@ impl Settings {
             lease_time,
             may_vote: false,
             token_store: None,
+            bootstrap_expect: file.bootstrap_expect.and_then(|count| usize::try_from(count).ok()),
             enrollment: Enrollment::default(),
             can_restart: false,
             is_embedded: false,
@@ -278,6 +286,7 @@ impl Dynamic {
             kv_optional: values::on(file.kv_optional),
             keeps_registrations: values::on(file.keep_registrations),
             accepts_single_voter: values::on(file.accept_single_voter),
+            store_id: values::store_id(file)?,
             duties: duty::validate_merged(file).map(|()| duty::rules(&file.duties, scope))?,
             services: services?,
             configured_key: values::configured_key(file),

@@ -492,6 +492,18 @@ fn size(limit: i64) -> usize {
     usize::try_from(limit).unwrap_or(0)
 }
 
+pub(crate) fn store_id(file: &RawConfig) -> Result<Option<u64>, String> {
+    let Some(text) = &file.store_id else { return Ok(None) };
+    let is_valid = text.len() == 16 && text.iter().all(u8::is_ascii_hexdigit);
+    match u64::from_str_radix(&text.to_string(), 16) {
+        Ok(id) if is_valid => Ok(Some(id)),
+        _ => Err(
+            "Invalid store_id: write the 16 hexadecimal digits of \"store\" in 'villein voters -format=json'"
+                .to_owned(),
+        ),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

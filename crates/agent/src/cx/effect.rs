@@ -84,6 +84,8 @@ pub(crate) enum Effect {
     Join { purpose: JoinPurpose, texts: Vec<Text>, replay: bool },
     /// Handle the outcome of a join.
     JoinEnded(JoinOutcome),
+    /// What each text of a [`JoinPurpose::Bootstrap`] stands for. A failed lookup gives no address.
+    SeedsResolved(Vec<(Text, Vec<std::net::SocketAddr>)>),
     /// Start asking other agents.
     FanOut(Box<FanOut>),
     /// Give the answers of other agents to the owner of the fan-out.
@@ -188,6 +190,8 @@ pub(crate) enum JoinPurpose {
         /// Random number that selects the addresses.
         draw: u64,
     },
+    /// The same before there is a store, to find out which members have the join addresses.
+    Bootstrap { draw: u64 },
     /// A client's request.
     Rpc(RequestId),
     /// Multicast discovery.

@@ -73,3 +73,9 @@ pub(crate) const STORE_UNKNOWN: Duration = Duration::from_secs(15);
 
 /// Time after which a change of voters that still waits for hosts is a problem.
 pub(crate) const VOTER_CHANGE: Duration = Duration::from_mins(2);
+
+/// Pause between two looks at whether `bootstrap_expect` allows the store to be created.
+pub(crate) const BOOTSTRAP_PAUSE: Duration = Duration::from_secs(5);
+
+/// Members of a large cluster with that setting that check the join addresses in each `retry_interval`, at least.
+pub(crate) const BOOTSTRAP_DIALERS: u32 = 20;

@@ -148,7 +148,7 @@ remedies! {
     kept_instances(service) = "'villein services {service}' shows why each instance is out of service; the file is updated when one is back";
     unreadable_keys() = "see 'villein voters'";
     invalid_value(key) = "store a valid value, or delete the key; to see it, run 'sudo villein kv get {key}'";
-    failing_copy(key) = "compare the error with 'sudo villein kv get {key}', and run the file's check and reload commands by hand; the agent retries automatically";
+    failing_copy(key) = "correct what the error names: the file's owner, its commands, or the value, whose size 'sudo villein kv get {key} | wc -c' shows; the agent retries automatically";
     file_warning() = "correct the member's name or tags (see 'villein members'), or change the file's entry or template and run 'systemctl reload villein'";
     failed_handler() = "read its output with 'journalctl -u villein' on that host";
     slow_handler() = "find its process with 'systemctl status villein', kill it if it is hung, and set a 'timeout' for the handler";
@@ -171,6 +171,8 @@ remedies! {
 
     // Voters and the store
     no_voters() = "run 'villein init' once, on any host; or join a cluster that has had it; after a restore from a backup, run 'villein voters recover'";
+    awaited_store() = "start the missing hosts, and compare retry_join with the addresses in 'villein members'; docs/guides/provisioning.md has the conditions";
+    other_store_id() = "compare 'villein voters -format=json' on that host with the others; then correct store_id, or run 'villein voters reset' on the host that is wrong";
     missing_voter() = "start its agent, test the network to it with 'villein doctor', or add a host that can take its vote; 'villein voters' shows the progress";
     missing_static_voter() = "run Villein on that host, or correct lease_voters to names from 'villein members'; duties need a quorum of voters";
     lost_quorum(hosts) = "start the agents of {hosts}, or test the network to them with 'villein doctor'; if they are lost for good, run 'villein voters recover'";

@@ -12,9 +12,12 @@ pub struct JoinArgs {
     /// Also deliver custom events that were sent before the join
     #[arg(long, switch = false)]
     pub replay: bool,
-    /// Join with the token in this file instead of addresses; - is standard input
+    /// Join with the token in this file, and any further addresses; - is standard input
     #[arg(long, path = "PATH")]
     pub(crate) token_file: Option<PathBuf>,
+    /// Exit with 2 if anything has changed, and with 0 if not
+    #[arg(long, switch = false)]
+    pub(crate) detailed_exitcode: bool,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
     #[arg(words = "ADDRESS...")]

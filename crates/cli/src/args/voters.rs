@@ -10,6 +10,9 @@ use crate::help;
 #[derive(Args, Debug)]
 #[command(after_help = help::INIT_NOTES)]
 pub(crate) struct InitArgs {
+    /// Exit with 2 if anything has changed, and with 0 if not
+    #[arg(long, switch = false)]
+    pub(crate) detailed_exitcode: bool,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
     #[arg(words = "")]
@@ -26,6 +29,9 @@ pub(crate) struct VotersArgs {
     /// For recover and reset: do not ask for confirmation
     #[arg(long, switch = false)]
     pub(crate) yes: bool,
+    /// For set and auto: exit with 2 if anything has changed, and with 0 if not
+    #[arg(long, switch = false)]
+    pub(crate) detailed_exitcode: bool,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
     #[arg(words = "[set NAME,... | auto | dismiss | recover | reset]")]

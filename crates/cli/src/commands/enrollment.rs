@@ -7,6 +7,7 @@ use crate::args::RpcArgs;
 use crate::prompt;
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,7 +17,7 @@ use villein_host::internal::os_words;
 use villein_rpc::internal::{AnyRequest, Token, perform_any};
 use villein_rpc::request::{Join, Key, MemberFilter};
 use villein_rpc::response::refusal;
-use villein_rpc::{Client, RpcError};
+use villein_rpc::{Client, RpcError, Text};
 
 /// Longest wait for the next agent, which may itself wait for the network or for a replica.
 const RESTART_TIMEOUT: Duration = Duration::from_mins(1);
@@ -36,13 +37,19 @@ pub(super) fn reset(rpc: &RpcArgs) -> Result<Client, Failure> {
 }
 
 /// Joins with the token in a file, and returns when the host is a member.
-pub(super) fn join(rpc: &RpcArgs, path: &Path, out: &mut impl Write) -> Outcome {
+pub(super) fn join(rpc: &RpcArgs, path: &Path, further: &[Text], out: &mut impl Write) -> Outcome {
     let text = read(path)
         .map_err(|error| message(&format!("Error reading {}: {}", path.display(), os_words(&error))))?;
     let token = JoinToken::decode(&text).map_err(|why| message(&format!("{JOINING}: {why}")))?;
     let mut client = change(rpc, &AnyRequest::JoinToken(Token { token: token.encode().into() }), JOINING)?;
     // The agent joins by itself, but only this request says why that fails.
-    let existing = token.cluster.addresses.iter().map(|addr| addr.to_string().into()).collect();
+    let existing = token
+        .cluster
+        .addresses
+        .iter()
+        .map(|addr| addr.to_string().into())
+        .chain(further.iter().cloned())
+        .collect();
     let joined = client.join(Join { existing, replay: false });
     let listing = client.members_filtered(MemberFilter::default()).map_err(failed(JOINING))?;
     let count = |status: &str| listing.members.iter().filter(|member| member.status == status).count();
@@ -61,12 +68,27 @@ pub(super) fn join(rpc: &RpcArgs, path: &Path, out: &mut impl Write) -> Outcome 
         Err(RpcError::Refused(why)) => String::from_utf8_lossy(why.trim_ascii_end()).into_owned(),
         Err(error) => error.to_string(),
     };
+    let is_unreached = |addr: &SocketAddr| why.contains(&format!("dial tcp {addr}"));
+    let remedy = if further.is_empty() && token.cluster.addresses.iter().all(is_unreached) {
+        format!(
+            "The token depends on a member at {}, and none answers there. If those hosts are gone, add the address or DNS name of \
+             any member: villein join -token-file=- ADDRESS",
+            addresses(&token)
+        )
+    } else {
+        "Check that the members are reachable. A key rotation invalidates join tokens: run 'villein token' on a member, and try again \
+         with the new token."
+            .to_owned()
+    };
     Err(message(&format!(
-        "{JOINING}: {why}\n\
-         Check that the members are reachable. A key rotation invalidates join tokens: run 'villein token' on a member, and \
-         try again with the new token.\n\
+        "{JOINING}: {why}\n{remedy}\n\
          The agent keeps trying. To stop that and discard the stored key, run 'villein voters reset'."
     )))
+}
+
+/// The addresses of which a token needs one.
+pub(super) fn addresses(token: &JoinToken) -> String {
+    token.cluster.addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(" or ")
 }
 
 /// Like [`failed`], with a remedy for an agent that does not know the request.

@@ -1,13 +1,15 @@
 //! `join`: tells the agent to contact other agents (cli.md 5.5).
 
+use std::collections::BTreeSet;
 use std::io::Write;
 
 use villein_agent::internal::config::lint::address::{self, Purpose};
 use villein_agent::internal::model::join_token::JoinToken;
 use villein_agent::internal::text::escape;
-use villein_rpc::request::Join;
+use villein_rpc::Text;
+use villein_rpc::request::{Join, MemberFilter};
 
-use super::{Failure, Outcome, connect_as_serf, enrollment, failed, warn};
+use super::{Failure, Outcome, connect_as_serf, enrollment, failed, succeed, warn};
 use crate::args::JoinArgs;
 
 pub(crate) fn run(args: &JoinArgs, out: &mut impl Write) -> Outcome {
@@ -17,15 +19,27 @@ pub(crate) fn run(args: &JoinArgs, out: &mut impl Write) -> Outcome {
             "A join token is secret: pass it on standard input, with -token-file=-.",
         )));
     }
-    if let Some(path) = &args.token_file {
-        if !args.words.is_empty() || args.replay {
-            return Err(Failure::Misuse(Some("-token-file cannot be combined with addresses or -replay.")));
-        }
-        return enrollment::join(&args.rpc, path, out);
+    if args.token_file.is_some() && args.replay {
+        return Err(Failure::Misuse(Some("-token-file cannot be combined with -replay.")));
     }
-    if args.words.is_empty() {
+    if args.token_file.is_none() && args.words.is_empty() {
         return Err(Failure::Misuse(Some("At least one address to join must be specified.")));
     }
+    let before = args.detailed_exitcode.then(|| live_members(args)).transpose()?;
+    match &args.token_file {
+        Some(path) => enrollment::join(&args.rpc, path, &args.words, out)?,
+        None => contact(args, out)?,
+    }
+    before.map_or(Ok(()), |before| succeed(!live_members(args)?.is_subset(&before)))
+}
+
+fn live_members(args: &JoinArgs) -> Result<BTreeSet<Text>, Failure> {
+    let listing = connect_as_serf(&args.rpc)?.members_filtered(MemberFilter::default());
+    let members = listing.map_err(failed("Error retrieving members"))?.members;
+    Ok(members.into_iter().filter(|member| member.status == "alive").map(|member| member.name).collect())
+}
+
+fn contact(args: &JoinArgs, out: &mut impl Write) -> Outcome {
     let request = Join { existing: args.words.clone(), replay: args.replay };
     let joined = connect_as_serf(&args.rpc)?.join(request);
     if joined.is_err() {

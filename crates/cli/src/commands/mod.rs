@@ -100,6 +100,11 @@ impl From<Vec<u8>> for Failure {
     }
 }
 
+/// Ends a command that has succeeded, and takes `-detailed-exitcode`.
+fn succeed(reports_change: bool) -> Outcome {
+    if reports_change { Err(Failure::Status(2)) } else { Ok(()) }
+}
+
 /// When a command checks who owns a local listener that the user has not named (rpc.md 14).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum OwnerCheck {

@@ -217,6 +217,8 @@ pub enum Refusal {
     LostStore(Text),
     /// This host has not finished the migration to encryption.
     AcceptsPlaintext(Text),
+    /// Only so many members are eligible. It is never sent.
+    TooFew(usize),
 }
 
 impl Envelope {

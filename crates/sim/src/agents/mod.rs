@@ -4,6 +4,7 @@
 //! a [`site`], [`truth`] records what the operator has been promised, and [`rules`] compare the two. A failing plan is shrunk
 //! to the operations that it needs.
 
+mod bootstrap;
 pub(crate) mod elections;
 pub(crate) mod fleet;
 pub(crate) mod handwritten;
@@ -79,6 +80,9 @@ pub struct Options {
     /// Instead of those, run worlds of two to five hosts whose duty has no quorum
     #[arg(long)]
     elections: bool,
+    /// Instead of those, run worlds whose hosts create the store from one identical file
+    #[arg(long)]
+    bootstrap: bool,
     /// Instead of random worlds, run a rolling deployment in a cluster of this size
     #[arg(long, value_name = "AGENTS")]
     rollout: Option<usize>,
@@ -118,6 +122,8 @@ pub fn run(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> bool
         result.is_ok()
     } else if options.elections {
         elections::campaign(seed, worlds, is_traced)
+    } else if options.bootstrap {
+        bootstrap::campaign(seed, worlds, is_traced)
     } else if options.operator {
         operator::campaign(seed, worlds, is_traced)
     } else if let Some(path) = &options.plan {

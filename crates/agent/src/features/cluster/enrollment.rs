@@ -48,7 +48,7 @@ pub(super) fn token(cx: &Cx<'_>) -> Response {
         return refuse(SEALED);
     }
     let Some(store) = cx.voters.store() else {
-        return refuse(if cx.settings.token_store.is_some() {
+        return refuse(if cx.settings.expected_store().is_some() {
             "this host has not reached its cluster yet: run 'villein token' on a member, such as the host of 'villein init'"
         } else {
             "this cluster has no store yet: run 'villein init' on one host"
@@ -108,7 +108,7 @@ fn join(JoinToken { cluster, key }: JoinToken, cx: &Cx<'_>) -> Result<Option<Pla
     let owns_keyring = current.keyring == KeyringOrigin::Created;
     let is_member = has_members(cx) || cx.voters.store().is_some();
     if is_member {
-        let store = cx.voters.store().or(settings.token_store);
+        let store = cx.voters.store().or(settings.expected_store());
         if !store.map_or(has_key && has_label, |store| are_related(store, cluster.store)) {
             return Err(OTHER_CLUSTER.into());
         }

@@ -111,7 +111,7 @@ impl Joins {
         self.advance(number, cx);
     }
 
-    /// Whether another join may start. The agent's own joins always may, because they run one at a time.
+    /// Whether another join may start. The agent's own joins always may, because they are few.
     fn has_place(&self, purpose: JoinPurpose) -> bool {
         purpose.is_own() || self.running.values().filter(|join| !join.purpose.is_own()).count() < JOINS
     }
@@ -151,7 +151,11 @@ impl Joins {
             return;
         }
         join.live_before = cx.node.live_nodes();
-        if let JoinPurpose::Healing { draw } = join.purpose {
+        if let JoinPurpose::Bootstrap { .. } = join.purpose {
+            let seed = |target: &Attempt| (target.text.clone(), target.found.clone().unwrap_or_default());
+            cx.emit(Effect::SeedsResolved(join.targets.iter().map(seed).collect()));
+        }
+        if let JoinPurpose::Healing { draw } | JoinPurpose::Bootstrap { draw } = join.purpose {
             join.leave_members_alone(draw, cx);
         }
         let addrs: Vec<SocketAddr> =
@@ -215,7 +219,7 @@ impl Joins {
 impl JoinPurpose {
     /// Whether the join is repeated in the background for ever, so that only its changes are worth logging.
     fn is_quiet(self) -> bool {
-        matches!(self, JoinPurpose::Healing { .. } | JoinPurpose::Early)
+        matches!(self, JoinPurpose::Healing { .. } | JoinPurpose::Bootstrap { .. } | JoinPurpose::Early)
     }
 
     /// Whether the agent joins its seeds by itself.

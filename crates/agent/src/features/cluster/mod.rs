@@ -333,6 +333,10 @@ impl Cluster {
 
     fn on_join_ended(&mut self, outcome: JoinOutcome, cx: &mut Cx<'_>) {
         let (purpose, has_joined) = (outcome.purpose, outcome.result.is_ok());
+        // A join that had no address to contact succeeds.
+        if matches!(purpose, JoinPurpose::Bootstrap { .. }) && outcome.reached.is_empty() {
+            return;
+        }
         if has_joined {
             self.connectivity.on_joined(outcome.missed);
         }
@@ -351,6 +355,7 @@ impl Cluster {
                 }
             }
             JoinPurpose::Healing { .. } => self.seeds.on_healed(cx),
+            JoinPurpose::Bootstrap { .. } => {}
             JoinPurpose::Rpc(client) => cx.respond(client, Response::Joined(outcome.result)),
             JoinPurpose::Discovery => Discovery::on_joined(outcome.result, cx),
         }

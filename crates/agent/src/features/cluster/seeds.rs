@@ -12,7 +12,7 @@
 use crate::config::entry::join::Target;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, JoinOutcome, JoinPurpose, ReplyTo};
-use crate::limits::{FIRST_RETRY, HEALING_PATIENCE, SLOW_LOOKUP};
+use crate::limits::{BOOTSTRAP_DIALERS, FIRST_RETRY, HEALING_PATIENCE, SLOW_LOOKUP};
 use villein_core::command::Command;
 use villein_core::gotext;
 use villein_core::internal::earliest;
@@ -235,13 +235,21 @@ impl Seeds {
     fn wait(&mut self, cx: &Cx<'_>) {
         let interval = cx.settings.retry_interval;
         let wait = if cx.node.others_live() {
-            let longest = interval.saturating_mul(HEALING_PATIENCE);
+            let longest = interval.saturating_mul(patience(cx));
             longest / 2 + self.rng.duration_below((longest / 2).max(Duration::from_nanos(1)))
         } else {
             interval
         };
         self.healing = Healing::Waits(cx.clock.now + wait);
     }
+}
+
+/// Most retry intervals between two rounds. Rebuilt seeds would create a second store unless some member dials them soon.
+fn patience(cx: &Cx<'_>) -> u32 {
+    if cx.settings.bootstrap_expect.is_none() {
+        return HEALING_PATIENCE;
+    }
+    (cx.node.live_nodes() as u32 / BOOTSTRAP_DIALERS).clamp(1, HEALING_PATIENCE)
 }
 
 /// Texts of `retry_join` that need no lookup.

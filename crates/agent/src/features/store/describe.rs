@@ -34,7 +34,7 @@ pub(super) fn refusal(refusal: &Refusal) -> String {
     let name = |name: &Text| escape::line(name).into_owned();
     match refusal {
         Refusal::NoStore => "this cluster does not manage its voters yet. Run 'villein init' on one host".to_owned(),
-        Refusal::Invited => "this host has a join token, but has not heard from that cluster's voters. See 'villein members'. \
+        Refusal::Invited => "this host has a join token or a store_id, but has not heard from that cluster's voters. See 'villein members'. \
              If all hosts were restored or rebuilt, run 'villein voters recover'. To discard the token, run 'villein voters reset'".to_owned(),
         Refusal::Ineligible(host) => format!(
             "{} cannot vote. A voter is a 'villein agent' with snapshot_path and without \"voter\": false, is neither drained nor leaving, and runs a release that supports the version of the store's log",
@@ -54,7 +54,7 @@ pub(super) fn refusal(refusal: &Refusal) -> String {
             name(host)
         ),
         Refusal::LostStore(host) => format!(
-            "{} has the join token of an earlier store. If all hosts were restored or rebuilt, run 'villein voters recover'. To discard the \
+            "{} has the join token or the store_id of an earlier store. If all hosts were restored or rebuilt, run 'villein voters recover'. To discard the \
              token, run 'villein voters reset' there",
             name(host)
         ),
@@ -63,6 +63,7 @@ pub(super) fn refusal(refusal: &Refusal) -> String {
              first, as docs/guides/encryption.md describes",
             name(host)
         ),
+        Refusal::TooFew(count) => format!("only {count} of the members can vote, fewer than bootstrap_expect. A voter has snapshot_path, and no \"voter\": false"),
         Refusal::Count => "name 1, 3, 5 or 7 different hosts".to_owned(),
     }
 }

@@ -3,12 +3,13 @@
 //! [`Link`] decides. This feature gives it its file, its replica's process and the members. `transport` carries its messages,
 //! `feed` those for the replica, `requests` serves operators, `margin` a host that is to go, and `describe` makes their sentences.
 //! `keys` serves clients, within their `allowances` and the `reserve`; `audit` logs their changes, and `reach` notes their failures.
-//! Others read `cx.voters`.
+//! `bootstrap` creates the store from the configuration. Others read `cx.voters`.
 //!
 //! Invariant: until the file is read, the voters are unknown, so a host with a store never votes under `lease_voters`.
 
 mod allowances;
 mod audit;
+mod bootstrap;
 mod channels;
 mod describe;
 mod expelled;
@@ -22,6 +23,7 @@ mod requests;
 mod reserve;
 mod transport;
 
+use self::bootstrap::Bootstrap;
 use self::feed::Feed;
 use self::kept_logs::KeptLogs;
 use self::keys::Clients;
@@ -79,6 +81,7 @@ pub(crate) enum Input<'a> {
     OtherList(&'a [u8], SocketAddr),
     /// A member has joined or restarted.
     Joined(&'a Text),
+    SeedsResolved(&'a [(Text, Vec<SocketAddr>)]),
     ReplicaData(&'a [u8]),
     ReplicaExited(&'a str),
     /// The names in the replica's directory.
@@ -124,6 +127,7 @@ pub(crate) struct Store {
     unseat_at: Option<Instant>,
     has_log: bool,
     search: Option<Search>,
+    bootstrap: Option<Bootstrap>,
     is_departing: bool,
 }
 
@@ -159,6 +163,8 @@ pub(crate) struct Report<'a> {
     pub(crate) unreadable: Option<&'a str>,
     /// Paths of the logs that were set aside.
     pub(crate) kept_logs: &'a [String],
+    /// Why the store that the configuration asks for is not there yet.
+    pub(crate) awaited: Option<&'a str>,
     /// Whether a shutdown waits for a successor.
     pub(crate) delays_exit: bool,
     reach: &'a Reach,
@@ -202,13 +208,17 @@ impl Store {
             unseat_at: None,
             has_log: false,
             search: None,
+            bootstrap: None,
             is_departing: false,
         }
     }
 
     pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
         match input {
-            Input::Start | Input::Reload | Input::Stop => {}
+            Input::Start => self.bootstrap = Bootstrap::new(cx),
+            Input::Reload => self.on_reload(cx),
+            Input::Stop => self.bootstrap = None,
+            Input::SeedsResolved(seeds) => self.on_seeds_resolved(seeds, cx),
             Input::Tick => self.on_tick(cx),
             Input::LogFound => self.has_log = true,
             Input::ProcessStarted => self.read(cx),
@@ -275,6 +285,7 @@ impl Store {
             self.kept_logs.look_at,
             self.hosts_due,
             self.unseat_at,
+            self.bootstrap.as_ref().and_then(|bootstrap| bootstrap.look_at),
             self.search.map(|search| search.due),
         ])
     }
@@ -286,7 +297,14 @@ impl Store {
             unreadable: self.unreadable.as_ref().map(|failed| failed.reason.as_str()),
             kept_logs: &self.kept_logs.paths,
             reach: &self.reach,
+            awaited: self.bootstrap.as_ref().map(|bootstrap| bootstrap.obstacle.as_str()),
             delays_exit: self.is_departing && !link.is_some_and(Link::may_exit),
+        }
+    }
+
+    fn on_reload(&mut self, cx: &Cx<'_>) {
+        if let Some(link) = &mut self.link {
+            link.expect_store(cx.settings.expected_store());
         }
     }
 
@@ -301,7 +319,7 @@ impl Store {
             name: cx.node.name().into(),
             may_vote: cx.settings.may_vote,
             accepts_plaintext: accepts_plaintext(cx),
-            token_store: cx.settings.token_store,
+            token_store: cx.settings.expected_store(),
             static_voters: cx.settings.lease_voters.clone(),
             lease_time: cx.settings.lease_time,
         };
@@ -378,6 +396,7 @@ impl Store {
         self.resume_writes(cx);
         self.send_hosts(cx);
         self.unseat_expelled(cx);
+        self.advance_bootstrap(cx);
         self.search(cx);
         self.transport.on_tick(cx);
         if let Some(frames) = self.feed.take_due(now) {
@@ -414,8 +433,9 @@ impl Store {
     /// Asks members for the first list, if this host needs one. The voters send it only once a minute, and when they notice
     /// a new member.
     fn search(&mut self, cx: &mut Cx<'_>) {
-        let has_use =
-            cx.settings.lease_voters.is_empty() && cx.settings.dynamic.duties_with_quorum().next().is_some();
+        let has_use = self.bootstrap.is_some()
+            || cx.settings.lease_voters.is_empty()
+                && cx.settings.dynamic.duties_with_quorum().next().is_some();
         let lacks_list = self
             .link
             .as_ref()
@@ -474,7 +494,9 @@ impl Store {
                     }
                 }
                 Action::StopReplica => cx.out.stop_replica(),
-                Action::Done(number, outcome) => releases |= self.requests.finish(number, &outcome, link, cx),
+                Action::Done(number, outcome) => {
+                    releases |= self.requests.finish(number, &outcome, link, self.bootstrap.as_mut(), cx);
+                }
                 Action::Note(note) => {
                     if let Note::SetAside(_) = note {
                         self.kept_logs.on_set_aside(cx.clock.now);

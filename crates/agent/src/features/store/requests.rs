@@ -1,5 +1,6 @@
 //! The requests of `villein init` and `villein voters`. It checks what the member list can tell, and the link does the rest.
 
+use super::bootstrap::Bootstrap;
 use super::{Store, accepts_plaintext, describe, hosts, margin};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
@@ -28,12 +29,20 @@ pub(super) enum Waiter {
     Change(RequestId),
     Eviction(Text),
     Margin { client: RequestId, intent: Intent, reserves: bool },
+    Bootstrap,
     Nobody,
 }
 
 impl Requests {
     /// Returns whether this host's reservation is to end now.
-    pub(super) fn finish(&mut self, number: u64, outcome: &Outcome, link: &Link, cx: &mut Cx<'_>) -> bool {
+    pub(super) fn finish(
+        &mut self,
+        number: u64,
+        outcome: &Outcome,
+        link: &Link,
+        bootstrap: Option<&mut Bootstrap>,
+        cx: &mut Cx<'_>,
+    ) -> bool {
         let Some(waiter) = self.waiting.remove(&number) else { return false };
         let progress = if let Outcome::Answered(progress) = outcome { Some(progress) } else { None };
         let result = match outcome {
@@ -73,6 +82,11 @@ impl Requests {
                 cx.emit(Effect::StoreInspected(Some(describe::voters(link.list(), outcome, cx).into())));
             }
             (Waiter::Change(client), result) => respond(client, result, cx),
+            (Waiter::Bootstrap, result) => {
+                if let (Some(bootstrap), Err(why)) = (bootstrap, result) {
+                    bootstrap.note(why, cx);
+                }
+            }
             (Waiter::Eviction(_), Ok(_)) | (Waiter::Nobody, _) => {}
             (Waiter::Eviction(name), Err(why)) => {
                 cx.log(
@@ -172,7 +186,7 @@ fn check_members(names: &[Text], cx: &Cx<'_>) -> Result<(), String> {
 }
 
 /// A member that cannot be asked may have a store already, or grant leases under the static list afterwards.
-fn check_init(cx: &Cx<'_>) -> Result<(), String> {
+pub(super) fn check_init(cx: &Cx<'_>) -> Result<(), String> {
     if accepts_plaintext(cx) {
         return Err(describe::refusal(&Refusal::AcceptsPlaintext(cx.node.name().into())));
     }

@@ -72,6 +72,8 @@ impl<'a> Facts<'a> {
 pub(crate) fn of<'a>(problems: impl Iterator<Item = Facts<'a>>) -> Vec<Option<usize>> {
     let all: Vec<Facts<'a>> = problems.collect();
     let quorum = all.iter().position(|one| one.is(kind::QUORUM));
+    let quorum = quorum
+        .or_else(|| all.iter().position(|one| one.is_critical && remedy::awaited_store().is(one.remedy)));
     let store = all.iter().position(|one| one.is(kind::STOPPED));
     let of_hosts = |is_meant: fn(Facts<'a>) -> bool| -> BTreeMap<&Text, usize> {
         let places = all.iter().enumerate().filter(|(_, one)| is_meant(**one));

@@ -10,7 +10,7 @@ use crate::model::remedy::{self, Remedy};
 use crate::model::voters::{describe_unowned, is_present, lacks_store};
 use crate::ops::View;
 use villein_core::gotext::duration;
-use villein_core::internal::store::{Divergence, Link, Phase};
+use villein_core::internal::store::{Divergence, Link, Phase, are_related};
 use villein_core::text::Text;
 use villein_rpc::response::VoterState;
 
@@ -45,12 +45,29 @@ pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
         all.push(problem(Severity::Warning, &what, remedy::different_voters()).of(STATIC_LIST));
     }
     let has_unowned_log = report.link.is_some_and(|link| link.unowned_log().is_some());
-    if has_duties && cx.voters.are_absent() && cx.stale.is_none() && !has_unowned_log && report.is_absent() {
+    if let Some(why) = report.awaited.filter(|_| cx.voters.store().is_none()) {
+        let severity = if has_duties { Severity::Critical } else { Severity::Warning };
+        all.push(problem(severity, "no store yet", remedy::awaited_store()).because(why));
+    } else if has_duties
+        && cx.voters.are_absent()
+        && cx.stale.is_none()
+        && !has_unowned_log
+        && report.is_absent()
+    {
         all.push(problem(
             Severity::Critical,
             "duties cannot run without voters, which 'villein init' sets up",
             remedy::no_voters(),
         ));
+    }
+    if let Some((store, _)) = cx
+        .voters
+        .store()
+        .zip(cx.settings.dynamic.store_id)
+        .filter(|(store, named)| !are_related(*store, *named))
+    {
+        let what = format!("uses store {store:016x}, but store_id names another one");
+        all.push(problem(Severity::Critical, &what, remedy::other_store_id()));
     }
     if cx.voters.managed().is_some() && !cx.settings.lease_voters.is_empty() {
         let what = "lease_voters is obsolete after 'villein init', and a wiped host would fall back to it";
@@ -91,7 +108,7 @@ fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
         all.push(problem(Severity::Critical, what, remedy::unowned_log()).because(&why));
     }
     if link.foreign(cx.clock.now).is_some() {
-        let store = cx.voters.store().or(cx.settings.token_store).unwrap_or(0);
+        let store = cx.voters.store().or(cx.settings.expected_store()).unwrap_or(0);
         let what =
             format!("uses store {store:016x}, but other members use another one, so a duty can run twice");
         let remedy = remedy::two_stores();

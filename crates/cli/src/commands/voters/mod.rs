@@ -8,10 +8,12 @@ mod removal;
 
 pub(super) use self::removal::{await_removal, managed};
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use villein_agent::internal::model::join_token::JoinToken;
 use villein_agent::internal::render;
 use villein_agent::internal::text::escape;
 use villein_rpc::internal::{
@@ -20,8 +22,8 @@ use villein_rpc::internal::{
 use villein_rpc::{Client, RpcError, Text};
 
 use super::{
-    Failure, Format, Outcome, connect, connect_without_secrets, enrollment, margin, output_format, token,
-    warn,
+    Failure, Format, Outcome, connect, connect_without_secrets, enrollment, margin, output_format, succeed,
+    token, warn,
 };
 use crate::args::{InitArgs, VotersArgs};
 
@@ -41,7 +43,8 @@ pub(crate) fn init(args: &InitArgs, out: &mut impl Write) -> Outcome {
     let request =
         |client: &mut Client| change(client, "init", Vec::new(), false, "Error initializing the cluster");
     let mut voters = fetch(&mut client)?;
-    if voters.store.is_empty() {
+    let is_new = voters.store.is_empty();
+    if is_new {
         if request(&mut client)?.needs_key {
             client = enrollment::ensure_key(&args.rpc)?;
             warn("Created the cluster's encryption key.");
@@ -59,7 +62,14 @@ pub(crate) fn init(args: &InitArgs, out: &mut impl Write) -> Outcome {
     warn(
         "To add a host, run 'villein join -token-file=-' on it, and paste this token. It is as secret as the key.",
     );
-    Ok(writeln!(out, "{token}")?)
+    if let Ok(token) = JoinToken::decode(token.as_bytes()) {
+        warn(&format!(
+            "It works while a member is at {}. Otherwise, add a member's address to that command.",
+            enrollment::addresses(&token)
+        ));
+    }
+    writeln!(out, "{token}")?;
+    succeed(args.detailed_exitcode && is_new)
 }
 
 pub(crate) fn run(args: &VotersArgs, out: &mut impl Write) -> Outcome {
@@ -69,6 +79,9 @@ pub(crate) fn run(args: &VotersArgs, out: &mut impl Write) -> Outcome {
     let names = rest.iter().flat_map(|word| word.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
     let names: Vec<Text> = names.filter(|name| !name.is_empty()).map(Text::from).collect();
     let misuse = match (action, names.len()) {
+        (b"list" | b"dismiss" | b"recover" | b"reset", _) if args.detailed_exitcode => {
+            Some("-detailed-exitcode is for voters set and voters auto.")
+        }
         (b"set", 1 | 3 | 5 | 7) | (b"list" | b"auto" | b"dismiss" | b"recover" | b"reset", 0) => None,
         (b"set", _) => Some("voters set takes 1, 3, 5 or 7 names, as in: villein voters set a,b,c"),
         (b"list" | b"auto" | b"dismiss" | b"recover" | b"reset", _) => Some("Only voters set takes names."),
@@ -78,6 +91,8 @@ pub(crate) fn run(args: &VotersArgs, out: &mut impl Write) -> Outcome {
         return Err(Failure::Misuse(misuse));
     }
     let mut client = if action == b"list" { connect_without_secrets(&args.rpc) } else { connect(&args.rpc) }?;
+    let reports_change = args.detailed_exitcode
+        && BTreeSet::from_iter(&fetch(&mut client)?.pinned) != BTreeSet::from_iter(&names);
     let voters = match action {
         b"list" => fetch(&mut client)?,
         b"reset" => {
@@ -113,7 +128,7 @@ pub(crate) fn run(args: &VotersArgs, out: &mut impl Write) -> Outcome {
     };
     out.write_all(text.as_bytes())?;
     let has_leader = voters.store.is_empty() || !voters.leader.is_empty();
-    if has_leader && voters.tolerates >= 0 { Ok(()) } else { Err(Failure::AlreadyReported) }
+    if has_leader && voters.tolerates >= 0 { succeed(reports_change) } else { Err(Failure::AlreadyReported) }
 }
 
 fn reset_consequences(client: &mut Client) -> String {

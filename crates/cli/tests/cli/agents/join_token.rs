@@ -17,6 +17,8 @@ agent_tests! {
     configured_token_yields_to_the_stored_keyring,
     invalid_token_or_configuration_changes_nothing,
     misplaced_token_is_never_printed,
+    token_outlives_its_host_and_scripts_learn_of_changes,
+    identical_files_create_one_store,
 }
 
 fn host(runtime: Runtime, net: u8, number: u8, config: Value) -> Host {
@@ -178,4 +180,55 @@ fn misplaced_token_is_never_printed(runtime: Runtime) {
 
     succeeds(&founder, &format!("kv put token {token}"));
     assert_eq!(succeeds(&founder, "kv get token"), token);
+}
+
+fn token_outlives_its_host_and_scripts_learn_of_changes(runtime: Runtime) {
+    let [mut founder, second, third] = [1, 2, 3].map(|number| host(runtime, 10, number, json!({})));
+    let changes_once = |host: &Host, line: &str| {
+        let [printed, again] = [(); 2].map(|()| villein(host, line));
+        assert_eq!([printed.status, again.status], [Some(2), Some(0)], "{printed:?} {again:?}");
+        printed
+    };
+    let init = changes_once(&founder, "init -detailed-exitcode");
+    assert!(init.stderr.contains(&runtime.here("127.68.10.1")), "{init:?}");
+    changes_once(&founder, "voters -detailed-exitcode set token10-1");
+    changes_once(&founder, "voters -detailed-exitcode auto");
+    fs::write(founder.dir.path("token"), &init.stdout).expect("the directory is writable");
+    let line = format!("join -detailed-exitcode -token-file={}", founder.dir.path("token").display());
+    changes_once(&second, &line);
+
+    founder.agent.signal("KILL");
+    founder.agent.wait();
+    assert_prints(&villein(&third, &line), 1, "The token depends on a member at");
+    assert_prints(&villein(&third, &format!("{line} {}", runtime.here("127.68.10.2"))), 2, "is a member");
+}
+
+fn identical_files_create_one_store(runtime: Runtime) {
+    let seeds = ["127.68.11.2", "127.68.11.3"].map(|ip| runtime.here(ip));
+    let config = json!({
+        "encrypt_key": "MDEyMzQ1Njc4OWFiY2RlZg==", "retry_join": seeds, "bootstrap_expect": 3, "retry_interval": "1s",
+        "reconnect_interval": "1s",
+    });
+    let start = |number, key: &str, value: Value| {
+        let mut config = config.clone();
+        config[key] = value;
+        host(runtime, 11, number, config)
+    };
+    let founder = start(2, "voter", true.into());
+    let says =
+        |text: &str| first(text, || villein(&founder, "status"), |printed| printed.stdout.contains(text));
+    says(&format!("there is none at {}", seeds[1]));
+    let _seed = start(3, "voter", false.into());
+    says("waiting for 3 hosts, with 2 so far");
+    let _lowest = start(1, "voter", true.into());
+    says("only 2 of the members can vote");
+    let last = start(4, "voter", true.into());
+    first("there is a store", || villein(&last, "kv put a b"), |printed| printed.status == Some(0));
+
+    let voters: Value =
+        serde_json::from_str(&villein(&last, "voters -format=json").stdout).expect("it is JSON");
+    let named = start(5, "store_id", voters["store"].clone());
+    first("a new host uses it", || villein(&named, "kv get a"), |printed| printed.stdout.trim() == "b");
+    let _stranger = start(6, "store_id", "0123456789abcdef".into());
+    says("uses store 0123456789abcdef, but other members use another one");
 }

@@ -31,6 +31,11 @@ const RESERVE: Duration = Duration::from_secs(3);
 pub enum Command {
     /// Creates the store, with the consent of all these members. They include this one.
     Init(Vec<Host>),
+    /// The same, if so many of them are eligible. The log begins on this host.
+    Bootstrap {
+        hosts: Vec<Host>,
+        expected: usize,
+    },
     /// Begins a new epoch, if the operator has confirmed that all voters which do not answer are off. If no member has a list, it
     /// founds a new store instead.
     Recover {
@@ -93,6 +98,7 @@ enum Stage {
 #[derive(Debug, PartialEq)]
 enum Purpose {
     Init,
+    Bootstrap(usize),
     Recover(Option<Vec<Text>>),
     Dismiss,
 }
@@ -101,7 +107,7 @@ impl Purpose {
     /// The hosts to ask in the next round.
     fn open_hosts(&self, reports: &Reports) -> Vec<Text> {
         match self {
-            Purpose::Init | Purpose::Recover(_) => founding::inconclusive(reports),
+            Purpose::Init | Purpose::Bootstrap(_) | Purpose::Recover(_) => founding::inconclusive(reports),
             Purpose::Dismiss => {
                 let is_open = |one: &Respondent| one.report.is_none() || has_divergence(one);
                 reports.iter().filter(|(_, one)| is_open(one)).map(|(name, _)| name.clone()).collect()
@@ -136,7 +142,10 @@ impl Link {
             matches!(
                 pending.stage,
                 Stage::Founding { .. }
-                    | Stage::Collecting { purpose: Purpose::Init | Purpose::Recover(_), .. }
+                    | Stage::Collecting {
+                        purpose: Purpose::Init | Purpose::Bootstrap(_) | Purpose::Recover(_),
+                        ..
+                    }
             )
         })
     }
@@ -150,7 +159,9 @@ impl Link {
             Ok((Stage::Collecting { purpose, reports, unasked: Vec::new(), round: 0 }, Instant::NEVER))
         };
         let begun = match (command, self.list()) {
-            (Command::Init(_), Some(_)) => return cx.out.push(Action::Done(id, Outcome::Founded)),
+            (Command::Init(_) | Command::Bootstrap { .. }, Some(_)) => {
+                return cx.out.push(Action::Done(id, Outcome::Founded));
+            }
             (Command::Recover { hosts, confirmed }, _) if !self.is_founding() => {
                 collect(Purpose::Recover(confirmed), hosts)
             }
@@ -168,6 +179,7 @@ impl Link {
             (Command::Ask(request), _) => Ok((Stage::Asking(request), cx.now + CHANGE)),
             (Command::Dismiss(hosts), _) => collect(Purpose::Dismiss, hosts),
             _ if self.is_founding() => Err(Refusal::Busy(self.config.name.clone())),
+            (Command::Bootstrap { hosts, expected }, _) => collect(Purpose::Bootstrap(expected), hosts),
             (Command::Init(hosts), _) => collect(Purpose::Init, hosts),
         };
         match begun {
@@ -217,7 +229,7 @@ impl Link {
         let epoch = self.version().map(|version| version.log.epoch);
         let mut pause = REPEAT;
         match &mut pending.stage {
-            Stage::Collecting { purpose: Purpose::Init, .. } if epoch.is_some() => {
+            Stage::Collecting { purpose: Purpose::Init | Purpose::Bootstrap(_), .. } if epoch.is_some() => {
                 return Err(Outcome::Founded);
             }
             Stage::Founding { list, .. } if epoch >= Some(list.version.log.epoch) => {
@@ -282,7 +294,11 @@ impl Link {
             return Err(Outcome::Refused(Refusal::Busy(name.clone())));
         }
         let Purpose::Recover(confirmed) = purpose else {
-            let founder = founding::founder(reports, own, None).map_err(Outcome::Refused)?;
+            let founder = match purpose {
+                Purpose::Bootstrap(expected) => founding::bootstrapper(reports, own, *expected),
+                _ => founding::founder(reports, own, None),
+            };
+            let founder = founder.map_err(Outcome::Refused)?;
             let list =
                 founding::init(self.rng.u64(), self.config.lease_time, reports).map_err(Outcome::Refused)?;
             return Ok(Stage::Founding { founder, list });

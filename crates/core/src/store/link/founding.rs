@@ -129,6 +129,17 @@ pub(super) fn founder<'a>(reports: &'a Reports, own: &Text, store: Option<u64>) 
     })
 }
 
+/// This host as the founder. On any other, a later coordinator might never hear of the log.
+pub(super) fn bootstrapper(reports: &Reports, own: &Text, expected: usize) -> Result<Founder, Refusal> {
+    // Those that have not answered are the reason for another refusal.
+    let eligible = reports.len() - answers(reports).filter(|(_, report)| !report.is_eligible).count();
+    match answer(reports, own).filter(|report| report.is_eligible) {
+        None => Err(Refusal::Ineligible(own.clone())),
+        Some(_) if eligible < expected => Err(Refusal::TooFew(eligible)),
+        Some(report) => Ok(Founder { name: own.clone(), run: report.run, unowned_log: None }),
+    }
+}
+
 fn highest_ballot(reports: &Reports) -> u64 {
     answers(reports).map(|(_, report)| report.lease_status.ballot).max().unwrap_or(0)
 }

@@ -50,7 +50,7 @@ pub struct Config {
     pub name: Text,
     pub may_vote: bool,
     pub accepts_plaintext: bool,
-    /// The store that this host's join token names.
+    /// The store that this host's join token or its configuration names.
     pub token_store: Option<u64>,
     pub static_voters: Vec<Text>,
     pub lease_time: Duration,
@@ -285,6 +285,11 @@ impl Link {
             self.client.deadline(),
         ];
         own.into_iter().flatten().chain(self.commands.values().map(Pending::deadline)).min()
+    }
+
+    /// Replaces [`Config::token_store`].
+    pub fn expect_store(&mut self, store: Option<u64>) {
+        self.config.token_store = store;
     }
 
     pub fn list(&self) -> Option<&VoterList> {

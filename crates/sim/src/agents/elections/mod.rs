@@ -75,7 +75,7 @@ pub(super) fn campaign(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
     tally.print(Episode::ALL.map(Episode::counter).into_iter().filter(|_| worlds >= FULL_CAMPAIGN))
 }
 
-fn plan(seed: &Seed) -> Plan {
+pub(super) fn plan(seed: &Seed) -> Plan {
     let hosts = [2, 2, 2, 3, 4, 5][seed.rng("size").below(6)];
     Plan {
         seed: seed.clone(),
