@@ -4,7 +4,7 @@
 //! user namespace in which the kernel passes arm64 programs to qemu. The packager runs that way too, which saves
 //! compiling everything for a second architecture. Invariant: the machine's own `binfmt_misc` rules do not change.
 
-use crate::{cargo, demo, release};
+use crate::{cargo, demo, dist};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{self, Path};
 use std::process::Command;
@@ -25,7 +25,7 @@ const BINFMT_MISC: &str = "/proc/sys/fs/binfmt_misc";
 
 /// `directory` has the `cargo` and `rustc` to build with. Without it, those that have built this task are used.
 pub(crate) fn run(directory: Option<&str>) -> Result<(), String> {
-    release::require(&[
+    dist::require(&[
         (&qemu(), "qemu-user"),
         (OBJCOPY, "binutils-aarch64-linux-gnu"),
         ("unshare", "util-linux"),
@@ -51,7 +51,7 @@ pub(crate) fn run_in_namespace() -> Result<(), String> {
     let target_dir = crate::target_dir();
     register_qemu(&target_dir)?;
     require_standard_library()?;
-    release::deb_for("aarch64")?;
+    dist::deb_for("aarch64")?;
     let package = target_dir.join(format!("dist/villein_{}_arm64.deb", env!("CARGO_PKG_VERSION")));
     let unpacked = target_dir.join("unpacked");
     if !cargo::succeeds(Command::new("dpkg-deb").arg("--extract").args([&package, &unpacked])) {

@@ -8,7 +8,7 @@
 
 use crate::cargo::{self, Skips};
 use crate::deny::{self, Advisories};
-use crate::{release, tidy, tiers};
+use crate::{book, dist, tidy, tiers};
 use std::fmt::Write as _;
 use std::process::Command;
 use std::sync::Mutex;
@@ -24,12 +24,13 @@ const DEFAULT_LANES: [(&str, &str); 6] = [
     ("system", "the system tests, except for the area `older`; includes dist"),
 ];
 
-const ADDITIONS: [(&str, &str); 6] = [
+const ADDITIONS: [(&str, &str); 7] = [
     ("optimised", "the packages as they ship; they replace those of dist"),
     ("releases", "the binaries of the releases before the latest one"),
     ("budgets", "the instruction budgets; needs valgrind, and includes optimised"),
     ("packages", "the system tests of the packages and the image; includes optimised"),
     ("older", "the system tests of the area `older`; includes releases"),
+    ("book", "the manual as a web site; needs mdBook"),
     ("advisories", "the security advisories of all dependencies; needs their database"),
 ];
 
@@ -73,9 +74,9 @@ impl From<bool> for Verdict {
 }
 
 /// Ten seeds whose runs must not have changed, 200 worlds with faults, 500 with leases, 500 with managed voters,
-/// 300 with whole agents, their planted bugs, 200 with an operator, 200 without a quorum, a rolling deployment, a
-/// fleet of 300, and a thousand nodes that join at once.
-const SIMULATIONS: [&[&str]; 13] = [
+/// 300 with whole agents, their planted bugs, 200 with an operator, 200 without a quorum, 100 from one file, a rolling
+/// deployment, a fleet of 300, and a thousand nodes that join at once.
+const SIMULATIONS: [&[&str]; 14] = [
     &["sim", "digests"],
     &["sim", "swarm", "--seeds=200"],
     &["sim", "leases", "--seeds=500"],
@@ -86,6 +87,7 @@ const SIMULATIONS: [&[&str]; 13] = [
     &["sim", "agents", "--planted"],
     &["sim", "agents", "--operator", "--seeds=200"],
     &["sim", "agents", "--elections", "--seeds=200"],
+    &["sim", "agents", "--bootstrap", "--seeds=100"],
     &["sim", "agents", "--rollout=200", "--servers=20"],
     &["sim", "fleet", "--hosts=30,300"],
     &["sim", "bootstrap"],
@@ -104,6 +106,7 @@ pub(crate) fn run(names: &[&str]) -> Result<(), String> {
         ci.test_lane("budgets", budgets);
         ci.test_lane("packages", || tiers::run("system", &tiers::WITH_DIST));
         ci.test_lane("older", || tiers::run("system", &[tiers::OLDER]));
+        ci.test_lane("book", book::build);
         ci.lane("advisories", advisories);
     }
     println!("\n{}", ci.summary(started.elapsed()));
@@ -135,13 +138,13 @@ struct Ci {
 
 impl Ci {
     fn new(names: &[&str]) -> Result<Ci, String> {
-        let [default, additions] = [DEFAULT_LANES, ADDITIONS].map(|lanes| lanes.map(|(lane, _)| lane));
+        let (default, additions) = (DEFAULT_LANES.map(|(lane, _)| lane), ADDITIONS.map(|(lane, _)| lane));
         let names = match names {
-            [] => &default,
+            [] => &default[..],
             ["--additions"] => &additions,
             names => names,
         };
-        let mut lanes = [default, additions].concat();
+        let mut lanes = [&default[..], &additions].concat();
         if let Some(name) = names.iter().find(|name| !lanes.contains(name)) {
             return Err(format!("unknown lane '{name}'\n\n{}", help()));
         }
@@ -279,7 +282,7 @@ fn advisories() -> Verdict {
 /// Measures the binary that ships. The benchmark itself only waits for it, so its debug build is enough.
 fn budgets() -> Result<(), String> {
     let mut bench = Command::new(crate::target_dir().join("debug/villein-bench"));
-    bench.args(["instructions", "--runs=1", "--villein"]).arg(release::binary());
+    bench.args(["instructions", "--runs=1", "--villein"]).arg(dist::binary());
     bench.arg("--out").arg(crate::target_dir().join("bench"));
     cargo::test(bench, Skips::Forbidden)
 }
@@ -314,7 +317,7 @@ mod tests {
         assert_eq!(lanes(&[]), ["lint", BUILD, "dist", "sim", "test", "slow", "system"]);
         assert_eq!(
             lanes(&["--additions"]),
-            [BUILD, "optimised", "releases", "budgets", "packages", "older", "advisories"]
+            [BUILD, "optimised", "releases", "budgets", "packages", "older", "book", "advisories"]
         );
         assert_eq!(lanes(&["sim", "lint"]), ["lint", "sim"]);
         assert_eq!(lanes(&["test"]), [BUILD, "test"]);

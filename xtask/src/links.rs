@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 
 /// The page that indexes the manual.
-const INDEX: &str = "README.md";
+pub(crate) const INDEX: &str = "docs/README.md";
 
 /// Directories without files of ours: build output, fuzzer inputs, and what earlier releases wrote.
 const SKIPPED: [&str; 5] = [".git", "target", "corpus", "artifacts", "released"];
@@ -56,7 +56,7 @@ fn broken(files: &Files) -> Vec<String> {
         let is_missing = !anchor.is_empty() && anchors.get(path).is_some_and(|known| !known.contains(anchor));
         is_missing.then(|| format!("{path} has no anchor #{anchor}"))
     };
-    let (mut problems, mut indexed) = (BTreeSet::new(), BTreeSet::new());
+    let (mut problems, mut indexed) = (BTreeSet::new(), BTreeSet::from([INDEX.to_owned()]));
     for (name, text) in files {
         let mut found = mentions(text);
         for (line, link) in if is_markdown(name) { links(text) } else { Vec::new() } {
@@ -77,7 +77,7 @@ fn broken(files: &Files) -> Vec<String> {
 }
 
 /// The target of a link in the file `from`, relative to the workspace root.
-fn resolve(from: &str, link: &str) -> String {
+pub(crate) fn resolve(from: &str, link: &str) -> String {
     if link.is_empty() {
         return from.to_owned();
     }
@@ -244,7 +244,8 @@ mod tests {
     /// The problems of a small workspace that also has the file `name`.
     fn problems(name: &str, text: &str) -> Vec<String> {
         let files = [
-            ("README.md", "[Fail over](docs/guides/fail-over.md) [DNS](docs/guides/dns.md)"),
+            ("README.md", ""),
+            (INDEX, "[Fail over](guides/fail-over.md) [DNS](guides/dns.md)"),
             (
                 "docs/guides/fail-over.md",
                 "# Failover\n## Quorum\n```sh\n# comment\n```\n## Quorum\n<a id=\"old\"></a>",
@@ -315,6 +316,6 @@ mod tests {
 
     #[test]
     fn every_page_must_be_in_the_index() {
-        assert_eq!(problems("docs/guides/new.md", ""), ["README.md: no link to docs/guides/new.md"]);
+        assert_eq!(problems("docs/guides/new.md", ""), ["docs/README.md: no link to docs/guides/new.md"]);
     }
 }

@@ -1,11 +1,13 @@
 //! Development tasks: `cargo xtask <command>`.
 
 mod arm64;
+mod book;
 mod cargo;
 mod ci;
 mod citations;
 mod demo;
 mod deny;
+mod dist;
 mod features;
 mod layers;
 mod links;
@@ -26,9 +28,13 @@ Try it:
 
 Package it, into target/dist:
     deb                       Build the Debian package
-    dist                      Build the package, the archive, the static binary, man pages and completions
+    dist                      Build both packages, the archive, the static binary, man pages and completions
     dist --quick              The same without optimisation, which is fit only for tests
     image [NAME:TAG ...]      Build a container image from the output of `dist`
+
+Publish it:
+    book                      Render the manual with mdBook, into target/book
+    release                   Check what a release needs, and collect its files in target/villein-VERSION
 
 Check it:
     test                      Run the everyday tests, which need neither root nor other programs
@@ -63,17 +69,19 @@ fn main() -> ExitCode {
         ["arm64", arm64::IN_NAMESPACE] => report(arm64::run_in_namespace()),
         ["arm64", directory] => report(arm64::run(Some(directory))),
         ["bench", ref arguments @ ..] => cargo::run_package(OPTIMISED, "villein-bench", arguments),
+        ["book"] => report(book::build()),
         ["ci", ref lanes @ ..] => report(ci::run(lanes)),
-        ["deb"] => report(release::deb()),
+        ["deb"] => report(dist::deb()),
         ["demo"] => report(demo::build_and_run()),
         ["demo", "--villein", binary] => report(demo::run(Path::new(binary))),
         ["demo", "--check", binary] => report(demo::check(Path::new(binary))),
-        ["dist"] => report(release::dist(false)),
-        ["dist", "--quick"] => report(release::dist(true)),
+        ["dist"] => report(dist::dist(false)),
+        ["dist", "--quick"] => report(dist::dist(true)),
         ["fuzz", ..] => cargo::run_package(&["--features=netlink"], "villein-sim", &line),
-        ["image", ref tags @ ..] => report(release::image(tags)),
+        ["image", ref tags @ ..] => report(dist::image(tags)),
         ["portability"] => report(portability::run(None)),
         ["portability", directory] => report(portability::run(Some(directory))),
+        ["release"] => report(release::run()),
         ["sim", ref arguments @ ..] => cargo::run_package(OPTIMISED, "villein-sim", arguments),
         ["test"] => cargo::run(&tiers::EVERYDAY),
         ["test", "--slow"] => cargo::run(&tiers::SLOW),

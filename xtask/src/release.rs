@@ -1,199 +1,80 @@
-//! `cargo xtask deb`, `dist` and `image`: compiles the release binaries, then runs the packager (`crates/dist`).
+//! `cargo xtask release`: checks the working tree, builds everything anew, and collects what is published.
 //!
-//! The binary is linked with zig, which knows the symbols of every glibc release. The host's own linker would make it
-//! depend on the host's glibc or a newer one. Invariant: the packager is built with the same target, profile and flags
-//! as the binary, so the crates that they share are compiled once.
+//! Invariant: the directory has `SHA256SUMS` only if every step has passed.
 
-use std::env::consts::{ARCH, OS};
-use std::fs;
-use std::path::PathBuf;
+use crate::dist::{self, require};
+use crate::{book, cargo, demo, tidy};
+use std::env::consts::ARCH;
+use std::path::Path;
 use std::process::Command;
+use std::{fs, io};
 
-/// The glibc release to link against. The packager checks that the result needs nothing newer.
-const GLIBC: &str = "2.28";
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Pins zig and cargo-zigbuild, because other versions would produce a different binary.
-const REQUIREMENTS: &str = "crates/dist/zig.txt";
-
-/// The release profile leaves LLVM bitcode in the libraries, so the packager needs link-time code generation too. It
-/// runs for only a moment, and without optimisation that step takes seconds instead of minutes.
-const PACKAGER_FLAGS: [&str; 2] = ["-Copt-level=0", "-Clto=thin"];
-
-/// The release profile of a quick build. Cargo names its outputs after the profile's settings, so the libraries of both
-/// kinds of builds stay cached in one directory.
-const QUICK_PROFILE: [(&str, &str); 3] = [
-    ("CARGO_PROFILE_RELEASE_LTO", "off"),
-    ("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0"),
-    ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16"),
-];
-
-/// The programs that a build needs, each with its Debian package.
-const TOOLS: [(&str, &str); 3] = [("dpkg-deb", "dpkg"), ("objcopy", "binutils"), ("git", "git")];
-
-/// Builds the Debian package.
-pub(crate) fn deb() -> Result<(), String> {
-    deb_for(ARCH)
-}
-
-/// Builds the Debian package for an architecture whose programs this process can run, if only in an emulator.
-pub(crate) fn deb_for(arch: &str) -> Result<(), String> {
-    let build = Build::new(arch)?;
-    require(&TOOLS)?;
-    build.install_zig()?;
-    build.compile_binary_and_packager()?;
-    build.package(&["deb"])
-}
-
-/// Builds every release artefact. With `is_quick`, the binaries are unoptimised, and fit only for tests.
-pub(crate) fn dist(is_quick: bool) -> Result<(), String> {
-    let build = Build { is_quick, ..Build::new(ARCH)? };
-    require(&TOOLS)?;
-    build.install_zig()?;
-    build.compile_static_binary()?;
-    build.compile_binary_and_packager()?;
-    build.package(&["dist"])?;
-    if is_quick {
-        println!("\nThese binaries are not optimised. To ship them, run `cargo xtask dist` without --quick.");
+pub(crate) fn run() -> Result<(), String> {
+    require(&[("rpmbuild", "rpm"), ("git", "git")])?;
+    let read = |name: &str| fs::read_to_string(crate::root().join(name)).unwrap_or_default();
+    let mut gaps = gaps(VERSION, read);
+    let changes = Command::new("git").args(["status", "--porcelain"]).current_dir(crate::root()).output();
+    if !changes.is_ok_and(|output| output.status.success() && output.stdout.is_empty()) {
+        gaps.push("the working tree is not a clean checkout: commit your changes".to_owned());
     }
+    if !gaps.is_empty() {
+        return Err(format!("{VERSION} is not ready:\n  {}", gaps.join("\n  ")));
+    }
+    if !(tidy::run() && cargo::run_package(&[], "villein-api", &[])) {
+        return Err("a check has failed".to_owned());
+    }
+    book::build()?;
+    dist::dist(false)?;
+    demo::check(&dist::binary())?;
+
+    let dir = crate::target_dir().join(format!("villein-{VERSION}"));
+    collect(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+    let manual = format!("villein-{VERSION}-manual.tar.gz");
+    dist::run(
+        Command::new("tar")
+            .args(["-czf", &manual, "--owner=0", "--group=0", "-C", "..", "book"])
+            .current_dir(&dir),
+    )?;
+    dist::run(
+        Command::new("sh").args(["-c", "sha256sum villein* >SHA256SUMS && cat SHA256SUMS"]).current_dir(&dir),
+    )?;
+    println!("\nThe release is in {}", dir.display());
     Ok(())
 }
 
-/// Builds the container image from the results of [`dist`], and compiles nothing.
-pub(crate) fn image(tags: &[&str]) -> Result<(), String> {
-    let build = Build::new(ARCH)?;
-    if !build.output("villein-dist").exists() {
-        return Err("there is no release build: run `cargo xtask dist` first".to_owned());
+/// What the files lack, each with its remedy. `read` gives an empty text for a missing one.
+fn gaps(version: &str, read: impl Fn(&str) -> String) -> Vec<String> {
+    let mut gaps = Vec::new();
+    if read("CHANGELOG.md").lines().find_map(|line| line.strip_prefix("## ")) != Some(version) {
+        gaps.push(format!("CHANGELOG.md does not begin with '## {version}': write the release notes"));
     }
-    build.package(&[&["image"], tags].concat())
-}
-
-/// The binary that [`dist`] makes.
-pub(crate) fn binary() -> PathBuf {
-    crate::target_dir().join("dist/villein")
-}
-
-/// The target triple for a machine, given Rust's names of its system and architecture.
-fn triple(os: &str, arch: &str) -> Result<String, String> {
-    match (os, arch) {
-        ("linux", "x86_64" | "aarch64") => Ok(format!("{arch}-unknown-linux-gnu")),
-        _ => Err(format!("packages can be built on Linux for x86_64 or aarch64, not on {os} for {arch}")),
+    if read(&format!("crates/api/releases/{version}.txt")).is_empty() {
+        gaps.push(format!("the public interface is not recorded: run `cargo xtask api record {version}`"));
     }
-}
-
-struct Build {
-    target_dir: PathBuf,
-    triple: String,
-    is_cross: bool,
-    is_quick: bool,
-}
-
-impl Build {
-    fn new(arch: &str) -> Result<Build, String> {
-        Ok(Build {
-            target_dir: crate::target_dir(),
-            triple: triple(OS, arch)?,
-            is_cross: arch != ARCH,
-            is_quick: false,
-        })
-    }
-
-    fn output(&self, name: &str) -> PathBuf {
-        self.target_dir.join(&self.triple).join("release").join(name)
-    }
-
-    /// Installs zig and cargo-zigbuild into a Python virtual environment, unless the pinned versions are there.
-    fn install_zig(&self) -> Result<(), String> {
-        let requirements = crate::root().join(REQUIREMENTS);
-        let wanted = fs::read(&requirements).map_err(|error| format!("{REQUIREMENTS}: {error}"))?;
-        let venv = self.target_dir.join("zig");
-        let installed = venv.join("zig.txt");
-        if fs::read(&installed).is_ok_and(|installed| installed == wanted) {
-            return Ok(());
+    for page in ["README.md", "docs/getting-started/install.md", "docs/guides/upgrading.md"] {
+        if !read(page).contains(&format!("villein_{version}_")) {
+            gaps.push(format!("{page} installs another release: update the name of the package"));
         }
-        eprintln!("Installing zig and cargo-zigbuild from PyPI into {}", venv.display());
-        run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&venv))
-            .map_err(|error| format!("{error}: on Debian, install the package python3-venv"))?;
-        let mut pip = Command::new(venv.join("bin/python3"));
-        pip.args(["-m", "pip", "install", "--quiet", "--no-compile", "--disable-pip-version-check"]);
-        run(pip.arg("--requirement").arg(requirements))?;
-        fs::write(&installed, wanted).map_err(|error| format!("{}: {error}", installed.display()))
     }
-
-    /// Whether the libraries have the bitcode for link-time optimisation. Without it, rustc refuses `-Clto`.
-    fn has_bitcode(&self) -> bool {
-        let lto = std::env::var("CARGO_PROFILE_RELEASE_LTO");
-        !self.is_quick && !matches!(lto.as_deref(), Ok("off" | "false"))
-    }
-
-    fn compile_binary_and_packager(&self) -> Result<(), String> {
-        self.compile("villein-cli", "villein", &[])?;
-        self.compile("villein-dist", "villein-dist", if self.has_bitcode() { &PACKAGER_FLAGS } else { &[] })
-    }
-
-    /// Links the same crates once more, statically. The host's linker does it, because zig has no static glibc. Few
-    /// hosts need this binary, so it gets the quicker kind of link-time optimisation.
-    fn compile_static_binary(&self) -> Result<(), String> {
-        let mut flags = vec!["-Ctarget-feature=+crt-static", "-Clinker=cc"];
-        flags.extend(self.has_bitcode().then_some("-Clto=thin"));
-        self.compile("villein-cli", "villein", &flags)?;
-        let copy = self.output("villein-static");
-        fs::copy(self.output("villein"), &copy).map_err(|error| format!("{}: {error}", copy.display()))?;
-        Ok(())
-    }
-
-    /// Compiles one binary. `flags` apply only to its own crate and its link, so its dependencies stay cached.
-    fn compile(&self, package: &str, binary: &str, flags: &[&str]) -> Result<(), String> {
-        let tools = self.target_dir.join("zig/bin");
-        let mut cargo = Command::new(tools.join("cargo-zigbuild"));
-        cargo.args(["rustc", "--package", package, "--bin", binary, "--release", "--locked"]);
-        // Outside rustup, the toolchain that has another target may be a release behind the workspace's.
-        cargo.args(self.is_cross.then_some("--ignore-rust-version"));
-        cargo.arg(format!("--target={}.{GLIBC}", self.triple)).arg("--").args(flags);
-        cargo.env("PATH", format!("{}:{}", tools.display(), std::env::var("PATH").unwrap_or_default()));
-        cargo.env("CARGO_ENCODED_RUSTFLAGS", rustflags());
-        if self.is_quick {
-            cargo.envs(QUICK_PROFILE);
-        }
-        run(cargo.env("CARGO_TARGET_DIR", &self.target_dir).current_dir(crate::root()))
-    }
-
-    fn package(&self, arguments: &[&str]) -> Result<(), String> {
-        let mut packager = Command::new(self.output("villein-dist"));
-        packager.args(arguments).env("CARGO_TARGET_DIR", &self.target_dir);
-        run(packager.env("CARGO_MANIFEST_DIR", crate::root().join("crates/dist")).current_dir(crate::root()))
-    }
+    gaps
 }
 
-/// Reports a missing tool before the build, which takes minutes, and not after it.
-pub(crate) fn require(tools: &[(&str, &str)]) -> Result<(), String> {
-    for (tool, package) in tools {
-        if Command::new(tool).arg("--version").output().is_err() {
-            return Err(format!("{tool} not found: install the package {package}"));
+fn collect(dir: &Path) -> io::Result<()> {
+    if dir.exists() {
+        fs::remove_dir_all(dir)?;
+    }
+    fs::create_dir(dir)?;
+    let built = crate::target_dir().join("dist");
+    fs::copy(built.join("villein-static"), dir.join(format!("villein-{VERSION}-{ARCH}-linux-static")))?;
+    for entry in fs::read_dir(&built)? {
+        let name = entry?.file_name();
+        if name.to_string_lossy().contains(VERSION) {
+            fs::copy(built.join(&name), dir.join(&name))?;
         }
     }
     Ok(())
-}
-
-/// Flags for all crates. They keep the paths of the build machine out of the binary, which makes it reproducible.
-fn rustflags() -> String {
-    let mut flags = vec![format!("--remap-path-prefix={}=villein", crate::root().display())];
-    let cargo_home =
-        std::env::var("CARGO_HOME").or_else(|_| std::env::var("HOME").map(|home| home + "/.cargo"));
-    flags.extend(cargo_home.ok().map(|home| format!("--remap-path-prefix={home}=cargo")));
-    // Asked to strip debug information, zig strips the symbols too. The packager strips with objcopy instead.
-    flags.push("-Cstrip=none".to_owned());
-    flags.join("\x1f")
-}
-
-fn run(command: &mut Command) -> Result<(), String> {
-    let name = command.get_program().display().to_string();
-    let arguments: Vec<_> = command.get_args().map(|argument| argument.to_string_lossy()).collect();
-    eprintln!("\n$ {name} {}", arguments.join(" "));
-    match command.status() {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(format!("{name} failed with {status}")),
-        Err(error) => Err(format!("cannot run {name}: {error}")),
-    }
 }
 
 #[cfg(test)]
@@ -201,12 +82,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn triple_matches_the_build_machine() {
-        assert_eq!(triple("linux", "x86_64").as_deref(), Ok("x86_64-unknown-linux-gnu"));
-        assert_eq!(triple("linux", "aarch64").as_deref(), Ok("aarch64-unknown-linux-gnu"));
-        for (os, arch) in [("linux", "riscv64"), ("macos", "aarch64")] {
-            let error = triple(os, arch).expect_err("the platform is not supported");
-            assert!(error.ends_with(&format!("not on {os} for {arch}")), "{error}");
-        }
+    fn each_outdated_file_is_named() {
+        let read = |name: &str| {
+            if name.ends_with("1.3.txt") { "" } else { "## 1.2\nvillein_1.2_amd64.deb" }.to_owned()
+        };
+        assert_eq!(gaps("1.2", read), [""; 0]);
+        assert_eq!(gaps("1.3", read).len(), 5);
     }
 }

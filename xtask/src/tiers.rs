@@ -51,7 +51,7 @@ pub(crate) fn run(tier: &str, paths: &[&str]) -> Result<(), String> {
     let listing = cargo::output(&[&target[..], &["--", "--list", "--format=terse"]].concat())?;
     let tests = select(&listing, paths)?;
     let needs_dist = |test: &&str| WITH_DIST.iter().any(|path| is_below(test, path));
-    if tests.iter().any(needs_dist) && !crate::release::binary().exists() {
+    if tests.iter().any(needs_dist) && !crate::dist::binary().exists() {
         eprintln!(
             "\nSome of these tests need the release build, and are skipped. Run `cargo xtask dist` first."
         );

@@ -7,7 +7,7 @@
 
 use crate::platform::Platform;
 use crate::tools::{self, Epoch, Tree};
-use crate::{completions, elf, licences, manual, package, snippet, zig};
+use crate::{completions, elf, licences, manual, package, rpm, snippet, zig};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -73,6 +73,12 @@ pub(crate) fn make_all(platform: Platform) -> Result<(), String> {
     archive(&contents, &work.join(&name), &dist.path().join(format!("{name}.tar.gz")), epoch)?;
     let package = dist.path().join(platform.package_name(contents.version));
     package::build(&contents, &work.join("package"), &package, epoch)?;
+    if Command::new("rpmbuild").arg("--version").output().is_ok() {
+        let file = dist.path().join(format!("villein-{}-1.{}.rpm", contents.version, platform.arch));
+        rpm::build(&contents, &work.join("rpm"), &file, epoch)?;
+    } else {
+        println!("SKIPPED: there is no RPM, because rpmbuild is not installed");
+    }
     fs::remove_dir_all(&work).map_err(|error| format!("{}: {error}", work.display()))?;
 
     let files = dist.files()?;

@@ -11,6 +11,7 @@ mod licences;
 mod manual;
 mod package;
 mod platform;
+mod rpm;
 mod surface;
 mod tools;
 mod zig;
@@ -19,6 +20,7 @@ pub use distribution::{Contents, archive, documents};
 pub use elf::unmet_requirement;
 pub use package::build as build_package;
 pub use platform::{AARCH64, Platform, X86_64};
+pub use rpm::build as build_rpm;
 pub use tools::{Epoch, Tree, output};
 
 use std::path::PathBuf;

@@ -15,7 +15,8 @@ const MAINTAINER: &str = "The Villein maintainers <maintainers@villein.invalid>"
 /// Stages the contents in `dir`, and packs them as `file`.
 pub fn build(contents: &Contents, dir: &Path, file: &Path, epoch: Epoch) -> Result<(), String> {
     let tree = Tree::new(dir.to_owned())?;
-    fill(contents, &tree, epoch)?;
+    fill(contents, &tree, "vendor-completions")?;
+    add_debian_files(contents, &tree, epoch)?;
     let files = tree.files()?;
     let size = installed_size(&tree, &files)?;
     let sums = tree.sums("md5sum", &files)?;
@@ -37,18 +38,16 @@ pub fn build(contents: &Contents, dir: &Path, file: &Path, epoch: Epoch) -> Resu
     tools::output(&mut dpkg).map(drop)
 }
 
-/// Stages every file that the package installs.
-fn fill(contents: &Contents, tree: &Tree, epoch: Epoch) -> Result<(), String> {
+/// Stages the files that the RPM has too. Distributions differ in where zsh looks for completions.
+pub(crate) fn fill(contents: &Contents, tree: &Tree, zsh_dir: &str) -> Result<(), String> {
     tree.put("usr/bin/villein", &contents.binary, 0o755)?;
     tree.put("etc/villein/agent.json", snippet("agent.json")?, 0o640)?;
     tree.put("usr/lib/systemd/system/villein.service", &contents.unit, 0o644)?;
     tree.put("usr/lib/systemd/system/villein-drain.service", snippet("villein-drain.service")?, 0o644)?;
-    tree.put("etc/init.d/villein", snippet("villein.init")?, 0o755)?;
-    tree.put("etc/logrotate.d/villein", snippet("villein.logrotate")?, 0o644)?;
     tree.put("usr/lib/villein/hold-address", snippet("hold-address")?, 0o755)?;
     for (name, text) in &contents.completions {
         let path = match *name {
-            "_villein" => "usr/share/zsh/vendor-completions/_villein",
+            "_villein" => &format!("usr/share/zsh/{zsh_dir}/_villein"),
             "villein.fish" => "usr/share/fish/vendor_completions.d/villein.fish",
             _ => "usr/share/bash-completion/completions/villein",
         };
@@ -58,11 +57,6 @@ fn fill(contents: &Contents, tree: &Tree, epoch: Epoch) -> Result<(), String> {
         tree.put_compressed(&format!("usr/share/man/man1/{name}"), text)?;
     }
     let documents = "usr/share/doc/villein";
-    let date = epoch.formatted("+%a, %d %b %Y %T +0000")?;
-    let changelog = snippet("debian/changelog")?.replace("@DATE@", &date);
-    let changelog = changelog.replace("@VERSION@", contents.version).replace("@MAINTAINER@", MAINTAINER);
-    tree.put(&format!("{documents}/copyright"), snippet("debian/copyright")?, 0o644)?;
-    tree.put_compressed(&format!("{documents}/changelog"), changelog)?;
     tree.put_compressed(&format!("{documents}/third-party.txt"), &contents.licences)?;
     // Slim images exclude /usr/share/doc, so the examples live outside it. The copy there is for links and existing scripts.
     put_examples(tree, "usr/share/villein/")?;
@@ -76,6 +70,17 @@ fn fill(contents: &Contents, tree: &Tree, epoch: Epoch) -> Result<(), String> {
             }
         }
     }
+    Ok(())
+}
+
+fn add_debian_files(contents: &Contents, tree: &Tree, epoch: Epoch) -> Result<(), String> {
+    tree.put("etc/init.d/villein", snippet("villein.init")?, 0o755)?;
+    tree.put("etc/logrotate.d/villein", snippet("villein.logrotate")?, 0o644)?;
+    let date = epoch.formatted("+%a, %d %b %Y %T +0000")?;
+    let changelog = snippet("debian/changelog")?.replace("@DATE@", &date);
+    let changelog = changelog.replace("@VERSION@", contents.version).replace("@MAINTAINER@", MAINTAINER);
+    tree.put("usr/share/doc/villein/copyright", snippet("debian/copyright")?, 0o644)?;
+    tree.put_compressed("usr/share/doc/villein/changelog", changelog)?;
     tree.put("usr/share/lintian/overrides/villein", snippet("debian/lintian-overrides")?, 0o644)
 }
 

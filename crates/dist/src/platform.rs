@@ -7,8 +7,8 @@ use std::path::PathBuf;
 /// A processor architecture under Linux with glibc.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Platform {
-    /// The name used by Rust and `uname -m`.
-    arch: &'static str,
+    /// The name used by Rust, RPM and `uname -m`.
+    pub(crate) arch: &'static str,
     /// The name used by dpkg.
     pub(crate) debian: &'static str,
     /// The dynamic loader, relative to the root directory.

@@ -5,6 +5,7 @@ mod failover;
 #[expect(dead_code, unused_imports, unused_macros, reason = "the system tests use the rest")]
 #[path = "../system/harness/mod.rs"]
 mod harness;
+mod packaging;
 #[expect(dead_code, reason = "the system tests use the rest")]
 #[path = "../support/mod.rs"]
 mod support;

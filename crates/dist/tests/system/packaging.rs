@@ -1,11 +1,11 @@
-//! The archive, the Debian package and the check of the binary, with the real tools.
+//! The archive, the packages and the check of the binary, with the real tools.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 use villein_dist::{
-    AARCH64, Contents, Epoch, Platform, Tree, X86_64, archive, build_package, documents, output,
+    AARCH64, Contents, Epoch, Platform, Tree, X86_64, archive, build_package, build_rpm, documents, output,
     unmet_requirement,
 };
 
@@ -147,6 +147,27 @@ fn deb_is_complete_and_reproducible() {
     build_package(&contents(AARCH64), &scratch.path().join("arm64"), &file, epoch).expect("it can be packed");
     let architecture = output(Command::new("dpkg-deb").arg("--field").arg(&file).arg("Architecture"));
     assert_eq!(architecture.as_deref(), Ok("arm64\n"));
+    fs::remove_dir_all(scratch.path()).expect("it is ours");
+}
+
+#[test]
+fn rpm_is_complete_and_reproducible() {
+    if !are_installed(&["rpmbuild", "gzip"]) {
+        return;
+    }
+    let (scratch, file) =
+        packed("rpm", |dir, file| build_rpm(&contents(AARCH64), dir, file, Epoch(1_000_000_000)));
+    let format =
+        "--queryformat=%{NVRA}\n[%{FILEMODES:perms} %{FILEUSERNAME} %{FILEFLAGS:fflags} %{FILENAMES}\n]";
+    let list = output(Command::new("rpm").args(["-qp", format]).arg(file)).expect("rpm reads it");
+    for wanted in [
+        "villein-1.2.3-1.aarch64",
+        "-rwxr-xr-x root  /usr/bin/villein",
+        "-rw-r----- root cn /etc/villein/agent.json",
+        "-rw-r--r-- root  /usr/share/zsh/site-functions/_villein",
+    ] {
+        assert!(list.lines().any(|line| line == wanted), "{wanted}: {list}");
+    }
     fs::remove_dir_all(scratch.path()).expect("it is ours");
 }
 

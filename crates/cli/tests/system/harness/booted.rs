@@ -10,7 +10,18 @@ use std::process::Command;
 const BOOT: &str = "for groups in /sys/fs/cgroup /sys/fs/cgroup/*; do
     mount -o remount,rw,bind $groups 2>/dev/null || mount -o remount,rw $groups
 done
+[ ! -e /before-boot ] || sh -e /before-boot
 exec /usr/lib/systemd/systemd --unit=\"$0\"";
+
+/// Flag and file for a host that installs real packages: its `/usr` is writable, and it lacks the unit that others get.
+pub(crate) const OWN_USR: &str = "--volume=/overlay";
+pub(crate) const BEFORE_BOOT: (&str, &str) = (
+    "before-boot",
+    "mkdir -p /overlay/usr /overlay/work /var/lib /var/log /var/tmp /root
+    mount -t overlay -o lowerdir=/usr,upperdir=/overlay/usr,workdir=/overlay/work overlay /usr
+    cat /proc/sys/kernel/random/uuid >/run/boot_id; mount --bind /run/boot_id /proc/sys/kernel/random/boot_id
+    rm -f /etc/systemd/system/villein.service /usr/sbin/policy-rc.d",
+);
 
 pub(crate) fn docker(args: &[&str]) -> Printed {
     run(Command::new("docker").args(args))
@@ -45,6 +56,8 @@ pub(crate) struct Host {
     pub(crate) name: String,
     /// Files that are copied to it.
     pub(crate) dir: TempDir,
+    /// Docker's arguments that create it.
+    creation: Vec<String>,
 }
 
 impl Host {
@@ -57,7 +70,11 @@ impl Host {
 
     /// Creates a host that boots into this target. `flags` are Docker's, and `files` are paths with their contents.
     pub(crate) fn new(test: &str, target: &str, flags: &[&str], files: &[(String, String)]) -> Host {
-        let host = Host { name: format!("villein-{}-{test}", std::process::id()), dir: TempDir::new(test) };
+        let mut host = Host {
+            name: format!("villein-{}-{test}", std::process::id()),
+            dir: TempDir::new(test),
+            creation: Vec::new(),
+        };
         host.make_image(files);
         let program = format!("--volume={}:/villein:ro", Program::Villein.path());
         let usual = [
@@ -74,8 +91,16 @@ impl Host {
             "--volume=/usr:/usr:ro",
             &program,
         ];
-        docker_output(&[&usual, flags, &[&host.name, "/bin/sh", "-c", BOOT, target]].concat());
+        let creation = [&usual, flags, &[&host.name, "/bin/sh", "-c", BOOT, target]].concat();
+        host.creation = creation.into_iter().map(str::to_owned).collect();
+        host.rebuild();
         host
+    }
+
+    /// Replaces the host, without a shutdown, by a blank one that is off.
+    pub(crate) fn rebuild(&self) {
+        docker(&["rm", "--force", "--volumes", &self.name]);
+        docker_output(&self.creation.iter().map(String::as_str).collect::<Vec<_>>());
     }
 
     /// Boots the host and waits until it is up.

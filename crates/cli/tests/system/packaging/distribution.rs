@@ -1,6 +1,8 @@
 //! The results of `cargo xtask dist` in an empty root and on a minimal Debian.
 
+use crate::harness::booted::{BEFORE_BOOT, OWN_USR, can_boot};
 use crate::harness::namespaces::can_create_namespaces;
+use crate::harness::site::{Site, files};
 use crate::harness::{available, exists, has_distribution, target};
 use crate::support::{TempDir, run};
 use std::path::Path;
@@ -37,6 +39,29 @@ fn static_binary_runs_in_an_empty_root() {
         [ -z "$(v validate /exec.json 2>&1 | grep 'user deploy does not exist')" ]
         v leave"#;
     apart(script, TempDir::new("empty-root").root());
+}
+
+#[test]
+fn rpm_starts_restarts_and_stops_the_service() {
+    if !can_boot() || !has_distribution() || !available("`rpm`", exists("rpm")) {
+        return;
+    }
+    let dist = format!("--volume={}:/dist:ro", target().join("dist").display());
+    let blank =
+        files([BEFORE_BOOT, ("etc/passwd", "root:x:0:0::/root:/bin/sh\n"), ("etc/group", "root:x:0:\n")]);
+    let site = Site::boot_bare("rpm", &[OWN_USR, &dist], vec![("a", blank)]);
+    let pid = || site.host("a").setting("MainPID");
+    site.on(
+        "a",
+        "rpm -i --nodeps /dist/*.rpm && id villein && systemctl is-enabled villein-drain && villein init",
+    );
+    site.on("a", "villein kv put kept yes && echo // edited >>/etc/villein/agent.json");
+    let before = pid();
+    site.on("a", "rpm --reinstall --nodeps /dist/*.rpm && grep edited /etc/villein/agent.json");
+    site.until("a", "villein kv get kept && systemctl is-enabled villein");
+    assert_ne!(pid(), before);
+    site.on("a", "rpm -e villein && test ! -e /usr/share/villein -a -e /var/lib/villein/keyring.json");
+    assert_eq!(pid(), "0");
 }
 
 #[test]

@@ -1,0 +1,133 @@
+//! The example's playbooks on booted hosts, with the real package.
+
+use crate::harness::booted::{BEFORE_BOOT, OWN_USR, can_boot};
+use crate::harness::clients::{self, Page};
+use crate::harness::site::{Files, Site, enabled, files};
+use crate::harness::{available, has_distribution, has_programs, target};
+use crate::support::TempDir;
+use serde_json::json;
+use std::process::Command;
+use std::time::Duration;
+use std::{env, fs};
+
+const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../dist/examples/ansible");
+const HOSTS: [&str; 6] = ["lb1", "lb2", "web1", "web2", "web3", "mon"];
+
+/// Stands in for `ssh`, whose last two arguments are the host and the command.
+const SSH: &str = r#"shift $(($# - 2)); docker exec -i "$CONTAINERS$1" sh -c "$2" && exit
+    status=$?; case "$2" in *shutdown*) exit 255 ;; *) exit $status ;; esac"#;
+
+/// What Debian and its packages would have set up outside `/usr`.
+fn debian(name: &str) -> Files {
+    let mut all = files([
+        BEFORE_BOOT,
+        (
+            "etc/passwd",
+            "root:x:0:0::/root:/bin/sh\nwww-data:x:33:33::/:\nhaproxy:x:98:98::/:\nprometheus:x:97:97::/:\n",
+        ),
+        ("etc/group", "root:x:0:\nwww-data:x:33:\nhaproxy:x:98:\nprometheus:x:97:\n"),
+        ("etc/dpkg/dpkg.cfg", "force-depends\nforce-unsafe-io\n"),
+        ("etc/haproxy/haproxy.cfg", "global\n    stats socket /run/haproxy.sock\n"),
+        ("etc/default/prometheus", "ARGS=--storage.tsdb.path=/tmp/metrics\n"),
+        ("etc/prometheus/prometheus.yml", ""),
+        ("var/lib/haproxy/dev/log", ""),
+        ("var/lib/dpkg/status", ""),
+    ]);
+    all.extend(name.starts_with("lb").then(|| enabled("haproxy.service")));
+    all
+}
+
+/// The control machine.
+struct Control<'a> {
+    site: &'a Site,
+    dir: TempDir,
+}
+
+impl Control<'_> {
+    fn new(site: &Site) -> Control<'_> {
+        let dir = TempDir::new("ansible");
+        let inventory = fs::read_to_string(format!("{EXAMPLE}/inventory.yml")).expect("it is there");
+        let variables = json!({
+            "villein_package": dir.path("villein.deb"), "villein_encrypt_key": "MDEyMzQ1Njc4OWFiY2RlZg==",
+            "site_metrics_token": "token-for-metrics", "ansible_ssh_executable": dir.script("ssh", SSH), "ansible_pipelining": true,
+            "ansible_ssh_transfer_method": "piped", "ansible_become": false, "ansible_python_interpreter": "/usr/bin/python3",
+        });
+        fs::write(dir.path("inventory.yml"), inventory.replace("10.1.0.", &site.subnet()))
+            .expect("there is room");
+        fs::write(dir.path("variables.json"), variables.to_string()).expect("there is room");
+        let control = Control { site, dir };
+        control.shell(r#"cp "$DIST"/villein_*.deb villein.deb"#);
+        control
+    }
+
+    /// Has no time limit, because a playbook takes minutes.
+    fn shell(&self, script: &str) -> String {
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-ec", script])
+            .current_dir(self.dir.root())
+            .env("HOME", self.dir.root())
+            .env("LC_ALL", "C.UTF-8");
+        shell
+            .env("CONTAINERS", self.site.host("mon").name.trim_end_matches("mon"))
+            .env("DIST", target().join("dist"));
+        let output = shell.output().expect("there is a shell");
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(output.status.success(), "{script}: {text}");
+        text
+    }
+
+    /// Runs a playbook, and checks which hosts it has changed.
+    fn play(&self, arguments: &str, expected: &[&str]) {
+        let text = self.shell(&format!(
+            r#""$VILLEIN_ANSIBLE-playbook" -f 6 -i inventory.yml -e @variables.json --skip-tags=packages '{EXAMPLE}'/{arguments}"#
+        ));
+        let changed = text.lines().filter(|line| line.contains(" changed=") && !line.contains(" changed=0"));
+        assert!(changed.filter_map(|line| line.split(' ').next()).eq(expected.iter().copied()), "{text}");
+    }
+}
+
+#[test]
+fn role_builds_the_site_and_rebuilds_its_first_hosts() {
+    let has_ansible = available("Ansible in $VILLEIN_ANSIBLE", env::var_os("VILLEIN_ANSIBLE").is_some());
+    if !has_ansible || !can_boot() || !has_distribution() || !has_programs(&["haproxy", "prometheus", "curl"])
+    {
+        return;
+    }
+    let site = &Site::boot_bare(
+        "role",
+        &[OWN_USR, "--restart=always"],
+        HOSTS.map(|name| (name, debian(name))).into(),
+    );
+    let control = Control::new(site);
+    control.play("site.yml --limit '!web3'", &["lb1", "lb2", "mon", "web1", "web2"]);
+    control.play("site.yml", &["web3"]);
+    site.until("mon", "villein kv put kept yes && villein status | grep 'web 3/3 healthy' && villein status");
+    site.until("mon", r#"curl -s '127.0.0.1:9090/api/v1/query?query=sum(up)' | grep '"6"'"#);
+
+    let address = format!("{}100:80", site.subnet()).parse().expect("it is an address");
+    let tally = clients::fetching("rebuilds", Page { address, path: "/health", body: "ok\n" }, || {
+        for name in &HOSTS[..3] {
+            site.until(name, "villein drain -safe");
+            site.host(name).rebuild();
+            site.host(name).switch_on();
+            control.play(&format!("site.yml --limit {name}"), &[name]);
+            site.until(name, "villein kv get kept");
+        }
+    });
+    // A move of the address ends the connections that are open.
+    let mut lost: Vec<_> = tally.lost.iter().map(|(began, _)| *began).collect();
+    lost.sort();
+    lost.dedup_by(|later, first| later.duration_since(*first) < Duration::from_secs(1));
+    assert!(lost.len() <= 2, "{:?}", tally.lost);
+    control.play("site.yml", &[]);
+
+    control.shell("dpkg-deb -R villein.deb next; sed -i '/^Version/s/$/.1/' next/DEBIAN/control; dpkg-deb -Znone -b next villein.deb");
+    control.play("upgrade.yml --limit lb", &["lb1", "lb2"]);
+    control.play("upgrade.yml --limit lb", &[]);
+    control.play("reboot.yml --limit lb", &["lb1", "lb2"]);
+    site.until(
+        "mon",
+        &format!("curl -f {address} && villein kv get kept && ! villein members | grep drained"),
+    );
+}

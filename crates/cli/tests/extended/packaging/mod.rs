@@ -1,0 +1,3 @@
+//! The examples that provision hosts.
+
+mod ansible;

@@ -1,0 +1,38 @@
+# The hosts of the tutorial. Pass villein_package, villein_encrypt_key and site_metrics_token in a file of ansible-vault.
+all:
+  vars:
+    villein_join: [10.1.0.11, 10.1.0.12, 10.1.0.13]
+    villein_settings:
+      lease_time: 3s
+      http_addr: [":7381"]
+      http_read_token: "{{ site_metrics_token }}"
+    site_examples: /usr/share/villein/examples
+
+lb:
+  hosts: {lb1: , lb2: }
+  vars:
+    site_packages: [haproxy]
+    villein_reloadable:
+      files:
+        - path: /etc/haproxy/haproxy.cfg
+          template: "{{ site_examples }}/haproxy.cfg.j2"
+          service: web
+          keep_last: true
+          check: haproxy -c -f {}
+          reload: systemctl try-reload-or-restart haproxy
+      duties:
+        - {name: address, addresses: [10.1.0.100], check: "tcp://127.0.0.1:80", every: 1s, failures: 2}
+
+web:
+  hosts: {web1: , web2: , web3: }
+  vars:
+    site_packages: [busybox]
+    villein_reloadable:
+      services:
+        - {name: web, port: 8080, check: "http://:8080/health", every: 2s}
+      exec: {allow: ["{{ site_examples }}/tutorial/deploy *"]}
+
+monitoring:
+  hosts: {mon: }
+  vars:
+    site_packages: [prometheus]

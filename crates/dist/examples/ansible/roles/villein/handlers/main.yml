@@ -1,0 +1,7 @@
+# A running agent must not be stopped for files that do not fit together. A reload checks that by itself.
+- name: Restart Villein
+  ansible.builtin.shell: villein validate /etc/villein && systemctl restart villein
+  throttle: 1
+
+- name: Reload Villein
+  ansible.builtin.systemd: {name: villein, state: reloaded}

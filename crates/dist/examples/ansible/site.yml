@@ -1,0 +1,37 @@
+- name: Build the site of the tutorial
+  hosts: all
+  become: true
+  gather_facts: false
+  # Otherwise a run that fails could leave settings that no later run applies.
+  force_handlers: true
+
+  pre_tasks:
+    - name: Install the other software
+      ansible.builtin.package: {name: "{{ site_packages }}"}
+      tags: packages
+
+  roles: [villein]
+
+  tasks:
+    - name: Start the application
+      ansible.builtin.command:
+        cmd: systemctl enable --now {{ site_examples }}/tutorial/web.service
+        creates: /etc/systemd/system/web.service
+      when: "'web' in group_names"
+
+    - name: Configure Prometheus
+      when: "'monitoring' in group_names"
+      block:
+        - ansible.builtin.slurp: {src: "{{ site_examples }}/monitoring/prometheus.yml"}
+          register: site_prometheus
+        - ansible.builtin.copy:
+            content: "{{ site_prometheus.content | b64decode | replace('TOKEN', site_metrics_token) }}"
+            dest: /etc/prometheus/prometheus.yml
+            group: prometheus
+            mode: "0640"
+          diff: false
+          notify: Restart Prometheus
+
+  handlers:
+    - name: Restart Prometheus
+      ansible.builtin.systemd: {name: prometheus, state: restarted}

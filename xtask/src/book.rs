@@ -1,0 +1,83 @@
+//! `cargo xtask book`: renders the manual with mdBook, into `target/book`.
+//!
+//! Pages link to the files beside the README and to the examples, and mdBook copies everything below its source directory. So
+//! the source is a copy of just those, at their usual places.
+
+use crate::{dist, links};
+use std::path::Path;
+use std::process::Command;
+use std::{env, fs, io};
+
+const SOURCES: [&str; 9] = [
+    "README.md",
+    "ARCHITECTURE.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "SECURITY.md",
+    "LICENSE-APACHE",
+    "LICENSE-MIT",
+    "docs",
+    "crates/dist/examples",
+];
+
+/// The index preprocessor would rename each `README.md`, and break the links to it. Smart punctuation would change `--flags`.
+const SETTINGS: &str = r#"[book]
+title = "Villein"
+[build]
+build-dir = "../book"
+create-missing = false
+use-default-preprocessors = false
+[output.html]
+no-section-label = true
+smart-punctuation = false
+"#;
+
+pub(crate) fn build() -> Result<(), String> {
+    let mdbook = env::var("VILLEIN_MDBOOK").unwrap_or_else(|_| "mdbook".to_owned());
+    dist::require(&[(&mdbook, "mdbook, from conda-forge or with `cargo install`")])?;
+    let work = crate::target_dir().join("book-source");
+    prepare(&work).map_err(|error| format!("{}: {error}", work.display()))?;
+    dist::run(
+        Command::new("cp")
+            .args(["-r", "--parents"])
+            .args(SOURCES)
+            .arg(work.join("src"))
+            .current_dir(crate::root()),
+    )?;
+    dist::run(Command::new(mdbook).arg("build").arg(&work))?;
+    println!("Open {}", crate::target_dir().join("book/index.html").display());
+    Ok(())
+}
+
+fn prepare(work: &Path) -> io::Result<()> {
+    if work.exists() {
+        fs::remove_dir_all(work)?;
+    }
+    fs::create_dir_all(work.join("src"))?;
+    fs::write(work.join("book.toml"), SETTINGS)?;
+    fs::write(work.join("src/SUMMARY.md"), summary(&fs::read_to_string(crate::root().join(links::INDEX))?))
+}
+
+/// Each section of the index becomes a part, and each item a chapter.
+fn summary(index: &str) -> String {
+    let entry = |line: &str| {
+        if let Some(part) = line.strip_prefix("## ") {
+            return Some(format!("\n# {part}\n\n"));
+        }
+        let (title, rest) = line.strip_prefix("- [")?.split_once("](")?;
+        Some(format!("- [{title}]({})\n", links::resolve(links::INDEX, rest.split_once(')')?.0)))
+    };
+    let chapters: String = index.lines().filter_map(entry).collect();
+    format!("# Summary\n\n[Villein](README.md)\n[Contents]({})\n{chapters}", links::INDEX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn summary_has_the_items_of_the_index() {
+        let summary = summary("# Manual\nSee [a](a).\n## Use\n- [B](guides/b): what (more)\n- [C](../C)\n");
+        assert!(summary.ends_with(".md)\n\n# Use\n\n- [B](docs/guides/b)\n- [C](C)\n"), "{summary}");
+    }
+}
