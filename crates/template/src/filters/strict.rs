@@ -13,7 +13,7 @@ pub(super) fn add(to: &mut Collection<'_>) {
     let mut add_text = |name, wanted: &'static str, is_valid: fn(&str) -> bool| {
         to.filter(name, move |state: &State, value: &Value, arguments: Arguments| {
             let [default] = bind(&arguments, ["default"])?;
-            check(state, value, default.needed().ok(), wanted, &|text| is_valid(text).then(|| text.into()))
+            check(state, value, default.needed().ok(), wanted, |text| is_valid(text).then(|| text.into()))
         });
     };
     add_text("as_address", "IP address", |text| text.parse::<IpAddr>().is_ok());
@@ -30,7 +30,7 @@ pub(super) fn add(to: &mut Collection<'_>) {
                 if min.or(max).is_some() { format!("{noun} in the allowed range") } else { noun.to_owned() };
             let is_in_range =
                 |number: &Value| min.is_none_or(|min| number >= min) && max.is_none_or(|max| number <= max);
-            check(state, value, default.needed().ok(), &wanted, &|text| {
+            check(state, value, default.needed().ok(), &wanted, |text| {
                 number(text, has_fraction).filter(is_in_range)
             })
         });
@@ -55,7 +55,7 @@ fn check(
     value: &Value,
     default: Option<&Value>,
     wanted: &str,
-    parse: &dyn Fn(&str) -> Option<Value>,
+    parse: impl Fn(&str) -> Option<Value>,
 ) -> Outcome {
     if let Some(default) = default.filter(|_| value.is_undefined()) {
         return Ok(default.clone());
