@@ -171,8 +171,9 @@ remedies! {
 
     // Voters and the store
     no_voters() = "run 'villein init' once, on any host; or join a cluster that has had it; after a restore from a backup, run 'villein voters recover'";
-    awaited_store() = "start the missing hosts, and compare retry_join with the addresses in 'villein members'; docs/guides/provisioning.md has the conditions";
-    other_store_id() = "compare 'villein voters -format=json' on that host with the others; then correct store_id, or run 'villein voters reset' on the host that is wrong";
+    awaited_store() = "wait, or provide what the problem names; 'villein members' shows the hosts so far, and docs/guides/provisioning.md has the conditions";
+    missing_named_store() = "start the cluster's other hosts, or test the network to them with 'villein doctor'; if all have lost their state, run 'villein voters recover', and import a backup";
+    other_store_id() = "set store_id to the field 'store' of 'villein voters -format=json' on a voter; if that host is in the wrong cluster, run 'villein voters reset' on it";
     missing_voter() = "start its agent, test the network to it with 'villein doctor', or add a host that can take its vote; 'villein voters' shows the progress";
     missing_static_voter() = "run Villein on that host, or correct lease_voters to names from 'villein members'; duties need a quorum of voters";
     lost_quorum(hosts) = "start the agents of {hosts}, or test the network to them with 'villein doctor'; if they are lost for good, run 'villein voters recover'";

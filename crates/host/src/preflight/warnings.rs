@@ -47,6 +47,13 @@ pub(crate) fn of_node(file: &RawConfig, name: &Text, open_rpc: Option<&str>) -> 
         warn("http_addr", format!("HTTP listens on '{shown}': {why}"));
     }
     let encrypts = file.encrypt_key.is_some() || file.keyring_file.is_some();
+    if let Some(expected) = file.bootstrap_expect {
+        for (setting, is_missing) in [("encrypt_key", !encrypts), ("retry_join", expected > 1 && file.retry_join.is_empty())] {
+            if is_missing {
+                warn("bootstrap_expect", format!("no store is created without {setting}: give all hosts the same"));
+            }
+        }
+    }
     let verified = [
         ("gossip_verify_outgoing", file.gossip_verify_outgoing, "this agent sends unencrypted gossip"),
         ("gossip_verify_incoming", file.gossip_verify_incoming, "this agent accepts unencrypted gossip"),

@@ -135,7 +135,7 @@ fn hosts_at(
     for (text, addresses) in seeds {
         // A name may have both kinds of addresses for one host, which advertises only one.
         let has_own_family = addresses.iter().any(|addr| addr.is_ipv4() == own.is_ipv4());
-        missing.extend(addresses.is_empty().then(|| text.clone()));
+        missing.extend(addresses.is_empty().then(|| format!("{text} (which does not resolve)").into()));
         for addr in addresses.iter().filter(|addr| !has_own_family || addr.is_ipv4() == own.is_ipv4()) {
             // Debian resolves a host's own name to 127.0.1.1.
             let is_own = addr.ip().is_loopback() && !own.ip().is_loopback() && addr.port() == own.port();
@@ -170,6 +170,6 @@ mod tests {
         assert_eq!(at(&["127.0.1.1", "10.0.0.2", "fd00::2"]), Ok(BTreeSet::from(["a".into(), "b".into()])));
         assert_eq!(at(&["10.0.0.2", "10.0.0.3"]), Err(vec!["10.0.0.3:7946".into()]));
         assert_eq!(at(&["fd00::2"]), Err(vec!["[fd00::2]:7946".into()]));
-        assert_eq!(at(&[]), Err(vec!["seeds".into()]));
+        assert_eq!(at(&[]), Err(vec!["seeds (which does not resolve)".into()]));
     }
 }

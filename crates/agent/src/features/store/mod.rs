@@ -303,6 +303,7 @@ impl Store {
     }
 
     fn on_reload(&mut self, cx: &Cx<'_>) {
+        self.bootstrap = self.bootstrap.take().or_else(|| Bootstrap::new(cx));
         if let Some(link) = &mut self.link {
             link.expect_store(cx.settings.expected_store());
         }

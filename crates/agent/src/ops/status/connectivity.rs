@@ -56,7 +56,9 @@ pub(super) fn withhold_blame(problems: &mut Vec<Placed>, cx: &Cx<'_>) {
     let why = format!("either this host is partitioned, or {} failed", listed(&names));
     let problem =
         Problem::new(Severity::Critical, kind::CONTACT, "reaches no other member", remedy::minority());
-    problems.retain(|placed| !is_failure(placed));
+    // A voter that had left may be back by now.
+    let is_other_voter = |(host, problem): &Placed| problem.kind == kind::VOTER && **host != *cx.node.name();
+    problems.retain(|placed| !is_failure(placed) && !is_other_voter(placed));
     problems.push((cx.node.name().into(), problem.because(&why)));
 }
 

@@ -60,15 +60,7 @@ pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
             remedy::no_voters(),
         ));
     }
-    if let Some((store, _)) = cx
-        .voters
-        .store()
-        .zip(cx.settings.dynamic.store_id)
-        .filter(|(store, named)| !are_related(*store, *named))
-    {
-        let what = format!("uses store {store:016x}, but store_id names another one");
-        all.push(problem(Severity::Critical, &what, remedy::other_store_id()));
-    }
+    all.extend(report.link.and_then(|link| of_store_id(link, cx)));
     if cx.voters.managed().is_some() && !cx.settings.lease_voters.is_empty() {
         let what = "lease_voters is obsolete after 'villein init', and a wiped host would fall back to it";
         all.push(problem(Severity::Warning, what, remedy::obsolete_voters()));
@@ -82,6 +74,17 @@ pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
         ));
     }
     all
+}
+
+fn of_store_id(link: &Link, cx: &Cx<'_>) -> Option<Problem> {
+    let named = cx.settings.dynamic.store_id?;
+    let (what, remedy) = match cx.voters.store() {
+        Some(store) if are_related(store, named) => return None,
+        Some(store) => (format!("but this host uses {store:016x}"), remedy::other_store_id()),
+        None if link.foreign(cx.clock.now).is_some() => ("but other members use another one".to_owned(), remedy::other_store_id()),
+        None => ("which this host has not found".to_owned(), remedy::missing_named_store()),
+    };
+    Some(Problem::new(Severity::Critical, kind::VOTERS, format!("store_id names store {named:016x}, {what}"), remedy))
 }
 
 fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
@@ -107,8 +110,7 @@ fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
         let why = format!("it was {}", describe_unowned(log, cx.clock.unix_seconds));
         all.push(problem(Severity::Critical, what, remedy::unowned_log()).because(&why));
     }
-    if link.foreign(cx.clock.now).is_some() {
-        let store = cx.voters.store().or(cx.settings.expected_store()).unwrap_or(0);
+    if link.foreign(cx.clock.now).is_some() && let Some(store) = cx.voters.store().or(cx.settings.token_store) {
         let what =
             format!("uses store {store:016x}, but other members use another one, so a duty can run twice");
         let remedy = remedy::two_stores();

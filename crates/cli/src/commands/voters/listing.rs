@@ -17,7 +17,7 @@ pub(super) fn names(names: &[Text]) -> String {
 pub(super) fn text(all: &Voters) -> String {
     if all.voters.is_empty() {
         return "This cluster has no voters, so it has no locks or keys, and runs only duties that need no quorum. To get voters, run 'villein init' on one host.\n\
-                If all its hosts were renamed or restored, run 'villein voters recover' instead.\n".to_owned();
+                If all its hosts were renamed or restored, run 'villein voters recover' instead. With bootstrap_expect or store_id, see 'villein status'.\n".to_owned();
     }
     let has_zones = all.voters.iter().any(|voter| !voter.zone.is_empty());
     let row = |VoterInfo { node, address, zone, role, why, .. }: &VoterInfo| {

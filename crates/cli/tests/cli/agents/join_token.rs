@@ -19,6 +19,7 @@ agent_tests! {
     misplaced_token_is_never_printed,
     token_outlives_its_host_and_scripts_learn_of_changes,
     identical_files_create_one_store,
+    store_id_prevents_a_new_store_until_it_is_removed,
 }
 
 fn host(runtime: Runtime, net: u8, number: u8, config: Value) -> Host {
@@ -230,5 +231,22 @@ fn identical_files_create_one_store(runtime: Runtime) {
     let named = start(5, "store_id", voters["store"].clone());
     first("a new host uses it", || villein(&named, "kv get a"), |printed| printed.stdout.trim() == "b");
     let _stranger = start(6, "store_id", "0123456789abcdef".into());
-    says("uses store 0123456789abcdef, but other members use another one");
+    says("store_id names store 0123456789abcdef, but other members use another one");
+}
+
+fn store_id_prevents_a_new_store_until_it_is_removed(runtime: Runtime) {
+    const ID: &str = "0123456789abcdef";
+    let config = json!({
+        "encrypt_key": "MDEyMzQ1Njc4OWFiY2RlZg==", "bootstrap_expect": 1, "store_id": ID, "retry_interval": "1s",
+        "reconnect_interval": "1s",
+    });
+    let lone = host(runtime, 12, 1, config);
+    assert_prints(&villein(&lone, "init"), 1, "store_id");
+    assert_prints(&villein(&lone, "status"), 1, "which this host has not found");
+    for file in fs::read_dir(lone.dir.path("etc")).expect("it exists").flatten() {
+        let text = fs::read_to_string(file.path()).expect("it is text");
+        fs::write(file.path(), text.replace(ID, "")).expect("it is writable");
+    }
+    lone.agent.signal("HUP");
+    first("there is a store", || villein(&lone, "kv put a b"), |printed| printed.status == Some(0));
 }

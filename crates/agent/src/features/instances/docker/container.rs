@@ -81,6 +81,8 @@ pub(super) struct Container {
     is_auto_removed: bool,
     /// Whether this run has ended without an error.
     has_succeeded: bool,
+    /// Whether an event has said that it exited, and no inspection how.
+    has_died: bool,
     /// Whether it has been inspected since Docker was last away.
     pub(super) is_verified: bool,
     state: ReportedState,
@@ -178,7 +180,7 @@ impl Container {
                 (self.is_stopped, self.signaled_until, self.is_watched) = (false, None, true);
             }
             "stop" => self.is_stopped = true,
-            "die" => self.has_succeeded = event.actor.attributes.exit_code == "0",
+            "die" => (self.has_died, self.has_succeeded) = (true, event.actor.attributes.exit_code == "0"),
             "kill" => {
                 let signal = signal_number(&event.actor.attributes.signal);
                 if [SIGTERM, SIGKILL, self.stop_signal].contains(&signal) && signal > 0 {
@@ -268,6 +270,7 @@ impl Container {
         let is_running = ["running", "paused"].contains(&&*state.status);
         let ports = Ports { container: details, own: cx.settings.node.addr.ip() };
         (self.error, self.unreadable, self.is_verified) = (None, None, true);
+        self.has_died = false;
         self.is_auto_removed = details.host_config.is_auto_removed;
         self.notes = if is_running { notes(&all, &labels, &ports) } else { Vec::new() };
         if !labels.take_part() || is_running && labels.is_borrowed() && !ports.is_reachable() {
@@ -379,6 +382,9 @@ impl Container {
         };
         let state = match self.signaled_until {
             Some(_) => ReportedState::Unhealthy("the container was killed".to_owned()),
+            None if self.has_died && (self.unreadable.is_some() || !self.is_verified) => {
+                ReportedState::Unhealthy("the container has exited".to_owned())
+            }
             None => self.state.clone(),
         };
         let (mut first, own_services) = (None, self.requests.len().saturating_sub(self.further_ports));
