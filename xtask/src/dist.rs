@@ -19,6 +19,9 @@ const REQUIREMENTS: &str = "crates/dist/zig.txt";
 /// runs for only a moment, and without optimisation that step takes seconds instead of minutes.
 const PACKAGER_FLAGS: [&str; 2] = ["-Copt-level=0", "-Clto=thin"];
 
+/// The command line is optimised for size. Link-time optimisation at that level would leave the agent's loops unvectorised.
+const LINK_FOR_SPEED: &str = "-Copt-level=3";
+
 /// The release profile of a quick build. Cargo names its outputs after the profile's settings, so the libraries of both
 /// kinds of builds stay cached in one directory.
 const QUICK_PROFILE: [(&str, &str); 3] = [
@@ -126,7 +129,7 @@ impl Build {
     }
 
     fn compile_binary_and_packager(&self) -> Result<(), String> {
-        self.compile("villein-cli", "villein", &[])?;
+        self.compile("villein-cli", "villein", self.has_bitcode().then_some(LINK_FOR_SPEED).as_slice())?;
         self.compile("villein-dist", "villein-dist", if self.has_bitcode() { &PACKAGER_FLAGS } else { &[] })
     }
 
@@ -134,7 +137,9 @@ impl Build {
     /// hosts need this binary, so it gets the quicker kind of link-time optimisation.
     fn compile_static_binary(&self) -> Result<(), String> {
         let mut flags = vec!["-Ctarget-feature=+crt-static", "-Clinker=cc"];
-        flags.extend(self.has_bitcode().then_some("-Clto=thin"));
+        if self.has_bitcode() {
+            flags.extend(["-Clto=thin", LINK_FOR_SPEED]);
+        }
         self.compile("villein-cli", "villein", &flags)?;
         let copy = self.output("villein-static");
         fs::copy(self.output("villein"), &copy).map_err(|error| format!("{}: {error}", copy.display()))?;

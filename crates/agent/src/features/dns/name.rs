@@ -47,7 +47,8 @@ pub(super) fn strip<'a>(name: &'a [u8], domain: &[u8]) -> Option<&'a [u8]> {
     while rest.len() > domain.len() {
         rest = split(rest)?.1;
     }
-    rest.eq_ignore_ascii_case(domain).then(|| &name[..name.len() - rest.len()])
+    // Most names match exactly, which is much cheaper to find out.
+    (rest == domain || rest.eq_ignore_ascii_case(domain)).then(|| &name[..name.len() - rest.len()])
 }
 
 #[cfg(test)]
