@@ -58,7 +58,9 @@ pub(crate) fn refuses_tokens(usage: Usage) -> [bool; 3] {
 /// Clients of Consul look for `No cluster leader`, `invalid session`, `Invalid Session TTL` and `too large`.
 pub fn describe(error: Error) -> String {
     let text = match error {
-        Error::NoStore => "this cluster has no key/value store yet: run 'villein init' on one host, unless 'villein status' is waiting for one",
+        Error::NoStore => {
+            "this cluster has no key/value store yet: run 'villein init' on one host, unless 'villein status' is waiting for one"
+        }
         Error::NotJoined => {
             "this agent has not reached its cluster yet, so it knows no store; see 'villein status'"
         }

@@ -14,7 +14,8 @@ fn ask_from(cluster: &mut Cluster, from: &str, headers: &str, line: &str) -> Rep
 
 #[test]
 fn loopback_grant_covers_local_programs_only() {
-    let cluster = &mut initialized(&[json!({"kv_tokens": [{"loopback": true, "prefix": "app/", "access": "write"}]})]);
+    let cluster =
+        &mut initialized(&[json!({"kv_tokens": [{"loopback": true, "prefix": "app/", "access": "write"}]})]);
     for (from, headers, line, status) in [
         (NEAR, "Host: localhost", "PUT /v1/kv/app/a", 200),
         (NEAR, "Host: localhost", "GET /v1/kv//app/a", 200),
@@ -28,7 +29,10 @@ fn loopback_grant_covers_local_programs_only() {
         ("10.0.0.9:1", "Host: host.docker.internal", "GET /v1/status/leader", 200),
     ] {
         let reply = ask_from(cluster, from, headers, line);
-        assert!(reply.status == status && (status == 200 || reply.body.contains("loopback")), "{headers} {line}: {reply:?}");
+        assert!(
+            reply.status == status && (status == 200 || reply.body.contains("loopback")),
+            "{headers} {line}: {reply:?}"
+        );
     }
 }
 
@@ -74,7 +78,8 @@ fn bodies_are_read_as_consul_reads_them() {
 #[test]
 fn invalid_value_is_named_and_not_shown() {
     for (filter, contents) in [("as_integer(7)", "7"), ("as_integer", "5")] {
-        let cluster = &mut initialized(&[json!({}), load_balancer(&format!("{{{{ kv('max') | {filter} }}}}"))]);
+        let cluster =
+            &mut initialized(&[json!({}), load_balancer(&format!("{{{{ kv('max') | {filter} }}}}"))]);
         for value in ["5\n", "lots"] {
             put(cluster, "max", value);
             cluster.pass(seconds(20));

@@ -48,9 +48,14 @@ pub(crate) fn of_node(file: &RawConfig, name: &Text, open_rpc: Option<&str>) -> 
     }
     let encrypts = file.encrypt_key.is_some() || file.keyring_file.is_some();
     if let Some(expected) = file.bootstrap_expect {
-        for (setting, is_missing) in [("encrypt_key", !encrypts), ("retry_join", expected > 1 && file.retry_join.is_empty())] {
+        for (setting, is_missing) in
+            [("encrypt_key", !encrypts), ("retry_join", expected > 1 && file.retry_join.is_empty())]
+        {
             if is_missing {
-                warn("bootstrap_expect", format!("no store is created without {setting}: give all hosts the same"));
+                warn(
+                    "bootstrap_expect",
+                    format!("no store is created without {setting}: give all hosts the same"),
+                );
             }
         }
     }

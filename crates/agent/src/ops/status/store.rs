@@ -33,7 +33,7 @@ fn of_reach(view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
         // Each of these is a problem of its own.
         Obstacle::NoList
             if cx.stale.is_some()
- || cx.settings.dynamic.store_id.is_some()
+                || cx.settings.dynamic.store_id.is_some()
                 || report
                     .link
                     .is_some_and(|link| link.unowned_log().is_some() || link.foreign(now).is_some()) =>

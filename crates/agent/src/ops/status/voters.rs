@@ -81,10 +81,17 @@ fn of_store_id(link: &Link, cx: &Cx<'_>) -> Option<Problem> {
     let (what, remedy) = match cx.voters.store() {
         Some(store) if are_related(store, named) => return None,
         Some(store) => (format!("but this host uses {store:016x}"), remedy::other_store_id()),
-        None if link.foreign(cx.clock.now).is_some() => ("but other members use another one".to_owned(), remedy::other_store_id()),
+        None if link.foreign(cx.clock.now).is_some() => {
+            ("but other members use another one".to_owned(), remedy::other_store_id())
+        }
         None => ("which this host has not found".to_owned(), remedy::missing_named_store()),
     };
-    Some(Problem::new(Severity::Critical, kind::VOTERS, format!("store_id names store {named:016x}, {what}"), remedy))
+    Some(Problem::new(
+        Severity::Critical,
+        kind::VOTERS,
+        format!("store_id names store {named:016x}, {what}"),
+        remedy,
+    ))
 }
 
 fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
@@ -110,7 +117,9 @@ fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
         let why = format!("it was {}", describe_unowned(log, cx.clock.unix_seconds));
         all.push(problem(Severity::Critical, what, remedy::unowned_log()).because(&why));
     }
-    if link.foreign(cx.clock.now).is_some() && let Some(store) = cx.voters.store().or(cx.settings.token_store) {
+    if link.foreign(cx.clock.now).is_some()
+        && let Some(store) = cx.voters.store().or(cx.settings.token_store)
+    {
         let what =
             format!("uses store {store:016x}, but other members use another one, so a duty can run twice");
         let remedy = remedy::two_stores();

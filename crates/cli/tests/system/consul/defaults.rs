@@ -10,7 +10,8 @@ const EXAMPLE: &str = include_str!("../../../../dist/examples/consul.json");
 
 fn host() -> Host {
     assert!(include_str!("../../../../../docs/getting-started/from-consul.md").contains(EXAMPLE));
-    let host = Host::new("n1", "127.0.0.1", Runtime::Smol, |_| serde_json::from_str(EXAMPLE).expect("it is JSON"));
+    let host =
+        Host::new("n1", "127.0.0.1", Runtime::Smol, |_| serde_json::from_str(EXAMPLE).expect("it is JSON"));
     succeeds(&host, "init");
     eventually("127.0.0.1:8500", "PUT /v1/kv/ready", "", "");
     host
@@ -18,7 +19,8 @@ fn host() -> Host {
 
 /// Repeats a request until it succeeds.
 fn eventually(address: &str, request: &str, token: &str, body: &str) -> Value {
-    let (_, text) = first(request, || http(address, request, token, body), |(status, _)| (200..300).contains(status));
+    let (_, text) =
+        first(request, || http(address, request, token, body), |(status, _)| (200..300).contains(status));
     serde_json::from_str(&text).unwrap_or_default()
 }
 
@@ -33,7 +35,8 @@ fn vault_stores_a_secret() {
         });
         fs::write(host.dir.path("vault.json"), config.to_string()).expect("it is writable");
         let _vault = server(command(&vault, "server -config=vault.json", &host));
-        let keys = eventually(address, "PUT /v1/sys/init", "", r#"{"secret_shares": 1, "secret_threshold": 1}"#);
+        let keys =
+            eventually(address, "PUT /v1/sys/init", "", r#"{"secret_shares": 1, "secret_threshold": 1}"#);
         eventually(address, "PUT /v1/sys/unseal", "", &json!({"key": keys["keys"][0]}).to_string());
         let root = keys["root_token"].as_str().expect("Vault has made one");
         eventually(address, "PUT /v1/cubbyhole/a", root, r#"{"b": "c"}"#);
@@ -61,7 +64,11 @@ fn consul_lock_opentofu_and_traefik_use_keys() {
         }
         assert!(host.dir.path("locked").exists() && succeeds(&host, "kv get tofu").contains("stored"));
         let _traefik = server(command(&traefik, "--global.checkNewVersion=false --providers.consul", &host));
-        first("Traefik has the route", || http("127.0.0.1:80", "GET /", "", ""), |(status, _)| *status == 418);
+        first(
+            "Traefik has the route",
+            || http("127.0.0.1:80", "GET /", "", ""),
+            |(status, _)| *status == 418,
+        );
     });
 }
 
@@ -88,7 +95,10 @@ fn imported_keys_can_be_read_and_deleted() {
         fs::write(&file, json!(keys.map(|key| json!({"key": key}))).to_string()).expect("it is writable");
         succeeds(&host, &format!("kv import {}", file.display()));
         for key in keys {
-            assert!(succeeds(&host, &format!("kv get -format=json {key}")).contains(&format!("\"{key}\"")), "{key}");
+            assert!(
+                succeeds(&host, &format!("kv get -format=json {key}")).contains(&format!("\"{key}\"")),
+                "{key}"
+            );
             succeeds(&host, &format!("kv delete {key}"));
         }
         assert_eq!(succeeds(&host, "kv list"), "ready\n");

@@ -11,7 +11,8 @@ use std::os::unix::fs::{MetadataExt, symlink};
 fn binary_value_has_its_owner_before_its_check_and_no_link_is_followed() {
     isolated(|| {
         let host = Host::new("n1", "127.0.0.1", Runtime::Smol, |dir| {
-            for (name, bytes) in [("value", &b"\xff\0\r\n"[..]), ("existing", b"\xff\0\r\n"), ("other", b"")] {
+            for (name, bytes) in [("value", &b"\xff\0\r\n"[..]), ("existing", b"\xff\0\r\n"), ("other", b"")]
+            {
                 fs::write(dir.path(name), bytes).expect("it is writable");
             }
             symlink("other", dir.path("link")).expect("it is writable");
@@ -30,7 +31,10 @@ fn binary_value_has_its_owner_before_its_check_and_no_link_is_followed() {
             first(words, || villein(&host, "status").stdout, |text| text.contains(words));
         }
         let stat = |name| fs::metadata(host.dir.path(name)).expect("it exists");
-        assert_eq!(["new", "existing"].map(stat).map(|one| (one.uid(), one.gid(), one.mode() & 0o777)), [(1, 4321, 0o640), (1234, 0, 0o400)]);
+        assert_eq!(
+            ["new", "existing"].map(stat).map(|one| (one.uid(), one.gid(), one.mode() & 0o777)),
+            [(1, 4321, 0o640), (1234, 0, 0o400)]
+        );
         assert_eq!((stat("other").uid(), read("new")), (0, read("value")));
     });
 }

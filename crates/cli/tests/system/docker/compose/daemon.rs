@@ -15,8 +15,18 @@ fn containers_pass_the_firewall_and_are_out_when_docker_stops() {
     let (images, dir) = (Images::new(38), TempDir::new("daemon"));
     let rules: Vec<&str> = GUIDE.lines().filter(|line| line.starts_with("iptables ")).collect();
     let mut command = Command::new("unshare");
-    command.args(["--net", "--pid", "--fork", "--mount-proc", "--kill-child", "sh", "-c", include_str!("daemon.sh")]);
+    command.args([
+        "--net",
+        "--pid",
+        "--fork",
+        "--mount-proc",
+        "--kill-child",
+        "sh",
+        "-c",
+        include_str!("daemon.sh"),
+    ]);
     command.env("IMAGE", images.root()).env("COMPOSE", compose).env("VILLEIN", Program::Villein.path());
-    let output = command.env("FIREWALL", rules.join("\n")).current_dir(dir.root()).output().expect("it starts");
+    let output =
+        command.env("FIREWALL", rules.join("\n")).current_dir(dir.root()).output().expect("it starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
 }

@@ -17,13 +17,41 @@ fn projects() -> [(&'static str, &'static str, Value); 10] {
         ("", "", json!({"web": {"scale": "${V}"}})),
         ("-f compose.yaml -f prod.yaml", "", json!({"web": {}})),
         ("--env-file prod.env", "", json!({"web": {"env_file": "prod.env", "restart": "${RESTART:-no}"}})),
-        ("--profile on", "-recreate", json!({"web": {}, "new": {"profiles": ["on${OFF}"]}, "off": {"profiles": ["off"], "env_file": "absent"}})),
-        ("", "", json!({"job": {"command": mark("job"), "volumes": marks}, "web": {"depends_on": {"job": {"condition": "service_completed_successfully"}}}})),
-        ("", "-recreate", json!({"db": {"healthcheck": healthy}, "web": {"depends_on": {"db": {"condition": "service_healthy", "restart": true}}}})),
-        ("", "-shared-volumes", json!({"web": {"volumes": marks, "post_start": [{"command": mark("start")}], "pre_stop": [{"command": mark("stop")}]}})),
-        ("", "-recreate", json!({"web": {"container_name": "${COMPOSE_PROJECT_NAME}-only", "volumes": ["/data"]}, "worker": {"scale": 2}})),
-        ("", "-recreate", json!({"data": {"volumes": ["/data"]}, "web": {"environment": {}, "volumes_from": ["data:ro"]}})),
-        ("", "", json!({"web": {}, "side": {"network_mode": "service:vpn", "labels": {"villein.recreate": "true"}}, "vpn": {"environment": {}}})),
+        (
+            "--profile on",
+            "-recreate",
+            json!({"web": {}, "new": {"profiles": ["on${OFF}"]}, "off": {"profiles": ["off"], "env_file": "absent"}}),
+        ),
+        (
+            "",
+            "",
+            json!({"job": {"command": mark("job"), "volumes": marks}, "web": {"depends_on": {"job": {"condition": "service_completed_successfully"}}}}),
+        ),
+        (
+            "",
+            "-recreate",
+            json!({"db": {"healthcheck": healthy}, "web": {"depends_on": {"db": {"condition": "service_healthy", "restart": true}}}}),
+        ),
+        (
+            "",
+            "-shared-volumes",
+            json!({"web": {"volumes": marks, "post_start": [{"command": mark("start")}], "pre_stop": [{"command": mark("stop")}]}}),
+        ),
+        (
+            "",
+            "-recreate",
+            json!({"web": {"container_name": "${COMPOSE_PROJECT_NAME}-only", "volumes": ["/data"]}, "worker": {"scale": 2}}),
+        ),
+        (
+            "",
+            "-recreate",
+            json!({"data": {"volumes": ["/data"]}, "web": {"environment": {}, "volumes_from": ["data:ro"]}}),
+        ),
+        (
+            "",
+            "",
+            json!({"web": {}, "side": {"network_mode": "service:vpn", "labels": {"villein.recreate": "true"}}, "vpn": {"environment": {}}}),
+        ),
     ]
 }
 
@@ -39,7 +67,8 @@ pub(super) fn host(number: u8) -> Option<(Images, Host)> {
 /// Writes a project in which `web` is announced, and each service has the variable `V` unless it has an environment.
 pub(super) fn write_project(host: &Host, images: &Images, mut project: Value) {
     let services = &mut project["services"];
-    services["web"]["labels"] = json!({"villein.service": "web", "villein.check": "/health", "villein.check.every": "1s"});
+    services["web"]["labels"] =
+        json!({"villein.service": "web", "villein.check": "/health", "villein.check.every": "1s"});
     services["web"]["ports"] = json!([format!("{}::80", host.ip)]);
     for service in services.as_object_mut().expect("it is a map").values_mut() {
         service["image"] = images.plain().into();
@@ -74,16 +103,23 @@ fn rollout_ends_where_compose_up_does() {
             host.exits(0, &format!("mkdir {name} && V=1 OFF=x docker compose -p {name} {options} up -d"));
         }
         host.awaits("villein services web | grep -v starting");
-        let (before, rollout) = (state(&host, own), format!("V=2 villein compose -p {own} {options} rollout -grace=0s {flags}"));
+        let (before, rollout) =
+            (state(&host, own), format!("V=2 villein compose -p {own} {options} rollout -grace=0s {flags}"));
         host.exits(0, &format!("V=2 docker compose -p {twin} {options} up -d"));
         let printed = host.exits(0, &rollout);
         assert_eq!(state(&host, own), state(&host, twin), "{services}\n{printed}");
         assert_ne!(state(&host, own), before, "{services}");
-        assert_eq!(host.dir.path(&format!("srv/shop/{own}/stop-1")).exists(), services["web"]["pre_stop"].is_array());
+        assert_eq!(
+            host.dir.path(&format!("srv/shop/{own}/stop-1")).exists(),
+            services["web"]["pre_stop"].is_array()
+        );
         let again = host.exits(0, &rollout);
         assert!(!again.contains("done") && !again.contains("outdated"), "{services}\n{again}");
         for name in [own, twin] {
-            host.exits(0, &format!("rm -r {name} && cd / && docker compose -p {name} down --volumes --timeout=0"));
+            host.exits(
+                0,
+                &format!("rm -r {name} && cd / && docker compose -p {name} down --volumes --timeout=0"),
+            );
         }
     }
 }

@@ -20,10 +20,16 @@ fn refusals_and_a_failed_job_leave_the_containers_alone() {
     host.set("V=1\nCOMPOSE_FILE=compose.yaml:prod.yaml");
     host.exits(0, "docker compose up -d");
     host.awaits("villein services web");
-    let running = || host.exits(0, "docker inspect -f '{{.Id}} {{.State.StartedAt}}' $(docker compose ps -q)");
+    let running =
+        || host.exits(0, "docker inspect -f '{{.Id}} {{.State.StartedAt}}' $(docker compose ps -q)");
     let before = running();
     for (variable, flags, status, words) in [
-        ("COMPOSE_FILE=compose.yaml", "", 1, "web: refused: it was started with other files: pass -f compose.yaml -f prod.yaml\n"),
+        (
+            "COMPOSE_FILE=compose.yaml",
+            "",
+            1,
+            "web: refused: it was started with other files: pass -f compose.yaml -f prod.yaml\n",
+        ),
         ("COMPOSE_PROJECT_NAME=absent", "", 1, "pass -p shop."),
         ("N=2", "", 1, "web: refused: the network shop_default has changed"),
         ("D=2", "", 1, "web: refused: the volume shop_data has changed"),
@@ -55,7 +61,10 @@ fn failed_recreation_restores_the_old_container_across_a_restart_of_the_agent() 
         rollout.wait_for(words);
     }
     host.exits(0, "docker compose exec -T web test -e /data/kept");
-    assert_eq!(host.exits(0, "docker inspect -f '{{len .NetworkSettings.Networks}}' $(docker compose ps -q)"), "2\n");
+    assert_eq!(
+        host.exits(0, "docker inspect -f '{{len .NetworkSettings.Networks}}' $(docker compose ps -q)"),
+        "2\n"
+    );
     assert_eq!(host.exits(0, "villein compose rollout"), "web: up to date\n");
     host.awaits("villein status");
 }

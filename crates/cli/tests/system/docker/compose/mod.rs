@@ -108,9 +108,15 @@ fn change_route(hosts: [&Host; 2]) {
         host.exits(0, "sed -i 's,PathPrefix(`/`),& || Path(`/a`),' compose.yaml");
         if number == 0 {
             let refused = host.exits(1, "villein compose rollout -recreate");
-            assert!(refused.contains("traefik.http.routers.shop has another rule than on villein-"), "{refused}");
+            assert!(
+                refused.contains("traefik.http.routers.shop has another rule than on villein-"),
+                "{refused}"
+            );
         }
-        host.exits(0, r"sed -i 's/routers.shop./routers.shop-v2./; s,^  shop:,&\n    volumes: [/data],' compose.yaml");
+        host.exits(
+            0,
+            r"sed -i 's/routers.shop./routers.shop-v2./; s,^  shop:,&\n    volumes: [/data],' compose.yaml",
+        );
         let printed = host.exits(0, "villein compose rollout -recreate shop");
         assert!(printed.starts_with("shop: draining"), "{printed}");
     }
