@@ -15,7 +15,7 @@ fn commands(text: &str) -> Vec<Vec<&str>> {
     let openings = text.match_indices('\'').filter(|(at, _)| !text[..*at].ends_with(char::is_alphanumeric));
     let quoted = openings.filter_map(|(at, _)| Some(text[at + 1..].split_once('\'')?.0));
     let quoted = quoted.map(|line| line.strip_prefix("sudo ").unwrap_or(line));
-    let lines = quoted.map(|line| line.split(' ').collect::<Vec<_>>());
+    let lines = quoted.map(|line| line.split(' ').take_while(|word| *word != "|").collect::<Vec<_>>());
     lines.filter(|arguments| PROGRAMS.split(' ').any(|program| program == arguments[0])).collect()
 }
 

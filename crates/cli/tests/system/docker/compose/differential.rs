@@ -92,7 +92,7 @@ fn state(host: &Host, project: &str) -> Vec<String> {
 
 #[test]
 fn rollout_ends_where_compose_up_does() {
-    let Some((images, host)) = host(35) else { return };
+    let Some((images, host)) = host(39) else { return };
     host.write("srv/shop/compose.override.yaml", "services: {web: {environment: {MODE: development}}}");
     host.write("srv/shop/prod.yaml", "services: {web: {environment: {MODE: production}, restart: always}}");
     host.write("srv/shop/prod.env", "RESTART=always\n");
