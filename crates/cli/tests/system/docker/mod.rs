@@ -171,11 +171,13 @@ fn stopped_container_is_removed_and_crashed_one_stays() {
     site.docker("stop", "stopped");
     site.sees("crashed=ill unseen=well");
 
-    // Without Docker, the check decides. The next listing shows that it was stopped.
+    // Without Docker, the check decides. This stop looks like one by a daemon that shuts down, so it is a problem too.
     site.relay.close();
     site.docker("stop", "unseen");
     site.sees("crashed=ill unseen=ill");
     site.relay.open();
+    site.reports(&["web:unseen", "while Docker was away"]);
+    site.docker("rm", "unseen");
     site.sees("crashed=ill");
     site.host.restart("TERM");
     site.reports(&["web:crashed", "exited with status 3"]);
