@@ -177,8 +177,8 @@ Example:
 /// Text of `register -help` below its flags.
 pub(crate) const REGISTER_NOTES: &str = "\
 The instance gets traffic once its check passes. It survives a restart of the
-agent, and ends with 'deregister', its TTL, or a reboot. Registering the same ID
-again replaces it.
+agent, and ends with 'deregister', its TTL, or a reboot (unless
+keep_registrations is set). Registering the same ID again replaces it.
 
   villein register -service=web -id=blue -port=8081 -check=/health";
 
