@@ -1,7 +1,7 @@
 //! Managed voters among real agents, with their replicas as processes on real files.
 
 use crate::support::host::{Host, succeeds, villein};
-use crate::support::{Program, Runtime, first, run};
+use crate::support::{Printed, Program, Runtime, TempDir, first, run};
 use serde_json::{Value, json};
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
@@ -12,6 +12,7 @@ agent_tests! {
     recovery_needs_a_confirmation_and_raises_fencing_tokens,
     commands_warn_when_the_quorum_needs_their_host,
     safe_drains_at_once_leave_one_instance,
+    safe_drains_at_once_without_a_store_leave_a_duty_its_host,
     renamed_host_exports_and_recovers_its_keys,
 }
 
@@ -122,6 +123,18 @@ fn commands_warn_when_the_quorum_needs_their_host(runtime: Runtime) {
     assert_eq!(succeeds(&hosts[0], "voters").matches("learner").count(), 1);
 }
 
+/// Runs a command on the first two hosts, and returns the results in the order of their exit statuses.
+fn on_two_at_once(hosts: &[Host], args: &str) -> [Printed; 2] {
+    let start = |at: usize| {
+        let mut command = Command::new(Program::Villein.path());
+        command.args(args.split(' ')).env("SERF_RPC_ADDR", &hosts[at].agent.rpc);
+        thread::spawn(move || run(&mut command))
+    };
+    let mut printed = [start(0), start(1)].map(|command| command.join().expect("it runs"));
+    printed.sort_by_key(|one| one.status);
+    printed
+}
+
 fn safe_drains_at_once_leave_one_instance(runtime: Runtime) {
     let hosts = cluster(runtime, 22, "s", 3);
     for host in &hosts[..2] {
@@ -130,15 +143,27 @@ fn safe_drains_at_once_leave_one_instance(runtime: Runtime) {
     for host in &hosts[..2] {
         succeeds(host, "wait -service=web -count=2");
     }
-    let drain = |at: usize| {
-        let mut command = Command::new(Program::Villein.path());
-        command.args(["drain", "-safe", "-service=web"]).env("SERF_RPC_ADDR", &hosts[at].agent.rpc);
-        thread::spawn(move || run(&mut command))
-    };
-    let mut printed = [drain(0), drain(1)].map(|drain| drain.join().expect("it runs"));
-    printed.sort_by_key(|one| one.status);
+    let printed = on_two_at_once(&hosts, "drain -safe -service=web");
     assert_eq!(printed.each_ref().map(|one| one.status), [Some(0), Some(1)], "{printed:?}");
     assert!(printed[1].stdout.contains("last healthy instance of the service web"), "{printed:?}");
+}
+
+fn safe_drains_at_once_without_a_store_leave_a_duty_its_host(runtime: Runtime) {
+    let ips = ["127.69.24.1", "127.69.24.2"].map(|ip| runtime.here(ip));
+    let duty = json!({"name": "www", "quorum": false, "run": "exec sleep 1000"});
+    let hosts = [0, 1].map(|at| {
+        let config = |dir: &TempDir| json!({"retry_join": ips, "run_dir": dir.path("run"), "duties": [duty]});
+        Host::new(&format!("pair{at}"), &ips[at], runtime, config)
+    });
+    for host in &hosts {
+        let has_both = |one: &Printed| one.status == Some(0) && one.stdout.contains("waiting: pair");
+        first("a leader and a standby", || villein(host, "duties www"), has_both);
+    }
+    // Nothing orders the two, so both may be refused.
+    let [_, refused] = on_two_at_once(&hosts, "drain -safe");
+    assert_eq!(refused.status, Some(1), "{refused:?}");
+    assert!(refused.stdout.contains("no other host can run the duty www"), "{refused:?}");
+    first("a leader", || villein(&hosts[0], "duties www"), |one| one.stdout.starts_with("www  pair"));
 }
 
 fn renamed_host_exports_and_recovers_its_keys(runtime: Runtime) {
