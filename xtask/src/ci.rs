@@ -74,9 +74,9 @@ impl From<bool> for Verdict {
 }
 
 /// Ten seeds whose runs must not have changed, 200 worlds with faults, 500 with leases, 500 with managed voters,
-/// 300 with whole agents, their planted bugs, 200 with an operator, 200 without a quorum, 100 from one file, a rolling
-/// deployment, a fleet of 300, and a thousand nodes that join at once.
-const SIMULATIONS: [&[&str]; 14] = [
+/// 300 with whole agents, their planted bugs and saved plans, 200 with an operator, 200 without a quorum, 100 from one
+/// file, a rolling deployment, a fleet of 300, and a thousand nodes that join at once.
+const SIMULATIONS: [&[&str]; 15] = [
     &["sim", "digests"],
     &["sim", "swarm", "--seeds=200"],
     &["sim", "leases", "--seeds=500"],
@@ -85,6 +85,7 @@ const SIMULATIONS: [&[&str]; 14] = [
     &["sim", "agents", "--seeds=30", "--store=managed"],
     &["sim", "agents", "--seeds=30", "--store=lost"],
     &["sim", "agents", "--planted"],
+    &["sim", "agents", "--plan=crates/sim/tests/plans"],
     &["sim", "agents", "--operator", "--seeds=200"],
     &["sim", "agents", "--elections", "--seeds=200"],
     &["sim", "agents", "--bootstrap", "--seeds=100"],

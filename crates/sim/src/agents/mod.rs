@@ -12,6 +12,7 @@ pub(crate) mod operator;
 pub(crate) mod partial;
 pub(crate) mod plan;
 pub(crate) mod planted;
+mod rerun;
 pub(crate) mod rollout;
 pub(crate) mod rules;
 pub(crate) mod run;
@@ -32,7 +33,7 @@ use clap::ValueEnum;
 use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::{fs, thread};
+use std::thread;
 
 /// Purpose, in one line.
 pub const ABOUT: &str = "check whole agents under overlapping drains, restarts, reloads and disk failures";
@@ -62,8 +63,8 @@ pub struct Options {
     /// Check only this rule
     #[arg(long, value_name = "RULE", value_enum)]
     rule: Option<Rule>,
-    /// Instead of random worlds, run the plan in this file
-    #[arg(long, value_name = "FILE")]
+    /// Instead of random worlds, run the plan in this file, or all plans in this directory
+    #[arg(long, value_name = "PATH")]
     plan: Option<PathBuf>,
     /// Instead of running the world of --seed, print its plan as --plan reads it
     #[arg(long)]
@@ -127,13 +128,7 @@ pub fn run(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> bool
     } else if options.operator {
         operator::campaign(seed, worlds, is_traced)
     } else if let Some(path) = &options.plan {
-        let plan = fs::read_to_string(path).and_then(|text| Ok(Plan::decode(&text)?));
-        let failure = match plan {
-            Ok(plan) => run::run(&options.narrow(plan), is_traced).violation.map(|broken| broken.to_string()),
-            Err(error) => Some(format!("cannot read {}: {error}", path.display())),
-        };
-        say::line(failure.as_deref().unwrap_or("every rule held"));
-        failure.is_none()
+        rerun::check(path, options, is_traced)
     } else if options.print_plan {
         say::line(options.narrow(Plan::draw(seed.clone())).encode().trim_end());
         true

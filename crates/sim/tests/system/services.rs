@@ -204,17 +204,6 @@ fn service_drain_ignores_unrelated_file() {
     assert_eq!(outcome.coverage.get("drain confirmed"), Some(&1));
 }
 
-/// Each plan has once broken a rule.
-#[test]
-fn regression_plans_pass() {
-    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/plans")).unwrap();
-    let broken = files.map(|file| file.unwrap().path()).filter_map(|path| {
-        let plan = Plan::decode(&std::fs::read_to_string(&path).unwrap()).unwrap();
-        Some(format!("{}: {}", path.display(), run_plan(&plan, false).violation?))
-    });
-    assert_eq!(broken.collect::<Vec<_>>(), [""; 0]);
-}
-
 #[test]
 fn failing_plan_shrinks() {
     let steps = [(0, TAGGED, Tag(1)), (100, CHECKED, Outage(WEB, secs(30))), (200, PROXY, Restart(secs(1)))];

@@ -1,0 +1,40 @@
+//! Runs plans that were saved in files.
+//!
+//! Invariant: a run passes only if it has checked at least one plan.
+
+use super::plan::Plan;
+use super::{Options, run};
+use crate::say;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// Runs the plan in a file, or all plans in a directory, and returns whether every rule held.
+pub(super) fn check(path: &Path, options: &Options, is_traced: bool) -> bool {
+    let unreadable = |path: &Path, error: io::Error| format!("cannot read {}: {error}", path.display());
+    let failure = |file: &PathBuf| match read(file) {
+        Ok(plan) => {
+            let violation = run::run(&options.narrow(plan), is_traced).violation?;
+            Some(format!("{}: {violation}", file.display()))
+        }
+        Err(error) => Some(unreadable(file, error)),
+    };
+    let failures = match files(path) {
+        Ok(files) => files.iter().filter_map(failure).collect(),
+        Err(error) => vec![unreadable(path, error)],
+    };
+    say::line(if failures.is_empty() { "every rule held".to_owned() } else { failures.join("\n") });
+    failures.is_empty()
+}
+
+fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let mut files = fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    files.sort();
+    if files.is_empty() { Err(io::Error::other("the directory has no plans")) } else { Ok(files) }
+}
+
+fn read(file: &Path) -> io::Result<Plan> {
+    Ok(Plan::decode(&fs::read_to_string(file)?)?)
+}
