@@ -129,7 +129,9 @@ impl Build {
     }
 
     fn compile_binary_and_packager(&self) -> Result<(), String> {
-        self.compile("villein-cli", "villein", self.has_bitcode().then_some(LINK_FOR_SPEED).as_slice())?;
+        let order = format!("-Clink-arg=-T{}", crate::order::write_script()?.display());
+        let optimised = [LINK_FOR_SPEED, &order];
+        self.compile("villein-cli", "villein", if self.has_bitcode() { &optimised } else { &[] })?;
         self.compile("villein-dist", "villein-dist", if self.has_bitcode() { &PACKAGER_FLAGS } else { &[] })
     }
 

@@ -11,6 +11,7 @@ mod dist;
 mod features;
 mod layers;
 mod links;
+mod order;
 mod portability;
 mod release;
 mod tidy;
@@ -34,6 +35,7 @@ Package it, into target/dist:
 
 Publish it:
     book                      Render the manual with mdBook, into target/book
+    order PATH                Record which functions of this binary an idle agent runs, for the linker
     release                   Check what a release needs, and collect its files in target/villein-VERSION
 
 Check it:
@@ -79,6 +81,7 @@ fn main() -> ExitCode {
         ["dist", "--quick"] => report(dist::dist(true)),
         ["fuzz", ..] => cargo::run_package(&["--features=netlink"], "villein-sim", &line),
         ["image", ref tags @ ..] => report(dist::image(tags)),
+        ["order", binary] => report(order::record(Path::new(binary))),
         ["portability"] => report(portability::run(None)),
         ["portability", directory] => report(portability::run(Some(directory))),
         ["release"] => report(release::run()),
