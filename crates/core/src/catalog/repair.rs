@@ -36,6 +36,8 @@ pub(super) struct Repair {
     /// Stamps of another run about which their owners were asked, each with the end of the wait.
     pub(super) doubts: BTreeMap<Text, (Stamp, Instant)>,
     pub(super) is_synced: bool,
+    /// Whether this catalog has had all that another has, and has not seen a difference since.
+    has_agreed: bool,
     /// Until the first comparison: the time to give up, and the other new catalogs that agree with this one.
     give_up: Option<Instant>,
     witnesses: BTreeSet<Text>,
@@ -124,11 +126,12 @@ impl Catalog {
             for to in self.peers.sample(count, &mut self.rng) {
                 self.send_digest(to, WantsReply::Always, out);
             }
-        } else if self.lists.owners() > 0 {
-            // A cluster without lists sends nothing.
+        } else if self.lists.owners() > 0 || !self.repair.has_agreed {
+            // A cluster without lists sends nothing, but only a reply shows an empty catalog that it is in one.
+            let reply = if self.lists.owners() > 0 { WantsReply::IfDifferent } else { WantsReply::Always };
             self.repair.next_digest = Some(self.now + CATALOG_DIGEST);
             for to in self.peers.sample(1, &mut self.rng) {
-                self.send_digest(to, WantsReply::IfDifferent, out);
+                self.send_digest(to, reply, out);
             }
         }
     }
@@ -177,6 +180,7 @@ impl Catalog {
             return;
         }
         self.note_digest(&peer, is_same);
+        self.repair.has_agreed &= is_same;
         if is_same {
             self.on_agreed(peer, digest.is_synced);
         } else if !self.repair.is_comparing() && self.repair.next_compare <= self.now {
@@ -188,6 +192,7 @@ impl Catalog {
 
     /// Notes that this catalog has all that the peer has.
     fn on_agreed(&mut self, peer: Text, is_synced: bool) {
+        self.repair.has_agreed = true;
         if !self.repair.is_synced {
             self.repair.witnesses.insert(peer);
             if is_synced || self.repair.witnesses.len() >= WITNESSES.min(self.peers.count()) {
@@ -262,9 +267,10 @@ impl Catalog {
                 self.catch_up(peer, owners, is_synced, out);
             }
             (Purpose::CatchUp(mut owners, is_synced), Some(Response::Lists { lists, covered })) => {
-                let forwards = self.repair.is_synced && owners.len() <= CATALOG_REFORWARDED
- // A delta cannot say that its list needs a confirmation.
- && !owners.iter().any(|owner| self.lists.is_withheld(owner));
+                // A delta cannot say that its list needs a confirmation.
+                let forwards = self.repair.is_synced
+                    && owners.len() <= CATALOG_REFORWARDED
+                    && !owners.iter().any(|owner| self.lists.is_withheld(owner));
                 // Others have probably missed the same deltas.
                 if self.store_fetched(&peer, lists, forwards, out) && self.repair.is_synced {
                     self.follow_up_at(self.now);

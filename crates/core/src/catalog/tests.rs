@@ -4,7 +4,7 @@ mod outages;
 
 use super::message::{Digest, Request, Response, WantsReply};
 use super::*;
-use crate::limits::{CATALOG_PACKET, CATALOG_SYNC, HOST_INSTANCES};
+use crate::limits::{CATALOG_DIGEST, CATALOG_PACKET, CATALOG_SYNC, HOST_INSTANCES};
 use crate::member::Tags;
 use crate::rng::Rng;
 use crate::time::Duration;
@@ -225,6 +225,25 @@ fn new_catalog_gives_up_on_unresponsive_members() {
     assert!(cluster.catalogs[0].is_syncing());
     cluster.run(1);
     assert!(!cluster.catalogs[0].is_syncing());
+}
+
+#[test]
+fn empty_catalog_asks_until_a_member_answers() {
+    for states in [&[0, 0][..], &[]] {
+        let mut cluster = Cluster::new(3);
+        cluster.publish(1, list(states, 0));
+        cluster.unplugged = vec![0];
+        cluster.restart(0);
+        cluster.run(CATALOG_SYNC.as_secs() + 1);
+        cluster.unplugged.clear();
+        // Only this catalog gets ticks, so no other sends it a digest unasked.
+        for _ in 0..2 {
+            cluster.now = cluster.now + CATALOG_DIGEST;
+            cluster.give(0, Input::Tick);
+            assert_eq!(cluster.catalogs[0].lists().total().instances, states.len());
+        }
+        assert_eq!(cluster.catalogs[0].deadline().is_none(), states.is_empty());
+    }
 }
 
 #[test]
