@@ -195,7 +195,9 @@ fn await_alert(site: &Site, reader: &mut Reader) {
     let only = [json!({"alertname": "VilleinHostDown", "name": dead})];
     let critical = r#"count by (alertname, name) (ALERTS{severity="critical"})"#;
     let has_fired = r#"count by (alertname, name) (count_over_time(ALERTS{severity="critical",alertstate="firing"}[1h]))"#;
-    assert_eq!(labels(site, critical), only);
+    // One bad scrape on a busy machine makes an alert pending. One with a lasting cause stays, or is among those that have fired.
+    let pending = || format!("{:?}", labels(site, critical));
+    wait_until("no other alert is pending", || labels(site, critical) == only, pending);
     assert_eq!(labels(site, has_fired), only);
     assert!(reader.run("promtool", 0).contains("VilleinHostDown"));
 
