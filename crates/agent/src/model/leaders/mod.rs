@@ -69,6 +69,8 @@ pub(crate) enum Reason {
 pub(crate) struct Move<'a> {
     pub(crate) from: &'a Term,
     pub(crate) to: &'a Term,
+    /// All terms of their slot.
+    slot: &'a [Term],
 }
 
 /// The leaders of all duties, as DNS, templates and clients read them.
@@ -130,9 +132,10 @@ impl Reason {
 }
 
 impl<'a> Move<'a> {
-    /// `None` if the later term only continues the lease of the earlier one.
-    pub(crate) fn between(from: &'a Term, to: &'a Term) -> Option<Move<'a>> {
-        (!from.has_lease_of(to)).then_some(Move { from, to })
+    /// The moves of one slot, oldest first. A term that only continues the lease of the previous one is none.
+    pub(crate) fn all(slot: &'a [Term]) -> impl Iterator<Item = Move<'a>> {
+        let pairs = slot.windows(2).map(move |pair| Move { from: &pair[0], to: &pair[1], slot });
+        pairs.filter(|one| !one.from.has_lease_of(one.to))
     }
 
     /// Whether an operator or the configuration has asked for it.
@@ -150,6 +153,14 @@ impl<'a> Move<'a> {
         self.from.end.as_ref().map(|end| &end.reason)
     }
 
+    /// Whether the host of this term has led both before and after the move, as one side of a partition does without a quorum.
+    fn is_outlasted_by(self, term: &Term) -> bool {
+        let same_lease = || self.slot.iter().filter(|other| other.has_lease_of(term));
+        is_term(term.token)
+            && same_lease().any(|other| other.id <= self.from.id)
+            && same_lease().any(|other| other.id >= self.to.id)
+    }
+
     /// The rest of a sentence that begins with the name of the duty. It is not escaped.
     pub(crate) fn describe(self) -> String {
         let why = match self.reason() {
@@ -160,6 +171,10 @@ impl<'a> Move<'a> {
         let (from, to) = (&self.from.node, &self.to.node);
         if from == to {
             format!("restarted on {to}: {why}")
+        } else if self.is_outlasted_by(self.from) {
+            format!("also ran on {to}, which did not hear {from}")
+        } else if self.is_outlasted_by(self.to) {
+            format!("stayed on {to}, and stopped on {from}: {why}")
         } else {
             format!("moved from {from} to {to}: {why}")
         }

@@ -87,13 +87,12 @@ impl Table {
     }
 
     pub(crate) fn moves(&self) -> impl Iterator<Item = Move<'_>> {
-        self.slots().flat_map(|slot| slot.windows(2)).filter_map(|pair| Move::between(&pair[0], &pair[1]))
+        self.slots().flat_map(Move::all)
     }
 
     /// The move with which this term began.
     pub(crate) fn move_to(&self, id: &TermId) -> Option<Move<'_>> {
-        let pair = self.slot(&id.duty, id.slot).windows(2).find(|pair| pair[1].id == *id)?;
-        Move::between(&pair[0], &pair[1])
+        Move::all(self.slot(&id.duty, id.slot)).find(|one| one.to.id == *id)
     }
 
     /// The duties that flap, each with its recent unplanned moves, oldest first. Slots count separately, because one outage
@@ -181,6 +180,24 @@ mod tests {
         assert!(moves(3, Reason::NoQuorum).flapping(1800).is_empty());
         assert!(moves(2, Reason::NoQuorum).flapping(0).is_empty());
         assert!(moves(9, Reason::Drained).flapping(0).is_empty());
+    }
+
+    #[test]
+    fn leader_that_outlasts_a_partition_is_not_said_to_move() {
+        let elected =
+            |rank, lease: u64, node, reason| Term { token: u64::MAX - lease, ..term(0, rank, node, reason) };
+        let table = table([
+            elected(1, 1, "a", None),
+            elected(2, 2, "b", Some(Reason::of_guard("it ran on both"))),
+            elected(3, 1, "a", Some(Reason::Drained)),
+            elected(4, 3, "b", None),
+        ]);
+        let expected = [
+            "also ran on b, which did not hear a",
+            "stayed on a, and stopped on b: it ran on both",
+            "moved from a to b: the host was drained",
+        ];
+        assert_eq!(table.moves().map(Move::describe).collect::<Vec<_>>(), expected);
     }
 
     #[test]

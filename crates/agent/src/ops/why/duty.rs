@@ -12,8 +12,7 @@ pub(super) fn traces(name: &Text, table: &Table, cx: &Cx<'_>) -> Vec<Trace> {
     let mut traces = Vec::new();
     for slot in table.slots().filter(|slot| slot[0].id.duty == *name) {
         let mut lines = vec![(slot[0].began, "started", format!("started on {}", slot[0].node))];
-        let moves = slot.windows(2).filter_map(|pair| Move::between(&pair[0], &pair[1]));
-        lines.extend(moves.map(|one| (one.to.began, "moved", one.describe())));
+        lines.extend(Move::all(slot).map(|one| (one.to.began, "moved", one.describe())));
         if let Some(Term { node, end: Some(end), .. }) = slot.last() {
             lines.push((end.at, "stopped", format!("stopped on {node}: {}", end.reason.phrase())));
         }

@@ -48,6 +48,7 @@ fn healed_partition_keeps_longer_term_and_is_recorded() {
     site.ip(FIRST, "route delete blackhole 10.60.0.12");
     site.expect_history(V4, "+1 +2 -2");
     site.wait_for_output(NEIGHBOUR, "why www", "on both node1 and node2");
+    site.wait_for_output(NEIGHBOUR, "why www", "stayed on node1, and stopped on node2");
     site.ip(NEIGHBOUR, &format!("neighbour replace {V4} dev br1 lladdr {} nud stale", mac(SECOND)));
     let entry = || site.ip(NEIGHBOUR, &format!("neighbour show {V4} dev br1"));
     wait_until("the neighbour follows", || entry().contains(&mac(FIRST)), entry);
