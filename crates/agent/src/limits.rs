@@ -400,8 +400,8 @@ pub(crate) const SERVICE_MISSED: Duration = Duration::from_mins(10);
 /// Services that are remembered for that time. Peers choose their names.
 pub(crate) const SERVICES_MISSED: usize = 1024;
 
-/// Shortest time between the beginnings of two fan-outs to all members for `status`, however many clients ask. A large cluster
-/// has twice the time that the last one took.
+/// Shortest time between the beginnings of two fan-outs to all members for `status`, however many clients ask, while no duty
+/// moves. A large cluster has twice the time that the last one took.
 pub const STATUS_PAUSE: Duration = Duration::from_secs(5);
 
 /// Problems that one host reports to others, the most severe first.

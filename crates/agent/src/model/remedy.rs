@@ -92,7 +92,9 @@ remedies! {
     rejoining() = "wait some seconds, and run 'villein status' again";
     lost_tcp() = "run 'villein doctor' on that host to find the blocked direction, and 'villein status' on another one";
     minority() = "run 'villein status' on one of those hosts; if it is up, this host is in a minority partition";
-    not_joined(address) = "run 'villein join {address}' to see the error; this host needs the cluster's label and its current key, from a new join token or a member's keyring file";
+    partitioned() = "test the network with 'villein doctor', and run 'villein status' on another host";
+    unanswered_join(address) = "start the agent at {address} if it is down; otherwise run 'villein join {address}' to see the error";
+    rejected_join(address) = "run 'villein join {address}' to see the error; this host needs the cluster's label and its current key, from a new join token or a member's keyring file";
     no_seed() = "set retry_join to the addresses of members, and run 'systemctl restart villein'";
     unresolved_seed(name) = "correct the name in retry_join, or its DNS record; test it with 'getent hosts {name}'";
     refusing_seed(place) = "start the agent at {place} with 'systemctl start villein'; if it is running, allow TCP and UDP to that port";

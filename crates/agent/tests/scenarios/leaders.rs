@@ -158,6 +158,18 @@ fn move_reaches_every_host_with_its_reason() {
 }
 
 #[test]
+fn status_names_the_new_leader_right_after_a_move() {
+    let leader = |cluster: &mut Cluster| {
+        let duties = status(cluster, 2).lists.into_iter().find(|list| list.title == "Duties");
+        duties.expect("the duty has a leader").items[0].text.clone()
+    };
+    let mut cluster = running();
+    assert_eq!(leader(&mut cluster), "on n1");
+    fail_check(&mut cluster, 0);
+    assert_eq!(leader(&mut cluster), "on n2");
+}
+
+#[test]
 fn lock_has_no_leader_and_no_file() {
     let mut cluster = idle();
     request(&mut cluster, 0, Lock { duty: 0, ..vip() });

@@ -213,7 +213,7 @@ fn unanswered(test: &Test, view: View<'_>, cx: &Cx<'_>) -> Diagnosis {
         );
     }
     if let Some(failure) = absence::failure(&test.name, cx) {
-        let what = format!("{failure}: no response from {addr} ({why})");
+        let what = format!("{failure}: unreachable at {addr} ({why})");
         let remedy = remedy::unreachable_host(ip, argument(&test.name));
         return bad(what, remedy);
     }

@@ -4,7 +4,7 @@ use super::report::Gathered;
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
 use crate::features::cluster::{JoinFailure, JoinFailureKind};
-use crate::model::contact::ConnectFailure;
+use crate::model::contact::{ConnectFailure, StaleReason};
 use crate::model::problem::{Placed, Problem, Severity, kind, listed};
 use crate::model::remedy::{self, Remedy};
 use crate::model::voters::is_alive;
@@ -136,14 +136,28 @@ fn isolation(view: View<'_>, cx: &Cx<'_>) -> Option<(String, Remedy)> {
     let stale = cx.stale?;
     Some(match cluster.join_failure.filter(|_| is_alone) {
         Some(JoinFailure { kind, message }) => (format!("{stale}: {message}"), remedy_for_join(kind)),
-        None => (stale.to_string(), known_address(cx).map_or_else(remedy::no_seed, remedy::not_joined)),
+        None => (stale.to_string(), remedy_for_silence(stale, cx)),
     })
 }
 
-/// A member's address, or else a seed.
+/// What to do while no failed join says more.
+fn remedy_for_silence(reason: StaleReason, cx: &Cx<'_>) -> Remedy {
+    use StaleReason::{
+        AwaitingInstances, AwaitingMembers, CannotSend, Minority, NotJoined, Partitioned, Rejoining,
+    };
+    match reason {
+        NotJoined => known_address(cx).map_or_else(remedy::no_seed, remedy::unanswered_join),
+        Partitioned | Minority | CannotSend => remedy::partitioned(),
+        AwaitingMembers | AwaitingInstances | Rejoining => remedy::rejoining(),
+    }
+}
+
+/// Another member's address, or else a seed. All hosts may have the same seeds, and so their own address among them.
 fn known_address(cx: &Cx<'_>) -> Option<String> {
     let member = cx.node.members().find(|member| *member.name != *cx.node.name());
-    let seed = || cx.settings.retry_join.first().map(|seed| remedy::argument(seed.as_bytes()));
+    let own = cx.settings.advertised();
+    let is_other = |seed: &&String| seed.parse() != Ok(own) && seed.parse() != Ok(own.ip());
+    let seed = || cx.settings.retry_join.iter().find(is_other).map(|seed| remedy::argument(seed.as_bytes()));
     member.map(|member| member.socket_addr().to_string()).or_else(seed)
 }
 
@@ -155,7 +169,7 @@ fn remedy_for_join(kind: &JoinFailureKind) -> Remedy {
             let host = place.split(|byte| *byte == b':').next().unwrap_or_default();
             return remedy::unresolved_seed(remedy::argument(host));
         }
-        JoinFailureKind::Exchange(addr) => return remedy::not_joined(addr),
+        JoinFailureKind::Exchange(addr) => return remedy::rejected_join(addr),
         JoinFailureKind::Connect(addr, how) => (addr, how),
     };
     let place = format!("{} port {}", addr.ip(), addr.port());

@@ -4,8 +4,8 @@
 //! others, and adds what only others can see ([`cluster`]), including [`services`] and [`duties`] as a whole, and the
 //! [`outages`] from before it joined, and what the [`store`] commits. [`causes`] relates them, and [`overview`] and [`member`] make the text.
 //!
-//! Invariants: every request is answered once. Other agents are asked at most once in [`STATUS_PAUSE`]; what this agent sees
-//! itself is always current.
+//! Invariants: every request is answered once. Other agents are asked at most once in [`STATUS_PAUSE`], unless a duty's leader
+//! changes; what this agent sees itself is always current.
 
 mod assessment;
 pub mod causes;
@@ -89,6 +89,9 @@ pub(crate) struct StatusCollector {
     /// Time at which the other agents were last asked, and the earliest one for the next round.
     asked: Instant,
     next_round: Instant,
+    /// Revision of the duties' terms at that time, and the earliest time for a round once they have changed.
+    terms: u64,
+    early_round: Instant,
     round: Option<Round>,
     /// Requests about single members, by the number of their fan-out.
     members: BTreeMap<u64, (RequestId, Question)>,
@@ -179,13 +182,16 @@ impl StatusCollector {
         if cx.stale.is_some() {
             return None;
         }
-        if self.round.is_none() && self.next_round <= cx.clock.now {
+        // The last answers would name the former leader beside the news of its move.
+        let terms = view.features.duties.report().terms().revision();
+        let due = if terms == self.terms { self.next_round } else { self.early_round };
+        if self.round.is_none() && due <= cx.clock.now {
             let (listing, mut asked) = view.features.duties.report().listing(cx);
             asked.retain(|(voter, _)| is_there(voter, cx) && !voter.versions.can_heed());
             let others = cx.node.members().filter(|member| can_report(member, cx));
             asked.extend(others.map(|member| (member, PeerMessage::Report { has_details: false })));
             cx.fan_out(FanOutOwner::Status, asked);
-            self.asked = cx.clock.now;
+            (self.asked, self.terms) = (cx.clock.now, terms);
             let awaits_store = cx.voters.managed().is_some();
             if awaits_store {
                 cx.emit(Effect::InspectStore);
@@ -259,7 +265,8 @@ impl StatusCollector {
             return;
         };
         let gathered = Gathered { voters, ..*gathered };
-        self.next_round = self.asked + STATUS_PAUSE.max(cx.clock.now.since(self.asked) * 2);
+        self.early_round = self.asked + cx.clock.now.since(self.asked) * 2;
+        self.next_round = self.early_round.max(self.asked + STATUS_PAUSE);
         (self.gathered, self.cached) = (Some(gathered), None);
         for waiting in waiting {
             match waiting {

@@ -5,6 +5,7 @@ use super::report::{Gathered, is_there};
 use super::services::{Service, Services};
 use super::{causes, store, title};
 use crate::cx::Cx;
+use crate::features::duties::LeaseState;
 use crate::limits::{FAILED_APART, FAILED_TOGETHER, HISTORY_SHOWN, HISTORY_TOGETHER};
 use crate::model::contact::StaleReason;
 use crate::model::drain::{DRAINED, is_drain};
@@ -79,7 +80,7 @@ pub(super) fn of_cluster(
     let lists = [
         (title::OUT_OF_SERVICE, hosts.iter().flat_map(out).collect()),
         (title::SERVICES, services.0.iter().map(service_item).collect()),
-        (title::DUTIES, gathered.map(held).unwrap_or_default()),
+        (title::DUTIES, gathered.map_or_else(|| held_here(view, cx), held)),
         ("Voters", Vec::from_iter(store::summary(gathered, view, cx))),
         ("Store", Vec::from_iter(gathered.and_then(store::last_commit))),
         ("Notifying", Vec::from_iter(notifying(cx))),
@@ -103,6 +104,7 @@ fn notifying(cx: &Cx<'_>) -> Option<StatusItem> {
 fn alive_of(alive: usize, hosts: usize) -> String {
     match (alive, hosts) {
         (1, 1) => "The only host is alive.".to_owned(),
+        (2, 2) => "Both hosts are alive.".to_owned(),
         (alive, all) if alive == all => format!("All {all} hosts are alive."),
         (1, all) => format!("1 of {all} hosts is alive."),
         (alive, all) => format!("{alive} of {all} hosts are alive."),
@@ -331,8 +333,19 @@ fn held(gathered: &Gathered) -> Vec<StatusItem> {
     let hosts = |duty: &villein_rpc::response::Duty| {
         listed(&duty.holders.iter().map(|holder| holder.node.clone()).collect::<Vec<_>>())
     };
-    let mark = |name| if gathered.summary.without_quorum.contains(name) { " (needs no quorum)" } else { "" };
-    held.map(|duty| item(duty.name.clone(), format!("on {}{}", hosts(duty), mark(&duty.name)))).collect()
+    let without_quorum = &gathered.summary.without_quorum;
+    held.map(|duty| duty_item(&duty.name, &hosts(duty), without_quorum.contains(&duty.name))).collect()
+}
+
+/// An agent without its cluster still knows what it leads itself.
+fn held_here(view: View<'_>, cx: &Cx<'_>) -> Vec<StatusItem> {
+    let (leases, own) = (view.features.duties.report().leases(), listed(&[cx.node.name().into()]));
+    let held = leases.iter().filter(|(_, state)| matches!(state, LeaseState::Held(_)));
+    held.map(|(name, _)| duty_item(name, &own, cx.settings.dynamic.elects(name))).collect()
+}
+
+fn duty_item(name: &Text, hosts: &str, is_elected: bool) -> StatusItem {
+    item(name.clone(), format!("on {hosts}{}", if is_elected { " (needs no quorum)" } else { "" }))
 }
 
 /// Live hosts whose agents cannot say what is wrong there.

@@ -86,6 +86,12 @@ fn a_partitioned_agent_blames_no_member() {
 }
 
 #[test]
+fn partitioned_agent_is_sent_to_the_network() {
+    let faults = status(&mut plain(30, |all| all.hosts[0].side = 1), "").faults;
+    assert!(faults[0].remedy.starts_with(b"test the network"), "{faults:?}");
+}
+
+#[test]
 fn partitioned_agent_logs_that_it_cannot_explain_failures() {
     let log = states::plain(60, |all| all.hosts[0].side = 1).log_since(0, 0);
     assert!(log.contains(" has failed: the cause is unknown, because this agent appears to be"), "{log}");

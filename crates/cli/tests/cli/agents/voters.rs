@@ -13,6 +13,7 @@ agent_tests! {
     commands_warn_when_the_quorum_needs_their_host,
     safe_drains_at_once_leave_one_instance,
     safe_drains_at_once_without_a_store_leave_a_duty_its_host,
+    lone_host_of_a_pair_names_its_duty_and_the_other_host,
     renamed_host_exports_and_recovers_its_keys,
 }
 
@@ -164,6 +165,17 @@ fn safe_drains_at_once_without_a_store_leave_a_duty_its_host(runtime: Runtime) {
     assert_eq!(refused.status, Some(1), "{refused:?}");
     assert!(refused.stdout.contains("no other host can run the duty www"), "{refused:?}");
     first("a leader", || villein(&hosts[0], "duties www"), |one| one.stdout.starts_with("www  pair"));
+}
+
+fn lone_host_of_a_pair_names_its_duty_and_the_other_host(runtime: Runtime) {
+    let ips = ["127.69.24.3", "127.69.24.4"].map(|ip| runtime.here(ip));
+    let duty = json!({"name": "www", "quorum": false, "run": "exec sleep 1000"});
+    let config = |dir: &TempDir| json!({"retry_join": ips, "run_dir": dir.path("run"), "duties": [duty]});
+    let host = Host::new("lone", &ips[0], runtime, config);
+    let leads = |one: &Printed| one.stdout.contains("Duties: www on lone (needs no quorum)");
+    first("it leads", || villein(&host, "status"), leads);
+    let status = villein(&host, "status -format=json").stdout;
+    assert!(status.contains(&format!("start the agent at {}", ips[1])), "{status}");
 }
 
 fn renamed_host_exports_and_recovers_its_keys(runtime: Runtime) {
