@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn leader_that_outlasts_a_partition_is_not_said_to_move() {
+    fn leader_that_outlasts_a_partition_has_not_moved() {
         let elected =
             |rank, lease: u64, node, reason| Term { token: u64::MAX - lease, ..term(0, rank, node, reason) };
         let table = table([
