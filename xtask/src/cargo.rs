@@ -14,6 +14,9 @@ const LAST_OUTPUT: Duration = Duration::from_secs(5);
 const PANIC_LINES: usize = 25;
 const PANIC_COLUMNS: usize = 400;
 
+/// Cargo's flag for the build in which agents run several times as fast. That file says what it changes.
+pub(crate) const OPTIMISED: &str = "--config=.cargo/optimised.toml";
+
 /// Whether tests may report that they have skipped something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Skips {
