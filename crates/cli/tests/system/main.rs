@@ -27,6 +27,7 @@ mod packaging;
 mod runtimes;
 mod serf;
 mod services;
+mod stored;
 #[path = "../support/mod.rs"]
 mod support;
 mod ui;

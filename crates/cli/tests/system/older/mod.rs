@@ -8,4 +8,5 @@ mod instances;
 mod restarts;
 mod scenarios;
 mod services;
+mod signed_exec;
 mod voters;

@@ -2,10 +2,9 @@
 
 use crate::harness::on_every_runtime;
 use crate::harness::releases::{Release, V0_1, V0_2, V0_3, V0_4, V0_5};
+use crate::stored::{release_0_3, release_0_4};
 use crate::support::{Program, Runtime};
-use crate::upgrade::{
-    catalog, drains, duties, event_queue, library, mixed_cluster, reused_addresses, stored_0_3, stored_0_4,
-};
+use crate::upgrade::{catalog, drains, duties, event_queue, library, mixed_cluster, reused_addresses};
 
 on_every_runtime! {
     cluster_with_0_1_works,
@@ -111,11 +110,11 @@ fn foreign_cluster_at_a_seed_address_is_not_joined() {
 #[test]
 fn agent_resumes_from_state_of_0_3_with_an_old_peer() {
     let Some(program) = V0_3.binary() else { return };
-    stored_0_3::continue_beside(&program, "upgrade-0-3");
+    release_0_3::continue_beside(&program, "upgrade-0-3");
 }
 
 #[test]
 fn agent_resumes_from_state_of_0_4_with_an_old_peer() {
     let Some(program) = V0_4.binary() else { return };
-    stored_0_4::resume_beside(&program, "upgrade-0-4");
+    release_0_4::resume_beside(&program, "upgrade-0-4");
 }

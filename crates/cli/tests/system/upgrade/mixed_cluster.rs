@@ -1,8 +1,8 @@
 //! The binary of an earlier release shares a cluster with this one.
 
-use super::stored_0_1::KEYS;
 use crate::harness::on_every_runtime;
 use crate::harness::releases::{Release, V0_5};
+use crate::stored::release_0_1::KEYS;
 use crate::support::{Agent, Printed, Program, Runtime, TempDir, client, count, first, run, wait_until};
 use std::path::{Path, PathBuf};
 use std::process::Command;
