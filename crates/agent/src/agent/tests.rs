@@ -1,5 +1,7 @@
 //! Tests that need the inside of the agent.
 
+mod released;
+
 use super::*;
 use crate::config::Machine;
 use crate::io::Action;

@@ -194,3 +194,35 @@ proptest! {
         }
     }
 }
+
+/// Never change these bytes: a failure means that hosts of release 0.6.0 no longer hear this one, and elect a second leader.
+#[test]
+fn adverts_of_0_6_decode_and_are_sent_unchanged() {
+    let bid = Bid { priority: -8, preempts: true, ends_in: Duration::new(9, 10) };
+    let leadership = Leadership { term: TERM_MARK + 11, bid, age: Duration::new(12, 13), is_stopping: false };
+    let roles: [(Role, &[u8]); 4] = [
+        (Role::Idle, b"\x00"),
+        (Role::Leaving, b"\x01"),
+        (Role::Standby(bid), b"\x02\x0f\x01\x09\x0a"),
+        (
+            Role::Leader(leadership),
+            b"\x03\x8b\x80\x80\x80\x80\x80\x80\x80\x80\x01\x0f\x01\x09\x0a\x0c\x0d\x00",
+        ),
+    ];
+    for (role, bytes) in roles {
+        let advert = Advert {
+            id: AdvertId { run: 2, sequence: 3 },
+            ack: Some(AdvertId { run: 4, sequence: 5 }),
+            wants_reply: true,
+            hears_leader: false,
+            lease_time: Duration::new(6, 7),
+            role,
+            released: Some(16),
+            outranks: Some(17),
+        };
+        let released = [b"\x02\x03\x01\x04\x05\x01\x00\x06\x07", bytes, b"\x01\x10\x01\x11"].concat();
+        assert_eq!(postcard::from_bytes(&released), Ok(advert));
+        assert_eq!(postcard::to_extend(&advert, Vec::new()), Ok(released));
+        assert!(advert.is_valid(), "{advert:?}");
+    }
+}

@@ -3,3 +3,4 @@
 mod captures;
 mod client;
 mod framing;
+mod released;

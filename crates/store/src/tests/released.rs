@@ -3,6 +3,8 @@
 //! The formats are positional, so any change to a stored or sent type changes them. Never rewrite the files in
 //! `tests/golden/0.5.0`: a failure here means that real logs and peers have become unreadable.
 
+mod since_0_6;
+
 use super::{header, list, written};
 use crate::file::{Cursor, read};
 use crate::kv::Ticket;

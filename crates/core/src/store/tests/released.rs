@@ -1,6 +1,6 @@
-//! Every kind of message about the store, as release 0.5.0 has sent it.
+//! Every kind of message about the store, as the release that added it has sent it.
 //!
-//! The format is positional, so any change to a type in a message changes it. Never rewrite `tests/released/store-0.5.0`: a
+//! The format is positional, so any change to a type in a message changes it. Never rewrite `tests/released/store-*`: a
 //! failure here means that agents of that release no longer understand this one.
 
 use super::{envelope, list};
@@ -10,14 +10,16 @@ use villein_core::internal::store::kv::{
     Query, Read, ReplicaDetails, Scope, Session, Usage, Verb, Write,
 };
 use villein_core::internal::store::{
-    Body, Envelope, HostReport, LeaseStatus, Poll, Position, Progress, Refusal, Request, StaticList, Status,
-    Step, encode,
+    Body, Envelope, HostDetails, HostReport, Intent, Leadership, LeaseStatus, LogVersion, Margin,
+    Observation, Part, Poll, Position, Progress, ProgressDetails, Refusal, Replication, Request, StaticList,
+    Status, Step, UnownedLog, encode,
 };
 use villein_core::text::Text;
 use villein_core::time::Duration;
 
 /// One message in each line: its name, a space, and its bytes in hexadecimal.
 const MESSAGES: &str = include_str!("../../../tests/released/store-0.5.0");
+const MESSAGES_0_6: &str = include_str!("../../../tests/released/store-0.6.0");
 
 fn names() -> Vec<Text> {
     vec!["b".into(), "c".into()]
@@ -196,7 +198,7 @@ fn every_message() -> Vec<(String, Envelope)> {
         );
     };
     add("hello", vec![Body::Hello]);
-    add("list", vec![Body::List(list(), villein_core::internal::store::Leadership::Unknown)]);
+    add("list", vec![Body::List(list(), Leadership::Unknown)]);
     add("packet", vec![Body::Log("packet".into())]);
     add("poll", [true, false].map(|invites| Body::Poll(Poll { invites, keeps: !invites })).into());
     add("report", reports().map(Body::HostReport).into());
@@ -221,6 +223,110 @@ fn every_message() -> Vec<(String, Envelope)> {
     messages
 }
 
+fn observation() -> Observation {
+    Observation {
+        committed: Duration::from_millis(111),
+        waiting: Duration::from_secs(112),
+        replicas: vec![Replication { id: 113, answers: true, lag: Duration::from_secs(114) }],
+        changing: Some(Duration::from_secs(115)),
+        usage: Usage { keys: 116, bytes: 117, sessions: 118 },
+    }
+}
+
+/// Each has another flag set.
+fn host_details() -> [HostDetails; 4] {
+    let unowned = UnownedLog {
+        owner: "b".into(),
+        log: list().version.log,
+        position: Position { term: 121, index: 122 },
+        modified: Some(123),
+        keys: 124,
+        lease_time: Duration::from_secs(12),
+        floor: 126,
+        first_token: 125,
+        size: 5,
+    };
+    let details = HostDetails {
+        supports: LogVersion::LONG_KEYS,
+        token_store: Some(127),
+        unowned_log: Some(unowned.into()),
+        ..HostDetails::default()
+    };
+    [
+        HostDetails { has_divergence: true, ..details.clone() },
+        HostDetails { is_departing: true, ..details.clone() },
+        HostDetails { consents_to_recovery: true, ..details.clone() },
+        HostDetails { accepts_plaintext: true, ..details },
+    ]
+}
+
+fn responses_of_0_6() -> Vec<Body> {
+    let progress = [Margin::Holds, Margin::Pending, Margin::Needed].map(|margin| {
+        let details = ProgressDetails {
+            log_version: LogVersion::LONG_KEYS,
+            margin: Some(margin),
+            earlier: names(),
+            observation: Some(observation().into()),
+        };
+        Ok(Progress { details, ..Progress::default() })
+    });
+    let refusals = [
+        Refusal::Unsaved(names()),
+        Refusal::UnownedLog("b".into()),
+        Refusal::LostStore("b".into()),
+        Refusal::AcceptsPlaintext("b".into()),
+        Refusal::TooFew(131),
+    ];
+    progress.into_iter().chain(refusals.map(Err)).map(|response| Body::Response(15, response)).collect()
+}
+
+fn answers_of_0_6(follows: bool) -> Body {
+    let errors = [
+        Error::NotUpgraded,
+        Error::NotJoined,
+        Error::Unreachable,
+        Error::LeaderUnreachable,
+        Error::LeaderStalled,
+        Error::ResultDropped,
+        Error::Undelivered,
+        Error::Exceeds(Limit::Unread),
+        Error::Exceeds(Limit::Reserve),
+    ];
+    let details = ReplicaDetails {
+        supports: LogVersion::LONG_KEYS,
+        log_version: LogVersion::FIRST,
+        follows,
+        usage: observation().usage,
+        is_current: !follows,
+    };
+    let answers = errors.map(|error| (17, Answer::Refused(error))).into();
+    Body::Answers(Answers { run: 16, leads: Some(18), applied: 19, answers, details })
+}
+
+/// The variants and the appended fields that are new in release 0.6.0.
+fn messages_of_0_6() -> Vec<(&'static str, Vec<Body>)> {
+    let leaderships = [Leadership::Vacant, Leadership::Held(observation().into())];
+    let report = |details| Body::HostReport(HostReport { details, ..reports()[0].clone() });
+    let requests = [
+        Request::Margin,
+        Request::Reserve(Intent::DrainServices),
+        Request::Reserve(Intent::Drain),
+        Request::Reserve(Intent::Leave),
+        Request::Release,
+    ];
+    let asks = Asks { run: 16, asks: vec![(17, Ask::Upgrade(LogVersion::LONG_KEYS))], takes_parts: true };
+    vec![
+        ("list", leaderships.map(|leadership| Body::List(list(), leadership)).into()),
+        ("report", host_details().map(report).into()),
+        ("request", requests.map(|request| Body::Request(14, request)).into()),
+        ("response", responses_of_0_6()),
+        ("ask", vec![Body::Asks(asks)]),
+        ("answer", [true, false].map(answers_of_0_6).into()),
+        ("dismiss", vec![Body::Dismiss(141)]),
+        ("part", vec![Body::Part(Part { message: 142, index: 2, count: 3, bytes: "part".into() })]),
+    ]
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
         let _ = write!(text, "{byte:02x}");
@@ -237,4 +343,17 @@ fn released_messages_decode_and_are_sent_unchanged() {
         assert_eq!(format!("{name} {}", hex(&bytes)), released);
         assert_eq!(Envelope::decode(&bytes), Some(message), "{name}");
     }
+}
+
+#[test]
+fn messages_of_0_6_decode_and_are_sent_unchanged() {
+    let mut lines = Vec::new();
+    for (name, bodies) in messages_of_0_6() {
+        for (message, number) in bodies.into_iter().map(envelope).zip(1..) {
+            let bytes = encode(&message);
+            assert_eq!(Envelope::decode(&bytes), Some(message), "{name}-{number}");
+            lines.push(format!("{name}-{number} {}", hex(&bytes)));
+        }
+    }
+    assert_eq!(lines, MESSAGES_0_6.lines().collect::<Vec<_>>());
 }
