@@ -1,6 +1,7 @@
 //! The earlier releases, and where their binaries are.
 //!
-//! Invariant: only the area `older` runs any release but the latest, so the other areas need a single build.
+//! Invariant: only the area `upgrade` runs the latest release, and only `older` runs the others. So the default CI run
+//! needs no binary of any release.
 
 use super::{available, target};
 use std::thread;
@@ -18,8 +19,9 @@ pub(crate) const V0_2: Release = Release { version: "0.2.0", variable: "VILLEIN_
 pub(crate) const V0_3: Release = Release { version: "0.3.0", variable: "VILLEIN_RELEASED_0_3" };
 pub(crate) const V0_4: Release = Release { version: "0.4.0", variable: "VILLEIN_RELEASED_0_4" };
 pub(crate) const V0_5: Release = Release { version: "0.5.0", variable: "VILLEIN_RELEASED_0_5" };
+pub(crate) const V0_6: Release = Release { version: "0.6.0", variable: "VILLEIN_RELEASED_0_6" };
 
-const LATEST: Release = V0_5;
+const LATEST: Release = V0_6;
 
 impl Release {
     /// The path of its binary: the one in its variable, or else the one that `.ci/releases` has built. Reports a missing one.
@@ -27,9 +29,11 @@ impl Release {
         let Release { version, variable } = self;
         // The thread of a test has its name, unless all tests run on the main thread.
         if let Some(test) = thread::current().name().filter(|name| *name != "main") {
-            assert!(
-                self == LATEST || test.starts_with("older::"),
-                "tests with {version} belong in the area `older`"
+            let area = if self == LATEST { "upgrade" } else { "older" };
+            assert_eq!(
+                test.split("::").next(),
+                Some(area),
+                "tests with {version} belong in the area `{area}`"
             );
         }
         let built = target().join(format!("released/{version}/villein"));

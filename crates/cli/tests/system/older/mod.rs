@@ -9,4 +9,5 @@ mod restarts;
 mod scenarios;
 mod services;
 mod signed_exec;
+mod store;
 mod voters;

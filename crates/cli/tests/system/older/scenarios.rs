@@ -11,11 +11,15 @@ on_every_runtime! {
     cluster_with_0_2_works,
     cluster_with_0_3_works,
     cluster_with_0_4_works,
+    cluster_with_0_5_works,
     instances_spread_both_ways_with_0_4,
+    instances_spread_both_ways_with_0_5,
     instances_survive_a_downgrade_to_0_4_and_an_upgrade,
+    instances_survive_a_downgrade_to_0_5_and_an_upgrade,
     duty_stays_put_across_restarts_with_0_3,
     duty_stays_put_across_restarts_with_0_4,
     duty_stays_put_across_restarts_with_0_5,
+    duty_stays_put_across_restarts_with_only_0_5,
     queued_events_keep_their_order_across_a_downgrade,
 }
 
@@ -35,12 +39,24 @@ fn cluster_with_0_4_works(runtime: Runtime) {
     mixed_cluster::share_a_cluster(runtime, V0_4, "127.74.3");
 }
 
+fn cluster_with_0_5_works(runtime: Runtime) {
+    mixed_cluster::share_a_cluster(runtime, V0_5, "127.74.4");
+}
+
 fn instances_spread_both_ways_with_0_4(runtime: Runtime) {
     catalog::spread_both_ways(runtime, V0_4, "127.55.40");
 }
 
+fn instances_spread_both_ways_with_0_5(runtime: Runtime) {
+    catalog::spread_both_ways(runtime, V0_5, "127.55.50");
+}
+
 fn instances_survive_a_downgrade_to_0_4_and_an_upgrade(runtime: Runtime) {
     catalog::downgrade_and_upgrade(runtime, V0_4, "127.55.41");
+}
+
+fn instances_survive_a_downgrade_to_0_5_and_an_upgrade(runtime: Runtime) {
+    catalog::downgrade_and_upgrade(runtime, V0_5, "127.55.51");
 }
 
 fn duty_stays_put_across_restarts_with_0_3(runtime: Runtime) {
@@ -55,6 +71,10 @@ fn duty_stays_put_across_restarts_with_0_5(runtime: Runtime) {
     duties::restart_mixed_releases(runtime, [V0_5, V0_2, V0_1], "127.51.41");
 }
 
+fn duty_stays_put_across_restarts_with_only_0_5(runtime: Runtime) {
+    duties::restart_mixed_releases(runtime, [V0_5; 3], "127.51.50");
+}
+
 /// Release 0.1.0 does not know the events that wait; later releases run them themselves.
 fn queued_events_keep_their_order_across_a_downgrade(runtime: Runtime) {
     let cases = [
@@ -63,6 +83,7 @@ fn queued_events_keep_their_order_across_a_downgrade(runtime: Runtime) {
         (V0_2, true, "e0 e1 e2 e3 e4"),
         (V0_3, true, "e0 e1 e2 e3 e4"),
         (V0_4, true, "e0 e1 e2 e3 e4"),
+        (V0_5, true, "e0 e1 e2 e3 e4"),
     ];
     for (release, fires, expected) in cases {
         event_queue::downgrade_with_queued_events(runtime, release, "127.49.31.1", fires, expected);
@@ -75,15 +96,32 @@ fn drains_changed_under_0_4_stay_changed_after_the_upgrade() {
 }
 
 #[test]
+fn drains_changed_under_0_5_stay_changed_after_the_upgrade() {
+    drains::change_drains_under(V0_5, "127.55.53.1");
+}
+
+#[test]
 fn address_survives_upgrade_from_0_4() {
     let Some(old) = V0_4.binary() else { return };
     duties::keep_address_across("from-0-4", &old, Program::Villein.path());
 }
 
 #[test]
+fn address_survives_upgrade_from_0_5() {
+    let Some(old) = V0_5.binary() else { return };
+    duties::keep_address_across("from-0-5", &old, Program::Villein.path());
+}
+
+#[test]
 fn address_survives_rollback_to_0_4() {
     let Some(old) = V0_4.binary() else { return };
     duties::keep_address_across("to-0-4", Program::Villein.path(), &old);
+}
+
+#[test]
+fn address_survives_rollback_to_0_5() {
+    let Some(old) = V0_5.binary() else { return };
+    duties::keep_address_across("to-0-5", Program::Villein.path(), &old);
 }
 
 #[test]
@@ -98,10 +136,15 @@ fn connect_to_0_4_gives_services_events_and_leases() -> Result<(), villein::Erro
 }
 
 #[test]
+fn connect_to_0_5_gives_services_events_and_leases() -> Result<(), villein::Error> {
+    library::use_services_events_and_leases(V0_5, "127.85.50.1")
+}
+
+#[test]
 fn foreign_cluster_at_a_seed_address_is_not_joined() {
-    let programs = [V0_1, V0_2, V0_3, V0_4].map(Release::binary);
+    let programs = [V0_1, V0_2, V0_3, V0_4, V0_5].map(Release::binary);
     std::thread::scope(|scope| {
-        for (program, net) in programs.iter().flatten().zip(4..) {
+        for (program, net) in programs.iter().flatten().zip(11..) {
             scope.spawn(move || reused_addresses::two_clusters_stay_two(program, &format!("127.83.{net}")));
         }
     });

@@ -4,3 +4,5 @@ pub(crate) mod release_0_1;
 pub(crate) mod release_0_3;
 pub(crate) mod release_0_4;
 pub(crate) mod release_0_5;
+pub(crate) mod release_0_6;
+mod voters;

@@ -1,23 +1,23 @@
 //! The catalog's instances between an earlier release and this build, on the wire and in the state files.
 
 use crate::harness::on_every_runtime;
-use crate::harness::releases::{Release, V0_5};
+use crate::harness::releases::{Release, V0_6};
 use crate::support::host::{Host, succeeds};
 use crate::support::{Runtime, run, wait_until};
 use serde_json::json;
 use std::process::Command;
 
 on_every_runtime! {
-    instances_spread_both_ways_with_0_5,
-    instances_survive_a_downgrade_to_0_5_and_an_upgrade,
+    instances_spread_both_ways_with_0_6,
+    instances_survive_a_downgrade_to_0_6_and_an_upgrade,
 }
 
-fn instances_spread_both_ways_with_0_5(runtime: Runtime) {
-    spread_both_ways(runtime, V0_5, "127.55.50");
+fn instances_spread_both_ways_with_0_6(runtime: Runtime) {
+    spread_both_ways(runtime, V0_6, "127.55.60");
 }
 
-fn instances_survive_a_downgrade_to_0_5_and_an_upgrade(runtime: Runtime) {
-    downgrade_and_upgrade(runtime, V0_5, "127.55.51");
+fn instances_survive_a_downgrade_to_0_6_and_an_upgrade(runtime: Runtime) {
+    downgrade_and_upgrade(runtime, V0_6, "127.55.61");
 }
 
 /// Replaces the agent of a host with one of `program`, on smol: an earlier release may be built without glommio.

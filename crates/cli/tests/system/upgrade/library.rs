@@ -1,7 +1,7 @@
 //! The crate `villein` as the client of an older agent.
 
 use crate::harness::has_serf;
-use crate::harness::releases::{Release, V0_5};
+use crate::harness::releases::{Release, V0_6};
 use crate::support::library::{connector, finish};
 use crate::support::{Agent, Runtime, TempDir};
 use std::process::Command;
@@ -24,8 +24,8 @@ pub(crate) fn assert_is_unsupported(program: &str, ip: &str) {
 }
 
 #[test]
-fn connect_to_0_5_gives_services_events_and_leases() -> Result<(), Error> {
-    use_services_events_and_leases(V0_5, "127.85.50.1")
+fn connect_to_0_6_gives_services_events_and_leases() -> Result<(), Error> {
+    use_services_events_and_leases(V0_6, "127.85.60.1")
 }
 
 pub(crate) fn use_services_events_and_leases(release: Release, ip: &str) -> Result<(), Error> {

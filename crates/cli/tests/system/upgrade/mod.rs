@@ -1,4 +1,4 @@
-//! Compatibility with earlier releases: the stored files of all, and the binary of the latest in one cluster with this one.
+//! The binary of the latest release, in one cluster with this one. Only `.ci/run --full` runs this area.
 //!
 //! The area `older` runs the same scenarios with the binaries of the other releases.
 
@@ -9,4 +9,5 @@ pub(crate) mod event_queue;
 pub(crate) mod library;
 pub(crate) mod mixed_cluster;
 pub(crate) mod reused_addresses;
-mod store;
+mod signed_exec;
+pub(crate) mod store;

@@ -2,7 +2,8 @@
 
 use super::catalog::downgrade;
 use crate::harness::on_every_runtime;
-use crate::harness::releases::V0_5;
+use crate::harness::releases::V0_6;
+use crate::stored::release_0_6;
 use crate::support::host::{Host, succeeds, villein};
 use crate::support::{Program, Runtime, first, run, wait_until};
 use serde_json::{Value, json};
@@ -10,31 +11,47 @@ use std::fs;
 use std::process::Command;
 
 on_every_runtime! {
-    store_with_0_5_works_under_a_leader_of_each_release,
+    store_with_0_6_works_under_a_leader_of_each_release,
 }
 
-fn store_with_0_5_works_under_a_leader_of_each_release(runtime: Runtime) {
-    let Some(program) = V0_5.binary() else { return };
+fn store_with_0_6_works_under_a_leader_of_each_release(runtime: Runtime) {
+    let Some(program) = V0_6.binary() else { return };
+    let [old, new, _third] = share_a_store(runtime, &program, "127.69.60");
+
+    // A long key raises the log's version, which both releases support.
+    let key = "k".repeat(4096);
+    let put = || villein(&old, &format!("kv put {key} long"));
+    first("a long key is stored", put, |printed| printed.status == Some(0));
+    for host in [&old, &new] {
+        host.agent.wait_for("log now has version 2");
+        let get = || villein(host, &format!("kv get {key}"));
+        first("the long key is read", get, |printed| printed.stdout == "long");
+    }
+}
+
+#[test]
+fn rollback_to_0_6_keeps_what_this_build_has_written() {
+    let (Some(program), Some(site)) = (V0_6.binary(), release_0_6::site("rollback-0-6")) else { return };
+    site.write_and_roll_back(&program, release_0_6::assert_state_is_kept);
+}
+
+/// Uses a store under a leader of each release. Of the voters that it returns, only the first still runs `program`.
+pub(crate) fn share_a_store(runtime: Runtime, program: &str, net: &str) -> [Host; 3] {
     let [mut a, mut b, c] = [("a", 1), ("b", 2), ("c", 3)].map(|(name, number)| {
-        Host::new(
-            name,
-            &runtime.here(&format!("127.69.50.{number}")),
-            runtime,
-            |_| json!({"lease_time": "2s"}),
-        )
+        Host::new(name, &runtime.here(&format!("{net}.{number}")), runtime, |_| json!({"lease_time": "2s"}))
     });
-    downgrade(&mut a, &program);
-    downgrade(&mut b, &program);
+    downgrade(&mut a, program);
+    downgrade(&mut b, program);
     let token = a.dir.path("token");
     fs::write(&token, succeeds(&a, "init")).expect("the directory is writable");
     for host in [&b, &c] {
         succeeds(host, &format!("join -token-file={}", token.display()));
     }
-    share_keys("old", [&a, &b], &c, &program);
+    share_keys("old", [&a, &b], &c, program);
 
     b.runtime = runtime;
     b.restart("TERM");
-    share_keys("new", [&b, &c], &a, &program);
+    share_keys("new", [&b, &c], &a, program);
 
     let export = succeeds(&a, "kv export");
     assert!(export.contains("old/c") && export.contains("new/a"), "{export}");
@@ -42,39 +59,7 @@ fn store_with_0_5_works_under_a_leader_of_each_release(runtime: Runtime) {
         let replica = || villein(host, "kv export -stale").stdout;
         wait_until("the replicas are equal", || replica() == export, replica);
     }
-    upgrade_log(&mut a, &b, runtime, &program);
-}
-
-/// `last` is the only voter of the old release. Its rollback works until a long key is written, and then harms nothing.
-fn upgrade_log(last: &mut Host, other: &Host, runtime: Runtime, program: &str) {
-    let put = format!("kv put {} long", "k".repeat(4096));
-    let is_refused = || {
-        let refused = villein(other, &put);
-        refused.status == Some(1) && refused.stderr.contains("run Villein 0.6 or later")
-    };
-    wait_until("a long key is refused", is_refused, || villein(other, &put).stderr);
-
-    last.runtime = runtime;
-    last.restart("TERM");
-    first("a long key is stored", || villein(other, &put), |printed| printed.status == Some(0));
-    first(
-        "voters names the version",
-        || villein(other, "voters"),
-        |printed| printed.stdout.contains("cannot be rolled back"),
-    );
-    last.agent.wait_for("log now has version 2");
-
-    downgrade(last, program);
-    last.agent.wait_for("the log has format 2, which needs a later release");
-    assert!(!last.dir.path("snapshot.store/log.old").exists());
-    last.runtime = runtime;
-    last.restart("TERM");
-    first(
-        "all vote again",
-        || villein(other, "voters"),
-        |printed| printed.stdout.contains("tolerates 1 failure"),
-    );
-    assert!(!villein(other, "status").stdout.contains("differ"));
+    [a, b, c]
 }
 
 /// Writes and reads keys through all three voters, while one of `pair` leads. `other` runs the other release.
