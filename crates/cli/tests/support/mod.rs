@@ -1,5 +1,6 @@
 //! Starts and watches real processes. Both test binaries compile this module, and use all of it.
 
+pub(crate) mod descendants;
 pub(crate) mod host;
 pub(crate) mod library;
 mod runtime;
@@ -8,6 +9,7 @@ pub(crate) mod transcript;
 
 pub(crate) use self::runtime::Runtime;
 
+use self::descendants::Descendants;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
@@ -142,19 +144,21 @@ pub(crate) struct Agent {
     child: Child,
     output: Arc<Mutex<String>>,
     pub(crate) rpc: String,
+    _descendants: Arc<Descendants>,
 }
 
 impl Agent {
     /// Starts `command`, which runs an agent whose RPC address is `rpc`.
     pub(crate) fn spawn(mut command: Command, rpc: &str) -> Agent {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let descendants = Descendants::of(&mut command);
         let mut child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
         let output = Arc::new(Mutex::new(String::new()));
         let stdout = child.stdout.take().expect("stdout is piped");
         let stderr = child.stderr.take().expect("stderr is piped");
         collect(stdout, Arc::clone(&output));
         collect(stderr, Arc::clone(&output));
-        Agent { child, output, rpc: rpc.to_owned() }
+        Agent { child, output, rpc: rpc.to_owned(), _descendants: descendants }
     }
 
     /// An agent on a loopback address of its own.
