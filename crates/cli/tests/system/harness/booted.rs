@@ -1,7 +1,8 @@
 //! Hosts with a real systemd: containers that share this machine's `/usr` and nothing else.
 
+use super::shells::{Shells, quoted};
 use super::{available, exists};
-use crate::support::{Printed, Program, TempDir, run, wait_until};
+use crate::support::{PATIENCE, Printed, Program, TempDir, run, wait_until};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -58,6 +59,7 @@ pub(crate) struct Host {
     pub(crate) dir: TempDir,
     /// Docker's arguments that create it.
     creation: Vec<String>,
+    shells: Shells,
 }
 
 impl Host {
@@ -70,11 +72,9 @@ impl Host {
 
     /// Creates a host that boots into this target. `flags` are Docker's, and `files` are paths with their contents.
     pub(crate) fn new(test: &str, target: &str, flags: &[&str], files: &[(String, String)]) -> Host {
-        let mut host = Host {
-            name: format!("villein-{}-{test}", std::process::id()),
-            dir: TempDir::new(test),
-            creation: Vec::new(),
-        };
+        let name = format!("villein-{}-{test}", std::process::id());
+        let mut host =
+            Host { shells: Shells::new(&name), name, dir: TempDir::new(test), creation: Vec::new() };
         host.make_image(files);
         let program = format!("--volume={}:/villein:ro", Program::Villein.path());
         let usual = [
@@ -85,6 +85,8 @@ impl Host {
             "--cap-add=SYS_ADMIN",
             "--security-opt=seccomp=unconfined",
             "--security-opt=apparmor=unconfined",
+            // With this limit and without `CAP_SYS_NICE`, an agent cannot outrank the proxies on its host.
+            "--ulimit=nice=0",
             "--tmpfs=/run",
             "--tmpfs=/tmp:exec",
             "--env=container=docker",
@@ -105,6 +107,7 @@ impl Host {
 
     /// Boots the host and waits until it is up.
     pub(crate) fn switch_on(&self) {
+        self.shells.close();
         docker_output(&["start", &self.name]);
         let is_up = || self.run("systemctl is-system-running").stdout == "running\n";
         wait_until("systemd has booted", is_up, || {
@@ -115,8 +118,9 @@ impl Host {
     /// Shuts the host down cleanly and waits until it is off.
     pub(crate) fn shut_down(&self) {
         self.run("systemctl poweroff");
-        let is_on = || docker_output(&["container", "inspect", "--format={{.State.Running}}", &self.name]);
-        wait_until("it is off", || is_on() == "false", is_on);
+        let seconds = PATIENCE.as_secs().to_string();
+        let waited = run(Command::new("timeout").args([&seconds, "docker", "wait", &self.name]));
+        assert_eq!(waited.status, Some(0), "{} is still on: {waited:?}", self.name);
     }
 
     /// Builds an image with empty directories, the accounts root and villein, the unit, and these files.
@@ -150,14 +154,13 @@ impl Host {
     }
 
     pub(crate) fn run(&self, script: &str) -> Printed {
-        docker(&["exec", &self.name, "sh", "-c", script])
+        self.shells.run(script)
     }
 
-    /// Writes a file on the host.
+    /// Writes a file on the running host.
     pub(crate) fn put(&self, path: &str, text: &str) {
-        let file = self.dir.path("file");
-        fs::write(&file, text).expect("there is room");
-        docker_output(&["cp", &file.display().to_string(), &format!("{}:{path}", self.name)]);
+        let written = self.run(&format!("umask 022; printf %s {} >{path}", quoted(text)));
+        assert_eq!(written.status, Some(0), "{path}: {written:?}");
     }
 
     pub(crate) fn configure(&self, text: &str) {

@@ -8,6 +8,7 @@ pub(crate) mod namespaces;
 pub(crate) mod provisioned;
 pub(crate) mod releases;
 mod runtime;
+pub(crate) mod shells;
 pub(crate) mod site;
 pub(crate) mod wire;
 
@@ -39,10 +40,7 @@ pub(crate) fn has_programs(programs: &[&str]) -> bool {
 }
 
 /// Whether a prerequisite is present. A missing one prints `SKIPPED`, or fails the test with `VILLEIN_REQUIRE_INTEROP`.
-///
-/// Tests call this before they start anything, so it is also where they wait for a test that needs the whole [`machine`].
 pub(crate) fn available(what: &str, present: bool) -> bool {
-    machine::share();
     if !present {
         assert!(std::env::var_os("VILLEIN_REQUIRE_INTEROP").is_none(), "{what} is required and absent");
         // One write that bypasses the test runner's capture, which hides the output of passing tests.
