@@ -92,12 +92,22 @@ fn state(host: &Host, project: &str) -> Vec<String> {
 
 #[test]
 fn rollout_ends_where_compose_up_does() {
-    let Some((images, host)) = host(39) else { return };
+    compare(39, &projects()[..5]);
+}
+
+/// In one test, all projects would take longer than the rest of their phase.
+#[test]
+fn rollout_with_shared_resources_ends_where_compose_up_does() {
+    compare(40, &projects()[5..]);
+}
+
+fn compare(number: u8, projects: &[(&str, &str, Value)]) {
+    let Some((images, host)) = host(number) else { return };
     host.write("srv/shop/compose.override.yaml", "services: {web: {environment: {MODE: development}}}");
     host.write("srv/shop/prod.yaml", "services: {web: {environment: {MODE: production}, restart: always}}");
     host.write("srv/shop/prod.env", "RESTART=always\n");
     let (own, twin) = (&host.name, &format!("{}-twin", host.name));
-    for (options, flags, services) in projects() {
+    for (options, flags, services) in projects {
         write_project(&host, &images, json!({"services": services}));
         for name in [own, twin] {
             host.exits(0, &format!("mkdir {name} && V=1 OFF=x docker compose -p {name} {options} up -d"));
