@@ -101,12 +101,12 @@ pub(crate) fn run(names: &[&str]) -> Result<(), String> {
     if ci.has("lint") && !(cargo::run(&["fmt", "--all", "--check"]) && tidy::run() && deny::check_policy()) {
         ci.record("lint", Verdict::Failed, started.elapsed());
     } else if ci.build() {
-        ci.test_lane("test", || cargo::test(cargo::announced(&tiers::EVERYDAY), Skips::Forbidden));
-        ci.test_lane("slow", || cargo::test(cargo::announced(&tiers::SLOW), Skips::Forbidden));
+        ci.test_lane("test", || tiers::everyday(&[cargo::OPTIMISED], Skips::Forbidden));
+        ci.test_lane("slow", || tiers::slow(Skips::Forbidden));
         ci.test_lane("system", || tiers::run("system", &tiers::default_areas()));
         ci.test_lane("budgets", budgets);
         ci.test_lane("packages", || tiers::run("system", &tiers::WITH_DIST));
-        ci.test_lane("older", || tiers::run("system", &[tiers::OLDER]));
+        ci.test_lane("older", || tiers::run("system", &tiers::WITH_RELEASES));
         ci.test_lane("book", book::build);
         ci.lane("advisories", advisories);
     }

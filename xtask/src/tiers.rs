@@ -4,15 +4,21 @@
 //! test targets named `system` and `extended`, which have `test = false`. Their top-level modules are areas.
 //! Invariant: a test outside all areas fails every run of its tier.
 
-use crate::cargo::{self, Skips};
+mod leaks;
+mod runner;
+mod schedule;
+
+use self::leaks::Mark;
+use crate::cargo::{self, OPTIMISED, Skips};
 use std::fmt::Write as _;
 use std::fs;
 
 /// The top-level modules of the system and extended tests.
-const AREAS: [(&str, &str); 11] = [
+const AREAS: [(&str, &str); 12] = [
     ("serf", "clusters with Serf agents, and comparisons with its commands"),
-    ("upgrade", "the files of all earlier releases, and the binary of the latest one"),
-    (OLDER, "the binaries of the releases before that"),
+    ("stored", "the files that all earlier releases have stored"),
+    ("upgrade", "the binary of the latest release"),
+    ("older", "the binaries of the releases before that"),
     ("network", "namespaces, partitions, changing addresses and hostile peers"),
     ("services", "DNS, load balancers, templates and monitoring"),
     ("consul", "the Consul API and its clients"),
@@ -23,8 +29,8 @@ const AREAS: [(&str, &str); 11] = [
     ("runtimes", "io_uring, and the agent under limits, other users and full disks"),
 ];
 
-/// The area that only `.ci/run --full` runs, because it needs a build of each release.
-pub(crate) const OLDER: &str = "older";
+/// The areas that only `.ci/run --full` runs, because they need builds of earlier releases.
+pub(crate) const WITH_RELEASES: [&str; 2] = ["upgrade", "older"];
 
 /// The modules whose tests use the output of `cargo xtask dist`.
 pub(crate) const WITH_DIST: [&str; 3] =
@@ -32,13 +38,27 @@ pub(crate) const WITH_DIST: [&str; 3] =
 
 /// Kills a test binary that hangs; by then it has printed which tests are still running. `--foreground` lets Ctrl-C reach
 /// the tests.
-const TIMEOUT: &str = "--config=target.'cfg(unix)'.runner='timeout --foreground --verbose 45m'";
+const TIMEOUT: &str = "timeout --foreground --verbose 45m";
 
-/// Cargo's arguments for the everyday tier.
-pub(crate) const EVERYDAY: [&str; 3] = ["test", "--workspace", TIMEOUT];
+/// An agent that starts at a positive nice level keeps it. Otherwise, as root, it would starve the proxies and clients.
+const NICE: [&str; 3] = ["nice", "-n", "1"];
 
-/// The same for the tests with `#[ignore = "slow"]`, which need nothing but seconds of CPU time each.
-pub(crate) const SLOW: [&str; 6] = ["test", "--workspace", "--tests", TIMEOUT, "--", "--ignored"];
+/// Runs the everyday tier, with these further flags for cargo.
+pub(crate) fn everyday(flags: &[&str], skips: Skips) -> Result<(), String> {
+    let mark = Mark::new();
+    let runner = format!(
+        "--config=target.'cfg(unix)'.runner='{TIMEOUT} {} {}'",
+        NICE.join(" "),
+        mark.prefix().join(" ")
+    );
+    let result = cargo::test(cargo::announced(&[&["test", "--workspace", &runner], flags].concat()), skips);
+    combine([result, mark.check()])
+}
+
+/// Runs the tests with `#[ignore = "slow"]`, which need nothing but seconds of CPU time each.
+pub(crate) fn slow(skips: Skips) -> Result<(), String> {
+    everyday(&[OPTIMISED, "--tests", "--", "--ignored"], skips)
+}
 
 /// Runs the tests of the targets named `tier`: all of them, or those below `paths`, which are areas or modules in them.
 pub(crate) fn run(tier: &str, paths: &[&str]) -> Result<(), String> {
@@ -47,25 +67,29 @@ pub(crate) fn run(tier: &str, paths: &[&str]) -> Result<(), String> {
         println!("There are no {tier} tests.");
         return Ok(());
     }
-    let target = ["test", "--workspace", "--test", tier];
+
+    let target = ["test", "--workspace", "--test", tier, OPTIMISED, runner::NAME_BINARIES];
     let listing = cargo::output(&[&target[..], &["--", "--list", "--format=terse"]].concat())?;
-    let tests = select(&listing, paths)?;
+    if tier == "system" {
+        schedule::check(&select(&listing, &[])?)?;
+    }
+    let names = select(&listing, paths)?;
+
     let needs_dist = |test: &&str| WITH_DIST.iter().any(|path| is_below(test, path));
-    if tests.iter().any(needs_dist) && !crate::dist::binary().exists() {
+    if names.iter().any(needs_dist) && !crate::dist::binary().exists() {
         eprintln!(
             "\nSome of these tests need the release build, and are skipped. Run `cargo xtask dist` first."
         );
     }
-    // A plain filter matches anywhere in a path, so `serf::` would also select `upgrade::serf::`.
-    let mut command = cargo::announced(&[&target[..], &["--no-fail-fast", TIMEOUT]].concat());
-    eprintln!("Selected {} tests.", tests.len());
-    command.args(["--", "--exact"]).args(tests);
-    cargo::test(command, Skips::Allowed)
+
+    let mut tests = runner::parse(&listing);
+    tests.retain(|test| names.contains(&test.name));
+    runner::run(tier, tests)
 }
 
 /// The areas that every change must pass.
 pub(crate) fn default_areas() -> Vec<&'static str> {
-    AREAS.iter().map(|(name, _)| *name).filter(|name| *name != OLDER).collect()
+    AREAS.iter().map(|(name, _)| *name).filter(|name| !WITH_RELEASES.contains(name)).collect()
 }
 
 /// Whether any package has a test target named `tier`.
@@ -83,6 +107,12 @@ pub(crate) fn help() -> String {
         let _ = write!(text, "\n    {name:<12}{about}");
         text
     })
+}
+
+/// Joins the errors of several checks.
+fn combine(results: impl IntoIterator<Item = Result<(), String>>) -> Result<(), String> {
+    let errors: Vec<String> = results.into_iter().filter_map(Result::err).collect();
+    if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
 }
 
 fn area(path: &str) -> &str {

@@ -6,6 +6,7 @@ use crate::docker::haproxy::{Client, front};
 use crate::docker::images::{Images, can_run};
 use crate::docker::relay::Relay;
 use crate::harness::booted::docker_output;
+use crate::harness::machine::DefaultBridge;
 use crate::support::host::Host;
 use crate::support::{Runtime, TempDir};
 use serde_json::json;
@@ -52,6 +53,7 @@ impl<'a> DockerHost<'a> {
 
 fn loses_no_request(number: u8, mode: Mode) {
     let Some(program) = conda("traefik").filter(|_| can_run()) else { return };
+    let _bridge = DefaultBridge::shared();
     let (images, dir) = (Images::new(number), TempDir::new("rollout"));
     let ip = |last: u8| format!("127.54.{number}.{last}");
     let lb = Host::new("lb", &ip(1), Runtime::Smol, |_| json!({"consul_addr": [format!("{}:8500", ip(1))]}));

@@ -1,6 +1,7 @@
 //! Traefik's `consulCatalog` provider, with the configuration of its guide, and its `consul` provider, which reads keys.
 
 use super::{command, conda, isolated, pair, pair_with_store, put, register, server, set_key, store};
+use crate::harness::machine;
 use crate::support::host::{Host, http, villein};
 use crate::support::{Agent, TempDir, wait_until};
 use serde_json::json;
@@ -74,6 +75,7 @@ impl Traefik {
 /// Runs `villein drain`, which must have the confirmation of every client.
 #[track_caller]
 pub(super) fn drain(host: &Host, flags: &str) {
+    machine::assert_quiet();
     let printed = villein(host, format!("drain -timeout=3m {flags}").trim_end());
     assert_eq!((printed.status, &*printed.stderr), (Some(0), ""), "drain {flags}: {}", printed.stdout);
 }

@@ -2,12 +2,12 @@
 //! of the bridge.
 
 use crate::harness::booted::{docker, docker_output, has_docker};
-use crate::harness::machine::DEFAULT_BRIDGE;
+use crate::harness::machine::DefaultBridge;
+use crate::harness::shells::{Shells, quoted};
 use crate::harness::{has_distribution, members, sorted};
 use crate::support::{Agent, Printed, Program, TempDir, client, count, first, run, wait_until};
 use std::path::Path;
 use std::process::Command;
-use std::sync::PoisonError;
 
 const GUESTS: [&str; 3] = ["node1", "node2", "node3"];
 
@@ -46,6 +46,7 @@ struct Container {
     name: String,
     /// The client of Docker that shows what the agent prints, and ends with its exit code.
     agent: Agent,
+    shells: Shells,
 }
 
 impl Container {
@@ -56,7 +57,7 @@ impl Container {
         docker_output(&[&made, flags, &[image.name.as_str()], args].concat());
         let mut command = Command::new("docker");
         command.args(["start", "--attach", &name]);
-        Container { agent: Agent::spawn(command, "127.0.0.1:7373"), name }
+        Container { agent: Agent::spawn(command, "127.0.0.1:7373"), shells: Shells::new(&name), name }
     }
 
     /// Of the interface on Docker's default bridge.
@@ -73,7 +74,8 @@ impl Container {
 
     /// Runs a client command beside the agent.
     fn run(&self, args: &[&str]) -> Printed {
-        docker(&[&["exec", &self.name, "villein"], args].concat())
+        let words: Vec<String> = args.iter().copied().map(quoted).collect();
+        self.shells.run(&format!("villein {}", words.join(" ")))
     }
 
     fn members(&self) -> Vec<String> {
@@ -194,7 +196,7 @@ fn containers_and_host_form_a_cluster() {
     if !can_make_containers() {
         return;
     }
-    let _bridge = DEFAULT_BRIDGE.write().unwrap_or_else(PoisonError::into_inner);
+    let _bridge = DefaultBridge::exclusive();
     let mut story = Story::begin();
     story.host_sees(ALIVE);
     for guest in 0..GUESTS.len() {
@@ -224,7 +226,7 @@ fn handler_orphans_are_reaped(guest: &Container) {
     let printed = first("it answers", ask, |printed| printed.stdout.contains("pid="));
     let pid = printed.stdout.lines().find_map(|line| line.split_once("pid=")).map(|(_, pid)| pid);
     let process = format!("/proc/{}", pid.unwrap_or_else(|| panic!("{printed:?}")));
-    let stat = || docker(&["exec", &guest.name, "cat", &format!("{process}/stat")]);
+    let stat = || guest.shells.run(&format!("cat {process}/stat"));
     wait_until("nothing is left of it", || stat().status == Some(1), || format!("{:?}", stat()));
 }
 

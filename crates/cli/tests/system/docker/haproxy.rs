@@ -1,6 +1,7 @@
-//! HAProxy with the package's template, and a client that never pauses.
+//! HAProxy with the package's template, and a client that counts lost requests.
 
 use super::site::Site;
+use crate::harness::{clients, machine};
 use crate::support::host::http;
 use crate::support::{TempDir, wait_until};
 use serde_json::{Value, json};
@@ -57,6 +58,7 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn start(number: u8) -> Client {
+        machine::assert_quiet();
         let (answers, is_done) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
         let (list, is_over) = (Arc::clone(&answers), Arc::clone(&is_done));
         let thread = thread::spawn(move || {
@@ -66,6 +68,7 @@ impl Client {
                     other => Err(format!("{other:?}")),
                 };
                 list.lock().expect("no holder panics").push(answer);
+                thread::park_timeout(clients::PAUSE);
             }
         });
         Client { answers, is_done, thread: Some(thread) }

@@ -1,7 +1,6 @@
 //! The images of one test, which hold a small web server. They are removed with their containers after the test.
 
 use crate::harness::booted::{docker, has_docker};
-use crate::harness::machine::DEFAULT_BRIDGE;
 use crate::harness::{available, exists};
 use crate::support::{TempDir, run};
 use std::collections::BTreeSet;
@@ -9,7 +8,6 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{PoisonError, RwLockReadGuard};
 
 /// The label of everything that a test has made.
 const OWNER: &str = "villein-test";
@@ -40,13 +38,11 @@ pub(crate) struct Images {
     pub(crate) name: String,
     all: Vec<String>,
     dir: TempDir,
-    _bridge: RwLockReadGuard<'static, ()>,
 }
 
 impl Images {
     /// `number` is unique to the test.
     pub(crate) fn new(number: u8) -> Images {
-        let bridge = DEFAULT_BRIDGE.read().unwrap_or_else(PoisonError::into_inner);
         let (name, dir) = (format!("villein-{}-d{number}", std::process::id()), TempDir::new("images"));
         for directory in ["root/bin", "root/www/cgi-bin"] {
             fs::create_dir_all(dir.path(directory)).expect("the directory is writable");
@@ -57,7 +53,7 @@ impl Images {
         }
         dir.script("root/bin/server", SERVER);
         dir.script("root/www/cgi-bin/name", PAGE);
-        let mut images = Images { name, all: Vec::new(), dir, _bridge: bridge };
+        let mut images = Images { name, all: Vec::new(), dir };
         images.import("plain", &[]);
         images
     }

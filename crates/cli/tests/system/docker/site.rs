@@ -3,6 +3,7 @@
 use super::images::Images;
 use super::relay::Relay;
 use crate::harness::booted::docker_output;
+use crate::harness::machine::DefaultBridge;
 use crate::support::host::{Host, villein};
 use crate::support::{Program, Runtime, TempDir, wait_until};
 use serde_json::{Value, json};
@@ -17,17 +18,19 @@ pub(super) struct Site {
     pub(super) relay: Relay,
     pub(super) images: Images,
     dir: TempDir,
+    _bridge: DefaultBridge,
 }
 
 impl Site {
     /// `number` is unique to the test. `lb` is the configuration of the load balancer's agent.
     pub(super) fn new(number: u8, runtime: Runtime, lb: impl FnOnce(&TempDir) -> Value) -> Site {
+        let bridge = DefaultBridge::shared();
         let (images, dir) = (Images::new(number), TempDir::new("docker"));
         let relay = Relay::new(dir.path("docker.sock"), &images.label());
         let lb = Host::new("lb", &format!("127.54.{number}.1"), Runtime::Smol, lb);
         let config = |_: &TempDir| json!({"docker": dir.path("docker.sock"), "retry_join": [lb.ip]});
         let host = Host::new("host", &format!("127.54.{number}.2"), runtime, config);
-        Site { host, lb, relay, images, dir }
+        Site { host, lb, relay, images, dir, _bridge: bridge }
     }
 
     /// The full name of a container, which is the ID of its instance.

@@ -1,5 +1,6 @@
 //! A floating address, as the package's example holds it: one of three hosts has it, and a client finds it there.
 
+use crate::harness::machine;
 use crate::harness::namespaces::{GUESTS, Hosts, can_create_namespaces};
 use crate::support::{Agent, TempDir, wait_until};
 use nix::sched::{CloneFlags, setns};
@@ -122,6 +123,7 @@ impl Service {
 
     /// Numbers of connections that were answered, and that were not.
     pub(crate) fn counts(&self) -> [usize; 2] {
+        machine::assert_quiet();
         [0, 1].map(|at| self.counts[at].load(Ordering::Relaxed))
     }
 

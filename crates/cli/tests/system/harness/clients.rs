@@ -1,5 +1,6 @@
 //! Clients that send requests nonstop and count the failures.
 
+use super::machine;
 use crate::support::received;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
@@ -12,6 +13,9 @@ const BALANCERS: [(&str, u16); 2] = [("HAProxy", 80), ("nginx", 90)];
 
 /// Clients of each load balancer.
 pub(crate) const CLIENTS: usize = 2;
+
+/// Time between two requests of a client. Without it, the clients would take all CPU time from the servers.
+pub(crate) const PAUSE: Duration = Duration::from_millis(5);
 
 /// Time after which a client gives a request up.
 const GIVES_UP: Duration = Duration::from_secs(8);
@@ -58,6 +62,7 @@ fn keep_asking(is_over: &AtomicBool, ask: impl Fn() -> Result<(), String>) -> Ta
             }
             Err(what) => tally.lost.push((began, what)),
         }
+        thread::park_timeout(PAUSE);
     }
     tally
 }
@@ -96,8 +101,6 @@ fn resolve(agent: IpAddr, name: &str) -> Result<(), String> {
     let mut answer = [0; 512];
     let sent = socket.connect((agent, 53)).and_then(|()| socket.send(&question));
     let received = sent.and_then(|_| received(|| socket.recv(&mut answer)));
-    // Resolvers cache briefly, and the other clients need the CPU.
-    thread::park_timeout(Duration::from_millis(10));
     match (received.map_err(|error| error.kind()), answer[3] & 0xf, answer[7]) {
         (Err(ErrorKind::WouldBlock), ..) => Err(format!("no answer for {name}")),
         (Err(error), ..) => Err(format!("{error} for {name}")),
@@ -118,6 +121,7 @@ impl Drop for End<'_> {
 /// Runs `happen` while clients fetch a page from both load balancers and resolve a member's name on the same host.
 /// Prints and returns the results for HAProxy, nginx and DNS.
 pub(crate) fn during(moment: &str, (balancer, name): (IpAddr, &str), happen: impl FnOnce()) -> [Tally; 3] {
+    machine::assert_quiet();
     let (is_over, began) = (&AtomicBool::new(false), Instant::now());
     let tallies = thread::scope(|scope| {
         let end = End(is_over);
@@ -137,6 +141,7 @@ pub(crate) fn during(moment: &str, (balancer, name): (IpAddr, &str), happen: imp
 
 /// Runs `happen` while clients fetch one page from HAProxy. Prints and returns their results.
 pub(crate) fn fetching(moment: &str, page: Page, happen: impl FnOnce()) -> Tally {
+    machine::assert_quiet();
     let (is_over, began) = (&AtomicBool::new(false), Instant::now());
     let tally = thread::scope(|scope| {
         let end = End(is_over);
@@ -152,6 +157,7 @@ pub(crate) fn fetching(moment: &str, page: Page, happen: impl FnOnce()) -> Tally
 
 /// Runs `happen` while one client for each of these names resolves it. Prints and returns their results.
 pub(crate) fn resolving(moment: &str, agent: IpAddr, names: &[&str], happen: impl FnOnce()) -> Tally {
+    machine::assert_quiet();
     let (is_over, began) = (&AtomicBool::new(false), Instant::now());
     let tally = thread::scope(|scope| {
         let end = End(is_over);

@@ -1,33 +1,38 @@
-//! Locks for tests that cannot share the machine, or a part of it, with others.
+//! Support for tests that cannot share the machine, or a part of it, with others.
+//!
+//! `cargo xtask test` runs each test in its own process, so a lock between tests must be a file.
 
-use std::cell::{Cell, RefCell};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::thread;
+use std::fs::{self, File};
+use std::path::Path;
 
-/// Held by each test with containers on Docker's default bridge. One relies on the addresses that Docker gives out, and
-/// needs the bridge for itself.
-pub(crate) static DEFAULT_BRIDGE: RwLock<()> = RwLock::new(());
+/// A lock on Docker's default bridge, which each test with containers there holds.
+pub(crate) struct DefaultBridge(File);
 
-/// Tests that count lost requests hold this for writing, so that no other test competes with them for CPU.
-static MACHINE: RwLock<()> = RwLock::new(());
+impl DefaultBridge {
+    pub(crate) fn shared() -> DefaultBridge {
+        let bridge = DefaultBridge::open();
+        bridge.0.lock_shared().expect("the file system has locks");
+        bridge
+    }
 
-thread_local! {
-    /// Released when the thread of the test exits.
-    static SHARE: RefCell<Option<RwLockReadGuard<'static, ()>>> = const { RefCell::new(None) };
-    static HAS_ASKED: Cell<bool> = const { Cell::new(false) };
-}
+    /// For a test that relies on the addresses that Docker assigns.
+    pub(crate) fn exclusive() -> DefaultBridge {
+        let bridge = DefaultBridge::open();
+        bridge.0.lock().expect("the file system has locks");
+        bridge
+    }
 
-/// Waits while a test has the machine for itself, and keeps such tests waiting until the current one ends.
-pub(super) fn share() {
-    // Only the thread of a test has a name. A thread that it spawns must not queue behind a writer that waits for the test.
-    if thread::current().name().is_some() && !HAS_ASKED.replace(true) {
-        SHARE.set(Some(MACHINE.read().unwrap_or_else(PoisonError::into_inner)));
+    fn open() -> DefaultBridge {
+        let dir = Path::new(env!("CARGO_TARGET_TMPDIR"));
+        let file = fs::create_dir_all(dir).and_then(|()| File::create(dir.join("default-bridge.lock")));
+        DefaultBridge(file.expect("the target directory is writable"))
     }
 }
 
-/// Waits for the running tests to end, and keeps others from starting until the guard is dropped.
-pub(crate) fn exclusive() -> RwLockWriteGuard<'static, ()> {
-    HAS_ASKED.set(true);
-    SHARE.set(None);
-    MACHINE.write().unwrap_or_else(PoisonError::into_inner)
+/// Fails if the runner has started this test beside many others. Whatever counts lost requests or expects a timely drain
+/// calls this. Plain `cargo test` has no phases, and is fit only for single tests.
+#[track_caller]
+pub(crate) fn assert_quiet() {
+    let is_shared = std::env::var_os("VILLEIN_TEST_PHASE").is_some_and(|phase| phase == "shared");
+    assert!(!is_shared, "this test needs a quiet machine: add it to QUIET in xtask/src/tiers/schedule.rs");
 }

@@ -28,7 +28,7 @@ fn older_agents_see_restarts_as_leave_and_join() {
     let (Some(first), Some(second), true) = (V0_1.binary(), V0_2.binary(), has_serf() && can_boot()) else {
         return;
     };
-    let _machine = machine::exclusive();
+    machine::assert_quiet();
     let volumes = [format!("--volume={first}:/first:ro"), format!("--volume={second}:/second:ro")];
     let older = [("serf", "/usr/bin/serf"), ("first", "/first"), ("second", "/second")];
     let own = || {

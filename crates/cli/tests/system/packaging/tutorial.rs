@@ -3,8 +3,8 @@
 use super::tutorial_reader::{HOSTS, Reader, TUTORIAL, steps};
 use crate::harness::booted::{can_boot, packaged};
 use crate::harness::clients::{self, Page, assert_nothing_is_lost};
+use crate::harness::has_programs;
 use crate::harness::site::{Site, files};
-use crate::harness::{has_programs, machine};
 use crate::support::wait_until;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -195,9 +195,7 @@ fn await_alert(site: &Site, reader: &mut Reader) {
     let only = [json!({"alertname": "VilleinHostDown", "name": dead})];
     let critical = r#"count by (alertname, name) (ALERTS{severity="critical"})"#;
     let has_fired = r#"count by (alertname, name) (count_over_time(ALERTS{severity="critical",alertstate="firing"}[1h]))"#;
-    // One bad scrape on a busy machine makes an alert pending. One with a lasting cause stays, or is among those that have fired.
-    let pending = || format!("{:?}", labels(site, critical));
-    wait_until("no other alert is pending", || labels(site, critical) == only, pending);
+    assert_eq!(labels(site, critical), only);
     assert_eq!(labels(site, has_fired), only);
     assert!(reader.run("promtool", 0).contains("VilleinHostDown"));
 
@@ -222,7 +220,6 @@ fn tutorial_builds_a_site_that_survives_failures() {
     if !has_programs(&["haproxy", "prometheus", "curl", "busybox", "ip"]) || !can_boot() {
         return;
     }
-    let machine = machine::exclusive();
     let package = format!("--volume={}/../dist:/package:ro", env!("CARGO_MANIFEST_DIR"));
     let hosts = HOSTS.map(|name| (name, files(DEBIAN)));
     let site = &Site::boot_bare("tutorial", &[&package, "--tmpfs=/overlay:exec"], hosts.into());
@@ -233,8 +230,6 @@ fn tutorial_builds_a_site_that_survives_failures() {
     deploy(site, &mut reader);
     change_voters(site);
     leave_and_pull_plug(site, &mut reader);
-    // The rest mostly waits for an alert, so other tests may run.
-    drop(machine);
     check_metrics_and_dashboard(site);
     await_alert(site, &mut reader);
     reader.finish();

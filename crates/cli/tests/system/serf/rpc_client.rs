@@ -34,7 +34,8 @@ impl Serf {
     /// Starts an agent on a loopback address of its own; `None` when Serf is not installed.
     fn start(number: u8, more: &[&str]) -> Option<Serf> {
         let [.., high, low] = std::process::id().to_be_bytes();
-        let ip = IpAddr::from([127, 64 + number, high, low]);
+        // Other tests use the low addresses of these subnets.
+        let ip = IpAddr::from([127, 64 + number, high, low | 128]);
         let spawned = Command::new("serf")
             .args(["agent", "-node=alpha", "-tag=role=web"])
             .arg(format!("-bind={ip}:7946"))

@@ -1,6 +1,7 @@
 //! Services with HAProxy, nginx, Prometheus and `dig`, in a network namespace.
 
 use super::generated_files::{HAPROXY_RELOAD, NGINX_AROUND, NGINX_RELOAD};
+use crate::harness::machine;
 use crate::harness::namespaces::{Net, can_run};
 use crate::support::host::LoadBalancers;
 use crate::support::{Agent, Spawned, TempDir, run, wait_until};
@@ -114,8 +115,9 @@ fn services_fail_drain_and_recover_independently() {
     let list = "api  s1:8001  s2:8001  s3:8001\nweb  s2:8000  s3:8000\n     s1:8000 out: check failed: 404 Not Found\n";
     assert_eq!(told(&["services"]), list);
 
+    machine::assert_quiet();
     // Each line of the client is the answer to one request, or empty if that is lost.
-    let client = "until [ -e stop ]; do for port in 80 90; do echo $(curl -fs http://127.0.0.1:$port/name); done; done > asked";
+    let client = "until [ -e stop ]; do for port in 80 90; do echo $(curl -fs http://127.0.0.1:$port/name); done; sleep 0.005; done > asked";
     let mut client = Spawned::of(net.command("sh").args(["-c", client]).current_dir(dir.root()));
     wait_until("the client asks", || dir.read("asked").contains("s2"), String::new);
     assert_eq!(net.client(&servers[1].agent, &["drain", "-service=web"]).status, Some(0));

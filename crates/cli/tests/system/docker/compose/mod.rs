@@ -1,4 +1,4 @@
-//! The Compose guide, with real Compose, Traefik in a container, and a client that never pauses.
+//! The Compose guide, with real Compose, Traefik in a container, and a client that counts lost requests.
 
 mod daemon;
 mod differential;

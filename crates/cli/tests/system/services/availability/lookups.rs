@@ -2,8 +2,8 @@
 
 use crate::harness::booted::can_boot;
 use crate::harness::clients::{assert_nothing_is_lost, resolving};
+use crate::harness::has_programs;
 use crate::harness::site::{Site, files, web_server};
-use crate::harness::{has_programs, machine};
 
 /// The host that answers, a service that only it has, and the same of another host.
 const NAMES: [&str; 4] = ["a", "web.service", "b", "api.service"];
@@ -37,7 +37,6 @@ fn local_agent_restart_loses_no_dns_lookup() {
     if !has_programs(&["busybox", "dig", "ip"]) || !can_boot() {
         return;
     }
-    let _machine = machine::exclusive();
     let dns = [("etc/villein/dns.json", r#"{"dns_addr": "0.0.0.0:53"}"#), ("etc/villein/own.json", HANDLER)];
     let api = files([("etc/villein/web.json", r#"{"services": [{"name": "api", "port": 8080}]}"#)]);
     let hosts = vec![("a", [web_server(), files(dns)].concat()), ("b", [web_server(), api].concat())];

@@ -5,8 +5,8 @@ mod lookups;
 
 use crate::harness::booted::can_boot;
 use crate::harness::clients::{CLIENTS, assert_nothing_is_lost, during};
+use crate::harness::has_programs;
 use crate::harness::site::{Site, deployment, has_status, proxy_host, web_server};
-use crate::harness::{has_programs, machine};
 use std::time::Instant;
 
 const WEB: [&str; 5] = ["web1", "web2", "web3", "web4", "web5"];
@@ -88,7 +88,6 @@ fn restarts_reboots_and_deployments_lose_no_request() {
     if !has_programs(&["haproxy", "nginx", "curl", "busybox", "ip"]) || !can_boot() {
         return;
     }
-    let _machine = machine::exclusive();
     let hosts = [("lb", proxy_host())].into_iter().chain(WEB.map(|name| (name, web_server())));
     let site = &Site::boot("site", &[], hosts.collect());
     let all = ["lb", "web1", "web2", "web3", "web4", "web5"];
