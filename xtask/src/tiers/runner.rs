@@ -8,6 +8,7 @@ use super::leaks::{self, Mark};
 use super::schedule::{self, Phase};
 use super::{NICE, combine};
 use std::fs::{self, File};
+use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -82,7 +83,8 @@ pub(super) fn parse(listing: &str) -> Vec<Test<'_>> {
 
 /// Runs all these tests, also after a failure. An error repeats the messages of the failed ones.
 pub(super) fn run(tier: &str, mut tests: Vec<Test<'_>>) -> Result<(), String> {
-    let logs = crate::target_dir().join(format!("tmp/{tier}-{}", std::process::id()));
+    // Two runs may have the same process ID, each in its own namespace.
+    let logs = crate::target_dir().join(format!("tmp/{tier}-{:x}", RandomState::new().hash_one(())));
     fs::create_dir_all(&logs).map_err(|error| format!("{}: {error}", logs.display()))?;
     tests.sort_by_key(|test| schedule::rank(test.name));
 
