@@ -73,7 +73,7 @@ fn package_works_on_minimal_debian() {
     let fetch = r#". /etc/os-release; [ ! -e "$0/complete" ] || exit 0; rm -rf "$0"; mkdir -p "$0"
         archive=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' "Release: $VERSION_CODENAME" | head -n 1)
         # On a disk, dpkg's calls of fsync would hold up the agents of other tests.
-        nice -n 19 unshare --mount sh -ec 'mount -t tmpfs tmpfs /mnt; debootstrap --variant=minbase "${0##*/}" /mnt/root "$1"
+        unshare --mount sh -ec 'mount -t tmpfs tmpfs /mnt; debootstrap --variant=minbase "${0##*/}" /mnt/root "$1"
             rm /mnt/root/var/cache/apt/archives/*.deb; cp -ax /mnt/root/. "$0"' "$0" "$archive"
         touch "$0/complete""#;
     let script = r#"mount -t tmpfs tmpfs /mnt; cp -ax "$0" /mnt/root; cp "$1"/villein_*.deb /mnt/root/villein.deb; cd /mnt/root
