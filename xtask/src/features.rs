@@ -1,5 +1,5 @@
-//! Checks that `cargo test --workspace` reuses the third-party crates that `cargo build` has built, and that the crate
-//! `villein` brings no unwanted dependency into a program.
+//! Checks that `cargo test --workspace` reuses the third-party crates that `cargo build` and the demo have built, and that
+//! the crate `villein` brings no unwanted dependency into a program.
 //!
 //! Cargo builds a crate with all features that the packages of one build ask for. If the tests, the simulator or a tool
 //! ask for one more than the binary does, cargo builds that crate again, and every crate that depends on it.
@@ -12,11 +12,24 @@ const UNWANTED: [&str; 6] = ["glommio", "tokio", "raft", "clap", "indicatif", "p
 
 /// Reports each third-party crate that is built twice, and each unwanted one that the library depends on.
 pub(crate) fn check(problems: &mut Vec<String>) {
-    let binary = crates(&["--package=villein-cli", "--edges=normal,build"]);
+    let binary = shared_crates();
     let all = crates(&["--workspace", "--edges=normal,build,dev"]);
     let library = crates(&["--package=villein", "--all-features", "--edges=normal,build"]);
     let found = || Ok([twice(&binary?, &all?), unwanted(&library?)].concat());
     problems.extend(found().unwrap_or_else(|error: String| vec![format!("Cargo.toml: {error}")]));
+}
+
+/// The crates that the tests must reuse: all of `cargo build`, and those of the demo's `agent`. The demo's later crates are
+/// built again anyway, because it leaves out their optional parts.
+fn shared_crates() -> Result<BTreeSet<String>, String> {
+    let name = |line: &String| line.split(": ").next().map(str::to_owned);
+    let of_agent = crates(&["--package=villein-agent", "--edges=normal,build"])?;
+    let of_agent: BTreeSet<_> = of_agent.iter().map(name).collect();
+
+    let mut shared = crates(&["--package=villein-cli", "--no-default-features", "--edges=normal,build"])?;
+    shared.retain(|line| of_agent.contains(&name(line)));
+    shared.extend(crates(&["--package=villein-cli", "--edges=normal,build"])?);
+    Ok(shared)
 }
 
 fn unwanted(library: &BTreeSet<String>) -> Vec<String> {

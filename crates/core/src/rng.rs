@@ -10,11 +10,10 @@
 //! packets are equal.
 
 use crate::time::Duration;
-use aes_gcm::aead::inout::InOutBuf;
-use aes_gcm::{AeadInOut as _, Aes128Gcm, KeyInit as _};
 use rand_chacha::{ChaCha8Rng, ChaCha20Rng};
 use rand_core::{Rng as _, SeedableRng as _};
 use std::hash::{DefaultHasher, Hasher};
+use villein_cipher::internal::derive_nonce;
 
 /// Two independent `ChaCha` streams of one 32-byte seed.
 #[derive(Clone)]
@@ -80,20 +79,7 @@ impl Rng {
     pub fn nonce(&mut self, aad: &[u8], plain: &[u8]) -> [u8; 12] {
         let mut key = [0; 16];
         self.nonces.fill_bytes(&mut key);
-        // The seed of the nonce is two tags, made with a key that is used once, except after a restore. The tags are
-        // not sent themselves, because they would reveal something about that key.
-        let cipher = Aes128Gcm::new(&key.into());
-        let mut seed = [0; 32];
-        for (number, (half, bytes)) in seed.chunks_exact_mut(16).zip([aad, plain]).enumerate() {
-            let nothing = InOutBuf::from(&mut [][..]);
-            let tag = cipher.encrypt_inout_detached(&[number as u8; 12].into(), bytes, nothing);
-            half.copy_from_slice(
-                &tag.expect("messages are far shorter than the 64 GiB that AES-GCM can seal"),
-            );
-        }
-        let mut nonce = [0; 12];
-        ChaCha20Rng::from_seed(seed).fill_bytes(&mut nonce);
-        nonce
+        derive_nonce(key, aad, plain)
     }
 }
 

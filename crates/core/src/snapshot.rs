@@ -23,6 +23,7 @@ use crate::text::Text;
 use crate::wire::message::Offer;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use villein_sorted::internal::SortedMap;
 
 /// Contents of a snapshot file.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -212,7 +213,7 @@ struct Place {
 /// Knowledge from all records so far.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Known {
-    members: BTreeMap<Text, Place>,
+    members: SortedMap<Text, Place>,
     seeds: Vec<Text>,
     answered: Answers,
     pub(crate) owner: Option<Owner>,
@@ -448,7 +449,7 @@ impl From<&Snapshot> for Known {
 struct Anomalies {
     notes: Vec<Note>,
     /// Number of notes of each kind.
-    counts: BTreeMap<&'static str, usize>,
+    counts: SortedMap<&'static str, usize>,
 }
 
 impl Anomalies {

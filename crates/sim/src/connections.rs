@@ -5,9 +5,9 @@
 //! the hosts. The invariant: a connection exists as long as one end can still receive something.
 
 use crate::network::HostId;
-use std::collections::BTreeMap;
 use villein_core::io::StreamId;
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedMap;
 
 /// Identifier of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -118,8 +118,8 @@ impl End {
 /// All connections.
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
-    table: BTreeMap<ConnId, [End; 2]>,
-    by_stream: BTreeMap<(HostId, StreamId), (ConnId, Side)>,
+    table: SortedMap<ConnId, [End; 2]>,
+    by_stream: SortedMap<(HostId, StreamId), (ConnId, Side)>,
     opened: u64,
 }
 

@@ -4,13 +4,13 @@
 //! and with the golden bytes; afterwards its corpus is cut down to inputs that reach something of their own. The canary
 //! comes first: if its fault is not found, the others would find none either.
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use villein_sim::fuzz::{self, seeds};
+use villein_sorted::internal::SortedSet;
 
 /// Target that has a fault on purpose.
 const CANARY: &str = "canary";
@@ -160,7 +160,7 @@ fn seed(target: &str, corpus: &Path) -> Result<(), String> {
 }
 
 /// The names of the files in a directory, if it is there.
-fn files(dir: &Path) -> BTreeSet<OsString> {
+fn files(dir: &Path) -> SortedSet<OsString> {
     fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name()).collect()
 }
 

@@ -17,13 +17,13 @@ use crate::seed::Seed;
 use crate::{progress, say};
 use coverage::Coverage;
 use indicatif::ProgressBar;
-use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use trace::Trace;
 use trial::Outcome;
+use villein_sorted::internal::SortedSet;
 
 /// Purpose, in one line.
 pub const ABOUT: &str = "check the protocol's rules in many small clusters with injected faults";
@@ -76,7 +76,7 @@ impl Tally {
 
 /// Runs a campaign, and returns whether every rule held in every world.
 pub fn run(seed: &Seed, arguments: &Campaign) -> Result<bool, String> {
-    let without: BTreeSet<Fault> = arguments.without.iter().copied().collect();
+    let without: SortedSet<Fault> = arguments.without.iter().copied().collect();
     let next = AtomicU64::new(0);
     let result = Mutex::new(Tally::default());
     let bar = if arguments.trace { ProgressBar::hidden() } else { progress::bar("worlds", arguments.seeds) };
@@ -138,7 +138,7 @@ fn again(name: &str, arguments: &Campaign) -> String {
     format!("cargo xtask sim swarm --seeds 1 --seed '{name}'{without} --trace")
 }
 
-fn live_safely(seed: &Seed, without: &BTreeSet<Fault>, is_traced: bool) -> Result<Outcome, String> {
+fn live_safely(seed: &Seed, without: &SortedSet<Fault>, is_traced: bool) -> Result<Outcome, String> {
     let live = || {
         if is_traced { trial::live(seed, without, &mut Trace) } else { trial::live(seed, without, &mut ()) }
     };

@@ -6,11 +6,11 @@
 
 use crate::state::State;
 use crate::wire::{Packet, Part};
-use std::collections::BTreeMap;
 use villein_core::internal::store::kv::limits;
 use villein_core::internal::store::{Position, ReplicaId};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// Bytes of the largest state, with all its bookkeeping.
 const LARGEST: usize = 4 * limits::BYTES;
@@ -29,7 +29,7 @@ const KEPT: Duration = Duration::from_mins(1);
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
     /// By receiver.
-    outgoing: BTreeMap<ReplicaId, Outgoing>,
+    outgoing: SortedMap<ReplicaId, Outgoing>,
     incoming: Option<Incoming>,
     /// Packets to send, each with its receiver.
     pub(crate) out: Vec<(ReplicaId, Packet)>,
@@ -135,8 +135,8 @@ impl Transfers {
         for (to, transfer) in self.outgoing.iter_mut().filter(|(_, transfer)| transfer.send_at <= now) {
             self.out.extend(transfer.send(part_bytes_max, now).map(|packet| (*to, packet)));
         }
-        let stalled = self.outgoing.extract_if(.., |_, transfer| transfer.has_stalled(now));
-        stalled.map(|(id, _)| id).collect()
+        let stalled = self.outgoing.take_if(|_, transfer| transfer.has_stalled(now));
+        stalled.into_iter().map(|(id, _)| id).collect()
     }
 }
 

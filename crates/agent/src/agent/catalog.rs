@@ -8,7 +8,6 @@ use crate::io::Outbox;
 use crate::limits::CATALOG_GLANCE;
 use crate::model::peer::PeerMessage;
 use crate::ops::catalog_file::WITHHELD;
-use std::collections::BTreeMap;
 use villein_core::command::Command;
 use villein_core::internal::catalog::{Action, Input, List, Peer, RequestId};
 use villein_core::internal::{earliest, is_gone, membership};
@@ -16,6 +15,7 @@ use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedMap;
 
 /// First bytes of a datagram of the catalog. Those of leases are all zero, and those of `doctor` are random.
 pub const CATALOG_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 1];
@@ -28,7 +28,7 @@ pub(super) struct Link {
     /// Whether it knows that these members are all.
     knows_all: bool,
     /// Its requests, by the numbers of their fan-outs.
-    requests: BTreeMap<u64, RequestId>,
+    requests: SortedMap<u64, RequestId>,
 }
 
 impl Agent {

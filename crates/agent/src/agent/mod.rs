@@ -36,7 +36,7 @@ use crate::model::records;
 use crate::model::service::Services;
 use crate::model::voters::Voters;
 use crate::ops::{self, Ops};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use villein_core::Node;
 use villein_core::command::CommandId;
 use villein_core::internal::catalog::{Catalog, Lists};
@@ -50,6 +50,7 @@ use villein_core::note::Level;
 use villein_core::rng::Rng;
 use villein_core::snapshot::Restored;
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedMap;
 
 /// One agent as a deterministic state machine.
 ///
@@ -86,7 +87,7 @@ pub struct Agent {
 
     node_out: node_io::Outbox,
     /// Receiver of the reply to each command that the node has not answered.
-    pending: BTreeMap<CommandId, ReplyTo>,
+    pending: SortedMap<CommandId, ReplyTo>,
     next_command: u64,
     /// User events of the node that have not been delivered yet.
     undelivered_events: VecDeque<Event>,
@@ -230,7 +231,7 @@ impl Agent {
             http: Http::default(),
             consul: Consul::default(),
             node_out: node_io::Outbox::new(),
-            pending: BTreeMap::new(),
+            pending: SortedMap::new(),
             next_command: 0,
             undelivered_events: VecDeque::new(),
             fan_outs: FanOuts::default(),

@@ -5,11 +5,11 @@ use crate::features::{cluster, duties, handlers, store};
 use crate::io::{Conn, ConnOp, Outbox, Socket};
 use crate::ops::service_events::Audience;
 use crate::text::escape;
-use std::collections::BTreeMap;
 use villein_core::internal::{has_unmerged_events, heard_plaintext, take_unmerged_events};
 use villein_core::io::{self as node_io, StreamId, StreamOp};
 use villein_core::member::{Event, MemberEventKind, Status};
 use villein_core::note::Level;
+use villein_sorted::internal::SortedMap;
 
 impl Agent {
     /// Gives the node an input and carries out its actions.
@@ -140,7 +140,7 @@ impl Agent {
             return;
         }
         // Listeners need only the last state of each member.
-        let last: BTreeMap<_, _> = take_unmerged_events(&mut self.node)
+        let last: SortedMap<_, _> = take_unmerged_events(&mut self.node)
             .into_iter()
             .map(|(kind, member)| (member.name.clone(), (kind, member)))
             .collect();

@@ -12,6 +12,7 @@ use crate::text::escape;
 use villein_core::internal::store::kv::{self, Change, Op, Query, Scope};
 use villein_core::text::Text;
 use villein_rpc::internal::AnyRequest as Request;
+use villein_sorted::internal::StableSort;
 
 /// Permission that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -185,7 +186,7 @@ impl Grant {
     pub(crate) fn prefixes_in(&self, tree: &[u8]) -> Vec<Text> {
         let within = self.0.iter().filter(|(prefix, _)| prefix.starts_with(tree));
         let mut prefixes: Vec<Text> = within.map(|(prefix, _)| prefix.clone()).collect();
-        prefixes.sort();
+        prefixes.stable_sort();
         prefixes.dedup_by(|later, earlier| later.starts_with(earlier));
         prefixes
     }

@@ -8,6 +8,7 @@ use serde_json::Value;
 use villein_core::internal::catalog::Lists;
 use villein_core::text::Text;
 use villein_rpc::response::Member;
+use villein_sorted::internal::StableSort;
 
 /// The services in the tags of these members, sorted by their names. Hosts that have left have none.
 pub fn of<'a>(members: impl IntoIterator<Item = &'a Member>) -> Vec<Row> {
@@ -16,7 +17,7 @@ pub fn of<'a>(members: impl IntoIterator<Item = &'a Member>) -> Vec<Row> {
         let services = Services::of_records([member], &Lists::default());
         all.extend(services.all().map(|one| Row::new(one, &Reasons::default())));
     }
-    all.sort_by(|one, other| one.service.cmp(&other.service));
+    all.stable_sort_by(|one, other| one.service.cmp(&other.service));
     all
 }
 

@@ -15,9 +15,9 @@ use crate::model::join_token::JoinToken;
 use crate::text::escape;
 use crate::text::json::{self, Entry, Item, Json};
 use crate::text::suggest::fold;
-use std::collections::BTreeMap;
 use villein_core::gotext::{duration_remedy, parse_duration};
 use villein_core::text::Text;
+use villein_sorted::internal::{SortedMap, StableSort};
 
 /// Key of another program's configuration, which has no meaning here.
 const IGNORED: &str = "MsgpackUseNewTimeFormat";
@@ -55,7 +55,7 @@ pub struct Decoded {
 }
 
 /// Line numbers by key.
-pub(super) type Lines = BTreeMap<String, usize>;
+pub(super) type Lines = SortedMap<String, usize>;
 
 /// One error or warning about a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -125,7 +125,7 @@ pub(super) fn error_in_file(text: &str, problems: &[Problem], path: &str) -> Str
 }
 
 /// Values by their known keys, each with its line number.
-type Known = BTreeMap<&'static str, (usize, Json)>;
+type Known = SortedMap<&'static str, (usize, Json)>;
 
 /// Decodes a file.
 pub fn decode(bytes: &[u8]) -> Result<Decoded, DecodeError> {
@@ -187,7 +187,7 @@ impl Decoder {
     fn take(&mut self, entries: Vec<Entry>) {
         let mut file = RawConfig::default();
         // Keys of the file, and those inside each object.
-        let mut inner: BTreeMap<&'static str, Vec<&'static str>> = BTreeMap::new();
+        let mut inner: SortedMap<&'static str, Vec<&'static str>> = SortedMap::new();
         for setting in all_settings() {
             let (object, key) = setting.key.split_once('.').unwrap_or(("", setting.key));
             inner.entry(object).or_default().push(key);
@@ -195,7 +195,7 @@ impl Decoder {
         let mut names = inner.remove("").unwrap_or_default();
         names.extend(inner.keys());
         let mut known = self.match_keys("", entries, &names);
-        let mut objects: BTreeMap<&'static str, Known> = BTreeMap::new();
+        let mut objects: SortedMap<&'static str, Known> = SortedMap::new();
         for (object, names) in inner {
             match known.remove(object) {
                 None | Some((_, Json::Null)) => {}
@@ -228,8 +228,8 @@ impl Decoder {
         &mut self,
         entries: Vec<Entry>,
         named: impl Fn(&str) -> String,
-    ) -> BTreeMap<String, (usize, Json)> {
-        let mut last = BTreeMap::new();
+    ) -> SortedMap<String, (usize, Json)> {
+        let mut last = SortedMap::new();
         for Entry { key, line, value } in entries {
             let key = json::readable(key).unwrap_or_else(|repaired| {
                 self.decoded.mistakes.push(not_utf8(line, &named(&repaired)));
@@ -497,12 +497,12 @@ impl Decoder {
     }
 
     fn finish(mut self) -> Result<Decoded, DecodeError> {
-        self.problems.sort_by_key(|problem| problem.line);
+        self.problems.stable_sort_by_key(|problem| problem.line);
         let warnings = lint_source(&self.decoded.file).into_iter();
         let placed = |warning: Problem| Problem { line: self.decoded.line(&warning.key), ..warning };
         self.decoded.warnings = warnings.map(placed).collect();
         let text = if !self.bullets.is_empty() {
-            self.bullets.sort();
+            self.bullets.stable_sort();
             format!("{} error(s) decoding:\n\n* {}", self.bullets.len(), self.bullets.join("\n* "))
         } else if let Some((_, text)) =
             self.bad_durations.into_iter().min_by_key(|(key, _)| reading_order(key))
@@ -569,7 +569,7 @@ fn shown(value: &Json) -> String {
             format!("[{}]", items.iter().map(|item| shown(&item.value)).collect::<Vec<_>>().join(" "))
         }
         Json::Map(entries) => {
-            let last: BTreeMap<&[u8], &Json> =
+            let last: SortedMap<&[u8], &Json> =
                 entries.iter().map(|entry| (&*entry.key, &entry.value)).collect();
             let pairs: Vec<String> = last
                 .into_iter()

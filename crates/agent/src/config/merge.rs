@@ -9,8 +9,8 @@ use super::lint::suspicious::lint_source;
 use super::origins::Origins;
 use super::raw::{RawConfig, Record, Slot};
 use crate::io::ConfigFile;
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::text::Text;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Settings of all sources combined.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,7 +20,7 @@ pub struct MergedSources {
     /// Problems that do not prevent the start, each as a line for the log.
     pub warnings: Vec<String>,
     /// For each entry of a list, such as `services[2]`, the index of the file that defines it.
-    pub entry_files: BTreeMap<String, usize>,
+    pub entry_files: SortedMap<String, usize>,
 }
 
 /// Decodes files in their order, and then applies the flags. `Err` is the message for the operator.
@@ -109,7 +109,7 @@ fn merge_slots(merged: &mut RawConfig, later: &mut RawConfig, typed: bool) {
 
 /// Whether two lists have the same names, in any order.
 pub(super) fn same_names(one: &[Text], other: &[Text]) -> bool {
-    one.iter().collect::<BTreeSet<_>>() == other.iter().collect()
+    one.iter().collect::<SortedSet<_>>() == other.iter().collect()
 }
 
 fn replace<T>(place: &mut Option<T>, value: Option<T>) {

@@ -7,7 +7,7 @@ use super::entry::Entry;
 use super::merge::same_names;
 use super::raw::{RawConfig, Record, Slot};
 use crate::config::lint::Flaw;
-use std::collections::BTreeMap;
+use villein_sorted::internal::SortedMap;
 
 /// Sources of settings in their order, each with its path.
 #[derive(Debug, Default)]
@@ -54,7 +54,7 @@ impl Origins {
     }
 
     fn duplicates<E: Entry>(&self, list: fn(&RawConfig) -> &Vec<E>) -> Vec<Problem> {
-        let (mut found, mut first) = (Vec::new(), BTreeMap::new());
+        let (mut found, mut first) = (Vec::new(), SortedMap::new());
         let key = |index: usize| format!("{}[{index}].{}", E::LIST, E::ID);
         let entries = self.files.iter().enumerate().flat_map(|(at, (_, decoded))| {
             list(&decoded.file).iter().enumerate().map(move |(index, entry)| (at, index, entry.id()))
@@ -84,8 +84,8 @@ impl Origins {
     }
 
     /// For each entry of the merged lists of objects, the index of its file.
-    pub(super) fn entry_files(&self) -> BTreeMap<String, usize> {
-        let (mut files, mut counts) = (BTreeMap::new(), [0; 4]);
+    pub(super) fn entry_files(&self) -> SortedMap<String, usize> {
+        let (mut files, mut counts) = (SortedMap::new(), [0; 4]);
         for (at, (_, Decoded { file, .. })) in self.files.iter().enumerate() {
             let lists = [
                 ("files", file.files.len()),

@@ -9,6 +9,7 @@ use super::keys::table;
 use super::values;
 use std::path::PathBuf;
 use villein_core::text::{Secret, Text};
+use villein_sorted::internal::StableSort;
 
 /// Description of a setting, without its value.
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +41,7 @@ impl Setting {
 /// All top-level settings, group by group, as the help and the manual list them.
 pub fn all_settings() -> Vec<&'static Setting> {
     let mut all: Vec<&Setting> = RawConfig::KEYS.iter().collect();
-    all.sort_by_cached_key(|setting| RawConfig::KEYS.iter().position(|first| first.group == setting.group));
+    all.stable_sort_by_key(|setting| RawConfig::KEYS.iter().position(|first| first.group == setting.group));
     all
 }
 

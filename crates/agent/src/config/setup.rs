@@ -5,8 +5,8 @@ use super::merge::{MergedSources, merge};
 use super::raw::RawConfig;
 use super::{HostFacts, LogFormat, Settings};
 use crate::io::ConfigFile;
-use std::collections::BTreeMap;
 use std::path::PathBuf;
+use villein_sorted::internal::SortedMap;
 
 /// The checked configuration of an agent that has not been created yet.
 #[derive(Debug)]
@@ -55,7 +55,7 @@ pub struct RawSources {
     /// All settings combined, as they were at the start.
     pub merged: RawConfig,
     /// As in [`MergedSources`]. It only orders the keys in a recording, and may be empty.
-    pub entry_files: BTreeMap<String, usize>,
+    pub entry_files: SortedMap<String, usize>,
     /// What `init` or a join token adds. It is not part of `merged`, which a reload compares with the files.
     pub enrollment: Enrollment,
     /// Whether the driver is the `villein` binary, which can restart itself and run a replica.

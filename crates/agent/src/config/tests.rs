@@ -9,9 +9,10 @@ use super::setup::{RawSources, Setup};
 use super::{File, HostFacts, LEASE_TIME, RecordedConfig, Settings, Sources, settings};
 use crate::cx::testing;
 use crate::io::ConfigFile;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use villein_core::member::Tags;
 use villein_core::text::Text;
+use villein_sorted::internal::SortedMap;
 
 const PLAIN: &str = r#"{"lease_voters": ["n"], "services": [{"name": "a", "port": 1}]}"#;
 const LATER: &str =
@@ -139,7 +140,7 @@ fn recording_holds_only_the_later_keys_that_are_set() {
 
     let sources = read(&[PLAIN, LATER], flags());
     let restored = Setup::from_recorded(sources.record(facts(), Some(3))).expect("all keys are known");
-    assert_eq!(restored.sources, RawSources { entry_files: BTreeMap::new(), ..sources });
+    assert_eq!(restored.sources, RawSources { entry_files: SortedMap::new(), ..sources });
     assert_eq!(restored.machine_id, Some(3));
 }
 

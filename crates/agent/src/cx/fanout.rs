@@ -9,7 +9,7 @@ use super::effect::{Effect, ReplyTo};
 use super::ids::FanOutOwner;
 use crate::limits::{FAN_OUT_CALLS, FAN_OUT_PAUSE, FAN_OUT_TIME, FAN_OUTS};
 use crate::model::peer::PeerMessage;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -18,9 +18,10 @@ use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedMap;
 
 /// The answer of each member by its name.
-pub(crate) type Answers = BTreeMap<Text, Result<Box<[u8]>, NoAnswer>>;
+pub(crate) type Answers = SortedMap<Text, Result<Box<[u8]>, NoAnswer>>;
 
 /// Why a member has not answered.
 #[derive(Clone, Debug)]
@@ -55,8 +56,8 @@ pub(crate) struct FanOut {
     /// Members that have not been called yet.
     waiting: VecDeque<(Text, Question)>,
     /// Those whose calls have no stream yet, and the others, each with the end of its time.
-    dialling: BTreeMap<Text, Question>,
-    calls: BTreeMap<StreamId, (Text, Instant)>,
+    dialling: SortedMap<Text, Question>,
+    calls: SortedMap<StreamId, (Text, Instant)>,
     /// Set while the node has no room for calls.
     refusals: Option<Refusals>,
 }
@@ -92,8 +93,8 @@ impl Cx<'_> {
             number,
             answers: Answers::new(),
             waiting,
-            dialling: BTreeMap::new(),
-            calls: BTreeMap::new(),
+            dialling: SortedMap::new(),
+            calls: SortedMap::new(),
             refusals: None,
         })));
         number
@@ -102,7 +103,7 @@ impl Cx<'_> {
 
 /// Fan-outs in progress by their numbers, so the oldest comes first.
 #[derive(Debug, Default)]
-pub(crate) struct FanOuts(BTreeMap<u64, FanOut>);
+pub(crate) struct FanOuts(SortedMap<u64, FanOut>);
 
 impl FanOuts {
     pub(crate) fn add(&mut self, fan_out: FanOut, cx: &mut Cx<'_>) {
@@ -153,7 +154,7 @@ impl FanOuts {
             return;
         }
         let is_over = |_: &u64, fan_out: &mut FanOut| fan_out.advance(cx);
-        for (_, fan_out) in self.0.extract_if(.., is_over).collect::<Vec<_>>() {
+        for (_, fan_out) in self.0.take_if(is_over) {
             end(fan_out, cx);
         }
     }
@@ -218,6 +219,7 @@ fn end(mut fan_out: FanOut, cx: &mut Cx<'_>) {
 mod tests {
     use super::*;
     use crate::cx::testing::{TestCx, config};
+    use std::collections::BTreeMap;
     use villein_core::command::CommandError;
     use villein_core::time::Duration;
 

@@ -5,8 +5,8 @@
 
 use super::refusals::Refusals;
 use crate::limits::{FAULT_MEMORY, SNAPSHOT_FAULT_MEMORY};
-use std::collections::BTreeMap;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// A file that has its own code for writing. [`super::state_file`] tracks the failures of the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,10 +34,10 @@ pub(crate) enum Fault {
 /// The last fault of each kind, with its time.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
-    last: BTreeMap<Key, (Instant, Fault)>,
+    last: SortedMap<Key, (Instant, Fault)>,
     pub(crate) refusals: Refusals,
     /// The readers of the previous agent's Consul API that have not come back, and since when they are awaited.
-    pub(crate) missing_readers: BTreeMap<ReaderKind, (String, Instant)>,
+    pub(crate) missing_readers: SortedMap<ReaderKind, (String, Instant)>,
 }
 
 /// A `User-Agent` and the shape of its requests. A container may come back with another address.

@@ -4,8 +4,8 @@
 //! each owner has its own counter, so a recording still replays when another feature gains operations.
 
 use crate::io::{ChildId, FileId};
-use std::collections::BTreeMap;
 use villein_core::io::StreamId;
+use villein_sorted::internal::SortedMap;
 
 /// Part that starts children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,9 +72,9 @@ pub(crate) enum FanOutOwner {
 pub(crate) struct Ids {
     next_child: u64,
     next_fan_out: u64,
-    next_file: BTreeMap<FileOwner, u64>,
-    pub(crate) children: BTreeMap<ChildId, ChildOwner>,
-    pub(crate) calls: BTreeMap<StreamId, CallOwner>,
+    next_file: SortedMap<FileOwner, u64>,
+    pub(crate) children: SortedMap<ChildId, ChildOwner>,
+    pub(crate) calls: SortedMap<StreamId, CallOwner>,
 }
 
 impl Ids {

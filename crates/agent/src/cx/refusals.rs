@@ -5,9 +5,9 @@
 use super::Cx;
 use crate::limits::{PROBLEM_TEXT, REFUSAL_MEMORY, REFUSALS, REFUSALS_LOGGED};
 use crate::text::escape;
-use std::collections::BTreeSet;
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedSet;
 use xxhash_rust::xxh64::xxh64;
 
 #[derive(Debug, Default)]
@@ -15,7 +15,7 @@ pub(crate) struct Refusals {
     /// The latest is last.
     recent: Vec<Refusal>,
     /// Fingerprints of the kinds that the log has.
-    logged: BTreeSet<u64>,
+    logged: SortedSet<u64>,
 }
 
 /// The requests of one client to one route that were refused for one reason.

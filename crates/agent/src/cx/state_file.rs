@@ -10,10 +10,10 @@ use crate::config::Settings;
 use crate::io::{Contents, FileContents, FileId, FileOp};
 use crate::limits::WRITABLE_RETRY;
 use crate::text::escape;
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 /// A file in which the agent stores state for its next run.
@@ -58,7 +58,7 @@ pub(crate) struct Failure {
 /// The state of all files that are in use.
 #[derive(Debug, Default)]
 pub(crate) struct StateFiles {
-    slots: BTreeMap<StateFile, Slot>,
+    slots: SortedMap<StateFile, Slot>,
     /// When failed writes are repeated.
     retry_at: Option<Instant>,
 }

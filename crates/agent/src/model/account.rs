@@ -3,7 +3,7 @@
 //! Invariant: no account can use up the allowance of another. Only tokens also have a common bound, which takes several to reach.
 
 use crate::limits::TOKEN_ALLOWANCES;
-use std::collections::BTreeMap;
+use villein_sorted::internal::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,7 +20,7 @@ pub(crate) enum Account {
 
 /// How much of one resource each account uses.
 #[derive(Debug, Default)]
-pub(crate) struct Ledger(BTreeMap<Account, usize>);
+pub(crate) struct Ledger(SortedMap<Account, usize>);
 
 impl Account {
     pub(crate) fn of_token(token: &[u8]) -> Account {

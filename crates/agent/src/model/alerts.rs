@@ -5,10 +5,10 @@
 use super::problem::Severity;
 use crate::limits::{ALERT_EFFECTS, ALERT_MEMORY, ALERT_TEXT, ALERTS};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use villein_core::internal::catalog::{Definition, Instance};
 use villein_core::member::Tags;
 use villein_core::text::Text;
+use villein_sorted::internal::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 /// Name of the event.
@@ -62,7 +62,7 @@ pub(crate) enum State {
 pub(crate) struct Ledger {
     /// When any host first watched, in seconds since 1970. Earlier moves are not reported.
     pub(crate) since: Option<i64>,
-    alerts: BTreeMap<AlertId, Alert>,
+    alerts: SortedMap<AlertId, Alert>,
 }
 
 /// What two notifying hosts send each other: first the one that surveys, and then the other.

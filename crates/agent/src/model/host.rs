@@ -1,12 +1,12 @@
 //! A member as generated files, templates and DNS see it.
 
 use crate::model::tags::UNAVAILABLE_TAG;
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use villein_core::Node;
 use villein_core::member::Member as NodeMember;
 use villein_core::text::Text;
 use villein_rpc::response::Member;
+use villein_sorted::internal::SortedMap;
 
 use crate::model::records;
 
@@ -56,7 +56,7 @@ impl Host {
 /// Distances in a file. They are measured all the time and never twice the same, so a file keeps each one until it is
 /// wrong by half: a service need not read it again for less.
 #[derive(Debug, Default)]
-pub(crate) struct Distances(BTreeMap<Text, f64>);
+pub(crate) struct Distances(SortedMap<Text, f64>);
 
 impl Distances {
     /// Gives members the distances that they had before, if these are still about right.

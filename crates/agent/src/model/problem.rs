@@ -6,6 +6,7 @@ use crate::text::time::span;
 use serde::{Deserialize, Serialize};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_sorted::internal::StableSort;
 
 /// Kinds of problems. They are sent as strings, so that a later release can add some.
 pub(crate) mod kind {
@@ -176,14 +177,14 @@ pub(crate) fn folded(mut findings: Vec<Placed>) -> Vec<(Vec<Text>, Problem)> {
     let key = |(host, finding): &Placed| {
         (finding.clone().aged(Age::Unknown), (finding.kind == kind::FAILED).then(|| host.clone()))
     };
-    findings.sort_by_cached_key(|placed| (key(placed), placed.0.clone()));
+    findings.stable_sort_by_key(|placed| (key(placed), placed.0.clone()));
     let fold = |equal: &[Placed]| {
         let age = equal.iter().map(|(_, finding)| finding.age).max().unwrap_or(Age::Unknown);
         (equal.iter().map(|(host, _)| host.clone()).collect(), equal[0].1.clone().aged(age))
     };
     let mut all: Vec<(Vec<Text>, Problem)> =
         findings.chunk_by(|one, other| key(one) == key(other)).map(fold).collect();
-    all.sort_by_key(|(_, finding)| (finding.severity, finding.kind != kind::FAILED));
+    all.stable_sort_by_key(|(_, finding)| (finding.severity, finding.kind != kind::FAILED));
     all
 }
 

@@ -5,11 +5,11 @@
 
 use super::drain::is_drain;
 use crate::model::service::{self, SERVICES, Service};
-use std::collections::BTreeMap;
 use villein_core::limits::META;
 use villein_core::member::Tags;
 use villein_core::text::Text;
 use villein_core::wire::serf::encode_meta;
+use villein_sorted::internal::SortedMap;
 
 /// Value of [`UNAVAILABLE_TAG`] when there is no room for more.
 pub(crate) const SHORT: &str = "yes";
@@ -89,13 +89,13 @@ pub(crate) struct TagChange {
 }
 
 /// `SERF_TAG_X` variables by name. If several tags make the same variable, the last tag by name counts.
-pub(crate) fn tag_variables(tags: &Tags) -> BTreeMap<Vec<u8>, Vec<u8>> {
+pub(crate) fn tag_variables(tags: &Tags) -> SortedMap<Vec<u8>, Vec<u8>> {
     tags.iter().map(|(name, value)| (tag_variable(name), value.to_vec())).collect()
 }
 
 /// Tags whose values handlers cannot see, because a tag with a later name makes the same variable.
 pub(crate) fn hidden_tags(tags: &Tags) -> Vec<&Text> {
-    let mut seen = BTreeMap::new();
+    let mut seen = SortedMap::new();
     tags.keys().filter_map(|name| seen.insert(tag_variable(name), name)).collect()
 }
 

@@ -4,9 +4,9 @@
 //! only the names of options leave this file.
 
 use super::service::Instance;
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::member::Tags;
 use villein_core::text::Text;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 pub(crate) const ENABLE: &str = "traefik.enable";
 pub(crate) const DOCKER: &str = "@docker";
@@ -22,15 +22,15 @@ pub(crate) struct Key<'a> {
 }
 
 /// The options of one object, without those that have their defaults.
-type Options = BTreeMap<String, String>;
+type Options = SortedMap<String, String>;
 
 /// The objects of one instance, by names such as `http.routers.shop`.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Objects(BTreeMap<String, Options>);
+pub struct Objects(SortedMap<String, Options>);
 
 /// The objects of many instances: each variant of each, with the hosts that define it so.
 #[derive(Debug, Default)]
-pub struct Routing(BTreeMap<String, BTreeMap<Options, BTreeSet<Text>>>);
+pub struct Routing(SortedMap<String, SortedMap<Options, SortedSet<Text>>>);
 
 /// An object that has more than one definition.
 #[derive(Debug, PartialEq, Eq)]
@@ -153,7 +153,7 @@ fn normalized(key: &Key<'_>, value: &str) -> String {
 impl Routing {
     /// Decodes the tags once for all replicas.
     pub fn new<'a>(instances: impl Iterator<Item = Instance<'a>>) -> Routing {
-        let mut replicas = BTreeMap::<_, Vec<&Text>>::new();
+        let mut replicas = SortedMap::<_, Vec<&Text>>::new();
         for one in instances {
             replicas.entry(one.definition()).or_default().push(&one.host().name);
         }
@@ -194,8 +194,8 @@ impl Routing {
     }
 
     /// The middlewares of this provider that are used and not defined, each with the names of the routers and chains that use it.
-    pub(crate) fn missing_middlewares(&self) -> BTreeMap<String, BTreeSet<Text>> {
-        let mut missing = BTreeMap::<_, BTreeSet<Text>>::new();
+    pub(crate) fn missing_middlewares(&self) -> SortedMap<String, SortedSet<Text>> {
+        let mut missing = SortedMap::<_, SortedSet<Text>>::new();
         for (object, variants) in &self.0 {
             let [protocol, _, user] = object.split('.').collect::<Vec<_>>()[..] else { continue };
             let lists = variants.keys().flatten().filter(|(option, _)| option.ends_with("middlewares"));
@@ -214,7 +214,8 @@ impl Routing {
 
     /// The hosts that define an object.
     pub(crate) fn hosts(&self, object: &str) -> Vec<Text> {
-        let all: BTreeSet<_> = self.0.get(object).into_iter().flat_map(BTreeMap::values).flatten().collect();
+        let all: SortedSet<_> =
+            self.0.get(object).into_iter().flat_map(SortedMap::values).flatten().collect();
         all.into_iter().cloned().collect()
     }
 }

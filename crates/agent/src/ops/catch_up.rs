@@ -13,13 +13,13 @@ use crate::io::{FileContents, FileId};
 use crate::model::service::{Provider, SERVICES};
 use crate::ops::Input;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::internal::holds_member_events;
 use villein_core::member::{Event, Member, MemberEventKind, Status, Tags, Versions, WireAddr};
 use villein_core::text::Text;
 use villein_core::wire::native;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// First bytes of the file. The members follow in postcard.
 const MAGIC: &[u8] = b"villein members 1\n";
@@ -30,12 +30,12 @@ pub(crate) struct CatchUp {
     /// Whether handlers know of a change that the file lacks.
     is_outdated: bool,
     /// Members as listeners knew them before the start, until they are compared.
-    inherited: BTreeMap<Text, (Member, Audience)>,
+    inherited: SortedMap<Text, (Member, Audience)>,
     /// Members that this agent has reported, while any are inherited.
-    reported: BTreeSet<Text>,
+    reported: SortedSet<Text>,
     /// Members whose events are still being coalesced. The file has them as alive, so
     /// that the next agent reports a departure that this one did not get to.
-    unreported: BTreeMap<Text, Member>,
+    unreported: SortedMap<Text, Member>,
     /// State of the node at the last comparison.
     compared: Option<(u64, usize, usize, bool)>,
 }
@@ -131,7 +131,7 @@ impl CatchUp {
                 || node.others_live() && !node.member(name).is_some_and(|member| member.status.is_here())
         };
         let mut missed: Vec<((MemberEventKind, Audience), Vec<Member>)> = Vec::new();
-        for (name, (before, audience)) in self.inherited.extract_if(.., is_decided) {
+        for (name, (before, audience)) in self.inherited.take_if(is_decided) {
             self.is_outdated = true;
             // A member that is there and was not reported has failed.
             let (kind, member) =
@@ -181,7 +181,7 @@ impl CatchUp {
         }
         let is_reported = |member: &Member| member.status != Status::Left && !cx.node.awaits(&member.name);
         let pending = self.unreported.values().chain(self.inherited.values().map(|(member, _)| member));
-        let mut known = BTreeMap::new();
+        let mut known = SortedMap::new();
         for mut member in cx.node.members().filter(is_reported).chain(pending.cloned()) {
             member.tags.remove(SERVICES.as_bytes());
             known.insert(member.name.clone(), member);

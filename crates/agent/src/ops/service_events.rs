@@ -9,18 +9,18 @@ use crate::cx::Cx;
 use crate::limits::CATALOG_REPORTED;
 use crate::model::service::changes::Change;
 use crate::model::service::{Instance, Provider, Services};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::text::Text;
+use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 
 #[derive(Debug, Default)]
 pub(crate) struct ServiceEvents {
     /// The hosts as this run has last reported them. At rest, these are the view's own.
     reported: Services,
     /// What earlier runs have reported of each host, by the files that store it.
-    inherited: BTreeMap<Text, Vec<(Provider, Audience)>>,
+    inherited: SortedMap<Text, Vec<(Provider, Audience)>>,
     /// The hosts that may differ from that.
-    backlog: BTreeSet<Text>,
+    backlog: SortedSet<Text>,
     /// Whether the view has been ready at some time. A later partition does not stop events.
     is_ready: bool,
     pub(super) unsaved: Unsaved,
@@ -57,7 +57,7 @@ impl ServiceEvents {
             let all = self.inherited.entry(host.member.name.clone()).or_default();
             all.push((host, audience));
             // An instance that is gone is reported from the first that has it, and only a list has its ID.
-            all.sort_by_key(|(host, audience)| (host.list().is_none(), *audience != Audience::All));
+            all.stable_sort_by_key(|(host, audience)| (host.list().is_none(), *audience != Audience::All));
         }
     }
 

@@ -8,8 +8,8 @@ use crate::model::host::Host;
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::text::escape;
 use serde_json::{Map, Value, json as value};
-use std::collections::BTreeMap;
 use villein_core::member::is_plain_name;
+use villein_sorted::internal::SortedMap;
 
 /// Beginnings of expressions, statements and comments in templates.
 const TEMPLATE: [&str; 3] = ["{{", "{%", "{#"];
@@ -17,7 +17,7 @@ const TEMPLATE: [&str; 3] = ["{{", "{%", "{#"];
 /// Writes the inventory.
 pub(super) fn render(members: &[Host]) -> Contents {
     let mut contents = Contents::default();
-    let (mut hosts, mut groups) = (Map::new(), BTreeMap::<String, Map<String, Value>>::new());
+    let (mut hosts, mut groups) = (Map::new(), SortedMap::<String, Map<String, Value>>::new());
     for host in members {
         let name = host.name();
         let Some(ip) = host.ip().filter(|_| !name.is_empty() && is_plain_name(name.as_bytes())) else {

@@ -8,10 +8,10 @@
 use super::Contents;
 use crate::model::host::Host;
 use crate::text::escape;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::ops::Range;
+use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 
 /// Lines around the block. A colon and a text for people may follow.
 const BEGIN: &str = "# BEGIN villein";
@@ -36,7 +36,7 @@ pub(super) fn render(members: &[Host], domain: Option<&str>, file: &[u8]) -> Res
     let mut lines = format!("{BEGIN}: members of the cluster; the agent rewrites this block\n");
     let mut contents = Contents::default();
     let has_capitals = |host: &Host| host.member.name.iter().any(u8::is_ascii_uppercase);
-    let mut given = BTreeSet::new();
+    let mut given = SortedSet::new();
     let mut written = Vec::new();
     for host in by_right(members) {
         if !given.insert(host.member.name.to_ascii_lowercase()) {
@@ -53,7 +53,7 @@ pub(super) fn render(members: &[Host], domain: Option<&str>, file: &[u8]) -> Res
     }
     contents.members = written.len();
     // A line stays where it is when its host comes or goes.
-    written.sort();
+    written.stable_sort();
     lines.extend(written.into_iter().map(|(_, line)| line));
     writeln!(lines, "{END}").expect("a String takes everything");
     let gap: &[u8] = if before.is_empty() || before == BOM || before.ends_with(b"\n") { b"" } else { b"\n" };
@@ -65,10 +65,10 @@ pub(super) fn render(members: &[Host], domain: Option<&str>, file: &[u8]) -> Res
 /// address of a host that is gone may belong to another one by now; then it is left out.
 fn by_right(members: &[Host]) -> Vec<&Host> {
     let is_gone = |host: &Host| matches!(&*host.member.status, b"failed" | b"left");
-    let live: BTreeSet<_> = members.iter().filter(|host| !is_gone(host)).filter_map(Host::ip).collect();
+    let live: SortedSet<_> = members.iter().filter(|host| !is_gone(host)).filter_map(Host::ip).collect();
     let is_there = |host: &&Host| !is_gone(host) || host.ip().is_none_or(|ip| !live.contains(&ip));
     let mut members: Vec<&Host> = members.iter().filter(is_there).collect();
-    members.sort_by_key(|host| (is_gone(host), host.member.name.iter().any(u8::is_ascii_uppercase)));
+    members.stable_sort_by_key(|host| (is_gone(host), host.member.name.iter().any(u8::is_ascii_uppercase)));
     members
 }
 
@@ -76,7 +76,7 @@ fn by_right(members: &[Host]) -> Vec<&Host> {
 fn line(
     host: &Host,
     domain: Option<&str>,
-    taken: &mut BTreeSet<String>,
+    taken: &mut SortedSet<String>,
 ) -> Result<Option<String>, &'static str> {
     let ip = host.ip().ok_or("has no address")?;
     let mut names = names_of(host, domain)?;
@@ -188,11 +188,11 @@ fn is_mark(line: &[u8], mark: &str) -> bool {
 }
 
 /// Names with their addresses.
-type Entries = BTreeMap<String, Vec<IpAddr>>;
+type Entries = SortedMap<String, Vec<IpAddr>>;
 
 /// The names of members that these parts of a hosts file define. There may be a million others.
 fn entries_in(parts: [&[u8]; 2], members: &[Host], domain: Option<&str>) -> Entries {
-    let wanted: BTreeSet<String> =
+    let wanted: SortedSet<String> =
         members.iter().flat_map(|host| names_of(host, domain).unwrap_or_default()).collect();
     let mut entries = Entries::new();
     for part in parts {

@@ -11,9 +11,9 @@ use crate::model::host::Host;
 use crate::model::records::status;
 use crate::model::service::{Instance, ServiceName, Services, State};
 use crate::model::tags::UNAVAILABLE_TAG;
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::member::Status;
 use villein_rpc::response::Member;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// The instances to keep, by service. They look as if they were in service.
 pub(crate) fn instances(
@@ -21,15 +21,15 @@ pub(crate) fn instances(
     chosen: &Chosen,
     members: &[Member],
     services: &Services,
-) -> BTreeMap<ServiceName, Vec<Host>> {
+) -> SortedMap<ServiceName, Vec<Host>> {
     let in_service = chosen.services.iter().filter(|(_, host)| host.takes_work());
-    let mut served: BTreeSet<_> = in_service.map(|(name, _)| ServiceName(name.as_bytes())).collect();
+    let mut served: SortedSet<_> = in_service.map(|(name, _)| ServiceName(name.as_bytes())).collect();
     if chosen.members.iter().any(Host::takes_work) {
         served.extend(choice.service().map(|name| ServiceName(&**name)));
     }
     let is_alive = |member: &Member| status(member) == Status::Alive;
-    let taken: BTreeSet<_> = members.iter().filter(|member| is_alive(member)).map(Member::ip).collect();
-    let mut kept = BTreeMap::<ServiceName, Vec<Host>>::new();
+    let taken: SortedSet<_> = members.iter().filter(|member| is_alive(member)).map(Member::ip).collect();
+    let mut kept = SortedMap::<ServiceName, Vec<Host>>::new();
     for member in members {
         let has_failed = status(member) == Status::Failed && !taken.contains(&member.ip());
         if !(is_alive(member) || has_failed) || !is_out_only_for_checks(member) {
@@ -67,7 +67,7 @@ fn is_out_only_for_checks(member: &Member) -> bool {
 }
 
 /// Adds kept instances to the lists of their services. Templates do not see the other entries there.
-pub(crate) fn add(choice: &Choice, chosen: &mut Chosen, kept: &BTreeMap<ServiceName, Vec<Host>>) {
+pub(crate) fn add(choice: &Choice, chosen: &mut Chosen, kept: &SortedMap<ServiceName, Vec<Host>>) {
     for (ServiceName(name), hosts) in kept {
         if choice.is_for(name) {
             chosen.members.clone_from(hosts);

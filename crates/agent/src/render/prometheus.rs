@@ -5,8 +5,8 @@ use super::{Contents, OWN_PORT, json};
 use crate::model::host::Host;
 use crate::model::tags::is_reserved;
 use serde_json::{Map, Value};
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use villein_sorted::internal::{SortedSet, StableSort};
 
 /// Labels that Prometheus or this file gives a meaning of its own. A tag with such a name gets `tag_` before it, so that
 /// no member can pretend to be another target, and no tag hides a label that an alert selects by.
@@ -23,7 +23,7 @@ pub(super) fn render(members: &[Host], port: u16) -> Contents {
 
 /// Takes the groups of these members from what the file holds now. After an upgrade the agent does not know the tags of
 /// members that had failed before, and the labels of an alert must not change.
-pub(crate) fn keep(contents: &mut Contents, now: &[u8], names: &BTreeSet<String>) {
+pub(crate) fn keep(contents: &mut Contents, now: &[u8], names: &SortedSet<String>) {
     let groups = |bytes: &[u8]| serde_json::from_slice::<Vec<Value>>(bytes).unwrap_or_default();
     let name = |group: &Value| group["labels"]["name"].as_str().unwrap_or_default().to_owned();
     let mut kept = groups(now);
@@ -33,7 +33,7 @@ pub(crate) fn keep(contents: &mut Contents, now: &[u8], names: &BTreeSet<String>
         others.retain(|group| !kept.iter().any(|other| name(other) == name(group)));
         kept.extend(others);
         contents.members = kept.len();
-        kept.sort_by_key(name);
+        kept.stable_sort_by_key(name);
         contents.bytes = json(&Value::Array(kept));
     }
 }

@@ -6,11 +6,11 @@ use crate::model::host::Host;
 use crate::model::records::status;
 use crate::model::service::{self, Health, Instance, ServiceName, Services};
 use crate::model::tags::UNAVAILABLE_TAG;
-use std::collections::BTreeSet;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::Member;
+use villein_sorted::internal::SortedSet;
 
 /// Expressions that choose members, and the service that these must have.
 #[derive(Clone, Debug)]
@@ -117,7 +117,7 @@ pub fn choose(
     let (wants_services, wants_all) = (mentions("services"), mentions("all_services"));
     // A template can show a distance without naming it, as with `to_json`.
     let wants_rtt = matches!(form, Form::Template(_));
-    let (mut chosen, mut taken) = (Chosen::default(), BTreeSet::new());
+    let (mut chosen, mut taken) = (Chosen::default(), SortedSet::new());
     for member in members {
         if matches!(form, Form::Prometheus { .. }) && status(member) == Status::Alive {
             taken.insert(member.ip());

@@ -2,7 +2,6 @@
 //! members.
 
 use crate::lab::cluster::{Cluster, config_of};
-use std::collections::BTreeMap;
 use villein_agent::config::{CheckSpec, Config, FileSpec};
 use villein_agent::internal::io::Input;
 use villein_agent::io::{ProcessEnv, Signal};
@@ -11,6 +10,7 @@ use villein_core::internal::Snapshot;
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::request::{Drain, Heed, TagChange};
+use villein_sorted::internal::SortedMap;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -188,7 +188,7 @@ fn the_original_contents_are_backed_up_once() {
     let mut config = Config { retry_join: Vec::new(), ..follower(&[hosts(), proxy_file()]) };
     config.sources.merged.snapshot_path = Some("/s".into());
     let texts = [("/lb.j2", "{{ members | length }}\n"), ("/lb.cfg", "mine\n"), ("/etc/hosts", "mine\n")];
-    let mut files = BTreeMap::from(texts.map(|(path, text)| (path.to_owned(), text.into())));
+    let mut files = SortedMap::from(texts.map(|(path, text)| (path.to_owned(), text.into())));
     for kept in [Some("mine\n"), None] {
         let at = cluster.start_with(config.clone(), files);
         cluster.pass(SECOND);

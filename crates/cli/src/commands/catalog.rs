@@ -6,6 +6,7 @@ use villein_rpc::internal::{AnyRequest, Instances, InstancesOf, Leader, call};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{Listing, Member, Stats};
 use villein_rpc::{Client, RpcError, Text};
+use villein_sorted::internal::StableSort;
 
 /// All that an agent knows of services.
 pub(super) struct Catalog {
@@ -31,9 +32,9 @@ impl Catalog {
                 let Listing { members, incomplete } = client.members_filtered(MemberFilter::default())?;
                 Instances { members, incomplete, ..Instances::default() }
             };
-        members.sort_by(|one, other| one.name.cmp(&other.name));
+        members.stable_sort_by(|one, other| one.name.cmp(&other.name));
         instances.extend(unroutable);
-        instances.sort_by(|one, other| one.node.cmp(&other.node));
+        instances.stable_sort_by(|one, other| one.node.cmp(&other.node));
         let services = Services::of_records(&members, &instances::lists(&instances));
         Ok(Catalog { members, services, leaders, unaware, incomplete, stats })
     }

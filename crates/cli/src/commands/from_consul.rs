@@ -5,6 +5,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use villein_sorted::internal::StableSort;
 
 use villein_agent::internal::api::{Translation, translate};
 use villein_agent::io::ConfigFile;
@@ -52,6 +53,6 @@ fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
     }
     let mut all = fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     all.retain(|path| path.extension().is_some_and(|end| end == "json" || end == "hcl") && !path.is_dir());
-    all.sort();
+    all.stable_sort();
     Ok(all)
 }

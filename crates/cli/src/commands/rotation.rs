@@ -12,6 +12,7 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::thread;
 use std::time::{Duration, Instant};
+use villein_sorted::internal::StableSort;
 
 use villein_agent::internal::text::escape;
 use villein_core::crypto::{Key, RANDOM, newest};
@@ -114,7 +115,7 @@ impl<W: Write> Rotation<'_, W> {
         }
         writeln!(self.out, "==> Removing the old key from all members...")?;
         // The key that the new one replaces goes last, because its presence marks the rotation as unfinished.
-        old.sort_by_key(|old| key.replaces(old));
+        old.stable_sort_by_key(|old| key.replaces(old));
         for old in &old {
             let removed = self.step(REMOVE, old)?;
             if matches!(removed, Done::Refused(_)) {

@@ -1,6 +1,7 @@
 //! `services`: lists the services of all hosts.
 
 use std::io::Write;
+use villein_sorted::internal::StableSort;
 
 use villein_agent::internal::client::instance_filter::{InstanceFilter, states};
 use villein_agent::internal::model::service::{Health, Instance, ServiceName, is_name};
@@ -158,14 +159,14 @@ fn rows(all: &[Instance<'_>], reasons: &Reasons<'_>, is_whole: bool) -> Vec<Vec<
         // Instances with IDs have a port each, so they are not grouped by it.
         let (mut healthy, named): (Vec<&Instance<'_>>, Vec<&Instance<'_>>) =
             healthy.into_iter().partition(is_plain);
-        healthy.sort_by_key(|one| one.addr().port());
+        healthy.stable_sort_by_key(|one| one.addr().port());
         let group = |group: &[&Instance<'_>]| match group.len() {
             count if count > NAMED && !is_whole => format!("{count} hosts, port {}", group[0].addr().port()),
             _ => group.iter().map(|one| place(one)).collect::<Vec<_>>().join("  "),
         };
         let groups: Vec<String> =
             healthy.chunk_by(|one, other| one.addr().port() == other.addr().port()).map(group).collect();
-        out.sort_by_cached_key(|one| reasons.why(**one));
+        out.stable_sort_by_key(|one| reasons.why(**one));
         let out = out.chunk_by(|one, other| reasons.why(**one) == reasons.why(**other)).flat_map(|alike| {
             let colour = if [Health::Unhealthy, Health::Failed].contains(&alike[0].health) {
                 Colour::Bad

@@ -10,20 +10,21 @@ use super::message::Stamp;
 use super::peers::Peers;
 use crate::limits::{CLUSTER_INSTANCE_BYTES, CLUSTER_INSTANCES};
 use crate::text::Text;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use villein_sorted::internal::SortedSet;
 use xxhash_rust::xxh64::xxh64;
 
 /// The instances of all hosts.
 #[derive(Debug, Default)]
 pub struct Lists {
     entries: BTreeMap<Text, Entry>,
-    withheld: BTreeSet<Text>,
+    withheld: SortedSet<Text>,
     pool: Pool,
     total: Size,
     changes: u64,
     /// Owners whose instances have changed since they were last taken.
-    pub(super) changed: BTreeSet<Text>,
+    pub(super) changed: SortedSet<Text>,
 }
 
 #[derive(Clone, Debug)]
@@ -106,8 +107,8 @@ impl Lists {
     }
 
     /// Withholds the lists of exactly these owners, including lists that arrive later.
-    pub(super) fn withhold(&mut self, owners: BTreeSet<Text>) {
-        let changed = &self.withheld ^ &owners;
+    pub(super) fn withhold(&mut self, owners: SortedSet<Text>) {
+        let changed: Vec<Text> = self.withheld.symmetric_difference(&owners).cloned().collect();
         self.withheld = owners;
         for owner in &changed {
             self.set(owner, self.entries.get(owner).cloned());

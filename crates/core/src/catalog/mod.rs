@@ -32,9 +32,10 @@ use crate::limits::{CATALOG_BURST, CATALOG_EARLY, CATALOG_PAUSE, CATALOG_VERSION
 use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::Instant;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use villein_sorted::internal::SortedSet;
 
 /// Highest version that is accepted, so that counting on cannot overflow.
 const VERSION_MAX: u64 = u64::MAX / 2;
@@ -212,7 +213,7 @@ impl Catalog {
     }
 
     /// The owners whose instances have changed since the last call.
-    pub fn take_changed(&mut self) -> BTreeSet<Text> {
+    pub fn take_changed(&mut self) -> SortedSet<Text> {
         std::mem::take(&mut self.lists.changed)
     }
 

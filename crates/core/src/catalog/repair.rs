@@ -12,8 +12,8 @@ use crate::limits::{
 };
 use crate::text::Text;
 use crate::time::Instant;
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Owners in one group of a comparison, and in one request for lists.
 const GROUP: usize = 8;
@@ -30,17 +30,17 @@ pub(super) struct Repair {
     pub(super) next_digest: Option<Instant>,
     next_compare: Instant,
     last_id: u64,
-    open: BTreeMap<RequestId, Open>,
+    open: SortedMap<RequestId, Open>,
     /// Lists that a delta has announced, each with its stamp and a member that has it.
-    wanted: BTreeMap<Text, (Stamp, Text)>,
+    wanted: SortedMap<Text, (Stamp, Text)>,
     /// Stamps of another run about which their owners were asked, each with the end of the wait.
-    pub(super) doubts: BTreeMap<Text, (Stamp, Instant)>,
+    pub(super) doubts: SortedMap<Text, (Stamp, Instant)>,
     pub(super) is_synced: bool,
     /// Whether this catalog has had all that another has, and has not seen a difference since.
     has_agreed: bool,
     /// Until the first comparison: the time to give up, and the other new catalogs that agree with this one.
     give_up: Option<Instant>,
-    witnesses: BTreeSet<Text>,
+    witnesses: SortedSet<Text>,
 }
 
 #[derive(Debug)]
@@ -70,7 +70,7 @@ impl Repair {
     }
 
     pub(super) fn finish_sync(&mut self) {
-        (self.is_synced, self.give_up, self.witnesses) = (true, None, BTreeSet::new());
+        (self.is_synced, self.give_up, self.witnesses) = (true, None, SortedSet::new());
     }
 }
 

@@ -11,8 +11,8 @@ use super::{Action, Catalog};
 use crate::limits::{CATALOG_CONFIRM, CATALOG_CONFIRM_PAUSE, CATALOG_PAUSE};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// All members ask one that has returned, at the same time. For so many of them, it has [`CATALOG_PAUSE`] to answer before they
 /// open connections instead.
@@ -21,11 +21,11 @@ const INQUIRERS: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct Returns {
     /// The members that have failed or left, with their last stamps.
-    gone: BTreeMap<Text, Stamp>,
+    gone: SortedMap<Text, Stamp>,
     /// The live members whose lists are withheld.
-    inquiries: BTreeMap<Text, Inquiry>,
+    inquiries: SortedMap<Text, Inquiry>,
     /// Those that have not answered a datagram, as release 0.4 never does. Their lists are fetched from them.
-    pub(super) to_fetch: BTreeSet<Text>,
+    pub(super) to_fetch: SortedSet<Text>,
     /// No inquiry is due before this time.
     pub(super) due: Option<Instant>,
 }
@@ -90,7 +90,7 @@ impl Catalog {
     /// Withholds the lists of those who have returned.
     pub(super) fn follow_returns(&mut self, peers: &[Peer]) {
         let mut before = std::mem::take(&mut self.returns);
-        let mut withheld = BTreeSet::new();
+        let mut withheld = SortedSet::new();
         for Peer { name, role, .. } in peers.iter().filter(|peer| peer.name != self.own) {
             let former = before.gone.get(name).copied();
             if matches!(role, Role::Failed | Role::Left) {
@@ -126,7 +126,7 @@ impl Catalog {
             return;
         }
         let patience = (CATALOG_PAUSE * (self.peers.count() / INQUIRERS) as u32).min(CATALOG_CONFIRM / 3);
-        let due: Vec<_> = self.returns.inquiries.extract_if(.., |_, inquiry| inquiry.due <= now).collect();
+        let due = self.returns.inquiries.take_if(|_, inquiry| inquiry.due <= now);
         for (owner, mut inquiry) in due {
             if inquiry.give_up <= now {
                 self.release(&owner);

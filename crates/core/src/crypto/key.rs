@@ -3,29 +3,21 @@
 //! The secret is available only through [`Key::as_bytes`] and [`Key::to_base64`]. Debug output shows only the length.
 
 use crate::character;
-use aes_gcm::aead::consts::U12;
-use aes_gcm::aead::inout::InOutBuf;
-use aes_gcm::aes::Aes192;
-use aes_gcm::{AeadInOut as _, Aes128Gcm, Aes256Gcm, AesGcm, KeyInit as _};
 use base64::Engine as _;
 use base64::alphabet;
 use base64::engine::general_purpose::{GeneralPurpose, PAD, STANDARD};
 use std::fmt;
+use villein_cipher::internal::Cipher;
 
 /// Decoder that is as lenient as Serf's: the unused bits of the last character need not be zero.
 const LENIENT: GeneralPurpose =
     GeneralPurpose::new(&alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
 
-/// Bytes of a nonce.
-pub(super) const NONCE: usize = 12;
-/// Bytes of an authentication tag.
-pub(super) const TAG: usize = 16;
-
 /// AES key with its key schedule (gossip.md 6.1).
 #[derive(Clone)]
 pub struct Key {
     bytes: Box<[u8]>,
-    cipher: Cipher,
+    pub(super) cipher: Cipher,
 }
 
 impl Key {
@@ -47,36 +39,6 @@ impl Key {
     /// The secret itself, in base64.
     pub fn to_base64(&self) -> String {
         STANDARD.encode(&self.bytes)
-    }
-
-    /// Encrypts `buffer` in place and returns the tag.
-    pub(super) fn seal(&self, nonce: &[u8; NONCE], aad: &[u8], buffer: &mut [u8]) -> [u8; TAG] {
-        let (nonce, buffer) = (nonce.into(), InOutBuf::from(buffer));
-        let tag = match &self.cipher {
-            Cipher::Aes128(cipher) => cipher.encrypt_inout_detached(nonce, aad, buffer),
-            Cipher::Aes192(cipher) => cipher.encrypt_inout_detached(nonce, aad, buffer),
-            Cipher::Aes256(cipher) => cipher.encrypt_inout_detached(nonce, aad, buffer),
-        };
-        tag.expect("messages are far shorter than the 64 GiB that AES-GCM can seal").into()
-    }
-
-    /// Decrypts `sealed` into `plain`, which must have the same length. If the tag is wrong, `plain` stays unchanged.
-    pub(super) fn open(
-        &self,
-        nonce: &[u8; NONCE],
-        aad: &[u8],
-        sealed: &[u8],
-        tag: &[u8; TAG],
-        plain: &mut [u8],
-    ) -> bool {
-        let buffer = InOutBuf::new(sealed, plain).expect("the caller made room for exactly the plaintext");
-        let (nonce, tag) = (nonce.into(), tag.into());
-        match &self.cipher {
-            Cipher::Aes128(cipher) => cipher.decrypt_inout_detached(nonce, aad, buffer, tag),
-            Cipher::Aes192(cipher) => cipher.decrypt_inout_detached(nonce, aad, buffer, tag),
-            Cipher::Aes256(cipher) => cipher.decrypt_inout_detached(nonce, aad, buffer, tag),
-        }
-        .is_ok()
     }
 }
 
@@ -213,24 +175,6 @@ impl fmt::Display for KeyError {
 }
 
 impl std::error::Error for KeyError {}
-
-#[derive(Clone)]
-enum Cipher {
-    Aes128(Box<Aes128Gcm>),
-    Aes192(Box<AesGcm<Aes192, U12>>),
-    Aes256(Box<Aes256Gcm>),
-}
-
-impl Cipher {
-    fn new(bytes: &[u8]) -> Option<Cipher> {
-        match bytes.len() {
-            16 => Aes128Gcm::new_from_slice(bytes).ok().map(|cipher| Cipher::Aes128(Box::new(cipher))),
-            24 => AesGcm::new_from_slice(bytes).ok().map(|cipher| Cipher::Aes192(Box::new(cipher))),
-            32 => Aes256Gcm::new_from_slice(bytes).ok().map(|cipher| Cipher::Aes256(Box::new(cipher))),
-            _ => None,
-        }
-    }
-}
 
 /// Offset of the first wrong byte; for an incomplete group, the offset of its start.
 fn offset(error: &base64::DecodeError, text: &[u8]) -> usize {

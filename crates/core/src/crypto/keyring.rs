@@ -3,9 +3,10 @@
 //! The primary key encrypts, and every key decrypts. So a key can be replaced while packets with the old key are still
 //! on their way.
 
-use super::key::{Key, KeyError, NONCE, TAG};
+use super::key::{Key, KeyError};
 use crate::limits;
 use std::fmt;
+use villein_cipher::internal::{NONCE, TAG};
 
 /// Unit of the padding in version 0.
 const BLOCK: usize = 16;
@@ -107,7 +108,8 @@ impl Keyring {
         let (sealed, tag) = rest.split_last_chunk::<TAG>().ok_or(OpenError::NotABlock)?;
         let from = out.len();
         out.resize(from + sealed.len(), 0);
-        let Some(key) = self.keys.iter().find(|key| key.open(nonce, aad, sealed, tag, &mut out[from..]))
+        let Some(key) =
+            self.keys.iter().find(|key| key.cipher.open(nonce, aad, sealed, tag, &mut out[from..]))
         else {
             out.truncate(from);
             return Err(OpenError::NoKey);
@@ -159,7 +161,7 @@ impl Key {
         out.copy_within(from..from + plain, from + 1 + NONCE);
         out[from] = version as u8;
         out[from + 1..][..NONCE].copy_from_slice(nonce);
-        let tag = self.seal(nonce, aad, &mut out[from + 1 + NONCE..]);
+        let tag = self.cipher.seal(nonce, aad, &mut out[from + 1 + NONCE..]);
         out.extend_from_slice(&tag);
     }
 }

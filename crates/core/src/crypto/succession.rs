@@ -6,7 +6,8 @@
 //!
 //! Invariant: a key with a mark has [`RANDOM`] random bytes, as many as a key for AES-192.
 
-use super::key::{Key, NONCE};
+use super::key::Key;
+use villein_cipher::internal::NONCE;
 
 /// Random bytes in a key that replaces another one.
 pub const RANDOM: usize = 24;
@@ -36,7 +37,7 @@ impl Key {
     /// as unlikely to come twice as that of a packet.
     fn mark(&self, random: &[u8; RANDOM]) -> [u8; MARK] {
         let (nonce, rest) = random.split_first_chunk::<NONCE>().expect("a nonce is shorter than this");
-        *self.seal(nonce, rest, &mut []).first_chunk().expect("a tag is longer than a mark")
+        *self.cipher.seal(nonce, rest, &mut []).first_chunk().expect("a tag is longer than a mark")
     }
 }
 

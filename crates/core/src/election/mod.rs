@@ -21,7 +21,7 @@ use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use villein_sorted::internal::SortedMap;
 
 /// Set in the number of each term. Fencing tokens count microseconds, so none has it.
 const TERM_MARK: u64 = 1 << 63;
@@ -39,7 +39,7 @@ pub struct Election {
     rng: Rng,
     now: Instant,
     state: State,
-    peers: BTreeMap<Text, Peer>,
+    peers: SortedMap<Text, Peer>,
     /// Set while there may be a leader that this host has never heard, to the time until which it listens for one.
     listening: Option<Instant>,
     /// After a stall, silence means nothing until this time: the adverts may still be in the socket.
@@ -82,7 +82,7 @@ impl Election {
             rng,
             now,
             state: State::Idle,
-            peers: BTreeMap::new(),
+            peers: SortedMap::new(),
             listening: Some(now),
             awake_at: now,
             dial_at: now,

@@ -12,7 +12,7 @@ use crate::limits;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use villein_sorted::internal::SortedMap;
 
 /// Time after which a host announces its list again, for members that have missed it.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_mins(1);
@@ -48,7 +48,7 @@ pub(super) struct LastRun {
 #[derive(Clone, Debug)]
 pub(super) struct VoterLists {
     /// By the sender's name. It has only lists that differ from the own one.
-    received: BTreeMap<Text, Received>,
+    received: SortedMap<Text, Received>,
     /// End of the leases under lists that are not active any more.
     blocked_until: Instant,
     /// End of the grants that this host gave under earlier lists.
@@ -77,7 +77,7 @@ impl ListMemory {
 impl VoterLists {
     pub(super) fn new(now: Instant, terms: &Terms, last_run: Option<LastRun>) -> VoterLists {
         let mut lists = VoterLists {
-            received: BTreeMap::new(),
+            received: SortedMap::new(),
             blocked_until: Instant::ORIGIN,
             earlier_until: Instant::ORIGIN,
             announce_at: now,

@@ -6,6 +6,7 @@ mod voter;
 
 use super::*;
 use std::collections::VecDeque;
+use villein_sorted::internal::SortedMap;
 
 const TIME: Duration = Duration::from_secs(5);
 
@@ -32,7 +33,7 @@ type Disk = (u64, Duration);
 /// Agents by name, with their disks.
 struct Cluster {
     now: Instant,
-    agents: BTreeMap<Text, (Leases, Disk)>,
+    agents: SortedMap<Text, (Leases, Disk)>,
     under_way: VecDeque<(Instant, Text, Text, Vec<u8>)>,
     /// Agents that get nothing.
     deaf: Vec<Text>,
@@ -51,7 +52,7 @@ impl Cluster {
         let names = ["a", "b", "c", "d", "e", "f", "g", "h"];
         let mut cluster = Cluster {
             now: Instant::from_nanos(1 << 40),
-            agents: BTreeMap::new(),
+            agents: SortedMap::new(),
             under_way: VecDeque::new(),
             deaf: Vec::new(),
             old: Vec::new(),

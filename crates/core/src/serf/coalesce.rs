@@ -13,7 +13,7 @@ use crate::limits;
 use crate::member::{Event, Member, MemberEventKind};
 use crate::text::Text;
 use crate::time::{Duration, Instant, earlier};
-use std::collections::BTreeMap;
+use villein_sorted::internal::SortedMap;
 
 /// Longest wait for the failure of a member whose address a new one has. Handlers that keep lists of addresses must hear of
 /// the failure first.
@@ -168,7 +168,7 @@ type Payload = Option<Box<[u8]>>;
 /// For each name, the events of the highest Lamport time.
 #[derive(Clone, Debug, Default)]
 struct UserEvents {
-    latest: BTreeMap<Text, (u64, Vec<Payload>)>,
+    latest: SortedMap<Text, (u64, Vec<Payload>)>,
     held: usize,
 }
 

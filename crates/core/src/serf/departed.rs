@@ -4,13 +4,13 @@
 
 use crate::identity::Identity;
 use crate::time::Moment;
-use std::collections::{BTreeMap, BTreeSet};
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Members that are gone, with the times at which they went.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Gone {
-    since: BTreeMap<Identity, Moment>,
-    by_age: BTreeSet<(Moment, Identity)>,
+    since: SortedMap<Identity, Moment>,
+    by_age: SortedSet<(Moment, Identity)>,
 }
 
 impl Gone {

@@ -21,8 +21,8 @@ use crate::text::Text;
 use crate::time::{Duration, Instant};
 use crate::wire::message::{Query, Relay, Response, SerfMessage, flags};
 use crate::wire::serf::decode_serf;
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// The first memberlist protocol whose nodes relay responses (gossip.md 13.10).
 const RELAY_PROTOCOL: u8 = 5;
@@ -66,9 +66,9 @@ pub(super) struct IncomingQueries {
     /// Queries of earlier times are not answered.
     min_time: u64,
     ring: Ring<u32>,
-    pending: BTreeMap<QueryKey, Pending>,
+    pending: SortedMap<QueryKey, Pending>,
     /// Pending queries, sorted by the end of their time.
-    order: BTreeSet<(Instant, QueryKey)>,
+    order: SortedSet<(Instant, QueryKey)>,
 }
 
 impl IncomingQueries {
@@ -77,8 +77,8 @@ impl IncomingQueries {
             clock: Clock::new("query"),
             min_time: 0,
             ring: Ring::new(),
-            pending: BTreeMap::new(),
-            order: BTreeSet::new(),
+            pending: SortedMap::new(),
+            order: SortedSet::new(),
         }
     }
 

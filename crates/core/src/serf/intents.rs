@@ -7,7 +7,7 @@
 use crate::limits;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use std::collections::{BTreeMap, BTreeSet};
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Kind of an intent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,8 +60,8 @@ pub(super) enum Upsert {
 /// The latest intents by name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Intents {
-    by_name: BTreeMap<Text, Intent>,
-    by_age: BTreeSet<(Instant, Text)>,
+    by_name: SortedMap<Text, Intent>,
+    by_age: SortedSet<(Instant, Text)>,
 }
 
 impl Intents {

@@ -17,7 +17,7 @@ use crate::time::Instant;
 use crate::wire::message::{KeyResponse, Response, SerfMessage};
 use crate::wire::serf::{decode_key_request, encode_key_response, encode_serf};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use villein_sorted::internal::SortedMap;
 
 const NO_KEYRING: &str = "No keyring to modify (encryption not enabled)";
 const EMPTY_KEYRING: &str = "Keyring is empty (encryption not enabled)";
@@ -70,7 +70,7 @@ struct Failure {
 /// Answers that wait until a changed keyring has been saved.
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnsavedKeyrings {
-    held: BTreeMap<u64, (QuerySource, KeyOperation, Instant)>,
+    held: SortedMap<u64, (QuerySource, KeyOperation, Instant)>,
     count: u64,
 }
 

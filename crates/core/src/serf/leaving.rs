@@ -17,7 +17,7 @@ use crate::swim::Swim;
 use crate::text::Text;
 use crate::wire::message::{LeaveIntent, SerfMessage};
 use crate::wire::serf::encode_meta;
-use std::collections::BTreeMap;
+use villein_sorted::internal::SortedMap;
 
 /// Progress of this node's leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,12 +43,12 @@ enum Wait {
 pub(super) struct Leaving {
     stage: Stage,
     leavers: Vec<CommandId>,
-    waits: BTreeMap<Token, Wait>,
+    waits: SortedMap<Token, Wait>,
 }
 
 impl Leaving {
     pub(super) fn new() -> Leaving {
-        Leaving { stage: Stage::Here, leavers: Vec::new(), waits: BTreeMap::new() }
+        Leaving { stage: Stage::Here, leavers: Vec::new(), waits: SortedMap::new() }
     }
 
     /// Whether neither a leave nor an absence has begun.

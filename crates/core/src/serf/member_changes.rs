@@ -16,14 +16,14 @@ use super::members::{MemberSnapshot, Members};
 use crate::identity::Identity;
 use crate::io::Outbox;
 use crate::member::{Event, MemberEventKind, Status};
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Members with changes that have not been reported.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MemberChanges {
     /// Members as the application knows them. A member that it does not know is kept as it was when it came.
-    known: BTreeMap<Identity, Known>,
+    known: SortedMap<Identity, Known>,
     /// Number of changes so far.
     count: u32,
 }
@@ -94,7 +94,7 @@ impl MemberChanges {
     /// Whether a member that the application does not know yet has the address of another one that is still here.
     pub(super) fn has_heir(&self, members: &Members) -> bool {
         let new = self.known.iter().filter(|(_, known)| !known.status.is_here());
-        let mut seen: BTreeMap<SocketAddr, bool> =
+        let mut seen: SortedMap<SocketAddr, bool> =
             new.map(|(identity, _)| (identity.socket_addr(), false)).collect();
         let mut here = members.entries().filter(|(_, entry)| entry.status.is_here());
         !seen.is_empty()
@@ -123,11 +123,11 @@ impl MemberChanges {
 /// A delivery that is being put together.
 #[derive(Debug, Default)]
 struct PendingEvents {
-    turns: BTreeMap<Turn, BTreeMap<Identity, Status>>,
+    turns: SortedMap<Turn, SortedMap<Identity, Status>>,
     /// Members that are here now and were not, with the numbers of their last changes.
     newcomers: Vec<(Identity, u32)>,
     /// Addresses of the members that went.
-    left: BTreeSet<SocketAddr>,
+    left: SortedSet<SocketAddr>,
 }
 
 impl PendingEvents {
@@ -222,6 +222,7 @@ mod tests {
     use crate::wire::message::LeaveIntent;
     use crate::wire::serf::encode_meta;
     use proptest::prelude::*;
+    use std::collections::{BTreeMap, BTreeSet};
     use std::net::IpAddr;
 
     /// A change of a member.

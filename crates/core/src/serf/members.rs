@@ -16,6 +16,7 @@ use crate::text::Text;
 use crate::time::{Duration, Instant, Moment};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
+use villein_sorted::internal::SortedMap;
 
 /// Result of applying an intent.
 #[derive(Clone, Debug, PartialEq)]
@@ -61,7 +62,7 @@ pub(crate) struct Members {
     /// Number of changes of the table that an operator can see.
     changes: u64,
     /// The members that have changed, each as it was before; `None` unless the application follows them.
-    changed: Option<BTreeMap<Text, Option<MemberSnapshot>>>,
+    changed: Option<SortedMap<Text, Option<MemberSnapshot>>>,
     /// Number of members that are not [found](Memory::Found).
     awaited: usize,
     intents: Intents,

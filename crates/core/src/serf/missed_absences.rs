@@ -9,7 +9,7 @@ use crate::cx::Cx;
 use crate::identity::Identity;
 use crate::text::Text;
 use crate::time::Instant;
-use std::collections::BTreeSet;
+use villein_sorted::internal::SortedSet;
 
 /// Probe intervals after its first state in which a node learns, by comparing, what that state lacked.
 const COMPARING: u32 = 2;
@@ -19,7 +19,7 @@ pub(super) struct MissedAbsences {
     /// End of the time in which words may still be on their way.
     pub(super) until: Instant,
     /// Members that have gone in that time.
-    kept: BTreeSet<Text>,
+    kept: SortedSet<Text>,
 }
 
 impl Serf {

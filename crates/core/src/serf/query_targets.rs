@@ -18,14 +18,14 @@ use crate::member::{Status, Tags};
 use crate::note::Note;
 use crate::text::Text;
 use crate::wire::serf::decode_meta;
-use std::collections::BTreeSet;
+use villein_sorted::internal::SortedSet;
 
 /// Names of the nodes that should answer. The error says that an expression is invalid, so that no node can match it,
 /// wherever the query is sent.
-pub(super) fn addressed(params: &QueryParams, members: &Members) -> Result<BTreeSet<Text>, Note> {
+pub(super) fn addressed(params: &QueryParams, members: &Members) -> Result<SortedSet<Text>, Note> {
     let count = usize::from(!params.nodes.is_empty()) + params.tags.len();
     let Some(mut allowance) = Allowance::new(count, limits::QUERY_EXPRESSIONS_TEXT) else {
-        return Ok(BTreeSet::new());
+        return Ok(SortedSet::new());
     };
     let mut expressions = Vec::new();
     for (tag, expr) in &params.tags {
@@ -33,7 +33,7 @@ pub(super) fn addressed(params: &QueryParams, members: &Members) -> Result<BTree
             Ok(expression) => expressions.push((tag, expression)),
             Err(Refusal::Malformed(why)) => return Err(Note::FilterInvalid { expr: expr.clone(), why }),
             // Other nodes may have other bounds.
-            Err(Refusal::TooCostly(_)) => return Ok(BTreeSet::new()),
+            Err(Refusal::TooCostly(_)) => return Ok(SortedSet::new()),
         }
     }
     let is_meant = |identity: &Identity, status: Status| {

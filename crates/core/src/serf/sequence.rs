@@ -12,7 +12,7 @@ use crate::limits;
 use crate::member::Event;
 use crate::time::{Duration, Instant};
 use crate::wire::message::{Offer, UserEvent};
-use std::collections::BTreeMap;
+use villein_sorted::internal::SortedMap;
 
 /// Longest wait for a gap: as long as two nodes take to find what gossip has lost.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 pub(super) struct Sequence {
     /// All events of earlier times were heard, or waited for in vain; 0 before the first event.
     next: u64,
-    held: BTreeMap<u64, Vec<Event>>,
+    held: SortedMap<u64, Vec<Event>>,
     count: usize,
     /// End of the wait for the gap before the held events.
     until: Option<Instant>,

@@ -19,7 +19,7 @@ use crate::limits;
 use crate::swim::Swim;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use std::collections::BTreeMap;
+use villein_sorted::internal::SortedMap;
 
 /// Awaited members that are always probed together.
 const FEW: usize = 16;
@@ -33,7 +33,7 @@ pub(super) struct Sweep {
     /// Members that wait for room.
     queue: Vec<Text>,
     /// Members that are being probed, and since when.
-    probing: BTreeMap<Text, Instant>,
+    probing: SortedMap<Text, Instant>,
     /// Time at which the first state of another node arrived.
     contact: Option<Instant>,
     /// Whether the timer is set for a sweep before the periodic one.

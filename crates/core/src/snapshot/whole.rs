@@ -6,7 +6,7 @@ use crate::limits::FORMER_MEMBERS;
 use crate::note::Note;
 use crate::text::Text;
 use crate::wire::message::{Offer, UserEvent};
-use std::collections::BTreeSet;
+use villein_sorted::internal::SortedSet;
 
 /// Contents of a snapshot file.
 #[derive(Clone, Debug, Default)]
@@ -19,7 +19,7 @@ pub struct Snapshot {
     pub(crate) claimant: Option<Owner>,
     pub(crate) is_copy: bool,
     /// Members that have left since the file was last compacted.
-    pub(crate) former: BTreeSet<Text>,
+    pub(crate) former: SortedSet<Text>,
 }
 
 impl Snapshot {
@@ -29,7 +29,7 @@ impl Snapshot {
         let mut oddities = Anomalies::default();
         let mut torn = false;
         let mut left = false;
-        let mut former = BTreeSet::new();
+        let mut former = SortedSet::new();
         for Line { number, bytes, is_whole, is_clean } in lines(bytes) {
             torn |= !is_whole || !is_clean;
             match Record::read(bytes, number) {

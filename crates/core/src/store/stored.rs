@@ -4,7 +4,7 @@ use super::list::{ListVersion, ReplicaId, VoterList};
 use super::{appended, encode};
 use crate::text::Text;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use villein_sorted::internal::SortedSet;
 use xxhash_rust::xxh64::xxh64;
 
 const MAGIC: &[u8] = b"villein voter 1\n";
@@ -26,7 +26,7 @@ pub struct Stored {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Divergence {
     /// Their hosts.
-    pub hosts: BTreeSet<Text>,
+    pub hosts: SortedSet<Text>,
     /// When this host first learned of it, in seconds since 1970.
     pub since: i64,
 }

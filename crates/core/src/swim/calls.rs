@@ -18,8 +18,8 @@ use crate::time::Instant;
 use crate::wire::message::{StreamMessage, Words};
 use crate::wire::native;
 use crate::wire::serf::{Side, StreamReader, encode_stream_err};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use villein_sorted::internal::SortedMap;
 
 /// Random number of one side of a call.
 type Number = [u8; Words::NUMBER];
@@ -27,7 +27,7 @@ type Number = [u8; Words::NUMBER];
 /// The open calls of a node.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
-    open: BTreeMap<StreamId, Call>,
+    open: SortedMap<StreamId, Call>,
 }
 
 #[derive(Debug)]

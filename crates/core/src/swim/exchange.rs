@@ -24,8 +24,9 @@ use crate::wire::serf::{Side, StreamReader, StreamRefusal};
 use crate::wire::serf::{encode_push_pull, encode_stream_ack, encode_stream_err, encode_stream_ping};
 use crate::wire::{Dialect, native};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
+use villein_sorted::internal::SortedMap;
 
 /// Reason why the layer above wants an exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +42,7 @@ pub(crate) enum Purpose {
 /// The streams of a node.
 #[derive(Debug, Default)]
 pub(super) struct Streams {
-    open: BTreeMap<StreamId, Stream>,
+    open: SortedMap<StreamId, Stream>,
     /// Number of open streams that peers opened.
     accepted: usize,
     /// Number of open streams with [`Role::Sweep`]. They have a limit of their own, so that they delay no exchange.
@@ -104,7 +105,7 @@ impl Streams {
     /// that has been silent for the longest time.
     fn least_needed(&self) -> Option<(StreamId, SocketAddr)> {
         let accepted = || self.open.iter().filter(|(id, _)| !id.is_dialed());
-        let mut held: BTreeMap<IpAddr, usize> = BTreeMap::new();
+        let mut held: SortedMap<IpAddr, usize> = SortedMap::new();
         for (_, stream) in accepted() {
             *held.entry(stream.peer.ip()).or_default() += 1;
         }

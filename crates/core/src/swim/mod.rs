@@ -72,8 +72,8 @@ use crate::timers::Timers;
 use crate::wire::message::{Accusation, Alive, Message, Source};
 use crate::wire::serf::{Codec, encode_meta};
 use crate::wire::{Dialect, Peer};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use villein_sorted::internal::SortedMap;
 
 /// Bytes that a message for the layer above needs in a datagram of its own, in addition to its body and the overhead.
 pub(crate) const USER_KIND: usize = 1;
@@ -144,13 +144,13 @@ pub(crate) struct Swim {
     reclaim_time: Duration,
     validate_node_names: bool,
     /// Suspicions by suspect. Every suspect has one, and no other node has.
-    suspicions: BTreeMap<MemberIdx, Suspicion>,
+    suspicions: SortedMap<MemberIdx, Suspicion>,
     /// Claims for the names of live nodes, by the holder of the name.
-    contests: BTreeMap<MemberIdx, ConflictCheck>,
+    contests: SortedMap<MemberIdx, ConflictCheck>,
     /// Times at which nodes that are gone were last told that they count as gone.
-    reminded: BTreeMap<MemberIdx, Instant>,
+    reminded: SortedMap<MemberIdx, Instant>,
     /// Times at which late suspicions of dead nodes were confirmed, within the last probe interval.
-    confirmed: BTreeMap<MemberIdx, Instant>,
+    confirmed: SortedMap<MemberIdx, Instant>,
     /// Order in which nodes get gossip.
     deck: Deck,
     awareness: Awareness,
@@ -195,10 +195,10 @@ impl Swim {
             leaving: false,
             sequence: 0,
             table: Table::default(),
-            suspicions: BTreeMap::new(),
-            contests: BTreeMap::new(),
-            reminded: BTreeMap::new(),
-            confirmed: BTreeMap::new(),
+            suspicions: SortedMap::new(),
+            contests: SortedMap::new(),
+            reminded: SortedMap::new(),
+            confirmed: SortedMap::new(),
             deck: Deck::default(),
             awareness: Awareness::new(config.profile.awareness_max_multiplier),
             timers: Timers::new(),

@@ -14,8 +14,8 @@ use crate::member::WireAddr;
 use crate::note::Note;
 use crate::time::{Duration, Instant};
 use crate::wire::message::{PushNode, PushPull};
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use villein_sorted::internal::SortedMap;
 
 /// Time for which a peer must go on before it counts as a stranger. One that was away while the key was changed cannot
 /// read the first packets either, and gets the key within milliseconds.
@@ -26,7 +26,7 @@ const FORGOTTEN_AFTER: Duration = Duration::from_mins(10);
 /// Hosts that sent something that no key of this node decrypts.
 #[derive(Debug, Default)]
 pub(super) struct KeyMismatches {
-    heard: BTreeMap<IpAddr, KeyMismatch>,
+    heard: SortedMap<IpAddr, KeyMismatch>,
 }
 
 #[derive(Clone, Copy, Debug)]

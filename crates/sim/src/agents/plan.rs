@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::StableSort;
 
 /// Time of the first operation. The cluster has formed by then.
 pub(super) const FIRST_STEP: Instant = Instant::from_nanos(8_000_000_000);
@@ -391,7 +392,7 @@ impl Plan {
             }
             add(FIRST_STEP + at, near.host, operation);
         }
-        self.steps.sort_by_key(|step| step.at);
+        self.steps.stable_sort_by_key(|step| step.at);
         // The tightest bounds apply only after the cluster has had time to notice each operation.
         if rng.below(4) == 0 {
             self.steps.iter_mut().for_each(|step| step.at = FIRST_STEP + step.at.since(FIRST_STEP) * 3);
@@ -436,7 +437,7 @@ impl Plan {
                 operation,
             });
         }
-        self.steps.sort_by_key(|step| step.at);
+        self.steps.stable_sort_by_key(|step| step.at);
         self.has_instances = true;
     }
 }

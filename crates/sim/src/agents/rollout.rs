@@ -11,6 +11,7 @@ use crate::report::numbers::count;
 use crate::seed::Seed;
 use villein_agent::internal::client::exec::Pace;
 use villein_core::time::Duration;
+use villein_sorted::internal::SortedSet;
 
 const BALANCERS: usize = 2;
 
@@ -91,6 +92,6 @@ fn look(world: &SiteWorld<'_>) -> Result<usize, String> {
             time(world.now),
             name(host.id)
         )),
-        None => Ok(loaded().map(std::collections::BTreeSet::len).min().unwrap_or(0)),
+        None => Ok(loaded().map(SortedSet::len).min().unwrap_or(0)),
     }
 }

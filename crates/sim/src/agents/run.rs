@@ -6,9 +6,9 @@ use super::site::SiteWorld;
 use super::site::clients::DRAIN_TIMEOUT;
 use super::truth::State;
 use crate::network::HostId;
-use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use villein_core::time::Duration;
+use villein_sorted::internal::SortedMap;
 
 /// Time between two checks of the rules.
 const LOOK: Duration = Duration::from_millis(100);
@@ -32,7 +32,7 @@ const RESTART: Duration = Duration::from_secs(4);
 const MEMORY_MINUTES: u64 = 60;
 
 /// How often each thing came up, by name.
-pub(super) type Coverage = BTreeMap<String, u64>;
+pub(super) type Coverage = SortedMap<String, u64>;
 
 pub struct Outcome {
     pub violation: Option<Violation>,

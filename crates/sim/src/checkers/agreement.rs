@@ -3,9 +3,9 @@
 
 use super::{Checker, Scene, Verdict};
 use crate::network::HostId;
-use std::collections::BTreeMap;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
+use villein_sorted::internal::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Agreement {
@@ -16,7 +16,7 @@ impl Checker for Agreement {
     rule!("all nodes agree in the end");
 
     fn conclude(&mut self, scene: &Scene<'_>) -> Verdict {
-        let running: BTreeMap<Text, (HostId, Member)> = scene
+        let running: SortedMap<Text, (HostId, Member)> = scene
             .running()
             .filter_map(|host| Some((host, scene.world.node(host)?.local_member())))
             .map(|(host, member)| (member.name.clone(), (host, member)))
@@ -34,10 +34,10 @@ impl Agreement {
         &mut self,
         scene: &Scene<'_>,
         viewer: HostId,
-        running: &BTreeMap<Text, (HostId, Member)>,
+        running: &SortedMap<Text, (HostId, Member)>,
     ) -> Verdict {
         let Some(node) = scene.world.node(viewer) else { return Ok(()) };
-        let members: BTreeMap<Text, Member> =
+        let members: SortedMap<Text, Member> =
             node.members().map(|member| (member.name.clone(), member)).collect();
         for (name, (host, own)) in running {
             if !scene.understand_each_other(viewer, *host) {

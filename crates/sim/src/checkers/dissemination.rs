@@ -7,20 +7,20 @@ use super::once::Identity;
 use super::{Checker, Scene, Verdict};
 use crate::network::HostId;
 use crate::world::{Deed, Sight};
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::command::Command;
 use villein_core::io::Action;
 use villein_core::member::Event;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Dissemination {
     /// Events whose time limit has not passed yet.
-    spreading: BTreeMap<Identity, Spread>,
-    known: BTreeSet<Identity>,
+    spreading: SortedMap<Identity, Spread>,
+    known: SortedSet<Identity>,
     /// Number of different events with each name.
-    names: BTreeMap<Text, usize>,
+    names: SortedMap<Text, usize>,
     judged: u64,
 }
 
@@ -29,7 +29,7 @@ pub(super) struct Dissemination {
 struct Spread {
     began: Instant,
     /// Nodes without the event, each with the time since which its process runs.
-    missing: BTreeMap<HostId, Instant>,
+    missing: SortedMap<HostId, Instant>,
     may_be_merged: bool,
 }
 
@@ -82,7 +82,7 @@ impl Dissemination {
     fn look(&mut self, scene: &Scene<'_>) -> Verdict {
         let (now, time) = (scene.world.now(), scene.past.bounds().event());
         let is_over = |_: &Identity, spread: &mut Spread| spread.began + time <= now;
-        for ((ltime, name, _), spread) in self.spreading.extract_if(.., is_over) {
+        for ((ltime, name, _), spread) in self.spreading.take_if(is_over) {
             let is_hidden = spread.may_be_merged && self.names[&name] > 1;
             if is_hidden || scene.past.troubled() >= spread.began {
                 continue;

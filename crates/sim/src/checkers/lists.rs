@@ -6,19 +6,19 @@
 
 use super::{Checker, PerHost, Scene, Verdict};
 use crate::world::Sight;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::io::Action;
 use villein_core::member::{Event, Member, MemberEventKind, Tags};
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
+use villein_sorted::internal::SortedMap;
 
 /// Address of a member, and its tags.
 type Place = (SocketAddr, Tags);
 
 /// Members as the application of a node knows them; `None` for a failed one, which stays in the list because the
 /// application may still be told that it left.
-type List = BTreeMap<Text, Option<Place>>;
+type List = SortedMap<Text, Option<Place>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Lists {
@@ -78,10 +78,10 @@ impl Checker for Lists {
         for host in scene.running() {
             let Some(node) = scene.world.node(host) else { continue };
             let here = node.members().filter(|member| member.status.is_here());
-            let here: BTreeMap<Text, Place> =
+            let here: SortedMap<Text, Place> =
                 here.map(|member| (member.name.clone(), place(&member))).collect();
             let list = self.lists.of(host).iter();
-            let list: BTreeMap<Text, Place> =
+            let list: SortedMap<Text, Place> =
                 list.filter_map(|(name, place)| Some((name.clone(), place.clone()?))).collect();
             self.judged += 1;
             if list != here {

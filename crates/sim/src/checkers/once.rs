@@ -2,17 +2,17 @@
 
 use super::{Checker, PerHost, Scene, Verdict};
 use crate::world::Sight;
-use std::collections::BTreeSet;
 use villein_core::io::Action;
 use villein_core::member::Event;
 use villein_core::text::Text;
+use villein_sorted::internal::SortedSet;
 
 /// Identity of an event: Lamport time, name and payload.
 pub(super) type Identity = (u64, Text, Option<Box<[u8]>>);
 
 #[derive(Debug, Default)]
 pub(super) struct Once {
-    delivered: PerHost<BTreeSet<Identity>>,
+    delivered: PerHost<SortedSet<Identity>>,
     judged: u64,
 }
 

@@ -7,7 +7,6 @@
 use super::{Checker, PerHost, Scene, Verdict};
 use crate::network::HostId;
 use crate::world::{Deed, Sight};
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::Node;
 use villein_core::command::{Command, CommandId, QueryParams, Reply};
 use villein_core::expression::{Allowance, Extent};
@@ -15,14 +14,15 @@ use villein_core::io::Action;
 use villein_core::limits;
 use villein_core::member::{Event, QueryKey};
 use villein_core::text::Text;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Queries {
     /// Queries that an operator has asked and that have no key yet.
-    commands: BTreeMap<CommandId, QueryParams>,
-    asked: BTreeMap<QueryKey, Query>,
+    commands: SortedMap<CommandId, QueryParams>,
+    asked: SortedMap<QueryKey, Query>,
     /// Queries that were delivered to each process.
-    given: PerHost<BTreeSet<QueryKey>>,
+    given: PerHost<SortedSet<QueryKey>>,
     judged: u64,
 }
 
@@ -30,9 +30,9 @@ pub(super) struct Queries {
 struct Query {
     params: QueryParams,
     /// Names of the members to which it was delivered.
-    reached: BTreeSet<Text>,
+    reached: SortedSet<Text>,
     /// Names of the members that have acknowledged it, and of those that have answered.
-    heard: [BTreeSet<Text>; 2],
+    heard: [SortedSet<Text>; 2],
     is_over: bool,
 }
 
@@ -47,7 +47,7 @@ impl Checker for Queries {
             }
             Sight::Action(_, Action::Reply { id, reply: Reply::QueryStarted { key } }) => {
                 if let Some(params) = self.commands.remove(id) {
-                    let (reached, heard) = (BTreeSet::new(), [BTreeSet::new(), BTreeSet::new()]);
+                    let (reached, heard) = (SortedSet::new(), [SortedSet::new(), SortedSet::new()]);
                     self.asked.insert(*key, Query { params, reached, heard, is_over: false });
                 }
             }

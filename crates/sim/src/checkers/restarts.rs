@@ -8,18 +8,18 @@
 use super::{Checker, PerHost, Scene, Verdict};
 use crate::network::HostId;
 use crate::world::{Deed, Return, Sight};
-use std::collections::BTreeSet;
 use villein_core::command::Outage;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedSet;
 
 #[derive(Debug, Default)]
 pub(super) struct Restarts {
     /// Last time at which something else than a restart was done.
     disturbed: Instant,
     /// Hosts that were restarted since the rule is applied; empty while it is not.
-    restarted: BTreeSet<HostId>,
+    restarted: SortedSet<HostId>,
     /// Members of each host before the first restart, and the state of its table when they were last compared.
     views: PerHost<(Vec<Member>, Option<u64>)>,
     judged: u64,

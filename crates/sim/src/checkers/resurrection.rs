@@ -3,13 +3,13 @@
 
 use super::{Change, Checker, PerHost, Scene, Verdict};
 use crate::world::Sight;
-use std::collections::BTreeMap;
 use villein_core::text::Text;
+use villein_sorted::internal::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Resurrection {
     /// For each observing node, the highest incarnation that it has known of each member that it counts as gone.
-    gone: PerHost<BTreeMap<Text, u32>>,
+    gone: PerHost<SortedMap<Text, u32>>,
     judged: u64,
 }
 

@@ -7,17 +7,17 @@
 
 use super::{Checker, PerHost, Scene, Verdict};
 use crate::world::Sight;
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::io::Action;
 use villein_core::note::Note;
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Transitions {
-    members: PerHost<BTreeMap<Text, Stage>>,
+    members: PerHost<SortedMap<Text, Stage>>,
     /// Members that the snapshot of each process has as away.
-    away: PerHost<BTreeSet<Text>>,
+    away: PerHost<SortedSet<Text>>,
     judged: u64,
 }
 

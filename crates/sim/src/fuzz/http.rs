@@ -4,12 +4,12 @@
 
 use super::isolated::{self, IsolatedAgent};
 use super::{SEPARATOR, pieces, twins};
-use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use villein_agent::internal::api::CONSUL_CONN;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Conn, ConnEvent};
 use villein_core::time::Duration;
+use villein_sorted::internal::SortedMap;
 
 /// Seconds that pass before a piece arrives.
 const PAUSES: [u64; 4] = [0, 0, 5, 70];
@@ -41,7 +41,7 @@ fn run(bytes: &[u8]) -> IsolatedAgent {
     let mut agent = IsolatedAgent::configured(
         config,
         r#"{"snapshot_path": "/s"}"#,
-        BTreeMap::from([("/s.voter".to_owned(), vec![0])]),
+        SortedMap::from([("/s.voter".to_owned(), vec![0])]),
     );
     for conn in &CONNECTIONS[1..] {
         accept(&mut agent, *conn);

@@ -5,7 +5,7 @@
 //! probe may go anywhere but to an instance that the agent announces.
 
 use super::Progress;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use villein_agent::Agent;
 use villein_agent::config::{Config, Machine};
@@ -25,6 +25,7 @@ use villein_core::internal::catalog::Instance;
 use villein_core::limits;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 pub(super) struct IsolatedAgent {
     agent: Agent,
@@ -38,7 +39,7 @@ pub(super) struct IsolatedAgent {
     /// Configuration files that the agent finds when it reads them again.
     pub(super) files: Vec<ConfigFile>,
     /// Bytes written to each client.
-    pub(super) written: BTreeMap<u64, Vec<u8>>,
+    pub(super) written: SortedMap<u64, Vec<u8>>,
     /// Answers to DNS questions that came as datagrams.
     pub(super) answers: Vec<Vec<u8>>,
     /// Contents of the events file.
@@ -48,15 +49,15 @@ pub(super) struct IsolatedAgent {
     /// Bytes written to resolvers on connections.
     pub(super) answered: Vec<u8>,
     /// Clients whose connections the agent has closed.
-    pub(super) closed: BTreeSet<u64>,
+    pub(super) closed: SortedSet<u64>,
     /// Exit status of the agent, after it has ended.
     pub(super) exit: Option<u8>,
     /// Number of commands that it has started.
     pub(super) spawned: usize,
     /// Requests to Unix sockets that are still open, by their numbers.
-    pub(super) unix_requests: BTreeMap<u64, String>,
+    pub(super) unix_requests: SortedMap<u64, String>,
     /// The files of a [configured](IsolatedAgent::configured) agent, by path.
-    pub(super) stored: Option<BTreeMap<String, Vec<u8>>>,
+    pub(super) stored: Option<SortedMap<String, Vec<u8>>>,
 }
 
 /// Answer of the environment to an action.
@@ -91,7 +92,11 @@ impl IsolatedAgent {
     }
 
     /// Starts an agent that has this configuration file, and finds the `stored` files.
-    pub(super) fn configured(config: Config, json: &str, stored: BTreeMap<String, Vec<u8>>) -> IsolatedAgent {
+    pub(super) fn configured(
+        config: Config,
+        json: &str,
+        stored: SortedMap<String, Vec<u8>>,
+    ) -> IsolatedAgent {
         let file = ConfigFile { path: "agent.json".to_owned(), bytes: json.into() };
         let merged = merge(&[file], &RawConfig::default()).expect("it is valid").file;
         let setup = Setup::from_config_and(config.clone(), &merged).expect("it is valid");
@@ -99,7 +104,7 @@ impl IsolatedAgent {
     }
 
     /// Builds and starts an agent as the binary does.
-    fn start(setup: Setup, config: Config, stored: Option<BTreeMap<String, Vec<u8>>>) -> IsolatedAgent {
+    fn start(setup: Setup, config: Config, stored: Option<SortedMap<String, Vec<u8>>>) -> IsolatedAgent {
         let agent = new_extended(setup, [7; 32], Snapshot::default(), Instant::ORIGIN);
         let mut agent = IsolatedAgent {
             agent,
@@ -110,15 +115,15 @@ impl IsolatedAgent {
             waiting: VecDeque::new(),
             may_probe: Vec::new(),
             files: Vec::new(),
-            written: BTreeMap::new(),
+            written: SortedMap::new(),
             answers: Vec::new(),
             events: Vec::new(),
             page: Vec::new(),
             answered: Vec::new(),
-            closed: BTreeSet::new(),
+            closed: SortedSet::new(),
             exit: None,
             spawned: 0,
-            unix_requests: BTreeMap::new(),
+            unix_requests: SortedMap::new(),
             stored,
         };
         agent.give(Input::Enable);

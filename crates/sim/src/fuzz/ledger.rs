@@ -5,12 +5,12 @@
 
 use crate::network::HostId;
 use crate::world::{Deed, Sight, Watcher, World};
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::command::{CommandId, Reply};
 use villein_core::io::Action;
 use villein_core::member::Event;
 use villein_core::note::Note;
 use villein_core::text::Text;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Notes of a node that cannot read the messages of another, or whose messages the other cannot read.
 const COMPLAINTS: [&str; 5] =
@@ -18,12 +18,12 @@ const COMPLAINTS: [&str; 5] =
 
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    waiting: BTreeMap<CommandId, HostId>,
-    answered: BTreeSet<CommandId>,
+    waiting: SortedMap<CommandId, HostId>,
+    answered: SortedSet<CommandId>,
     /// Events and queries by host, Lamport time and name.
-    heard: BTreeSet<(HostId, u64, Text)>,
+    heard: SortedSet<(HostId, u64, Text)>,
     /// Hosts that have reported why they cannot communicate with another.
-    complained: BTreeSet<HostId>,
+    complained: SortedSet<HostId>,
     notes: Vec<(HostId, Note)>,
 }
 

@@ -5,7 +5,6 @@
 
 use super::isolated::{self, IsolatedAgent};
 use super::twins;
-use std::collections::BTreeMap;
 use std::fmt::Debug;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, Conn, ConnEvent};
@@ -14,6 +13,7 @@ use villein_rpc::framing::Limits;
 use villein_rpc::internal::{AnyRequest, next_request};
 use villein_rpc::request::{Handshake, Stream};
 use villein_rpc::{Decoder, FrameError, Objects, Request, RequestHeader, ResponseHeader};
+use villein_sorted::internal::SortedMap;
 
 /// Client that follows the protocol, and client that sends the fuzzed bytes.
 const HONEST: u64 = 1;
@@ -81,7 +81,7 @@ fn requests<R>(bytes: &[u8], length: usize, next: Next<R>) -> (Vec<(RequestHeade
 
 /// Starts an agent with a client that subscribes to everything.
 fn agent() -> IsolatedAgent {
-    let mut agent = IsolatedAgent::configured(isolated::config(twins::settings(2)), "{}", BTreeMap::new());
+    let mut agent = IsolatedAgent::configured(isolated::config(twins::settings(2)), "{}", SortedMap::new());
     for client in [HONEST, STRANGE] {
         let from = twins::addr(client as u8);
         let event = ConnEvent::Client { from, caller: Caller::Owner };

@@ -3,9 +3,9 @@
 //! Each kind of fault strikes half of the rough worlds and draws from a random stream of its own.
 
 use crate::seed::Seed;
-use std::collections::BTreeSet;
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedSet;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,7 +129,7 @@ pub(super) struct Episode {
 #[derive(Debug)]
 pub(super) struct Faults {
     pub(super) mix: FaultMix,
-    pub(super) struck: BTreeSet<Fault>,
+    pub(super) struck: SortedSet<Fault>,
     pub(super) episodes: Vec<Episode>,
 }
 
@@ -143,7 +143,7 @@ impl Faults {
         time: Duration,
         (from, until): (Instant, Instant),
     ) -> Faults {
-        let mut faults = Faults { mix, struck: BTreeSet::new(), episodes: Vec::new() };
+        let mut faults = Faults { mix, struck: SortedSet::new(), episodes: Vec::new() };
         for fault in Fault::ALL {
             let mut rng = seed.rng(&format!("fault {fault:?}"));
             let count = 1 + rng.below(6);

@@ -16,10 +16,10 @@ use crate::report::numbers::{count, seconds};
 use crate::seed::Seed;
 use crate::{progress, say};
 use faults::Fault;
-use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
+use villein_sorted::internal::SortedMap;
 
 /// Purpose, in one line.
 pub const ABOUT: &str = "check that leases stay exclusive in many small clusters with injected faults";
@@ -31,8 +31,8 @@ const WHOLE: u64 = 200;
 struct Tally {
     worlds: u64,
     failures: u64,
-    struck: BTreeMap<Fault, u64>,
-    checked: BTreeMap<&'static str, u64>,
+    struck: SortedMap<Fault, u64>,
+    checked: SortedMap<&'static str, u64>,
     time: f64,
     inputs: u64,
 }

@@ -3,9 +3,9 @@
 //! The oracle sees claims: a host claims a lease from the moment at which it is told that it holds it, until it has
 //! stopped, or until the end that it was told, on its own clock. Nothing else that hosts believe matters.
 
-use std::collections::BTreeMap;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// Longest time from the end of one holder's work to the next one's beginning, if somebody waits.
 pub(super) const HAND_OVER: Duration = Duration::from_millis(200);
@@ -32,13 +32,13 @@ struct Lease {
 /// Claims so far, and how often each rule was applied.
 #[derive(Debug, Default)]
 pub(super) struct Oracle {
-    leases: BTreeMap<Text, Lease>,
+    leases: SortedMap<Text, Lease>,
     /// Times that a host has begun the work of the duty.
     begun: u32,
     /// Whether a voter has lost its disk and the time of day. Then numbers may begin anew.
     pub(super) is_number_lost: bool,
     /// How often each rule was applied.
-    pub(super) checked: BTreeMap<&'static str, u64>,
+    pub(super) checked: SortedMap<&'static str, u64>,
 }
 
 impl Oracle {

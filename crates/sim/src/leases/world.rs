@@ -13,11 +13,11 @@ use crate::agenda::Agenda;
 use crate::host::Drift;
 use crate::say;
 use crate::seed::Seed;
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::lease::{Action, Event, Input, Leases, Letter, Message, Receipt, Roll, Want, WantId};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Largest deviation of a clock that leases allow, in microseconds per second.
 const DRIFT: usize = 100_000;
@@ -26,8 +26,8 @@ const DRIFT: usize = 100_000;
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
     pub(super) broken: Option<String>,
-    pub(super) struck: BTreeSet<Fault>,
-    pub(super) checked: BTreeMap<&'static str, u64>,
+    pub(super) struck: SortedSet<Fault>,
+    pub(super) checked: SortedMap<&'static str, u64>,
     pub(super) time: Duration,
     pub(super) inputs: u64,
 }
@@ -61,7 +61,7 @@ pub(super) struct Host {
     pub(super) is_paused: bool,
     pub(super) held: Vec<Scheduled>,
     alarm: Instant,
-    pub(super) works: BTreeMap<WantId, Work>,
+    pub(super) works: SortedMap<WantId, Work>,
     next_id: WantId,
     /// Packets that it got and sent as a voter.
     packets: u64,
@@ -86,7 +86,7 @@ impl Host {
             is_paused: false,
             held: Vec::new(),
             alarm: Instant::NEVER,
-            works: BTreeMap::new(),
+            works: SortedMap::new(),
             next_id: 0,
             packets: 0,
             boot: 0,
@@ -254,7 +254,7 @@ impl World {
     fn agree_on_the_next(&self, name: &Text) -> bool {
         let known = self.hosts.iter().filter_map(|host| host.leases.as_ref()?.known()).flatten();
         let first = known.filter(|known| known.name == name).map(|known| known.waiting.first().copied());
-        first.collect::<BTreeSet<_>>().len() == 1
+        first.collect::<SortedSet<_>>().len() == 1
     }
 
     /// Counts what idle leases cost.

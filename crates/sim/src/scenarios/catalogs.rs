@@ -7,7 +7,6 @@ use crate::host::addr;
 use crate::network::HostId;
 use crate::seed::{Seed, draw_key};
 use crate::world::{Sight, Watcher, World};
-use std::collections::BTreeMap;
 use villein_agent::internal::agent::CATALOG_MARK;
 use villein_core::command::{Command, CommandId, Reply};
 use villein_core::internal::catalog::{Action, Catalog, Input, List, Peer, RequestId, Role};
@@ -15,6 +14,7 @@ use villein_core::io::{Action as NodeAction, StreamId};
 use villein_core::member::{CallNews, Event};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// Stands for what the agent puts before a message in a call: its kind and its length.
 const ENVELOPE: [u8; 3] = [0; 3];
@@ -25,12 +25,12 @@ const FIRST_VERSION: u64 = UNIX_SECONDS * 1000;
 
 pub(super) struct Catalogs {
     all: Vec<Catalog>,
-    hosts: BTreeMap<Text, HostId>,
+    hosts: SortedMap<Text, HostId>,
     ticks: Agenda<HostId>,
     /// The deadline of each catalog that is in `ticks`.
     planned: Vec<Option<Instant>>,
-    dialing: BTreeMap<CommandId, RequestId>,
-    calls: BTreeMap<(HostId, StreamId), RequestId>,
+    dialing: SortedMap<CommandId, RequestId>,
+    calls: SortedMap<(HostId, StreamId), RequestId>,
     /// Number of calls so far: comparisons and fetches.
     pub(super) requests: usize,
     /// Time at which a list has last changed in any catalog.
@@ -62,7 +62,7 @@ impl Watcher for Mail {
 impl Catalogs {
     /// Starts a catalog on each host, which has the lists of all hosts already.
     pub(super) fn start(world: &mut World, seed: &Seed, lists: &[List]) -> Catalogs {
-        let hosts: BTreeMap<Text, HostId> =
+        let hosts: SortedMap<Text, HostId> =
             world.hosts().map(|(id, host)| (host.name().clone(), id)).collect();
         let peer =
             |(name, id): (&Text, &HostId)| Peer { name: name.clone(), addr: addr(*id), role: Role::Live };
@@ -75,8 +75,8 @@ impl Catalogs {
             hosts: hosts.clone(),
             ticks: Agenda::default(),
             planned: vec![None; hosts.len()],
-            dialing: BTreeMap::new(),
-            calls: BTreeMap::new(),
+            dialing: SortedMap::new(),
+            calls: SortedMap::new(),
             requests: 0,
             changed: world.now(),
         };

@@ -7,12 +7,12 @@ use crate::progress;
 use crate::report::numbers::{count, percent};
 use crate::report::{Bars, Report, Table};
 use crate::world::{Deed, Sight, Watcher, World};
-use std::collections::BTreeSet;
 use villein_core::config::Profile;
 use villein_core::io::Action;
 use villein_core::note::Note;
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_sorted::internal::SortedSet;
 
 /// Length of the time with slow members in one run.
 const RUN: Duration = Duration::from_secs(120);
@@ -20,8 +20,8 @@ const RUN: Duration = Duration::from_secs(120);
 /// Results of one or more runs.
 #[derive(Clone, Debug, Default)]
 struct Outcome {
-    slow: BTreeSet<HostId>,
-    slow_names: BTreeSet<Text>,
+    slow: SortedSet<HostId>,
+    slow_names: SortedSet<Text>,
     /// Number of times that any member reported a healthy one as failed.
     false_positives: u64,
     /// Number of times that a healthy member did so.

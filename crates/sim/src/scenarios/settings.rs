@@ -10,12 +10,12 @@ use crate::report::{Report, Table};
 use crate::seed::Seed;
 use crate::statistics::{mean, median, quantile};
 use crate::world::{Deed, Sight, Watcher, World};
-use std::collections::BTreeMap;
 use villein_core::config::Profile;
 use villein_core::io::Action;
 use villein_core::note::Note;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// Number of measurements for each profile.
 struct Plan {
@@ -63,7 +63,7 @@ impl Watcher for Traffic {
 /// Members that are reported as failed, with the nodes that report it and the times.
 #[derive(Default)]
 struct FailureReports {
-    tellers: BTreeMap<Text, BTreeMap<HostId, Instant>>,
+    tellers: SortedMap<Text, SortedMap<HostId, Instant>>,
     /// Members that were reported as failed while no other report was active.
     victims: u64,
 }
@@ -259,7 +259,8 @@ fn crash(
 ) -> Option<(f64, f64)> {
     let (host, begin) = (cluster.hosts[number], cluster.world.now());
     let name = cluster.world.host(host).name().clone();
-    let reporter_count = |obituaries: &FailureReports| obituaries.tellers.get(&name).map_or(0, BTreeMap::len);
+    let reporter_count =
+        |obituaries: &FailureReports| obituaries.tellers.get(&name).map_or(0, SortedMap::len);
     if reporter_count(obituaries) > 0 {
         return None;
     }
@@ -270,7 +271,7 @@ fn crash(
     progress::run_while("a crash", &mut cluster.world, limit, obituaries, |_, obituaries| {
         reporter_count(obituaries) < survivors
     });
-    let tellers = obituaries.tellers.get(&name).into_iter().flat_map(BTreeMap::values);
+    let tellers = obituaries.tellers.get(&name).into_iter().flat_map(SortedMap::values);
     let mut after: Vec<f64> = tellers.map(|at| at.since(begin).as_secs_f64()).collect();
     after.resize(survivors, f64::INFINITY);
     cluster.world.act(Deed::Start(host));

@@ -3,7 +3,6 @@
 use super::faults::PlantedBug;
 use super::replica::ReplicaEvent;
 use super::world::{Scheduled, Service, World, address};
-use std::collections::BTreeMap;
 use villein_core::internal::store::{
     Action, Command, DepartureKind, Envelope, Host, Input, Link, Local, ToAgent, ToReplica, kv, lease_status,
     uses_other_list,
@@ -11,6 +10,7 @@ use villein_core::internal::store::{
 use villein_core::lease::{self, Leases, WantId};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 pub(super) struct Agent {
     pub(super) pid: u64,
@@ -19,7 +19,7 @@ pub(super) struct Agent {
     pub(super) wants: [WantId; 2],
     pub(super) frozen_until: Instant,
     pub(super) leaving_since: Option<Instant>,
-    members: BTreeMap<Text, Member>,
+    members: SortedMap<Text, Member>,
     /// Whether the link leads, and has the present members.
     has_hosts: bool,
     /// The machine whose packet is being handled.

@@ -7,13 +7,13 @@ use super::faults::PlantedBug;
 use super::history::{Cell, History, Step};
 use super::rules::Check;
 use super::world::{Scheduled, World};
-use std::collections::BTreeMap;
 use villein_core::internal::store::Link;
 use villein_core::internal::store::kv::{
     Block, Change, Error, Found, Op, Outcome, Query, Read, Request, Scope, Session, SessionId, Verb, limits,
 };
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 const SECOND: Duration = Duration::from_secs(1);
 const TTL: Duration = *limits::TTL.start();
@@ -23,11 +23,11 @@ const SETTLING: u32 = 30;
 
 #[derive(Default)]
 pub(super) struct Clients {
-    pairs: BTreeMap<u64, Pair>,
+    pairs: SortedMap<u64, Pair>,
     /// The requests that are open, each with the process ID of its agent.
-    calls: BTreeMap<u64, (u64, Call)>,
+    calls: SortedMap<u64, (u64, Call)>,
     /// The sessions with a short TTL, each with the time at which its last confirmed renewal was requested.
-    renewed: BTreeMap<SessionId, Instant>,
+    renewed: SortedMap<SessionId, Instant>,
 }
 
 #[derive(Default)]

@@ -4,9 +4,9 @@
 use super::partial::{PAUSE, SERVED, set};
 use super::rules::Check;
 use super::world::{Files, World};
-use std::collections::BTreeMap;
 use villein_core::internal::store::{Link, Position, Role, Seat};
 use villein_core::time::Duration;
+use villein_sorted::internal::SortedMap;
 
 const RULES: &[Check] = &[Check::AcknowledgedIsStored, Check::DifferenceIsReported, Check::MinorityIsRebuilt];
 
@@ -74,7 +74,7 @@ impl World {
         }
     }
 
-    fn expect_rebuild(&mut self, ahead: usize, voters: &[usize], mut kept: BTreeMap<usize, usize>) {
+    fn expect_rebuild(&mut self, ahead: usize, voters: &[usize], mut kept: SortedMap<usize, usize>) {
         let is_reported = self.wait(REPORTED, |world| world.machines[ahead].stored().divergence.is_some());
         self.oracle.check(Check::DifferenceIsReported, is_reported, || format!("h{ahead} has no record"));
 
@@ -94,7 +94,7 @@ impl World {
     }
 
     /// How many logs each of these voters has set aside. A clone that succeeds one rightly sets aside the log of its original.
-    fn kept_logs(&self, voters: &[usize]) -> BTreeMap<usize, usize> {
+    fn kept_logs(&self, voters: &[usize]) -> SortedMap<usize, usize> {
         voters.iter().map(|at| (*at, self.machines[*at].files.store.kept)).collect()
     }
 }

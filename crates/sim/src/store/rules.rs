@@ -1,10 +1,10 @@
 //! The rules that hold at all times. They read what replicas publish, what disks have and what holders rely on.
 
 use super::world::World;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use villein_core::internal::store::{ListVersion, Phase, ReplicaId, Role, Seat, Status, VoterList};
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::{SortedMap, SortedSet};
 use villein_store::internal::read;
 
 /// The limit of a handover on a slow clock, and of a leave without a successor.
@@ -28,22 +28,22 @@ listed! {
 #[derive(Default)]
 pub(super) struct Oracle {
     pub(super) broken: Option<String>,
-    pub(super) checked: BTreeMap<Check, u64>,
+    pub(super) checked: SortedMap<Check, u64>,
     /// Set once a world has left the guarantee, in which only these rules still hold.
     pub(super) only: Option<&'static [Check]>,
     /// Every list that a replica has published.
-    pub(super) lists: BTreeMap<ListVersion, VoterList>,
+    pub(super) lists: SortedMap<ListVersion, VoterList>,
     /// The highest token of each lease.
     pub(super) tokens: [u64; 2],
     /// The newest epoch that a replica was ordered to begin, and whether only one was.
     pub(super) epoch: (u32, bool),
     /// The machine of each replica, and the replicas that a fault has destroyed.
-    pub(super) homes: BTreeMap<ReplicaId, usize>,
-    pub(super) destroyed: BTreeSet<ReplicaId>,
+    pub(super) homes: SortedMap<ReplicaId, usize>,
+    pub(super) destroyed: SortedSet<ReplicaId>,
     /// A committed index that was seen on the disk of each replica.
-    stored: BTreeMap<ReplicaId, u64>,
+    stored: SortedMap<ReplicaId, u64>,
     /// A hash of the state after each entry.
-    states: BTreeMap<ListVersion, u64>,
+    states: SortedMap<ListVersion, u64>,
 }
 
 pub(super) fn voters(list: &VoterList) -> usize {

@@ -6,10 +6,10 @@ use super::agent::AgentEvent;
 use super::faults::Fault;
 use super::rules::{Check, describe, voters};
 use super::world::{Machine, Service, World};
-use std::collections::BTreeSet;
 use villein_core::internal::store::{Link, Phase, Request, Role, Seat, VoterList};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_sorted::internal::SortedSet;
 
 const STEP: Duration = Duration::from_secs(1);
 
@@ -168,7 +168,7 @@ impl World {
             let least = in_service.len().min(size).saturating_sub(1) | 1;
             require(count % 2 == 1 && (least..=size).contains(&count), "the number of voters is wrong")?;
             let zones = |machines: &[&Machine]| {
-                machines.iter().map(|machine| machine.zone).collect::<BTreeSet<_>>().len()
+                machines.iter().map(|machine| machine.zone).collect::<SortedSet<_>>().len()
             };
             let is_spread = zones(&seated) >= zones(&in_service).min(count);
             require(is_spread || eligible.iter().any(|machine| machine.is_ephemeral), "a zone has no voter")?;

@@ -6,9 +6,9 @@ use crate::checkers::Court;
 use crate::network::Strikes;
 use crate::world::{Sight, Watcher, World};
 use clap::ValueEnum;
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::io::Action;
 use villein_core::note::Note;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Notes that cannot appear in any world of a swarm, with the reasons.
 const BEYOND: [(&str, &[&str]); 5] = [
@@ -64,15 +64,15 @@ const BEYOND: [(&str, &[&str]); 5] = [
 /// Number of times that each fault, note and rule came up.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Coverage {
-    faults: BTreeMap<Fault, u64>,
-    notes: BTreeMap<&'static str, u64>,
-    rules: BTreeMap<&'static str, u64>,
+    faults: SortedMap<Fault, u64>,
+    notes: SortedMap<&'static str, u64>,
+    rules: SortedMap<&'static str, u64>,
     strikes: Strikes,
 }
 
 impl Coverage {
     /// Counts the faults that are planned in a world.
-    pub(super) fn plan(&mut self, faults: BTreeSet<Fault>) {
+    pub(super) fn plan(&mut self, faults: SortedSet<Fault>) {
         for fault in faults {
             *self.faults.entry(fault).or_default() += 1;
         }
@@ -91,7 +91,7 @@ impl Coverage {
     }
 
     pub(super) fn merge(&mut self, other: &Coverage) {
-        let add = |into: &mut BTreeMap<&'static str, u64>, from: &BTreeMap<&'static str, u64>| {
+        let add = |into: &mut SortedMap<&'static str, u64>, from: &SortedMap<&'static str, u64>| {
             for (name, count) in from {
                 *into.entry(name).or_default() += count;
             }
@@ -103,7 +103,7 @@ impl Coverage {
     }
 
     /// Faults, notes and rules that never came up, apart from the faults that were left out.
-    pub(super) fn gaps(&self, without: &BTreeSet<Fault>) -> Vec<String> {
+    pub(super) fn gaps(&self, without: &SortedSet<Fault>) -> Vec<String> {
         let faults = Fault::value_variants().iter().filter(|fault| !without.contains(fault));
         let faults = faults
             .filter(|fault| !self.faults.contains_key(fault))
@@ -159,8 +159,8 @@ mod tests {
     #[test]
     fn uncovered_items_are_named() {
         let mut coverage = Coverage::default();
-        coverage.plan(BTreeSet::from([Fault::Loss]));
-        let gaps = coverage.gaps(&BTreeSet::from([Fault::Part]));
+        coverage.plan(SortedSet::from([Fault::Loss]));
+        let gaps = coverage.gaps(&SortedSet::from([Fault::Part]));
         for (gap, is_named) in [
             ("fault kill", true),
             ("fault loss", false),

@@ -6,12 +6,12 @@ use crate::network::{Chance, Change, HostId, Loss, Transport, Weather};
 use crate::seed::Seed;
 use crate::world::{Deed, Return, World};
 use clap::ValueEnum;
-use std::collections::BTreeSet;
 use villein_core::command::{Command, KeyRequest, Outage};
 use villein_core::crypto::Key;
 use villein_core::rng::Rng;
 use villein_core::text::Secret;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedSet;
 
 /// Time in which a process has announced its absence and has left, with any profile.
 const LONGEST_LEAVE: Duration = Duration::from_secs(15);
@@ -87,7 +87,7 @@ fn up_to(rng: &mut Rng, most: f64) -> Chance {
 /// Parameters for the plan of the faults of a world.
 pub(super) struct Faults<'a> {
     pub(super) seed: &'a Seed,
-    pub(super) without: &'a BTreeSet<Fault>,
+    pub(super) without: &'a SortedSet<Fault>,
     /// Hosts that faults may strike.
     pub(super) hosts: &'a [HostId],
     /// Hosts that take the names of others.
@@ -109,8 +109,8 @@ struct Episode {
 
 impl Faults<'_> {
     /// Plans all faults, and returns the kinds that will strike.
-    pub(super) fn plan(&self, world: &mut World) -> BTreeSet<Fault> {
-        let mut struck = BTreeSet::new();
+    pub(super) fn plan(&self, world: &mut World) -> SortedSet<Fault> {
+        let mut struck = SortedSet::new();
         let mut weather = Vec::new();
         for fault in Fault::value_variants() {
             let mut rng = self.seed.rng(&format!("fault {fault:?}"));
@@ -207,7 +207,7 @@ impl Faults<'_> {
 
     /// Combines all weather faults into one [`Weather`] for each period.
     fn plan_weather(episodes: &[Episode], world: &mut World) {
-        let turns: BTreeSet<Instant> =
+        let turns: SortedSet<Instant> =
             episodes.iter().flat_map(|episode| [episode.from, episode.until]).collect();
         for turn in turns {
             let mut weather = Weather::CALM;

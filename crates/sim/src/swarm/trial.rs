@@ -10,13 +10,13 @@ use crate::digest::Digest;
 use crate::network::{Change, HostId, Weather};
 use crate::seed::Seed;
 use crate::world::{Deed, Return, Watcher, World};
-use std::collections::BTreeSet;
 use villein_core::command::{Command, KeyRequest, Outage, QueryParams};
 use villein_core::member::Tags;
 use villein_core::rng::Rng;
 use villein_core::snapshot::Restored;
 use villein_core::text::Secret;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedSet;
 
 /// Time in which a cluster forms before the first fault.
 const FORMING: Duration = Duration::from_secs(15);
@@ -45,7 +45,7 @@ struct Trial {
 }
 
 /// Runs the world of a seed, without the given faults.
-pub(super) fn live(seed: &Seed, without: &BTreeSet<Fault>, watch: &mut impl Watcher) -> Outcome {
+pub(super) fn live(seed: &Seed, without: &SortedSet<Fault>, watch: &mut impl Watcher) -> Outcome {
     let (mut trial, struck, heal) = Trial::begin(seed, without);
     let mut coverage = Coverage::default();
     coverage.plan(struck);
@@ -86,7 +86,7 @@ pub(super) fn live(seed: &Seed, without: &BTreeSet<Fault>, watch: &mut impl Watc
 
 /// Digest of everything that the nodes of a seed do during the faults.
 pub(super) fn digest(seed: &Seed) -> Digest {
-    let (mut trial, _, heal) = Trial::begin(seed, &BTreeSet::new());
+    let (mut trial, _, heal) = Trial::begin(seed, &SortedSet::new());
     let mut digest = Digest::default();
     trial.world.run_for(heal, &mut digest);
     digest
@@ -112,7 +112,7 @@ impl Trial {
     }
 
     /// Creates a world and plans its faults. Returns their kinds, and the time until they end.
-    fn begin(seed: &Seed, without: &BTreeSet<Fault>) -> (Trial, BTreeSet<Fault>, Duration) {
+    fn begin(seed: &Seed, without: &SortedSet<Fault>) -> (Trial, SortedSet<Fault>, Duration) {
         let mut trial = Trial::new(seed);
         let (from, length) = (trial.world.now() + FORMING, FORMING + trial.options.fault_time);
         let until = trial.world.now() + length;

@@ -3,7 +3,7 @@
 //! Invariant: all pages of a result are from one state of the store.
 
 use super::Ticket;
-use std::collections::BTreeMap;
+use villein_sorted::internal::SortedMap;
 
 use villein_core::internal::store::kv::{
     Answer, Answers, Error, Found, Page, ReplicaDetails, batches, limits,
@@ -20,8 +20,8 @@ const KEPT_FOR: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(super) struct Outbox {
     /// Each answer has the number of its question.
-    answers: BTreeMap<Recipient, Vec<(u64, Answer)>>,
-    results: BTreeMap<Ticket, Kept>,
+    answers: SortedMap<Recipient, Vec<(u64, Answer)>>,
+    results: SortedMap<Ticket, Kept>,
     pub(super) page_bytes: usize,
 }
 
@@ -41,7 +41,7 @@ struct Kept {
 
 impl Default for Outbox {
     fn default() -> Outbox {
-        Outbox { answers: BTreeMap::new(), results: BTreeMap::new(), page_bytes: limits::MESSAGE }
+        Outbox { answers: SortedMap::new(), results: SortedMap::new(), page_bytes: limits::MESSAGE }
     }
 }
 

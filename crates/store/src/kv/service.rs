@@ -13,13 +13,13 @@ use crate::state::{Applied, Command, State};
 use crate::voters::Hosts;
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, ReadState, StateRole};
-use std::collections::BTreeMap;
 use villein_core::internal::store::kv::{
     Answer, Answers, Ask, Asks, Error, Found, Limit, Query, ReplicaDetails, Write,
 };
 use villein_core::internal::store::{LogVersion, encode};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// Weight of the writes that are not applied yet, and of the questions that wait for the next confirmation.
 const BACKLOG: usize = 16 << 20;
@@ -51,7 +51,7 @@ struct Leader {
     term: u64,
     timers: Timers,
     /// The writes that are not applied yet, and their total weight.
-    proposed: BTreeMap<Ticket, Proposal>,
+    proposed: SortedMap<Ticket, Proposal>,
     proposed_weight: usize,
     /// The round whose `ReadIndex` request is under way, and the questions that have arrived since it began.
     confirming: Round,
@@ -75,7 +75,7 @@ struct Question {
 /// The questions that share one confirmation.
 #[derive(Debug, Default)]
 struct Round {
-    questions: BTreeMap<Ticket, Question>,
+    questions: SortedMap<Ticket, Question>,
     weight: usize,
     /// Set once it is confirmed: the entry that their answers must reflect.
     read_index: Option<u64>,

@@ -5,17 +5,17 @@
 use super::Data;
 use crate::state::Command;
 use crate::voters::Hosts;
-use std::collections::BTreeMap;
 use villein_core::internal::store::kv::SessionId;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// Time for which a session without a TTL outlasts its host.
 const ORPHANED: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Timers {
-    sessions: BTreeMap<SessionId, Timer>,
-    delays: BTreeMap<u64, Timer>,
+    sessions: SortedMap<SessionId, Timer>,
+    delays: SortedMap<u64, Timer>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

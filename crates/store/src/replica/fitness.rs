@@ -6,9 +6,10 @@
 use crate::log::Log;
 use raft::Raft;
 use raft::eraftpb::{Message, MessageType};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use villein_core::internal::store::ReplicaId;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Time for which a fault must last. It covers a call in each direction at a round trip of 400 ms.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -50,7 +51,7 @@ pub(super) struct Fitness {
     applied: u64,
     /// When an entry was last applied, or none was waiting.
     progressed_at: Instant,
-    answered_at: BTreeMap<ReplicaId, Instant>,
+    answered_at: SortedMap<ReplicaId, Instant>,
     test: Option<TcpTest>,
     /// The earliest time for a long heartbeat.
     test_at: Instant,
@@ -63,7 +64,7 @@ pub(super) struct Fitness {
 pub(super) struct TcpFailures {
     count: u32,
     /// The voters that were up meanwhile.
-    voters: BTreeSet<ReplicaId>,
+    voters: SortedSet<ReplicaId>,
 }
 
 impl TcpFailures {
@@ -90,7 +91,7 @@ struct Unsynced {
 struct TcpTest {
     since: Instant,
     /// The followers that have not passed it, each with the last entry that it had stored before.
-    pending: BTreeMap<ReplicaId, u64>,
+    pending: SortedMap<ReplicaId, u64>,
     /// Whether something has failed for want of TCP. Otherwise the test can only end the backoff.
     has_cause: bool,
 }
@@ -121,7 +122,7 @@ impl Fitness {
             unsynced: VecDeque::new(),
             applied: raft.store().applied(),
             progressed_at: now,
-            answered_at: BTreeMap::new(),
+            answered_at: SortedMap::new(),
             test: None,
             test_at: now,
             transfer_overdue_at: None,

@@ -41,7 +41,6 @@ use crate::voters::{Decision, Hosts, Reconfiguration, View};
 use crate::wire::Numbered;
 use raft::eraftpb::{ConfChange, Message, MessageType};
 use raft::{RawNode, StateRole};
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::internal::store::kv::limits;
 use villein_core::internal::store::{
     Host, ListVersion, Open, ReplicaId, Status, ToAgent, ToReplica, VoterList, encode,
@@ -49,6 +48,7 @@ use villein_core::internal::store::{
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Time between two heartbeats.
 const TICK: Duration = Duration::from_millis(150);
@@ -96,7 +96,7 @@ pub struct Replica {
     reported: Option<Status>,
     report_at: Instant,
     /// Hosts of replicas that this one's list does not have yet.
-    senders: BTreeMap<ReplicaId, Text>,
+    senders: SortedMap<ReplicaId, Text>,
     repeats: Repeats,
     transfers: Transfers,
     keeps_entries_until: Instant,
@@ -104,7 +104,7 @@ pub struct Replica {
     offered: Option<State>,
     service: Service,
     hosts: Hosts,
-    maintenance: BTreeSet<Text>,
+    maintenance: SortedSet<Text>,
     relay: Relay,
     currency: Currency,
     /// These three are set while this replica leads.
@@ -165,14 +165,14 @@ impl Replica {
             writes: Writes::default(),
             reported: None,
             report_at: now,
-            senders: BTreeMap::new(),
+            senders: SortedMap::new(),
             repeats: Repeats::default(),
             transfers: Transfers::default(),
             keeps_entries_until: now,
             offered: None,
             service: Service::default(),
             hosts: Hosts::new(),
-            maintenance: BTreeSet::new(),
+            maintenance: SortedSet::new(),
             relay: Relay::default(),
             currency: Currency::default(),
             reconfiguration: None,

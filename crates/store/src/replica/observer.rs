@@ -4,9 +4,9 @@ use super::{Action, Replica};
 use crate::kv::probe;
 use crate::log::Log;
 use raft::{Raft, StateRole};
-use std::collections::BTreeMap;
 use villein_core::internal::store::{Observation, ReplicaId, Replication, Role, Seat, ToAgent};
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// Pause between two reports of an unchanged observation.
 const REPEAT: Duration = Duration::from_secs(5);
@@ -18,7 +18,7 @@ pub(super) struct Observer {
     appended: Sample,
     applied: Sample,
     commit: Awaited,
-    replicas: BTreeMap<ReplicaId, Awaited>,
+    replicas: SortedMap<ReplicaId, Awaited>,
     changing_since: Option<Instant>,
     reported: Option<(Box<Observation>, Instant)>,
 }
@@ -63,7 +63,7 @@ impl Observer {
             appended: start,
             applied: start,
             commit: Awaited::default(),
-            replicas: BTreeMap::new(),
+            replicas: SortedMap::new(),
             changing_since: None,
             reported: None,
         }

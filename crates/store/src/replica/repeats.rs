@@ -8,10 +8,10 @@
 
 use super::fitness::long_context;
 use raft::eraftpb::{Message, MessageType};
-use std::collections::BTreeMap;
 use villein_core::internal::store::kv::limits::DATAGRAM;
 use villein_core::internal::store::{ReplicaId, SEATS};
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// The pause before a repetition doubles from the first to the second.
 const PAUSE: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(2)];
@@ -21,7 +21,7 @@ const BULKY: usize = 8 << 10;
 
 /// The last long append for each follower.
 #[derive(Debug, Default)]
-pub(super) struct Repeats(BTreeMap<ReplicaId, Sent>);
+pub(super) struct Repeats(SortedMap<ReplicaId, Sent>);
 
 #[derive(Debug)]
 struct Sent {

@@ -1,10 +1,10 @@
 //! What the leader has heard from the agents of hosts. It polls those with a seat, and others only while it could use them.
 
 use super::View;
-use std::collections::BTreeMap;
 use villein_core::internal::store::{HostReport, Poll, Seat, Status, ToAgent};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// Pause between two polls of a host that something waits for.
 pub(super) const URGENT: Duration = Duration::from_millis(250);
@@ -26,7 +26,7 @@ const INVITED: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
-pub(super) struct Contacts(BTreeMap<Text, Contact>);
+pub(super) struct Contacts(SortedMap<Text, Contact>);
 
 #[derive(Debug, Default)]
 struct Contact {

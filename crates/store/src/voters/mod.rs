@@ -18,12 +18,12 @@ use self::requests::Served;
 use self::selection::{Candidate, select, standby};
 use self::steps::Confirmations;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::internal::store::{
     Host, HostReport, Intent, LogVersion, Phase, Poll, ReplicaId, Role, Seat, Step, ToAgent, VoterList,
 };
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Silence after which a replica no longer counts towards a quorum.
 const DOWN: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ const IDLE: Duration = Duration::from_secs(1);
 /// Pause between two transfers of the leadership. The log takes no entries during one.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(2);
 
-pub(crate) type Hosts = BTreeMap<Text, Host>;
+pub(crate) type Hosts = SortedMap<Text, Host>;
 
 /// What the replica knows, and where polls and responses go.
 pub(crate) struct View<'a> {
@@ -47,13 +47,13 @@ pub(crate) struct View<'a> {
     pub(crate) list: &'a VoterList,
     pub(crate) hosts: &'a Hosts,
     /// The members that are drained, shutting down, away or gone.
-    pub(crate) maintenance: &'a BTreeSet<Text>,
+    pub(crate) maintenance: &'a SortedSet<Text>,
     /// Includes an upgrade that is not committed yet.
     pub(crate) log_version: LogVersion,
     /// The last index that each replica has stored.
-    pub(crate) matched: BTreeMap<ReplicaId, u64>,
+    pub(crate) matched: SortedMap<ReplicaId, u64>,
     /// When each replica that is receiving a snapshot has last acknowledged a part.
-    pub(crate) copied_at: BTreeMap<ReplicaId, Instant>,
+    pub(crate) copied_at: SortedMap<ReplicaId, Instant>,
     /// Whether the log has no later list.
     pub(crate) is_settled: bool,
     pub(crate) outputs: Vec<ToAgent>,
@@ -69,7 +69,7 @@ pub(crate) enum Decision {
 #[derive(Debug, Default)]
 pub(crate) struct Reconfiguration {
     term: u64,
-    peers: BTreeMap<ReplicaId, Peer>,
+    peers: SortedMap<ReplicaId, Peer>,
     contacts: Contacts,
     confirmations: Confirmations,
     served: Served,

@@ -3,13 +3,14 @@
 use super::*;
 use crate::tests::{list, seat};
 use villein_core::internal::store::{HostDetails, Progress, Refusal, Request};
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// The leader `a`, whose replica IDs are the letters of their hosts.
 struct Leader {
     reconfiguration: Reconfiguration,
     list: VoterList,
     hosts: Hosts,
-    maintenance: BTreeSet<Text>,
+    maintenance: SortedSet<Text>,
     now: Instant,
     log_version: LogVersion,
     outputs: Vec<ToAgent>,
@@ -37,7 +38,7 @@ impl Leader {
             reconfiguration: Reconfiguration::new(1),
             list: VoterList { seats, phase: Phase::Stable, leader: id("a"), pins: Vec::new(), ..list() },
             hosts: voters.iter().chain(others).map(host).map(|host| (host.name.clone(), host)).collect(),
-            maintenance: BTreeSet::new(),
+            maintenance: SortedSet::new(),
             now: Instant::ORIGIN,
             log_version: LogVersion::FIRST,
             outputs: Vec::new(),
@@ -70,7 +71,7 @@ impl Leader {
             hosts: &self.hosts,
             maintenance: &self.maintenance,
             matched: self.list.seats.iter().map(|seat| (seat.id, self.list.version.index)).collect(),
-            copied_at: BTreeMap::new(),
+            copied_at: SortedMap::new(),
             is_settled: true,
             log_version: self.log_version,
             outputs: Vec::new(),
@@ -312,9 +313,9 @@ fn leaders_agree_whether_or_not_they_know_a_dead_voter() {
             own: 9,
             list: &list,
             hosts: &known.iter().map(host).collect(),
-            maintenance: &BTreeSet::new(),
-            matched: BTreeMap::new(),
-            copied_at: BTreeMap::new(),
+            maintenance: &SortedSet::new(),
+            matched: SortedMap::new(),
+            copied_at: SortedMap::new(),
             is_settled: true,
             log_version: LogVersion::FIRST,
             outputs: Vec::new(),

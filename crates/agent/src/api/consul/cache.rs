@@ -2,12 +2,12 @@
 
 use super::catalog::Read;
 use crate::limits::CONSUL_CACHE_BYTES;
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use villein_sorted::internal::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Cache {
-    entries: BTreeMap<Read, Entry>,
+    entries: SortedMap<Read, Entry>,
     bytes: usize,
 }
 

@@ -8,12 +8,12 @@ use crate::model::service::endpoint::Endpoint;
 use crate::model::service::{Health, Instance, Provider, ServiceName};
 use crate::ops::discovery::index::{Index, Topic};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::Node;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 
 /// All that decides the body of a response, beside the state of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,7 +91,7 @@ impl Filter {
         let mut hosts: Vec<_> =
             all.into_iter().filter(|host| host.health != Health::Gone && has_meta(&host.member)).collect();
         if let Some(origin) = self.near.as_ref().and_then(|name| node.coordinate(name)) {
-            hosts.sort_by_cached_key(|host| {
+            hosts.stable_sort_by_key(|host| {
                 let member = &host.member;
                 let is_origin = self.near.as_ref() == Some(&member.name);
                 (
@@ -175,15 +175,15 @@ pub(super) fn render(read: &Read, index: &Index, cx: &Cx<'_>) -> Vec<u8> {
 
 fn node(host: &Provider, is_list: bool, context: Context<'_>) -> Value {
     let endpoints: Vec<_> = host.all_instances().map(Instance::endpoint).collect();
-    let by_id: BTreeMap<_, _> =
+    let by_id: SortedMap<_, _> =
         endpoints.iter().map(|one| (tags::id(one), context.service(&host.member, one))).collect();
     let services = if is_list { json!(by_id.values().collect::<Vec<_>>()) } else { json!(by_id) };
     json!({"Node": context.node(&host.member), "Services": services})
 }
 
 /// Each service with the tags of all its instances.
-fn services(hosts: &[Arc<Provider>]) -> BTreeMap<&str, BTreeSet<String>> {
-    let mut services = BTreeMap::<_, BTreeSet<_>>::new();
+fn services(hosts: &[Arc<Provider>]) -> SortedMap<&str, SortedSet<String>> {
+    let mut services = SortedMap::<_, SortedSet<_>>::new();
     for one in hosts.iter().flat_map(|host| host.all_instances()) {
         one.service().entry(&mut services).extend(tags::list(&one.endpoint().service.tags));
     }

@@ -12,9 +12,9 @@ use crate::ops::discovery::entries::{Entries, Part};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use villein_core::member::{self, Member};
+use villein_sorted::internal::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 /// The version of Consul whose API this follows. Some clients choose their requests by it, and Nomad places no job
@@ -41,7 +41,7 @@ pub(super) struct Node<'a> {
     address: IpAddr,
     datacenter: &'a str,
     tagged_addresses: Addresses,
-    pub(super) meta: BTreeMap<Cow<'a, str>, Cow<'a, str>>,
+    pub(super) meta: SortedMap<Cow<'a, str>, Cow<'a, str>>,
     create_index: u64,
     modify_index: u64,
 }
@@ -62,9 +62,9 @@ pub(super) struct Service<'a> {
     pub(super) tags: Vec<String>,
     /// Never empty in the catalog, although Consul's may be: many programs do not fall back on the node's.
     pub(super) address: String,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(skip_serializing_if = "SortedMap::is_empty")]
     tagged_addresses: TaggedAddresses,
-    meta: BTreeMap<String, String>,
+    meta: SortedMap<String, String>,
     port: u16,
     weights: Weights,
     enable_tag_override: bool,
@@ -87,7 +87,7 @@ impl Default for Weights {
     }
 }
 
-pub(super) type TaggedAddresses = BTreeMap<String, TaggedAddress>;
+pub(super) type TaggedAddresses = SortedMap<String, TaggedAddress>;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

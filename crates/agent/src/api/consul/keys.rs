@@ -5,13 +5,13 @@
 use crate::text::escape;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use std::collections::BTreeMap;
 use villein_core::gotext::parse_duration;
 use villein_core::time::Duration;
+use villein_sorted::internal::SortedMap;
 
 /// The keys of a JSON object that have not been read. As in Consul, case and underscores do not matter, and a zero value is
 /// the same as none.
-pub(super) struct Keys(BTreeMap<String, (String, Value)>);
+pub(super) struct Keys(SortedMap<String, (String, Value)>);
 
 impl Keys {
     pub(super) fn new(value: Value) -> Result<Keys, String> {

@@ -11,8 +11,8 @@ use crate::model::service::check_state::Status;
 use crate::model::service::endpoint::{Endpoint, native_id};
 use crate::ops::View;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use villein_core::member::Member;
+use villein_sorted::internal::SortedMap;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Local {
@@ -56,7 +56,7 @@ pub(super) fn respond(
             endpoints(view)?
                 .iter()
                 .map(|one| (tags::id(one), service(one, (&own, context), view)))
-                .collect::<BTreeMap<_, _>>()
+                .collect::<SortedMap<_, _>>()
         ),
         Local::Service(id) => {
             let found = endpoints(view)?.into_iter().find(|one| one.id == native_id(id));
@@ -65,7 +65,7 @@ pub(super) fn respond(
         Local::Checks => {
             let endpoints = endpoints(view)?;
             let all = checks(endpoints.iter().map(Some).chain([None]), (&own, context), view);
-            json!(all.into_iter().map(|check| (check.id.clone(), check)).collect::<BTreeMap<_, _>>())
+            json!(all.into_iter().map(|check| (check.id.clone(), check)).collect::<SortedMap<_, _>>())
         }
     };
     Ok(Response::new(JSON, encode(&body, request.parameter("pretty").is_some())))

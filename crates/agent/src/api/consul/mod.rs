@@ -33,11 +33,12 @@ use crate::ops::View;
 use crate::ops::discovery::Discovery;
 use crate::ops::discovery::index::Topic;
 use crate::ops::discovery::readers::Client;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Marks the number of a [`Conn::Http`] that was accepted on `consul_addr`. The released type has no variant for it.
 pub const CONSUL_CONN: u64 = 1 << 62;
@@ -45,15 +46,15 @@ pub const CONSUL_CONN: u64 = 1 << 62;
 /// All connections of the Consul API.
 #[derive(Debug, Default)]
 pub(crate) struct Consul {
-    sessions: BTreeMap<u64, Session>,
+    sessions: SortedMap<u64, Session>,
     /// The queries that wait, by their connections, topics and timeouts.
-    blocked: BTreeMap<u64, (Query, Instant)>,
-    by_topic: BTreeSet<(Topic, u64)>,
-    by_timeout: BTreeSet<(Instant, u64)>,
+    blocked: SortedMap<u64, (Query, Instant)>,
+    by_topic: SortedSet<(Topic, u64)>,
+    by_timeout: SortedSet<(Instant, u64)>,
     /// The client and the route of each change that the agent has not answered yet.
-    changing: BTreeMap<u64, (Client, String)>,
+    changing: SortedMap<u64, (Client, String)>,
     /// The requests that wait for the store.
-    asking: BTreeMap<u64, store::Call>,
+    asking: SortedMap<u64, store::Call>,
     cache: Cache,
     /// Time at which idle connections and absent readers are looked for.
     sweep: Option<Instant>,
@@ -263,7 +264,7 @@ impl Consul {
 
     /// The section of `villein info`.
     pub(crate) fn stats(&self, discovery: &Discovery, now: Instant) -> BTreeMap<Text, Text> {
-        let clients: BTreeSet<String> =
+        let clients: SortedSet<String> =
             discovery.readers.expected(now).map(|one| one.client.to_string()).collect();
         let values = [
             ("connections", self.sessions.len().to_string()),

@@ -12,9 +12,9 @@ use crate::io::{Aliases, ConfigFile};
 use crate::model::service::consul_check::ProbeSpec;
 use crate::text::{encoding, escape};
 use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use villein_core::gotext::duration;
+use villein_sorted::internal::SortedMap;
 
 /// The result of [`translate`].
 #[derive(Debug, Default)]
@@ -67,7 +67,7 @@ pub fn translate(files: &[ConfigFile], own: &Aliases) -> Translation {
 #[derive(Default)]
 struct Translator {
     /// By the ID that Consul knows, in lower case.
-    services: BTreeMap<String, Value>,
+    services: SortedMap<String, Value>,
     checks: Vec<Value>,
     /// The file, service and check that are being read.
     place: String,

@@ -15,13 +15,13 @@ use crate::ops::View;
 use crate::ops::status::services::Services;
 use crate::ops::status::{flapping, local};
 use crate::text::escape;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use villein_core::internal::store::{Leadership, Link, VoterList};
 use villein_core::limits::SERF_QUEUE;
 use villein_core::member::Status;
 use villein_core::metric::Metric;
 use villein_core::text::Text;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Type of an answer in the text format, and as `OpenMetrics`.
 pub(super) const KINDS: [&str; 2] = [
@@ -234,10 +234,10 @@ fn of_duties(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     // A duty that this host cannot do is not absent, so that an alert sees when nobody has it.
     let report = view.features.duties.report();
     let (leases, blocked) = (report.leases(), report.blocked());
-    let configured: BTreeSet<&Text> = cx.settings.dynamic.duty_names().collect();
+    let configured: SortedSet<&Text> = cx.settings.dynamic.duty_names().collect();
     let names = leases.keys().chain(blocked.keys().copied()).chain(configured.iter().copied());
     // Names that differ only in invalid UTF-8 share a label.
-    let duties: BTreeMap<String, &Text> = names.map(|name| (name.to_string(), name)).collect();
+    let duties: SortedMap<String, &Text> = names.map(|name| (name.to_string(), name)).collect();
     let labels: Vec<String> = duties.keys().map(|name| duty_label(name)).collect();
     let is_drained = view.features.health.report().drained_at().is_some();
     let (mut held, mut stuck, mut offered, mut unable) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
@@ -322,7 +322,7 @@ fn of_commits(page: &mut Page, list: &VoterList, leadership: &Leadership, cx: &C
     let help = "Time since the last commit that this agent knows of.";
     page.put("store_last_commit_age_seconds", "gauge", help, &[("", observation.committed.as_secs() as f64)]);
     // A rebuilt host has two seats for a while, of which the later one counts.
-    let replicas: BTreeMap<String, (bool, u64)> = list
+    let replicas: SortedMap<String, (bool, u64)> = list
         .seats
         .iter()
         .filter_map(|seat| {
@@ -350,7 +350,7 @@ fn of_moves(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     let is_voter = voters.iter().any(|voter| **voter == *cx.node.name());
     let known = report.terms().slots().filter(|_| is_voter).map(|slot| &slot[0].id.duty);
     let names = known.chain(cx.settings.dynamic.duty_names());
-    let duties: BTreeMap<String, &Text> = names.map(|name| (duty_label(&name.to_string()), name)).collect();
+    let duties: SortedMap<String, &Text> = names.map(|name| (duty_label(&name.to_string()), name)).collect();
     let flapping = report.terms().flapping(cx.clock.unix_seconds);
     let (mut moves, mut flaps) = (Vec::new(), Vec::new());
     for (label, name) in &duties {

@@ -32,7 +32,6 @@ use crate::io::{Conn, ConnEvent, ConnOp, FileContents, FileId};
 use crate::limits::{HTTP_CONNECTIONS, HTTP_SIGN_OF_LIFE, HTTP_SWEEP};
 use crate::ops::{View, status};
 use serde_json::{Map, Value};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::internal::{held_members, holds_member_events};
@@ -41,16 +40,17 @@ use villein_core::note::Level;
 use villein_core::time::Instant;
 use villein_rpc::internal::{AnyReply, AnyRequest};
 use villein_rpc::request::StatusOf;
+use villein_sorted::internal::SortedMap;
 
 /// All connections of HTTP clients.
 #[derive(Debug, Default)]
 pub(crate) struct Http {
-    sessions: BTreeMap<u64, Session>,
+    sessions: SortedMap<u64, Session>,
     journal: Option<EventLog>,
     state: member_list::State,
     /// Whether a session may have members in [`Session::ahead`].
     is_ahead: bool,
-    queries: BTreeMap<QueryKey, u64>,
+    queries: SortedMap<QueryKey, u64>,
     /// Time at which idle connections are looked for.
     sweep: Option<Instant>,
 }

@@ -5,7 +5,6 @@ use super::request::Request;
 use crate::limits::RPC_QUERY_TIMEOUT;
 use crate::text::gojson::text;
 use serde_json::json;
-use std::collections::BTreeSet;
 use villein_core::Node;
 use villein_core::command::QueryParams;
 use villein_core::expression::{Allowance, Expression, Extent};
@@ -14,12 +13,13 @@ use villein_core::limits::QUERY_EXPRESSIONS_TEXT;
 use villein_core::member::{Event, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_sorted::internal::SortedSet;
 
 /// A running query.
 #[derive(Debug, Default)]
 pub(crate) struct PendingQuery {
     /// Members that were asked and have not confirmed it.
-    silent: BTreeSet<Text>,
+    silent: SortedSet<Text>,
     acks: u64,
     responses: u64,
 }

@@ -25,6 +25,7 @@ use villein_rpc::internal::Voters;
 use villein_rpc::internal::{AnyRequest, Deregister, Register};
 use villein_rpc::request::{MemberFilter, StatusOf};
 use villein_rpc::response::{Duties, Stats};
+use villein_sorted::internal::StableSort;
 
 /// The web UI as one document, so that it needs no further routes and no token before it can ask for one.
 const PAGE: &str = concat!(
@@ -266,7 +267,7 @@ fn members(request: &Request, node: &Node) -> Result<Vec<u8>, String> {
     let mut members: Vec<Value> = chosen.map(|member| records::member(&member, node, from)).collect();
     if near.is_some() {
         let distance = |member: &Value| member["rtt_ms"].as_f64().unwrap_or(f64::INFINITY);
-        members.sort_by(|one, other| distance(one).total_cmp(&distance(other)));
+        members.stable_sort_by(|one, other| distance(one).total_cmp(&distance(other)));
     }
     Ok(line(&json!({"members": members})))
 }

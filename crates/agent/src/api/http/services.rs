@@ -14,10 +14,10 @@ use crate::render::instances::{self, Reasons};
 use crate::text::gojson::text;
 use crate::text::time::time;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::text::Text;
 use villein_rpc::response::Status;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// The instances that a client asks for.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub(crate) struct Selection {
     name: Option<Text>,
     state: Option<Health>,
     /// Empty for all hosts.
-    hosts: BTreeSet<Text>,
+    hosts: SortedSet<Text>,
     is_brief: bool,
     pub(super) wants_reasons: bool,
 }
@@ -61,7 +61,7 @@ impl Selection {
             return refuse(503, reason.text()).into();
         }
         let (now, unix_seconds) = (cx.clock.now, cx.clock.unix_seconds);
-        let (changes, mut by_service) = (view.history.instance_changes(now), BTreeMap::<_, Vec<Row>>::new());
+        let (changes, mut by_service) = (view.history.instance_changes(now), SortedMap::<_, Vec<Row>>::new());
         let hosts = cx.services.providers();
         for host in hosts.filter(|host| self.hosts.is_empty() || self.hosts.contains(&host.member.name)) {
             for (position, one) in host.positions().filter(|(_, one)| self.includes(*one)) {

@@ -8,12 +8,12 @@ use crate::limits::RPC_STREAMS;
 use crate::model::contact::StaleReason;
 use crate::model::service::Instance;
 use crate::ops::View;
-use std::collections::BTreeSet;
 use villein_core::internal::is_gone;
 use villein_core::text::Text;
 use villein_rpc::ResponseHeader;
 use villein_rpc::internal::{AgentState, AnyReply, AnyRequest, Instances, Listed, state};
 use villein_rpc::response::{Held, LeaseRecord};
+use villein_sorted::internal::SortedSet;
 
 /// The part of a session that only clients of release 0.5 or later use.
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ pub(super) struct Program {
     is_current: bool,
     awaits: Option<(u64, Text)>,
     /// The open requests that later ones do not wait for.
-    pub(super) overtaken: BTreeSet<u64>,
+    pub(super) overtaken: SortedSet<u64>,
     pub(super) acknowledges: bool,
     /// On the clock of leases: when the work must stop under the first renewal since the client's last byte.
     silent_until: Option<u64>,

@@ -22,7 +22,6 @@ use crate::limits::{
 };
 use crate::model::account::Account;
 use crate::model::records;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::io::StreamId;
 use villein_core::member::{Event, QueryKey};
@@ -31,6 +30,7 @@ use villein_core::time::Instant;
 use villein_rpc::internal::{self, AnyReply};
 use villein_rpc::response::{ExecRecord, LeaseRecord};
 use villein_rpc::{Decoder, Record, ResponseHeader};
+use villein_sorted::internal::SortedMap;
 
 /// Result of one step of a session.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ pub(super) struct Session {
     pub(super) in_flight: usize,
     /// Whether the driver was told to stop reading.
     paused: bool,
-    pub(super) streams: BTreeMap<u64, Stream>,
+    pub(super) streams: SortedMap<u64, Stream>,
     pub(super) monitor: Option<Monitor>,
     pub(super) watch: Option<Watch>,
     /// Whether the client has asked for commands on other hosts, or for leases.
@@ -77,7 +77,7 @@ pub(super) struct Session {
     /// Waiting records of queries that this client runs.
     answers: Backlog,
     /// Queries that the client may answer, by the `ID` of their record.
-    open_queries: BTreeMap<u64, (QueryKey, Instant)>,
+    open_queries: SortedMap<u64, (QueryKey, Instant)>,
     last_query_id: u64,
 }
 
@@ -96,14 +96,14 @@ impl Session {
             active_at: now,
             in_flight: 0,
             paused: false,
-            streams: BTreeMap::new(),
+            streams: SortedMap::new(),
             monitor: None,
             watch: None,
             has_commands: false,
             program: super::programs::Program::default(),
             held_calls: Vec::new(),
             answers: Backlog::default(),
-            open_queries: BTreeMap::new(),
+            open_queries: SortedMap::new(),
             last_query_id: 0,
         }
     }

@@ -10,11 +10,11 @@ use crate::limits::RPC_WATCH_BYTES;
 use crate::model::account::Account;
 use crate::model::records;
 use crate::model::service::Instance;
-use std::collections::BTreeSet;
 use villein_core::member::{Event, Member, MemberEventKind};
 use villein_rpc::Record;
 use villein_rpc::internal::{MEMBER_LIST, SERVICE_CHANGED};
 use villein_rpc::response::{self, MemberEvent};
+use villein_sorted::internal::SortedSet;
 
 #[derive(Debug)]
 pub(super) struct Watch {
@@ -47,7 +47,7 @@ impl Rpc {
 
     pub(crate) fn watch_services(&mut self, changes: &[Instance<'_>], cx: &mut Cx<'_>) {
         let record = |_: &mut Session, _: &Cx<'_>| {
-            let names: BTreeSet<&str> = changes.iter().map(|change| change.service().0).collect();
+            let names: SortedSet<&str> = changes.iter().map(|change| change.service().0).collect();
             let members = names
                 .into_iter()
                 .map(|name| response::Member { name: name.into(), ..response::Member::default() });

@@ -7,10 +7,10 @@ use super::Pace;
 use super::reserve::Reserve;
 use super::rollout::Rollout;
 use super::targets::{Targets, hosts_of};
-use std::collections::BTreeMap;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Text;
 use villein_rpc::response::{ExecEnd, Member};
+use villein_sorted::internal::SortedMap;
 
 /// Time between two ticks, and the longest age of the member list with `-keep`.
 const POLL: Duration = Duration::from_millis(100);
@@ -26,7 +26,7 @@ pub struct Dispatcher {
     rollout: Rollout,
     reserve: Reserve,
     timeout: Option<Duration>,
-    running: BTreeMap<Text, Run>,
+    running: SortedMap<Text, Run>,
     members: MemberList,
     /// The last [`Action::Wait`], while it holds.
     blocker: Option<String>,
@@ -107,7 +107,7 @@ impl Dispatcher {
             reserve: Reserve::new(pace.keep, &targets, members)?,
             targets,
             timeout: pace.timeout,
-            running: BTreeMap::new(),
+            running: SortedMap::new(),
             members: MemberList::From(now),
             blocker: None,
             give_up_at: None,

@@ -6,6 +6,7 @@ use crate::model::service::host_of;
 use crate::model::tags::UNAVAILABLE_TAG;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
+use villein_sorted::internal::StableSort;
 
 /// Members that match, each in one of the lists.
 #[derive(Debug, Default)]
@@ -36,7 +37,7 @@ impl Targets {
         for member in selected {
             targets.add(member);
         }
-        targets.asked.sort_by_cached_key(natural_order);
+        targets.asked.stable_sort_by_key(natural_order);
         targets
     }
 

@@ -12,10 +12,10 @@ use crate::config::entry::handler::HandlerSpec;
 use crate::config::raw::{RawConfig, Record, Setting, Slot};
 use crate::config::setup::{RawSources, Setup};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use villein_core::text::{Secret, Text};
+use villein_sorted::internal::{SortedMap, StableSort};
 
 /// [`HostFacts`] is frozen, so this fact is recorded as the last flag. No setting has such a name.
 const MACHINE_ID: &str = "machine ID";
@@ -82,7 +82,7 @@ impl Setup {
             paths: recorded.paths.into_iter().map(|text| OsString::from_vec(text.into()).into()).collect(),
             flags: Value::record(recorded.flags)?,
             merged: Value::record(recorded.merged)?,
-            entry_files: BTreeMap::new(),
+            entry_files: SortedMap::new(),
         };
         Setup::new(sources, recorded.found, machine_id)
     }
@@ -92,7 +92,7 @@ impl Setup {
 /// come first, and then those of entries, file by file.
 pub(super) fn later_values(
     source: &RawConfig,
-    entry_files: &BTreeMap<String, usize>,
+    entry_files: &SortedMap<String, usize>,
 ) -> Vec<(String, Value)> {
     fn of_list<R: Extended>(list: &str, entries: &[R]) -> Vec<(String, Vec<(String, Value)>)> {
         entries.iter().enumerate().map(|(at, entry)| (format!("{list}[{at}]"), Value::later(entry))).collect()
@@ -104,7 +104,7 @@ pub(super) fn later_values(
         of_list("duties", &source.duties),
     ]
     .concat();
-    entries.sort_by_key(|(entry, _)| entry_files.get(entry));
+    entries.stable_sort_by_key(|(entry, _)| entry_files.get(entry));
     let mut all = Value::later(source);
     for (entry, values) in entries {
         all.extend(values.into_iter().map(|(key, value)| (format!("{entry}.{key}"), value)));

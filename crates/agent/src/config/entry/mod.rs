@@ -16,8 +16,8 @@ pub(crate) mod service;
 pub(crate) mod several;
 
 use super::diagnostic::Diagnostic;
-use std::collections::BTreeSet;
 use villein_core::text::Text;
+use villein_sorted::internal::SortedSet;
 
 /// An element of a list of objects, such as `checks`, as it is written in the configuration.
 pub(crate) trait Entry {
@@ -52,7 +52,7 @@ pub(crate) struct Entries<T> {
 
 /// Parses every entry of a list, and finds duplicates. `parse` names keys relative to its entry.
 pub(crate) fn entries<E: Entry, T>(list: &[E], parse: impl Fn(&E) -> Result<T, Diagnostic>) -> Entries<T> {
-    let (mut parsed, mut errors, mut ids) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let (mut parsed, mut errors, mut ids) = (Vec::new(), Vec::new(), SortedSet::new());
     for (index, entry) in list.iter().enumerate() {
         let full = |key: &str| format!("{}[{index}].{key}", E::LIST);
         match parse(entry) {

@@ -5,7 +5,7 @@
 use crate::config::lint::general;
 use crate::config::raw::RawConfig;
 use crate::text::json::Json;
-use std::collections::BTreeSet;
+use villein_sorted::internal::SortedSet;
 
 /// Whether this key takes this value in place of a text.
 pub(crate) fn takes_several(key: &str, value: &Json) -> bool {
@@ -42,7 +42,7 @@ pub(crate) fn joined(value: &Json) -> Vec<u8> {
 
 impl RawConfig {
     /// The elements of `dns_addr`.
-    pub fn dns_addresses(&self) -> BTreeSet<String> {
+    pub fn dns_addresses(&self) -> SortedSet<String> {
         let all = self.dns_addr.iter().flat_map(|text| text.split(|byte| *byte == b','));
         all.map(|one| String::from_utf8_lossy(one).into_owned()).collect()
     }

@@ -17,13 +17,13 @@ use crate::config::Settings;
 use crate::cx::Cx;
 use crate::limits::{LONELY_DISCOVERY, LONELY_JOIN, REUNION, SILENT_PROBES};
 use crate::model::contact::StaleReason;
-use std::collections::BTreeMap;
 use villein_core::internal::{earliest, is_gone};
 use villein_core::member::{Member, Status};
 use villein_core::note::Level;
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// Observations of an agent about its cluster.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ pub(crate) struct Connectivity {
     /// Number of live others when this agent last heard of any, without those that have exited.
     others: usize,
     /// The embedded members whose ports refuse, and when they last did.
-    pub(super) exited: BTreeMap<Text, Instant>,
+    pub(super) exited: SortedMap<Text, Instant>,
     is_partitioned: bool,
     /// Whether only a minority of the others is heard.
     hears_few: bool,
@@ -82,7 +82,7 @@ impl Connectivity {
             patience: settings.node.profile.probe_interval.saturating_mul(SILENT_PROBES),
             began: None,
             others: 0,
-            exited: BTreeMap::new(),
+            exited: SortedMap::new(),
             is_partitioned: false,
             hears_few: false,
             partitioned_since: None,

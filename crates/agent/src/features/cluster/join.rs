@@ -13,7 +13,7 @@ use crate::io::{Lookup, ResolveId};
 use crate::limits::{HEALING_CONTACTS, JOIN_ADDRESSES, JOIN_LOOKUPS, JOINS};
 use crate::model::contact::ConnectFailure;
 use crate::text::escape;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::iter::Peekable;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -21,13 +21,14 @@ use villein_core::exchange_error::ExchangeError;
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// All running joins.
 #[derive(Debug, Default)]
 pub(crate) struct Joins {
-    running: BTreeMap<u64, Join>,
+    running: SortedMap<u64, Join>,
     next_join: u64,
-    lookups: BTreeMap<ResolveId, (u64, usize)>,
+    lookups: SortedMap<ResolveId, (u64, usize)>,
     next_lookup: u64,
     /// Why the last attempt of `retry_join` reached no node.
     pub(super) last_failure: Option<JoinFailure>,
@@ -232,7 +233,7 @@ impl Join {
     /// Removes the addresses of live members and of this node. Keeps at most as many as one round of healing contacts,
     /// which is enough to find the members behind them.
     fn leave_members_alone(&mut self, draw: u64, cx: &Cx<'_>) {
-        let mut known: BTreeSet<SocketAddr> = cx
+        let mut known: SortedSet<SocketAddr> = cx
             .node
             .members()
             .filter(|member| member.status == Status::Alive && !cx.node.awaits(&member.name))
@@ -267,7 +268,7 @@ impl Join {
         cx: &Cx<'_>,
     ) {
         let tried = self.targets.iter().filter_map(|target| target.found.as_ref().ok()).flatten();
-        let mut answered: BTreeSet<SocketAddr> =
+        let mut answered: SortedSet<SocketAddr> =
             tried.copied().filter(|addr| !addr.ip().is_loopback()).collect();
         for (addr, _) in failures {
             answered.remove(addr);

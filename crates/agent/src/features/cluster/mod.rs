@@ -48,6 +48,7 @@ use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::internal::Expel;
+use villein_sorted::internal::SortedMap;
 
 /// The cluster feature.
 #[derive(Debug)]
@@ -151,7 +152,7 @@ pub(crate) struct Report<'a> {
     /// Why generated files must not be written from it.
     pub(crate) incomplete: Option<StaleReason>,
     /// The embedded members that are known to have exited.
-    pub(crate) exited: &'a std::collections::BTreeMap<Text, Instant>,
+    pub(crate) exited: &'a SortedMap<Text, Instant>,
     /// Whether no member is missing from it.
     pub(crate) is_complete: bool,
     pub(crate) partitioned_since: Option<Instant>,

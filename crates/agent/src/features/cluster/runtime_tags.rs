@@ -11,13 +11,13 @@ use crate::model::tags::{TagChange, is_reserved};
 use crate::text::escape;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use std::collections::BTreeSet;
 use villein_core::command::Command;
 use villein_core::limits::META;
 use villein_core::member::Tags;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::wire::serf::encode_meta;
+use villein_sorted::internal::SortedSet;
 
 /// Stands for a tag that is not there.
 const NONE: &str = "-";
@@ -27,7 +27,7 @@ const NONE: &str = "-";
 pub(crate) struct RuntimeTags {
     configured: Tags,
     /// Names of the tags that commands have changed.
-    commanded: BTreeSet<Text>,
+    commanded: SortedSet<Text>,
     /// The changes as the snapshot stores them.
     stored: Text,
 }
@@ -44,7 +44,7 @@ impl RuntimeTags {
     /// Restores the tags that the previous run has `kept`, and logs that.
     pub(crate) fn restore(settings: &mut Settings, kept: &Text) -> RuntimeTags {
         let configured = settings.node.tags.clone();
-        let mut own = RuntimeTags { configured, commanded: BTreeSet::new(), stored: kept.clone() };
+        let mut own = RuntimeTags { configured, commanded: SortedSet::new(), stored: kept.clone() };
         let mut changes = if settings.tags_file.is_some() { Vec::new() } else { read(kept) };
         changes.retain(|change| own.configured.get(&change.name) == change.configured.as_ref());
         if changes.is_empty() {

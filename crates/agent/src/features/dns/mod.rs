@@ -25,8 +25,8 @@ use crate::cx::Cx;
 use crate::io::{ConnEvent, Socket};
 use crate::limits::{DNS_CONNECTIONS, DNS_IDLE, DNS_INDEX_AGE};
 use crate::text::escape;
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use villein_sorted::internal::SortedMap;
 
 use villein_core::note::Level;
 use villein_core::time::Instant;
@@ -45,7 +45,7 @@ pub(crate) struct Dns {
     turns: Turns,
     /// The last answer. Its memory serves the next one.
     buffer: Vec<u8>,
-    streams: BTreeMap<u64, Stream>,
+    streams: SortedMap<u64, Stream>,
     held: Held,
 }
 
@@ -98,7 +98,7 @@ impl Dns {
             own_ip: None,
             turns: Turns::new(name),
             buffer: Vec::new(),
-            streams: BTreeMap::new(),
+            streams: SortedMap::new(),
             held: Held::new(now),
         }
     }

@@ -10,7 +10,6 @@ use crate::io::Conn;
 use crate::limits::{DUTY_ADDRESSES, GUARD_SILENCE};
 use crate::model::floating::mac_text;
 use crate::text::escape;
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -18,13 +17,14 @@ use villein_core::time::Instant;
 use villein_rpc::internal::GuardReport;
 use villein_rpc::request::{Ability, LockState};
 use villein_rpc::response::LeaseRecord;
+use villein_sorted::internal::SortedMap;
 
 /// The last reports of each guard, by its connection.
 #[derive(Debug, Default)]
 pub(super) struct Guards {
-    states: BTreeMap<Conn, (RequestId, LockState)>,
+    states: SortedMap<Conn, (RequestId, LockState)>,
     /// Guards of locks and of releases before 0.5 are missing here.
-    subscribers: BTreeMap<Conn, Subscriber>,
+    subscribers: SortedMap<Conn, Subscriber>,
 }
 
 /// A guard that reports its status and takes orders.

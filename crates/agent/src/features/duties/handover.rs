@@ -12,21 +12,21 @@ use crate::limits::MOVE_TIMEOUT;
 use crate::model::leaders::{Table, Term};
 use crate::model::peer::PeerMessage;
 use crate::text::escape;
-use std::collections::BTreeMap;
 use villein_core::internal::election::is_term;
 use villein_core::internal::tracks_leaders;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::internal::{AnyReply, MoveDuty, Moved};
+use villein_sorted::internal::SortedMap;
 
 /// The requests in progress. A connection has at most one, because its client waits for the reply.
 #[derive(Debug, Default)]
 pub(super) struct Handovers {
     /// Those that wait for the voters, by the number of their fan-out.
-    listing: BTreeMap<u64, (RequestId, MoveDuty, Listing)>,
+    listing: SortedMap<u64, (RequestId, MoveDuty, Listing)>,
     /// Those that wait for the target's agent, likewise.
-    claiming: BTreeMap<u64, Handover>,
+    claiming: SortedMap<u64, Handover>,
     /// Those that wait for the target to lead, each with its timeout.
     waiting: Vec<(Instant, Handover)>,
 }

@@ -4,15 +4,15 @@ use crate::cx::Cx;
 use crate::limits::VOTER_MISSING;
 use crate::model::voters::why_no_calls;
 use crate::text::escape;
-use std::collections::BTreeMap;
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedMap;
 
 /// Voters that are missing, each with the time of the next warning.
 #[derive(Debug, Default)]
-pub(super) struct MissingVoters(BTreeMap<Text, Instant>);
+pub(super) struct MissingVoters(SortedMap<Text, Instant>);
 
 impl MissingVoters {
     /// Looks which voters are missing now, and warns if it is time.

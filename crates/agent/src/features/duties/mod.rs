@@ -52,7 +52,6 @@ use crate::cx::request::{RequestId, Response};
 use crate::io::{FileContents, FileId};
 use crate::model::peer::{KnownLeases, PeerMessage};
 use crate::text::escape;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::internal::{earliest, is_expelled};
@@ -63,6 +62,7 @@ use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::response::{Held, LeaseRecord, Parting, Voter};
+use villein_sorted::internal::SortedMap;
 
 /// First bytes of a message about leases. Other messages between agents begin with the number of a test, which is random.
 pub(crate) const LEASE_MARK: [u8; 8] = [0; 8];
@@ -86,17 +86,17 @@ pub(crate) struct Duties {
     /// is told.
     ahead: Option<Duration>,
     next_want: WantId,
-    clients: BTreeMap<WantId, Client>,
+    clients: SortedMap<WantId, Client>,
     /// Requests from before the file was read.
     early: Vec<LockRequest>,
     storage: Storage,
     supervisor: Supervisor,
     /// What the clients were last told, by the name of the lease.
-    states: BTreeMap<Text, LeaseState>,
+    states: SortedMap<Text, LeaseState>,
     /// Voters that have been asked about leases and have not answered, each with the time since then.
-    silent_voters: BTreeMap<Text, Instant>,
+    silent_voters: SortedMap<Text, Instant>,
     /// Requests for the list of leases, by the number of their fan-out.
-    listings: BTreeMap<u64, (RequestId, Listing)>,
+    listings: SortedMap<u64, (RequestId, Listing)>,
     /// Whether this host is in service, and so may run duties.
     is_in_service: bool,
     offers: Offers,
@@ -135,13 +135,13 @@ impl Duties {
             found: None,
             ahead: None,
             next_want: 0,
-            clients: BTreeMap::new(),
+            clients: SortedMap::new(),
             early: Vec::new(),
             storage: Storage::default(),
             supervisor: Supervisor::default(),
-            states: BTreeMap::new(),
-            silent_voters: BTreeMap::new(),
-            listings: BTreeMap::new(),
+            states: SortedMap::new(),
+            silent_voters: SortedMap::new(),
+            listings: SortedMap::new(),
             is_in_service: false,
             offers: Offers::default(),
             missing_voters: MissingVoters::default(),
@@ -425,7 +425,7 @@ impl Duties {
 }
 
 /// Record about a lease that cannot be had now. `waits` says whether it is still wanted.
-fn refusal(why: &lease::Why, waits: bool, silent: &BTreeMap<Text, Instant>, cx: &Cx<'_>) -> LeaseRecord {
+fn refusal(why: &lease::Why, waits: bool, silent: &SortedMap<Text, Instant>, cx: &Cx<'_>) -> LeaseRecord {
     let told = reasons::describe(why, silent, cx).into();
     match (why, waits) {
         (lease::Why::Held(_) | lease::Why::Turn, _) => LeaseRecord::Taken { waits, why: told },
@@ -434,7 +434,7 @@ fn refusal(why: &lease::Why, waits: bool, silent: &BTreeMap<Text, Instant>, cx: 
     }
 }
 
-fn notify(states: &mut BTreeMap<Text, LeaseState>, client: &Client, record: LeaseRecord, cx: &mut Cx<'_>) {
+fn notify(states: &mut SortedMap<Text, LeaseState>, client: &Client, record: LeaseRecord, cx: &mut Cx<'_>) {
     let state = match &record {
         LeaseRecord::Held(held) => LeaseState::Held(held.number),
         LeaseRecord::Waiting(why) | LeaseRecord::Refused(why) | LeaseRecord::Taken { why, .. } => {

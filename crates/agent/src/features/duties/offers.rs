@@ -9,12 +9,12 @@ use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::limits::{LEASES_LISTED, OFFER_REASON, OFFER_SILENCE, OFFERS, OFFERS_AT_ONCE, PROBLEM_NAMES};
 use crate::model::peer::{Offer, PeerMessage};
-use std::collections::BTreeMap;
 use villein_core::command::Command;
 use villein_core::limits::LEASE_NAME;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::{SortedMap, StableSort};
 
 /// Offers of this host, and those that it has heard as a voter.
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ pub(super) struct Offers {
     own: Vec<Offer>,
     /// Those of this host that do not concern the voters.
     without_quorum: Vec<Offer>,
-    heard: BTreeMap<Text, PeerOffers>,
+    heard: SortedMap<Text, PeerOffers>,
     /// The offers of all those hosts together.
     count: usize,
 }
@@ -32,7 +32,7 @@ pub(super) struct Offers {
 struct PeerOffers {
     sum: u32,
     at: Instant,
-    offers: BTreeMap<Text, Offer>,
+    offers: SortedMap<Text, Offer>,
 }
 
 impl Offers {
@@ -104,7 +104,7 @@ impl Offers {
                 all.push((node.clone(), Offer { name: offer.name.clone(), why, is_stuck }));
             }
         }
-        let mut alike = BTreeMap::<(Text, Text), usize>::new();
+        let mut alike = SortedMap::<(Text, Text), usize>::new();
         all.retain(|(_, offer)| {
             let count = alike.entry((offer.name.clone(), offer.why.clone())).or_default();
             *count += 1;
@@ -121,7 +121,7 @@ impl Duties {
     pub(super) fn send_offers(&mut self, takes_work: bool, cx: &mut Cx<'_>) {
         let mut names: Vec<&Text> = cx.settings.dynamic.duty_names().collect();
         names.extend(self.guards.stuck());
-        names.sort();
+        names.stable_sort();
         names.dedup();
         let offer = |name: &Text| {
             let refused = || self.clients.values().find(|client| client.name == *name)?.blocker.as_deref();

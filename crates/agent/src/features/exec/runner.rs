@@ -14,7 +14,6 @@ use crate::io::{ChildId, ChildStatus, Printed, Program};
 use crate::limits::{EXEC_NONCE_LIFETIME, EXEC_RUNNING};
 use crate::model::peer::{CAN_SIGN, PeerMessage, Request};
 use crate::text::escape;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::gotext::duration;
@@ -23,6 +22,7 @@ use villein_core::member::CallNews;
 use villein_core::note::Level;
 use villein_core::rng::Rng;
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedMap;
 
 const UNSIGNED: &str = "this host runs only signed requests: use 'villein exec -signing-key=PATH', with a command and a local agent of Villein 0.6 or later";
 const EXPIRED: &str = "the signature did not arrive in time: run the command again";
@@ -33,7 +33,7 @@ const CANCELLED: &str = "it was cancelled before it started";
 pub(crate) struct Runner {
     runs: Vec<Run>,
     /// Requests that wait for their signature. The node's limit on calls bounds them.
-    challenges: BTreeMap<StreamId, Challenge>,
+    challenges: SortedMap<StreamId, Challenge>,
     nonces: Rng,
 }
 
@@ -72,7 +72,7 @@ struct Run {
 
 impl Runner {
     pub(super) fn new(seed: [u8; 32]) -> Runner {
-        Runner { runs: Vec::new(), challenges: BTreeMap::new(), nonces: Rng::new(seed) }
+        Runner { runs: Vec::new(), challenges: SortedMap::new(), nonces: Rng::new(seed) }
     }
 
     pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
@@ -188,7 +188,7 @@ impl Runner {
     /// Starts new commands, ends those that were stopped, and expires nonces.
     pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
-        for (_, challenge) in self.challenges.extract_if(.., |_, challenge| challenge.expires <= now) {
+        for (_, challenge) in self.challenges.take_if(|_, challenge| challenge.expires <= now) {
             challenge.request.refuse(EXPIRED, cx);
         }
         for run in &mut self.runs {

@@ -17,13 +17,13 @@ use crate::render::selector::{Chosen, choose};
 use crate::render::template::Template;
 use crate::render::{Contents, Form, hosts, keep_last, prometheus};
 use crate::text::escape;
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use villein_core::gotext;
 use villein_core::member::{Member, Status};
 use villein_core::note::Level;
 use villein_core::time::Duration;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// A file of the configuration.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ pub(super) struct GeneratedFile {
     /// Set if it has values of the store.
     pub(super) lookups: Option<Lookups>,
     /// Warnings about the contents that were rendered last.
-    warnings: BTreeSet<String>,
+    warnings: SortedSet<String>,
     /// Number of members in the contents that were made last, and their distances there.
     members: usize,
     distances: Distances,
@@ -71,7 +71,7 @@ impl GeneratedFile {
             fault: None,
             lack: None,
             lookups,
-            warnings: BTreeSet::new(),
+            warnings: SortedSet::new(),
             members: 0,
             distances: Distances::default(),
             made: None,
@@ -198,7 +198,7 @@ impl GeneratedFile {
     ) -> Result<Contents, String> {
         let (node, choice) = (cx.node, &self.rule.choice);
         let me = Host::of(&node.local_member(), node);
-        let mut kept = BTreeMap::new();
+        let mut kept = SortedMap::new();
         if self.rule.keep_last {
             kept = keep_last::instances(choice, chosen, &cx.member_cache.records(node)[..], cx.services);
         }

@@ -16,10 +16,10 @@ use crate::cx::ids::{ChildOwner, FileOwner};
 use crate::io::{ChildId, ChildStatus, FileId, FileOp};
 use crate::limits::{FILE_COMMAND, FILE_LOOK};
 use crate::model::contact::StaleReason;
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedSet;
 
 /// Files with the same `reload`, or one without.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ struct OpenRound {
     awaited_since: Instant,
     purpose: Purpose,
     /// Files that it leaves as they are. Its success says nothing about them, although it may make up for their reload.
-    spared: BTreeSet<PathBuf>,
+    spared: SortedSet<PathBuf>,
     /// Whether one of its files has values of the store.
     has_values: bool,
 }
@@ -124,7 +124,7 @@ impl Group {
 
     /// The files of the running round that a reload has taken from this group.
     pub(super) fn lost_files(&self) -> impl Iterator<Item = &PathBuf> {
-        let own: BTreeSet<&PathBuf> = self.files.iter().map(|file| &file.rule.plan.path).collect();
+        let own: SortedSet<&PathBuf> = self.files.iter().map(|file| &file.rule.plan.path).collect();
         self.running.iter().flat_map(|running| running.round.paths()).filter(move |path| !own.contains(path))
     }
 
@@ -200,7 +200,7 @@ impl Group {
             awaited: Awaited::File(FileId(0)),
             awaited_since: cx.clock.now,
             purpose,
-            spared: BTreeSet::new(),
+            spared: SortedSet::new(),
             has_values: false,
         };
         self.pursue(running, manifest, cx);

@@ -2,15 +2,15 @@
 //!
 //! A drain waits for every file that has the host, also if the host no longer matches the file's entry.
 
-use std::collections::BTreeSet;
 use villein_core::member::Member;
 use villein_core::text::Text;
+use villein_sorted::internal::SortedSet;
 
 #[derive(Debug, Default)]
 pub(super) struct Loaded {
     present: Contents,
     /// Members of the contents that the running round has made.
-    next: Option<BTreeSet<Text>>,
+    next: Option<SortedSet<Text>>,
 }
 
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ enum Contents {
     Unread,
     /// An earlier agent, or another entry, has made them, so only their text is known.
     Inherited(Vec<u8>),
-    Members(BTreeSet<Text>),
+    Members(SortedSet<Text>),
 }
 
 impl Loaded {
@@ -30,7 +30,7 @@ impl Loaded {
         }
     }
 
-    pub(super) fn on_made(&mut self, members: BTreeSet<Text>) {
+    pub(super) fn on_made(&mut self, members: SortedSet<Text>) {
         self.next = Some(members);
     }
 

@@ -7,10 +7,10 @@ use super::report::HoldReason;
 use super::schedule::Urgency;
 use crate::render::extras::{Lookup, Values};
 use crate::render::template::Template;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::internal::store::kv::{Outcome, Scope};
 use villein_core::text::Text;
+use villein_sorted::internal::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 /// Why contents cannot be made, although nothing has failed.
@@ -27,7 +27,7 @@ pub(super) struct Lookups {
     pub(super) template: u64,
     pub(super) was_complete: bool,
     /// What it reads; `None` until there is an answer.
-    pub(super) scopes: BTreeMap<Scope, Option<Outcome>>,
+    pub(super) scopes: SortedMap<Scope, Option<Outcome>>,
     /// Whether the cache has not seen the last render yet.
     pub(super) has_news: bool,
 }
@@ -37,7 +37,7 @@ impl Lookups {
         Lookups {
             template: xxh64(template.text.as_bytes(), 0),
             was_complete: false,
-            scopes: BTreeMap::new(),
+            scopes: SortedMap::new(),
             has_news: true,
         }
     }
@@ -78,7 +78,7 @@ impl Lookups {
             Lookup::Tree(prefix) => Scope::Tree(prefix.into()),
         };
         let used = table.used().into_iter().map(scope);
-        let used: BTreeMap<_, _> =
+        let used: SortedMap<_, _> =
             used.map(|scope| (scope.clone(), self.scopes.remove(&scope).flatten())).collect();
         let verdict = match used.values().flatten().find_map(|outcome| outcome.as_ref().err()) {
             _ if used.values().any(Option::is_none) => Err(Lack::Brief),

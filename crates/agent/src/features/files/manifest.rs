@@ -6,10 +6,10 @@
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::io::{FileContents, FileId};
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
+use villein_sorted::internal::SortedSet;
 
 /// Head of the list.
 const HEAD: &[u8] = b"# Files that villein has written\n";
@@ -20,7 +20,7 @@ pub(super) struct Manifest {
     is_read: bool,
     /// Whether files were added since the list was last handed to the disk.
     is_behind: bool,
-    generated: BTreeSet<PathBuf>,
+    generated: SortedSet<PathBuf>,
 }
 
 impl Manifest {

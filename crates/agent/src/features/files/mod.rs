@@ -28,7 +28,6 @@ use crate::cx::Cx;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId};
 use crate::limits::FILE_GLANCE;
 use crate::model::contact::StaleReason;
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -37,6 +36,7 @@ use villein_core::member::Member;
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// All generated files.
 #[derive(Debug, Default)]
@@ -87,7 +87,7 @@ struct Seen {
 /// Members that had failed before the restart, and whose tags the snapshot of an earlier release does not tell.
 #[derive(Debug, Default)]
 struct Lost {
-    names: BTreeSet<String>,
+    names: SortedSet<String>,
     /// Time at which their cluster forgets them.
     until: Instant,
 }
@@ -130,7 +130,7 @@ impl Files {
 
     /// Takes up the files of the configuration after it was read. Templates are read again.
     fn reload(&mut self, cx: &mut Cx<'_>) {
-        let mut before: BTreeMap<PathBuf, GeneratedFile> =
+        let mut before: SortedMap<PathBuf, GeneratedFile> =
             self.groups.take_files().map(|file| (file.rule.plan.path.clone(), file)).collect();
         let mut files = Vec::new();
         for rule in &cx.settings.dynamic.files {

@@ -5,11 +5,11 @@
 //! one reports each of them again, or as gone.
 
 use crate::model::service::Health;
-use std::collections::{BTreeMap, BTreeSet};
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// The names of services by host, address and port, all as in a handler's input.
 #[derive(Debug, Default)]
-pub(crate) struct Reported(BTreeMap<[String; 3], BTreeSet<String>>);
+pub(crate) struct Reported(SortedMap<[String; 3], SortedSet<String>>);
 
 impl Reported {
     pub(super) fn is_empty(&self) -> bool {

@@ -12,16 +12,16 @@ use crate::cx::effect::ReplyTo;
 use crate::features::handlers::script::Asked;
 use crate::limits::HELD_ANSWERS;
 use crate::text::escape;
-use std::collections::BTreeMap;
 use villein_core::command::{Command, CommandError, Reply};
 use villein_core::member::QueryKey;
 use villein_core::note::Level;
 use villein_core::text::Text;
+use villein_sorted::internal::SortedMap;
 
 /// Queries that handlers are working on.
 #[derive(Debug, Default)]
 pub(crate) struct HandlerAnswers {
-    open: BTreeMap<QueryKey, Open>,
+    open: SortedMap<QueryKey, Open>,
     /// Bytes of output that wait for earlier handlers.
     held: usize,
 }
@@ -29,7 +29,7 @@ pub(crate) struct HandlerAnswers {
 /// A query for which handlers run.
 #[derive(Debug)]
 struct Open {
-    turns: BTreeMap<usize, Turn>,
+    turns: SortedMap<usize, Turn>,
     has_answer: bool,
     /// Why the first handler that failed did so.
     failure: Option<String>,

@@ -11,8 +11,8 @@ use super::saved::{Author, SavedHealth};
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::io::{FileContents, FileId};
-use std::collections::BTreeSet;
 use villein_core::internal::Owner;
+use villein_sorted::internal::SortedSet;
 
 const HEADER: &str = "villein drains 1\n";
 
@@ -29,7 +29,7 @@ enum Phase {
     #[default]
     Closed,
     /// Requests do not wait for the disk. These are their targets, for which the file is out of date.
-    Reading(BTreeSet<String>),
+    Reading(SortedSet<String>),
     Open,
 }
 
@@ -40,7 +40,7 @@ impl Backup {
 
     pub(super) fn open(&mut self, cx: &mut Cx<'_>) {
         if StateFile::Drains.open(true, cx) {
-            self.phase = Phase::Reading(BTreeSet::new());
+            self.phase = Phase::Reading(SortedSet::new());
         }
     }
 

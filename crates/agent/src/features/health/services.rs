@@ -15,10 +15,10 @@ use crate::model::problem::listed;
 use crate::model::service::State;
 use crate::model::service::check_state::CheckState;
 use crate::model::service::endpoint::Endpoint;
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::gotext::quote;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// All instances of this host.
 #[derive(Debug, Default)]
@@ -77,7 +77,7 @@ impl Services {
         others.retain(|rule| !files.iter().any(|file| file.endpoint.id == rule.endpoint.id));
         let stored = self.unclaimed.take_if(|_| discovered.is_some()).unwrap_or_default();
         self.follow_renames(&others);
-        let mut before: BTreeMap<String, LocalService> =
+        let mut before: SortedMap<String, LocalService> =
             self.all.drain(..).map(|local| (local.label().to_owned(), local)).collect();
         for rule in files.iter().cloned().chain(others) {
             let mut local = match before.remove(&rule.checks[0].name) {
@@ -100,7 +100,7 @@ impl Services {
 
     /// Lets the health of a container follow `docker rename`.
     fn follow_renames(&mut self, rules: &[ServiceRule]) {
-        let running: BTreeMap<_, _> = rules.iter().filter_map(|rule| Some((run_of(rule)?, rule))).collect();
+        let running: SortedMap<_, _> = rules.iter().filter_map(|rule| Some((run_of(rule)?, rule))).collect();
         for local in &mut self.all {
             let Some(new) = run_of(&local.rule).and_then(|run| running.get(&run)) else { continue };
             if new.endpoint.id != local.rule.endpoint.id {
@@ -158,7 +158,7 @@ impl Services {
 
     /// Those of them that the tag carries if it has room.
     pub(super) fn for_tag(&self) -> Vec<Endpoint> {
-        let ids: BTreeSet<&str> = for_tag(self.all.iter().map(|local| &local.rule))
+        let ids: SortedSet<&str> = for_tag(self.all.iter().map(|local| &local.rule))
             .into_iter()
             .map(|rule| &*rule.endpoint.id)
             .collect();
@@ -230,7 +230,7 @@ impl Services {
 
     fn unknown(&self, target: &Text) -> String {
         let endpoints = self.all.iter().map(|local| &local.rule.endpoint);
-        let (kind, name, known): (_, _, BTreeSet<&str>) = match target.strip_prefix(&[INSTANCE_MARK as u8]) {
+        let (kind, name, known): (_, _, SortedSet<&str>) = match target.strip_prefix(&[INSTANCE_MARK as u8]) {
             Some(id) => ("instance", id, endpoints.map(|one| &*one.id).collect()),
             None => ("service", &**target, endpoints.map(|one| &*one.service.name).collect()),
         };

@@ -9,9 +9,9 @@ use crate::cx::request::RegisterError;
 use crate::model::service::ServiceName;
 use crate::model::service::endpoint::{Endpoint, cluster_limit, host_limit};
 use crate::text::escape;
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::internal::catalog::{Lists, Size};
 use villein_core::note::Level;
+use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 
 /// An instance, or why its description is invalid.
 pub(super) type Candidate = Result<ServiceRule, Rejection>;
@@ -39,8 +39,8 @@ pub(super) struct Admission {
 struct Taken {
     size: Size,
     /// The subject that has each ID, and each address of a service.
-    ids: BTreeMap<String, String>,
-    places: BTreeMap<(ServiceName, String), String>,
+    ids: SortedMap<String, String>,
+    places: SortedMap<(ServiceName, String), String>,
 }
 
 fn subject(rule: &ServiceRule) -> String {
@@ -79,8 +79,8 @@ impl Admission {
         for rule in &cx.settings.dynamic.services {
             taken.add(rule, cx);
         }
-        let known: BTreeSet<String> = self.admitted.iter().map(subject).collect();
-        candidates.sort_by_cached_key(|candidate| {
+        let known: SortedSet<String> = self.admitted.iter().map(subject).collect();
+        candidates.stable_sort_by_key(|candidate| {
             !candidate.as_ref().is_ok_and(|rule| known.contains(&subject(rule)))
         });
         let elsewhere =
@@ -120,7 +120,7 @@ impl Admission {
                 Err(rejection) => next.rejected.push(rejection),
             }
         }
-        next.admitted.sort_by(|one, other| one.endpoint.id.cmp(&other.endpoint.id));
+        next.admitted.stable_sort_by(|one, other| one.endpoint.id.cmp(&other.endpoint.id));
         next
     }
 
@@ -130,13 +130,13 @@ impl Admission {
 
     /// Why a registration is refused: it is not admitted, or would displace an instance that was.
     pub(super) fn refusal(&self, rule: &ServiceRule, before: &Admission) -> Option<(RegisterError, String)> {
-        let harmed: BTreeSet<String> = before.admitted.iter().chain([rule]).map(subject).collect();
+        let harmed: SortedSet<String> = before.admitted.iter().chain([rule]).map(subject).collect();
         let rejection = self.rejected.iter().find(|rejection| harmed.contains(&rejection.subject))?;
         Some((rejection.error, rejection.why.clone()))
     }
 
     pub(super) fn log_changes(&self, before: &Admission, cx: &mut Cx<'_>) {
-        let places = |admission: &Admission| -> BTreeSet<_> {
+        let places = |admission: &Admission| -> SortedSet<_> {
             admission.admitted.iter().map(|rule| (subject(rule), place(&rule.endpoint, cx))).collect()
         };
         let (old, new) = (places(before), places(self));

@@ -32,15 +32,15 @@ use crate::limits::{
 };
 use crate::model::service::check_state::{CheckState, Status};
 use crate::model::service::retirement::Retirement;
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// The instances feature.
 #[derive(Debug, Default)]
 pub(crate) struct Instances {
     phase: Phase,
-    registrations: BTreeMap<String, Registration>,
+    registrations: SortedMap<String, Registration>,
     /// The checks of the whole host that clients have registered.
     host_checks: Vec<TimedCheck>,
     /// The labels of the registrations that a reboot has dropped, until their services are registered again.
@@ -127,7 +127,7 @@ impl<'a> Report<'a> {
     }
 
     /// The output of the last heartbeat of each TTL check, by its ID.
-    pub(crate) fn outputs(self) -> BTreeMap<&'a str, &'a str> {
+    pub(crate) fn outputs(self) -> SortedMap<&'a str, &'a str> {
         self.feature.checks().filter_map(|check| Some((&*check.spec.id, check.output.as_deref()?))).collect()
     }
 }
@@ -172,7 +172,7 @@ impl Instances {
             Input::Request(client, change) => self.on_request(client, change, cx),
             Input::CheckStates(states) => {
                 let critical = states.iter().filter(|state| state.status == Status::Critical);
-                let critical: BTreeSet<&String> = critical.map(|state| &state.identity.id).collect();
+                let critical: SortedSet<&String> = critical.map(|state| &state.identity.id).collect();
                 self.checks_mut().for_each(|check| check.is_critical = critical.contains(&check.spec.id));
             }
             Input::File(id, result) => self.on_file(id, &result, cx),

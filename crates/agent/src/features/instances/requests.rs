@@ -115,7 +115,7 @@ impl Instances {
             is_free(&check.spec.id, self.registrations.values().filter(|old| !is_replaced(old)))?;
         }
         let is_first = self.registrations.is_empty();
-        let replaced: Vec<_> = self.registrations.extract_if(.., |_, old| is_replaced(old)).collect();
+        let replaced = self.registrations.take_if(|_, old| is_replaced(old));
         if is_first && StateFile::Instances.path(cx.settings).is_none() {
             cx.log(
                 Level::Warn,

@@ -7,11 +7,11 @@ use crate::cx::effect::Effect;
 use crate::limits::{CATALOG_SEARCH, RETIRED};
 use crate::model::service::retirement::Retirement;
 use crate::model::service::{Instance, ServiceName};
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// By the name in lower case, each with the uptime at which it began.
-pub(super) type Declarations = BTreeMap<String, (Retirement, Duration)>;
+pub(super) type Declarations = SortedMap<String, (Retirement, Duration)>;
 
 #[derive(Debug, Default)]
 pub(super) struct Retired {
@@ -55,7 +55,7 @@ impl Retired {
         }
         self.next_search = next_search(cx);
         let known = cx.services.all().take_while(|_| cx.stale_services().is_none());
-        let (offered, before) = (known.map(Instance::service).collect::<BTreeSet<_>>(), self.all.len());
+        let (offered, before) = (known.map(Instance::service).collect::<SortedSet<_>>(), self.all.len());
         self.all.retain(|name, (_, since)| match cx.uptime().saturating_sub(*since) {
             // The view may still have the instance that has just been stopped.
             age if age < CATALOG_SEARCH.0 => true,

@@ -12,9 +12,9 @@ use crate::model::service::consul_check::ConsulCheck;
 use crate::model::service::endpoint::{label, native_id};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::time::Duration;
 use villein_rpc::internal::Register;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 const FORMAT: u32 = 1;
 
@@ -22,15 +22,15 @@ const FORMAT: u32 = 1;
 pub(super) struct Saved {
     pub(super) registrations: Vec<(Register, Vec<ConsulCheck>)>,
     /// By the ID of their registration.
-    pub(super) sent: BTreeMap<String, AsSent>,
+    pub(super) sent: SortedMap<String, AsSent>,
     pub(super) host_checks: Vec<ConsulCheck>,
     /// The labels of what a reboot has dropped.
     pub(super) dropped: Vec<String>,
     pub(super) retired: Declarations,
     /// The references with `@docker` that were rewritten.
-    pub(super) resolved: BTreeSet<String>,
+    pub(super) resolved: SortedSet<String>,
     /// By the ID that Docker has given them.
-    pub(super) containers: BTreeMap<String, SavedContainer>,
+    pub(super) containers: SortedMap<String, SavedContainer>,
     /// These count in later boots too.
     pub(super) images: SavedImages,
     /// Release 0.4 stores none.
@@ -43,8 +43,8 @@ pub(super) struct Saved {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Deadlines {
-    pub(super) registrations: BTreeMap<String, Duration>,
-    pub(super) checks: BTreeMap<String, Duration>,
+    pub(super) registrations: SortedMap<String, Duration>,
+    pub(super) checks: SortedMap<String, Duration>,
 }
 
 impl Deadlines {
@@ -58,12 +58,12 @@ struct File {
     format: u32,
     boot: String,
     registrations: Vec<Value>,
-    containers: BTreeMap<String, SavedContainer>,
+    containers: SortedMap<String, SavedContainer>,
     #[serde(default)]
     images: SavedImages,
     /// By the ID of their registration.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    terms: BTreeMap<String, Terms>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    terms: SortedMap<String, Terms>,
     #[serde(default, skip_serializing_if = "Deadlines::is_empty")]
     deadlines: Deadlines,
     /// The registrations with checks from the Consul API. They override their copies for release 0.4 above.
@@ -73,19 +73,19 @@ struct File {
     host_checks: Vec<ConsulCheck>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     dropped: Vec<String>,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
     retired: Declarations,
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    resolved: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "SortedSet::is_empty")]
+    resolved: SortedSet<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_left: bool,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    sent: BTreeMap<String, AsSent>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    sent: SortedMap<String, AsSent>,
 }
 
 impl Saved {
     pub(super) fn encode(self, boot: &str) -> Vec<u8> {
-        let (mut registrations, mut terms, mut checked) = (Vec::new(), BTreeMap::new(), Vec::new());
+        let (mut registrations, mut terms, mut checked) = (Vec::new(), SortedMap::new(), Vec::new());
         for (request, checks) in self.registrations {
             if checks.is_empty() {
                 registrations.push(to_json(&request));
@@ -150,7 +150,7 @@ impl Saved {
         });
         let checked =
             file.checked.into_iter().filter_map(|(value, checks)| Some((from_json(&value).ok()?, checks)));
-        let by_id: BTreeMap<_, _> = plain.chain(checked).map(|one| (id(&one.0), one)).collect();
+        let by_id: SortedMap<_, _> = plain.chain(checked).map(|one| (id(&one.0), one)).collect();
         let saved = Saved {
             registrations: by_id.into_values().collect(),
             host_checks: file.host_checks,

@@ -4,8 +4,8 @@
 
 use crate::limits::{ACCOUNT_REQUEST_BYTES, ACCOUNT_REQUESTS, ACCOUNT_WATCHES};
 use crate::model::account::{Account, Ledger};
-use std::collections::BTreeMap;
 use villein_core::internal::store::kv::{Limit, Request, Scope};
+use villein_sorted::internal::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Allowances {
@@ -13,7 +13,7 @@ pub(super) struct Allowances {
     bytes: Ledger,
     watches: Ledger,
     /// The number of reads that share each watch.
-    watchers: BTreeMap<(Account, Scope), usize>,
+    watchers: SortedMap<(Account, Scope), usize>,
 }
 
 /// What one request uses.

@@ -12,7 +12,7 @@ use crate::limits::{
     STORE_SLOW_CALLS, STORE_WINDOW,
 };
 use crate::model::peer::PeerMessage;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::internal::store::Envelope;
@@ -21,21 +21,22 @@ use villein_core::io::StreamId;
 use villein_core::limits::NODES;
 use villein_core::member::CallNews;
 use villein_core::time::Instant;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Channels {
-    open: BTreeMap<SocketAddr, Channel>,
+    open: SortedMap<SocketAddr, Channel>,
     /// The messages for hosts that wait for a call, and their bytes.
-    waiting: BTreeMap<SocketAddr, Mailbox>,
+    waiting: SortedMap<SocketAddr, Mailbox>,
     waiting_bytes: usize,
     /// Those hosts in their order. The ones that have not accepted their last call have a line of their own.
     line: VecDeque<SocketAddr>,
     slow_line: VecDeque<SocketAddr>,
-    unreachable: BTreeSet<SocketAddr>,
+    unreachable: SortedSet<SocketAddr>,
     /// When expired answers are next removed from a full queue.
     expire_at: Instant,
     /// The calls of others, each with the bytes that are not acknowledged yet.
-    accepted: BTreeMap<StreamId, usize>,
+    accepted: SortedMap<StreamId, usize>,
     ack_at: Option<Instant>,
 }
 

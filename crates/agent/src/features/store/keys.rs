@@ -9,7 +9,6 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{KvAnswer, KvAsk, KvClient, RequestId};
 use crate::io::Conn;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::internal::earliest;
 use villein_core::internal::store::Input;
@@ -17,16 +16,17 @@ use villein_core::internal::store::kv::{
     Block, Change, Error, Found, Limit, Outcome, Query, Read, Request, Usage,
 };
 use villein_core::time::Instant;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Clients {
     last: u64,
-    numbers: BTreeMap<KvClient, u64>,
-    pending: BTreeMap<u64, Pending>,
+    numbers: SortedMap<KvClient, u64>,
+    pending: SortedMap<u64, Pending>,
     /// The reads that wait for a store to exist, by their ends.
-    deferred: BTreeMap<(Instant, u64), Read>,
+    deferred: SortedMap<(Instant, u64), Read>,
     /// The ends of the blocking reads that never reach the store.
-    hidden: BTreeSet<(Instant, u64)>,
+    hidden: SortedSet<(Instant, u64)>,
     allowances: Allowances,
     reserve: Reserve,
 }

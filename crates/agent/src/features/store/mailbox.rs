@@ -4,10 +4,11 @@
 //! ends with its cause.
 
 use crate::limits::STORE_ANSWER_WANTED;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use villein_core::internal::store::kv::PageId;
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedMap;
 
 #[derive(Debug)]
 pub(super) struct Letter {
@@ -24,7 +25,7 @@ pub(super) struct Mailbox {
     letters: VecDeque<Letter>,
     bytes: usize,
     /// The pages of those letters, and of the ones that were taken but have not arrived.
-    pages: BTreeMap<PageId, Page>,
+    pages: SortedMap<PageId, Page>,
 }
 
 #[derive(Debug)]

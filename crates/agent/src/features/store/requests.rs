@@ -8,18 +8,18 @@ use crate::cx::request::{RequestId, Response};
 use crate::limits::STORE_REQUESTS;
 use crate::model::voters::{describe_unowned, is_present, lacks_store};
 use crate::text::escape;
-use std::collections::BTreeMap;
 use villein_core::internal::store::{self, Command, Intent, Link, Outcome, Recovery, Refusal, Request};
 use villein_core::member::{Member, Status};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_rpc::internal::{AnyReply, ChangeVoters, VotersChanged};
+use villein_sorted::internal::{SortedMap, StableSort};
 
 /// Who waits for each command of the link.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     last: u64,
-    waiting: BTreeMap<u64, Waiter>,
+    waiting: SortedMap<u64, Waiter>,
 }
 
 #[derive(Debug)]
@@ -122,7 +122,7 @@ impl Store {
         ChangeVoters { action, mut names, is_confirmed }: ChangeVoters,
         cx: &mut Cx<'_>,
     ) {
-        names.sort();
+        names.stable_sort();
         let has_unowned_log = self.link.as_ref().is_some_and(|link| link.unowned_log().is_some());
         let command = self.admit(STORE_REQUESTS).and_then(|()| match &*action {
             // The link answers these without asking any member.

@@ -5,15 +5,16 @@
 
 use crate::limits::{TOKEN_CAPACITY, TOKEN_WINDOW};
 use crate::model::account::Account;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use villein_core::internal::store::kv::{
     Change, Entry, Found, Op, Query, Read, Request, Usage, Verb, limits,
 };
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedMap;
 
 /// The writes of each token that may add to the store.
 #[derive(Debug, Default)]
-pub(super) struct Reserve(BTreeMap<Account, Lane>);
+pub(super) struct Reserve(SortedMap<Account, Lane>);
 
 #[derive(Debug, Default)]
 struct Lane {

@@ -9,7 +9,6 @@ use crate::cx::broadcast::Broadcast;
 use crate::cx::effect::ReplyTo;
 use crate::limits::{LEASE_WAYS, STORE_PARTS_PACE, STORE_QUEUE};
 use crate::model::voters::is_present;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::internal::store::VoterList;
@@ -18,6 +17,7 @@ use villein_core::internal::store::kv::{Asks, PageId};
 use villein_core::internal::{earliest, is_expelled, knows_store};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedMap;
 
 /// First bytes of a datagram about the store.
 pub(crate) const STORE_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 2];
@@ -25,7 +25,7 @@ pub(crate) const STORE_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 2];
 #[derive(Debug, Default)]
 pub(super) struct Transport {
     /// Where the last datagram of each agent came from.
-    senders: BTreeMap<Text, SocketAddr>,
+    senders: SortedMap<Text, SocketAddr>,
     broadcast: Broadcast,
     pub(super) channels: Channels,
     /// The answers in parts that wait for their turn.

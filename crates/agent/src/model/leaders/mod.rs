@@ -8,13 +8,13 @@ pub(crate) use self::table::Table;
 
 use crate::limits::{DUTY_NAME_RESERVED, TERM_REASON};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use villein_core::Node;
 use villein_core::internal::election::is_term;
 use villein_core::internal::tracks_leaders;
 use villein_core::limits::{LEASE_NAME, LEASE_PLACES, NAME};
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
+use villein_sorted::internal::{SortedMap, StableSort};
 
 /// The time for which one host has held one lease of a duty. Agents send and store it, so a new field needs a new format.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -79,7 +79,7 @@ pub(crate) struct Leaders {
     /// Duty and host of each open term, sorted.
     open: Vec<(Text, Text)>,
     /// When each duty last had a leader, in seconds since 1970; the maximum if it has one.
-    last_led: BTreeMap<Text, i64>,
+    last_led: SortedMap<Text, i64>,
     /// [`Table::revision`] of which they were made.
     revision: u64,
     changes: u64,
@@ -190,10 +190,10 @@ impl Leaders {
 
     fn rebuild(&mut self, table: &Table) -> bool {
         let mut open: Vec<_> = table.open().map(|term| (term.id.duty.clone(), term.node.clone())).collect();
-        open.sort();
+        open.stable_sort();
         open.dedup();
         let has_changed = open != self.open;
-        let mut last_led = BTreeMap::<Text, i64>::new();
+        let mut last_led = SortedMap::<Text, i64>::new();
         for term in table.slots().filter_map(<[Term]>::last) {
             let until = last_led.entry(term.id.duty.clone()).or_insert(i64::MIN);
             *until = term.end.as_ref().map_or(i64::MAX, |end| end.at).max(*until);

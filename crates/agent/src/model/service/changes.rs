@@ -7,6 +7,7 @@ use super::{Health, Instance, Provider, SERVICES};
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::text::Text;
+use villein_sorted::internal::StableSort;
 
 /// Name of the event.
 pub(crate) const EVENT: &str = "service-change";
@@ -79,7 +80,7 @@ impl<'a> Change<'a> {
 
 fn sorted(host: Option<&Provider>) -> Vec<Instance<'_>> {
     let mut all: Vec<_> = host.into_iter().flat_map(Provider::all_instances).collect();
-    all.sort_by_key(|one| key(*one));
+    all.stable_sort_by_key(|one| key(*one));
     all
 }
 

@@ -12,6 +12,7 @@ use std::net::IpAddr;
 use villein_core::internal::catalog::{self, Definition, Lists, Size};
 use villein_core::member::Tags;
 use villein_core::text::Text;
+use villein_sorted::internal::StableSort;
 
 /// Tag of a healthy instance whose check has reported a warning.
 pub(crate) const WARNING_TAG: &str = "consul.warning";
@@ -176,7 +177,7 @@ impl From<Service> for Endpoint {
 pub fn best(mut endpoints: Vec<Endpoint>) -> Vec<Service> {
     let rank =
         |state| [State::Well, State::Unknown, State::Ill].iter().position(|one| *one == state).unwrap_or(3);
-    endpoints.sort_by_key(|one| (ServiceName(one.service.name.clone()), rank(one.service.state)));
+    endpoints.stable_sort_by_key(|one| (ServiceName(one.service.name.clone()), rank(one.service.state)));
     endpoints.dedup_by(|one, other| ServiceName(&one.service.name).is(&other.service.name));
     endpoints.into_iter().map(|one| one.service).collect()
 }

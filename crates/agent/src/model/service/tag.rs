@@ -7,10 +7,10 @@ use super::ServiceName;
 use crate::limits::INSTANCE_ID;
 use crate::model::domain::is_label;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use villein_core::member::Tags;
 use villein_core::text::Text;
+use villein_sorted::internal::SortedSet;
 
 /// Name of the tag.
 pub const SERVICES: &str = "villein_services";
@@ -96,7 +96,7 @@ pub fn write(services: &[Service]) -> String {
 
 /// Reads the value of the tag. Any member can set it, so an entry that is damaged or repeats a name is left out.
 pub fn read(tag: &[u8]) -> Vec<Service> {
-    let mut names = BTreeSet::new();
+    let mut names = SortedSet::new();
     let all = tag.split(|byte| *byte == b';').filter_map(entry);
     all.filter(|service| names.insert(ServiceName(service.name.clone()))).collect()
 }

@@ -10,6 +10,7 @@ use villein_core::internal::catalog::Lists;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_rpc::response;
+use villein_sorted::internal::StableSort;
 
 /// All hosts with instances.
 #[derive(Debug, Default)]
@@ -67,7 +68,7 @@ impl Services {
         let is_named =
             |one: &Instance<'_>| names.is_empty() || names.iter().any(|name| one.service().is(name));
         let mut all: Vec<_> = self.all().filter(is_named).collect();
-        all.sort_by_key(|one| one.service());
+        all.stable_sort_by_key(|one| one.service());
         all
     }
 }

@@ -7,12 +7,12 @@ use crate::model::leaders::{Move, Table};
 use crate::model::problem::{Severity, kind};
 use crate::model::remedy;
 use crate::ops::status::{Assessment, Finding};
-use std::collections::BTreeMap;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::{SortedMap, StableSort};
 
 /// The differences between the last assessment and the ledger.
 #[derive(Debug, Default)]
-pub(super) struct Changes(BTreeMap<AlertId, Pending>);
+pub(super) struct Changes(SortedMap<AlertId, Pending>);
 
 #[derive(Debug)]
 struct Pending {
@@ -57,8 +57,8 @@ impl Changes {
         if self.deadline().is_none_or(|due| at < due) {
             return false;
         }
-        let mut due: Vec<_> = self.0.extract_if(.., |_, pending| pending.due() <= at).collect();
-        due.sort_by_key(|(_, pending)| pending.alert.severity);
+        let mut due = self.0.take_if(|_, pending| pending.due() <= at);
+        due.stable_sort_by_key(|(_, pending)| pending.alert.severity);
         for (id, Pending { alert, .. }) in due {
             if ledger.get(id).is_some() || ledger.has_room() {
                 ledger.put(id, alert);
@@ -108,8 +108,8 @@ pub(super) fn blank(state: State, severity: Severity, cx: &Cx<'_>) -> Alert {
 }
 
 fn of_problems(assessment: &Assessment, ledger: &Ledger, cx: &Cx<'_>) -> Vec<(AlertId, Alert)> {
-    let mut present = BTreeMap::<AlertId, usize>::new();
-    let mut effects = BTreeMap::<usize, Vec<String>>::new();
+    let mut present = SortedMap::<AlertId, usize>::new();
+    let mut effects = SortedMap::<usize, Vec<String>>::new();
     for (at, finding) in assessment.findings.iter().enumerate() {
         let worst = present.entry(id(finding)).or_insert(at);
         if finding.problem.severity < assessment.findings[*worst].problem.severity {

@@ -11,11 +11,12 @@ use crate::text::time::{span, time};
 use serde_json::{Value, json};
 use std::fmt::Write;
 use villein_core::time::Duration;
+use villein_sorted::internal::StableSort;
 
 /// The process for these alerts, of which there is at least one.
 pub(super) fn spawn(command: &[u8], mut alerts: Vec<(AlertId, &Alert)>, cx: &Cx<'_>) -> Spawn {
     // What concerns the whole cluster explains the rest. A move must not hide the end of the outage that has caused it.
-    alerts.sort_by_key(|(_, alert)| {
+    alerts.stable_sort_by_key(|(_, alert)| {
         (matches!(alert.state, State::Ended | State::Moved), alert.severity, !alert.host.is_empty())
     });
     let (own, (_, first)) = (escape::line(cx.node.name()), alerts[0]);

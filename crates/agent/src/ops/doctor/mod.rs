@@ -28,7 +28,6 @@ use crate::model::remedy;
 use crate::ops::status::causes;
 use crate::ops::why::absence;
 use crate::ops::{Input, View};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::io::StreamId;
@@ -38,6 +37,7 @@ use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::Reply as Body;
+use villein_sorted::internal::{SortedMap, StableSort};
 
 /// Tests that this agent does, for its own clients and for other agents.
 #[derive(Debug)]
@@ -46,15 +46,15 @@ pub(crate) struct Doctor {
     pub(crate) key_age: key_age::KeyAge,
     rng: Rng,
     /// Requests of clients whose tests are not over.
-    rounds: BTreeMap<u64, Round>,
+    rounds: SortedMap<u64, Round>,
     /// Own tests, by their number.
-    tests: BTreeMap<u64, Test>,
+    tests: SortedMap<u64, Test>,
     /// Tests of other agents, by their number.
-    visits: BTreeMap<u64, Visit>,
+    visits: SortedMap<u64, Visit>,
     /// Packets that have arrived, by the number of their test. They may come before the question.
-    got: BTreeMap<u64, (Instant, Got)>,
+    got: SortedMap<u64, (Instant, Got)>,
     /// Questions that are passed on: the call to the node that is asked, and the call of the node that asks.
-    passed: BTreeMap<StreamId, StreamId>,
+    passed: SortedMap<StreamId, StreamId>,
     watch: Watch,
 }
 
@@ -94,11 +94,11 @@ impl Doctor {
             settings: settings::Settings::default(),
             key_age: key_age::KeyAge::default(),
             rng: Rng::new(seed),
-            rounds: BTreeMap::new(),
-            tests: BTreeMap::new(),
-            visits: BTreeMap::new(),
-            got: BTreeMap::new(),
-            passed: BTreeMap::new(),
+            rounds: SortedMap::new(),
+            tests: SortedMap::new(),
+            visits: SortedMap::new(),
+            got: SortedMap::new(),
+            passed: SortedMap::new(),
             watch: Watch::default(),
         }
     }
@@ -135,7 +135,7 @@ impl Doctor {
             members.clear();
         }
         self.rng.shuffle(&mut members);
-        members.sort_by_key(|member| member.status != Status::Failed);
+        members.stable_sort_by_key(|member| member.status != Status::Failed);
         if members.len() > EXAM_MEMBERS {
             let remedy = remedy::untested_members(remedy::argument(&members[EXAM_MEMBERS].name));
             members.truncate(EXAM_MEMBERS);
@@ -188,10 +188,10 @@ impl Doctor {
         match asker {
             Requester::Client(client) => {
                 findings.extend(self.key_age.diagnosis(cx));
-                findings.sort_by(|one, other| one.order().cmp(&other.order()));
+                findings.stable_sort_by(|one, other| one.order().cmp(&other.order()));
                 let mut findings =
                     problems::folded(&findings, tests, &cx.node.name().into(), cx.settings.advertised());
-                findings.sort_by(|one, other| one.order().cmp(&other.order()));
+                findings.stable_sort_by(|one, other| one.order().cmp(&other.order()));
                 let found = findings.into_iter().map(Diagnosis::into_record).collect();
                 cx.respond(client, Response::Body(Body::Findings(found).into()));
             }

@@ -17,7 +17,6 @@ use crate::model::contact::StaleReason;
 use crate::model::drain::INSTANCE_MARK;
 use crate::model::peer::PeerMessage;
 use crate::text::escape;
-use std::collections::BTreeMap;
 use villein_core::command::{Command, Reply};
 use villein_core::internal::is_snapshot_behind;
 use villein_core::internal::store::Margin;
@@ -28,14 +27,15 @@ use villein_core::time::{Duration, Instant};
 use villein_rpc::Reply as Body;
 use villein_rpc::internal::{AwaitDrain, NEEDS_VOTE, unasked};
 use villein_rpc::response::Finding;
+use villein_sorted::internal::SortedMap;
 
 const HANDOVER: &str = "the quorum needs its vote until another host has taken it; see 'villein voters'";
 
 #[derive(Debug, Default)]
 pub(crate) struct Barrier {
-    clients: BTreeMap<RequestId, Client>,
+    clients: SortedMap<RequestId, Client>,
     /// One for each service that a client means, and one with an empty name for the host.
-    inquiries: BTreeMap<Text, Inquiry>,
+    inquiries: SortedMap<Text, Inquiry>,
     /// Whether the store has been told that a client waits for the quorum.
     watches_margin: bool,
 }
@@ -126,7 +126,7 @@ impl Barrier {
             return;
         }
         let tags = super::health_tags(&cx.node.local_member());
-        let mut versions = BTreeMap::<Text, u64>::new();
+        let mut versions = SortedMap::<Text, u64>::new();
         for client in self.clients.values_mut() {
             let version = versions.entry(client.service.clone()).or_default();
             *version = client.version(parts.features, cx).max(*version);
@@ -134,7 +134,7 @@ impl Barrier {
         let is_obsolete = |service: &Text, Inquiry { announcement, .. }: &mut Inquiry| {
             versions.get(service) != Some(&announcement.version) || announcement.tags != tags
         };
-        for (_, inquiry) in self.inquiries.extract_if(.., is_obsolete) {
+        for (_, inquiry) in self.inquiries.take_if(is_obsolete) {
             inquiry.roster.hang_up(cx);
         }
         for (service, version) in &versions {
@@ -191,7 +191,7 @@ impl Barrier {
                     || client.until <= now
                     || client.is_overtaken(features))
         };
-        for (client, wanted) in self.clients.extract_if(.., is_over) {
+        for (client, wanted) in self.clients.take_if(is_over) {
             let mut left = blockers.clone();
             left.extend(own(&wanted).into_iter().map(|why| (Text::from(cx.node.name()), why)));
             let finding =

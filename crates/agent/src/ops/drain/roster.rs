@@ -7,27 +7,27 @@ use super::Blocker;
 use crate::cx::Cx;
 use crate::limits::{DRAIN_CALLS, DRAIN_RETRY, DRAIN_TURNS, DRAIN_UNCONFIRMED};
 use crate::model::peer::PeerMessage;
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_core::command::Reply;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Roster {
     /// State of the member table when it was last looked at.
     changes: Option<u64>,
-    others: BTreeMap<Text, Other>,
+    others: SortedMap<Text, Other>,
     /// Those that have not applied the change.
-    behind: BTreeSet<Text>,
+    behind: SortedSet<Text>,
     /// The same by their steps.
-    unknown: BTreeSet<Text>,
-    unsupported: BTreeSet<(Instant, Text)>,
-    waiting: BTreeSet<(Instant, Text)>,
+    unknown: SortedSet<Text>,
+    unsupported: SortedSet<(Instant, Text)>,
+    waiting: SortedSet<(Instant, Text)>,
     /// Those in a call, each with the end of its turn.
-    called: BTreeMap<Text, Instant>,
+    called: SortedMap<Text, Instant>,
 }
 
 #[derive(Debug)]
@@ -113,7 +113,7 @@ impl Roster {
         }
     }
 
-    fn replace_members(&mut self, live: BTreeMap<Text, SocketAddr>, cx: &mut Cx<'_>) {
+    fn replace_members(&mut self, live: SortedMap<Text, SocketAddr>, cx: &mut Cx<'_>) {
         let gone: Vec<Text> = self.others.keys().filter(|name| !live.contains_key(*name)).cloned().collect();
         for name in gone {
             self.leave_step(&name, cx);

@@ -16,16 +16,16 @@ use crate::model::service::{Health, ServiceName};
 use crate::model::voters::{is_alive, is_in_maintenance};
 use crate::ops::View;
 use crate::ops::why::absence::is_expected;
-use std::collections::BTreeSet;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_rpc::response::VoterState;
+use villein_sorted::internal::SortedSet;
 
 #[derive(Debug)]
 pub(crate) struct Assessment {
     pub(crate) findings: Vec<Finding>,
     /// The members that have given no report; `None` if this agent knows only its own host.
-    unheard: Option<BTreeSet<Text>>,
+    unheard: Option<SortedSet<Text>>,
     own: Text,
     /// Whether no other member is left that could confirm a failure.
     is_alone: bool,
@@ -110,7 +110,7 @@ fn lost_quorum(cx: &Cx<'_>) -> Option<Problem> {
 
 /// The hosts that are drained, restarting or rebooting, or have only just returned.
 struct Maintenance {
-    hosts: BTreeSet<Text>,
+    hosts: SortedSet<Text>,
     /// Whether any of them is not just drained.
     has_absence: bool,
 }
@@ -124,7 +124,7 @@ impl Maintenance {
         let returned = recent.filter(|change| {
             matches!(change.what, ChangeKind::Started | ChangeKind::Restarted | ChangeKind::Joined)
         });
-        let mut hosts: BTreeSet<Text> = returned.map(|change| change.name.clone()).collect();
+        let mut hosts: SortedSet<Text> = returned.map(|change| change.name.clone()).collect();
         let mut has_absence = !hosts.is_empty();
         for member in cx.node.members() {
             let is_absent = is_expected(cx.node.absence(&member.name));

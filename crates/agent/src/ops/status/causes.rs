@@ -4,9 +4,9 @@
 
 use crate::model::problem::{Problem, Severity, kind};
 use crate::model::remedy;
-use std::collections::BTreeMap;
 use villein_core::text::Text;
 use villein_rpc::response::StatusFault;
+use villein_sorted::internal::SortedMap;
 
 /// Subject of the problems of the store as a whole.
 pub(super) const STORE: &str = "the store";
@@ -75,13 +75,13 @@ pub(crate) fn of<'a>(problems: impl Iterator<Item = Facts<'a>>) -> Vec<Option<us
     let quorum = quorum
         .or_else(|| all.iter().position(|one| one.is_critical && remedy::awaited_store().is(one.remedy)));
     let store = all.iter().position(|one| one.is(kind::STOPPED));
-    let of_hosts = |is_meant: fn(Facts<'a>) -> bool| -> BTreeMap<&Text, usize> {
+    let of_hosts = |is_meant: fn(Facts<'a>) -> bool| -> SortedMap<&Text, usize> {
         let places = all.iter().enumerate().filter(|(_, one)| is_meant(**one));
         places.flat_map(|(at, one)| one.hosts.iter().map(move |host| (host, at))).collect()
     };
     let isolated = of_hosts(|one| one.is_critical && one.is(kind::CONTACT));
     let without_store = of_hosts(Facts::is_without_store);
-    let shared = |one: Facts<'_>, causes: &BTreeMap<&Text, usize>| {
+    let shared = |one: Facts<'_>, causes: &SortedMap<&Text, usize>| {
         let first = causes.get(one.hosts.first()?)?;
         one.hosts.iter().all(|host| causes.contains_key(host)).then_some(*first)
     };

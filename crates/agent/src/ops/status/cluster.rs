@@ -13,10 +13,10 @@ use crate::model::remedy;
 use crate::ops::View;
 use crate::ops::why::absence;
 use crate::text::time::span;
-use std::collections::BTreeSet;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_sorted::internal::SortedSet;
 
 /// All problems, and the services. An agent that cannot know its members knows only its own host.
 pub(super) fn assess<'a>(
@@ -62,7 +62,7 @@ fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Pla
     found.extend(of_clocks(gathered, &own));
     let of_duties = duties::problems(&gathered.summary, view, cx);
     // The line of a duty without a leader or a standby has the reasons of its hosts, and that of a voter says whether it answers.
-    let subjects = |kind: &str| -> BTreeSet<(&Text, &str)> {
+    let subjects = |kind: &str| -> SortedSet<(&Text, &str)> {
         of_duties
             .iter()
             .filter(|(_, finding)| finding.kind == kind)

@@ -12,6 +12,7 @@ use crate::ops::View;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::member::Status;
 use villein_core::text::Text;
+use villein_sorted::internal::StableSort;
 
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let mut found = Vec::new();
@@ -52,7 +53,7 @@ pub(super) fn withhold_blame(problems: &mut Vec<Placed>, cx: &Cx<'_>) {
     if cx.node.others_live() || names.is_empty() || is_pair {
         return;
     }
-    names.sort();
+    names.stable_sort();
     let why = format!("either this host is partitioned, or {} failed", listed(&names));
     let problem =
         Problem::new(Severity::Critical, kind::CONTACT, "reaches no other member", remedy::minority());

@@ -12,12 +12,12 @@ use crate::model::outages::{Outages, Removal};
 use crate::model::service::ServiceName;
 use crate::ops::Input;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use villein_core::internal::catalog::Size;
 use villein_core::member::{Event, MemberEventKind, Status};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_core::wire::native;
+use villein_sorted::internal::{SortedMap, StableSort};
 
 /// First bytes of the file. A [`Saved`] follows in postcard.
 const MAGIC: &[u8] = b"villein departures 1\n";
@@ -25,9 +25,9 @@ const MAGIC: &[u8] = b"villein departures 1\n";
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
     /// When each service has last lost an instance.
-    services: BTreeMap<ServiceName, Moment>,
+    services: SortedMap<ServiceName, Moment>,
     /// When each host was removed or, with `true`, has returned after that.
-    hosts: BTreeMap<Text, (Moment, bool)>,
+    hosts: SortedMap<Text, (Moment, bool)>,
     /// When this agent will have been in contact with its cluster for [`SERVICE_MISSED`], apart from short gaps.
     established_at: Instant,
     /// The start of the present gap.
@@ -184,10 +184,10 @@ pub(super) fn seconds(age: Duration) -> u32 {
 }
 
 /// Trims a map that is over its limit. It frees an eighth, so that a burst does not sort the map for every entry.
-fn keep_newest<K: Ord, V: Ord>(map: &mut BTreeMap<K, V>, limit: usize) {
+fn keep_newest<K: Ord, V: Ord>(map: &mut SortedMap<K, V>, limit: usize) {
     if map.len() > limit {
         let mut entries = Vec::from_iter(std::mem::take(map));
-        entries.sort_by(|(_, one), (_, other)| other.cmp(one));
+        entries.stable_sort_by(|(_, one), (_, other)| other.cmp(one));
         map.extend(entries.into_iter().take(limit - limit / 8));
     }
 }

@@ -7,10 +7,10 @@ use crate::model::leaders::lease_text;
 use crate::ops::View;
 use crate::text::escape;
 use crate::text::time::time_text;
-use std::collections::BTreeMap;
+use villein_sorted::internal::SortedMap;
 
 /// Lines by the name or path of what they describe.
-pub(crate) type Lines = BTreeMap<String, String>;
+pub(crate) type Lines = SortedMap<String, String>;
 
 // `stats` carries only text, so the beginnings of the lines about failures are part of the protocol.
 const FAILS: &str = "fails";

@@ -14,6 +14,7 @@ use villein_core::member::{Absence, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::response::{Duty, StatusItem, VoterState};
+use villein_sorted::internal::StableSort;
 
 pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
     let Summary { duties, starting_voters, without_standby, foreign_holders, .. } = summary;
@@ -135,7 +136,7 @@ pub(super) fn of_single_voter(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     }
     let Some((_, offers)) = view.features.duties.report().as_voter(cx) else { return Vec::new() };
     let mut names: Vec<Text> = offers.into_iter().map(|(_, offer)| offer.name).collect();
-    names.sort();
+    names.stable_sort();
     let problem = |offers: &[Text]| {
         let what = "cannot fail over if this host fails, because it is the only voter";
         Problem::new(Severity::Warning, kind::VOTERS, what, remedy::single_voter())

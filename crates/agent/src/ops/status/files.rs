@@ -10,15 +10,15 @@ use crate::model::problem::{Problem, Severity, kind, listed};
 use crate::model::remedy::{self, Remedy, argument};
 use crate::ops::View;
 use crate::text::escape;
-use std::collections::BTreeMap;
 use villein_core::internal::store::{Link, kv};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedMap;
 
 /// At most one for each file.
 pub(super) fn problems(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
     let (files, unfollowed) = (view.features.files.report(), unfollowed(view, now));
-    let overdue: BTreeMap<_, _> =
+    let overdue: SortedMap<_, _> =
         files.waits().filter(|(_, (_, since))| now.since(*since) >= STEP_OVERDUE).collect();
     files.files().filter_map(move |(path, file)| {
         let problem = of_failure(&path, file, view, now)
@@ -37,7 +37,7 @@ pub(super) fn problems(view: View<'_>, now: Instant) -> impl Iterator<Item = Pro
 
 /// Those of the files' contents.
 pub(super) fn warnings(view: View<'_>) -> impl Iterator<Item = Problem> {
-    let by_path: BTreeMap<_, _> = view.features.files.report().files().collect();
+    let by_path: SortedMap<_, _> = view.features.files.report().files().collect();
     by_path.into_values().flat_map(|file| &file.warnings).map(|what| warning(what, remedy::file_warning()))
 }
 
@@ -110,7 +110,7 @@ fn of_kept(file: &FileReport) -> Option<Problem> {
 }
 
 /// The files whose values may be outdated, with the time since which that is so, and the reason.
-fn unfollowed(view: View<'_>, now: Instant) -> BTreeMap<String, (Instant, kv::Error)> {
+fn unfollowed(view: View<'_>, now: Instant) -> SortedMap<String, (Instant, kv::Error)> {
     // A watch that no replica serves does not fail.
     let silence =
         view.features.store.report().link.and_then(Link::answered_at).map(|at| (at, kv::Error::Unreachable));

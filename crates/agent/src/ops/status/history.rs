@@ -11,10 +11,11 @@ use crate::model::moment::Moment;
 use crate::model::service::{State, changes};
 use crate::model::tags::UNAVAILABLE_TAG;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use villein_core::member::{Absence, Event, Member, MemberEventKind};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(crate) struct History {
@@ -26,7 +27,7 @@ pub(crate) struct History {
     /// Why members are out of service, as last seen.
     out: BTreeMap<Text, Text>,
     /// Members whose next update is recorded already, as a change of services.
-    explained: BTreeSet<Text>,
+    explained: SortedSet<Text>,
     /// Time at which this agent met its first other member.
     met: Option<Instant>,
 }
@@ -40,7 +41,7 @@ pub(crate) struct Change {
 
 /// The last change of each host as a whole (`None`), and of each of its services.
 #[derive(Debug)]
-pub(crate) struct InstanceChanges<'a>(BTreeMap<(&'a Text, Option<&'a str>), Moment>);
+pub(crate) struct InstanceChanges<'a>(SortedMap<(&'a Text, Option<&'a str>), Moment>);
 
 impl InstanceChanges<'_> {
     /// When an instance last changed, by itself or with its host.
@@ -216,7 +217,7 @@ impl History {
 
     /// The changes of the last day that affect instances of services.
     pub(crate) fn instance_changes(&self, now: Instant) -> InstanceChanges<'_> {
-        let mut last = BTreeMap::new();
+        let mut last = SortedMap::new();
         for Change { at, name, what } in self.recent(now) {
             match what {
                 ChangeKind::Started | ChangeKind::Restarted | ChangeKind::Tags => {}

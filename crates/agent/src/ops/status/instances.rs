@@ -10,10 +10,10 @@ use crate::model::remedy::{self, Remedy};
 use crate::model::service::endpoint::cluster_limit;
 use crate::model::service::{Instance, ServiceName};
 use crate::text::escape;
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::internal::{has_catalog, tracks_leaders};
 use villein_core::member::{Member, Status, Versions};
 use villein_core::text::Text;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// The problems of this host.
 pub(super) fn problems(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
@@ -49,7 +49,7 @@ fn of_readers(cx: &Cx<'_>) -> Option<Problem> {
         .missing_readers
         .values()
         .filter(|(_, since)| READER_MISSING.contains(&cx.clock.now.since(*since)));
-    let clients: BTreeSet<Text> = missing.map(|(client, _)| client.as_str().into()).collect();
+    let clients: SortedSet<Text> = missing.map(|(client, _)| client.as_str().into()).collect();
     let remedy = remedy::missing_reader();
     (!clients.is_empty()).then(|| {
         let what = format!(
@@ -100,7 +100,7 @@ pub(super) fn of_unaware(cx: &Cx<'_>) -> Vec<Problem> {
     let note = |release, ability, is_missed: fn(&Instance<'_>) -> bool| {
         let hosts = Some(lacking(ability, cx)).filter(|hosts| !hosts.is_empty())?;
         let missed = cx.services.providers().flat_map(|host| host.all_instances()).filter(is_missed);
-        let services: BTreeSet<&str> = missed.map(|one| one.service().0).collect();
+        let services: SortedSet<&str> = missed.map(|one| one.service().0).collect();
         let services: Vec<Text> = services.into_iter().map(Text::from).collect();
         let what = format!("cannot see all instances of {}", listed(&services));
         let problem = Problem::new(
@@ -119,11 +119,11 @@ pub(super) fn of_unaware(cx: &Cx<'_>) -> Vec<Problem> {
 
 /// A note for each service that hosts spell differently. Releases before 0.5, and scripts, may take them for two.
 pub(super) fn of_spellings(cx: &Cx<'_>) -> Vec<Problem> {
-    let mut services = BTreeMap::<_, BTreeMap<&str, &Text>>::new();
+    let mut services = SortedMap::<_, SortedMap<&str, &Text>>::new();
     for one in cx.services.all() {
         one.service().entry(&mut services).entry(one.service().0).or_insert(&one.host().name);
     }
-    let note = |(name, spellings): (ServiceName<&str>, BTreeMap<&str, &Text>)| {
+    let note = |(name, spellings): (ServiceName<&str>, SortedMap<&str, &Text>)| {
         let all: Vec<Text> = spellings
             .iter()
             .map(|(name, host)| format!("'{name}' on {}", escape::line(host)).into())

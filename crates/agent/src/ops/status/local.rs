@@ -13,12 +13,12 @@ use crate::model::remedy::{self, argument};
 use crate::model::voters::is_present;
 use crate::ops::{Input, View};
 use crate::text::escape;
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use villein_core::internal::expelled;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::{SortedMap, StableSort};
 
 const OLD_KEY: &str =
     "the configured encrypt_key is not the cluster's primary key, so a new host could not join with it";
@@ -27,13 +27,13 @@ const OLD_KEY: &str =
 #[derive(Debug, Default)]
 pub(crate) struct LocalState {
     /// The driver's error for each HTTP or DNS address that it could not bind.
-    pub(crate) bind_errors: BTreeMap<String, String>,
+    pub(crate) bind_errors: SortedMap<String, String>,
     /// Whether the log has said that the cluster no longer uses the configured key.
     has_logged_old_key: bool,
     pub(crate) config: ConfigState,
     /// The generated files that cannot be written, with the errors. An attempt to write one would reveal that only at the
     /// next change, which is when it matters.
-    pub(super) unwritable: BTreeMap<String, String>,
+    pub(super) unwritable: SortedMap<String, String>,
     /// Time at which they are tested again.
     next_test: Option<Instant>,
 }
@@ -102,7 +102,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(view.local.config.problem(cx));
     all.extend(files::problems(view, now));
     all.extend(of_handlers(view, now));
-    all.sort_by(|one, other| (&one.kind, &one.subject).cmp(&(&other.kind, &other.subject)));
+    all.stable_sort_by(|one, other| (&one.kind, &one.subject).cmp(&(&other.kind, &other.subject)));
     all.extend(connectivity::problems(view, cx));
     all.extend(of_keys(cx));
     all.extend(of_duties(view, cx));
@@ -195,7 +195,7 @@ fn of_key_mismatches(cx: &Cx<'_>) -> Vec<Problem> {
     }
     let missed =
         cx.node.members().filter(|member| is_member(&member.name, cx) && !is_present(member, cx.node));
-    let missed: BTreeMap<IpAddr, Text> =
+    let missed: SortedMap<IpAddr, Text> =
         missed.map(|member| (member.addr.ip().to_canonical(), member.name)).collect();
     let (members, others): (Vec<IpAddr>, Vec<IpAddr>) =
         cx.node.strangers().partition(|ip| cx.stale.is_some() || missed.contains_key(ip));

@@ -16,6 +16,7 @@ use crate::ops::View;
 use crate::ops::why::absence;
 use villein_core::member::Member;
 use villein_rpc::response::{Account, Status, StatusItem, verdict};
+use villein_sorted::internal::StableSort;
 
 /// `report` is `None` for a member that was not asked.
 pub(super) fn describe(
@@ -98,7 +99,7 @@ fn services(member: &Member, checks: &[StatusItem], cx: &Cx<'_>) -> Vec<StatusIt
         item(label, format!("{place}, {state}{}", check.unwrap_or_default()))
     };
     let mut all: Vec<_> = cx.services.on(&member.name).collect();
-    all.sort_by_key(|one| one.service());
+    all.stable_sort_by_key(|one| one.service());
     all.into_iter().map(line).collect()
 }
 

@@ -55,7 +55,6 @@ use crate::model::peer::{HostReport, PeerMessage};
 use crate::ops::View;
 use crate::ops::doctor::{Doctor, Examination};
 use crate::ops::why::{Question, Why};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::command::Command;
 use villein_core::io::StreamId;
@@ -66,6 +65,7 @@ use villein_core::wire::native;
 use villein_rpc::internal::Voters;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
+use villein_sorted::internal::SortedMap;
 
 /// Titles that identify lists, in a [`Status`] and in the reports of other agents. Programs match them.
 pub mod title {
@@ -94,7 +94,7 @@ pub(crate) struct StatusCollector {
     early_round: Instant,
     round: Option<Round>,
     /// Requests about single members, by the number of their fan-out.
-    members: BTreeMap<u64, (RequestId, Question)>,
+    members: SortedMap<u64, (RequestId, Question)>,
     /// The last overview, with the second and the version of the member list for which it was made.
     cached: Option<((i64, u64, bool), Arc<Status>)>,
 }

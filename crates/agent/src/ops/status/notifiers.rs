@@ -4,6 +4,7 @@ use super::report::is_there;
 use crate::cx::Cx;
 use crate::limits::ALERT_HOSTS;
 use villein_core::text::Text;
+use villein_sorted::internal::StableSort;
 
 /// The first live hosts by name that have this host's handlers; none if it has none.
 pub(crate) fn notifiers(cx: &Cx<'_>) -> Vec<Text> {
@@ -16,7 +17,7 @@ pub(crate) fn notifiers(cx: &Cx<'_>) -> Vec<Text> {
     });
     let mut names: Vec<Text> =
         others.take(ALERT_HOSTS).map(|(name, _)| name.clone()).chain([own.into()]).collect();
-    names.sort();
+    names.stable_sort();
     names.truncate(ALERT_HOSTS);
     names
 }

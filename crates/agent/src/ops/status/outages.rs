@@ -14,18 +14,18 @@ use crate::model::peer::PeerMessage;
 use crate::model::problem::{Age, Placed};
 use crate::ops::View;
 use crate::text::escape;
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::internal::has_catalog;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 
 /// The agents whose lists are fetched.
 #[derive(Debug, Default)]
 pub(super) struct Witnesses {
-    pub(super) all: BTreeSet<Text>,
+    pub(super) all: SortedSet<Text>,
     /// Those whose departures count.
-    of_departures: BTreeSet<Text>,
+    of_departures: SortedSet<Text>,
 }
 
 /// The merged lists of the witnesses.
@@ -34,7 +34,7 @@ pub(super) struct ReportedOutages {
     /// The time to which the ages refer.
     at: Instant,
     /// Each failed host with an agent that has reported it.
-    failed: BTreeMap<Text, (FailedHost, Text)>,
+    failed: SortedMap<Text, (FailedHost, Text)>,
     departed: Vec<(String, u32)>,
 }
 
@@ -79,8 +79,8 @@ impl Witnesses {
 }
 
 /// One agent for each of the longest lists that differ from the own one.
-fn longest<'a>(lists: impl Iterator<Item = (ListDigest, &'a Text)>, own: ListDigest) -> BTreeSet<Text> {
-    let distinct: BTreeMap<_, _> = lists.filter(|(list, _)| list.count > 0 && *list != own).collect();
+fn longest<'a>(lists: impl Iterator<Item = (ListDigest, &'a Text)>, own: ListDigest) -> SortedSet<Text> {
+    let distinct: SortedMap<_, _> = lists.filter(|(list, _)| list.count > 0 && *list != own).collect();
     distinct.into_values().rev().take(OUTAGE_WITNESSES).cloned().collect()
 }
 
@@ -120,8 +120,8 @@ impl ReportedOutages {
         removals.extend(merged.failed.keys().filter_map(|name| {
             Some(Removal { name: name.clone(), age: seconds(cx.node.gone_for(name)?), is_undone: false })
         }));
-        removals.sort_by_key(|removal| (std::cmp::Reverse(removal.age), removal.is_undone));
-        let is_undone: BTreeMap<Text, bool> =
+        removals.stable_sort_by_key(|removal| (std::cmp::Reverse(removal.age), removal.is_undone));
+        let is_undone: SortedMap<Text, bool> =
             removals.into_iter().map(|one| (one.name, one.is_undone)).collect();
         merged.failed.retain(|name, _| is_undone.get(name) != Some(&false));
         merged

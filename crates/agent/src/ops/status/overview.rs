@@ -14,11 +14,11 @@ use crate::model::remedy::{self, Remedy};
 use crate::model::service::{self, Health, ServiceName, endpoint};
 use crate::model::tags::{UNAVAILABLE_TAG, is_reserved};
 use crate::ops::View;
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::member::{Absence, Member, Status as State};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::response::{Status, StatusFault, StatusItem, StatusList, verdict};
+use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 
 /// Changes that `Last` names.
 const LAST: usize = 3;
@@ -47,7 +47,7 @@ pub(super) fn of_cluster(
     lines.extend(faults.into_iter().map(|(hosts, finding)| line(hosts, &finding)));
     // Causes come first, and then what users notice.
     let is_critical = |line: &StatusFault| line.weight == Severity::Critical.word();
-    lines.sort_by_key(|line| {
+    lines.stable_sort_by_key(|line| {
         (
             !is_critical(line),
             kind::OF_CLUSTER.iter().position(|kind| line.kind == *kind).unwrap_or(usize::MAX),
@@ -73,7 +73,7 @@ pub(super) fn of_cluster(
     last.extend(
         history.event.iter().map(|(at, name)| timed(cx.clock.now.since(*at), "event", name.to_string(), cx)),
     );
-    last.sort_by_key(|item| -item.at);
+    last.stable_sort_by_key(|item| -item.at);
     let out = |host| {
         out_of_service(host, gathered, view, cx).into_iter().chain(drained_services(host, gathered, view, cx))
     };
@@ -176,8 +176,8 @@ pub(super) fn line(hosts: Vec<Text>, finding: &Problem) -> StatusFault {
 
 /// Lines for the failed hosts. A tag that they share comes before their names, because it points to the cause.
 fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<StatusFault> {
-    let mut failed: BTreeMap<Text, Problem> = failed.into_iter().collect();
-    let mut tagged: BTreeMap<(&Text, &Text), Vec<&Text>> = BTreeMap::new();
+    let mut failed: SortedMap<Text, Problem> = failed.into_iter().collect();
+    let mut tagged: SortedMap<(&Text, &Text), Vec<&Text>> = SortedMap::new();
     for host in hosts.iter().filter(|_| failed.len() >= FAILED_TOGETHER) {
         for tag in host.tags.iter().filter(|(name, _)| !is_reserved(name)) {
             tagged.entry(tag).or_default().push(&host.name);
@@ -204,11 +204,11 @@ fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<StatusFault> {
         }
     };
     // A tag whose hosts have all failed says more than one that a few more failed hosts share with live ones.
-    let share = |names: &[&Text], failed: &BTreeMap<Text, Problem>| {
+    let share = |names: &[&Text], failed: &SortedMap<Text, Problem>| {
         names.iter().filter(|name| failed.contains_key(**name)).count()
     };
     let mut tags: Vec<_> = tagged.into_iter().collect();
-    tags.sort_by_cached_key(|(_, names)| {
+    tags.stable_sort_by_key(|(_, names)| {
         std::cmp::Reverse((share(names, &failed) * 100 / names.len(), names.len()))
     });
     let mut lines = Vec::new();
@@ -272,7 +272,7 @@ fn drained_services(
     view: View<'_>,
     cx: &Cx<'_>,
 ) -> Vec<StatusItem> {
-    let reported: BTreeMap<String, u64> = if *host.name == *cx.node.name() {
+    let reported: SortedMap<String, u64> = if *host.name == *cx.node.name() {
         super::report::drained_services(view, cx).into_iter().collect()
     } else {
         let of_report = |gathered: &Gathered| {
@@ -291,7 +291,7 @@ fn drained_services(
     // A drained service is one line, however many instances it has, and also while it has none.
     let all = cx.services.on(&host.name).collect::<Vec<_>>();
     let drained = all.iter().filter(|one| one.state() == service::State::Drained);
-    let mut names: BTreeSet<String> = drained
+    let mut names: SortedSet<String> = drained
         .map(|one| {
             reported.keys().find(|name| one.service().is(name)).cloned().unwrap_or_else(|| one.label())
         })
@@ -363,7 +363,7 @@ fn not_asked(hosts: &[Member], gathered: &Gathered, cx: &Cx<'_>) -> Vec<StatusIt
 
 /// The releases of the agents, if they differ.
 fn releases(gathered: &Gathered, cx: &Cx<'_>) -> Vec<StatusItem> {
-    let mut releases: BTreeMap<&str, Vec<Text>> =
+    let mut releases: SortedMap<&str, Vec<Text>> =
         [(env!("CARGO_PKG_VERSION"), vec![cx.node.name().into()])].into();
     for (name, report) in
         gathered.reports.iter().filter_map(|(name, report)| Some((name, report.as_ref().ok()?)))
@@ -386,13 +386,13 @@ fn changes(history: &History, view: View<'_>, cx: &Cx<'_>) -> Vec<StatusItem> {
         later.what == earlier.what && later.at.since(earlier.at) < HISTORY_TOGETHER
     });
     let line = |burst: &[&super::history::Change]| {
-        let names: BTreeSet<Text> = burst.iter().map(|change| change.name.clone()).collect();
+        let names: SortedSet<Text> = burst.iter().map(|change| change.name.clone()).collect();
         let what = burst[0].what.describe(names.len() > 1);
         timed(burst[0].at.age(cx.clock.now), listed(&Vec::from_iter(names)), what, cx)
     };
     let mut all = super::duties::moves(view, cx);
     all.extend(bursts.take(HISTORY_SHOWN).map(line));
-    all.sort_by_key(|item| std::cmp::Reverse(item.at));
+    all.stable_sort_by_key(|item| std::cmp::Reverse(item.at));
     all.truncate(HISTORY_SHOWN);
     all
 }

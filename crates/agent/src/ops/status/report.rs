@@ -13,11 +13,11 @@ use crate::model::peer::{HostReport, PeerMessage};
 use crate::model::problem::kind;
 use crate::model::service::endpoint::is_id;
 use crate::ops::View;
-use std::collections::BTreeMap;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::internal::Voters;
+use villein_sorted::internal::{SortedMap, StableSort};
 
 impl HostReport {
     /// The report of this host.
@@ -64,7 +64,7 @@ impl HostReport {
     }
 
     fn bounded(mut self) -> HostReport {
-        self.problems.sort_by_key(|finding| finding.severity);
+        self.problems.stable_sort_by_key(|finding| finding.severity);
         self.problems.truncate(REPORT_PROBLEMS);
         self.drained_services.retain(|(name, _)| name.splitn(2, ':').all(|part| is_id(part.as_bytes())));
         self.drained_services.truncate(REPORT_PROBLEMS);
@@ -113,7 +113,7 @@ pub(crate) struct Gathered {
     pub(super) at: Instant,
     /// Times of day at which they were asked, and at which the last one came.
     pub(super) window: (i64, i64),
-    pub(super) reports: BTreeMap<Text, Result<HostReport, NoAnswer>>,
+    pub(super) reports: SortedMap<Text, Result<HostReport, NoAnswer>>,
     pub(super) summary: Summary,
     pub(super) outages: ReportedOutages,
     /// What the question to the store's leader has shown.

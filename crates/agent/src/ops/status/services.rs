@@ -13,12 +13,12 @@ use crate::model::service::retirement::Retirement;
 use crate::model::service::{Health, Instance, ServiceName, endpoint};
 use crate::ops::View;
 use crate::text::suggest::nearest;
-use std::collections::BTreeMap;
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_sorted::internal::SortedMap;
 
 /// All services that count for this agent, by name.
-pub(crate) struct Services<'a>(pub(crate) BTreeMap<ServiceName, Service<'a>>);
+pub(crate) struct Services<'a>(pub(crate) SortedMap<ServiceName, Service<'a>>);
 
 #[derive(Default)]
 pub(crate) struct Service<'a> {
@@ -49,7 +49,7 @@ impl Service<'_> {
 impl<'a> Services<'a> {
     /// An agent that cannot know its members judges no service.
     pub(crate) fn new(view: View<'_>, cx: &Cx<'a>) -> Services<'a> {
-        let mut all = BTreeMap::<ServiceName, Service<'a>>::new();
+        let mut all = SortedMap::<ServiceName, Service<'a>>::new();
         if cx.stale_services().is_some() {
             return Services(all);
         }
@@ -172,8 +172,8 @@ impl<'a> Services<'a> {
 }
 
 /// The services that some host has declared as removed on purpose.
-fn retired<'a>(cx: &Cx<'a>) -> BTreeMap<ServiceName<&'a str>, Retirement> {
-    let mut all = BTreeMap::new();
+fn retired<'a>(cx: &Cx<'a>) -> SortedMap<ServiceName<&'a str>, Retirement> {
+    let mut all = SortedMap::new();
     for (name, kind) in cx.lists.iter().flat_map(|(_, list)| list.instances()).filter_map(Retirement::read) {
         all.entry(ServiceName(name)).and_modify(|known| *known = kind.max(*known)).or_insert(kind);
     }

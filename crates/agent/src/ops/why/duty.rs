@@ -6,6 +6,7 @@ use crate::model::leaders::{Move, Table, Term};
 use crate::model::remedy;
 use villein_core::text::Text;
 use villein_rpc::response::{Account, Finding, Trace};
+use villein_sorted::internal::StableSort;
 
 /// The history of a duty, oldest first; empty if no duty of this name has had a leader.
 pub(super) fn traces(name: &Text, table: &Table, cx: &Cx<'_>) -> Vec<Trace> {
@@ -23,7 +24,7 @@ pub(super) fn traces(name: &Text, table: &Table, cx: &Cx<'_>) -> Vec<Trace> {
             traces.push(Trace { at, offset, by: name.clone(), kind: kind.into(), what: what.into() });
         }
     }
-    traces.sort_by_key(|trace| trace.at);
+    traces.stable_sort_by_key(|trace| trace.at);
     traces
 }
 

@@ -6,8 +6,8 @@ use super::{KEYS, List, Scope, Template, VARIABLES, member, values};
 use crate::limits::TEMPLATE_STEPS;
 use crate::model::host::Host;
 use crate::render::record::set_identity;
-use std::collections::BTreeSet;
 use std::sync::Arc;
+use villein_sorted::internal::SortedSet;
 use villein_template::internal::Values;
 use villein_template::value::{Enumerator, Object};
 use villein_template::{Cause, Fault, Value};
@@ -33,7 +33,7 @@ pub fn review(template: &Template) -> Result<Vec<String>, String> {
     if let Some(fault) = compiled.undefined(&VARIABLES) {
         return Err(template.describe(&fault));
     }
-    let mut remarks = template.warnings(&compiled, &BTreeSet::new());
+    let mut remarks = template.warnings(&compiled, &SortedSet::new());
     // The entry may name a service, and then its members are instances.
     let (me, both) = (made_up(1, false), vec![made_up(1, true), made_up(2, true)]);
     let members = both.iter().map(|host| (List::Members, host.clone())).collect();

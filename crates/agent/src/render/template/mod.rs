@@ -16,8 +16,9 @@ use crate::model::host::Host;
 use crate::model::service::{self, Health, SERVICES, ServiceName};
 use crate::text::suggest::nearest;
 use crate::text::{encoding, escape};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
+use villein_sorted::internal::{SortedMap, SortedSet};
 use villein_template::internal::{FUNCTIONS, Values};
 use villein_template::{Cause, Fault, Value, context};
 
@@ -94,7 +95,7 @@ impl Template {
     }
 
     /// Warnings about the text that hold for any members with these services.
-    fn warnings(&self, compiled: &villein_template::Template, offered: &BTreeSet<&str>) -> Vec<String> {
+    fn warnings(&self, compiled: &villein_template::Template, offered: &SortedSet<&str>) -> Vec<String> {
         let unknown = compiled.unknown().into_iter().map(|fault| self.describe(&fault));
         let names = SERVICE_LISTS.into_iter().flat_map(|variable| compiled.keys_of(variable));
         let is_offered = |name: &str| offered.iter().any(|known| ServiceName(known).is(name));
@@ -189,7 +190,7 @@ type Seen<'a> = (List<'a>, Value);
 struct Scope<'a> {
     me: Value,
     /// Names of the services that have an instance, in any state.
-    offered: BTreeSet<&'a str>,
+    offered: SortedSet<&'a str>,
     /// The leaders of each duty.
     leaders: BTreeMap<String, Vec<Value>>,
     /// The list of a service that nobody offers, and of a duty without a leader.
@@ -234,7 +235,7 @@ pub(super) fn render_with(
     me: &Host,
 ) -> Result<Contents, String> {
     let mut compiled = template.compile()?;
-    let mut lists = BTreeMap::<_, Vec<&Host>>::new();
+    let mut lists = SortedMap::<_, Vec<&Host>>::new();
     for (name, host) in services {
         ServiceName(name.as_str()).entry(&mut lists).push(host);
     }
@@ -259,7 +260,7 @@ pub(super) fn render_with(
     let (kept, all): (Vec<_>, Vec<Seen<'_>>) =
         kept.into_iter().map(|(entry, value)| (entry, (entry.0, value))).unzip();
     let (filled, failed) = fill(template, &mut compiled, &all, (&scope, extras))?;
-    let mut lengths = BTreeMap::<List<'_>, usize>::new();
+    let mut lengths = SortedMap::<List<'_>, usize>::new();
     for (list, _) in &all {
         *lengths.entry(*list).or_default() += 1;
     }
@@ -329,7 +330,7 @@ fn hide_values(mut result: Result<blame::Outcome, Fault>, extras: &Extras) -> Re
 
 /// The entries of `all_instances`, with one spelling for each service.
 fn all_instances(all: &[AnyInstance]) -> impl Iterator<Item = ((List<'_>, &Host), Value)> {
-    let mut lists = BTreeMap::<_, Vec<&AnyInstance>>::new();
+    let mut lists = SortedMap::<_, Vec<&AnyInstance>>::new();
     for one in all {
         ServiceName(one.service.as_str()).entry(&mut lists).push(one);
     }

@@ -3,7 +3,6 @@
 use super::script::{Machine as Scripted, Script};
 use super::{owner, without_time};
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
@@ -23,6 +22,7 @@ use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_sim::internal::agents::world::{Host, World};
+use villein_sorted::internal::SortedMap;
 
 /// Client connection that [`Cluster::join`] uses.
 const JOINER: u64 = 9999;
@@ -95,7 +95,7 @@ impl Cluster {
     }
 
     /// Starts an agent on a host with these files.
-    pub(crate) fn start_with(&mut self, config: Config, files: BTreeMap<String, Text>) -> usize {
+    pub(crate) fn start_with(&mut self, config: Config, files: SortedMap<String, Text>) -> usize {
         let place = self.add(config, Snapshot::default());
         self.hosts[place].files = files;
         self.begin(place);

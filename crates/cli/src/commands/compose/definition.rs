@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use villein_sorted::internal::StableSort;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -137,7 +138,7 @@ impl Definition {
             (self.services.keys().map(String::as_str).collect::<Vec<_>>(), Vec::new());
         let early =
             self.with_dependencies(waiting.iter().copied().filter(|name| self.is_job(name)).collect());
-        waiting.sort_by_key(|name| !early.contains(name));
+        waiting.stable_sort_by_key(|name| !early.contains(name));
         while !waiting.is_empty() {
             let is_ready = |name: &&str| !self.dependencies(name).any(|(other, _)| waiting.contains(&other));
             let next = waiting.iter().position(is_ready).unwrap_or(0);

@@ -5,6 +5,7 @@
 use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
+use villein_sorted::internal::StableSort;
 
 use villein_agent::internal::model::service::Health;
 use villein_agent::internal::text::suggest::nearest;
@@ -345,7 +346,7 @@ impl<W: Write> Rollout<'_, W> {
         let mut instances = self.agent.instances()?;
         instances.retain(|(id, _)| containers.iter().any(|one| one.owns(id, &self.containers)));
         // The drain of a container's first instance covers its further ports, so it has to end first.
-        instances.sort();
+        instances.stable_sort();
         instances.iter().try_for_each(|(id, _)| self.agent.drain(id, off))?;
         if !off && !instances.is_empty() {
             thread::sleep(self.args.grace());

@@ -7,6 +7,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
+use villein_sorted::internal::StableSort;
 
 use villein_agent::internal::client::drain::{self, Answer, DrainClient, Order, Step, Target};
 use villein_agent::internal::model::drain::DrainReason;
@@ -228,7 +229,7 @@ fn warn_of_unasked(failed: &[Text], left: &[Text], unsupported: &[Text]) {
         (unsupported, "Note: not confirmed by members that run Serf or a Villein before 0.3"),
     ] {
         let mut names: Vec<_> = members.iter().map(|name| escape::line(name)).collect();
-        names.sort();
+        names.stable_sort();
         if !names.is_empty() {
             warn(&format!("{heading}: {}. A load balancer there may still send traffic.", names.join(", ")));
         }

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 use villein_agent::internal::model::drain;
+use villein_sorted::internal::StableSort;
 
 use unicode_width::UnicodeWidthStr;
 use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
@@ -50,7 +51,7 @@ impl Screen {
     pub(super) fn table(self, members: &[Member], gone: &Gone, room: Option<usize>) -> String {
         let mut members: Vec<&Member> = members.iter().collect();
         if !self.is_classic || room.is_some() {
-            members.sort_by_key(|member| urgency(member).0);
+            members.stable_sort_by_key(|member| urgency(member).0);
         }
         let rest = members.split_off(members.len().min(room.unwrap_or(usize::MAX)));
         let more = if rest.is_empty() { String::new() } else { format!("\nand {} more", rest.len()) };

@@ -14,7 +14,7 @@ use crate::limits;
 use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use std::collections::BTreeMap;
+use villein_sorted::internal::SortedMap;
 
 /// Ballots that are skipped when a lease of an earlier run is resumed: more than that run can have used after the last one
 /// that it reported, and few beside [`limits::BALLOTS_SAVED`].
@@ -33,7 +33,7 @@ pub(super) struct Proposer {
     run: u64,
     /// Highest ballot that was used or seen.
     highest_ballot: u64,
-    requests: BTreeMap<WantId, LeaseRequest>,
+    requests: SortedMap<WantId, LeaseRequest>,
     releases: Vec<PendingRelease>,
     rng: Rng,
 }
@@ -77,7 +77,7 @@ impl Proposer {
         Proposer {
             run: rng.u64(),
             highest_ballot: floor,
-            requests: BTreeMap::new(),
+            requests: SortedMap::new(),
             releases: Vec::new(),
             rng,
         }

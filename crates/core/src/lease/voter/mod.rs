@@ -20,7 +20,7 @@ use crate::limits;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use villein_sorted::internal::SortedMap;
 
 /// Knowledge of a voter about a lease, for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub(super) struct Votes {
     floor: u64,
     /// No higher ballot was accepted, in this run or an earlier one.
     highest_ballot: u64,
-    leases: BTreeMap<Text, LeaseState>,
+    leases: SortedMap<Text, LeaseState>,
 }
 
 /// The voter of this node.
@@ -99,7 +99,7 @@ impl Votes {
         // Any slot may still be granted to a holder that this voter has forgotten, so it outwaits the longest grant.
         let stored = past.longest.min(terms.grant(limits::LEASE_ENDS_IN));
         let abstention = stored.max(terms.grant(Duration::ZERO));
-        Votes { abstains_until: now + abstention, floor, highest_ballot: floor - 1, leases: BTreeMap::new() }
+        Votes { abstains_until: now + abstention, floor, highest_ballot: floor - 1, leases: SortedMap::new() }
     }
 
     /// Whether a voter can have written this before now.

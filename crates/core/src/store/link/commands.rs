@@ -9,7 +9,7 @@ use crate::store::list::successor;
 use crate::store::{Body, Host, HostReport, Progress, Refusal, ReplicaId, Request, SEATS, VoterList};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use std::collections::BTreeMap;
+use villein_sorted::internal::SortedMap;
 
 /// Pause before a message is repeated.
 const REPEAT: Duration = Duration::from_millis(250);
@@ -56,7 +56,7 @@ pub enum Outcome {
     /// The request is committed.
     Answered(Progress),
     /// No leader has answered a [`Request::Describe`]. The agents of these hosts have, each with the replica that it runs.
-    Leaderless(BTreeMap<Text, Option<ReplicaId>>),
+    Leaderless(SortedMap<Text, Option<ReplicaId>>),
     /// No member that answers reports a divergence any more.
     Dismissed,
     Refused(Refusal),
@@ -91,7 +91,7 @@ enum Stage {
     /// Asks the leader, and the agents of all replicas too once it has had to repeat that.
     Describing {
         is_repeated: bool,
-        agents: BTreeMap<Text, Option<ReplicaId>>,
+        agents: SortedMap<Text, Option<ReplicaId>>,
     },
 }
 
@@ -170,7 +170,7 @@ impl Link {
             (_, None) if self.config.token_store.is_some() => Err(Refusal::Invited),
             (Command::Ask(_) | Command::Dismiss(_), None) => Err(Refusal::NoStore),
             (Command::Ask(Request::Describe), _) => {
-                Ok((Stage::Describing { is_repeated: false, agents: BTreeMap::new() }, cx.now + DESCRIBE))
+                Ok((Stage::Describing { is_repeated: false, agents: SortedMap::new() }, cx.now + DESCRIBE))
             }
             (Command::Ask(request @ Request::Release), _) => Ok((Stage::Asking(request), cx.now + DESCRIBE)),
             (Command::Ask(request @ Request::Reserve(_)), _) => {

@@ -6,8 +6,8 @@ use crate::store::{
 };
 use crate::text::Text;
 use crate::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// What a recovery skips, to get past whatever the lost voters alone knew. Tokens follow the clock, in microseconds, so
 /// that is more than a year.
@@ -15,7 +15,7 @@ const SKIPPED_TOKENS: u64 = 1 << 45;
 const SKIPPED_INDEXES: u64 = 1 << 32;
 
 /// The members that are asked, by name.
-pub(super) type Reports = BTreeMap<Text, Respondent>;
+pub(super) type Reports = SortedMap<Text, Respondent>;
 
 #[derive(Debug)]
 pub(super) struct Respondent {
@@ -52,7 +52,7 @@ struct FounderRank {
 
 /// Why a recovery is needed.
 struct Damage<'a> {
-    lost_voters: BTreeSet<&'a Text>,
+    lost_voters: SortedSet<&'a Text>,
     /// The wait of an earlier recovery that has not finished.
     earlier_wait: Duration,
 }
@@ -164,7 +164,7 @@ pub(super) fn init(store: u64, lease_time: Duration, reports: &Reports) -> Resul
     let StaticList { voters: pins, lease_time } =
         first.map_or(StaticList { voters: Vec::new(), lease_time }, |(_, list)| list.clone());
     // A host that has not answered may have a store already, or go on granting leases under its static list.
-    let silent: BTreeSet<&Text> =
+    let silent: SortedSet<&Text> =
         reports.keys().chain(&pins).filter(|name| answer(reports, name).is_none()).collect();
     if !silent.is_empty() {
         return Err(Refusal::Unreachable(silent.into_iter().cloned().collect()));
@@ -197,7 +197,7 @@ fn assess<'a>(old: &'a VoterList, reports: &Reports) -> Result<Damage<'a>, Refus
     };
     let static_voters =
         old.pins.iter().filter(|name| old.phase == Phase::Adopting && answer(reports, name).is_none());
-    let lost: BTreeSet<&Text> = old
+    let lost: SortedSet<&Text> = old
         .seats
         .iter()
         .filter(|seat| seat.is_needed() && holder(seat).is_none())

@@ -7,7 +7,8 @@ use crate::limits::NODES;
 use crate::store::kv::{Answers, Asks, limits};
 use crate::store::{Part, encode};
 use crate::text::Text;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Upper bound of the bytes of a part's datagram beside its contents and its sender's name.
 const ENVELOPE: usize = 80;
@@ -17,7 +18,7 @@ const INCOMPLETE: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct Parts {
     /// The hosts whose last questions have allowed parts.
-    takers: BTreeSet<Text>,
+    takers: SortedSet<Text>,
     last_message: u64,
     incomplete: VecDeque<Incomplete>,
 }
@@ -26,7 +27,7 @@ pub(super) struct Parts {
 struct Incomplete {
     from: Text,
     message: u64,
-    parts: BTreeMap<u8, Text>,
+    parts: SortedMap<u8, Text>,
 }
 
 impl Parts {
@@ -72,7 +73,7 @@ impl Parts {
         let at = self.incomplete.iter().position(|known| known.message == message && known.from == *from);
         let known = at.and_then(|at| self.incomplete.remove(at));
         let mut whole =
-            known.unwrap_or_else(|| Incomplete { from: from.clone(), message, parts: BTreeMap::new() });
+            known.unwrap_or_else(|| Incomplete { from: from.clone(), message, parts: SortedMap::new() });
         whole.parts.insert(index, bytes);
         if whole.parts.len() >= count.into() {
             let bytes: Vec<&[u8]> = whole.parts.values().map(Text::as_bytes).collect();

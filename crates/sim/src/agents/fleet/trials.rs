@@ -6,7 +6,6 @@ use crate::agents::plan::{Operation, Step, VOTERS, name};
 use crate::agents::site::clients::decode;
 use crate::agents::site::machine::KEY;
 use crate::network::HostId;
-use std::collections::BTreeSet;
 use villein_agent::internal::client::drain::{self, Answer, DrainClient, Order, Target};
 use villein_agent::internal::client::exec::Pace;
 use villein_agent::internal::model::drain::DrainReason;
@@ -15,6 +14,7 @@ use villein_rpc::internal::AnyRequest;
 use villein_rpc::internal::kv::KvRequest;
 use villein_rpc::request::{Key, StatusOf};
 use villein_rpc::response::{Status, StatusFault};
+use villein_sorted::internal::SortedSet;
 
 /// The key in the template of every host, and the bytes of its values.
 const CERTIFICATE: &str = "setting";
@@ -121,7 +121,7 @@ impl Fleet<'_> {
         let reply = self.call(client, &AnyRequest::Status(StatusOf::default()));
         self.world.hosts[last.index()].clock_ahead = 0;
         let Status { faults, .. } = decode(&reply?);
-        let impaired: BTreeSet<String> = self.ids().filter(|id| !is_healthy(*id)).map(name).collect();
+        let impaired: SortedSet<String> = self.ids().filter(|id| !is_healthy(*id)).map(name).collect();
         let is_expected = |fault: &StatusFault| {
             !fault.hosts.is_empty() && fault.hosts.iter().all(|host| impaired.contains(&host.to_string()))
         };

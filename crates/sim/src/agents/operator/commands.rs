@@ -4,7 +4,6 @@ use super::{LOOK, Operator, Planted, Rule, Verdict};
 use crate::agents::plan::Operation;
 use crate::agents::site::clients::decode;
 use crate::network::HostId;
-use std::collections::BTreeSet;
 use villein_agent::internal::client::drain::{Answer, DrainClient, Order, Outcome, Step, Target};
 use villein_agent::internal::model::drain::DrainReason;
 use villein_core::time::Duration;
@@ -13,6 +12,7 @@ use villein_rpc::internal::kv::{KvOp, KvReply, KvRequest};
 use villein_rpc::internal::{AnyRequest, ChangeVoters, Margin, MarginFor, Voters, VotersChanged, intent};
 use villein_rpc::request::{ForceLeave, StatusOf};
 use villein_rpc::response::{FromReply, Status};
+use villein_sorted::internal::SortedSet;
 
 /// Longest time that any command or wait may take. It is also the `-timeout` of a drain.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -329,7 +329,7 @@ impl Operator<'_> {
     }
 
     /// `villein kv import`
-    pub(super) fn import(&mut self, keys: &BTreeSet<String>) -> Verdict {
+    pub(super) fn import(&mut self, keys: &SortedSet<String>) -> Verdict {
         for key in keys.iter().skip((self.planted == Some(Planted::PartialImport)).into()) {
             self.wait(|this| Ok(this.put(key)?.err().map(|why| format!("cannot import: {why}"))))?;
         }
@@ -344,8 +344,8 @@ impl Operator<'_> {
     }
 
     /// The keys that `villein kv export` prints on this host, once it works there.
-    pub(super) fn export(&mut self, host: HostId) -> Verdict<BTreeSet<String>> {
-        let mut keys = BTreeSet::new();
+    pub(super) fn export(&mut self, host: HostId) -> Verdict<SortedSet<String>> {
+        let mut keys = SortedSet::new();
         self.wait(|this| {
             let reply =
                 this.ask_store(host, KvRequest { action: "get-tree".into(), ..KvRequest::default() })?;

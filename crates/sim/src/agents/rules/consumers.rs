@@ -7,8 +7,8 @@ use crate::agents::site::{SiteHost, SiteWorld};
 use crate::agents::truth::instances::{Instance, label, service_at};
 use crate::agents::truth::traffic::{Cause, Exclusion};
 use crate::network::HostId;
-use std::collections::BTreeMap;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// Time in which news reaches an agent that is in contact with its source, also after a short loss of all packets.
 const SPREAD: Duration = Duration::from_secs(4);
@@ -23,9 +23,9 @@ const SETTLE: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(super) struct Memory {
     /// Instances that the host has rightly dropped, and when.
-    dropped: BTreeMap<Instance, Instant>,
+    dropped: SortedMap<Instance, Instant>,
     /// The last time at which `at_least` has held the file of each service.
-    held: BTreeMap<&'static str, Instant>,
+    held: SortedMap<&'static str, Instant>,
     /// The lists of the previous step.
     lists: Vec<(Consumer, Vec<Instance>)>,
 }

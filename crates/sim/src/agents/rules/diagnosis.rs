@@ -8,11 +8,11 @@ use crate::agents::planted::Fault;
 use crate::agents::site::clients::decode;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::network::{HostId, Transport};
-use std::collections::BTreeMap;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::internal::AnyRequest;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::{Status, StatusFault, verdict};
+use villein_sorted::internal::SortedMap;
 
 /// Pause between two rounds of questions about one problem.
 const REPEAT: Duration = Duration::from_secs(15);
@@ -54,9 +54,9 @@ impl Problem {
 #[derive(Default)]
 pub(super) struct Diagnosis {
     /// Since when each has lasted, and when it is next asked about.
-    problems: BTreeMap<Problem, (Instant, Instant)>,
+    problems: SortedMap<Problem, (Instant, Instant)>,
     /// The open questions by their connections, each with the beginning of its problem.
-    questions: BTreeMap<u64, (HostId, Problem, Instant)>,
+    questions: SortedMap<u64, (HostId, Problem, Instant)>,
 }
 
 impl Oracle {
@@ -77,8 +77,7 @@ impl Oracle {
             }
             self.diagnosis.problems.insert(problem, (since, ask_at));
         }
-        let ended: Vec<_> =
-            self.diagnosis.questions.extract_if(.., |conn, _| !world.is_waiting(*conn)).collect();
+        let ended = self.diagnosis.questions.take_if(|conn, _| !world.is_waiting(*conn));
         for (conn, (host, problem, since)) in ended {
             let has_lasted = self.diagnosis.problems.get(&problem).is_some_and(|(began, _)| *began == since);
             if let Some(Ok(body)) = world.env.replies.remove(&conn).filter(|_| has_lasted) {
@@ -129,7 +128,7 @@ fn planted(mut status: Status, world: &SiteWorld<'_>) -> Status {
 
 fn problems(world: &SiteWorld<'_>) -> Vec<Problem> {
     let working = || world.hosts.iter().filter(|host| world.working(host.id).is_some());
-    let tags: BTreeMap<String, _> =
+    let tags: SortedMap<String, _> =
         working().map(|host| (name(host.id), host.agent.node().local_member().tags)).collect();
     let is_out = |server: &str, service| tags.get(server).is_some_and(|tags| !serves(tags, service));
     let reaches = |one, other| {

@@ -14,7 +14,6 @@ use super::site::children::Job;
 use super::site::machine::{CHECK_EVERY, CHECK_FAILURES, CHECK_TIMEOUTS};
 use super::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
-use std::collections::BTreeMap;
 use std::fmt;
 use villein_agent::internal::model::drain::is_drain;
 use villein_agent::internal::model::service::{self, State};
@@ -22,6 +21,7 @@ use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
 use villein_agent::limits::CHECK_AWAITED;
 use villein_core::member::Tags;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// Time for an agent to learn a result, and for the rules to look.
 const SLACK: Duration = Duration::from_secs(1);
@@ -170,13 +170,13 @@ pub(super) struct Oracle {
     /// Rules that have had something to decide.
     pub(super) applied: Vec<Rule>,
     /// Subjects that a run of an agent announces as in service, and since when.
-    in_service: BTreeMap<(HostId, u64, Scope), Instant>,
+    in_service: SortedMap<(HostId, u64, Scope), Instant>,
     /// Instances that a load balancer has although nothing keeps it from dropping them, and since when.
-    overdue: BTreeMap<(HostId, HostId, Service), Instant>,
+    overdue: SortedMap<(HostId, HostId, Service), Instant>,
     announced: instances::Announced,
-    consumers: BTreeMap<HostId, consumers::Memory>,
+    consumers: SortedMap<HostId, consumers::Memory>,
     /// The clients that wait for the store although it should work for them, and since when.
-    unserved: BTreeMap<HostId, Instant>,
+    unserved: SortedMap<HostId, Instant>,
     diagnosis: diagnosis::Diagnosis,
 }
 
@@ -261,7 +261,7 @@ impl Oracle {
         world: &SiteWorld<'_>,
         host: HostId,
         tags: &Tags,
-        before: &BTreeMap<(HostId, HostId, Service), Instant>,
+        before: &SortedMap<(HostId, HostId, Service), Instant>,
     ) -> Verdict {
         let now = world.now;
         // A load balancer that misses more members may take itself for partitioned, and then holds its files.

@@ -13,7 +13,6 @@ use crate::network::HostId;
 use serde_json::Value;
 use simple_dns::rdata::{OPT, RData};
 use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use villein_agent::internal::agent::lists;
 use villein_agent::internal::api::CONSUL_CONN;
@@ -21,6 +20,7 @@ use villein_agent::internal::io::Input;
 use villein_agent::io::{Conn, ConnEvent, ConnOp, Socket};
 use villein_agent::limits::DNS_INDEX_PAUSE;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedSet;
 
 /// Marks the number of a connection that carries one request.
 pub(super) const SINGLE_REQUEST: u64 = 1 << 40;
@@ -43,11 +43,11 @@ pub(in crate::agents) enum Consumer {
 /// The last answers of an agent. `None` is a refusal.
 #[derive(Default)]
 pub(in crate::agents) struct Answers {
-    pub(in crate::agents) dns: Option<BTreeSet<Instance>>,
+    pub(in crate::agents) dns: Option<SortedSet<Instance>>,
     pub(in crate::agents) http: Option<States>,
     pub(in crate::agents) has_consul: bool,
     /// The addresses that DNS gives for the duty.
-    pub(in crate::agents) leaders: BTreeSet<IpAddr>,
+    pub(in crate::agents) leaders: SortedSet<IpAddr>,
     /// The last time at which the HTTP API gave no list, and the last at which it gave one.
     pub(in crate::agents) refused_at: Instant,
     pub(in crate::agents) answered_at: Instant,
@@ -169,8 +169,8 @@ impl SiteWorld<'_> {
     }
 
     /// The passing instances of all services in the Consul API.
-    pub(in crate::agents) fn ask_consul(&mut self, id: HostId) -> Option<BTreeSet<Instance>> {
-        let mut all = BTreeSet::new();
+    pub(in crate::agents) fn ask_consul(&mut self, id: HostId) -> Option<SortedSet<Instance>> {
+        let mut all = SortedSet::new();
         for service in self.services() {
             let body = self.get(id, CONSUL_CONN, &format!("/v1/health/service/{service}?passing"))?;
             for entry in serde_json::from_str::<Vec<Value>>(&body).ok()? {
@@ -223,8 +223,8 @@ impl SiteWorld<'_> {
     }
 
     /// The instances in the SRV records of all services.
-    fn resolve_all(&mut self, id: HostId) -> Option<BTreeSet<Instance>> {
-        let mut all = BTreeSet::new();
+    fn resolve_all(&mut self, id: HostId) -> Option<SortedSet<Instance>> {
+        let mut all = SortedSet::new();
         for service in self.services() {
             all.extend(self.resolve(id, &format!("{service}.service"), TYPE::SRV, |data| match data {
                 RData::SRV(record) => {
@@ -240,7 +240,7 @@ impl SiteWorld<'_> {
     }
 
     /// The addresses that the agent of a host gives for a name below the domain.
-    pub(in crate::agents) fn look_up(&mut self, id: HostId, name: &str) -> BTreeSet<IpAddr> {
+    pub(in crate::agents) fn look_up(&mut self, id: HostId, name: &str) -> SortedSet<IpAddr> {
         let address = |data: &RData<'_>| match data {
             RData::A(record) => Some(IpAddr::V4(record.address.into())),
             _ => None,

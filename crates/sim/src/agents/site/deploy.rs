@@ -7,7 +7,6 @@ use super::{Event, SiteWorld};
 use crate::agents::plan::{Operation, Scope, Service, Step, name};
 use crate::agents::planted::Fault;
 use crate::network::HostId;
-use std::collections::BTreeMap;
 use villein_agent::internal::client::exec::{Action, Dispatcher, Input, Pace, Targets};
 use villein_agent::internal::model::service::host_of;
 use villein_agent::io::ChildStatus;
@@ -15,6 +14,7 @@ use villein_core::time::{Duration, Instant};
 use villein_rpc::request::{Exec, Stop};
 use villein_rpc::response::{ExecEnd, ExecRecord};
 use villein_rpc::{Record, Request, Response, Session, Text};
+use villein_sorted::internal::SortedMap;
 
 /// Time for which a script that drains first has its service down.
 const RESTART: Duration = Duration::from_secs(2);
@@ -26,7 +26,7 @@ pub(in crate::agents) struct Deployment {
     session: Session,
     dispatcher: Dispatcher,
     /// Hosts by the number of their request.
-    runs: BTreeMap<u64, Text>,
+    runs: SortedMap<u64, Text>,
     /// Number of the request for the members.
     listing: u64,
     tick: Option<Instant>,
@@ -54,7 +54,7 @@ impl SiteWorld<'_> {
             conn,
             session,
             dispatcher,
-            runs: BTreeMap::new(),
+            runs: SortedMap::new(),
             listing: 0,
             tick: None,
         });

@@ -8,17 +8,17 @@ use crate::agents::truth::instances::Instance;
 use crate::agents::world::Message;
 use crate::network::HostId;
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use villein_agent::Agent;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Conn, ConnEvent, ConnOp};
 use villein_core::time::Duration;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 pub(super) const LOCAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 40_000);
 
 /// The `state` of each instance.
-pub(in crate::agents) type States = BTreeMap<Instance, String>;
+pub(in crate::agents) type States = SortedMap<Instance, String>;
 
 pub(super) fn healthy(states: &States) -> Vec<Instance> {
     states.iter().filter(|(_, state)| *state == "well").map(|(instance, _)| *instance).collect()
@@ -35,10 +35,10 @@ pub(super) fn instance_of(object: &Value) -> (Instance, String) {
 #[derive(Debug, Default)]
 pub(in crate::agents) struct Folded {
     /// Names of the members that are alive.
-    pub(super) members: BTreeSet<String>,
+    pub(super) members: SortedSet<String>,
     services: States,
     /// Instances whose `gone` a power failure may have cut from the queue of events, after an earlier event about them.
-    doubtful: BTreeSet<Instance>,
+    doubtful: SortedSet<Instance>,
 }
 
 /// A client of `/v1/events`, which resumes its stream after each start of its agent.
@@ -65,7 +65,7 @@ impl Folded {
             .into_iter()
             .filter(|member| member.status == "alive" || member.status == "leaving");
         Folded {
-            doubtful: BTreeSet::new(),
+            doubtful: SortedSet::new(),
             members: alive.map(|member| member.name.to_string()).collect(),
             services,
         }

@@ -30,7 +30,6 @@ use super::world::{Environment, Host, Message, World};
 use crate::host::addr;
 use crate::network::HostId;
 use crate::say;
-use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use villein_agent::Agent;
@@ -41,6 +40,7 @@ use villein_agent::internal::io::{Action, Input};
 use villein_agent::io::{self, Conn, FileOp, KeepOp, ProcessEnv, Socket};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 pub(super) type SiteWorld<'a> = World<Site<'a>>;
 pub(super) type SiteHost = Host<Machine>;
@@ -60,9 +60,9 @@ pub(super) struct Site<'a> {
     /// The acknowledged value of the key in the generated files.
     pub(super) setting: Option<String>,
     /// Commands that wait for an agent, by the number of their connection.
-    clients: BTreeMap<u64, Client>,
+    clients: SortedMap<u64, Client>,
     /// The bodies or the errors with which plain requests have ended, by the same number.
-    pub(super) replies: BTreeMap<u64, Result<Vec<u8>, Text>>,
+    pub(super) replies: SortedMap<u64, Result<Vec<u8>, Text>>,
     last_number: u64,
     is_traced: bool,
 }
@@ -231,8 +231,8 @@ impl<'a> SiteWorld<'a> {
             operated_at: Instant::ORIGIN,
             uses_keys: plan.store == Some(Store::Managed),
             setting: None,
-            clients: BTreeMap::new(),
-            replies: BTreeMap::new(),
+            clients: SortedMap::new(),
+            replies: SortedMap::new(),
             last_number: 0,
             is_traced,
         };
@@ -241,7 +241,7 @@ impl<'a> SiteWorld<'a> {
             let id = HostId(index as u32);
             let machine = Machine::new(id, role.clone());
             // A host always has an agent, so this one stands for a run before the first boot.
-            let agent = machine.agent(plan, (&[], &BTreeMap::new()), [0; 32], world.now);
+            let agent = machine.agent(plan, (&[], &SortedMap::new()), [0; 32], world.now);
             world.add(agent, addr(id), machine);
             let host = &mut world.hosts[index];
             (host.exit, host.has_power) = (Some(0), false);

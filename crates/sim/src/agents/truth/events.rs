@@ -4,8 +4,8 @@
 //! before a loss of power, and a kill within 10 ms of an event.
 
 use crate::network::HostId;
-use std::collections::BTreeMap;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// Time in which a host without a past has joined. Until then it may take events for older than itself.
 const JOIN: Duration = Duration::from_secs(150);
@@ -18,11 +18,11 @@ const RECORD: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
 pub(in crate::agents) struct Events {
-    sent: BTreeMap<String, Sent>,
+    sent: SortedMap<String, Sent>,
     /// For each host, the time until which events that are sent may run twice there, or not at all.
-    excused_until: BTreeMap<HostId, Instant>,
+    excused_until: SortedMap<HostId, Instant>,
     /// Hosts that are new or a copy of another, and since when.
-    born: BTreeMap<HostId, Instant>,
+    born: SortedMap<HostId, Instant>,
     /// What has run against the promise.
     pub(in crate::agents) surplus: Vec<String>,
 }

@@ -4,9 +4,9 @@ use super::HEALING;
 use crate::agents::plan::VOTERS;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// Time in which a cluster that is otherwise in order marks a dead member as failed. The manual has 3 to 4 s.
 pub(in crate::agents) const DETECTION: Duration = Duration::from_secs(7);
@@ -46,9 +46,9 @@ pub(in crate::agents) struct History {
     pub(in crate::agents) has_rolled_back: bool,
     pub(in crate::agents) has_respelled: bool,
     /// For each other host, the last run from which the present agent has had a packet, and the time of the first one.
-    heard: BTreeMap<HostId, (u64, Instant)>,
+    heard: SortedMap<HostId, (u64, Instant)>,
     /// For each other host, the time since which this one must know it as a member.
-    met: BTreeMap<HostId, Instant>,
+    met: SortedMap<HostId, Instant>,
     /// The last time at which it must have known an instance of the service that no file names.
     pub(in crate::agents) saw_batch: Instant,
 }

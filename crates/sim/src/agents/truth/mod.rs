@@ -14,12 +14,12 @@ use super::plan::{Scope, Service, name};
 use super::rules::is_drained;
 use super::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use villein_agent::internal::client::drain::Outcome;
 use villein_core::Node;
 use villein_core::member::Member;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Agents count `-for` in whole seconds of the time of day.
 const ROUNDING: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ const SHORT_LOSS: Duration = Duration::from_millis(1500);
 #[derive(Default)]
 pub(super) struct Truth {
     /// The hosts whose last alert has said that they have failed.
-    pub(super) notified_failures: BTreeSet<String>,
+    pub(super) notified_failures: SortedSet<String>,
     /// In the order in which agents got them.
     changes: Vec<Change>,
     /// Faults of the network, each with the host that it isolates, if it does.
@@ -47,9 +47,9 @@ pub(super) struct Truth {
     /// The last loss of all packets. Those that follow each other closely count as one.
     blackout: Range<Instant>,
     /// Why each instance must get no traffic now.
-    pub(super) excluded: BTreeMap<Instance, Vec<Exclusion>>,
+    pub(super) excluded: SortedMap<Instance, Vec<Exclusion>>,
     /// The last operation on its host before which nothing was wrong with each instance.
-    pub(super) eligible_at: BTreeMap<Instance, Instant>,
+    pub(super) eligible_at: SortedMap<Instance, Instant>,
     /// Hosts on which a drain has succeeded, each with a member that was not asked, and whether the command has named it.
     pub(super) unasked: Vec<(HostId, HostId, bool)>,
     /// State files that could not be written, and whether `status` has named them.
@@ -57,7 +57,7 @@ pub(super) struct Truth {
     pub(super) events: Events,
     pub(super) instances: Instances,
     /// The hosts of the last `exec`, and its `-keep`.
-    pub(super) deployment: (BTreeSet<String>, usize),
+    pub(super) deployment: (SortedSet<String>, usize),
     /// For each start of its script, by how many hosts the idle ones have exceeded `-keep`.
     pub(super) spare_hosts: Vec<isize>,
 }
@@ -195,7 +195,7 @@ impl Truth {
     }
 
     /// The script of `exec` has started, so that it runs on these hosts.
-    pub(super) fn on_deploy(&mut self, busy: &BTreeSet<String>) {
+    pub(super) fn on_deploy(&mut self, busy: &SortedSet<String>) {
         let (hosts, keep) = &self.deployment;
         self.spare_hosts.push(hosts.difference(busy).count() as isize - *keep as isize);
     }

@@ -9,8 +9,8 @@ use crate::agents::site::docker::{Container, State as Run};
 use crate::agents::site::machine::{CHECK_EVERY, CHECK_FAILURES, CHECK_TIMEOUTS};
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
-use std::collections::BTreeMap;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// Time for an agent to act on what it has been told.
 const SLACK: Duration = Duration::from_secs(1);
@@ -106,7 +106,7 @@ impl SiteWorld<'_> {
     /// Brings the truth up to the present time.
     pub(in crate::agents) fn update_truth(&mut self) {
         self.update_histories();
-        let mut excluded: BTreeMap<Instance, Vec<Exclusion>> = std::mem::take(&mut self.env.truth.excluded);
+        let mut excluded: SortedMap<Instance, Vec<Exclusion>> = std::mem::take(&mut self.env.truth.excluded);
         let mut causes = Vec::new();
         for host in &self.hosts {
             for port in self.ports(host) {

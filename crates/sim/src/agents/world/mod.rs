@@ -18,7 +18,7 @@ use crate::agenda::Agenda;
 use crate::disk::Disk;
 use crate::network::{HostId, Latency, Network};
 use crate::seed::Seed;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
@@ -28,6 +28,7 @@ use villein_agent::io::{ChildId, ChildStatus, Clock, Conn, ConnEvent, Outbox, So
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Bytes of the headers of Ethernet, IP and UDP.
 const DATAGRAM_HEADERS: u64 = 42;
@@ -83,9 +84,9 @@ pub struct World<E: Environment> {
     quick: Duration,
     agenda: Agenda<Event<E::Event>>,
     /// The next tick of each agent.
-    ticks: BTreeSet<(Instant, HostId)>,
+    ticks: SortedSet<(Instant, HostId)>,
     /// The host that was last added with each address.
-    routes: BTreeMap<SocketAddr, HostId>,
+    routes: SortedMap<SocketAddr, HostId>,
     streams: Streams,
 }
 
@@ -104,9 +105,9 @@ pub struct Host<L> {
     /// Contents of the events file.
     pub events: Vec<u8>,
     /// All other files, by their paths.
-    pub files: BTreeMap<String, Text>,
+    pub files: SortedMap<String, Text>,
     /// Those of them on which a process has a lock.
-    pub locked: BTreeSet<String>,
+    pub locked: SortedSet<String>,
     pub(super) id: HostId,
     /// Whether it is on. If so, it refuses packets while no agent runs.
     pub has_power: bool,
@@ -117,9 +118,9 @@ pub struct Host<L> {
     /// Paths that begin with this cannot be written until then.
     pub(super) unwritable: (String, Instant),
     /// When each other host has last sent data on a connection that this one had opened.
-    pub(super) answered: BTreeMap<HostId, Instant>,
+    pub(super) answered: SortedMap<HostId, Instant>,
     /// The first such time since this was cleared.
-    pub(super) first_answered: BTreeMap<HostId, Instant>,
+    pub(super) first_answered: SortedMap<HostId, Instant>,
     /// Whether a firewall drops the connections that others open.
     pub is_firewalled: bool,
     /// Bytes that it has sent, with the headers of their packets.
@@ -223,8 +224,8 @@ impl<E: Environment> World<E> {
             inputs: 0,
             quick: Duration::from_millis(20),
             agenda: Agenda::default(),
-            ticks: BTreeSet::new(),
-            routes: BTreeMap::new(),
+            ticks: SortedSet::new(),
+            routes: SortedMap::new(),
             streams: Streams::default(),
         }
     }
@@ -247,8 +248,8 @@ impl<E: Environment> World<E> {
             clock_ahead: 0,
             snapshot: Disk::default(),
             events: Vec::new(),
-            files: BTreeMap::new(),
-            locked: BTreeSet::new(),
+            files: SortedMap::new(),
+            locked: SortedSet::new(),
             id,
             has_power: true,
             log_delay: Duration::ZERO,
@@ -259,8 +260,8 @@ impl<E: Environment> World<E> {
             replica_frozen_until: Instant::ORIGIN,
             slow_link_until: Instant::ORIGIN,
             unwritable: Default::default(),
-            answered: BTreeMap::new(),
-            first_answered: BTreeMap::new(),
+            answered: SortedMap::new(),
+            first_answered: SortedMap::new(),
             is_firewalled: false,
             sent_bytes: 0,
             run: Run::default(),

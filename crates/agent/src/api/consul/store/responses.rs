@@ -12,10 +12,10 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::internal::store::kv::{Conflict, Entry, Error, Found, Item, Limit, Outcome, Session};
 use villein_core::text::Text;
+use villein_sorted::internal::SortedMap;
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -63,8 +63,8 @@ impl Call {
             }
             (Form::Raw, Some(pair), _) => Response::new("text/plain", pair.value),
             (Form::Transaction, ..) => {
-                let results: Vec<_> = pairs().map(|pair| BTreeMap::from([("KV", pair)])).collect();
-                self.json(&BTreeMap::from([("Results", Some(results)), ("Errors", None)]))
+                let results: Vec<_> = pairs().map(|pair| SortedMap::from([("KV", pair)])).collect();
+                self.json(&SortedMap::from([("Results", Some(results)), ("Errors", None)]))
             }
             (Form::SessionId | Form::Renewal, _, None) => refuse(404, "Session id not found"),
             (Form::SessionId, _, Some(new)) => self.json(&json!({"ID": session_text(new.id)})),

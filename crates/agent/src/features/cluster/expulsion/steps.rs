@@ -13,6 +13,7 @@ use villein_core::internal::key_fingerprint;
 use villein_core::limits::KEYS;
 use villein_core::text::Text;
 use villein_rpc::internal::Expel;
+use villein_sorted::internal::StableSort;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -192,7 +193,7 @@ fn seal(hosts: &[Text], is_forced: bool, open: Option<&Seal>, cx: &Cx<'_>) -> Re
     if seal.hosts.len() > EXPELLED_HOSTS {
         return Err(format!("at most {EXPELLED_HOSTS} hosts can be named: name the voters among them"));
     }
-    seal.hosts.sort();
+    seal.hosts.stable_sort();
     Ok(if Some(&seal) == open { Vec::new() } else { vec![Write::Seal(Some(seal))] })
 }
 

@@ -19,6 +19,7 @@ use villein_core::internal::catalog::Definition;
 use villein_core::member::{Member, Status, Tags};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_sorted::internal::StableSort;
 
 /// Tag with the port of the service that a member offers.
 const PORT: &str = "port";
@@ -97,7 +98,7 @@ impl<'a> Builder<'a> {
             can_be_reached(member.addr.ip()) && (member.status == Status::Alive || keeps_name())
         });
         // Members come sorted by name, and those at the same distance stay so.
-        members.sort_by_key(|(distance, _)| *distance);
+        members.stable_sort_by_key(|(distance, _)| *distance);
         self.owners = owners(&members, |whole| name::of(name::dotted(whole).take(1)));
         let dotted =
             owners(&members, |whole| whole.contains(&b'.').then(|| name::of(name::dotted(whole)))?);

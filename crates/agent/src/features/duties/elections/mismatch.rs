@@ -9,18 +9,18 @@ use crate::features::duties::{Duties, address, datagram};
 use crate::limits::{ELECTION_HOSTS, QUORUM_OFFER_INTERVAL, QUORUM_OFFER_SILENCE};
 use crate::model::peer::PeerMessage;
 use crate::model::voters::is_alive;
-use std::collections::BTreeSet;
 use villein_core::command::Command;
 use villein_core::internal::election::is_term;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedSet;
 
 impl Elections {
     /// Says which duties this host offers with a quorum, to the hosts that offer them without one.
     pub(super) fn send_quorum_offers(&mut self, now: Instant, cx: &mut Cx<'_>) {
         let names = cx.settings.dynamic.duties_with_quorum().map(|rule| &rule.name);
-        let disputed: BTreeSet<Text> =
+        let disputed: SortedSet<Text> =
             names.filter(|duty| self.roster.hosts(duty).next().is_some()).cloned().collect();
         if disputed == self.disputed && now < self.dispute_at {
             return;
@@ -59,7 +59,7 @@ impl Duties {
         let heard = heard.filter(|(host, at)| {
             stands(host, **at, cx) && self.elections.roster.hosts(duty).all(|other| other != *host)
         });
-        let all: BTreeSet<&Text> =
+        let all: SortedSet<&Text> =
             heard.map(|(host, _)| host).chain(self.leader_with_quorum(duty, cx)).collect();
         all.into_iter().cloned().collect()
     }

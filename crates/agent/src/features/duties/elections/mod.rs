@@ -20,7 +20,6 @@ use crate::model::leaders::lease_text;
 use crate::model::peer::PeerMessage;
 use crate::model::problem::listed;
 use crate::text::escape;
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::gotext::duration;
@@ -34,6 +33,7 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::request::Resume;
 use villein_rpc::response::{Held, LeaseRecord};
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// The slot in a guard's record of a term. No lease has it, so after a rollback the voters are not asked to resume one.
 const NO_SLOT: u8 = u8::MAX;
@@ -43,9 +43,9 @@ pub(super) struct Elections {
     rng: Rng,
     pub(super) roster: Roster,
     /// Those in which this host takes part, by duty.
-    own: BTreeMap<Text, OwnElection>,
+    own: SortedMap<Text, OwnElection>,
     /// The duties that need a quorum here but not elsewhere, and when the other hosts are told so next.
-    disputed: BTreeSet<Text>,
+    disputed: SortedSet<Text>,
     dispute_at: Instant,
     /// Earliest time at which a failed member is dialled because its advert has arrived.
     rejoin_at: Instant,
@@ -62,7 +62,7 @@ struct OwnElection {
     /// Whether the guard was ordered to probe the addresses.
     is_probing: bool,
     /// The hosts that have said that they offer it with a quorum, and when.
-    quorum_offers: BTreeMap<Text, Instant>,
+    quorum_offers: SortedMap<Text, Instant>,
 }
 
 impl Elections {
@@ -70,8 +70,8 @@ impl Elections {
         Elections {
             rng: Rng::new(seed),
             roster: Roster::default(),
-            own: BTreeMap::new(),
-            disputed: BTreeSet::new(),
+            own: SortedMap::new(),
+            disputed: SortedSet::new(),
             dispute_at: Instant::ORIGIN,
             rejoin_at: Instant::ORIGIN,
         }
@@ -94,7 +94,7 @@ impl Elections {
             hosts: Vec::new(),
             is_vetoed: false,
             is_probing: false,
-            quorum_offers: BTreeMap::new(),
+            quorum_offers: SortedMap::new(),
         })
     }
 

@@ -2,13 +2,13 @@
 
 use crate::limits::ELECTION_HOSTS;
 use crate::model::elections::offered;
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::internal::catalog::Lists;
 use villein_core::text::Text;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// The hosts of each duty. None is empty.
 #[derive(Clone, Debug, Default)]
-pub(in crate::features::duties) struct Roster(BTreeMap<Text, BTreeSet<Text>>);
+pub(in crate::features::duties) struct Roster(SortedMap<Text, SortedSet<Text>>);
 
 impl Roster {
     /// Whether this host has a marker, or had one.

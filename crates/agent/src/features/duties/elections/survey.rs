@@ -13,12 +13,12 @@ use crate::model::elections::ElectionView;
 use crate::model::outages::OutageDigest;
 use crate::model::peer::{Offer, PeerMessage};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::internal::election::Role;
 use villein_core::limits::LEASES_WANTED;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_rpc::response::{Duty, Holder};
+use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 
 /// What this host knows before the others have answered.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub(in crate::features::duties) struct Survey {
 }
 
 /// The views of one election, by host.
-type Views = BTreeMap<Text, ElectionView>;
+type Views = SortedMap<Text, ElectionView>;
 
 impl Duties {
     pub(in crate::features::duties) fn survey(&self, cx: &Cx<'_>) -> Survey {
@@ -52,7 +52,7 @@ impl Duties {
 
 impl Survey {
     pub(in crate::features::duties) fn hosts_to_ask(&self, cx: &Cx<'_>) -> impl Iterator<Item = Member> {
-        let hosts: BTreeSet<&Text> = self.roster.duties().flat_map(|duty| self.roster.hosts(duty)).collect();
+        let hosts: SortedSet<&Text> = self.roster.duties().flat_map(|duty| self.roster.hosts(duty)).collect();
         let others = hosts
             .into_iter()
             .filter(|host| ***host != *cx.node.name())
@@ -68,7 +68,7 @@ impl Survey {
         answers: &Answers,
         cx: &Cx<'_>,
     ) {
-        let mut all: BTreeMap<Text, Views> =
+        let mut all: SortedMap<Text, Views> =
             self.roster.duties().map(|duty| (duty.clone(), Views::new())).collect();
         if all.is_empty() && self.own.is_empty() {
             return;
@@ -82,9 +82,9 @@ impl Survey {
             }
         }
         for (name, views) in all {
-            let hosts: BTreeSet<&Text> = self.roster.hosts(&name).chain(views.keys()).collect();
-            let at_voters = with_quorum.get(&name).into_iter().flat_map(BTreeMap::keys);
-            let others: BTreeSet<&Text> =
+            let hosts: SortedSet<&Text> = self.roster.hosts(&name).chain(views.keys()).collect();
+            let at_voters = with_quorum.get(&name).into_iter().flat_map(SortedMap::keys);
+            let others: SortedSet<&Text> =
                 views.values().flat_map(|view| &view.with_quorum).chain(at_voters).collect();
             if !others.is_subset(&hosts) && !views.is_empty() {
                 let others = others.difference(&hosts).copied().cloned().collect();
@@ -95,7 +95,7 @@ impl Survey {
                 add(summary, &name, &hosts, &views, cx);
             }
         }
-        summary.duties.leases.sort_by(|one, other| one.name.cmp(&other.name));
+        summary.duties.leases.stable_sort_by(|one, other| one.name.cmp(&other.name));
     }
 }
 
@@ -112,7 +112,7 @@ fn views_in(answer: &[u8]) -> Option<Vec<ElectionView>> {
     Some(views.into_iter().filter(is_sound).take(LEASES_WANTED).collect())
 }
 
-fn add(summary: &mut Summary, name: &Text, hosts: &BTreeSet<&Text>, views: &Views, cx: &Cx<'_>) {
+fn add(summary: &mut Summary, name: &Text, hosts: &SortedSet<&Text>, views: &Views, cx: &Cx<'_>) {
     let mut duty = Duty { name: name.clone(), ..Duty::default() };
     let (mut standbys, mut ages) = (Vec::new(), Vec::new());
     for &host in hosts {
@@ -129,9 +129,9 @@ fn add(summary: &mut Summary, name: &Text, hosts: &BTreeSet<&Text>, views: &View
         let recorded = cx.leaders.live(cx.node).filter(|(led, _)| *led == name);
         duty.holders.extend(recorded.map(|(_, leader)| Holder { node: leader.name, number: 0, seconds: 0 }));
     }
-    standbys.sort();
+    standbys.stable_sort();
     duty.waiting = standbys.into_iter().map(|(_, host)| host).collect();
-    ages.sort();
+    ages.stable_sort();
     let overlap = ages.into_iter().nth_back(1).filter(|age| *age >= OVERLAP_REPORTED);
     summary.overlaps.extend(overlap.map(|time| (name.clone(), time)));
 

@@ -22,7 +22,6 @@ use crate::limits::{MOVE_SETTLE, SPREAD_AT_ONCE};
 use crate::model::leaders::{Table, Term, TermId};
 use crate::model::peer::PeerMessage;
 use crate::text::escape;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::internal::{earliest, tracks_leaders};
@@ -30,17 +29,18 @@ use villein_core::member::{Member, Status};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedMap;
 
 #[derive(Debug)]
 pub(super) struct Replica {
     pub(super) table: Table,
     /// Moves since this agent started, by duty.
-    pub(super) counts: BTreeMap<Text, MoveCounts>,
+    pub(super) counts: SortedMap<Text, MoveCounts>,
     phase: Phase,
     announcer: Announcer,
     repair: Repair,
     /// New terms, each with the time at which its move is logged even without a reason.
-    unlogged: BTreeMap<TermId, Instant>,
+    unlogged: SortedMap<TermId, Instant>,
     save_at: Option<Instant>,
     /// Time at which this host ends those of its terms that no guard holds.
     expire_at: Option<Instant>,
@@ -65,11 +65,11 @@ impl Replica {
     pub(super) fn new(seed: [u8; 32]) -> Replica {
         Replica {
             table: Table::default(),
-            counts: BTreeMap::new(),
+            counts: SortedMap::new(),
             phase: Phase::Off,
             announcer: Announcer::default(),
             repair: Repair::new(seed),
-            unlogged: BTreeMap::new(),
+            unlogged: SortedMap::new(),
             save_at: None,
             expire_at: None,
         }

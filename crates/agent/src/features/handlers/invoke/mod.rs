@@ -33,16 +33,16 @@ use crate::features::handlers::script::Job;
 use crate::io::{ChildId, ChildStatus};
 use crate::model::contact::Contact;
 use crate::model::service::{Health, Instance, changes};
-use std::collections::{BTreeMap, BTreeSet};
 use villein_core::member::Event;
 use villein_core::time::Instant;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// All handlers with their waiting events and running scripts.
 #[derive(Debug)]
 pub(crate) struct Handlers {
     /// The lanes of the handlers, in the order of the configuration.
     queues: Vec<HandlerQueue>,
-    runs: BTreeMap<ChildId, Run>,
+    runs: SortedMap<ChildId, Run>,
     next_lane: u64,
     /// Number of the next event.
     next_number: u64,
@@ -50,13 +50,13 @@ pub(crate) struct Handlers {
     events_file: EventsWriter,
     /// Fingerprints of the user events in the events file of a killed agent. Its snapshot is written later than that file,
     /// so the node may deliver them again.
-    inherited: BTreeSet<u64>,
+    inherited: SortedSet<u64>,
     /// The instances in the previous agent's events file, until this one reports them.
     pub(super) inherited_services: Reported,
     /// The instances that this agent has reported since the state files were last up to date.
     pub(super) unsaved_services: Reported,
     /// Time and end of the last run, by program, if that run has failed.
-    pub(super) failures: BTreeMap<String, (Instant, String)>,
+    pub(super) failures: SortedMap<String, (Instant, String)>,
 }
 
 impl Handlers {
@@ -65,15 +65,15 @@ impl Handlers {
         let lanes = (0..).zip(handlers).map(|(id, handler)| HandlerQueue::new(id, handler)).collect();
         Handlers {
             queues: lanes,
-            runs: BTreeMap::new(),
+            runs: SortedMap::new(),
             next_lane: handlers.len() as u64,
             next_number: 0,
             answers: HandlerAnswers::default(),
             events_file: EventsWriter::new(seed),
-            inherited: BTreeSet::new(),
+            inherited: SortedSet::new(),
             inherited_services: Reported::default(),
             unsaved_services: Reported::default(),
-            failures: BTreeMap::new(),
+            failures: SortedMap::new(),
         }
     }
 

@@ -10,10 +10,10 @@ use crate::features::handlers::events_file::{self, Mark, Record};
 use crate::features::handlers::script::Job;
 use crate::io::{ChildId, Process};
 use crate::limits::{EVENTS_FILE_BYTES, EVENTS_FILE_DEAD, EVENTS_FILE_RETRY};
-use std::collections::BTreeSet;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedSet;
 
 /// Writer of the events file.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(super) struct EventsWriter {
     /// Records that the driver does not have yet.
     records: Vec<u8>,
     /// Handlers that the file names.
-    named: BTreeSet<u64>,
+    named: SortedSet<u64>,
     /// Bytes of the file, and how many it had when it was last written anew.
     size: usize,
     base: usize,
@@ -48,7 +48,7 @@ impl EventsWriter {
             mark,
             state: State::Absent,
             records: Vec::new(),
-            named: BTreeSet::new(),
+            named: SortedSet::new(),
             size: 0,
             base: 0,
             failed: None,

@@ -7,7 +7,7 @@ use crate::io::http_response::status;
 use crate::text::escape;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
-use std::collections::BTreeMap;
+use villein_sorted::internal::SortedMap;
 
 /// The events that can change an instance. The `exec` events of each `HEALTHCHECK` are not among them.
 const EVENTS: [&str; 10] =
@@ -163,17 +163,17 @@ objects! {
         status: String = "Status",
     }
     Config {
-        labels: BTreeMap<String, String> = "Labels",
+        labels: SortedMap<String, String> = "Labels",
         env: Vec<String> = "Env",
         stop_signal: String = "StopSignal",
-        exposed: BTreeMap<String, Option<BTreeMap<String, String>>> = "ExposedPorts",
+        exposed: SortedMap<String, Option<SortedMap<String, String>>> = "ExposedPorts",
     }
     HostConfig {
         network_mode: String = "NetworkMode",
         is_auto_removed: bool = "AutoRemove",
     }
     Network {
-        ports: BTreeMap<String, Option<Vec<Binding>>> = "Ports",
+        ports: SortedMap<String, Option<Vec<Binding>>> = "Ports",
     }
     Binding {
         ip: String = "HostIp",

@@ -26,12 +26,12 @@ use crate::config::entry::docker::DockerRule;
 use crate::cx::Cx;
 use crate::model::drain::Removal;
 use crate::model::service::Instance;
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::time::Instant;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// The labels of images, by their IDs. Docker may drop an image that a running container still uses.
-pub(super) type SavedImages = BTreeMap<String, Config>;
+pub(super) type SavedImages = SortedMap<String, Config>;
 
 /// Each engine has this many numbers for its requests.
 const REQUEST_NUMBERS: u64 = 1 << 40;
@@ -44,7 +44,7 @@ pub(crate) struct Docker {
     next_numbers: u64,
     /// The references with `@docker` that an announced instance has defined. They stay so while that one is replaced, because
     /// Traefik drops a router on which replicas disagree.
-    pub(super) resolved: BTreeSet<String>,
+    pub(super) resolved: SortedSet<String>,
     /// When the catalog is searched again for the other references, if there are any.
     next_search: Option<Instant>,
 }
@@ -74,9 +74,9 @@ impl Docker {
 
     pub(super) fn restore(
         &mut self,
-        saved: BTreeMap<String, SavedContainer>,
+        saved: SortedMap<String, SavedContainer>,
         images: &SavedImages,
-        resolved: BTreeSet<String>,
+        resolved: SortedSet<String>,
         now: Instant,
     ) {
         self.resolved = resolved;
@@ -91,7 +91,7 @@ impl Docker {
         }
     }
 
-    pub(super) fn saved(&self) -> BTreeMap<String, SavedContainer> {
+    pub(super) fn saved(&self) -> SortedMap<String, SavedContainer> {
         let all =
             self.engines.iter().flat_map(|engine| engine.containers.iter().map(move |one| (engine, one)));
         all.filter_map(|(engine, (id, container))| Some((id.clone(), container.saved(&engine.socket)?)))
@@ -129,7 +129,7 @@ impl Docker {
         let requests = || {
             self.engines.iter().flat_map(|engine| engine.containers.values()).flat_map(Container::requests)
         };
-        let wanted: BTreeSet<String> =
+        let wanted: SortedSet<String> =
             requests().flat_map(|one| traefik::references(&one.tags)).map(|(_, target)| target).collect();
         self.resolved.retain(|target| wanted.contains(target));
         let before = self.resolved.len();
@@ -141,7 +141,7 @@ impl Docker {
             );
         }
         if self.resolved.len() < wanted.len() && self.next_search.is_none_or(|at| at <= cx.clock.now) {
-            for definition in cx.services.all().map(Instance::definition).collect::<BTreeSet<_>>() {
+            for definition in cx.services.all().map(Instance::definition).collect::<SortedSet<_>>() {
                 self.resolved.extend(
                     traefik::definitions(definition.service(), &definition.tags())
                         .filter(|one| wanted.contains(one)),
@@ -189,7 +189,7 @@ impl Docker {
             one.as_ref().ok().map(|rule| (rule.endpoint.address, rule.endpoint.service.port))
         };
         let mut all: Vec<Candidate> = of(true).collect();
-        let taken: BTreeSet<_> = all.iter().filter_map(place).collect();
+        let taken: SortedSet<_> = all.iter().filter_map(place).collect();
         all.extend(of(false).filter(|one| place(one).is_none_or(|place| !taken.contains(&place))));
         for rule in all.iter_mut().flatten() {
             traefik::rewrite(&mut rule.endpoint.service.tags, &self.resolved);

@@ -1,6 +1,5 @@
 //! Containers, against a Docker in memory.
 
-use super::*;
 use crate::config::entry::service::Source;
 use crate::cx::effect::Effect;
 use crate::features::instances::Input;
@@ -10,13 +9,14 @@ use crate::io::outbox::all_actions;
 use crate::limits::DOCKER_LISTING;
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use villein_sorted::internal::SortedMap;
 
 const ON: &str = r#"{"docker": true}"#;
 
 struct Site {
     host: Host,
     /// The results of inspections, by the ID of the container, which is also its name.
-    containers: BTreeMap<String, Value>,
+    containers: SortedMap<String, Value>,
     image: Value,
     is_up: bool,
     ping_header: &'static str,
