@@ -4,11 +4,11 @@ use crate::{citations, features, layers, links, vocabulary};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Lines of one file before its tests.
+/// Lines of code in one file before its tests.
 const FILE_LINES: usize = 600;
-/// Lines of one function.
+/// Lines of code in one function.
 const FUNCTION_LINES: usize = 70;
-/// Lines of one runtime crate before its tests: more means that shared code belongs in `villein-host`.
+/// Lines of code in one runtime crate before its tests: more means that shared code belongs in `villein-host`.
 const RUNTIME_LINES: usize = 500;
 
 /// What the pure crates must not use: I/O, and sources of nondeterminism.
@@ -103,6 +103,11 @@ fn before_tests(text: &str) -> &str {
     &text[..starts.into_iter().flatten().min().unwrap_or(text.len())]
 }
 
+/// Blank lines and comments do not count, so that no limit is a reason to leave them out.
+fn lines_of_code<'a>(lines: impl Iterator<Item = &'a str>) -> usize {
+    lines.map(str::trim_start).filter(|line| !line.is_empty() && !line.starts_with("//")).count()
+}
+
 fn is_test(name: &str) -> bool {
     name.contains("/tests/") || name.ends_with("tests.rs") || name.contains("/benches/")
 }
@@ -117,15 +122,18 @@ fn check(name: &str, text: &str, problems: &mut Vec<String>) {
     let code = before_tests(text);
     layers::check(name, code, problems);
     let lines: Vec<&str> = code.lines().collect();
-    if lines.len() > FILE_LINES {
-        problems.push(format!("{name}: {} lines before the tests, at most {FILE_LINES}", lines.len()));
+    let length = lines_of_code(code.lines());
+    if length > FILE_LINES {
+        problems.push(format!("{name}: {length} lines of code before the tests, at most {FILE_LINES}"));
     }
     if !text.starts_with("//!") {
         problems.push(format!("{name}: no module documentation (//!)"));
     }
     for (start, function, length) in functions(&lines) {
         if length > FUNCTION_LINES {
-            problems.push(format!("{name}:{start}: {function} has {length} lines, at most {FUNCTION_LINES}"));
+            problems.push(format!(
+                "{name}:{start}: {function} has {length} lines of code, at most {FUNCTION_LINES}"
+            ));
         }
     }
     if ["crates/core/src", "crates/store/src", "crates/agent/src"].iter().any(|pure| name.starts_with(pure)) {
@@ -165,7 +173,7 @@ fn functions<'a>(lines: &[&'a str]) -> Vec<(usize, &'a str, usize)> {
         let name = words.next().and_then(|word| word.split(['(', '<']).next()).unwrap_or_default();
         let end = format!("{}}}", &line[..line.len() - body.len()]);
         if let Some(length) = lines[start..].iter().position(|line| *line == end) {
-            found.push((start + 1, name, length + 1));
+            found.push((start + 1, name, lines_of_code(lines[start..=start + length].iter().copied())));
         }
     }
     found
@@ -179,13 +187,13 @@ fn runtimes(sources: &[PathBuf]) -> Vec<String> {
         let runtime = parts.iter().find(|part| part.starts_with("rt-"));
         if let (Some(runtime), true) = (runtime, parts.iter().any(|part| part == "src")) {
             let text = fs::read_to_string(path).expect("a source file is UTF-8 text");
-            *lines.entry(runtime.to_string()).or_default() += before_tests(&text).lines().count();
+            *lines.entry(runtime.to_string()).or_default() += lines_of_code(before_tests(&text).lines());
         }
     }
     lines
         .into_iter()
         .filter(|(_, count)| *count > RUNTIME_LINES)
-        .map(|(name, count)| format!("crates/{name}: {count} lines, at most {RUNTIME_LINES}"))
+        .map(|(name, count)| format!("crates/{name}: {count} lines of code, at most {RUNTIME_LINES}"))
         .collect()
 }
 
@@ -211,7 +219,20 @@ mod tests {
         let text = format!("//! Head.\n\npub(crate) fn long() {{\n{body}}}\n\nfn short() {{}}\n");
         let mut problems = Vec::new();
         check("crates/host/src/os/a.rs", &text, &mut problems);
-        assert_eq!(problems, ["crates/host/src/os/a.rs:3: long has 72 lines, at most 70"]);
+        assert_eq!(problems, ["crates/host/src/os/a.rs:3: long has 72 lines of code, at most 70"]);
+    }
+
+    #[test]
+    fn comments_and_blank_lines_do_not_count() {
+        let step = format!("{}    let x = 1; // code\n", "\n    // Why.\n".repeat(5));
+        let problems = |steps| {
+            let mut problems = Vec::new();
+            let text = format!("//! Head.\nfn long() {{\n{}}}\n", step.repeat(steps));
+            check("crates/host/src/os/a.rs", &text, &mut problems);
+            problems
+        };
+        assert_eq!(problems(68), Vec::<String>::new());
+        assert_eq!(problems(69), ["crates/host/src/os/a.rs:2: long has 71 lines of code, at most 70"]);
     }
 
     #[test]
@@ -246,16 +267,16 @@ mod tests {
     #[test]
     fn code_after_declaration_of_tests_is_checked() {
         for declaration in ["mod tests;", "pub(crate) mod tests;"] {
-            let text = format!("//! Head.\n#[cfg(test)]\n{declaration}\n{}", "// a\n".repeat(FILE_LINES));
+            let text = format!("//! Head.\n#[cfg(test)]\n{declaration}\n{}", "mod a;\n".repeat(FILE_LINES));
             let mut problems = Vec::new();
             check("crates/core/src/a.rs", &text, &mut problems);
-            assert_eq!(problems, ["crates/core/src/a.rs: 603 lines before the tests, at most 600"]);
+            assert_eq!(problems, ["crates/core/src/a.rs: 602 lines of code before the tests, at most 600"]);
         }
     }
 
     #[test]
     fn tests_may_be_long() {
-        let text = format!("//! Head.\n#[cfg(test)]\nmod tests {{\n{}}}\n", "    // a\n".repeat(700));
+        let text = format!("//! Head.\n#[cfg(test)]\nmod tests {{\n{}}}\n", "    mod a;\n".repeat(700));
         let mut problems = Vec::new();
         check("crates/core/src/a.rs", &text, &mut problems);
         assert_eq!(problems, Vec::<String>::new());
