@@ -10,6 +10,7 @@ mod malformed_gossip;
 mod mixed_cluster;
 mod query_responses;
 mod restarts;
+mod reused_addresses;
 mod rpc_client;
 mod serfclient;
 mod snapshots;

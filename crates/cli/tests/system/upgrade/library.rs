@@ -1,18 +1,10 @@
 //! The crate `villein` as the client of an older agent.
 
-use crate::harness::has_serf;
 use crate::harness::releases::{Release, V0_6};
 use crate::support::library::{connector, finish};
 use crate::support::{Agent, Runtime, TempDir};
 use std::process::Command;
 use villein::{Error, Instance, Service};
-
-#[test]
-fn connect_to_serf_is_unsupported() {
-    if has_serf() {
-        assert_is_unsupported("serf", "127.85.5.1");
-    }
-}
 
 pub(crate) fn assert_is_unsupported(program: &str, ip: &str) {
     let (mut command, rpc) = (Command::new(program), format!("{ip}:7373"));
