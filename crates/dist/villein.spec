@@ -6,7 +6,7 @@
 %global debug_package %{nil}
 %global _build_id_links none
 %global _buildhost localhost
-%global _binary_payload w6.gzdio
+%global _binary_payload w@GZIP_LEVEL@.gzdio
 %global use_source_date_epoch_as_buildtime 1
 %global clamp_mtime_to_source_date_epoch 1
 

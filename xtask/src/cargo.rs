@@ -1,7 +1,7 @@
 //! Runs cargo and other commands in the workspace, and shows what is run.
 
 use std::io::{self, BufRead, BufReader, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::thread;
@@ -16,6 +16,9 @@ const PANIC_COLUMNS: usize = 400;
 
 /// Cargo's flag for the build in which agents run several times as fast. That file says what it changes.
 pub(crate) const OPTIMISED: &str = "--config=.cargo/optimised.toml";
+
+/// An example among the targets of a build selects the features of `cargo test`, so the tests' libraries are reused.
+pub(crate) const AS_IN_TESTS: &str = "--example=members";
 
 /// Whether tests may report that they have skipped something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +69,33 @@ pub(crate) fn run(arguments: &[&str]) -> bool {
 /// Builds the binary of another package with `flags`, and runs it with `arguments`.
 pub(crate) fn run_package(flags: &[&str], package: &str, arguments: &[&str]) -> bool {
     run(&[&["run", "--package", package][..], flags, &["--"], arguments].concat())
+}
+
+/// Builds a binary, and returns its path. Selecting the whole workspace gives third-party crates the features that they
+/// have in the demo and the tests, so they are not compiled again.
+pub(crate) fn build_binary(name: &str, flags: &[&str]) -> Result<PathBuf, String> {
+    if !run(&[&["build", "--workspace", "--bin", name], flags].concat()) {
+        return Err(format!("the build of {name} failed"));
+    }
+    Ok(binary(name))
+}
+
+/// Where a build with the profile `dev` leaves a binary.
+pub(crate) fn binary(name: &str) -> PathBuf {
+    crate::target_dir().join("debug").join(name)
+}
+
+/// Builds the binary of `crates/NAME` with `flags`, and runs it with `arguments`.
+pub(crate) fn run_tool(name: &str, flags: &[&str], arguments: &[&str]) -> bool {
+    build_binary(&format!("villein-{name}"), flags).is_ok() && succeeds(tool(name).args(arguments))
+}
+
+/// A command for the binary of `crates/NAME`, which has been built.
+pub(crate) fn tool(name: &str) -> Command {
+    let mut command = Command::new(binary(&format!("villein-{name}")));
+    forget_own_package(&mut command);
+    command.env("CARGO_MANIFEST_DIR", crate::root().join("crates").join(name)).current_dir(crate::root());
+    command
 }
 
 /// Runs cargo, and returns its standard output.

@@ -25,11 +25,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Builds the binary, and runs the demo with it.
 pub(crate) fn build_and_run() -> Result<(), String> {
+    eprintln!("Building Villein for the demo. The first build takes a few minutes; later ones take seconds.");
+
     // The optional io_uring runtime takes time to build, and its build script needs git.
     if !crate::cargo::run(&["build", "--package", "villein-cli", "--no-default-features"]) {
         return Err("the build failed".to_owned());
     }
-    run(&crate::target_dir().join("debug/villein"))
+    run(&crate::cargo::binary("villein"))
 }
 
 /// Runs the demo until it is interrupted.

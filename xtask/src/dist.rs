@@ -4,9 +4,10 @@
 //! depend on the host's glibc or a newer one. Invariant: the packager is built with the same target, profile and flags
 //! as the binary, so the crates that they share are compiled once.
 
+use crate::cargo;
 use std::env::consts::{ARCH, OS};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The glibc release to link against. The packager checks that the result needs nothing newer.
@@ -22,13 +23,8 @@ const PACKAGER_FLAGS: [&str; 2] = ["-Copt-level=0", "-Clto=thin"];
 /// The command line is optimised for size. Link-time optimisation at that level would leave the agent's loops unvectorised.
 const LINK_FOR_SPEED: &str = "-Copt-level=3";
 
-/// The release profile of a quick build. Cargo names its outputs after the profile's settings, so the libraries of both
-/// kinds of builds stay cached in one directory.
-const QUICK_PROFILE: [(&str, &str); 3] = [
-    ("CARGO_PROFILE_RELEASE_LTO", "off"),
-    ("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0"),
-    ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16"),
-];
+/// The host's linker makes the static binary, because zig has no static glibc.
+const STATIC: [&str; 2] = ["-Ctarget-feature=+crt-static", "-Clinker=cc"];
 
 /// The programs that a build needs, each with its Debian package.
 const TOOLS: [(&str, &str); 3] = [("dpkg-deb", "dpkg"), ("objcopy", "binutils"), ("git", "git")];
@@ -47,17 +43,32 @@ pub(crate) fn deb_for(arch: &str) -> Result<(), String> {
     build.package(&["deb"])
 }
 
-/// Builds every release artefact. With `is_quick`, the binaries are unoptimised, and fit only for tests.
-pub(crate) fn dist(is_quick: bool) -> Result<(), String> {
-    let build = Build { is_quick, ..Build::new(ARCH)? };
+/// Builds every release artefact.
+pub(crate) fn dist() -> Result<(), String> {
+    let build = Build::new(ARCH)?;
     require(&TOOLS)?;
     build.install_zig()?;
     build.compile_static_binary()?;
     build.compile_binary_and_packager()?;
-    build.package(&["dist"])?;
-    if is_quick {
-        println!("\nThese binaries are not optimised. To ship them, run `cargo xtask dist` without --quick.");
-    }
+    build.package(&["dist"])
+}
+
+/// Builds the same artefacts from the libraries of the tests, so that only the links are new work.
+pub(crate) fn quick() -> Result<(), String> {
+    let build = Build::new(ARCH)?;
+    require(&TOOLS)?;
+    build.install_zig()?;
+
+    let packager = cargo::build_binary("villein-dist", &[cargo::OPTIMISED, cargo::AS_IN_TESTS])?;
+    build.adopt(&packager, "villein-dist")?;
+    build.link_test_libraries(&STATIC, "villein-static")?;
+    let linker = format!("-Clinker={}", crate::root().join("crates/dist/zig-cc").display());
+    build.link_test_libraries(&[&linker, "-Cstrip=none"], "villein")?;
+
+    build.package(&["dist", "--quick"])?;
+    println!(
+        "\nThese binaries are fit only for tests. To ship Villein, run `cargo xtask dist` without --quick."
+    );
     Ok(())
 }
 
@@ -87,17 +98,11 @@ struct Build {
     target_dir: PathBuf,
     triple: String,
     is_cross: bool,
-    is_quick: bool,
 }
 
 impl Build {
     fn new(arch: &str) -> Result<Build, String> {
-        Ok(Build {
-            target_dir: crate::target_dir(),
-            triple: triple(OS, arch)?,
-            is_cross: arch != ARCH,
-            is_quick: false,
-        })
+        Ok(Build { target_dir: crate::target_dir(), triple: triple(OS, arch)?, is_cross: arch != ARCH })
     }
 
     fn output(&self, name: &str) -> PathBuf {
@@ -123,49 +128,70 @@ impl Build {
     }
 
     /// Whether the libraries have the bitcode for link-time optimisation. Without it, rustc refuses `-Clto`.
-    fn has_bitcode(&self) -> bool {
+    fn has_bitcode() -> bool {
         let lto = std::env::var("CARGO_PROFILE_RELEASE_LTO");
-        !self.is_quick && !matches!(lto.as_deref(), Ok("off" | "false"))
+        !matches!(lto.as_deref(), Ok("off" | "false"))
     }
 
     fn compile_binary_and_packager(&self) -> Result<(), String> {
         let order = format!("-Clink-arg=-T{}", crate::order::write_script()?.display());
         let optimised = [LINK_FOR_SPEED, &order];
-        self.compile("villein-cli", "villein", if self.has_bitcode() { &optimised } else { &[] })?;
-        self.compile("villein-dist", "villein-dist", if self.has_bitcode() { &PACKAGER_FLAGS } else { &[] })
+        self.compile("villein-cli", "villein", if Build::has_bitcode() { &optimised } else { &[] })?;
+        self.compile("villein-dist", "villein-dist", if Build::has_bitcode() { &PACKAGER_FLAGS } else { &[] })
     }
 
-    /// Links the same crates once more, statically. The host's linker does it, because zig has no static glibc. Few
-    /// hosts need this binary, so it gets the quicker kind of link-time optimisation.
+    /// Links the same crates once more, statically. Few hosts need this binary, so it gets the quicker kind of link-time
+    /// optimisation.
     fn compile_static_binary(&self) -> Result<(), String> {
-        let mut flags = vec!["-Ctarget-feature=+crt-static", "-Clinker=cc"];
-        if self.has_bitcode() {
+        let mut flags = STATIC.to_vec();
+        if Build::has_bitcode() {
             flags.extend(["-Clto=thin", LINK_FOR_SPEED]);
         }
         self.compile("villein-cli", "villein", &flags)?;
-        let copy = self.output("villein-static");
-        fs::copy(self.output("villein"), &copy).map_err(|error| format!("{}: {error}", copy.display()))?;
-        Ok(())
+        self.adopt(&self.output("villein"), "villein-static")
+    }
+
+    /// Compiles only `main.rs` of the binary, with these flags.
+    fn link_test_libraries(&self, flags: &[&str], name: &str) -> Result<(), String> {
+        let mut rustc =
+            cargo::command(&["rustc", cargo::OPTIMISED, "--package=villein-cli", "--bin=villein"]);
+        // The tests enable this feature. Without it, `host` and the crates above it would be compiled again.
+        rustc.args(["--features=villein-host/conformance", "--"]).args(flags);
+        rustc
+            .env("PATH", self.path_with_zig())
+            .env("VILLEIN_ZIG_TARGET", format!("{ARCH}-linux-gnu.{GLIBC}"));
+        run(&mut rustc)?;
+        self.adopt(&cargo::binary("villein"), name)
+    }
+
+    /// Copies a binary and cargo's list of its sources to where the packager looks for `name`.
+    fn adopt(&self, binary: &Path, name: &str) -> Result<(), String> {
+        let copy = self.output(name);
+        let replace = || {
+            fs::create_dir_all(copy.parent().expect("it is below the target directory"))?;
+            // An earlier file may be a hard link into cargo's cache, which must stay as it is.
+            if copy.exists() {
+                fs::remove_file(&copy)?;
+            }
+            fs::copy(binary, &copy)?;
+            fs::copy(binary.with_extension("d"), copy.with_extension("d"))
+        };
+        replace().map(drop).map_err(|error| format!("{}: {error}", copy.display()))
+    }
+
+    fn path_with_zig(&self) -> String {
+        format!("{}/zig/bin:{}", self.target_dir.display(), std::env::var("PATH").unwrap_or_default())
     }
 
     /// Compiles one binary. `flags` apply only to its own crate and its link, so its dependencies stay cached.
     fn compile(&self, package: &str, binary: &str, flags: &[&str]) -> Result<(), String> {
-        let tools = self.target_dir.join("zig/bin");
-        let mut cargo = Command::new(tools.join("cargo-zigbuild"));
+        let mut cargo = Command::new(self.target_dir.join("zig/bin/cargo-zigbuild"));
         cargo.args(["rustc", "--package", package, "--bin", binary, "--release", "--locked"]);
         // Outside rustup, the toolchain that has another target may be a release behind the workspace's.
         cargo.args(self.is_cross.then_some("--ignore-rust-version"));
-        if self.is_quick {
-            cargo.args(
-                small_crates().map(|name| format!("--config=profile.release.package.{name}.opt-level=0")),
-            );
-        }
         cargo.arg(format!("--target={}.{GLIBC}", self.triple)).arg("--").args(flags);
-        cargo.env("PATH", format!("{}:{}", tools.display(), std::env::var("PATH").unwrap_or_default()));
+        cargo.env("PATH", self.path_with_zig());
         cargo.env("CARGO_ENCODED_RUSTFLAGS", rustflags());
-        if self.is_quick {
-            cargo.envs(QUICK_PROFILE);
-        }
         run(cargo.env("CARGO_TARGET_DIR", &self.target_dir).current_dir(crate::root()))
     }
 
@@ -174,11 +200,6 @@ impl Build {
         packager.args(arguments).env("CARGO_TARGET_DIR", &self.target_dir);
         run(packager.env("CARGO_MANIFEST_DIR", crate::root().join("crates/dist")).current_dir(crate::root()))
     }
-}
-
-/// The crates that the release profile optimises for size. Variables cannot override that.
-fn small_crates() -> impl Iterator<Item = &'static str> {
-    include_str!("../../Cargo.toml").lines().filter_map(|line| line.strip_suffix(r#" = { opt-level = "s" }"#))
 }
 
 /// Reports a missing tool before the build, which takes minutes, and not after it.

@@ -30,7 +30,7 @@ Try it:
 Package it, into target/dist:
     deb                       Build the Debian package
     dist                      Build both packages, the archive, the static binary, man pages and completions
-    dist --quick              The same without optimisation, which is fit only for tests
+    dist --quick              The same from the tests' libraries, which is fit only for tests
     image [NAME:TAG ...]      Build a container image from the output of `dist`
 
 Publish it:
@@ -55,9 +55,6 @@ Check it:
     bench [SCENARIO ...]      Benchmark Villein against Serf on this machine; see --help
     fuzz [TARGET ...]         Run all or some fuzz targets; --seconds N sets the duration";
 
-/// Flags for the simulator and the benchmark, which need an optimised build.
-const OPTIMISED: &[&str] = &["--profile=sim"];
-
 fn main() -> ExitCode {
     let line: Vec<String> = std::env::args().skip(1).collect();
     let line: Vec<&str> = line.iter().map(String::as_str).collect();
@@ -66,26 +63,27 @@ fn main() -> ExitCode {
             println!("{}", help());
             true
         }
-        ["api", ref arguments @ ..] => cargo::run_package(&[], "villein-api", arguments),
+        ["api", ref arguments @ ..] => cargo::run_tool("api", &[], arguments),
         ["arm64"] => report(arm64::run(None)),
         ["arm64", arm64::IN_NAMESPACE] => report(arm64::run_in_namespace()),
         ["arm64", directory] => report(arm64::run(Some(directory))),
-        ["bench", ref arguments @ ..] => cargo::run_package(OPTIMISED, "villein-bench", arguments),
+        ["bench", ref arguments @ ..] => cargo::run_package(&["--profile=sim"], "villein-bench", arguments),
         ["book"] => report(book::build()),
+        ["ci", ci::IN_BACKGROUND, lane] => ci::run_background(lane),
         ["ci", ref lanes @ ..] => report(ci::run(lanes)),
         ["deb"] => report(dist::deb()),
         ["demo"] => report(demo::build_and_run()),
         ["demo", "--villein", binary] => report(demo::run(Path::new(binary))),
         ["demo", "--check", binary] => report(demo::check(Path::new(binary))),
-        ["dist"] => report(dist::dist(false)),
-        ["dist", "--quick"] => report(dist::dist(true)),
+        ["dist"] => report(dist::dist()),
+        ["dist", "--quick"] => report(dist::quick()),
         ["fuzz", ..] => cargo::run_package(&["--features=netlink"], "villein-sim", &line),
         ["image", ref tags @ ..] => report(dist::image(tags)),
         ["order", binary] => report(order::record(Path::new(binary))),
         ["portability"] => report(portability::run(None)),
         ["portability", directory] => report(portability::run(Some(directory))),
         ["release"] => report(release::run()),
-        ["sim", ref arguments @ ..] => cargo::run_package(OPTIMISED, "villein-sim", arguments),
+        ["sim", ref arguments @ ..] => simulate(arguments),
         ["test"] => report(tiers::everyday(&[], cargo::Skips::Allowed)),
         ["test", "--slow"] => report(tiers::slow(cargo::Skips::Allowed)),
         ["test", "--system", ref areas @ ..] => report(tiers::run("system", areas)),
@@ -97,6 +95,13 @@ fn main() -> ExitCode {
         }
     };
     if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn simulate(arguments: &[&str]) -> bool {
+    eprintln!(
+        "Building the simulator. The first build takes several minutes, most of them for villein-agent."
+    );
+    cargo::run_tool("sim", &[cargo::OPTIMISED], arguments)
 }
 
 /// Prints the error, if any, and returns whether the task succeeded.

@@ -26,7 +26,7 @@ pub(crate) fn run() -> Result<(), String> {
         return Err("a check has failed".to_owned());
     }
     book::build()?;
-    dist::dist(false)?;
+    dist::dist()?;
     demo::check(&dist::binary())?;
 
     let dir = crate::target_dir().join(format!("villein-{VERSION}"));

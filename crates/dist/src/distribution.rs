@@ -33,6 +33,8 @@ pub struct Contents {
     pub licences: String,
     /// The manual and its pictures, by their paths in the repository.
     pub documents: Vec<(String, Vec<u8>)>,
+    /// Whether the result is only for tests. It is then compressed as fast as possible.
+    pub is_quick: bool,
 }
 
 /// Builds only the Debian package, and prints its path.
@@ -61,9 +63,9 @@ pub(crate) fn make_package(platform: Platform) -> Result<(), String> {
 ///
 /// # Errors
 /// The first step that fails.
-pub(crate) fn make_all(platform: Platform) -> Result<(), String> {
+pub(crate) fn make_all(platform: Platform, is_quick: bool) -> Result<(), String> {
     let (target, epoch) = (crate::target(), Epoch::find()?);
-    let contents = gather(platform, &target, epoch)?;
+    let contents = Contents { is_quick, ..gather(platform, &target, epoch)? };
     let (dist, work) = (Tree::new(target.join("dist"))?, target.join("dist-work"));
     check(&contents, &work)?;
     write(&contents, &dist)?;
@@ -114,6 +116,7 @@ fn gather(platform: Platform, target: &Path, epoch: Epoch) -> Result<Contents, S
         unit: snippet("villein.service")?,
         licences: licences::text(&platform.triple(), zig::added(target)?)?,
         documents: documents()?,
+        is_quick: false,
     })
 }
 
@@ -189,7 +192,8 @@ pub fn archive(contents: &Contents, dir: &Path, file: &Path, epoch: Epoch) -> Re
     let mut tar = Command::new("tar");
     tar.args(["--create", "--format=gnu", "--sort=name", "--owner=root:0", "--group=root:0"]);
     tools::output(tar.arg("--file").arg(&packed).arg("--directory").arg(parent).arg(name))?;
-    tools::output(Command::new("gzip").args(["-9", "--no-name", "--force"]).arg(&packed))?;
+    let level = if contents.is_quick { "-1" } else { "-9" };
+    tools::output(Command::new("gzip").args([level, "--no-name", "--force"]).arg(&packed))?;
     fs::rename(parent.join("packed.tar.gz"), file).map_err(|error| format!("{}: {error}", file.display()))
 }
 

@@ -31,7 +31,10 @@ pub fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let result = Platform::host().and_then(|platform| match arguments.split_first() {
         Some((command, [])) if command == "deb" => distribution::make_package(platform),
-        Some((command, [])) if command == "dist" => distribution::make_all(platform),
+        Some((command, [])) if command == "dist" => distribution::make_all(platform, false),
+        Some((command, [flag])) if command == "dist" && flag == "--quick" => {
+            distribution::make_all(platform, true)
+        }
         Some((command, tags)) if command == "image" => image::make(platform, tags),
         _ => Err("run this through `cargo xtask deb`, `dist` or `image`".to_owned()),
     });

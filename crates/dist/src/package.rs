@@ -32,6 +32,7 @@ pub fn build(contents: &Contents, dir: &Path, file: &Path, epoch: Epoch) -> Resu
     }
     tree.settle(epoch)?;
     let mut dpkg = Command::new("dpkg-deb");
+    dpkg.args(contents.is_quick.then_some("-z0"));
     // A fixed compressor and thread count give the same bytes on every machine.
     dpkg.args(["--root-owner-group", "-Zxz", "--threads-max=1", "--build"]).arg(dir).arg(file);
     dpkg.env("SOURCE_DATE_EPOCH", epoch.0.to_string());

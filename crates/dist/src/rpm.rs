@@ -17,6 +17,7 @@ pub fn build(contents: &Contents, dir: &Path, file: &Path, epoch: Epoch) -> Resu
     let (summary, description) = about.ok_or("debian/control has no description")?;
     let description = description.replace("\n .\n", "\n\n").replace("\n ", "\n");
     let spec = snippet("villein.spec")?.replace("@VERSION@", contents.version).replace("@SUMMARY@", summary);
+    let spec = spec.replace("@GZIP_LEVEL@", if contents.is_quick { "1" } else { "6" });
     top.put("villein.spec", spec.replace("@DESCRIPTION@", description.trim()), 0o644)?;
 
     let mut rpmbuild = Command::new("rpmbuild");

@@ -85,7 +85,7 @@ impl Phase {
     pub(super) fn concurrency(self) -> RangeInclusive<usize> {
         match self {
             Phase::Shared => 5..=14,
-            Phase::Quiet => 2..=2,
+            Phase::Quiet => 3..=3,
         }
     }
 }

@@ -30,6 +30,7 @@ fn contents(platform: Platform) -> Contents {
         unit: "[Service]\n".to_owned(),
         licences: "texts\n".to_owned(),
         documents: documents().expect("they are there"),
+        is_quick: false,
     }
 }
 

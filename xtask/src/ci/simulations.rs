@@ -1,0 +1,57 @@
+//! The simulations of CI. Every run has each kind of world; `--full` has four times as many, and a larger fleet.
+
+use crate::cargo;
+use std::process::Command;
+use std::time::Instant;
+
+/// Each kind of random world, and how many of it a full run has.
+const RANDOM_WORLDS: [(&str, u32); 9] = [
+    ("swarm", 200),
+    ("leases", 500),
+    ("store", 500),
+    ("agents", 300),
+    ("agents --store=managed", 30),
+    ("agents --store=lost", 30),
+    ("agents --operator", 200),
+    ("agents --elections", 200),
+    ("agents --bootstrap", 100),
+];
+
+/// Ten seeds whose runs must not have changed, the planted bugs, the saved plans, a rolling deployment, a fleet, and a
+/// thousand nodes that join at once.
+const FIXED: [&str; 6] = [
+    "digests",
+    "agents --planted",
+    "agents --plan=crates/sim/tests/plans",
+    "agents --rollout=200 --servers=20",
+    "fleet --hosts=30,100",
+    "bootstrap",
+];
+
+const LARGE_FLEET: &str = "fleet --hosts=30,300";
+
+/// Runs the lane `sim`.
+pub(super) fn run_default() -> bool {
+    let random = RANDOM_WORLDS.map(|(kind, count)| format!("{kind} --seeds={}", count.div_ceil(4)));
+    FIXED.into_iter().all(simulate) && random.iter().all(|line| simulate(line))
+}
+
+/// Runs the lane `worlds`.
+pub(super) fn run_full() -> bool {
+    RANDOM_WORLDS.iter().all(|(kind, count)| simulate(&format!("{kind} --seeds={count}")))
+        && simulate(LARGE_FLEET)
+}
+
+/// The simulator has been built with the tests. Asking cargo for it would wait for the lanes that run meanwhile.
+fn simulate(line: &str) -> bool {
+    println!("\n$ cargo xtask sim {line}");
+    let started = Instant::now();
+
+    // At a low priority, it takes the time that the other lanes leave, and does not delay their agents.
+    let mut command = Command::new("nice");
+    command.args(["-n", "10"]).arg(cargo::binary("villein-sim")).args(line.split(' '));
+    let (passed, cpu) = super::cpu::measure(|| cargo::succeeds(command.current_dir(crate::root())));
+
+    println!("ci: sim {line} took {} s, and {} s of CPU time", started.elapsed().as_secs(), cpu.as_secs());
+    passed
+}
