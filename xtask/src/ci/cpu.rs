@@ -19,7 +19,7 @@ const YARDSTICK: &str = "
     }";
 
 /// The CPU time of compiling the yardstick on a 2.0 GHz Xeon.
-const YARDSTICK_REFERENCE: Duration = Duration::from_millis(1_000);
+const YARDSTICK_REFERENCE: Duration = Duration::from_millis(920);
 
 /// Runs `work`, and returns the CPU time of the child processes that it has waited for, including their descendants.
 pub(super) fn measure<T>(work: impl FnOnce() -> T) -> (T, Duration) {

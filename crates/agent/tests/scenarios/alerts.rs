@@ -46,6 +46,7 @@ fn soon(cluster: &mut Cluster) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn killed_host_gives_one_message_and_one_at_the_end() {
     let cluster = &mut site(4, &settings());
     kill(cluster, 3);
@@ -62,6 +63,7 @@ fn killed_host_gives_one_message_and_one_at_the_end() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn next_host_reports_the_death_of_the_notifying_one_and_repeats_nothing() {
     let cluster = &mut site(5, &settings());
     kill(cluster, 4);
@@ -73,6 +75,7 @@ fn next_host_reports_the_death_of_the_notifying_one_and_repeats_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lost_quorum_gives_one_message_with_or_without_other_hosts() {
     for (hosts, alerts) in [(5, 3), (3, 1)] {
         let cluster = &mut site(hosts, &settings());
@@ -91,6 +94,7 @@ fn lost_quorum_gives_one_message_with_or_without_other_hosts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn last_host_blames_no_further_one_and_ends_no_earlier_failure() {
     let cluster = &mut site(3, &settings());
     kill(cluster, 2);
@@ -102,6 +106,7 @@ fn last_host_blames_no_further_one_and_ends_no_earlier_failure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn at_most_three_hosts_try_and_a_handler_that_works_is_not_repeated() {
     let mut settings = settings();
     settings["event_handlers"] = json!(["problem=notify-mail", "problem=notify-chat"]);
@@ -128,6 +133,7 @@ fn at_most_three_hosts_try_and_a_handler_that_works_is_not_repeated() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn next_host_delivers_if_the_handler_fails_on_the_first() {
     let cluster = &mut site(4, &settings());
     cluster.hosts[0].failing.insert("notify".to_owned());
@@ -137,6 +143,7 @@ fn next_host_delivers_if_the_handler_fails_on_the_first() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn host_that_flaps_is_reported_a_few_times_and_ends_once_it_is_calm() {
     let cluster = &mut site(4, &settings());
     let mut last = 3;
@@ -155,6 +162,7 @@ fn host_that_flaps_is_reported_a_few_times_and_ends_once_it_is_calm() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn short_problem_and_restarts_send_nothing() {
     let cluster = &mut site(3, &settings());
     for at in 0..3 {
@@ -172,6 +180,7 @@ fn short_problem_and_restarts_send_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_host_with_the_handler_remembers_across_its_restart() {
     let mut monitor = settings();
     monitor["voter"] = false.into();

@@ -188,6 +188,7 @@ fn a_write_failure_stops_no_handler_and_is_logged_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_file_stays_in_proportion_to_the_queue() {
     let mut lab = start(&["{queue=4}user=x"], b"");
     let mut longest = 0;

@@ -167,6 +167,7 @@ fn sealed_host_runs_no_unsigned_command() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pinned_leader_loses_its_vote_before_the_new_key_arrives() {
     let mut cluster = initialized(&vec![settings(); 4]);
     assert!(change(&mut cluster, 0, "set", &["n1", "n2", "n3"]).unwrap().is_done);

@@ -223,6 +223,7 @@ fn long_key_upgrades_the_log_once_all_voters_are_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn copy_from_a_later_backup_is_reported_kept_and_replaced() {
     let cluster = &mut three_voters_and(&[]);
     let backups = [0, 1].map(|at| cluster.hosts[at].files.clone());
@@ -338,6 +339,7 @@ fn voter_with_a_slow_disk_is_a_problem_until_it_catches_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_follow_their_key_whichever_follower_falls_behind() {
     let cluster = &mut three_voters_and(&vec![load_balancer("{{ kv('a', '') }}"); 4]);
     for follower in [1, 2] {

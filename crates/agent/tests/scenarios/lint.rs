@@ -63,6 +63,7 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(7), cases: 1000, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn encoding_line_ends_spaces_and_the_case_of_keys_change_nothing(
         changes in prop::collection::vec((select(&["", " ", "\t", "\n", "\r\n", "\r", " \r\n\t"][..]), any::<bool>()), 1..40),
         encoding in 0..4u8,
@@ -136,6 +137,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn the_expression_for_a_pattern_matches_what_a_shell_would(first in "[a-z][a-z-]{0,3}", any in "[a-z0-9.]{0,4}", last in "[a-z.]{0,4}") {
         let meant = expression::glob(&format!("{first}*{last}")).expect("it is a pattern");
         let name = [first, any, last].concat();

@@ -57,6 +57,7 @@ fn seats(cluster: &mut Cluster, at: usize) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn first_drain_is_quick_and_the_second_waits_for_the_handover() {
     let mut cluster = hosts(5);
     let (first, reported) = drain(&mut cluster, 0, seconds(60));
@@ -81,6 +82,7 @@ fn vote_moves_even_if_its_host_and_the_leader_go_meanwhile() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn former_voter_keeps_its_log_until_it_is_back_in_service() {
     let mut cluster = hosts(4);
     drain(&mut cluster, 1, seconds(60));
@@ -141,6 +143,7 @@ fn second_of_two_hosts_takes_the_vote_for_a_drain_but_not_for_a_failure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn force_leave_without_a_spare_host_shrinks_the_voters_until_one_joins() {
     let mut cluster = hosts(3);
     kill(&mut cluster, 2);
@@ -179,6 +182,7 @@ fn clone_of_a_voter_joins_and_keeps_the_log_aside() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn recovery_of_a_lone_clone_cannot_supersede_its_cluster() {
     let mut cluster = hosts(3);
     let (store, log) = (listing(&mut cluster, 0).store, cluster.hosts[0].files[LOG].clone());

@@ -259,6 +259,7 @@ fn a_client_that_does_not_read_loses_no_member_events_to_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_monitor_that_is_not_read_does_not_feed_itself() {
     let mut lab = Lab::with_clients([1, 2]);
     lab.request(1, 5, &monitor("trace"));

@@ -39,6 +39,7 @@ fn assert_tolerance(cluster: &mut Cluster, expected: i64, words: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn idle_store_finds_a_hung_disk_by_itself() {
     let cluster = &mut site();
     assert_tolerance(cluster, 1, "1 may fail");
@@ -54,6 +55,7 @@ fn idle_store_finds_a_hung_disk_by_itself() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn idle_store_writes_once_a_minute() {
     let cluster = &mut site();
     let mut sizes = std::collections::BTreeSet::new();

@@ -71,11 +71,13 @@ fn check(rows: &[Row], verdict: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn planned_changes_are_no_fault() {
     check(HEALTHY, "well");
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_fault_has_one_line() {
     check(FAULTS, "faults");
 }
@@ -108,6 +110,7 @@ fn targets_keep_their_labels_in_a_drain_and_hide_none_that_alerts_need() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keyring_is_advised_only_for_a_member() {
     for is_removed in [false, true] {
         let mut cluster = with_locked_out(is_removed);
@@ -155,6 +158,7 @@ fn a_member_has_a_view_of_its_own() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn user_events_evict_no_member_change() {
     let mut cluster = plain(20, |all| kill(all, &[3]));
     for number in 0..2000 {

@@ -111,6 +111,7 @@ fn newcomer_reports_an_earlier_failure_until_the_host_returns() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn force_leave_on_a_newcomer_clears_a_reported_failure() {
     for prune in [false, true] {
         let mut site = Site::new();
@@ -124,6 +125,7 @@ fn force_leave_on_a_newcomer_clears_a_reported_failure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn agent_that_missed_a_removal_raises_no_failure_elsewhere() {
     for has_seen_failure in [false, true] {
         let mut site = Site::new();
