@@ -114,6 +114,9 @@ fn cargo(tree: &Path, arguments: &[&str]) -> Result<Vec<u8>, String> {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(arguments).current_dir(tree).stderr(Stdio::inherit());
     command.env("RUSTDOC", package().join("rustdoc")).env("RUSTDOCFLAGS", RUSTDOC_FLAGS);
+    // The build script of ring watches this variable, so passing it on would rebuild `host` and every crate above it.
+    command.env_remove("CARGO_MANIFEST_DIR");
+
     let output = command.output().map_err(|error| format!("cannot run cargo in {}", at(tree, error)))?;
     output.status.success().then_some(output.stdout).ok_or_else(|| format!("cargo {} failed", arguments[0]))
 }
