@@ -65,9 +65,11 @@ fn multicast_discovery(run: Run) {
         };
         let alpha = start("alpha");
         alpha.screen.wait_for("==> Log data will now stream in");
-        // This agent asks, the other one answers, and this one joins it.
         let beta = start("beta");
-        beta.screen.wait_for("agent.mdns: Joined 1 hosts");
+
+        // The first query of alpha follows its banner, so beta may already hear it. Then alpha joins, and beta need not.
+        let logs = || alpha.screen.text() + &beta.screen.text();
+        assert!(eventually(|| logs().contains("agent.mdns: Joined 1 hosts")), "{}", logs());
         beta.screen.wait_for(&format!("EventMemberJoin: alpha {LOOPBACK}"));
         alpha.screen.wait_for(&format!("EventMemberJoin: beta {LOOPBACK}"));
         alpha.stop();
