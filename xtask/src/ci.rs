@@ -42,23 +42,23 @@ impl Lane {
 const INSTALL: Lane = Lane::new("install", 240, "the programs that the tests need");
 
 const DEFAULT_LANES: [Lane; 7] = [
-    Lane::new("build", 1_800, "the tests and the simulator; the lanes that need them include it"),
+    Lane::new("build", 1_550, "the tests and the simulator; the lanes that need them include it"),
     Lane::new(
         "lint",
-        700,
+        750,
         "formatting, tidy, licences, clippy, documentation, the public API and the crates' packages",
     ),
     Lane::new("dist", 150, "the packages, from the libraries of the tests"),
-    Lane::new("sim", 900, "simulations of every kind, with a quarter of the random worlds"),
-    Lane::new("test", 400, "the everyday tests, none of which may be skipped"),
-    Lane::new("slow", 400, "the tests that are marked as slow"),
-    Lane::new("system", 1_000, "the system tests that need no earlier release; includes dist"),
+    Lane::new("sim", 550, "simulations of every kind, with a quarter of the random worlds"),
+    Lane::new("test", 300, "the everyday tests, none of which may be skipped"),
+    Lane::new("slow", 250, "the tests that are marked as slow"),
+    Lane::new("system", 1_050, "the system tests that need no earlier release; includes dist"),
 ];
 
 const ADDITIONS: [Lane; 8] = [
     Lane::new("optimised", 2_000, "the packages as they ship; they replace those of dist"),
     Lane::new("releases", 1_800, "the binaries of all earlier releases"),
-    Lane::new("worlds", 2_400, "all random worlds, and a larger fleet"),
+    Lane::new("worlds", 1_500, "all random worlds, and a larger fleet"),
     Lane::new("budgets", 120, "the instruction budgets; needs valgrind, and includes optimised"),
     Lane::new("packages", 180, "the system tests of the packages and the image; includes optimised"),
     Lane::new("older", 300, "the system tests of the areas `upgrade` and `older`; includes releases"),

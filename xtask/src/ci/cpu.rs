@@ -19,7 +19,7 @@ const YARDSTICK: &str = "
     }";
 
 /// The CPU time of compiling the yardstick on a 2.0 GHz Xeon.
-const YARDSTICK_REFERENCE: Duration = Duration::from_millis(920);
+const YARDSTICK_REFERENCE: Duration = Duration::from_millis(850);
 
 /// Runs `work`, and returns the CPU time of the child processes that it has waited for, including their descendants.
 pub(super) fn measure<T>(work: impl FnOnce() -> T) -> (T, Duration) {
@@ -32,7 +32,7 @@ pub(super) fn measure<T>(work: impl FnOnce() -> T) -> (T, Duration) {
 /// The factor by which this machine's budgets differ from the written ones. It is 1 if it cannot be measured.
 pub(super) fn slowness() -> f64 {
     // Other work on the machine only ever adds time.
-    let attempts = (0..3).map(|_| measure(compile_yardstick));
+    let attempts = (0..5).map(|_| measure(compile_yardstick));
     let best = attempts.filter_map(|(compiled, time)| compiled.map(|()| time)).min();
     best.unwrap_or(YARDSTICK_REFERENCE).div_duration_f64(YARDSTICK_REFERENCE)
 }
