@@ -138,7 +138,7 @@ Web service:  http://{web1}:{web}/, also on {web2} and {web3}
 DNS:          {SERVICE_NAME}, at {web1} port {dns}
 
 Open the web UI. Then run these commands in a second terminal, one at a time,
-and watch what changes:
+and give each change a few seconds to appear below:
 
     cd {dir}
     ./villein status

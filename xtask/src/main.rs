@@ -52,7 +52,7 @@ Check it:
     ci [LANE ...]             Run all checks that a change must pass, or some lanes of them
     ci --additions            Run the lanes that `.ci/run --full` adds to those
     sim [SCENARIO ...]        Simulate thousands of nodes; without arguments, list the scenarios
-    bench [SCENARIO ...]      Benchmark Villein against Serf on this machine; see --help
+    bench [SCENARIO ...]      Benchmark Villein against Serf, Consul and others; see --help
     fuzz [TARGET ...]         Run all or some fuzz targets; --seconds N sets the duration";
 
 fn main() -> ExitCode {
