@@ -33,6 +33,10 @@ pub mod fs {
         pub use crate::fs::files::*;
     }
 
+    pub mod path {
+        pub use crate::fs::path::{Dir, Entry, open_input, remove_file};
+    }
+
     pub mod recorder {
         pub use crate::fs::recorder::*;
     }

@@ -8,6 +8,7 @@
 //! Invariant: after a write failure or the agent's shutdown, nothing is written until the file is replaced.
 
 use crate::children::shell::Trace;
+use crate::fs::path::{self, remove_file};
 use crate::fs::snapshot::Snapshot;
 use crate::inbox::{Arrival, Sender};
 use crate::limits;
@@ -16,7 +17,6 @@ use crate::os::worker::{Ending, Jobs, Worker, thread_named};
 use nix::unistd::Pid;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs;
 use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
@@ -72,7 +72,7 @@ fn path_of(process: &Process) -> PathBuf {
 
 /// Whether the child with this trace proves that it came to its end. `None` if there is no trace.
 fn proof(trace: &Path) -> Option<bool> {
-    Some(fs::metadata(trace).ok()?.len() > 0)
+    Some(path::Entry::named(trace).ok()?.metadata().ok()??.len() > 0)
 }
 
 /// Removes the trace of a process that has ended, and says what it proved.
@@ -80,7 +80,7 @@ pub(crate) fn take_proof(process: &Process) -> Option<bool> {
     let trace = path_of(process);
     let proof = proof(&trace)?;
     // What cannot be removed now is in nobody's way: no other child has this path.
-    let _ = fs::remove_file(trace);
+    let _ = remove_file(trace);
     Some(proof)
 }
 
@@ -135,7 +135,7 @@ impl Store {
             self.give_up(why);
         }
         for trace in self.traces.drain(..) {
-            let _ = fs::remove_file(trace);
+            let _ = remove_file(trace);
         }
     }
 
@@ -293,7 +293,7 @@ impl Entry {
         });
         if is_known.is_some() && !trace.proves_end {
             // There is none if it could not be made.
-            let _ = fs::remove_file(&trace.path);
+            let _ = remove_file(&trace.path);
         }
         drop(starting);
         OpenEntry { id, store, trace: trace.path, _place: running }
@@ -314,6 +314,6 @@ impl OpenEntry {
     pub(crate) fn ended(self) {
         lock(&self.store).record_process(self.id, None);
         // Most traces are gone already.
-        let _ = fs::remove_file(&self.trace);
+        let _ = remove_file(&self.trace);
     }
 }

@@ -5,6 +5,7 @@
 //! itself, and still sees the end of the output when the last process has closed it.
 
 use crate::children::orphans::Waited;
+use crate::fs::path::Entry;
 use crate::limits;
 use crate::os::worker::thread_named;
 use crate::os::{notify, priority};
@@ -19,7 +20,7 @@ use std::ffi::{CStr, CString};
 use std::fs::OpenOptions;
 use std::io::{self, PipeReader, PipeWriter, Write};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -30,7 +31,10 @@ const PATH: &CStr = c"/bin/sh";
 /// Runs another shell, and writes into the trace when that came to its end, whether or not an agent is there. A shell that
 /// a signal has killed (status 129 to 192) did not.
 const PROVING: &CStr =
-    c"/bin/sh -c \"$0\"; s=$?; [ $s -gt 128 ] && [ $s -lt 193 ] || echo $s 2>/dev/null >\"$1\"; exit $s";
+    c"/bin/sh -c \"$0\" 9>&-; s=$?; [ $s -gt 128 ] && [ $s -lt 193 ] || echo $s 2>/dev/null >&9; exit $s";
+
+/// The trace's descriptor in [`PROVING`]. A path could lead elsewhere by the time that the script ends.
+const TRACE_FD: RawFd = 9;
 
 /// File by which a script shows that it has started, if the agent is killed at that moment: then the file is there.
 #[derive(Debug)]
@@ -38,6 +42,23 @@ pub(crate) struct Trace {
     pub(crate) path: PathBuf,
     /// Whether the script also shows that it came to its end: then the file has content.
     pub(crate) proves_end: bool,
+}
+
+impl Trace {
+    /// Has the child create the file, and keep it open if it proves its end.
+    fn prepare(&self, files: &mut PosixSpawnFileActions) -> io::Result<Entry> {
+        let named = Entry::named(&self.path)?;
+        let entry = named.dir().renumbered(TRACE_FD + 1)?.entry(named.name());
+
+        // `O_EXCL` follows no link, but needs the name to be free. Usually it is.
+        let _ = entry.remove();
+        let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_WRONLY;
+        files.add_open(TRACE_FD, &*entry.pinned_path(), flags, Mode::S_IRUSR | Mode::S_IWUSR)?;
+        if !self.proves_end {
+            files.add_close(TRACE_FD)?;
+        }
+        Ok(entry)
+    }
 }
 
 /// Ends of the pipes that stay in the agent.
@@ -67,15 +88,15 @@ pub(crate) fn start_with(
     let stdout = with_read_access(stdout);
     let feeder = feed(to_child, spawn.stdin.clone())?;
     let mut files = PosixSpawnFileActions::init()?;
-    if let Some(trace) = trace {
-        // The input takes the place of this descriptor.
-        files.add_open(0, &*trace.path, OFlag::O_CREAT | OFlag::O_WRONLY, Mode::S_IRUSR | Mode::S_IWUSR)?;
-    }
     files.add_dup2(stdin.as_raw_fd(), 0)?;
     files.add_dup2(stdout.as_raw_fd(), 1)?;
     files.add_dup2(stdout.as_raw_fd(), 2)?;
+
+    // The directory must stay open until the child has created the trace in it.
+    let place = trace.map(|trace| trace.prepare(&mut files)).transpose()?;
+
     // Close-on-exec would close them as well, but only after `posix_spawn` has reported that the program runs.
-    for descriptor in private {
+    for descriptor in private.iter().filter(|descriptor| place.is_none() || **descriptor != TRACE_FD) {
         files.add_close(*descriptor)?;
     }
     let mut attributes = PosixSpawnAttr::init()?;
@@ -90,12 +111,8 @@ pub(crate) fn start_with(
     attributes.set_flags(flags)?;
     let (command, env) = (CString::new(&spawn.command[..])?, environment(spawn)?);
     let mut args: Vec<&CStr> = vec![PATH, c"-c", &command];
-    let trace =
-        trace.filter(|trace| trace.proves_end).map(|trace| CString::new(trace.path.as_os_str().as_bytes()));
-    let trace = trace.transpose()?;
-    if let Some(trace) = &trace {
+    if trace.is_some_and(|trace| trace.proves_end) {
         args.insert(2, PROVING);
-        args.push(trace);
     }
     let begin = || posix_spawn(PATH, &files, &attributes, &args, &env);
     let pid = waited.start(|| Ok(priority::at_original_level(begin)?))?;
@@ -187,6 +204,27 @@ mod tests {
         for command in commands {
             assert_eq!(status_without_reader(&command), Some(7), "{command}");
         }
+    }
+
+    #[test]
+    fn trace_follows_no_link_before_or_after_the_start() {
+        use std::fs;
+        use std::os::unix::fs::{PermissionsExt, symlink};
+
+        let dir = TempDir::new();
+        fs::set_permissions(&dir.0, fs::Permissions::from_mode(0o777)).expect("it is ours");
+        let other = dir.with("other", "text");
+        let trace = Trace { path: dir.at("trace"), proves_end: true };
+        symlink(&other, &trace.path).expect("a link can be made");
+
+        let script = spawn(&format!("cd {}; mv trace moved; ln -s other trace; exit 7", dir.0.display()));
+        let waited = Waited::default();
+        let (pid, _ends) = start_with(&script, &waited, &[], Some(&trace)).expect("it starts");
+        assert_eq!(waited.reap(pid).expect("its status is there").exit_status(), Some(7));
+        assert_eq!(
+            [other, dir.at("moved")].map(|path| fs::read_to_string(path).expect("it exists")),
+            ["text", "7\n"]
+        );
     }
 
     #[test]

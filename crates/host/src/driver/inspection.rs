@@ -1,8 +1,8 @@
 //! Looks at files for the agent, without changing them. It runs on a thread, because a disk may hang.
 
 use crate::fs::files;
+use crate::fs::path::Dir;
 use std::ffi::OsStr;
-use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use villein_agent::internal::io::Input;
@@ -26,9 +26,10 @@ impl Inspection {
                 Input::Unwritable(paths.into_iter().filter_map(error).collect())
             }
             Inspection::Directory(directory) => {
-                let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+                let entries =
+                    Dir::open(&directory).and_then(|dir| dir.names()).into_iter().flatten().flatten();
                 let mut names: Vec<String> =
-                    entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
+                    entries.map(|name| name.to_string_lossy().into_owned()).collect();
                 names.sort();
                 Input::DirectoryListed(names)
             }

@@ -8,23 +8,27 @@
 //! is not writable, it is a mount point, as in containers, or its ACL or label cannot be copied.
 
 use crate::fs::attributes;
-use crate::fs::files::{check_writable, destination, parent_dir, path_error, read_shared};
+use crate::fs::files::{path_error, read_whole};
+use crate::fs::path::{Entry, existing};
+use crate::limits;
 use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, FallocateFlags, RenameFlags, fallocate, renameat2};
-use std::ffi::OsString;
-use std::fs::{self, File, Metadata, OpenOptions, Permissions};
+use nix::fcntl::{FallocateFlags, fallocate};
+use rustix::fs::OFlags;
+use std::fs::{File, Permissions};
 use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::path::Path;
 
 /// Replaces a file that holds what is known of it.
 pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32, known: Known<'_>) -> Result<(), Unsaved> {
-    let (target, old) = destination(path)?;
-    if old.is_some() {
-        check_writable(path, &target)?;
-    }
-    match rename_draft(&target, bytes, (old.as_ref(), mode), known, &|_| Ok(())) {
-        Err(Unsaved::Failed(failure)) if old.is_some() && failure.is_unreplaceable() => {
+    let target = Entry::target(path).map_err(Failure::of("open"))?;
+
+    // A read-only file could still be replaced, but its owner wants it to stay as it is.
+    let old = existing(target.open(OFlags::WRONLY)).map_err(Failure::of("open"))?;
+    let exists = old.is_some();
+
+    match rename_draft(&target, bytes, (old, mode), known, &|_| Ok(())) {
+        Err(Unsaved::Failed(failure)) if exists && failure.is_unreplaceable() => {
             known.check(&target)?;
             write_in_place(&target, bytes).map_err(Unsaved::Failed)
         }
@@ -34,18 +38,15 @@ pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32, known: Known<'_>) ->
 
 /// `prepare` gets the draft while that is still empty.
 pub(super) fn rename_draft(
-    target: &Path,
+    target: &Entry,
     bytes: &[u8],
-    (old, mode): (Option<&Metadata>, u32),
+    (old, mode): (Option<File>, u32),
     known: Known<'_>,
     prepare: &dyn Fn(&File) -> Result<(), Failure>,
 ) -> Result<(), Unsaved> {
-    let mut name = OsString::from(".");
-    name.push(target.file_name().unwrap_or_default());
-    name.push(".villein");
-    let mut draft = AtomicWrite::create(target.with_file_name(name), PRIVATE)?;
+    let mut draft = AtomicWrite::create(target.sibling(".", ".villein"), PRIVATE)?;
     match old {
-        Some(old) => draft.copy_metadata(target, old)?,
+        Some(old) => draft.copy_metadata(&old)?,
         None => draft.allow(mode)?,
     }
     prepare(draft.file())?;
@@ -67,10 +68,12 @@ pub(crate) enum Known<'a> {
 }
 
 impl Known<'_> {
-    /// Checks whether the file at `path` still holds this.
-    fn check(self, path: &Path) -> Result<(), Unsaved> {
+    /// Checks whether the file still holds this.
+    fn check(self, entry: &Entry) -> Result<(), Unsaved> {
         let Known::Holds(known) = self else { return Ok(()) };
-        let now = read_shared(path)?;
+        let file = existing(entry.open(OFlags::RDONLY)).map_err(Failure::of("open"))?;
+        let now =
+            file.map(|file| read_whole(&file, entry.name().as_ref(), limits::SHARED_FILE)).transpose()?;
         if now.as_deref() == known { Ok(()) } else { Err(Unsaved::Changed(now)) }
     }
 }
@@ -140,29 +143,32 @@ impl Failure {
 /// File that replaces another one when it is complete, and is removed otherwise.
 #[derive(Debug)]
 pub(crate) struct AtomicWrite {
-    path: PathBuf,
+    entry: Entry,
     file: Option<File>,
 }
 
 impl AtomicWrite {
     /// Creates an empty draft, and removes one that a crash has left. Writes append to it.
-    pub(crate) fn create(path: PathBuf, mode: u32) -> Result<AtomicWrite, Failure> {
-        // If an old draft cannot be removed, creating the new one fails and reports it.
-        let _ = fs::remove_file(&path);
-        let file = OpenOptions::new().append(true).create_new(true).mode(mode).open(&path);
-        Ok(AtomicWrite { path, file: Some(file.map_err(Failure::of("open"))?) })
+    pub(crate) fn create(entry: Entry, mode: u32) -> Result<AtomicWrite, Failure> {
+        let file = entry.recreate(mode).map_err(Failure::of("open"))?;
+        Ok(AtomicWrite { entry, file: Some(file) })
     }
 
     /// Takes over the attributes of the old file, and its mode, group and owner if it may. If the group cannot be kept, the
     /// new group gets only the rights of all others, because the group's rights were meant for the old one.
-    pub(crate) fn copy_metadata(&self, path: &Path, old: &Metadata) -> Result<(), Failure> {
+    pub(crate) fn copy_metadata(&self, source: &File) -> Result<(), Failure> {
+        let old = source.metadata().map_err(Failure::of("stat"))?;
         let file = self.file();
         let own = file.metadata().map_err(Failure::of("stat"))?;
         let mut mode = old.mode() & 0o7777;
+        if own.uid() != old.uid() {
+            // The draft is still ours, so these bits would let the old owner run it with our rights.
+            mode &= !0o6000;
+        }
         if own.gid() != old.gid() && fchown(file, None, Some(old.gid())).is_err() {
             mode &= !0o070 | (mode & 0o007) << 3;
         }
-        attributes::copy(path, file).map_err(|errno| {
+        attributes::copy(source, file).map_err(|errno| {
             let error = io::Error::from(errno);
             let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
             // A refusal has the old file written in place, where it keeps its attributes.
@@ -188,26 +194,26 @@ impl AtomicWrite {
     }
 
     /// Renames the draft to `target`.
-    pub(crate) fn put(mut self, target: &Path) -> Result<File, Failure> {
-        fs::rename(&self.path, target).map_err(Failure::of("rename"))?;
+    pub(crate) fn put(mut self, target: &Entry) -> Result<File, Failure> {
+        self.entry.rename(target).map_err(Failure::of("rename"))?;
         // Some file systems cannot sync a directory. The new content is there in any case.
-        let _ = File::open(parent_dir(target)).and_then(|dir| dir.sync_all());
+        let _ = target.dir().sync();
         Ok(self.file.take().expect("a draft has its file until it is put"))
     }
 
     /// Puts the draft in the place of `target`, unless somebody has changed that in the last moment: the two files are
     /// exchanged, and exchanged again if the old one does not hold what is known of it.
-    fn exchange(self, target: &Path, known: Known<'_>) -> Result<(), Unsaved> {
-        let exchange = || renameat2(AT_FDCWD, &self.path, AT_FDCWD, target, RenameFlags::RENAME_EXCHANGE);
+    fn exchange(self, target: &Entry, known: Known<'_>) -> Result<(), Unsaved> {
+        let exchange = || self.entry.exchange(target);
         if exchange().is_err() {
             // Not every file system can do that.
             return Ok(self.put(target).map(drop)?);
         }
-        if let Err(changed) = known.check(&self.path) {
-            exchange().map_err(|errno| Failure::of("rename")(errno.into()))?;
+        if let Err(changed) = known.check(&self.entry) {
+            exchange().map_err(Failure::of("rename"))?;
             return Err(changed);
         }
-        let _ = File::open(parent_dir(target)).and_then(|dir| dir.sync_all());
+        let _ = target.dir().sync();
         Ok(())
     }
 
@@ -220,15 +226,15 @@ impl Drop for AtomicWrite {
     fn drop(&mut self) {
         if self.file.is_some() {
             // If this fails, the next draft removes the file first.
-            let _ = fs::remove_file(&self.path);
+            let _ = self.entry.remove();
         }
     }
 }
 
 /// Overwrites a file, and then cuts off the rest, so that a reader never finds it empty. If that fails, the old bytes
 /// come back.
-fn write_in_place(target: &Path, bytes: &[u8]) -> Result<(), Failure> {
-    let mut file = OpenOptions::new().read(true).write(true).open(target).map_err(Failure::of("open"))?;
+fn write_in_place(target: &Entry, bytes: &[u8]) -> Result<(), Failure> {
+    let mut file = target.open(OFlags::RDWR).map_err(Failure::of("open"))?;
     let mut old = Vec::new();
     file.read_to_end(&mut old).map_err(Failure::of("read"))?;
     // On a full disk nothing may be touched. Not every file system can reserve space.
@@ -256,6 +262,11 @@ mod tests {
     use super::*;
     use crate::fs::files::tests::TempDir;
     use crate::fs::files::{exchange, read};
+    use std::fs;
+
+    fn entry(path: &Path) -> Entry {
+        Entry::named(path).expect("its directory exists")
+    }
 
     #[test]
     fn concurrent_appends_survive() {
@@ -267,8 +278,9 @@ mod tests {
         assert_eq!(exchanged(Some("one\n"), "three\n"), Ok(Some(b"two\n".to_vec())));
         assert_eq!(exchanged(None, "three\n"), Ok(Some(b"two\n".to_vec())));
         // The last moment: the file was looked at, and then a line came.
-        let draft = AtomicWrite::create(dir.at("draft"), PRIVATE).expect("the directory can be written");
-        let changed = draft.exchange(&path, Known::Holds(Some(b"")));
+        let draft =
+            AtomicWrite::create(entry(&dir.at("draft")), PRIVATE).expect("the directory can be written");
+        let changed = draft.exchange(&entry(&path), Known::Holds(Some(b"")));
         assert!(matches!(changed, Err(Unsaved::Changed(Some(now))) if now == b"two\n"));
         assert_eq!((dir.names(), read(&path)), (vec!["hosts".to_owned()], Ok(Some(b"two\n".to_vec()))));
         fs::remove_file(&path).expect("it is there");
@@ -295,7 +307,7 @@ mod tests {
         }
         let dir = TempDir::new();
         let path = dir.with("tags.json", "a longer text");
-        write_in_place(&path, b"short").expect("it is ours");
+        write_in_place(&entry(&path), b"short").expect("it is ours");
         assert_eq!(read(&path), Ok(Some(b"short".to_vec())));
     }
 
@@ -303,12 +315,17 @@ mod tests {
     fn abandoned_draft_is_removed() {
         let dir = TempDir::new();
         let target = dir.with("target", "old");
-        let mut draft = AtomicWrite::create(dir.at("draft"), PRIVATE).expect("the directory can be written");
+        let mut draft =
+            AtomicWrite::create(entry(&dir.at("draft")), PRIVATE).expect("the directory can be written");
         draft.fill(b"new").expect("there is room");
         drop(draft);
         assert_eq!(dir.names(), ["target"]);
-        let draft = AtomicWrite::create(dir.at("draft"), PRIVATE).expect("the directory can be written");
-        let failure = draft.put(&dir.at("nodir/x")).expect_err("there is no such directory");
+        let draft =
+            AtomicWrite::create(entry(&dir.at("draft")), PRIVATE).expect("the directory can be written");
+        fs::create_dir(dir.at("gone")).expect("the directory can be written");
+        let gone = entry(&dir.at("gone/x"));
+        fs::remove_dir(dir.at("gone")).expect("it is empty");
+        let failure = draft.put(&gone).expect_err("there is no such directory");
         assert_eq!(
             failure.message(&target),
             format!("rename {}: no such file or directory", target.display())

@@ -3,18 +3,17 @@
 //! Invariant: on success, the new file grants no permission that the old one did not.
 
 use crate::limits::FILE_ATTRIBUTE;
-use rustix::fs::{XattrFlags, fgetxattr, fremovexattr, fsetxattr, getxattr, listxattr};
+use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr};
 use rustix::io::Errno;
 use std::fs::File;
-use std::path::Path;
 
 const ACL: &[u8] = b"system.posix_acl_access";
 
 /// Attributes that vouch for the old contents. The kernel drops or renews them when a file is written.
 const OF_CONTENTS: [&[u8]; 3] = [b"security.capability", b"security.ima", b"security.evm"];
 
-pub(crate) fn copy(old: &Path, new: &File) -> Result<(), Errno> {
-    let names = match read_buffer(|buffer| listxattr(old, buffer)) {
+pub(crate) fn copy(old: &File, new: &File) -> Result<(), Errno> {
+    let names = match read_buffer(|buffer| flistxattr(old, buffer)) {
         Err(Errno::NOTSUP | Errno::NOSYS) => return Ok(()),
         names => names?,
     };
@@ -25,7 +24,7 @@ pub(crate) fn copy(old: &Path, new: &File) -> Result<(), Errno> {
     }
     for name in names.split(|&byte| byte == 0).filter(|name| !name.is_empty() && !OF_CONTENTS.contains(name))
     {
-        let value = read_buffer(|buffer| getxattr(old, name, buffer))?;
+        let value = read_buffer(|buffer| fgetxattr(old, name, buffer))?;
         // Setting a label takes a privilege, also if it is the same one.
         if own(name).as_ref() != Ok(&value) {
             fsetxattr(new, name, &value, XattrFlags::empty())?;

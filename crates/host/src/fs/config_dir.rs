@@ -6,6 +6,7 @@
 //! report changes nothing about the files that are read.
 
 use crate::fs::files::path_error;
+use crate::fs::path::Dir;
 use crate::limits;
 use std::fs;
 use std::io;
@@ -39,8 +40,8 @@ impl Listing {
         let failed = |error: io::Error| path_error("open", dir, &error);
         let shown: PathBuf = dir.components().filter(|part| *part != Component::CurDir).collect();
         let (mut read, mut left, mut likely) = (Vec::new(), Vec::new(), Vec::new());
-        for entry in fs::read_dir(dir).map_err(failed)? {
-            let name = entry.map_err(failed)?.file_name();
+        for name in Dir::open(dir).and_then(|dir| dir.names()).map_err(failed)? {
+            let name = name.map_err(failed)?;
             let path = shown.join(&name);
             if !name.as_bytes().ends_with(b".json") {
                 if is_likely(&name.to_string_lossy())

@@ -1,34 +1,34 @@
 //! Operations on files that other programs or other agents use too.
 
 use super::files::{
-    check_distinct, destination, exchange, path_error, read, read_shared, read_whole, remove, save,
+    check_distinct, exchange, open_regular, path_error, read_opened, read_whole, remove, save,
 };
+use super::sidecar;
 use crate::limits;
-use std::fs::{File, TryLockError};
+use std::fs::TryLockError;
 use std::io;
 use std::path::Path;
+use villein_agent::internal::features::files::round::is_sidecar;
 use villein_agent::io::FileOp;
 
 /// Does something with a file that other programs read. Returns the contents of a file that was read, if it exists, or
 /// that somebody else has changed, so that it was not replaced.
 pub fn work_on(path: &Path, op: FileOp<'_>) -> Result<Option<Vec<u8>>, String> {
+    // Opening a pipe may take for ever, and other files wait.
+    let read = |bound| read_opened(open_regular(path), path, bound);
     match op {
-        FileOp::Read => {
-            // Opening a pipe may take for ever, and other files wait.
-            destination(path)?;
-            return read_shared(path);
-        }
+        FileOp::Read if is_sidecar(path) => return sidecar::read(path),
+        FileOp::Keep(bytes) if is_sidecar(path) => sidecar::write(path, bytes.0, &|_| Ok(()))?,
+        FileOp::Read => return read(limits::SHARED_FILE),
         FileOp::ReadTemplate { target } => {
-            destination(path)?;
             check_distinct(path, target)?;
-            return read(path);
+            return read(limits::FILE);
         }
         FileOp::Keep(bytes) => save(path, bytes.0)?,
         FileOp::Replace { old, new, mode } => return exchange(path, old.map(|old| old.0), new.0, mode),
         FileOp::Remove => remove(path)?,
         FileOp::Take => {
-            destination(path)?;
-            let found = read(path)?;
+            let found = read(limits::FILE)?;
             remove(path)?;
             return Ok(found);
         }
@@ -39,8 +39,7 @@ pub fn work_on(path: &Path, op: FileOp<'_>) -> Result<Option<Vec<u8>>, String> {
 
 /// Reads a file if a process has a lock on it; `None` if nobody has, or there is no file.
 fn read_locked(path: &Path) -> Result<Option<Vec<u8>>, String> {
-    destination(path)?;
-    match File::open(path) {
+    match open_regular(path) {
         // This lock is gone when the file is closed.
         Ok(file) if matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) => {
             read_whole(&file, path, limits::FILE).map(Some)
@@ -56,7 +55,7 @@ mod tests {
     use super::*;
     use crate::fs::files::tests::TempDir;
     use crate::os::alone::alone;
-    use std::fs;
+    use std::fs::{self, File};
 
     #[test]
     fn file_lock_is_exclusive_and_shows_live_owner() {

@@ -1,15 +1,16 @@
 //! Reads configuration files, and replaces whole files of the agent (agent.md 4.1, 13 and 14).
 //!
-//! Decides where a file is: symbolic links stay and lead to the new file. [`atomic_write`](crate::fs::atomic_write) replaces it, and
+//! Symbolic links stay and lead to the new file, if [`Entry`] follows them. [`atomic_write`](crate::fs::atomic_write) replaces it, and
 //! [`Listing`] decides which files of a configuration directory are read. Invariant: only regular files are replaced.
 
 pub use super::file_ops::work_on;
 use crate::fs::atomic_write::{Known, PRIVATE, Unsaved, replace};
 pub use crate::fs::config_dir::Listing;
+use crate::fs::path::{Entry, existing, remove_file};
 use crate::limits;
 use nix::errno::Errno;
-use nix::unistd::{AccessFlags, access};
-use std::fs::{self, File, Metadata, OpenOptions};
+use rustix::fs::OFlags;
+use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -69,8 +70,7 @@ fn read_error(path: &Path, why: &str) -> String {
 
 /// Reads at most `bytes` bytes from the beginning of a regular file; `None` if it cannot be read.
 pub fn beginning(path: &Path, bytes: usize) -> Option<Vec<u8>> {
-    // Opening a pipe may take for ever.
-    let file = fs::metadata(path).ok().filter(Metadata::is_file).and_then(|_| File::open(path).ok())?;
+    let file = open_regular(path).ok()?;
     let mut read = Vec::new();
     file.take(bytes as u64).read_to_end(&mut read).ok()?;
     Some(read)
@@ -84,12 +84,12 @@ pub fn read_existing(path: &Path) -> Result<Vec<u8>, String> {
 /// Reads a whole file of at most [`limits::FILE`] bytes; `None` if it does not exist. `Err` is for instance
 /// `read PATH: is a directory`.
 pub fn read(path: &Path) -> Result<Option<Vec<u8>>, String> {
-    read_up_to(path, limits::FILE)
+    read_opened(Entry::input(path).and_then(|entry| entry.open_unattended()), path, limits::FILE)
 }
 
-/// The same for a file that other programs write too, which may be much larger.
-pub(crate) fn read_shared(path: &Path) -> Result<Option<Vec<u8>>, String> {
-    read_up_to(path, limits::SHARED_FILE)
+/// Opens a regular file for reading.
+pub(crate) fn open_regular(path: &Path) -> io::Result<File> {
+    Entry::input(path)?.open(OFlags::RDONLY)
 }
 
 /// Checks that writing `target` leaves `template` as it is, whatever links lead to them.
@@ -105,12 +105,14 @@ pub fn check_distinct(template: &Path, target: &Path) -> Result<(), String> {
     Ok(())
 }
 
-fn read_up_to(path: &Path, bound: usize) -> Result<Option<Vec<u8>>, String> {
-    match File::open(path) {
-        Ok(file) => read_whole(&file, path, bound).map(Some),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(path_error("open", path, &error)),
-    }
+/// Reads the file that opening `path` has given; `None` if it does not exist.
+pub(crate) fn read_opened(
+    opened: io::Result<File>,
+    path: &Path,
+    bound: usize,
+) -> Result<Option<Vec<u8>>, String> {
+    let file = existing(opened).map_err(|error| path_error("open", path, &error))?;
+    file.map(|file| read_whole(&file, path, bound)).transpose()
 }
 
 /// Reads the rest of `file`. Messages call it `path`.
@@ -141,68 +143,22 @@ pub fn exchange(path: &Path, old: Option<&[u8]>, new: &[u8], mode: u32) -> Resul
 
 /// Removes a file, if it exists.
 pub fn remove(path: &Path) -> Result<(), String> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(path_error("remove", path, &error)),
-        _ => Ok(()),
-    }
+    existing(remove_file(path)).map(drop).map_err(|error| path_error("remove", path, &error))
 }
 
 /// Checks whether [`save`] can succeed. `Err` is for instance `open PATH: permission denied`.
 pub fn check_savable(path: &Path) -> Result<(), String> {
-    let (target, old) = destination(path)?;
-    if old.is_some() {
-        return check_writable(path, &target);
-    }
-    access(parent_dir(&target), AccessFlags::W_OK | AccessFlags::X_OK)
-        .map_err(|errno| path_error("open", path, &errno.into()))
+    let check = |target: Entry| match existing(target.open(OFlags::WRONLY))? {
+        Some(_) => Ok(()),
+        None => target.dir().check_writable(),
+    };
+    Entry::target(path).and_then(check).map_err(|error| path_error("open", path, &error))
 }
 
 /// Like [`check_savable`], but does not open a file whose permissions suffice. Programs that watch it would take that
 /// for a change.
 pub(crate) fn check_access(path: &Path) -> Result<(), String> {
-    access(path, AccessFlags::W_OK).or_else(|_| check_savable(path))
-}
-
-/// Checks that the file itself is writable. A read-only file could still be replaced, but its owner wants it to stay as
-/// it is.
-pub(crate) fn check_writable(path: &Path, target: &Path) -> Result<(), String> {
-    let opened = OpenOptions::new().write(true).open(target);
-    opened.map(drop).map_err(|error| path_error("open", path, &error))
-}
-
-/// Follows the symbolic links from `path`, and returns the target with its metadata, if it exists. Only a regular file
-/// is accepted: a rename would turn a device into a file.
-pub(crate) fn destination(path: &Path) -> Result<(PathBuf, Option<Metadata>), String> {
-    let refused = |error: &io::Error| path_error("open", path, error);
-    let target = follow(path).map_err(|error| refused(&error))?;
-    match fs::metadata(&target) {
-        Ok(old) if old.is_file() => Ok((target, Some(old))),
-        Ok(old) if old.is_dir() => Err(refused(&Errno::EISDIR.into())),
-        Ok(_) => Err(format!("open {}: not a regular file", path.display())),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok((target, None)),
-        Err(error) => Err(refused(&error)),
-    }
-}
-
-/// Follows the last part of `path` while it is a symbolic link. The system follows links in the other parts.
-fn follow(path: &Path) -> io::Result<PathBuf> {
-    let mut target = path.to_owned();
-    for _ in 0..limits::LINKS {
-        match fs::read_link(&target) {
-            Ok(next) => target = parent_dir(&target).join(next),
-            // This is not a link, or it does not exist. Opening it later reports any error.
-            Err(_) => return Ok(target),
-        }
-    }
-    Err(Errno::ELOOP.into())
-}
-
-pub(crate) fn parent_dir(path: &Path) -> &Path {
-    match path.parent() {
-        Some(dir) if dir.as_os_str().is_empty() => Path::new("."),
-        Some(dir) => dir,
-        None => path,
-    }
+    Entry::target(path).and_then(|target| target.check_writable()).or_else(|_| check_savable(path))
 }
 
 /// Formats an error as in `open PATH: permission denied`.

@@ -3,15 +3,16 @@
 //! Their directory often belongs to that user, who could put a link to any other file in their place. Invariant: no file is given
 //! away through a symbolic or a hard link.
 
-use super::atomic_write::{Failure, Known, PRIVATE, Unsaved, rename_draft};
-use super::file_ops;
+use super::atomic_write::{Failure, Known, Unsaved, rename_draft};
 use super::files::{path_error, read_whole};
+use super::path::{Entry, existing};
+use super::{file_ops, sidecar};
 use crate::limits;
 use crate::os::accounts::{group_named, user_named};
-use nix::fcntl::OFlag;
-use std::fs::{File, Metadata, OpenOptions, Permissions};
+use rustix::fs::OFlags;
+use std::fs::{File, Permissions};
 use std::io;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 use villein_agent::internal::io::Ownership;
 use villein_agent::io::FileOp;
@@ -32,38 +33,44 @@ pub(crate) fn gid(name: &str) -> Result<u32, String> {
 pub(crate) fn work_on(path: &Path, op: FileOp<'_>, ownership: &Ownership) -> Result<Option<Vec<u8>>, String> {
     let (user, group) =
         (ownership.user.as_deref().map(uid).transpose()?, ownership.group.as_deref().map(gid).transpose()?);
-    let (old, apply) = (open(path)?, |file: &File| apply(file, (user, group), ownership.mode));
-    let (new, mode, known) = match op {
+    let apply = |file: &File| apply(file, (user, group), ownership.mode);
+    let refused = |error: io::Error| path_error("open", path, &error);
+
+    match op {
         FileOp::Read => {
-            let Some((file, _)) = old else { return Ok(None) };
+            let opened = existing(Entry::named(path).and_then(|entry| open(&entry)));
+            let Some(file) = opened.map_err(refused)? else { return Ok(None) };
             apply(&file).map_err(|failure| failure.message(path))?;
-            return read_whole(&file, path, limits::FILE).map(Some);
+            read_whole(&file, path, limits::FILE).map(Some)
         }
-        FileOp::Keep(new) => (new, PRIVATE, Known::Nothing),
-        FileOp::Replace { old, new, mode } => (new, mode, Known::Holds(old.map(|old| old.0))),
-        other => return file_ops::work_on(path, other),
-    };
-    match rename_draft(path, new.0, (old.as_ref().map(|(_, found)| found), mode), known, &apply) {
-        // That comparison follows links, so what it has read must not become a backup.
-        Err(Unsaved::Changed(_)) => {
-            Err(format!("write {}: another process has changed the file", path.display()))
+        FileOp::Keep(draft) => sidecar::write(path, draft.0, &apply).map(|()| None),
+        FileOp::Replace { old, new, mode } => {
+            let entry = Entry::named(path).map_err(refused)?;
+            let file = existing(open(&entry)).map_err(refused)?;
+            match rename_draft(&entry, new.0, (file, mode), Known::Holds(old.map(|old| old.0)), &apply) {
+                // The next round begins with a read, which applies the ownership to the changed file.
+                Err(Unsaved::Changed(_)) => {
+                    Err(format!("write {}: another process has changed the file", path.display()))
+                }
+                replaced => replaced.map(|()| None).map_err(|unsaved| unsaved.message(path)),
+            }
         }
-        replaced => replaced.map(|()| None).map_err(|unsaved| unsaved.message(path)),
+        other => file_ops::work_on(path, other),
     }
 }
 
-fn open(path: &Path) -> Result<Option<(File, Metadata)>, String> {
-    let file =
-        OpenOptions::new().read(true).custom_flags((OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits()).open(path);
-    match file.and_then(|file| file.metadata().map(|found| (file, found))) {
-        Ok((file, found)) if found.is_file() && found.nlink() == 1 => Ok(Some((file, found))),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) if !path.is_symlink() => Err(path_error("open", path, &error)),
-        _ => Err(format!(
-            "open {}: with an owner or a group, it must be a regular file, and no link",
-            path.display()
-        )),
+fn open(entry: &Entry) -> io::Result<File> {
+    let refusal = || {
+        io::Error::other(
+            "with an owner or a group, it must be a regular file, and no link (remove it, or use another path)",
+        )
+    };
+    if entry.metadata()?.is_some_and(|found| !found.is_file()) {
+        return Err(refusal());
     }
+
+    let file = entry.open(OFlags::RDONLY)?;
+    if entry.is_only_name(&file.metadata()?)? { Ok(file) } else { Err(refusal()) }
 }
 
 /// Changes only what differs, because services watch their files.

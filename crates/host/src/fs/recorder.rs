@@ -7,15 +7,14 @@
 //!
 //! Invariant: from its creation on, only the owner can read the file, because it contains secrets.
 
-use crate::fs::files::{parent_dir, path_error};
+use crate::fs::files::{open_regular, path_error};
+use crate::fs::path::{Entry, existing};
 use crate::inbox::{Arrival, Sender};
 use crate::limits;
 use crate::os::worker::{Ending, Worker, thread_named};
-use nix::unistd::{AccessFlags, access};
 use std::ffi::OsString;
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::panic;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -41,13 +40,14 @@ impl Recording {
     /// Creates the file, for a recording of at most `limit` MiB. An existing recording of an earlier run is renamed to
     /// PATH.1. `Err` is for instance `open PATH: permission denied`.
     pub fn create(path: &Path, limit: u64) -> Result<Recording, String> {
-        let earlier = earlier(path);
+        let refused = |error: io::Error| path_error("open", path, &error);
+        let entry = Entry::named(path).map_err(refused)?;
         if is_recording(path)? {
-            is_recording(&earlier)?;
-            fs::rename(path, &earlier).map_err(|error| path_error("rename", path, &error))?;
+            is_recording(&earlier(path))?;
+            entry.rename(&entry.sibling("", ".1")).map_err(|error| path_error("rename", path, &error))?;
         }
-        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
-        let file = file.map_err(|error| path_error("open", path, &error))?;
+
+        let file = entry.create_new(0o600).map_err(refused)?;
         // The file is new, so no other agent can have locked it. On a file system without locks nothing protects it.
         let _ = file.try_lock();
         Ok(Recording { file, path: path.to_owned(), limit })
@@ -60,8 +60,8 @@ impl Recording {
             let Some(file) = open(path)? else { break };
             check_beginning(&file, path)?;
         }
-        let dir = access(parent_dir(path), AccessFlags::W_OK | AccessFlags::X_OK);
-        dir.map_err(|errno| path_error("open", path, &errno.into()))
+        let writable = Entry::named(path).and_then(|entry| entry.dir().check_writable());
+        writable.map_err(|error| path_error("open", path, &error))
     }
 }
 
@@ -86,11 +86,7 @@ fn is_recording(path: &Path) -> Result<bool, String> {
 }
 
 fn open(path: &Path) -> Result<Option<File>, String> {
-    match File::open(path) {
-        Ok(file) => Ok(Some(file)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(path_error("open", path, &error)),
-    }
+    existing(open_regular(path)).map_err(|error| path_error("open", path, &error))
 }
 
 fn check_beginning(file: &File, path: &Path) -> Result<(), String> {
@@ -240,6 +236,7 @@ mod tests {
     use crate::inbox::{Inbox, inbox};
     use crate::os::alone::alone;
     use crate::os::machine::machine;
+    use std::fs::OpenOptions;
     use std::net::SocketAddr;
     use std::os::fd::OwnedFd;
     use std::os::unix::fs::PermissionsExt;

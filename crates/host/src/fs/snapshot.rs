@@ -9,15 +9,16 @@
 //! Invariant: as long as a snapshot is open, its file is locked (flock), and no other agent uses it.
 
 use crate::fs::atomic_write::{AtomicWrite, Failure};
-use crate::fs::files::{destination, parent_dir, path_error, read_whole};
+use crate::fs::files::{path_error, read_whole};
+use crate::fs::path::{Entry, existing};
 use crate::inbox::{Arrival, Sender};
 use crate::limits;
 use crate::os::worker::{Ending, Jobs, Worker, thread_named};
-use nix::unistd::{AccessFlags, access};
+use rustix::fs::OFlags;
 use std::ffi::OsString;
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Instant;
@@ -40,13 +41,16 @@ const SNAPSHOT: Kind = Kind { mode: 0o644, bound: limits::SNAPSHOT, noun: "a sna
 /// Events hold the payloads of others.
 const EVENTS: Kind = Kind { mode: 0o600, bound: limits::EVENTS, noun: "an events file" };
 
+const READ_APPEND: OFlags = OFlags::RDWR.union(OFlags::APPEND);
+
+/// Suffix for the new content while it is written; Serf's agent uses the same name.
+const COMPACT: &str = ".compact";
+
 /// An open snapshot file that no other agent uses.
 #[derive(Debug)]
 pub struct Snapshot {
     /// Path as the operator wrote it.
     shown: PathBuf,
-    /// Path of the file after all symbolic links.
-    target: PathBuf,
     kind: Kind,
     hold: Hold,
 }
@@ -72,21 +76,17 @@ impl Snapshot {
     }
 
     fn open_kind(path: &Path, kind: Kind) -> Result<(Snapshot, Vec<u8>), String> {
-        Snapshot::open_by(path, kind, |target| {
-            OpenOptions::new().read(true).append(true).create(true).mode(kind.mode).open(target)
-        })
+        Snapshot::open_by(path, kind, |target| target.open_or_create(READ_APPEND, kind.mode))
     }
 
     /// Reads the same bytes as [`open`](Snapshot::open), or says why it would fail. Nothing is created, changed or
     /// locked. Whether another agent uses the file is not checked, because it may be the agent that is to be restarted.
     pub fn look(path: &Path) -> Result<Vec<u8>, String> {
-        let (target, old) = destination(path)?;
         let refused = |error: &io::Error| path_error("open", path, error);
-        let opened = match old {
-            Some(_) => OpenOptions::new().read(true).append(true).open(&target).map(Some),
-            None => access(parent_dir(&target), AccessFlags::W_OK | AccessFlags::X_OK)
-                .map(|()| None)
-                .map_err(io::Error::from),
+        let target = Entry::target(path).map_err(|error| refused(&error))?;
+        let opened = match existing(target.open(READ_APPEND)) {
+            Ok(None) => target.dir().check_writable().map(|()| None),
+            opened => opened,
         };
         let file = match opened {
             Err(error) if is_disk_error(&error) => readable(&target),
@@ -98,10 +98,10 @@ impl Snapshot {
     fn open_by(
         path: &Path,
         kind: Kind,
-        open: impl Fn(&Path) -> io::Result<File>,
+        open: impl Fn(&Entry) -> io::Result<File>,
     ) -> Result<(Snapshot, Vec<u8>), String> {
-        let (target, _) = destination(path)?;
         let refused = |error: &io::Error| path_error("open", path, error);
+        let target = Entry::target(path).map_err(|error| refused(&error))?;
         for _ in 0..limits::SNAPSHOT_ATTEMPTS {
             let (file, unfit) = match open(&target) {
                 Ok(file) => (Some(file), None),
@@ -113,7 +113,7 @@ impl Snapshot {
             let mut bytes = Vec::new();
             if let Some(file) = &file {
                 lock(file, path, kind)?;
-                if !is_at(file, &target) {
+                if !is_at(file, path) {
                     // Another agent replaced the file before it was locked here.
                     continue;
                 }
@@ -123,9 +123,9 @@ impl Snapshot {
                 (Some(file), None) => Hold::Fit(file),
                 (file, unfit) => Hold::Unfit(file, unfit.unwrap_or_default()),
             };
-            let snapshot = Snapshot { shown: path.to_owned(), target, kind, hold };
+            let snapshot = Snapshot { shown: path.to_owned(), kind, hold };
             // A crash may have left this file; usually there is none.
-            let _ = fs::remove_file(compact(&snapshot.target));
+            let _ = target.sibling("", COMPACT).remove();
             return Ok((snapshot, bytes));
         }
         Err(format!("open {}: another process keeps replacing the file", path.display()))
@@ -166,7 +166,7 @@ impl Snapshot {
         };
         let failed = |error: &io::Error| path_error("write", &self.shown, error);
         let before = file.metadata().map_err(|error| failed(&error))?.len();
-        if !is_at(file, &self.target) {
+        if !is_at(file, &self.shown) {
             return Err(format!("write {}: the file has been moved or removed", self.shown.display()));
         }
         let Err(error) = write(file) else { return Ok(()) };
@@ -208,7 +208,7 @@ impl Snapshot {
             }
             // The directory accepts no new file, or the file is a mount of its own. Without overwriting it would grow
             // without end.
-            (Err(failure), Hold::Fit(file)) if failure.is_unreplaceable() && is_at(file, &self.target) => {
+            (Err(failure), Hold::Fit(file)) if failure.is_unreplaceable() && is_at(file, &self.shown) => {
                 let result = overwrite(file, lines).map_err(|error| path_error("write", &self.shown, &error));
                 if let Err(why) = &result {
                     self.mark_unwritable(why.clone());
@@ -221,15 +221,17 @@ impl Snapshot {
 
     /// Writes a new file beside the old one, and renames it to the old name.
     fn renamed(&self, lines: &[u8]) -> Result<File, Failure> {
-        let mut draft = AtomicWrite::create(compact(&self.target), self.kind.mode)?;
-        if let Ok(old) = fs::metadata(&self.target) {
-            draft.copy_metadata(&self.target, &old)?;
+        // The path is resolved again, because its directory may have been restored or mounted since the start.
+        let target = Entry::target(&self.shown).map_err(Failure::of("open"))?;
+        let mut draft = AtomicWrite::create(target.sibling("", COMPACT), self.kind.mode)?;
+        if let Ok(old) = target.open(OFlags::RDONLY) {
+            draft.copy_metadata(&old)?;
         }
         draft.fill(lines)?;
         // The file is locked before other agents can see it. This can fail only on a file system without locks, where
         // the old file was not locked either.
         let _ = draft.file().try_lock();
-        draft.put(&self.target)
+        draft.put(&target)
     }
 
     fn sync(&self) -> Result<(), String> {
@@ -258,11 +260,8 @@ fn read_all(file: &File, path: &Path, kind: Kind) -> Result<Vec<u8>, String> {
         .map_err(|why| format!("{why} (move the file away to start without it)"))
 }
 
-fn readable(target: &Path) -> io::Result<Option<File>> {
-    match File::open(target) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
+fn readable(target: &Entry) -> io::Result<Option<File>> {
+    existing(target.open(OFlags::RDONLY))
 }
 
 fn lock(file: &File, path: &Path, kind: Kind) -> Result<(), String> {
@@ -287,10 +286,10 @@ fn is_at(file: &File, target: &Path) -> bool {
     (ours.dev(), ours.ino()) == (there.dev(), there.ino())
 }
 
-/// Path for the new content while it is written; Serf's agent uses the same name.
+/// Path of the draft, for messages.
 fn compact(path: &Path) -> PathBuf {
     let mut name = OsString::from(path);
-    name.push(".compact");
+    name.push(COMPACT);
     name.into()
 }
 
@@ -408,7 +407,7 @@ mod tests {
     /// Opens a snapshot that can be read but not written, as on a full disk.
     fn without_room(path: &Path) -> Snapshot {
         let file = File::open(path).expect("it is there");
-        Snapshot { shown: path.to_owned(), target: path.to_owned(), kind: SNAPSHOT, hold: Hold::Fit(file) }
+        Snapshot { shown: path.to_owned(), kind: SNAPSHOT, hold: Hold::Fit(file) }
     }
 
     /// Returns the arrivals that the writer causes while it does all of these operations.
@@ -499,9 +498,9 @@ mod tests {
         let path = dir.with("s", "old\n");
         let replaced = std::cell::Cell::new(false);
         let (snapshot, bytes) = Snapshot::open_by(&path, SNAPSHOT, |target| {
-            let file = OpenOptions::new().read(true).append(true).open(target)?;
+            let file = target.open(READ_APPEND)?;
             if !replaced.replace(true) {
-                fs::rename(dir.with("new", "new\n"), target)?;
+                fs::rename(dir.with("new", "new\n"), &path)?;
             }
             Ok(file)
         })
@@ -554,7 +553,7 @@ mod tests {
             let dir = TempDir::new();
             let path = dir.with("s", "a\n");
             for errno in [30, 28] {
-                let refused = |_: &Path| Err(io::Error::from_raw_os_error(errno));
+                let refused = |_: &Entry| Err(io::Error::from_raw_os_error(errno));
                 let (snapshot, bytes) = Snapshot::open_by(&path, SNAPSHOT, refused).expect("it can be read");
                 assert_eq!(bytes, b"a\n");
                 assert!(Snapshot::open(&path).is_err(), "it is locked all the same");

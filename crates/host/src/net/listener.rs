@@ -4,13 +4,12 @@
 //! connections go on as a [`TcpStream`], and an event loop needs to know only one kind; what only TCP has (`TCP_NODELAY`)
 //! fails on them and is not needed. Invariant: the file of a Unix socket is gone when the socket is.
 
+use crate::fs::path::Entry;
 use nix::sys::stat::{Mode, umask};
-use nix::unistd::chown;
-use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
-use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use villein_agent::internal::io::CATALOG_PEER;
@@ -47,15 +46,17 @@ pub struct SocketFile {
 impl Drop for SocketFile {
     fn drop(&mut self) {
         // Somebody may have replaced the file, and another agent may listen there.
-        if identity(&self.path) == self.identity {
+        if let Ok(entry) = Entry::named(&self.path)
+            && identity(&entry) == self.identity
+        {
             // If this fails, the next agent finds that nobody listens, and removes the file.
-            let _ = fs::remove_file(&self.path);
+            let _ = entry.remove();
         }
     }
 }
 
-fn identity(path: &Path) -> Option<(u64, u64)> {
-    fs::symlink_metadata(path).ok().map(|found| (found.dev(), found.ino()))
+fn identity(entry: &Entry) -> Option<(u64, u64)> {
+    entry.metadata().ok()?.map(|found| (found.dev(), found.ino()))
 }
 
 impl Listener {
@@ -85,29 +86,33 @@ impl Listener {
         let failed =
             |what: &str, error: &io::Error| format!("{what} {}: {}", path.display(), os_words(error));
         check_place(path)?;
-        if path.exists() {
-            if UnixStream::connect(path).is_ok() {
+        if let Some(dir) = path.parent() {
+            // Without systemd nobody makes the directory below /run. If this fails, listening does too, and says why.
+            let _ = Entry::named(dir).and_then(|dir| dir.create_dir(0o777));
+        }
+
+        let entry = Entry::named(path).map_err(|error| failed("listen on", &error))?;
+        let mut address = entry.pinned_path();
+        if address.as_os_str().len() > SOCKET_PATH {
+            address = entry.short_path();
+        }
+        if identity(&entry).is_some() {
+            if UnixStream::connect(&address).is_ok() {
                 return Err(format!("another process is listening on {}", path.display()));
             }
-            fs::remove_file(path).map_err(|error| failed("remove", &error))?;
+            entry.remove().map_err(|error| failed("remove", &error))?;
         }
-        if let Some(dir) = path.parent().filter(|dir| dir.parent().is_some_and(Path::exists)) {
-            // Without systemd nobody makes the directory below /run. If this fails, listening does too, and says why.
-            let _ = fs::create_dir(dir);
-        }
+
         // The file must never exist with more rights, not even for a moment.
         let before = umask(Mode::from_bits_truncate(0o117));
-        let bound = UnixListener::bind(path);
+        let bound = UnixListener::bind(&address);
         umask(before);
         let listener = bound.map_err(|error| failed("listen on", &error))?;
-        let file = SocketFile { path: path.to_owned(), identity: identity(path), peer };
-        fs::set_permissions(path, fs::Permissions::from_mode(mode))
+        let file = SocketFile { path: path.to_owned(), identity: identity(&entry), peer };
+        entry
+            .share_socket(mode, crate::os::accounts::group_named(GROUP))
             .map_err(|error| failed("chmod", &error))?;
         listener.set_nonblocking(true).map_err(|error| failed("listen on", &error))?;
-        if let Some(gid) = crate::os::accounts::group_named(GROUP) {
-            // Only root, or a member of the group, can do that. Otherwise the socket is for the agent's own group.
-            let _ = chown(path, None, Some(gid));
-        }
         Ok(Listener::Unix(listener, file))
     }
 }
@@ -125,8 +130,10 @@ pub(crate) fn check_place(path: &Path) -> Result<(), String> {
     if path.as_os_str().len() > SOCKET_PATH {
         return Err(format!("{} exceeds the limit of {SOCKET_PATH} bytes for a socket path", path.display()));
     }
-    match fs::symlink_metadata(path) {
-        Ok(found) if !found.file_type().is_socket() => {
+    match Entry::named(path).and_then(|entry| entry.metadata()) {
+        // A refused link. Errors of the system may not apply to the agent, which can have other rights.
+        Err(error) if error.raw_os_error().is_none() => Err(format!("open {}: {error}", path.display())),
+        Ok(Some(found)) if !found.file_type().is_socket() => {
             Err(format!("{} exists and is not a socket", path.display()))
         }
         _ => Ok(()),
@@ -159,6 +166,7 @@ mod tests {
     use super::*;
     use crate::fs::files::tests::{TempDir, mode};
     use crate::os::alone::alone;
+    use std::fs;
     use std::io::{Read, Write};
 
     #[test]

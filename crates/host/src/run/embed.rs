@@ -8,6 +8,7 @@ use crate::driver::Driver;
 use crate::driver::console::Console;
 use crate::driver::writers::Writers;
 use crate::fs::files::{self, path_error};
+use crate::fs::path::Dir;
 use crate::inbox::inbox;
 use crate::net::bind;
 use crate::net::bind_plan::BindPlan;
@@ -19,7 +20,6 @@ use crate::os::{machine, process};
 use crate::port::Port;
 use crate::run::boot::{Boot, discard_copied_state, seed};
 use crate::run::start::snapshot;
-use std::fs;
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -58,7 +58,7 @@ pub fn embed(
     let interface = Interface::wanted("network interface", file.interface.as_ref()).map_err(Machine)?;
     let mut place = BindPlan::new(&file, interface, None, |_| ()).map_err(Settings)?;
     if let Some(dir) = file.snapshot_path.as_deref().and_then(|path| path.parent()) {
-        fs::create_dir_all(dir).map_err(|error| Machine(path_error("create", dir, &error)))?;
+        Dir::create_all(dir, 0o777).map_err(|error| Machine(path_error("create", dir, &error)))?;
     }
     let (snapshot, _, restored) = snapshot(&file).map_err(Machine)?;
     let stored =

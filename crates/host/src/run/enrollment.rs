@@ -3,12 +3,13 @@
 //! Invariant: files change only under the snapshot's lock, and a change stays pending until all its steps are durable. So the
 //! next start completes one that was interrupted.
 
-use crate::fs::files::{self, parent_dir, path_error};
+use crate::fs::files::{self, path_error};
+use crate::fs::path::{Dir, Entry};
 use crate::fs::snapshot::Snapshot;
 use crate::limits;
 use crate::preflight::enrollment::{Resolved, state_file, stored};
 use crate::preflight::plan::check_snapshot;
-use std::fs::{self, File, TryLockError};
+use std::fs::TryLockError;
 use std::path::Path;
 use std::{io, thread};
 use villein_agent::internal::config::enrollment::{
@@ -89,14 +90,15 @@ fn reset(file: &RawConfig, snapshot: &Path, enrollment: &Enrollment) -> Result<E
 
 /// Removes the store once the previous agent's replica has released it.
 fn remove_store(path: &Path) -> Result<(), String> {
-    let dir = match File::open(path) {
+    let dir = match Dir::open(path).and_then(|dir| dir.reopen()) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         opened => opened.map_err(|error| path_error("open", path, &error))?,
     };
     let (attempts, pause) = limits::REPLICA_EXIT;
     for _ in 0..attempts {
         if !matches!(dir.try_lock(), Err(TryLockError::WouldBlock)) {
-            return fs::remove_dir_all(path).map_err(|error| path_error("remove", path, &error));
+            let removed = Entry::named(path).and_then(|entry| entry.remove_tree());
+            return removed.map_err(|error| path_error("remove", path, &error));
         }
         thread::sleep(pause);
     }
@@ -106,6 +108,6 @@ fn remove_store(path: &Path) -> Result<(), String> {
 fn remove(path: &Path) -> Result<(), String> {
     files::remove(path)?;
     // Some file systems cannot sync a directory.
-    let _ = File::open(parent_dir(path)).and_then(|dir| dir.sync_all());
+    let _ = Entry::named(path).and_then(|entry| entry.dir().sync());
     Ok(())
 }

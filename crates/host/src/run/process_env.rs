@@ -5,15 +5,13 @@
 //! but root and this process's user can write to it.
 
 use crate::fs::files::path_error;
+use crate::fs::path::{Dir, Entry};
 use crate::os::process;
-use nix::errno::Errno;
-use nix::unistd::{AccessFlags, Uid, access};
 use std::ffi::{OsStr, OsString};
 use std::fmt::Write as _;
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use villein_agent::internal::config::enrollment::may_have_store;
 use villein_agent::internal::config::raw::RawConfig;
@@ -84,20 +82,16 @@ fn run_dir(file: &RawConfig) -> PathBuf {
 
 /// Makes the run directory if it is missing, and checks it. `Err` is for instance `open PATH: permission denied`.
 fn open(dir: &Path) -> Result<(), String> {
-    let refused = |error: &io::Error| path_error("open", dir, error);
-    match DirBuilder::new().mode(0o755).create(dir) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(refused(&error)),
-        _ => {}
-    }
-    let found = fs::metadata(dir).map_err(|error| refused(&error))?;
-    if !found.is_dir() {
-        return Err(refused(&Errno::ENOTDIR.into()));
-    }
-    let is_trusted = [0, Uid::effective().as_raw()].contains(&found.uid());
-    if !is_trusted || found.permissions().mode() & 0o022 != 0 {
+    let refused = |error: io::Error| path_error("open", dir, &error);
+
+    // The components lack a trailing slash, with which the path would name no entry.
+    Entry::named(dir.components().as_path()).and_then(|entry| entry.create_dir(0o755)).map_err(refused)?;
+
+    let opened = Dir::open(dir).map_err(refused)?;
+    if opened.is_shared() {
         return Err(format!("open {}: the directory is writable by other users", dir.display()));
     }
-    access(dir, AccessFlags::W_OK | AccessFlags::X_OK).map_err(|errno| refused(&errno.into()))
+    opened.check_writable().map_err(refused)
 }
 
 /// Beginning of the names of this agent's files. The next agent with the same settings has the same one, and no other
@@ -160,6 +154,7 @@ fn is_first() -> bool {
 mod tests {
     use super::*;
     use crate::fs::files::tests::TempDir;
+    use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn systemd_unit_is_found_by_cgroup() {

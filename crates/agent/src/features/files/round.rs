@@ -20,6 +20,15 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use villein_core::text::Text;
 
+/// Extension of the file that `check` reads.
+const DRAFT: &str = "villein-new";
+
+/// Extension of the file that keeps the old contents until the reload.
+const BACKUP: &str = "villein-old";
+
+/// Extension of the file that keeps the contents from before the first round.
+const ORIGINAL: &str = "before-villein";
+
 /// The next step of a round, which the caller does.
 #[derive(Debug, PartialEq)]
 pub enum Step<'a> {
@@ -154,16 +163,17 @@ impl Round {
         let (new, now) = (Bytes(&part.new), part.now.as_deref().map(Bytes));
         match &self.stage {
             Stage::Look => Step::File(path.clone(), FileOp::Read),
-            Stage::LookBeside => Step::File(beside(path, "old"), FileOp::Read),
+            Stage::LookBeside => Step::File(beside(path, BACKUP), FileOp::Read),
             Stage::Make => Step::Make(path, part.now.as_deref()),
-            Stage::Draft => Step::File(beside(path, "new"), FileOp::Keep(new)),
-            Stage::Check => Step::Run(command(check.as_deref().unwrap_or_default(), &beside(path, "new"))),
-            Stage::Tidy(_) => Step::File(beside(path, "new"), FileOp::Remove),
-            Stage::LookFirst => Step::File(first(path), FileOp::Read),
-            Stage::KeepFirst => {
-                Step::File(first(path), FileOp::Keep(Bytes(part.now.as_deref().unwrap_or_default())))
-            }
-            Stage::KeepOld => Step::File(beside(path, "old"), FileOp::Keep(Bytes(&part.beside))),
+            Stage::Draft => Step::File(beside(path, DRAFT), FileOp::Keep(new)),
+            Stage::Check => Step::Run(command(check.as_deref().unwrap_or_default(), &beside(path, DRAFT))),
+            Stage::Tidy(_) => Step::File(beside(path, DRAFT), FileOp::Remove),
+            Stage::LookFirst => Step::File(beside(path, ORIGINAL), FileOp::Read),
+            Stage::KeepFirst => Step::File(
+                beside(path, ORIGINAL),
+                FileOp::Keep(Bytes(part.now.as_deref().unwrap_or_default())),
+            ),
+            Stage::KeepOld => Step::File(beside(path, BACKUP), FileOp::Keep(Bytes(&part.beside))),
             Stage::Replace => Step::File(path.clone(), FileOp::Replace { old: now, new, mode: *mode }),
             Stage::Reload | Stage::ReloadOld => {
                 Step::Run(self.reload.as_deref().unwrap_or_default().to_vec())
@@ -174,7 +184,7 @@ impl Round {
                     Step::File(path.clone(), FileOp::Replace { old: now, new: Bytes(before), mode: *mode })
                 }
             },
-            Stage::Drop(_) | Stage::Forget => Step::File(beside(path, "old"), FileOp::Remove),
+            Stage::Drop(_) | Stage::Forget => Step::File(beside(path, BACKUP), FileOp::Remove),
             Stage::Over => panic!("the round is over"),
         }
     }
@@ -241,7 +251,7 @@ impl Round {
             (Stage::Tidy(Err(why)), Answer::Done(_)) => self.end_file(Err(why)),
             (Stage::LookFirst, Answer::Done(Ok(None))) => Stage::KeepFirst,
             (Stage::KeepFirst, Answer::Done(Ok(_))) => {
-                part.kept = Some(first(&part.plan.path));
+                part.kept = Some(beside(&part.plan.path, ORIGINAL));
                 self.begin_to_write()
             }
             // Where no file can be made beside this one, it could always be overwritten all the same.
@@ -432,20 +442,18 @@ pub(super) fn fingerprint(bytes: &[u8]) -> String {
     format!("{:08x}-{}", crc32fast::hash(bytes), bytes.len())
 }
 
+/// Whether this is the path of a draft or a backup, which is never a link.
+pub fn is_sidecar(path: &Path) -> bool {
+    let is_hidden = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+    is_hidden && path.extension().is_some_and(|end| [DRAFT, BACKUP, ORIGINAL].iter().any(|own| end == *own))
+}
+
 /// Path of a file beside this one. Its name begins with a dot and has an end of its own, so that no service takes it for
 /// one of its files.
 fn beside(path: &Path, end: &str) -> PathBuf {
-    hidden(path, &format!(".villein-{end}"))
-}
-
-/// Path of the file that keeps what this one held before the first round.
-fn first(path: &Path) -> PathBuf {
-    hidden(path, ".before-villein")
-}
-
-fn hidden(path: &Path, end: &str) -> PathBuf {
     let mut name = OsString::from(".");
     name.push(path.file_name().unwrap_or_default());
+    name.push(".");
     name.push(end);
     path.with_file_name(name)
 }
