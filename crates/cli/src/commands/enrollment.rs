@@ -5,7 +5,6 @@
 use super::{Failure, Outcome, connect, connect_quietly, failed, keygen, token, warn};
 use crate::args::RpcArgs;
 use crate::prompt;
-use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -13,6 +12,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 use villein_agent::internal::model::join_token::JoinToken;
 use villein_agent::internal::text::escape;
+use villein_host::internal::fs::path::open_input;
 use villein_host::internal::os_words;
 use villein_rpc::internal::{AnyRequest, Token, perform_any};
 use villein_rpc::request::{Join, Key, MemberFilter};
@@ -122,7 +122,7 @@ fn change(rpc: &RpcArgs, request: &AnyRequest, what: &str) -> Result<Client, Fai
 fn read(path: &Path) -> io::Result<Vec<u8>> {
     let (mut text, limit) = (Vec::new(), JoinToken::BYTES_MAX as u64 + 1);
     if path.as_os_str() != "-" {
-        File::open(path)?.take(limit).read_to_end(&mut text)?;
+        open_input(path)?.take(limit).read_to_end(&mut text)?;
     } else if io::stdin().is_terminal() {
         text = prompt::read_secret(|| warn("Paste the join token, and press Enter. It will not be shown."))?;
     } else {

@@ -3,9 +3,8 @@
 //! Decides what is shown first about a recording, and how a difference between the recorded and the replayed agent is
 //! reported. Payloads appear only where `monitor` shows them; inputs and actions appear with the number of their bytes.
 
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs;
 use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::panic;
 use std::path::Path;
 use std::sync::Arc;
@@ -23,6 +22,7 @@ use villein_agent::recording::{End, Ending, Reader};
 use villein_agent::replay::Replay;
 use villein_core::gotext::duration;
 use villein_core::note::Level;
+use villein_host::internal::fs::path::Dir;
 use villein_host::internal::fs::recorder;
 use villein_host::internal::os_words;
 
@@ -181,17 +181,14 @@ fn describe(ending: &Ending) -> String {
 fn extract(mut reader: Reader<'_>, folder: &Path, out: &mut impl Write) -> Outcome {
     let failed = |path: &Path, error| format!("{}: {}", path.display(), os_words(&error)).into_bytes();
     // Packets of a cluster without a key hold payloads, and the recording itself is for its owner too.
-    DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(|error| failed(folder, error))?;
-    let write = |path: &Path, bytes: &[u8]| {
-        let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(true).mode(0o600).open(path)?.write_all(bytes)
-    };
+    let dir = Dir::create_all(folder, 0o700).map_err(|error| failed(folder, error))?;
     let (mut number, mut written) = (0_u64, 0);
     while let Ok(entry) = next_entry(&mut reader) {
         number += 1;
         if let Input::Datagram { socket: Socket::Gossip, bytes, .. } = entry.input {
-            let path = folder.join(format!("{number:08}"));
-            write(&path, bytes).map_err(|error| failed(&path, error))?;
+            let name = format!("{number:08}");
+            let saved = dir.entry(&name).recreate(0o600).and_then(|mut file| file.write_all(bytes));
+            saved.map_err(|error| failed(&folder.join(name), error))?;
             written += 1;
         }
     }

@@ -1,11 +1,13 @@
 //! The replica's directory. Only its owner can read it, and only one process has it at a time.
 
-use std::fs::{self, DirBuilder, File, TryLockError};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use rustix::fs::OFlags;
+use std::fs::{File, TryLockError};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
+use villein_host::internal::fs::path::{Dir, Entry};
 use villein_rpc::system::os_words;
 use villein_store::internal::DiskOp;
 
@@ -15,7 +17,9 @@ const LOCK_PAUSE: Duration = Duration::from_millis(20);
 
 pub(super) struct Disk {
     path: PathBuf,
-    directory: File,
+    directory: Dir,
+    /// The same directory, locked.
+    locked: File,
     file: Option<File>,
 }
 
@@ -23,66 +27,59 @@ impl Disk {
     /// Creates the directory if it is missing.
     pub(super) fn lock(path: &Path) -> Result<Disk, String> {
         let lock = || {
-            DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-            File::open(path.join(".."))?.sync_all()?;
-            let directory = File::open(path)?;
+            let directory = Dir::create_all(path, 0o700)?;
+            directory.sync_parent()?;
+            let locked = directory.reopen()?;
             for _ in 0..LOCK_TRIES {
-                match directory.try_lock() {
-                    Ok(()) => return Ok(directory),
+                match locked.try_lock() {
+                    Ok(()) => return Ok(Disk { path: path.to_owned(), directory, locked, file: None }),
                     Err(TryLockError::WouldBlock) => thread::sleep(LOCK_PAUSE),
                     Err(TryLockError::Error(error)) => return Err(error),
                 }
             }
             Err(io::Error::other("another replica uses it"))
         };
-        Ok(Disk {
-            path: path.to_owned(),
-            directory: lock().map_err(|error| failure("open", path, &error))?,
-            file: None,
-        })
+        lock().map_err(|error| failure("open", path, &error))
     }
 
     pub(super) fn read(&self) -> Result<Option<Vec<u8>>, String> {
         let path = self.path.join("log");
-        match fs::read(&path) {
+        let mut bytes = Vec::new();
+        match Entry::target(&path).and_then(|log| log.open(OFlags::RDONLY)?.read_to_end(&mut bytes)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            result => result.map(Some).map_err(|error| failure("read", &path, &error)),
+            result => result.map(|_| Some(bytes)).map_err(|error| failure("read", &path, &error)),
         }
     }
 
     /// When the log was last written, in seconds since 1970.
     pub(super) fn modified(&self) -> Option<i64> {
-        fs::metadata(self.path.join("log")).ok().map(|metadata| metadata.mtime())
+        self.directory.entry("log").metadata().ok()?.map(|metadata| metadata.mtime())
     }
 
     pub(super) fn perform(&mut self, op: &DiskOp) -> Result<(), String> {
-        let at = |name| self.path.join(name);
+        let at = |name: &str| self.directory.entry(name);
         let file = || self.file.as_ref().expect("a replica begins by creating its file");
         let result = match op {
-            DiskOp::Create => {
-                let created =
-                    File::options().write(true).create(true).truncate(true).mode(0o600).open(at("log.new"));
-                created.map(|file| self.file = Some(file))
-            }
+            DiskOp::Create => at("log.new").recreate(0o600).map(|file| self.file = Some(file)),
             DiskOp::Append(bytes) => file().write_all(bytes),
             DiskOp::Sync => file().sync_data(),
-            DiskOp::Commit => fs::rename(at("log.new"), at("log")),
+            DiskOp::Commit => at("log.new").rename(&at("log")),
             DiskOp::SetAside => self.set_aside(),
-            DiskOp::Remove => fs::remove_file(at("log")),
-            DiskOp::SyncDirectory => self.directory.sync_all(),
+            DiskOp::Remove => at("log").remove(),
+            DiskOp::SyncDirectory => self.locked.sync_all(),
         };
         result.map_err(|error| failure("write to", &self.path, &error))
     }
 
     /// An earlier log may be the only copy of some keys, so it is never replaced. The lock keeps the name free.
     fn set_aside(&self) -> io::Result<()> {
-        let mut path = self.path.join("log.old");
+        let mut aside = self.directory.entry("log.old");
         let mut number = 0;
-        while path.try_exists()? {
+        while aside.metadata()?.is_some() {
             number += 1;
-            path = self.path.join(format!("log.old.{number}"));
+            aside = self.directory.entry(format!("log.old.{number}"));
         }
-        fs::rename(self.path.join("log"), path)
+        self.directory.entry("log").rename(&aside)
     }
 }
 

@@ -11,6 +11,7 @@ use std::{env, io, thread};
 
 use rustix::io::{FdFlags, fcntl_setfd};
 use serde_json::{Value, json};
+use villein_host::internal::fs::path::Dir;
 use villein_rpc::Text;
 use villein_rpc::system::os_words;
 
@@ -206,7 +207,8 @@ fn logical(given: &Path) -> io::Result<PathBuf> {
 
 /// Any user who can read the directory can hold its lock.
 fn lock(dir: &Path, timeout: Duration) -> Result<File, Failure> {
-    let (lock, start) = (File::open(dir).map_err(|error| unusable(dir, &error))?, Instant::now());
+    let lock = Dir::open(dir).and_then(|dir| dir.reopen()).map_err(|error| unusable(dir, &error))?;
+    let start = Instant::now();
     if lock.try_lock().is_err() {
         warn("Waiting for another 'villein compose' in this project.");
     }

@@ -3,13 +3,13 @@
 //! Invariant: it replaces a file only if that is exactly what it could have written.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
 use serde_json::json;
 use villein_agent::internal::features::docker::Preview;
 use villein_agent::internal::model::network::is_public;
+use villein_host::internal::fs::path::{Entry, open_input};
 use villein_rpc::system::os_words;
 
 use super::agent::Agent;
@@ -173,19 +173,20 @@ fn parse(text: &str) -> Option<Ports> {
 /// The ports in a file of ours, or none if there is no file. `None` means that the file is the user's.
 fn read(path: &Path) -> Option<Ports> {
     match path.symlink_metadata() {
-        Ok(found) if found.is_file() => parse(&fs::read_to_string(path).ok()?),
+        Ok(found) if found.is_file() => parse(&io::read_to_string(open_input(path).ok()?).ok()?),
         other => other.is_err().then(Ports::new),
     }
 }
 
 fn write(path: &Path, ports: &Ports) -> io::Result<()> {
-    let draft = path.with_extension(format!("{}.tmp", std::process::id()));
-    let mut file = fs::File::create_new(&draft)?;
+    let target = Entry::named(path)?;
+    let draft = target.sibling("", &format!(".{}.tmp", std::process::id()));
+    let mut file = draft.create_new(0o666)?;
     let written = file
         .write_all(render(ports).as_bytes())
         .and_then(|()| file.sync_all())
-        .and_then(|()| fs::rename(&draft, path));
-    written.inspect_err(|_| drop(fs::remove_file(&draft)))
+        .and_then(|()| draft.rename(&target));
+    written.inspect_err(|_| drop(draft.remove()))
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 //!
 //! Invariant: no message contains anything of the file, or of a key that was given in place of its path.
 
-use std::fs::File;
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -12,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use ed25519_dalek::SigningKey;
 use villein_agent::internal::model::ssh::{KEY_TYPE, Reader};
 use villein_agent::internal::text::escape;
+use villein_host::internal::fs::path::open_input;
 use villein_host::internal::os_words;
 
 use super::super::warn;
@@ -47,7 +47,7 @@ pub(super) fn load(flag: Option<&Path>) -> Result<Option<SigningKey>, String> {
     }
     let name = escape::line(name.as_bytes());
     let mut bytes = Vec::new();
-    let metadata = File::open(&path)
+    let metadata = open_input(&path)
         .and_then(|file| (&file).take(FILE_BYTES).read_to_end(&mut bytes).and_then(|_| file.metadata()))
         .map_err(|error| format!("Cannot read the signing key {name}: {}.", os_words(&error)))?;
     let key = parse(&String::from_utf8_lossy(&bytes)).map_err(|error| {

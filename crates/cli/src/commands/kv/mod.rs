@@ -4,7 +4,6 @@ mod backup;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
@@ -14,6 +13,7 @@ use serde_json::{Value, json};
 use villein_agent::internal::model::kv::cleaned;
 use villein_agent::internal::text::escape;
 use villein_core::internal::store::kv::limits;
+use villein_host::internal::fs::path::open_input;
 use villein_rpc::internal::kv::{self, KvEntry, KvOp, KvReply, KvRequest, code};
 use villein_rpc::system::os_words;
 use villein_rpc::{Client, RpcError, Text};
@@ -231,7 +231,7 @@ fn read_source(source: &[u8], most: usize) -> Result<Vec<u8>, Failure> {
     let (path, mut bytes) = (source.strip_prefix(b"@").unwrap_or(source), Vec::new());
     let result = match path {
         b"-" => io::stdin().take(most as u64).read_to_end(&mut bytes),
-        path => File::open(OsStr::from_bytes(path))
+        path => open_input(OsStr::from_bytes(path))
             .and_then(|file| file.take(most as u64).read_to_end(&mut bytes)),
     };
     result

@@ -10,7 +10,7 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
-use std::io::{self, Read, Seek};
+use std::io::{self, Read, Seek, Write};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -19,9 +19,10 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use rustix::fs::{FlockOperation, flock};
+use rustix::fs::{FlockOperation, OFlags, flock};
 use villein_agent::internal::features::duties::guard::{Input, file_name};
 use villein_agent::internal::features::duties::supervisor::guard_file;
+use villein_host::internal::fs::path::{Dir, Entry, remove_file};
 use villein_rpc::framing::Limits;
 use villein_rpc::response::{Held, LeaseRecord};
 use villein_rpc::{Objects, Record};
@@ -140,7 +141,7 @@ impl StateWriter {
         if let Some((path, file)) = self.file
             && file.metadata().is_ok_and(|file| file.len() == 0)
         {
-            let _ = fs::remove_file(path);
+            let _ = remove_file(path);
         }
     }
 
@@ -208,7 +209,7 @@ impl StateWriter {
                     if let Some(left) = read(&file) {
                         end_rest(&self.about.name, left.number);
                     }
-                    let _ = fs::remove_file(path);
+                    let _ = remove_file(path);
                 }
             }
             let path = joined(directory, &format!(".{name}.{}{OF_LOCK}", std::process::id()));
@@ -218,7 +219,7 @@ impl StateWriter {
         }
         self.note(Some(held));
         if let Some(mark) = &self.about.mark
-            && fs::remove_file(mark).is_ok()
+            && remove_file(mark).is_ok()
         {
             let _ = sync(mark);
         }
@@ -228,16 +229,24 @@ impl StateWriter {
         self.note(None);
         if let Some(mark) = &self.about.mark {
             // Without the mark `-stop` runs once more than it must.
-            let directory = mark.parent().map_or(Ok(()), fs::create_dir_all);
-            let _ = directory.and_then(|()| fs::write(mark, "Nothing of this duty runs here.\n"));
-            let _ = sync(mark);
+            let _ = write_mark(mark);
         }
     }
 }
 
-/// Syncs the parent directory, so that a creation or removal is durable.
+fn write_mark(path: &Path) -> io::Result<()> {
+    if let Some(directory) = path.parent() {
+        Dir::create_all(directory, 0o777)?;
+    }
+
+    let mark = Entry::named(path)?;
+    mark.recreate(0o666)?.write_all(b"Nothing of this duty runs here.\n")?;
+    mark.dir().sync()
+}
+
+/// Syncs the parent directory, so that a removal is durable.
 fn sync(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+    Entry::named(path)?.dir().sync()
 }
 
 fn joined(directory: &Path, name: &str) -> PathBuf {
@@ -261,7 +270,7 @@ fn files(directory: &Path, name: &str, end: &str) -> Vec<PathBuf> {
 /// Opens a file and locks it. If another guard has the lock, `waits` says whether to wait for its end.
 fn lock(path: &Path, waits: bool) -> io::Result<File> {
     loop {
-        let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
+        let file = Entry::target(path)?.open_or_create(OFlags::RDWR, 0o666)?;
         let how =
             if waits { FlockOperation::LockExclusive } else { FlockOperation::NonBlockingLockExclusive };
         flock(&file, how)?;

@@ -8,6 +8,7 @@ mod generated_files;
 mod guide_examples;
 mod http_api;
 mod instances;
+mod links;
 mod load_balancers;
 mod notifications;
 mod owned_files;
