@@ -135,6 +135,21 @@ pub fn is_expelled(node: &Node, name: &[u8]) -> bool {
     expelled(node).is_some_and(|hosts| hosts.iter().any(|host| **host == *name))
 }
 
+/// Sets the hosts of finished expulsions. Each is barred until the node hears it with the new key.
+pub fn bar(node: &mut Node, hosts: Vec<Text>) {
+    node.barred = hosts;
+}
+
+/// Those hosts, and the hosts that are being expelled. No secret may be sent to their addresses.
+pub fn barred(node: &Node) -> impl Iterator<Item = &Text> {
+    node.barred.iter().chain(node.expelled.iter().flatten())
+}
+
+/// Whether a barred host has come back since the last call.
+pub fn take_readmission(node: &mut Node) -> bool {
+    std::mem::take(&mut node.has_readmitted)
+}
+
 /// Why the node takes no part in key operations.
 pub fn key_refusal(node: &Node) -> Option<&'static str> {
     node.key_refusal()

@@ -55,6 +55,10 @@ pub struct Node {
     pub(crate) heard_plaintext: bool,
     /// Set while the node is sealed: the hosts that are being expelled.
     pub(crate) expelled: Option<Vec<Text>>,
+    /// The hosts of finished expulsions that have not been heard with the new key.
+    pub(crate) barred: Vec<Text>,
+    /// Whether one of them has come back since the driver last asked.
+    pub(crate) has_readmitted: bool,
     notices: Vec<Notice>,
     broadcasts: Broadcasts,
     codec: Codec,
@@ -136,6 +140,8 @@ impl Node {
             heard: None,
             heard_plaintext: false,
             expelled: None,
+            barred: Vec::new(),
+            has_readmitted: false,
         };
         node.swim.set_versions(versions);
         node.serf.set_versions(versions);
@@ -344,6 +350,19 @@ impl Node {
         self.expelled = expelled;
     }
 
+    /// A barred host that is alive and can be decrypted has been rebuilt. During a seal, a datagram proves nothing.
+    fn readmit(&mut self, from: SocketAddr) {
+        let is_back = |name: &Text| {
+            self.expelled.is_none()
+                && self.serf.is_member(name, from)
+                && self.member(name).is_some_and(|member| member.status == crate::member::Status::Alive)
+        };
+        if let Some(at) = self.barred.iter().position(is_back) {
+            self.barred.remove(at);
+            self.has_readmitted = true;
+        }
+    }
+
     /// Why the node takes no part in key operations.
     pub(crate) fn key_refusal(&self) -> Option<&'static str> {
         key_refusal(self.expelled.is_some(), &self.codec)
@@ -430,7 +449,10 @@ impl Node {
         }
         let mut parts = out.parts.take().unwrap_or_default();
         match self.codec.open(bytes, &mut parts) {
-            Ok(()) if from != self.swim.own_entry().identity.socket_addr() => self.heard = Some(self.now),
+            Ok(()) if from != self.swim.own_entry().identity.socket_addr() => {
+                self.heard = Some(self.now);
+                self.readmit(from);
+            }
             Ok(()) => {}
             Err(refusal) => {
                 out.note(Note::PacketRefused { from, why: refusal.text() });

@@ -173,6 +173,8 @@ records! {
         pub leaders: Vec<Leader> = "Leaders",
         /// The instances with port 0 or a name as their address, which clients of release 0.4 do not expect.
         pub unroutable: Vec<Listed> = "Unroutable",
+        /// The hosts that were expelled and have not come back. Releases before 0.7 name none.
+        pub expelled: Vec<Text> = "Expelled",
     }
 
     /// A host that leads a duty.

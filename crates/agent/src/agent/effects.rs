@@ -12,8 +12,9 @@ use crate::model::service::check_state::CheckState;
 use crate::model::shutdown::Ending;
 use crate::ops;
 use villein_core::command::{Command, CommandId};
-use villein_core::internal::{catalog, hurry_snapshot, replace_keyring, seal};
+use villein_core::internal::{bar, catalog, hurry_snapshot, replace_keyring, seal};
 use villein_core::io as node_io;
+use villein_core::text::Text;
 use villein_rpc::internal::Voters;
 
 impl Agent {
@@ -66,10 +67,8 @@ impl Agent {
                     self.send(cluster::Input::ForcedOut(&name), out);
                     self.send(store::Input::ForcedOut(name), out);
                 }
-                Effect::Seal(expelled) => {
-                    seal(&mut self.node, expelled);
-                    self.send_to_store(store::Input::SealChanged, out);
-                }
+                Effect::Seal(expelled) => self.on_seal(expelled, out),
+                Effect::Bar(hosts) => bar(&mut self.node, hosts),
                 Effect::ReplaceKeyring(keyring) => {
                     replace_keyring(&mut self.node, keyring);
                     with_cx!(self, out, |cx| self.ops.local.on_keyring_changed(cx));
@@ -85,6 +84,12 @@ impl Agent {
                 Effect::Transition(transition) => self.transition(transition, out),
             }
         }
+    }
+
+    fn on_seal(&mut self, expelled: Option<Vec<Text>>, out: &mut Outbox) {
+        seal(&mut self.node, expelled);
+        self.send_to_store(store::Input::SealChanged, out);
+        self.follow_barred(out);
     }
 
     fn on_check_states(&mut self, states: Vec<CheckState>, out: &mut Outbox) {

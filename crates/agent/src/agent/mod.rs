@@ -41,7 +41,7 @@ use villein_core::Node;
 use villein_core::command::CommandId;
 use villein_core::internal::catalog::{Catalog, Lists};
 use villein_core::internal::{
-    Snapshot, collect_unmerged_events, earliest, new_embedded_node, new_node, new_node_with_catalog,
+    Snapshot, bar, collect_unmerged_events, earliest, new_embedded_node, new_node, new_node_with_catalog,
     new_node_without_leaders, seal,
 };
 use villein_core::io as node_io;
@@ -209,6 +209,7 @@ impl Agent {
         let mut node = new_node(settings.node.clone(), node_seed, snapshot, now);
         collect_unmerged_events(&mut node);
         seal(&mut node, settings.enrollment.seal.as_ref().and_then(Seal::expelled));
+        bar(&mut node, settings.enrollment.barred.iter().map(|name| name[..].into()).collect());
         Agent {
             clock: Clock { now, unix_seconds: 0, offset_seconds: 0 },
             node,

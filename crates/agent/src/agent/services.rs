@@ -4,13 +4,13 @@
 
 use super::Agent;
 use crate::api::http::records;
-use crate::features::{duties, files, handlers};
+use crate::features::{cluster, duties, files, handlers};
 use crate::io::Outbox;
 use crate::model::service::changes::Change;
 use crate::model::service::{Health, Provider};
 use crate::ops::service_events::{Audience, Update};
 use std::sync::Arc;
-use villein_core::internal::take_changed_member;
+use villein_core::internal::{take_changed_member, take_readmission};
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 
@@ -20,6 +20,16 @@ impl Agent {
         while let Some((name, before)) = take_changed_member(&mut self.node) {
             self.follow_host(&name, before, out);
         }
+        if take_readmission(&mut self.node) {
+            self.send(cluster::Input::Readmitted, out);
+            self.follow_barred(out);
+        }
+    }
+
+    /// Updates the scrape targets after a host was expelled, or has come back.
+    pub(super) fn follow_barred(&mut self, out: &mut Outbox) {
+        self.send(files::Input::BarredChanged, out);
+        self.ops.discovery.index.on_barred_changed(self.clock.unix_seconds);
     }
 
     /// Follows an input of the catalog.

@@ -27,6 +27,9 @@ pub struct Enrollment {
     /// Set by `villein expel`. It is here so that it is in force before the node hears its first packet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seal: Option<Seal>,
+    /// The hosts of finished expulsions that have not come back with the new key, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub barred: Vec<Vec<u8>>,
 }
 
 /// Origin of the keyring file.

@@ -76,6 +76,8 @@ pub(crate) enum Effect {
     ForcedOut(Text),
     /// Seal the node against these hosts, or end its seal.
     Seal(Option<Vec<Text>>),
+    /// These hosts have been expelled, and have not come back with the new key.
+    Bar(Vec<Text>),
     /// Replace the node's keys by these, which are stored.
     ReplaceKeyring(Keyring),
     /// Write the next queued change of the tags or the keyring.

@@ -89,6 +89,15 @@ impl Choice {
     }
 }
 
+/// Takes expelled hosts out of scrape targets, because Prometheus sends its token to each target.
+pub fn omit_expelled<'a>(chosen: &mut Chosen, form: &Form, expelled: impl IntoIterator<Item = &'a Text>) {
+    if matches!(form, Form::Prometheus { .. }) {
+        for name in expelled {
+            chosen.members.retain(|host| host.member.name != *name);
+        }
+    }
+}
+
 /// Whether a member has an instance that the choice matches, and that is in service.
 pub fn serves(choice: &Choice, member: &Member, services: &Services) -> bool {
     choice.records(member, services).iter().any(is_in_service)

@@ -1,6 +1,7 @@
 //! `expel`: what each step refuses, and what a sealed host does. The simulator's operator runs whole replacements.
 
 use crate::lab::cluster::Cluster;
+use crate::lab::consul::Client;
 use crate::voters::{
     CLIENT, ask_on, assert_has, change, cluster, initialized, kill, problems, seconds, start, voters,
 };
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 use villein_agent::io::Caller;
 use villein_core::crypto::Key;
 use villein_core::member::Status;
-use villein_rpc::internal::{AnyRequest, Expel, Expelled, Token};
+use villein_rpc::internal::{AnyRequest, Expel, Expelled, Instances, InstancesOf, Token};
 use villein_rpc::request;
 use villein_rpc::response::KeyReport;
 
@@ -204,4 +205,67 @@ fn ordinary_user_takes_no_step() {
     cluster.client_of(1, 2, Caller::User(1000));
     let refused = ask_on::<Expelled>(&mut cluster, (1, 2), &AnyRequest::Expel(request("seal")));
     assert_has(&refused.unwrap_err(), "permission denied");
+}
+
+/// Whether n1 is a target in `/v1/targets`, in the generated file, in the Consul API, and for `villein render`.
+fn is_scraped(cluster: &mut Cluster, at: usize) -> [bool; 4] {
+    cluster.pass(seconds(3));
+    let conn = 1000 + cluster.now.as_nanos() / 1_000_000_000;
+    cluster.browse(at, conn, "0.0.0.0:0", b"GET /v1/targets?port=9100 HTTP/1.0\r\n\r\n");
+    let lists = [
+        cluster.page(at, conn),
+        cluster.hosts[at].files["/targets"].to_string(),
+        Client::local(cluster, at).get(cluster, "/v1/health/service/web").body,
+    ];
+    let [http, file, consul] = lists.map(|list| {
+        assert_has(&list, "\"n3\"");
+        list.contains("\"n1\"")
+    });
+    let listed: Instances =
+        ask_on(cluster, (at, CLIENT), &AnyRequest::Instances(InstancesOf::default())).unwrap();
+    [http, file, consul, listed.expelled.is_empty()]
+}
+
+#[test]
+fn expelled_host_is_no_scrape_target_until_it_is_rebuilt() {
+    let mut settings = json!({
+        "keyring_file": "/k", "services": [{"name": "web", "port": 80}],
+        "files": [{"path": "/targets", "format": "prometheus", "port": 9100}],
+    });
+    let cluster = &mut cluster(&vec![settings.clone(); 3]);
+    assert_eq!(is_scraped(cluster, 1), [true; 4]);
+    take(cluster, &[1], "seal");
+    assert_eq!(is_scraped(cluster, 1), [false; 4]);
+    take(cluster, &[1], "cancel");
+    assert_eq!(is_scraped(cluster, 1), [true; 4]);
+
+    for step in ["seal", "install", "use", "finish"] {
+        take(cluster, &[1, 2], step);
+    }
+    assert_eq!(is_scraped(cluster, 1), [false; 4]);
+    cluster.pass(seconds(30));
+
+    // Neither a later replacement nor a restart forgets it.
+    assert!(
+        send(cluster, 1, Expel { names: Vec::new(), is_forced: true, ..request("seal") }).unwrap().is_done
+    );
+    take(cluster, &[1], "cancel");
+    kill(cluster, 1);
+    let restarted = start(cluster, 2, &settings, Some(1));
+    cluster.pass(seconds(30));
+    assert_eq!(is_scraped(cluster, restarted), [false; 4]);
+
+    kill(cluster, 0);
+    settings["encrypt_key"] = NEW.into();
+    let rebuilt = start(cluster, 1, &settings, None);
+    cluster.join(rebuilt, 2);
+    cluster.pass(seconds(10));
+    assert_eq!(is_scraped(cluster, restarted), [true; 4]);
+
+    // From now on, its failure must raise an alert again.
+    kill(cluster, rebuilt);
+    cluster.pass(seconds(30));
+    assert_eq!(is_scraped(cluster, restarted), [true; 4]);
+    let (_, stored) = cluster.hosts[restarted].saved.iter().rfind(|(path, _)| path == "/s.join").unwrap();
+    assert!(!stored.contains("barred"), "{stored}");
 }

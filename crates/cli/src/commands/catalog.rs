@@ -16,6 +16,7 @@ pub(super) struct Catalog {
     pub(super) leaders: Vec<Leader>,
     /// Live members that do not see the instances of the catalog.
     pub(super) unaware: Vec<Text>,
+    pub(super) expelled: Vec<Text>,
     pub(super) incomplete: Text,
     pub(super) stats: Stats,
 }
@@ -25,7 +26,7 @@ impl Catalog {
     pub(super) fn fetch(client: &mut Client, services: &[Text]) -> Result<Catalog, RpcError> {
         // Older agents close the connection at a request that they do not know.
         let stats = client.stats()?;
-        let Instances { mut members, mut instances, unaware, incomplete, leaders, unroutable } =
+        let Instances { mut members, mut instances, unaware, incomplete, leaders, unroutable, expelled } =
             if stats.contains_key(&b"catalog"[..]) {
                 call(client, &AnyRequest::Instances(InstancesOf { services: services.to_vec() }))?
             } else {
@@ -36,7 +37,7 @@ impl Catalog {
         instances.extend(unroutable);
         instances.stable_sort_by(|one, other| one.node.cmp(&other.node));
         let services = Services::of_records(&members, &instances::lists(&instances));
-        Ok(Catalog { members, services, leaders, unaware, incomplete, stats })
+        Ok(Catalog { members, services, leaders, unaware, expelled, incomplete, stats })
     }
 
     /// A value of `villein info`.

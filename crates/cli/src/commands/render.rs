@@ -15,7 +15,7 @@ use villein_agent::internal::cx::child::timeout::failure;
 use villein_agent::internal::features::files::round::{Answer, Change, Round, Step};
 use villein_agent::internal::model::host::Host;
 use villein_agent::internal::render::extras::{Extras, Lookup, Values, reads_values};
-use villein_agent::internal::render::selector::{Choice, choose};
+use villein_agent::internal::render::selector::{Choice, choose, omit_expelled};
 use villein_agent::internal::render::template::Template;
 use villein_agent::internal::render::{Form, OWN_PORT};
 use villein_agent::internal::text::escape;
@@ -60,7 +60,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     let catalog = Catalog::fetch(&mut client, &[]).map_err(failed("Error retrieving members"))?;
     let name = catalog.stat("agent", "name").cloned().unwrap_or_default();
     let leaders = leaders(&catalog);
-    let Catalog { mut members, services, incomplete: doubt, .. } = catalog;
+    let Catalog { mut members, services, expelled, incomplete: doubt, .. } = catalog;
     if !doubt.is_empty() && doubt != incomplete::FIRST {
         let why =
             b"The member list is incomplete: this agent has not joined yet, is partitioned, or is leaving.";
@@ -78,6 +78,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     chosen.members.extend(
         more.iter().flat_map(|choice| choose(choice, &form, &members, &services, &mut rtt_ms).members),
     );
+    omit_expelled(&mut chosen, &form, &expelled);
     let me = Host { member: me, rtt_ms: rtt_ms(&name) };
     let mut extras = Extras::new(leaders, &choice, &form, &members, &services);
     if has_values {

@@ -10,6 +10,7 @@ use crate::ops::discovery::index::{Index, Topic};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use villein_core::Node;
+use villein_core::internal::barred;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -84,12 +85,13 @@ impl Read {
 }
 
 impl Filter {
-    /// Hosts that have left are in no response.
+    /// Hosts that have left are in no response. Neither are expelled ones, because Prometheus also scrapes failed hosts.
     fn hosts(&self, all: impl IntoIterator<Item = Arc<Provider>>, node: &Node) -> Vec<Arc<Provider>> {
         let has_meta =
             |member: &Member| self.node_meta.iter().all(|(key, value)| member.tags.get(key) == Some(value));
         let mut hosts: Vec<_> =
             all.into_iter().filter(|host| host.health != Health::Gone && has_meta(&host.member)).collect();
+        hosts.retain(|host| barred(node).all(|name| *name != host.member.name));
         if let Some(origin) = self.near.as_ref().and_then(|name| node.coordinate(name)) {
             hosts.stable_sort_by_key(|host| {
                 let member = &host.member;

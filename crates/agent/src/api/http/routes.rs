@@ -13,13 +13,14 @@ use crate::cx::Cx;
 use crate::model::filter::Filter;
 use crate::model::host::Host;
 use crate::ops::View;
-use crate::render::selector::{Choice, choose};
+use crate::render::selector::{Choice, choose, omit_expelled};
 use crate::render::{Form, OWN_PORT};
 use crate::text::gojson::Object;
 use serde_json::{Map, Value, json};
 use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::command::{Command, QueryParams};
+use villein_core::internal::barred;
 use villein_core::text::Text;
 use villein_rpc::internal::Voters;
 use villein_rpc::internal::{AnyRequest, Deregister, Register};
@@ -286,7 +287,8 @@ fn targets(request: &Request, cx: &mut Cx<'_>) -> Result<Response, String> {
         return Ok(refuse(503, reason.text()));
     }
     let form = Form::Prometheus { port };
-    let chosen = choose(&choice, &form, &cx.member_cache.records(cx.node), cx.services, |_| None);
+    let mut chosen = choose(&choice, &form, &cx.member_cache.records(cx.node), cx.services, |_| None);
+    omit_expelled(&mut chosen, &form, barred(cx.node));
     Ok(Response::new(JSON, form.render_chosen(&chosen, &Host::default(), None)?.bytes))
 }
 

@@ -22,6 +22,7 @@ use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::status::instances::unaware;
 use crate::text::escape;
 use villein_core::command::{Command, CommandError, KeyRequest, QueryParams};
+use villein_core::internal::barred;
 use villein_core::internal::election::is_term;
 use villein_core::member::Status;
 use villein_core::note::Level;
@@ -223,6 +224,7 @@ impl Session {
             instances: instances::listed(cx.lists, services, true),
             unroutable: instances::listed(cx.lists, services, false),
             unaware: unaware(cx),
+            expelled: barred(cx.node).cloned().collect(),
             incomplete: incomplete.into(),
         };
         self.accept(seq, Some(&AnyReply::Instances(body)), cx)

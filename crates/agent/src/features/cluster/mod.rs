@@ -90,6 +90,8 @@ pub(crate) enum Input<'a> {
     /// Another agent asks how far this one is with that.
     Call(StreamId, &'a CallNews, bool),
     Answers(u64, &'a Answers),
+    /// An expelled host has come back with the new key.
+    Readmitted,
     /// The duties of this host have stopped, or are left to the next agent.
     DutiesStopped,
     DialSeeds,
@@ -187,7 +189,7 @@ impl Cluster {
             connectivity: Connectivity::new(settings, restored),
             send_failures: SendFailures::new(settings),
             persistence: Persistence::default(),
-            expulsion: Expulsion::new(settings.enrollment.seal.clone()),
+            expulsion: Expulsion::new(&settings.enrollment),
             runtime_tags,
             lost_address: None,
         }
@@ -218,6 +220,7 @@ impl Cluster {
                 Ok(()) => self.expulsion.begin(client, &request, abstains, &mut self.persistence, cx),
                 Err(why) => cx.respond(client, Response::Done(Err(why))),
             },
+            Input::Readmitted => self.on_readmitted(cx),
             Input::Call(call, news, abstains) => self.expulsion.on_call(call, news, abstains, cx),
             Input::Answers(number, answers) => {
                 self.expulsion.on_answers(number, answers, &mut self.persistence, cx);
@@ -303,11 +306,19 @@ impl Cluster {
         Ok(())
     }
 
+    /// If that cannot be stored now, the next agent finds it out again.
+    fn on_readmitted(&mut self, cx: &mut Cx<'_>) {
+        if self.check_steady().is_ok() {
+            self.expulsion.store_barred(&mut self.persistence, cx);
+        }
+    }
+
     fn enroll(&mut self, client: RequestId, change: &EnrollmentChange, cx: &mut Cx<'_>) {
         match self.check_steady().and_then(|()| enrollment::plan(change, cx)) {
             Ok(Some((path, mut plan))) => {
                 // The settings have the seal of the agent's start.
                 plan.enrollment.seal = self.expulsion.seal().cloned();
+                plan.enrollment.barred = self.expulsion.barred_with(None, cx);
                 self.persistence.save_enrollment(client, path, plan, cx);
             }
             other => cx.respond(client, Response::Done(other.map(drop))),

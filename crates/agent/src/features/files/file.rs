@@ -13,13 +13,14 @@ use crate::model::host::{Distances, Host};
 use crate::model::records::of_member;
 use crate::model::service::{ServiceName, Services};
 use crate::render::extras::{Extras, reads_values};
-use crate::render::selector::{Chosen, choose};
+use crate::render::selector::{Chosen, choose, omit_expelled};
 use crate::render::template::Template;
 use crate::render::{Contents, Form, hosts, keep_last, prometheus};
 use crate::text::escape;
 use std::path::Path;
 use std::sync::Arc;
 use villein_core::gotext;
+use villein_core::internal::barred;
 use villein_core::member::{Member, Status};
 use villein_core::note::Level;
 use villein_core::time::Duration;
@@ -130,6 +131,7 @@ impl GeneratedFile {
             choose(&self.rule.choice, &form, &cx.member_cache.records(node), cx.services, |name| {
                 Host::distance(name, node)
             });
+        omit_expelled(&mut chosen, &form, barred(node));
         if self.rule.omits_departed() {
             chosen.members.retain(|Host { member, .. }| {
                 member.status != Status::Left.name() || departed::may_return(&member.name, node)
@@ -158,6 +160,7 @@ impl GeneratedFile {
             let mut lost = self.lost.names.clone();
             let back = cx.node.members().filter(|member| member.status != Status::Failed);
             back.for_each(|member| _ = lost.remove(&member.name.to_string()));
+            barred(node).for_each(|name| _ = lost.remove(&name.to_string()));
             prometheus::keep(&mut contents, now.unwrap_or_default(), &lost);
         }
         (self.members, self.made_of) = (contents.members, cx.changes());

@@ -66,6 +66,8 @@ pub(crate) enum Input<'a> {
     Stale(Option<StaleReason>),
     /// A host or an instance must no longer get traffic.
     BadNews,
+    /// A host was expelled, or has come back.
+    BarredChanged,
     /// Another host waits until the files that route to this member are up to date.
     Hurry(&'a Member),
     /// The store's answer for a scope that templates read.
@@ -107,6 +109,7 @@ impl Files {
             Input::Tick => self.on_tick(cx),
             Input::Stale(stale) => self.stale = stale,
             Input::BadNews => self.seen.has_bad_news = true,
+            Input::BarredChanged => self.groups.change(|group| group.change(Urgency::Bad, cx.clock.now)),
             Input::Hurry(member) => self.hurry(member, cx),
             Input::Value(scope, outcome) => self.values.on_answer(scope, outcome, cx),
             Input::File(id, result) => self.on_file(id, result, cx),

@@ -1,7 +1,8 @@
 //! The index of the last change of each resource that clients can watch.
 //!
 //! Indexes are local to this agent. They count on from the time of day, so they grow across restarts.
-//! Invariant: the index of a [`Topic`] changes whenever its content does, and that of a service at no other time.
+//! Invariant: the index of a [`Topic`] changes whenever its content does, and that of a service otherwise only
+//! during an expulsion.
 
 use super::entries::Entries;
 use crate::cx::Cx;
@@ -110,8 +111,7 @@ impl Index {
                     .or_default()
                     .insert(one.host().name.clone());
             }
-            let topics = self.hosts.keys().cloned().chain([Topic::Nodes, Topic::Catalog, Topic::All]);
-            self.advance(topics.collect(), cx.clock.unix_seconds);
+            self.advance_all(cx.clock.unix_seconds);
             self.entries.first = self.last;
         }
     }
@@ -160,6 +160,18 @@ impl Index {
             self.advance(services.map(Topic::service).chain([Topic::All]).collect(), unix_seconds);
         }
         self.entries.on_checks(states, self.last);
+    }
+
+    /// An expelled host is in no response. That changes so rarely that all watchers may look again.
+    pub(crate) fn on_barred_changed(&mut self, unix_seconds: i64) {
+        if self.last > 0 {
+            self.advance_all(unix_seconds);
+        }
+    }
+
+    fn advance_all(&mut self, unix_seconds: i64) {
+        let topics = self.hosts.keys().cloned().chain([Topic::Nodes, Topic::Catalog, Topic::All]);
+        self.advance(topics.collect(), unix_seconds);
     }
 
     /// Gives these topics a new index.

@@ -16,12 +16,14 @@ use crate::cx::effect::Effect;
 use crate::cx::fanout::{Answers, NoAnswer};
 use crate::cx::ids::FanOutOwner;
 use crate::cx::request::{RequestId, Response};
+use crate::limits::EXPELLED_HOSTS;
 use crate::model::expulsion::{Progress, Seal};
 use crate::model::peer::PeerMessage;
 use crate::model::problem::listed;
 use crate::model::voters::{is_present, lacks_quorum_without};
 use crate::text::escape;
 use std::collections::{BTreeMap, VecDeque};
+use villein_core::internal::barred;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, Status};
 use villein_core::note::Level;
@@ -32,6 +34,10 @@ use villein_rpc::internal::{AnyReply, Expel, Expelled};
 pub(super) struct Expulsion {
     /// What is on the disk.
     seal: Option<Seal>,
+    /// The hosts of finished expulsions. The node knows which of them have come back since.
+    barred: Vec<Vec<u8>>,
+    /// Whether they are being written outside of a step.
+    is_storing_barred: bool,
     running: Option<Box<Running>>,
 }
 
@@ -50,8 +56,13 @@ struct Running {
 }
 
 impl Expulsion {
-    pub(super) fn new(seal: Option<Seal>) -> Expulsion {
-        Expulsion { seal, running: None }
+    pub(super) fn new(stored: &Enrollment) -> Expulsion {
+        Expulsion {
+            seal: stored.seal.clone(),
+            barred: stored.barred.clone(),
+            is_storing_barred: false,
+            running: None,
+        }
     }
 
     pub(super) fn seal(&self) -> Option<&Seal> {
@@ -59,7 +70,29 @@ impl Expulsion {
     }
 
     pub(super) fn is_busy(&self) -> bool {
-        self.running.is_some()
+        self.running.is_some() || self.is_storing_barred
+    }
+
+    /// The hosts that are still barred, and those of `next` if that seal is finished.
+    pub(super) fn barred_with(&self, next: Option<&Seal>, cx: &Cx<'_>) -> Vec<Vec<u8>> {
+        let added = next.filter(|seal| seal.is_finished).map(|seal| &seal.hosts[..]).unwrap_or_default();
+        let mut hosts = self.barred.clone();
+        hosts.retain(|host| !added.contains(host) && barred(cx.node).any(|name| **name == **host));
+        hosts.extend_from_slice(added);
+        hosts.split_off(hosts.len().saturating_sub(EXPELLED_HOSTS))
+    }
+
+    /// Stores that a host has come back, so that its next failure raises an alert also after a restart of this agent.
+    pub(super) fn store_barred(&mut self, files: &mut Persistence, cx: &mut Cx<'_>) {
+        let Some(path) = cx.settings.state_file(Enrollment::EXTENSION) else { return };
+        self.barred = self.barred_with(None, cx);
+        self.is_storing_barred = true;
+        let enrollment = Enrollment {
+            seal: self.seal.clone(),
+            barred: self.barred.clone(),
+            ..cx.settings.enrollment.clone()
+        };
+        files.save_for_expulsion(path, enrollment.encode(), cx);
     }
 
     pub(super) fn begin(
@@ -159,11 +192,14 @@ impl Expulsion {
     }
 
     pub(super) fn on_saved(&mut self, result: Result<(), &str>, files: &mut Persistence, cx: &mut Cx<'_>) {
+        self.is_storing_barred = false;
         let Some(write) = self.running.as_mut().and_then(|running| running.writes.pop_front()) else {
             return;
         };
         match (result, write) {
             (Ok(()), Write::Seal(seal)) => {
+                self.barred = self.barred_with(seal.as_ref(), cx);
+                cx.emit(Effect::Bar(self.barred.iter().map(|name| name[..].into()).collect()));
                 cx.emit(Effect::Seal(seal.as_ref().and_then(Seal::expelled)));
                 self.seal = seal;
             }
@@ -180,7 +216,11 @@ impl Expulsion {
     fn write_next(&mut self, files: &mut Persistence, cx: &mut Cx<'_>) {
         let (path, text) = match self.running.as_ref().and_then(|running| running.writes.front()) {
             Some(Write::Seal(seal)) => {
-                let enrollment = Enrollment { seal: seal.clone(), ..cx.settings.enrollment.clone() };
+                let enrollment = Enrollment {
+                    seal: seal.clone(),
+                    barred: self.barred_with(seal.as_ref(), cx),
+                    ..cx.settings.enrollment.clone()
+                };
                 (cx.settings.state_file(Enrollment::EXTENSION), enrollment.encode())
             }
             Some(Write::Keys(keyring)) => (cx.settings.keyring_file.clone(), keys_text(keyring.keys())),
