@@ -27,6 +27,7 @@ impl Agent {
                 Effect::Request(request) => self.on_request(*request, out),
                 Effect::Respond(id, response) => self.respond(id, response, out),
                 Effect::Disconnected(conn) => self.on_disconnected(conn, out),
+                Effect::Revoked(conn) => self.on_revoked(conn, out),
                 Effect::ResumeOutput(call) => self.send(exec::Input::ResumeOutput(call), out),
                 Effect::ChangeTags(reply_to, change) => {
                     self.send(cluster::Input::ChangeTags(reply_to, change), out);

@@ -55,8 +55,13 @@ impl Agent {
         };
         self.ops.local.config.on_applied(plan.unapplied);
         self.log.set_level(plan.dynamic.log_level);
-        self.settings.dynamic = plan.dynamic;
+        let before = std::mem::replace(&mut self.settings.dynamic, plan.dynamic);
         with_cx!(self, out, |cx| {
+            // This comes first, so that a client that has lost its access hears nothing of the new settings.
+            self.rpc.on_reload(&before.rpc_auth, cx);
+            self.http.on_reload(cx);
+            self.consul.on_reload(sources!(self), cx);
+
             for notice in &plan.notices {
                 cx.announce(notice);
             }

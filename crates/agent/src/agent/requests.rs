@@ -124,6 +124,12 @@ impl Agent {
         });
     }
 
+    pub(super) fn on_revoked(&mut self, conn: Conn, out: &mut Outbox) {
+        self.ops.drain.on_disconnected(conn);
+        self.send(exec::Input::Disconnected(conn), out);
+        self.send(store::Input::Disconnected(conn), out);
+    }
+
     pub(super) fn on_disconnected(&mut self, conn: Conn, out: &mut Outbox) {
         self.ops.drain.on_disconnected(conn);
         self.send(exec::Input::Disconnected(conn), out);

@@ -142,6 +142,8 @@ impl Grant {
     pub(crate) const UNCOVERED: &str =
         "this token does not allow that: see its prefix and access in kv_tokens";
 
+    pub(crate) const WITHDRAWN: &str = "a reload has withdrawn the access to these keys: see kv_tokens";
+
     pub(crate) fn all() -> Grant {
         Grant(vec![(Text::default(), true)])
     }
@@ -189,6 +191,31 @@ impl Grant {
         prefixes.stable_sort();
         prefixes.dedup_by(|later, earlier| later.starts_with(earlier));
         prefixes
+    }
+
+    /// Whether it allows all that `other` does.
+    pub(crate) fn includes(&self, other: &Grant) -> bool {
+        other.0.iter().all(|(prefix, writes)| self.covers(prefix, *writes))
+    }
+
+    /// The part that a request relies on. A reload that withdraws only other parts leaves the request alone.
+    pub(crate) fn used_by(&self, request: &kv::Request) -> Grant {
+        let of_ops = |ops: &[Op]| ops.iter().map(|op| (op.key.clone(), op.verb.writes())).collect();
+        let mut used: Vec<(Text, bool)> = match request {
+            kv::Request::Read(read, _) => match &read.query {
+                Query::Get(Scope::Key(key)) => vec![(key.clone(), false)],
+                Query::Get(Scope::Tree(tree)) | Query::Names { prefix: tree, .. } => {
+                    let prefixes = self.prefixes_in(tree).into_iter().chain([tree.clone()]);
+                    prefixes.map(|prefix| (prefix, false)).collect()
+                }
+                Query::Transaction(ops) => of_ops(ops),
+                Query::Get(Scope::Sessions) | Query::Session(_) => return self.clone(),
+            },
+            kv::Request::Write(Change::Transaction(ops)) => of_ops(ops),
+            kv::Request::Write(_) | kv::Request::Renew(_) => return self.clone(),
+        };
+        used.retain(|(prefix, writes)| self.covers(prefix, *writes));
+        Grant(used)
     }
 
     /// Whether it covers all of a request. The ID of a session is enough to end it, so listing them needs full access.

@@ -44,13 +44,13 @@ macro_rules! table {
                     /// Additional Unix socket for RPC, accessible to its owner and the villein group
                     rpc_socket: Path { flag: "-rpc-socket=PATH" },
                     /// Token that RPC and HTTP clients must present
-                    rpc_auth: Secret {},
+                    rpc_auth: Secret { reload: true },
                     /// Who may make changes and read the log over RPC: anybody, or group (root, the villein group and the exec user). Key management and exec are always restricted
                     rpc_changes: Text { default: "anybody", reload: true } checked by values::rpc_changes,
                     /// Address to listen on for the HTTP API, web UI and metrics, HOST:PORT or unix:PATH; may be repeated
                     http_addr: Texts { flag: "-http-addr=ADDRESS" },
                     /// Token that grants read-only HTTP access
-                    http_read_token: Secret {},
+                    http_read_token: Secret { reload: true },
                     /// Additional host names under which browsers may reach this agent
                     http_hosts: Texts {},
                 }
@@ -188,7 +188,7 @@ macro_rules! table {
             since "0.4" {
                 "Addresses": {
                     /// Token that allows HTTP clients to register and deregister instances, and to read Consul's catalog API
-                    http_register_token: Secret {},
+                    http_register_token: Secret { reload: true },
                     /// Address to listen on for Consul's catalog API, HOST:PORT or unix:PATH; may be repeated
                     consul_addr: Texts { flag: "-consul-addr=ADDRESS" },
                     /// Name of the datacenter in Consul's catalog API and DNS names

@@ -79,14 +79,20 @@ impl Reloader {
             compat::restrict(&mut merged);
         }
         let MergedSources { file, mut warnings, .. } = merged;
-        let dynamic = current.reloaded(&file)?;
+        let mut dynamic = current.reloaded(&file)?;
         values::discovery(&file)?;
         let errors: Vec<Diagnostic> = restart_errors(&file).collect();
         warnings.extend(errors.iter().map(restart_failure));
         let mut invalid: SortedSet<String> = errors.into_iter().map(|error| error.key).collect();
         invalid.extend(values::log_level(&file).is_err().then(|| "log_level".to_owned()));
         invalid.extend(values::tags(&file).is_err().then(|| "tags".to_owned()));
-        let waiting = self.sources.merged.keys_for_a_restart(&file);
+        let mut waiting = self.sources.merged.keys_for_a_restart(&file);
+        for key in keep_removed_tokens(&mut dynamic, &current.dynamic) {
+            warnings.push(format!(
+                "{key} was removed, but its last value stays in force until the agent restarts"
+            ));
+            waiting.push(key);
+        }
         if !waiting.is_empty() {
             warnings.push(format!("restart the agent to apply these settings: {}", waiting.join(", ")));
         }
@@ -120,6 +126,22 @@ impl Reloader {
         let is_done = is_there && !delete.iter().any(|name| current.contains_key(name));
         Ok((!is_done).then_some(TagChange { delete, set }))
     }
+}
+
+/// Keeps the tokens whose absence admits more clients, so that a file that is missing by mistake does not open the agent.
+/// Returns their keys.
+fn keep_removed_tokens(new: &mut Dynamic, current: &Dynamic) -> Vec<&'static str> {
+    let mut kept = Vec::new();
+    for (key, token, last) in [
+        ("rpc_auth", &mut new.rpc_auth, &current.rpc_auth),
+        ("http_read_token", &mut new.http_read_token, &current.http_read_token),
+    ] {
+        if token.is_empty() && !last.is_empty() {
+            token.clone_from(last);
+            kept.push(key);
+        }
+    }
+    kept
 }
 
 /// Reasons why the next start with these settings would fail. Settings that take effect at once are left out, because

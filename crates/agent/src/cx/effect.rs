@@ -34,6 +34,8 @@ pub(crate) enum Effect {
     Respond(RequestId, Response),
     /// Release the commands and leases of a client that has disconnected.
     Disconnected(Conn),
+    /// A client has lost its access. All that it has begun ends, except for its leases.
+    Revoked(Conn),
     /// Fetch more output of a remote command, because its client has room again.
     ResumeOutput(StreamId),
     /// Change the tags of this node, after writing them to the tags file if there is one.

@@ -150,6 +150,15 @@ fn rpc_permissions_match_the_table() {
 }
 
 #[test]
+fn empty_token_without_rpc_auth_grants_nothing() {
+    for client in [(HOST, Caller::User(ALICE)), (OTHER_HOST, Caller::Unknown)] {
+        let mut lab = lab(with(Changes::Group, ""), client);
+        assert!(may(&mut lab, &Request::Auth(request::Auth { auth_key: "".into() })));
+        assert!(!may(&mut lab, &Request::ListKeys), "{client:?}");
+    }
+}
+
+#[test]
 fn awaiting_a_drain_needs_write_permission() {
     let mut request = Vec::new();
     AnyRequest::AwaitDrain(request::Heed::default().into()).encode(7, &mut request);

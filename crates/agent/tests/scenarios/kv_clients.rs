@@ -24,6 +24,12 @@ fn loopback_grant_covers_local_programs_only() {
         (NEAR, "Host: rebound.example.com", "GET /v1/kv/app/a", 403),
         (NEAR, "Host: localhost\r\nOrigin: http://localhost", "PUT /v1/kv/app/a", 403),
         (NEAR, "Host: localhost\r\nSec-Fetch-Site: cross-site", "GET /v1/kv/app/a?raw", 403),
+        (NEAR, "Host: 0.0.0.0:8500\r\nUser-Agent: Mozilla/5.0", "GET /v1/kv/app/a", 403),
+        (NEAR, "Host: [::ffff:7f00:1]:8500\r\nUser-Agent: Mozilla/5.0", "GET /v1/kv/app/a", 403),
+        (NEAR, "Host: n1:8500\r\nUser-Agent: Mozilla/5.0", "GET /v1/kv/app/a", 403),
+        (NEAR, "Host: n1:8500\r\nUser-Agent: Go-http-client/1.1", "GET /v1/kv/app/a", 200),
+        (NEAR, "Host: 0.0.0.0:8500", "GET /v1/kv/app/a", 200),
+        (NEAR, "Host: 127.0.0.1:8500\r\nUser-Agent: Mozilla/5.0 PowerShell", "GET /v1/kv/app/a", 200),
         ("0.0.0.0:1", "Host: localhost", "GET /v1/kv/app/a", 403),
         ("10.0.0.9:1", "Host: localhost", "GET /v1/kv/app/a", 403),
         ("10.0.0.9:1", "Host: host.docker.internal", "GET /v1/status/leader", 200),
@@ -34,6 +40,20 @@ fn loopback_grant_covers_local_programs_only() {
             "{headers} {line}: {reply:?}"
         );
     }
+}
+
+#[test]
+fn large_write_without_a_write_token_is_denied() {
+    let tokens =
+        json!([{"token": "writer", "prefix": "*", "access": "write"}, {"token": "reader", "prefix": "*"}]);
+    let cluster = &mut initialized(&[json!({"kv_tokens": tokens})]);
+    for (token, status) in [("wrong", 403), ("", 403), ("reader", 403), ("writer", 200)] {
+        let client =
+            Client::connect(cluster, 0, NEAR, &format!("Host: localhost\r\nX-Consul-Token: {token}"));
+        client.send(cluster, "PUT /v1/kv/a", &"x".repeat(300_000));
+        assert_eq!(outcome(cluster, &client).status, status, "{token}");
+    }
+    assert_has(&cluster.log_since(0, 0), "Invalid token");
 }
 
 #[test]

@@ -27,6 +27,7 @@ mod mdns;
 mod migration;
 mod partitions;
 mod replay;
+mod revocation;
 mod rpc_sessions;
 mod rpc_transcripts;
 mod send_failures;

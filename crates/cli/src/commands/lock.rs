@@ -15,6 +15,7 @@ mod shared_lease;
 mod signals;
 mod state_file;
 mod stderr;
+mod token_file;
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;

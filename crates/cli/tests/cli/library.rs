@@ -66,6 +66,28 @@ fn connect_over_tcp_and_socket_needs_the_token() -> Result<(), Error> {
 }
 
 #[test]
+fn revoked_program_keeps_its_lease_until_it_releases_it() -> Result<(), Error> {
+    let host = Host::new("127.85.41.1", r#", "rpc_auth": "old-secret""#);
+    let cluster = finish(connector(&host.agent).token("old-secret").connect())?;
+    let lease = finish(cluster.lease("job").acquire())?;
+
+    let settings = host.dir.read("agent.json").replace("old-secret", "new-secret");
+    std::fs::write(host.dir.path("agent.json"), settings).expect("the directory is writable");
+    host.agent.signal("HUP");
+    host.agent.wait_for("configuration read again");
+    let refused = finish(cluster.send_event("deploy", ""));
+    assert!(matches!(refused, Err(Error::PermissionDenied(_))), "{refused:?}");
+    assert_eq!(cluster.state(), villein::ConnectionState::Partitioned);
+    let mut last = lease.remaining();
+    let is_renewed = || std::mem::replace(&mut last, lease.remaining()) < last;
+    wait_until("the lease is renewed", is_renewed, || host.agent.output());
+
+    drop(lease);
+    host.agent.wait_for("released job");
+    Ok(())
+}
+
+#[test]
 fn connect_error_names_the_address() {
     let mut host = Host::new("127.85.4.1", "");
     host.stop("KILL");

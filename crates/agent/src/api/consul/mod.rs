@@ -19,6 +19,7 @@ pub(super) use self::store::responses::KeyList;
 
 use self::cache::Cache;
 use self::routes::{Next, Query};
+use super::http::permit::Permit;
 use super::http::response::{JSON, Response};
 use super::http::session::{Activity, Incoming, Session, of_largest_account};
 use super::http::transfer::Transfer;
@@ -123,6 +124,8 @@ impl Consul {
             let (client, has_body) = (RequestId { conn: Conn::Http(conn), seq: 0 }, request.wants_body());
             session.doing = Activity::Looking { has_body, services: None };
             let next = routes::next(&mut request, &body, (client, session.peer), from, cx);
+            session.permit =
+                next.as_ref().ok().and_then(Next::right).map(|right| Permit::new(&request, right));
             let origin = || (routes::client(&request, session.peer), routes::describe(&request));
             match next.inspect_err(|refusal| record(&origin(), refusal, cx)).unwrap_or_else(Next::Answer) {
                 Next::Answer(response) => self.answer(conn, response, has_body, from, cx),
@@ -216,6 +219,24 @@ impl Consul {
         }
         self.answer(conn, response, true, from, cx);
         self.run(conn, from, cx);
+    }
+
+    /// Ends the requests and unfinished responses that the new settings do not allow.
+    pub(crate) fn on_reload(&mut self, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
+        let revoked = self.sessions.values().filter(|session| session.is_revoked(cx));
+        for conn in revoked.map(|session| session.conn).collect::<Vec<_>>() {
+            // A write gets no refusal, because it may still take effect.
+            if self.is_blocked(conn)
+                && let Some(session) = self.sessions.get_mut(&conn)
+                && let Activity::Looking { has_body, .. } = session.doing
+            {
+                let why =
+                    "Permission denied: a reload of the agent has withdrawn this access: use a current token";
+                session.is_last = true;
+                session.answer(refuse(403, why).into(), has_body, cx);
+            }
+            self.close(conn, from, cx);
+        }
     }
 
     /// Answers the queries whose resource has changed or whose time is over, and closes idle connections.

@@ -5,6 +5,7 @@ use super::local::{self, Local};
 use super::{Sources, done, params, refuse, register, store};
 use crate::api::access::Need;
 use crate::api::http::access;
+use crate::api::http::permit::Right;
 use crate::api::http::request::{Method, Request};
 use crate::api::http::response::Response;
 use crate::client::drain::Target;
@@ -33,6 +34,19 @@ pub(super) enum Next {
     Change(Effect),
     /// Answer when the store has.
     Store(Box<crate::cx::request::KvAsk>, store::Call),
+}
+
+impl Next {
+    /// The right on which the client gets data; `None` if it only learns the outcome of its change.
+    pub(super) fn right(&self) -> Option<Right> {
+        match self {
+            Next::Change(_) => None,
+            Next::Store(ask, call) if !call.grant.is_empty() => {
+                Some(Right::Keys(call.grant.used_by(&ask.request)))
+            }
+            Next::Answer(_) | Next::Read(_) | Next::Store(..) => Some(Right::Catalog),
+        }
+    }
 }
 
 /// A request that may block.

@@ -25,7 +25,7 @@ pub(crate) fn has_wrong_token(request: &Request, peer: SocketAddr, settings: &Se
 }
 
 fn tokens(settings: &Settings) -> impl Iterator<Item = &Secret> {
-    [&settings.rpc_auth, &settings.http_read_token, &settings.http_register_token]
+    [&settings.dynamic.rpc_auth, &settings.dynamic.http_read_token, &settings.dynamic.http_register_token]
         .into_iter()
         .chain(kv_tokens(settings))
 }
@@ -38,7 +38,7 @@ fn kv_tokens(settings: &Settings) -> impl Iterator<Item = &Secret> {
 pub(crate) fn grant(request: &Request, peer: SocketAddr, settings: &Settings) -> Grant {
     match request.any_token() {
         _ if is_on_socket(peer) => Grant::all(),
-        Some(token) if equal_in_constant_time(token, settings.rpc_auth.reveal()) => Grant::all(),
+        Some(token) if equal_in_constant_time(token, settings.dynamic.rpc_auth.reveal()) => Grant::all(),
         token => token
             .map(|token| Grant::of(token, settings))
             .unwrap_or_default()
@@ -48,12 +48,25 @@ pub(crate) fn grant(request: &Request, peer: SocketAddr, settings: &Settings) ->
 
 /// No page in a local browser gets it, whatever its origin is.
 fn loopback_grant(request: &Request, peer: SocketAddr, settings: &Settings) -> Grant {
-    let is_program = !request.is_from_browser && request.origin.is_none();
-    if is_program && peer.ip().to_canonical().is_loopback() && check_origin(request, settings).is_ok() {
+    if !may_be_browser(request)
+        && peer.ip().to_canonical().is_loopback()
+        && check_origin(request, settings).is_ok()
+    {
         Grant::of_loopback(settings)
     } else {
         Grant::default()
     }
+}
+
+/// Browsers send `Sec-Fetch-Site` only to `localhost` and plain loopback addresses. Programs also use other names of this host,
+/// such as `0.0.0.0`, so there the `User-Agent` decides. A foreign page cannot change that without sending an `Origin`.
+fn may_be_browser(request: &Request) -> bool {
+    let name = name_of(request.host.as_deref().unwrap_or_default());
+    let is_plain =
+        name.eq_ignore_ascii_case("localhost") || name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    request.is_from_browser
+        || request.origin.is_some()
+        || !is_plain && request.user_agent.starts_with("Mozilla/")
 }
 
 /// Who is charged for a request.
@@ -61,7 +74,7 @@ pub(crate) fn account(request: &Request, peer: SocketAddr, settings: &Settings) 
     let is = |known: &Secret, token| equal_in_constant_time(token, known.reveal());
     match request.any_token() {
         _ if is_on_socket(peer) => Account::Operator,
-        Some(token) if is(&settings.rpc_auth, token) => Account::Operator,
+        Some(token) if is(&settings.dynamic.rpc_auth, token) => Account::Operator,
         Some(token) if tokens(settings).any(|known| is(known, token)) => Account::of_token(token),
         // They share the allowance of one token, and leave root its reserve.
         _ if !loopback_grant(request, peer, settings).is_empty() => Account::of_token(b""),
@@ -100,7 +113,9 @@ pub(crate) fn check_consul(
     settings: &Settings,
 ) -> Result<(), String> {
     let may_read = peer == CATALOG_PEER
-        || kv_tokens(settings).chain([&settings.http_register_token]).any(|token| knows(request, token));
+        || kv_tokens(settings)
+            .chain([&settings.dynamic.http_register_token])
+            .any(|token| knows(request, token));
     if is_on_socket(peer) || need == Need::Read && may_read {
         return Ok(());
     }
@@ -157,28 +172,34 @@ fn authorize(
     settings: &Settings,
 ) -> Result<(), (u16, &'static str)> {
     let knows = |token| knows(request, token);
-    let may_change = knows(&settings.rpc_auth);
+    let may_change = knows(&settings.dynamic.rpc_auth);
     let is_free = peer.ip().to_canonical().is_loopback()
-        && settings.rpc_auth.is_empty()
-        && settings.http_read_token.is_empty();
+        && settings.dynamic.rpc_auth.is_empty()
+        && settings.dynamic.http_read_token.is_empty();
     match need {
         Need::Nothing => Ok(()),
-        Need::Read if is_free || may_change || knows(&settings.http_read_token) => Ok(()),
+        Need::Read if is_free || may_change || knows(&settings.dynamic.http_read_token) => Ok(()),
         Need::Change | Need::Register | Need::Keys if may_change => Ok(()),
-        Need::Register if knows(&settings.http_register_token) || may_register_freely(peer, settings) => {
+        Need::Register
+            if knows(&settings.dynamic.http_register_token) || may_register_freely(peer, settings) =>
+        {
             Ok(())
         }
-        _ if knows(&settings.http_register_token) => Err((403, "this token only registers instances")),
-        Need::Register if settings.rpc_auth.is_empty() && settings.http_register_token.is_empty() => {
+        _ if knows(&settings.dynamic.http_register_token) => {
+            Err((403, "this token only registers instances"))
+        }
+        Need::Register
+            if settings.dynamic.rpc_auth.is_empty() && settings.dynamic.http_register_token.is_empty() =>
+        {
             Err((403, "registering needs the Unix socket or a token: set http_register_token"))
         }
-        Need::Change | Need::Keys if settings.rpc_auth.is_empty() => {
+        Need::Change | Need::Keys if settings.dynamic.rpc_auth.is_empty() => {
             Err((403, "write requests need the Unix socket or a token: set rpc_auth"))
         }
-        Need::Read if settings.rpc_auth.is_empty() && settings.http_read_token.is_empty() => {
+        Need::Read if settings.dynamic.rpc_auth.is_empty() && settings.dynamic.http_read_token.is_empty() => {
             Err((403, "remote access needs a token: set http_read_token or rpc_auth"))
         }
-        Need::Change | Need::Register | Need::Keys if knows(&settings.http_read_token) => {
+        Need::Change | Need::Register | Need::Keys if knows(&settings.dynamic.http_read_token) => {
             Err((403, "this token is read-only"))
         }
         Need::Read | Need::Change | Need::Register | Need::Keys => {

@@ -9,6 +9,7 @@ mod chunks;
 mod event_log;
 mod member_list;
 mod metrics;
+pub(super) mod permit;
 mod query;
 pub(crate) mod records;
 pub(super) mod request;
@@ -19,6 +20,7 @@ pub(super) mod session;
 pub(super) mod transfer;
 
 use self::event_log::EventLog;
+use self::permit::{Permit, Right};
 use self::request::Request;
 use self::response::{JSON, Response, begin_stream, refuse};
 use self::routes::Next;
@@ -97,6 +99,7 @@ impl Http {
                 Incoming::End => return self.close(conn, cx),
             };
             session.count_token(&request, cx);
+            session.permit = Some(Permit::new(&request, Right::Native(routes::need(&request))));
             let next = routes::next(&request, &body, session.peer, view, cx);
             self.begin(conn, &request, next, cx);
         }
@@ -321,6 +324,14 @@ impl Http {
         let streams = self.sessions.values().filter(|session| session.is_streaming());
         for conn in streams.map(|session| session.conn).collect::<Vec<_>>() {
             self.send(conn, &record, cx);
+        }
+    }
+
+    /// Closes the streams and unfinished responses that the new settings do not allow.
+    pub(crate) fn on_reload(&mut self, cx: &mut Cx<'_>) {
+        let revoked = self.sessions.values().filter(|session| session.is_revoked(cx));
+        for conn in revoked.map(|session| session.conn).collect::<Vec<_>>() {
+            self.close(conn, cx);
         }
     }
 

@@ -91,6 +91,13 @@ fn route(path: &[&str], method: Method) -> Option<(Method, Need, &'static [&'sta
     })
 }
 
+/// The right that a request needs.
+pub(super) fn need(request: &Request) -> Need {
+    let parts: Vec<String> = request.path.iter().map(Text::to_string).collect();
+    let path: Vec<&str> = parts.iter().map(String::as_str).collect();
+    route(&path, request.method).map_or(Need::Nothing, |(_, need, _)| need)
+}
+
 /// Refuses parameters that a path does not have: a misspelt filter would choose everybody.
 fn check_parameters(known: &[&str], request: &Request) -> Result<(), String> {
     let odd = request.query.iter().find(|(name, _)| !known.contains(&name.to_string().as_str()));

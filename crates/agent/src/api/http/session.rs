@@ -5,6 +5,7 @@
 
 use super::access;
 use super::chunks::{Chunks, too_long};
+use super::permit::Permit;
 use super::query::PendingQuery;
 use super::request::Request;
 use super::response::{LAST_CHUNK, Response, piece, refuse};
@@ -37,11 +38,13 @@ pub(crate) struct Session {
     input: Vec<u8>,
     /// The body of the first of them so far, if it is chunked.
     chunks: Chunks,
-    /// Bytes of a body. It grows once the client has shown that it may write values, so that strangers cannot fill the memory.
+    /// Bytes of a body. It is larger while the client shows that it may write values, so that strangers cannot fill the memory.
     body_limit: usize,
     /// Bytes so far of a body that is too large.
     skipped: usize,
     pub(crate) doing: Activity,
+    /// What its last request was allowed on.
+    pub(crate) permit: Option<Box<Permit>>,
     wrong_tokens: u8,
     /// Whether the connection ends with the present answer.
     pub(crate) is_last: bool,
@@ -107,6 +110,7 @@ impl Session {
             body_limit: HTTP_BODY,
             skipped: 0,
             doing: Activity::Reading,
+            permit: None,
             wrong_tokens: 0,
             ahead: Vec::new(),
             is_last: false,
@@ -206,25 +210,30 @@ impl Session {
     }
 
     /// The next request once its head is complete. With its body, it is taken out of the input.
-    fn read_request(&mut self, cx: &Cx<'_>) -> Result<Option<(Request, Option<Body>)>, Response> {
+    fn read_request(&mut self, cx: &mut Cx<'_>) -> Result<Option<(Request, Option<Body>)>, Response> {
         let Some((request, head)) = Request::read(&self.input)? else { return Ok(None) };
         self.account = access::account(&request, self.peer, cx.settings);
-        if self.body_limit < KV_BODY
-            && request.is_for_keys()
-            && access::grant(&request, self.peer, cx.settings).writes()
-        {
-            self.body_limit = KV_BODY;
+        if request.is_for_keys() {
+            let may_write = access::grant(&request, self.peer, cx.settings).writes();
+            self.body_limit = if may_write { KV_BODY } else { HTTP_BODY };
         }
         let limit = if request.is_for_keys() { self.body_limit } else { HTTP_BODY };
-        if request.length > limit {
+        // A reload may raise the limit after a part of the body was skipped.
+        if request.length > limit || self.skipped > 0 {
             // A client that is still sending would see only a reset. OpenTofu needs the reason, to split its state.
             self.skipped += self.input.drain(head..).len();
-            let is_sending = limit == KV_BODY && !request.asks_first && self.skipped < request.length;
-            return if is_sending { Ok(None) } else { Err(too_long(limit)) };
+            let is_sending = !request.asks_first && self.skipped < request.length;
+            return if is_sending { Ok(None) } else { Err(self.refuse_body(&request, too_long(limit), cx)) };
         }
         let end = head + request.length;
         let body = if request.is_chunked {
-            let used = self.chunks.feed(&self.input[head..], limit)?;
+            // It may also lower the limit below what has arrived.
+            let fed = if self.chunks.received() > limit {
+                Err(too_long(limit))
+            } else {
+                self.chunks.feed(&self.input[head..], limit)
+            };
+            let used = fed.map_err(|refusal| self.refuse_body(&request, refusal, cx))?;
             self.input.drain(head..head + used);
             self.chunks.take()
         } else {
@@ -239,6 +248,22 @@ impl Session {
             ));
         }
         Ok(Some((request, body)))
+    }
+
+    /// Names the token instead of the size, if the limit is low only because the client may not write.
+    fn refuse_body(&mut self, request: &Request, refusal: Response, cx: &mut Cx<'_>) -> Response {
+        if refusal.status != 413 || !request.is_for_keys() || self.body_limit == KV_BODY {
+            return refusal;
+        }
+        self.count_token(&Request { token: request.any_token().map(<[u8]>::to_vec), ..request.clone() }, cx);
+        refuse(403, "Permission denied: this request needs a token that may write keys: see kv_tokens")
+    }
+
+    /// Whether it is still being served on a right that the settings no longer give. Its next request is checked anyway.
+    pub(crate) fn is_revoked(&self, cx: &Cx<'_>) -> bool {
+        let is_served =
+            !matches!(self.doing, Activity::Reading) || self.transfer.is_some() || !self.backlog.is_empty();
+        is_served && self.permit.as_ref().is_some_and(|permit| !permit.is_valid(self.peer, cx.settings))
     }
 
     /// Counts a wrong token. After a few, the connection ends.

@@ -44,7 +44,7 @@ pub(super) struct User {
     /// What the databases say; `None` until they have answered, or had their time.
     account: Option<Account>,
     /// Request that waits for them, with its number.
-    held: Option<Box<(u64, Request)>>,
+    pub(super) held: Option<Box<(u64, Request)>>,
 }
 
 impl User {
@@ -56,7 +56,7 @@ impl User {
 impl Session {
     /// Whether the client has shown the token, or needs none.
     pub(super) fn is_admitted(&self, settings: &Settings) -> bool {
-        self.authenticated || settings.rpc_auth.is_empty() || is_on_socket(self.peer)
+        self.authenticated || settings.dynamic.rpc_auth.is_empty() || is_on_socket(self.peer)
     }
 
     /// Whether the client is on this host.
@@ -66,8 +66,13 @@ impl Session {
             || !matches!(self.user.caller, Caller::Unknown)
     }
 
+    /// Whether the client can be a process that this agent has started, as far as the kernel tells.
+    pub(super) fn can_be_guard(&self) -> bool {
+        self.is_local() && !matches!(self.user.caller, Caller::User(_))
+    }
+
     /// Who the client is. `Err` is the number of a user who has to be looked up first.
-    fn who(&self, settings: &Settings) -> Result<Who, u32> {
+    pub(super) fn who(&self, settings: &Settings) -> Result<Who, u32> {
         if self.authenticated || is_on_socket(self.peer) {
             return Ok(Who::Trusted);
         }

@@ -42,6 +42,9 @@ impl Session {
             self.refuse(seq, refusal::HANDSHAKE_REQUIRED, cx);
             return Outcome::Refused("Failed to evaluate request: Handshake required".to_owned());
         }
+        if self.is_revoked {
+            return self.evaluate_revoked(seq, request, cx);
+        }
         if !self.is_admitted(cx.settings) && !matches!(request, Request::Handshake(_) | Request::Auth(_)) {
             let text = "Client sending commands before auth";
             cx.log_sparingly("commands before auth", (Level::Warn, "agent.ipc"), text);
@@ -83,6 +86,7 @@ impl Session {
             | Request::LockState(_)
             | Request::GuardReport(_) => {
                 self.has_commands = true;
+                self.note_holdings(seq, &request, cx);
                 self.forward(seq, request, cx);
                 self.accept(seq, None, cx)
             }
@@ -122,7 +126,7 @@ impl Session {
     }
 
     /// Hands a request to the agent, which routes it to a feature or an operation.
-    fn forward(&self, seq: u64, body: Request, cx: &mut Cx<'_>) {
+    pub(super) fn forward(&self, seq: u64, body: Request, cx: &mut Cx<'_>) {
         let (id, may_change) =
             (RequestId { conn: Conn::Rpc(self.conn), seq }, self.may(Need::Change, cx.settings));
         cx.emit(Effect::Request(Box::new(crate::cx::request::Request { id, may_change, body })));
@@ -150,13 +154,14 @@ impl Session {
     }
 
     fn auth(&mut self, seq: u64, token: &[u8], cx: &mut Cx<'_>) -> Outcome {
-        if !equal_in_constant_time(token, cx.settings.rpc_auth.reveal()) {
+        if !equal_in_constant_time(token, cx.settings.dynamic.rpc_auth.reveal()) {
             cx.count_wrong_token(self.peer);
             self.refuse(seq, refusal::INVALID_TOKEN, cx);
             self.wrong_tokens += 1;
             return if self.wrong_tokens < WRONG_TOKENS { Outcome::Answered } else { Outcome::Finished };
         }
-        self.authenticated = true;
+        // Serf accepts an empty token where none is set, but that proves nothing about the client.
+        self.authenticated = !token.is_empty();
         self.accept(seq, None, cx)
     }
 
@@ -300,6 +305,8 @@ impl Session {
 
     fn stop(&mut self, seq: u64, stopped: u64, cx: &mut Cx<'_>) -> Outcome {
         self.streams.remove(&stopped);
+        self.kv_calls.remove(&stopped);
+        self.holdings.on_stop(stopped);
         if self.has_commands {
             self.forward(seq, Request::Stop(request::Stop { stop: stopped }), cx);
         }

@@ -10,11 +10,21 @@ use crate::limits::CONSUL_WAIT_MAX;
 use crate::model::account::Account;
 use crate::model::kv::{describe, session_text, verb};
 use villein_core::internal::store::kv::{self, Block, Entry, Error, Limit, Op, Query, Read, Request, Scope};
-use villein_core::text::Text;
+use villein_core::text::{Secret, Text};
 use villein_core::time::Duration;
 use villein_rpc::ResponseHeader;
 use villein_rpc::internal::kv::{KvEntry, KvOp, KvReply, KvRequest, code};
 use villein_rpc::internal::{AnyReply, PERMISSION_DENIED};
+use villein_rpc::response::refusal;
+
+/// A request that waits for the store.
+#[derive(Debug)]
+pub(super) struct KvCall {
+    /// Its entry of `kv_tokens`; empty if it relies on the permission of the connection.
+    token: Secret,
+    used: Grant,
+    is_read: bool,
+}
 
 impl Session {
     pub(super) fn kv(&mut self, seq: u64, body: KvRequest, cx: &mut Cx<'_>) -> Outcome {
@@ -23,6 +33,7 @@ impl Session {
         } else {
             (Grant::of(&body.token, cx.settings), Account::of_token(&body.token))
         };
+        let token = Secret::from(body.token.to_vec());
         match request(body) {
             _ if grant.is_empty() => {
                 cx.count_wrong_token(self.peer);
@@ -38,6 +49,9 @@ impl Session {
             }
             Some(request) => {
                 self.has_commands = true;
+                let is_read = matches!(request, Request::Read(..));
+                self.kv_calls.insert(seq, KvCall { token, used: grant.used_by(&request), is_read });
+
                 let client = KvClient::Api(RequestId { conn: Conn::Rpc(self.conn), seq });
                 let ask = KvAsk::new(request, account, || {
                     if account.is_token() {
@@ -53,10 +67,41 @@ impl Session {
     }
 
     pub(super) fn put_kv(&mut self, seq: u64, answer: KvAnswer, cx: &mut Cx<'_>) {
+        if self.kv_calls.remove(&seq).is_none() {
+            return;
+        }
         let (account, before) = (answer.account, self.in_flight);
         let reply = reply(&cx.buffers.admit(answer));
         self.respond(&ResponseHeader::ok(seq), Some(&AnyReply::Kv(reply)), cx);
         self.charge(account, before, cx);
+    }
+
+    /// Ends the requests whose tokens no longer allow them.
+    pub(super) fn check_kv_calls(&mut self, cx: &mut Cx<'_>) {
+        for (seq, call) in std::mem::take(&mut self.kv_calls) {
+            if call.token.is_empty() || Grant::of(call.token.reveal(), cx.settings).includes(&call.used) {
+                self.kv_calls.insert(seq, call);
+            } else {
+                self.end_kv_call(seq, &call, &format!("{PERMISSION_DENIED}{}", Grant::WITHDRAWN), cx);
+            }
+        }
+    }
+
+    /// Ends all requests, because the connection is revoked.
+    pub(super) fn end_kv_calls(&mut self, cx: &mut Cx<'_>) {
+        for (seq, call) in std::mem::take(&mut self.kv_calls) {
+            self.end_kv_call(seq, &call, refusal::AUTHENTICATION_REQUIRED, cx);
+        }
+    }
+
+    fn end_kv_call(&mut self, seq: u64, call: &KvCall, why: &str, cx: &mut Cx<'_>) {
+        cx.emit(Effect::AskStore(KvClient::Api(RequestId { conn: Conn::Rpc(self.conn), seq }), None));
+        if call.is_read {
+            self.refuse(seq, why, cx);
+        } else {
+            // A refusal would claim that nothing has changed, but the write may have reached the leader.
+            self.respond(&ResponseHeader::ok(seq), Some(&AnyReply::Kv(reply(&Err(Error::Unknown)))), cx);
+        }
     }
 }
 

@@ -11,6 +11,7 @@ mod commands;
 mod keys;
 mod kv;
 pub(crate) mod programs;
+mod revocation;
 mod session;
 pub(crate) mod stats;
 mod streams;
@@ -201,6 +202,7 @@ impl Rpc {
             self.settle(conn, outcome, cx);
             self.run(conn, cx);
         }
+        self.check_subscriptions(conn, cx);
     }
 
     fn close(&mut self, conn: u64, cx: &mut Cx<'_>) {
@@ -229,6 +231,11 @@ impl Rpc {
 
     /// Sends a client the response to its request `seq`, or a record that follows it.
     pub(crate) fn respond(&mut self, conn: u64, seq: u64, response: Response, cx: &mut Cx<'_>) {
+        let is_withheld = |session: &Session| session.is_revoked && !session.holdings.cover(seq, &response);
+        if self.sessions.get(&conn).is_some_and(is_withheld) {
+            return;
+        }
+
         let ticket = Ticket { conn, seq };
         match response {
             Response::Done(result) => self.answer(ticket, result, None, cx),

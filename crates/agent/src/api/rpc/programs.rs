@@ -59,6 +59,12 @@ impl Session {
         Outcome::Answered
     }
 
+    /// Tells the program that its view is no longer kept up to date.
+    pub(super) fn end_state(&mut self, cx: &mut Cx<'_>) {
+        self.put_state(state::PARTITIONED, cx);
+        self.program.awaits = None;
+    }
+
     fn put_state(&mut self, state: &str, cx: &mut Cx<'_>) {
         if let Some((seq, _)) = self.program.awaits.take_if(|(_, known)| *known != state) {
             self.respond(
@@ -93,6 +99,10 @@ impl Rpc {
                 cx,
             );
         }
+        if session.is_revoked && session.holdings.is_new_lock(seq, &record) {
+            return self.close(conn, cx);
+        }
+        session.holdings.on_record(seq, &record);
         session.put_lease(seq, record, cx);
     }
 }

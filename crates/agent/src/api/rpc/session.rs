@@ -8,6 +8,8 @@
 //! Invariant: a response or record is written in one piece, header and body.
 
 use super::access::User;
+use super::kv::KvCall;
+use super::revocation::Holdings;
 use super::streams::{Backlog, Monitor, Room, Stream};
 use super::watch::Watch;
 use crate::api::access::Need;
@@ -39,8 +41,8 @@ pub(super) enum Outcome {
     Answered,
     /// The request waits until the user of the client is known.
     Held,
-    /// The client has closed its side and all requests are handled, or it has shown too many wrong tokens: close the
-    /// connection.
+    /// The client has closed its side and all requests are handled, or it has shown too many wrong tokens, or has
+    /// lost its access: close the connection.
     Finished,
     /// The client made a mistake, described for the log: close the connection.
     Refused(String),
@@ -57,9 +59,16 @@ pub(super) struct Session {
     ended: bool,
     pub(super) greeted: bool,
     pub(super) authenticated: bool,
+    /// Whether a reload has withdrawn its access, so that only its holdings remain.
+    pub(super) is_revoked: bool,
+    pub(super) holdings: Holdings,
+    /// The requests that wait for the store.
+    pub(super) kv_calls: SortedMap<u64, KvCall>,
     pub(super) wrong_tokens: u8,
     /// Whether a request waits for the node.
     pub(super) waiting: bool,
+    /// Number of that request.
+    pub(super) awaited: u64,
     /// Time at which the client last sent something, or got an answer that it waited for.
     pub(super) active_at: Instant,
     /// Bytes written since the driver last reported that everything was sent.
@@ -91,8 +100,12 @@ impl Session {
             ended: false,
             greeted: false,
             authenticated: false,
+            is_revoked: false,
+            holdings: Holdings::default(),
+            kv_calls: SortedMap::new(),
             wrong_tokens: 0,
             waiting: false,
+            awaited: 0,
             active_at: now,
             in_flight: 0,
             paused: false,
@@ -110,7 +123,7 @@ impl Session {
 
     /// Whether the handshake, or the authentication if a token is required, is still missing.
     pub(super) fn is_greeting(&self, settings: &Settings) -> bool {
-        !self.greeted || !self.is_admitted(settings)
+        !(self.is_revoked || self.greeted && self.is_admitted(settings))
     }
 
     /// Whether the client has no subscription, command or lease, and does not wait for an answer.
@@ -144,6 +157,10 @@ impl Session {
     /// Handles the end of the client's input: its subscriptions end, but its earlier requests are still answered.
     pub(super) fn end_input(&mut self) {
         self.ended = true;
+        self.end_subscriptions();
+    }
+
+    pub(super) fn end_subscriptions(&mut self) {
         self.streams.clear();
         self.monitor = None;
         self.watch = None;
@@ -152,6 +169,9 @@ impl Session {
 
     /// Handles the next request. `None` if there is none or it has to wait.
     pub(super) fn step(&mut self, cx: &mut Cx<'_>) -> Option<Outcome> {
+        if self.is_revoked && self.holdings.is_empty() {
+            return Some(Outcome::Finished);
+        }
         if self.is_busy() {
             return None;
         }
@@ -184,6 +204,7 @@ impl Session {
     /// Marks the request as waiting for the node.
     pub(super) fn wait(&mut self, seq: u64) -> RequestId {
         self.waiting = true;
+        self.awaited = seq;
         RequestId { conn: Conn::Rpc(self.conn), seq }
     }
 
@@ -321,7 +342,7 @@ impl Session {
 
     /// Sends a record of a query that this client runs. The record that ends a query is never dropped.
     pub(super) fn put_answer(&mut self, seq: u64, record: &Record, all: usize, cx: &mut Cx<'_>) {
-        if self.ended {
+        if self.ended || self.is_revoked {
             return;
         }
         let mut room = self.room(all);

@@ -2,6 +2,7 @@
 
 use super::guard::protocol::{self, CheckMethod, DutySpec, GuardSettings, Tls};
 use super::guard::{self, Nanos};
+use crate::config::Settings;
 use crate::config::entry::check::{CheckRule, Method};
 use crate::config::entry::duty::DutyRule;
 use crate::cx::Cx;
@@ -54,18 +55,23 @@ pub(super) fn guard_of(rule: &DutyRule, only_clears: bool, cx: &Cx<'_>) -> Progr
         Some(path) => [b"unix:", path.as_os_str().as_encoded_bytes()].concat(),
         None => cx.settings.rpc_text.clone().into_bytes(),
     };
-    // A duty may start services of other users, and the token is as good as root. The socket needs none.
-    let needs_token = !cx.settings.rpc_auth.is_empty() && !addr.starts_with(b"unix:");
     let mut env = vec![
         (b"SERF_SELF_NAME".to_vec(), cx.node.name().to_vec()),
         (b"SERF_RPC_ADDR".to_vec(), addr),
         (guard::ORDER.into(), order.encode().into()),
         (protocol::DUTY.into(), protocol::encode(&duty)),
     ];
-    if needs_token {
-        env.push((b"SERF_RPC_AUTH".to_vec(), cx.settings.rpc_auth.reveal().to_vec()));
+    if let Some(token) = token(cx.settings) {
+        env.push((b"SERF_RPC_AUTH".to_vec(), token.to_vec()));
     }
     Program { words, user: None, env, prints: true, stdin: [].into() }
+}
+
+/// The token that guards need. The socket needs none, and then they get none: a duty may start services of other users, and the
+/// token is as good as root.
+pub(super) fn token(settings: &Settings) -> Option<&[u8]> {
+    let token = &settings.dynamic.rpc_auth;
+    (!token.is_empty() && settings.rpc_socket.is_none()).then(|| token.reveal())
 }
 
 /// The settings of a duty on the host with the address `own`.

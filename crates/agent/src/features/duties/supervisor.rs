@@ -8,13 +8,13 @@
 //! If a guard may have left processes behind, another one cleans up, even on a host that is out of service.
 
 use super::guard;
-use super::launch::guard_of;
+use super::launch::{guard_of, token};
 use crate::config::entry::duty::DutyRule;
 use crate::cx::Cx;
 use crate::cx::child::timeout::reason;
 use crate::cx::ids::{ChildOwner, FileOwner};
 use crate::cx::request::{RequestId, Response};
-use crate::io::{ChildId, ChildStatus, Conn, FileContents, FileId, FileOp, Kill, Printed};
+use crate::io::{ChildId, ChildStatus, Conn, Contents, FileContents, FileId, FileOp, Kill, Printed};
 use crate::limits::{GUARD_LOOK, GUARD_PAUSES};
 use crate::text::escape;
 
@@ -38,6 +38,8 @@ pub(crate) struct Supervisor {
     /// Whether the agent runs and this host is in service, as of the last tick.
     is_open: bool,
     duties: Vec<Duty>,
+    /// The last update of the [`token_file`].
+    token_update: Option<FileId>,
 }
 
 #[derive(Debug)]
@@ -160,6 +162,20 @@ impl Supervisor {
         for duty in &mut self.duties {
             duty.awaits_voters = !self.has_voters && duty.rule.as_ref().is_some_and(|rule| rule.needs_quorum);
         }
+        self.share_token(cx);
+    }
+
+    /// Gives running guards the current token. It must not travel over their connections, because whoever has the old token
+    /// could pose as a guard.
+    fn share_token(&mut self, cx: &mut Cx<'_>) {
+        let folder = &cx.settings.process_env.run_files;
+        if folder.is_empty() || self.duties.is_empty() {
+            return;
+        }
+        let id = cx.ids.new_file(FileOwner::Guards);
+        let op = token(cx.settings).map_or(FileOp::Remove, |token| FileOp::Keep(Contents(token)));
+        cx.out.file(id, token_file(folder), op);
+        self.token_update = Some(id);
     }
 
     /// Ends the guard of a duty, so that another one begins anew.
@@ -195,13 +211,21 @@ impl Supervisor {
         self.duties.retain(|duty| duty.is_offered || duty.guard.is_some() || duty.needs_guard(false));
     }
 
-    /// Handles the end of a look for the guard of an earlier agent.
+    /// Handles the end of a look for the guard of an earlier agent, or of an update of the token.
     pub(crate) fn on_file(
         &mut self,
         id: FileId,
         result: &Result<Option<FileContents>, &str>,
         cx: &mut Cx<'_>,
     ) {
+        if let Err(why) = result
+            && self.token_update == Some(id)
+        {
+            let why = escape::line(why.as_bytes());
+            let text = format!("cannot update rpc_auth for the duties: {why}. Correct that, and reload");
+            return cx.log(Level::Err, "agent", &text);
+        }
+
         let is_its = |guard: &mut Guard| matches!(guard, Guard::Sought(look) if *look == id);
         let sought = self.duties.iter_mut().find_map(|duty| duty.guard.take_if(is_its).map(|_| duty));
         let Some(duty) = sought else { return };
@@ -309,4 +333,9 @@ impl Supervisor {
 pub fn guard_file(folder: &[u8], name: &[u8]) -> PathBuf {
     let own = format!(".{}.guard", guard::file_name(name));
     OsString::from_vec([folder, own.as_bytes()].concat()).into()
+}
+
+/// Private file with the current `rpc_auth`, which exists only if guards need that. `folder` is as in [`guard_file`].
+pub fn token_file(folder: &[u8]) -> PathBuf {
+    OsString::from_vec([folder, b".token"].concat()).into()
 }

@@ -24,6 +24,8 @@ use villein_host::internal::os::priority;
 use villein_host::internal::os::process::{self, Stat, stat};
 use villein_host::internal::os_words;
 
+use super::token_file::TokenFile;
+
 /// Variables with which a command finds its lease.
 pub(super) const NAME: &str = "VILLEIN_LEASE_NAME";
 pub(super) const NUMBER: &str = "VILLEIN_LEASE_NUMBER";
@@ -54,11 +56,17 @@ pub(super) struct Children(BTreeMap<Pid, Job>);
 impl Children {
     /// Starts a job, which dies with this process. `group` is the process group that it joins; `None` for one of its own.
     /// If its program cannot be run, the job reports that and exits as a shell would.
-    pub(super) fn start(&mut self, job: Job, mut command: Command, group: Option<Pid>) -> io::Result<()> {
+    pub(super) fn start(
+        &mut self,
+        job: Job,
+        mut command: Command,
+        group: Option<Pid>,
+        token: &TokenFile,
+    ) -> io::Result<()> {
         command.process_group(group.map_or(0, Pid::as_raw));
         bind(&mut command);
         priority::reset_before_exec(&mut command);
-        let child = spawn_without_waiting(&mut command)?;
+        let child = spawn_without_waiting(&mut command, token)?;
         // The group must exist before it is signaled. This fails if the child was faster.
         let _ = setpgid(child, group.unwrap_or(child));
         self.0.insert(child, job);
@@ -112,11 +120,14 @@ pub(super) fn shell(line: &OsStr) -> Command {
 /// Returns right after the fork. `Command::spawn` waits for the exec, which a child at normal priority may reach so late
 /// on a busy host that the lease would expire.
 #[expect(unsafe_code, reason = "the standard library cannot spawn without waiting for the exec")]
-fn spawn_without_waiting(command: &mut Command) -> io::Result<Pid> {
+fn spawn_without_waiting(command: &mut Command, token: &TokenFile) -> io::Result<Pid> {
     // SAFETY: the child needs two locks that another thread could hold. The C library's `fork` releases that of the
     // allocator, and that of the environment has only readers in a guard. The child never returns.
     if let ForkResult::Parent { child } = unsafe { fork() }? {
         return Ok(child);
+    }
+    if let Some(token) = token.read() {
+        command.env("SERF_RPC_AUTH", OsStr::from_bytes(&token));
     }
     let error = command.exec();
     let name = escape::line(command.get_program().as_bytes());

@@ -45,6 +45,7 @@ use super::shared_lease::SharedLease;
 use super::signals::{self, Heard, Signals};
 use super::state_file::{About, StateFile};
 use super::stderr::Stderr;
+use super::token_file::TokenFile;
 use crate::args::RpcArgs;
 use crate::commands::{Failure, connect, warn};
 
@@ -295,8 +296,9 @@ impl Guard {
         }
         let Ok(sender) = self.sender.try_clone() else { return };
         let (rpc, has_status) = (self.rpc.clone(), self.machine.has_status());
+        let token = TokenFile::of(&self.spec);
         let seek = move || loop {
-            if let Some((client, takes_status)) = link::reconnect(&rpc, has_status) {
+            if let Some((client, takes_status)) = link::reconnect(&rpc, &token, has_status) {
                 return sender.send(GuardEvent::Connected(Box::new(client), takes_status));
             }
             thread::park_timeout(SEEK_AGAIN);
@@ -459,7 +461,7 @@ impl Guard {
             .env_remove(WAIT_UNTIL)
             .env(children::NAME, OsStr::from_bytes(&self.name));
         command.env_remove(children::NUMBER).envs(self.number().map(children::lease_variable));
-        if let Err(error) = self.children.start(job, command, group) {
+        if let Err(error) = self.children.start(job, command, group, &TokenFile::of(spec)) {
             self.stderr
                 .print(&format!("Cannot start a process: {}", villein_host::internal::os_words(&error)));
             self.pending.push_back(Input::Ended(job, NOT_RUN));

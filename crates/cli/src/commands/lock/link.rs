@@ -8,6 +8,7 @@ use villein_agent::internal::features::duties::guard::{Conversation, GuardInput,
 use villein_rpc::internal::{AnyRequest, GuardReport, perform_any};
 use villein_rpc::{Client, RpcError};
 
+use super::token_file::TokenFile;
 use crate::args::RpcArgs;
 use crate::commands::connect_quietly;
 
@@ -69,15 +70,18 @@ impl AsFd for Link {
 }
 
 /// Connects to the next agent, which blocks. If the guard `has_status`, it also finds out whether that agent takes one.
-pub(super) fn reconnect(rpc: &RpcArgs, has_status: bool) -> Option<(Client, bool)> {
-    let mut client = connect_quietly(rpc)?;
+pub(super) fn reconnect(rpc: &RpcArgs, token: &TokenFile, has_status: bool) -> Option<(Client, bool)> {
+    let current = token.read().map(|token| RpcArgs { rpc_auth: Some(token.into()), ..rpc.clone() });
+    // The file is outdated if the agent could not write it.
+    let connect = || current.iter().chain([rpc]).find_map(connect_quietly);
+    let mut client = connect()?;
     if !has_status {
         return Some((client, false));
     }
     match perform_any(&mut client, &AnyRequest::GuardReport(GuardReport::default())) {
         Ok(()) => Some((client, true)),
         // After a rollback, the agent refuses it and closes the connection.
-        Err(RpcError::Refused(_)) => Some((connect_quietly(rpc)?, false)),
+        Err(RpcError::Refused(_)) => Some((connect()?, false)),
         Err(_) => None,
     }
 }

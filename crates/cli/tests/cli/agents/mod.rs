@@ -18,6 +18,7 @@ pub(crate) mod lifecycle;
 mod membership;
 pub(crate) mod query_responses;
 mod recordings;
+mod revocation;
 mod sd_notify;
 mod startup_transcripts;
 mod voters;

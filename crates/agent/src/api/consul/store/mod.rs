@@ -37,7 +37,7 @@ const UNCOVERED_ON_LOOPBACK: &str =
 #[derive(Debug)]
 pub(super) struct Call {
     form: Form,
-    grant: Grant,
+    pub(super) grant: Grant,
     reshape: Option<Reshape>,
     is_pretty: bool,
     pub(super) has_body: bool,
