@@ -368,6 +368,12 @@ pub const EXEC_INPUT: usize = 1 << 20;
 /// exceeds the silence that ends a call, so a slow network ends no request that would run unsigned.
 pub(crate) const EXEC_NONCE_LIFETIME: Duration = Duration::from_secs(30);
 
+/// Time for which a request waits for the state file that says whether it must be signed. A slower disk is hung.
+pub(crate) const EXEC_HISTORY_WAIT: Duration = Duration::from_secs(10);
+
+/// Bytes of a requester's user and node name in the log. The requester chooses both, and must not push the signer off the line.
+pub(crate) const EXEC_LOGGED_NAME: usize = 256;
+
 /// Tests of the network that run at once, own ones and those of others.
 pub const EXAMS: usize = 256;
 

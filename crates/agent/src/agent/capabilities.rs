@@ -13,14 +13,17 @@ pub(crate) struct Capabilities {
     pub(crate) catalog: bool,
     /// Whether it also replicates the leaders of duties, and can have a store. A recording of release 0.4 has no answers for that.
     pub(crate) leaders: bool,
+    /// Whether it reads the state file of signed `exec`. Recordings up to release 0.6 have no answer for that.
+    pub(crate) key_history: bool,
     /// Whether the driver performs all actions, and not only the frozen ones.
     pub(crate) all_actions: bool,
 }
 
 impl Capabilities {
-    pub(crate) const ALL: Capabilities = Capabilities { catalog: true, leaders: true, all_actions: true };
+    pub(crate) const ALL: Capabilities =
+        Capabilities { catalog: true, leaders: true, key_history: true, all_actions: true };
     pub(crate) const FROZEN: Capabilities =
-        Capabilities { catalog: false, leaders: false, all_actions: false };
+        Capabilities { catalog: false, leaders: false, key_history: false, all_actions: false };
 
     /// Sets the settings that depend on the driver.
     pub(super) fn configure(self, settings: &mut Settings) {

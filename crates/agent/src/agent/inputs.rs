@@ -5,7 +5,7 @@ use crate::api::consul::CONSUL_CONN;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::faults::Fault;
-use crate::features::{cluster, dns, duties, handlers, health, instances, store};
+use crate::features::{cluster, dns, duties, exec, handlers, health, instances, store};
 use crate::io::inner::Input;
 use crate::io::{Conn, ConnEvent, Outbox, Printed, Signal, Socket};
 use crate::ops;
@@ -98,6 +98,9 @@ impl Agent {
             self.send_to_store(store::Input::ProcessStarted, out);
         }
         self.send(duties::Input::ProcessStarted, out);
+        if self.capabilities.key_history {
+            self.send(exec::Input::ProcessStarted, out);
+        }
         self.drive_node(node_io::Input::Tick, out);
         self.send_to_ops(ops::Input::Restore, out);
         if self.capabilities.catalog {

@@ -241,6 +241,12 @@ macro_rules! table {
                     keep_registrations: Flag { default: "false", reload: true },
                 }
             }
+            since "0.7" {
+                "Remote execution": {
+                    /// Whether requests must be signed while no key is listed: true admits nobody then, and false admits all members
+                    exec_require_signature: Switch { key: "exec.require_signature", default: "true once this host has had keys", reload: true },
+                }
+            }
         }
 
         $generate! {

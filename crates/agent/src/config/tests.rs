@@ -89,6 +89,14 @@ fn reload_applies_later_keys_unless_restricted() {
 }
 
 #[test]
+fn released_interface_never_drops_required_signatures() {
+    let text = r#"{"exec": {"allow": ["id"], "require_signature": true}}"#;
+    let merged = settings::merge(&files(&[text]), &File::default()).expect("the file is valid");
+    assert!(merged.file.exec_allow.is_empty());
+    assert!(super::decode::decode(text.as_bytes()).is_err());
+}
+
+#[test]
 fn released_interface_never_keeps_the_allowlist_without_its_keys() {
     let keys = r#"{"exec": {"authorized_keys": "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIP09gKk7UzowcHCBqbyWE6QaTjRF1jfVaO/KLjrDnARv a, b"}}"#;
     let files = files(&[r#"{"exec": {"allow": ["id"]}}"#, keys]);

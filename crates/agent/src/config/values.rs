@@ -85,6 +85,7 @@ pub fn exec(file: &RawConfig) -> Result<Allowed, String> {
     allowed.keys = authorized_keys(file)
         .collect::<Result<_, _>>()
         .map_err(|(key, why)| format!("Invalid public key: '{key}' {why}"))?;
+    allowed.requires_signature = file.exec_require_signature;
     Ok(allowed)
 }
 
@@ -130,6 +131,10 @@ pub fn discovery(file: &RawConfig) -> Result<Option<Vec<Family>>, String> {
 /// Warnings that do not prevent the start, each with its key.
 pub fn notices(file: &RawConfig) -> Vec<(&'static str, String)> {
     let mut notices = Vec::new();
+    if file.exec_require_signature == Some(false) && !file.exec_authorized_keys.is_empty() {
+        let text = "Warning: exec.require_signature is false, but requests must be signed while exec.authorized_keys lists a key: remove one of these settings";
+        notices.push(("exec.require_signature", text.to_owned()));
+    }
     if file.role.is_some() {
         notices.push(("role", "Deprecation warning: 'Role' has been replaced with 'Tags'".to_owned()));
     }

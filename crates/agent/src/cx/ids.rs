@@ -37,6 +37,7 @@ pub(crate) enum FileOwner {
     Store,
     KeyAge,
     Alerts,
+    Exec,
 }
 
 /// Part that talks in calls.
@@ -122,6 +123,7 @@ impl FileOwner {
             FileOwner::Store,
             FileOwner::KeyAge,
             FileOwner::Alerts,
+            FileOwner::Exec,
         ];
         all.get((id.0 >> 56) as usize).copied()
     }

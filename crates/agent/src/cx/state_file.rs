@@ -30,6 +30,7 @@ pub(crate) enum StateFile {
     Leaders,
     Members,
     Readers,
+    SignedExec,
     Stream,
     Values,
 }
@@ -114,6 +115,7 @@ impl StateFile {
             StateFile::Leaders => ("leaders", FileOwner::Leaders),
             StateFile::Members => ("members", FileOwner::CatchUp),
             StateFile::Readers => ("readers", FileOwner::Readers),
+            StateFile::SignedExec => ("signed-exec", FileOwner::Exec),
             StateFile::Stream => ("stream", FileOwner::Http),
             StateFile::Values => ("values", FileOwner::Files),
         }

@@ -53,8 +53,13 @@ impl<'a> Replay<'a> {
             !["0.1.", "0.2.", "0.3."].iter().any(|release| header.build.version.starts_with(release))
                 && matches!(next, Ok(AnyEntry { input: Input::Enable, .. }));
         let leaders = !header.build.version.starts_with("0.4.");
-        let capabilities =
-            if has_catalog { Capabilities { leaders, ..Capabilities::ALL } } else { Capabilities::FROZEN };
+        let key_history =
+            !["0.4.", "0.5.", "0.6."].iter().any(|release| header.build.version.starts_with(release));
+        let capabilities = if has_catalog {
+            Capabilities { leaders, key_history, ..Capabilities::ALL }
+        } else {
+            Capabilities::FROZEN
+        };
         let agent = Agent::create(setup, capabilities, header.seed, snapshot, header.clock.now);
         Ok(Replay {
             agent,

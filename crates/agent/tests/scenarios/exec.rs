@@ -90,7 +90,7 @@ fn a_command_runs_and_its_output_comes_back() {
     let parts: Vec<&[u8]> = parts.collect();
     assert!(parts.len() > 1 && parts.concat() == long, "{} parts", parts.len());
     let log = cluster.log_since(1, 0);
-    assert!(log.contains("Running wc -c (requested by alice on a, 127.0.0.1)"), "{log}");
+    assert!(log.contains("Running for alice on a (127.0.0.1): wc -c"), "{log}");
     assert!(log.contains("with exit status 3: wc -c"), "{log}");
 }
 

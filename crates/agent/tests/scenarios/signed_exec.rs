@@ -1,7 +1,7 @@
 //! Signed `exec` among whole agents. `n1` has the client, which may be the operator or a thief, and `n2` is the target.
 
 use crate::lab::cluster::Cluster;
-use crate::voters::{CLIENT, cluster, seconds};
+use crate::voters::{CLIENT, cluster, kill, seconds, start};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ed25519_dalek::{Signer as _, SigningKey};
@@ -32,6 +32,12 @@ fn settings(keys: &[u8]) -> Value {
 
 fn pair() -> Cluster {
     cluster(&[json!({}), settings(&[OPERATOR])])
+}
+
+fn reload(cluster: &mut Cluster, settings: &Value) {
+    let files = vec![ConfigFile { path: "c.json".to_owned(), bytes: settings.to_string().into() }];
+    cluster.give(1, Input::Signal(Signal::Hangup));
+    cluster.give(1, Input::ConfigRead(Ok(files.into())));
 }
 
 fn request() -> Exec {
@@ -105,7 +111,7 @@ fn assert_refused(cluster: &mut Cluster, reason: &str) {
     assert!(why.to_string().contains(reason) && cluster.hosts[1].programs.is_empty(), "{reason}: {why}");
     let log = cluster.log_since(1, 0);
     let line = log.lines().rfind(|line| line.starts_with("[WARN] agent: Refused to run "));
-    assert!(line.is_some_and(|line| line.ends_with(&format!("on n1, 127.0.0.1): {why}"))), "{log}");
+    assert!(line.is_some_and(|line| line.contains(&format!("on n1 (127.0.0.1): {why}; command: "))), "{log}");
 }
 
 #[test]
@@ -117,9 +123,7 @@ fn signed_request_runs_and_logs_its_key() {
     assert_runs(cluster);
     let (log, key) = (cluster.log_since(1, 0), public(OPERATOR).fingerprint());
     assert!(
-        log.contains(&format!(
-            "Running cat -n (requested by alice on n1, 127.0.0.1, signed with {key} key1)"
-        )),
+        log.contains(&format!("Running for alice on n1 (127.0.0.1, signed with {key} key1): cat -n")),
         "{log}"
     );
 }
@@ -239,18 +243,88 @@ fn signature_after_expiry_or_stop_starts_nothing() {
 #[test]
 fn reload_revokes_a_key_even_for_an_open_nonce() {
     let cluster = &mut pair();
-    let reload = |cluster: &mut Cluster, settings: Value| {
-        let files = vec![ConfigFile { path: "c.json".to_owned(), bytes: settings.to_string().into() }];
-        cluster.give(1, Input::Signal(Signal::Hangup));
-        cluster.give(1, Input::ConfigRead(Ok(files.into())));
-    };
     let nonce = challenge(cluster, request());
-    reload(cluster, settings(&[OTHER]));
+    reload(cluster, &settings(&[OTHER]));
     prove(cluster, genuine(&nonce));
     assert_refused(cluster, "is not in this host's");
     // An invalid list changes nothing.
-    reload(cluster, json!({"exec": {"allow": ["cat *"], "authorized_keys": [""]}}));
+    reload(cluster, &json!({"exec": {"allow": ["cat *"], "authorized_keys": [""]}}));
     let nonce = challenge(cluster, request());
     prove(cluster, sign(OTHER, &request(), &nonce, Selector::default()).encode());
     assert_runs(cluster);
+}
+
+fn requiring(is_required: bool, keys: &[u8]) -> Value {
+    let mut settings = settings(keys);
+    settings["exec"]["require_signature"] = is_required.into();
+    settings
+}
+
+#[test]
+fn removing_the_last_key_admits_no_member_until_signatures_are_turned_off() {
+    for emptied in [settings(&[]), json!({"exec": {"allow": ["cat *"]}})] {
+        let cluster = &mut pair();
+        reload(cluster, &emptied);
+        for request in [AnyRequest::Exec(request()), AnyRequest::ExecSigned(request())] {
+            send(cluster, 0, SEQ, &request);
+            assert_refused(cluster, "set exec.require_signature to false");
+        }
+
+        reload(cluster, &requiring(false, &[]));
+        send(cluster, 0, SEQ, &AnyRequest::Exec(request()));
+        assert_runs(cluster);
+    }
+}
+
+#[test]
+fn restarted_host_without_keys_admits_no_member_unless_signatures_were_turned_off() {
+    for (before, started) in [(settings(&[OPERATOR]), 0), (json!({}), 0), (requiring(false, &[]), 1)] {
+        let cluster = &mut pair();
+        reload(cluster, &before);
+        cluster.pass(seconds(1));
+        kill(cluster, 1);
+        let at = start(cluster, 2, &settings(&[]), Some(1));
+        cluster.join(at, 0);
+        cluster.pass(seconds(6));
+
+        send(cluster, 0, SEQ, &AnyRequest::Exec(request()));
+        assert_eq!(cluster.hosts[at].programs.len(), started, "{before}");
+        assert_eq!(cluster.log_since(at, 0).contains("lists no key"), started == 0, "{before}");
+    }
+}
+
+#[test]
+fn required_signature_needs_no_stored_state() {
+    let mut stateless = requiring(true, &[]);
+    stateless["snapshot_path"] = Value::Null;
+    let cluster = &mut cluster(&[json!({}), stateless]);
+    send(cluster, 0, SEQ, &AnyRequest::Exec(request()));
+    assert_refused(cluster, "lists no key");
+}
+
+#[test]
+fn listed_key_requires_a_signature_despite_the_setting() {
+    let cluster = &mut cluster(&[json!({}), requiring(false, &[OPERATOR])]);
+    send(cluster, 0, SEQ, &AnyRequest::Exec(request()));
+    assert_refused(cluster, "runs only signed requests");
+}
+
+#[test]
+fn long_request_is_logged_with_its_requester_and_signer() {
+    let cluster = &mut pair();
+    let long = "x".repeat(20_000);
+    let exec =
+        Exec { user: format!("alice{long}").into(), command: vec!["cat".into(), long.into()], ..request() };
+    let nonce = challenge(cluster, exec.clone());
+    prove(cluster, sign(OPERATOR, &exec, &nonce, Selector::default()).encode());
+    let (id, _) = cluster.hosts[1].programs.pop().expect("it runs");
+    let status = ChildStatus::Exited(0);
+    cluster
+        .give(1, Input::ProgramEnded { id, status, output: Printed::default(), errors: Printed::default() });
+
+    let log = cluster.log_since(1, 0);
+    let signer = format!("on n1 (127.0.0.1, signed with {} key1)", public(OPERATOR).fingerprint());
+    for beginning in ["[INFO] agent: Running for alice", "[INFO] agent: Finished for alice"] {
+        assert!(log.lines().any(|line| line.starts_with(beginning) && line.contains(&signer)), "{beginning}");
+    }
 }

@@ -74,11 +74,15 @@ pub fn decode(bytes: &[u8]) -> Result<Decoded, DecodeError> {
     let decoded = decoder::decode(bytes).map_err(|decoder::DecodeError { text, problems, understood }| {
         DecodeError { text, problems, understood: Box::new(Decoded::of(*understood)) }
     })?;
-    if decoded.file.exec_authorized_keys.is_empty() {
+    let key = if !decoded.file.exec_authorized_keys.is_empty() {
+        "exec.authorized_keys"
+    } else if decoded.file.exec_require_signature == Some(true) {
+        "exec.require_signature"
+    } else {
         return Ok(Decoded::of(decoded));
-    }
-    // Without these keys, the allowlist of this or another file would admit unsigned requests.
-    let (key, understood) = ("exec.authorized_keys".to_owned(), Box::new(Decoded::of(decoded)));
+    };
+    // Without this setting, the allowlist of this or another file would admit unsigned requests.
+    let (key, understood) = (key.to_owned(), Box::new(Decoded::of(decoded)));
     let reason = "is not supported, because this program cannot verify signatures".to_owned();
     let text = format!("'{key}' {reason}");
     let problem = Problem { line: understood.line(&key), key, reason, remedy: String::new() };

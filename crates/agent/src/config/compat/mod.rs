@@ -33,7 +33,7 @@ pub(super) fn restrict(merged: &mut MergedSources) {
     }
     let keys = later.into_iter().map(|(key, _)| key).collect::<Vec<_>>().join(", ");
     merged.warnings.push(format!("this program does not support these settings, and ignores them: {keys}"));
-    if !merged.file.exec_authorized_keys.is_empty() {
+    if !merged.file.exec_authorized_keys.is_empty() || merged.file.exec_require_signature == Some(true) {
         // Without its keys, the allowlist would admit unsigned requests.
         merged.file.exec_allow.clear();
         merged

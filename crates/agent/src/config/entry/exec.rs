@@ -17,6 +17,8 @@ pub struct Allowed {
     pub(crate) user: Option<Text>,
     /// If there are any, every request needs a signature by one of them.
     pub(crate) keys: Vec<AuthorizedKey>,
+    /// What applies while there are no keys; `None` if that depends on whether the host has had any.
+    pub(crate) requires_signature: Option<bool>,
 }
 
 /// An entry of `exec.authorized_keys`.
@@ -47,7 +49,7 @@ impl Allowed {
     pub(crate) fn new(entries: &[Text], plain: bool, user: Option<Text>) -> Result<Allowed, (usize, String)> {
         let patterns =
             entries.iter().enumerate().map(|(at, entry)| Pattern::new(entry).map_err(|why| (at, why)));
-        Ok(Allowed { patterns: patterns.collect::<Result<_, _>>()?, plain, user, keys: Vec::new() })
+        Ok(Allowed { patterns: patterns.collect::<Result<_, _>>()?, plain, user, ..Allowed::default() })
     }
 
     /// Whether any command is allowed.

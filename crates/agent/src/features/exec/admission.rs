@@ -4,13 +4,17 @@
 //! also for a nonce that was issued before. Invariant: where a signature is required, only one by a listed key admits a
 //! request, and only with the host's own name and nonce in its statement.
 
+use super::key_history::KeyHistory;
 use crate::client::exec::{Nonce, Proof, Statement, hash};
-use crate::config::entry::exec::AuthorizedKey;
+use crate::config::entry::exec::{Allowed, AuthorizedKey};
 use crate::cx::Cx;
 use crate::model::peer::Request;
 use crate::model::records;
 use crate::text::escape;
 use villein_core::internal::expelled;
+
+const NO_KEYS: &str = "this host requires signed requests, but lists no key: add one to exec.authorized_keys, or set exec.require_signature to false to let all members run commands";
+pub(super) const UNKNOWN_HISTORY: &str = "this host cannot read from its state directory whether it has had signing keys: repair that and reload, or set exec.require_signature";
 
 /// How a request has arrived, and what vouches for it.
 #[derive(Clone, Copy, Debug)]
@@ -25,6 +29,8 @@ pub(super) struct Evidence<'a> {
 pub(super) enum Refusal {
     /// It needs a signature, and has none yet.
     Unsigned,
+    /// The decision depends on the state file, which is being read.
+    Undecided,
     /// The reason for the requester.
     Final(String),
 }
@@ -33,10 +39,10 @@ pub(super) enum Refusal {
 pub(super) fn authorize<'a>(
     request: &Request<'_>,
     evidence: Evidence<'_>,
+    history: KeyHistory,
     cx: &Cx<'a>,
 ) -> Result<Option<&'a AuthorizedKey>, Refusal> {
     let (allowed, own) = (&cx.settings.dynamic.exec, cx.node.name());
-    let requires_signature = !allowed.keys.is_empty();
     let refuse = |why: &str| Err(Refusal::Final(why.to_owned()));
     if !allowed.is_on() {
         return refuse(
@@ -51,6 +57,8 @@ pub(super) fn authorize<'a>(
     if request.node != own {
         return refuse(&format!("this address now belongs to {}", escape::line(own)));
     }
+
+    let requires_signature = requires_signature(allowed, history)?;
     let signer = match evidence.proof {
         Some((nonce, proof)) => Some(verify(request, nonce, proof, cx).map_err(Refusal::Final)?),
         None if requires_signature => return Err(Refusal::Unsigned),
@@ -65,6 +73,19 @@ pub(super) fn authorize<'a>(
         return refuse(&format!("this host's \"exec\" allowlist does not permit {}", command_line(request)));
     }
     Ok(signer)
+}
+
+/// Whether requests must be signed. `Err` if none can be admitted now, whether it is signed or not.
+fn requires_signature(allowed: &Allowed, history: KeyHistory) -> Result<bool, Refusal> {
+    if !allowed.keys.is_empty() {
+        return Ok(true);
+    }
+    match (allowed.requires_signature, history) {
+        (Some(false), _) | (None, KeyHistory::NoKeys) => Ok(false),
+        (Some(true), _) | (None, KeyHistory::HadKeys) => Err(Refusal::Final(NO_KEYS.to_owned())),
+        (None, KeyHistory::Unread | KeyHistory::Reading) => Err(Refusal::Undecided),
+        (None, KeyHistory::Unreadable) => Err(Refusal::Final(UNKNOWN_HISTORY.to_owned())),
+    }
 }
 
 /// The command of a request, as one would type it for a shell.

@@ -7,6 +7,7 @@
 
 mod admission;
 mod client;
+mod key_history;
 mod output;
 mod runner;
 
@@ -14,7 +15,7 @@ use self::client::{Requests, Signing};
 use self::runner::Runner;
 use crate::cx::Cx;
 use crate::cx::request::RequestId;
-use crate::io::{ChildId, ChildStatus, Conn, Printed};
+use crate::io::{ChildId, ChildStatus, Conn, FileContents, FileId, Printed};
 use villein_core::command::Reply;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
@@ -30,6 +31,10 @@ pub(crate) struct Exec {
 
 /// Inputs of [`Exec`].
 pub(crate) enum Input<'a> {
+    /// Requests can arrive from now on, which is before the end of the start join.
+    ProcessStarted,
+    /// An operation on the state file has ended.
+    File(FileId, &'a Result<Option<FileContents>, &'a str>),
     Start,
     Reload,
     Stop,
@@ -73,7 +78,10 @@ impl Exec {
 
     pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
         match input {
-            Input::Start | Input::Reload | Input::Stop => {}
+            Input::ProcessStarted => self.runner.on_process_started(cx),
+            Input::File(id, result) => self.runner.on_file(id, result, cx),
+            Input::Reload => self.runner.on_reload(cx),
+            Input::Start | Input::Stop => {}
             Input::Tick => {
                 self.requests.on_tick(cx);
                 self.runner.on_tick(cx);

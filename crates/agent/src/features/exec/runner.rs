@@ -3,15 +3,16 @@
 //! Every command is logged with its requester. It runs to completion even if the requester disconnects. Invariants: a command
 //! that [`authorize`] has not admitted is never started; a nonce is valid for one answer, in the call that it was issued in.
 
-use super::admission::{Evidence, Refusal, authorize, command_line};
+use super::admission::{Evidence, Refusal, UNKNOWN_HISTORY, authorize, command_line};
+use super::key_history::KeyHistory;
 use super::output::Output;
 use crate::client::exec::{Nonce, hash};
 use crate::cx::Cx;
 use crate::cx::child::timeout::{Enforced, Limit, failure};
 use crate::cx::effect::ReplyTo;
 use crate::cx::ids::ChildOwner;
-use crate::io::{ChildId, ChildStatus, Printed, Program};
-use crate::limits::{EXEC_NONCE_LIFETIME, EXEC_RUNNING};
+use crate::io::{ChildId, ChildStatus, FileContents, FileId, Printed, Program};
+use crate::limits::{EXEC_HISTORY_WAIT, EXEC_LOGGED_NAME, EXEC_NONCE_LIFETIME, EXEC_RUNNING};
 use crate::model::peer::{CAN_SIGN, PeerMessage, Request};
 use crate::text::escape;
 use std::net::SocketAddr;
@@ -35,6 +36,15 @@ pub(crate) struct Runner {
     /// Requests that wait for their signature. The node's limit on calls bounds them.
     challenges: SortedMap<StreamId, Challenge>,
     nonces: Rng,
+    history: KeyHistory,
+    /// Requests that wait until the history is read. The same limit bounds them.
+    deferred: SortedMap<StreamId, Deferred>,
+}
+
+#[derive(Debug)]
+struct Deferred {
+    request: Received,
+    expires: Instant,
 }
 
 #[derive(Debug)]
@@ -63,8 +73,9 @@ struct Run {
     program: Option<Program>,
     /// Call of the agent that asked; `None` when that is gone.
     call: Option<StreamId>,
-    /// The command and who asked for it, for the log.
-    shown: String,
+    /// Who has asked and signed. The log has it before the command, because long lines are truncated.
+    requester: String,
+    command: String,
     started: Instant,
     limit: Limit,
     output: Option<Output>,
@@ -72,12 +83,50 @@ struct Run {
 
 impl Runner {
     pub(super) fn new(seed: [u8; 32]) -> Runner {
-        Runner { runs: Vec::new(), challenges: SortedMap::new(), nonces: Rng::new(seed) }
+        Runner {
+            runs: Vec::new(),
+            challenges: SortedMap::new(),
+            nonces: Rng::new(seed),
+            history: KeyHistory::NoKeys,
+            deferred: SortedMap::new(),
+        }
+    }
+
+    pub(super) fn on_process_started(&mut self, cx: &mut Cx<'_>) {
+        self.history = KeyHistory::Unread;
+        self.history.on_settings(cx);
+    }
+
+    pub(super) fn on_reload(&mut self, cx: &mut Cx<'_>) {
+        self.history.on_settings(cx);
+        self.resume_deferred(cx);
+    }
+
+    pub(super) fn on_file(
+        &mut self,
+        id: FileId,
+        result: &Result<Option<FileContents>, &str>,
+        cx: &mut Cx<'_>,
+    ) {
+        self.history.on_file(id, result, cx);
+        self.resume_deferred(cx);
+    }
+
+    fn resume_deferred(&mut self, cx: &mut Cx<'_>) {
+        for deferred in std::mem::take(&mut self.deferred).into_values() {
+            self.consider(deferred.request, None, cx);
+        }
     }
 
     pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         if let Some(challenge) = self.challenges.remove(&call) {
             return self.on_answer(challenge, news, cx);
+        }
+        if let Some(Deferred { request, .. }) = self.deferred.remove(&call) {
+            return match news {
+                CallNews::Heard { .. } => request.refuse(CANCELLED, cx),
+                CallNews::Lost(_) => request.log_refusal("the requester disconnected", cx),
+            };
         }
         let run = self.runs.iter_mut().find(|run| run.call == Some(call));
         match (news, run) {
@@ -126,13 +175,13 @@ impl Runner {
     /// Starts a request, refuses it, or asks for its signature.
     fn consider(&mut self, received: Received, proof: Option<(&Nonce, &[u8])>, cx: &mut Cx<'_>) {
         let request = received.request();
-        match authorize(&request, Evidence { is_encrypted: received.is_encrypted, proof }, cx) {
+        match authorize(&request, Evidence { is_encrypted: received.is_encrypted, proof }, self.history, cx) {
             Ok(_) if self.runs.len() >= EXEC_RUNNING => {
                 received.refuse("too many commands are already running on this host", cx);
             }
             Ok(signer) => {
                 let signed = signer.map(|signer| format!(", signed with {}", signer.shown));
-                self.begin(received.call, &request, received.shown(&signed.unwrap_or_default()), cx);
+                self.begin(received.call, &request, received.requester(&signed.unwrap_or_default()), cx);
             }
             Err(Refusal::Unsigned) if PeerMessage::trailer(&received.body).starts_with(CAN_SIGN) => {
                 let (nonce, expires) = (self.new_nonce(cx), cx.clock.now + EXEC_NONCE_LIFETIME);
@@ -140,6 +189,10 @@ impl Runner {
                 self.challenges.insert(received.call, Challenge { request: received, nonce, expires });
             }
             Err(Refusal::Unsigned) => received.refuse(UNSIGNED, cx),
+            Err(Refusal::Undecided) => {
+                let expires = cx.clock.now + EXEC_HISTORY_WAIT;
+                self.deferred.insert(received.call, Deferred { request: received, expires });
+            }
             Err(Refusal::Final(why)) => received.refuse(&why, cx),
         }
     }
@@ -151,7 +204,7 @@ impl Runner {
         *digest.first_chunk().expect("a hash is longer than a nonce")
     }
 
-    fn begin(&mut self, call: StreamId, request: &Request<'_>, shown: String, cx: &mut Cx<'_>) {
+    fn begin(&mut self, call: StreamId, request: &Request<'_>, requester: String, cx: &mut Cx<'_>) {
         let child = cx.ids.new_child(ChildOwner::Exec);
         let program = Program {
             words: request.command.iter().map(|word| word.to_vec()).collect(),
@@ -165,7 +218,8 @@ impl Runner {
             child: Some(child),
             program: Some(program),
             call: Some(call),
-            shown,
+            requester,
+            command: command_line(request),
             started,
             limit,
             output: None,
@@ -191,9 +245,12 @@ impl Runner {
         for (_, challenge) in self.challenges.take_if(|_, challenge| challenge.expires <= now) {
             challenge.request.refuse(EXPIRED, cx);
         }
+        for (_, deferred) in self.deferred.take_if(|_, deferred| deferred.expires <= now) {
+            deferred.request.refuse(UNKNOWN_HISTORY, cx);
+        }
         for run in &mut self.runs {
             if let Some((child, program)) = run.child.zip(run.program.take()) {
-                cx.log(Level::Info, "agent", &format!("Running {}", run.shown));
+                cx.log(Level::Info, "agent", &format!("Running for {}: {}", run.requester, run.command));
                 cx.out.run(child, program);
             }
             if let Some(child) = run.child
@@ -213,7 +270,8 @@ impl Runner {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let limits =
             self.runs.iter().filter(|run| run.child.is_some()).filter_map(|run| run.limit.deadline());
-        limits.chain(self.challenges.values().map(|challenge| challenge.expires)).min()
+        let deferred = self.deferred.values().map(|deferred| deferred.expires);
+        limits.chain(deferred).chain(self.challenges.values().map(|challenge| challenge.expires)).min()
     }
 }
 
@@ -225,12 +283,11 @@ impl Received {
         request
     }
 
-    /// The command and its requester, for the log.
-    fn shown(&self, signed: &str) -> String {
+    /// The requester, for the log.
+    fn requester(&self, signed: &str) -> String {
         let request = self.request();
-        let (line, user, node) =
-            (command_line(&request), escape::line(request.user), escape::line(request.from));
-        format!("{line} (requested by {user} on {node}, {}{signed})", self.from.ip())
+        let short = |name: &[u8]| escape::line(&name[..name.len().min(EXEC_LOGGED_NAME)]).into_owned();
+        format!("{} on {} ({}{signed})", short(request.user), short(request.from), self.from.ip())
     }
 
     fn refuse(&self, why: &str, cx: &mut Cx<'_>) {
@@ -239,7 +296,8 @@ impl Received {
     }
 
     fn log_refusal(&self, why: &str, cx: &mut Cx<'_>) {
-        log_refusal(&format!("Refused to run {}: {why}", self.shown("")), cx);
+        let command = command_line(&self.request());
+        log_refusal(&format!("Refused to run for {}: {why}; command: {command}", self.requester("")), cx);
     }
 }
 
@@ -257,7 +315,8 @@ impl Run {
     fn end(&mut self, status: ChildStatus, output: &Printed<'_>, errors: &Printed<'_>, cx: &mut Cx<'_>) {
         let how = failure(&status).unwrap_or_else(|| "success".to_owned());
         let took = duration(cx.clock.now.since(self.started));
-        cx.log(Level::Info, "agent", &format!("Finished after {took} with {how}: {}", self.shown));
+        let text = format!("Finished for {} after {took} with {how}: {}", self.requester, self.command);
+        cx.log(Level::Info, "agent", &text);
         self.child = None;
         self.output = Some(Output::new(status, output, errors));
         self.send(cx);

@@ -6,10 +6,11 @@ use crate::config::Config;
 use crate::config::entry::exec::{Allowed, AuthorizedKey};
 use crate::config::{File, settings};
 use crate::cx::effect::Effect;
+use crate::cx::ids::FileOwner;
 use crate::cx::request::Response;
 use crate::cx::testing::{CLIENT, TestCx, config};
-use crate::io::Action;
-use crate::limits::EXEC_NONCE_LIFETIME;
+use crate::io::{Action, FileContents};
+use crate::limits::{EXEC_HISTORY_WAIT, EXEC_NONCE_LIFETIME};
 use crate::model::peer::{CAN_SIGN, PeerMessage, Request};
 use crate::model::ssh::{PublicKey, Signature};
 use ed25519_dalek::{Signer as _, SigningKey};
@@ -176,4 +177,37 @@ fn lost_call_frees_its_nonce() {
 #[test]
 fn restored_memory_issues_another_nonce() {
     assert_ne!(Target::challenging(Duration::ZERO).1, Target::challenging(Duration::from_nanos(1)).1);
+}
+
+#[test]
+fn request_during_the_read_of_the_key_history_runs_only_if_there_is_no_file() {
+    let emptied = Ok(Some(FileContents(Vec::new())));
+    for (result, delay, running) in [
+        (Ok(None), Duration::ZERO, 1),
+        (Ok(None), EXEC_HISTORY_WAIT, 0),
+        (emptied, Duration::ZERO, 0),
+        (Err("input/output error"), Duration::ZERO, 0),
+    ] {
+        let mut exec = Exec::new([1; 32]);
+        let mut test = TestCx::new(Config { exec: allowing("uptime"), ..config() });
+        test.settings.snapshot_path = Some("snapshot".into());
+        exec.handle(Input::ProcessStarted, &mut test.cx());
+
+        let request = Request {
+            node: b"n",
+            from: b"other",
+            user: b"root",
+            command: vec![b"uptime".as_slice()],
+            input: b"",
+        };
+        let body = PeerMessage::Run(request).encode();
+        let news = CallNews::Heard { from: ([127, 0, 0, 2], 7946).into(), body, is_sealed: true };
+        exec.handle(Input::Call(StreamId::accepted(0), &news), &mut test.cx());
+        test.clock.now = test.clock.now + delay;
+        exec.handle(Input::Tick, &mut test.cx());
+        assert_eq!(exec.report().running, 0);
+
+        exec.handle(Input::File(FileOwner::Exec.id(0), &result), &mut test.cx());
+        assert_eq!(exec.report().running, running, "{result:?} after {delay:?}");
+    }
 }

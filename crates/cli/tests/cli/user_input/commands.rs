@@ -71,7 +71,7 @@ impl Cluster {
         action();
         signal(&db1.child, Signal::SIGCONT);
         assert!(eventually(|| run(&mut self.shell("villein exec -node=db1 ./mark later")).0 == Some(0)));
-        assert!(eventually(|| db1.output().contains("Running ./mark later")));
+        assert!(eventually(|| db1.output().contains("): ./mark later")));
         assert!(!db1.output().contains("./mark now"), "{}", db1.output());
     }
 }
