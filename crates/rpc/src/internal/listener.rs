@@ -46,7 +46,14 @@ pub fn check(stream: &TcpStream) -> Result<(), Untrusted> {
     match linux::owner(stream)? {
         // Only root can give the directory of the socket to a service with `DynamicUser=`.
         Some(uid) if linux::DYNAMIC_USERS.contains(&uid) && stream.local_addr().is_err() => Ok(()),
-        Some(uid) if !linux::is_trusted(uid, rustix::process::geteuid().as_raw(), accounts) => {
+        Some(uid)
+            if !linux::is_trusted(
+                uid,
+                rustix::process::geteuid().as_raw(),
+                linux::state_owner(),
+                accounts,
+            ) =>
+        {
             Err(Untrusted::User(uid))
         }
         _ => Ok(()),
@@ -65,6 +72,16 @@ mod linux {
     use crate::internal::sockets::{Sockets, listed};
     use std::net::{SocketAddr, TcpStream};
     use std::ops::RangeInclusive;
+    use std::os::unix::fs::MetadataExt;
+    use std::path::Path;
+
+    const ROOT: u32 = 0;
+
+    /// The state directory of the package.
+    const STATE_DIR: &str = "/var/lib/villein";
+
+    /// Where systemd moves that directory for `DynamicUser=`.
+    const PRIVATE_STATE: &str = "/var/lib/private";
 
     /// The first ID of ordinary users. Those below are root and system accounts.
     const FIRST_USER: u32 = 1000;
@@ -104,14 +121,32 @@ mod linux {
         found.map(|found| found.user().ok_or(Untrusted::Closed)).transpose()
     }
 
+    /// The owner of the package's state directory; `None` on a host without one.
+    pub(super) fn state_owner() -> Option<u32> {
+        let dir = Path::new(STATE_DIR);
+        dir.symlink_metadata().ok()?;
+
+        // A private directory may belong to `nobody` or to an expired ID, so its owner says nothing about the agent.
+        let target = dir.canonicalize().ok().filter(|target| !target.starts_with(PRIVATE_STATE));
+        Some(target.and_then(|target| target.metadata().ok()).map_or(ROOT, |found| found.uid()))
+    }
+
     /// `accounts` reads `/etc/passwd`.
-    pub(super) fn is_trusted(uid: u32, own: u32, accounts: impl FnOnce() -> Vec<u8>) -> bool {
+    pub(super) fn is_trusted(
+        uid: u32,
+        own: u32,
+        state_owner: Option<u32>,
+        accounts: impl FnOnce() -> Vec<u8>,
+    ) -> bool {
         let is_package_user = |line: &[u8]| {
             line.starts_with(PACKAGE_USER)
                 && line.split(|byte| *byte == b':').nth(2) == Some(uid.to_string().as_bytes())
         };
-        uid < FIRST_USER
-            || [own, IMAGE_USER].contains(&uid)
+
+        // Service accounts are the likeliest to be compromised. But without the package, any of them may run the agent.
+        let may_run_agent = state_owner.map_or(uid < FIRST_USER, |owner| uid == owner);
+        may_run_agent
+            || [ROOT, own, IMAGE_USER].contains(&uid)
             || accounts().split(|byte| *byte == b'\n').any(is_package_user)
     }
 }
@@ -125,12 +160,15 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     #[test]
-    fn only_system_users_the_caller_and_our_own_are_trusted() {
+    fn system_users_are_trusted_only_without_a_state_directory() {
         let accounts = || b"villeins:x:1002:1::/:\nvillein:x:1003:1004::/:\n".to_vec();
-        let users = [0, 999, 1000, 1001, 1002, 1003, 1004, 10_001, 65_534];
-        let trusted: Vec<u32> =
-            users.into_iter().filter(|uid| linux::is_trusted(*uid, 1001, accounts)).collect();
-        assert_eq!(trusted, [0, 999, 1001, 1003, 10_001]);
+        let users = [0, 33, 999, 1000, 1001, 1002, 1003, 1004, 10_001, 65_534];
+        let trusted = |state_owner: Option<u32>| -> Vec<u32> {
+            users.into_iter().filter(|uid| linux::is_trusted(*uid, 1001, state_owner, accounts)).collect()
+        };
+        assert_eq!(trusted(None), [0, 33, 999, 1001, 1003, 10_001]);
+        assert_eq!(trusted(Some(0)), [0, 1001, 1003, 10_001]);
+        assert_eq!(trusted(Some(999)), [0, 999, 1001, 1003, 10_001]);
     }
 
     #[test]

@@ -9,25 +9,30 @@ use std::process::Command;
 use std::{fs, panic, thread};
 use villein::{Connector, Error};
 
-const AS_USER: &str = "setpriv --reuid=65534 --regid=65534 --clear-groups";
-
 /// Runs a test with a network and a `/run` of its own, in which `nobody` runs an agent with these settings and a store.
 fn with_foreign_agent(settings: &Value, test: impl FnOnce(&TempDir) + Send) {
+    with_agent_of(65_534, settings, test);
+}
+
+fn with_agent_of(user: u32, settings: &Value, test: impl FnOnce(&TempDir) + Send) {
+    let as_user = format!("setpriv --reuid={user} --regid={user} --clear-groups");
     if !can_create_namespaces() {
         return;
     }
     let isolated = || {
         unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).expect("root may create namespaces");
         let dir = TempDir::new("listeners");
-        let setup = "mount --make-rprivate / && mount -t tmpfs tmpfs /run && ip link set lo up && \
-                     mkdir /run/villein && chown 65534 /run/villein .";
-        assert_eq!(shell(&dir, setup).status, Some(0));
+        let setup = format!(
+            "mount --make-rprivate / && mount -t tmpfs tmpfs /run && ip link set lo up && \
+                     mkdir /run/villein && chown {user} /run/villein ."
+        );
+        assert_eq!(shell(&dir, &setup).status, Some(0));
         fs::write(dir.path("agent.json"), settings.to_string()).expect("the directory is writable");
         let flags = "-node=foreign -bind=127.0.0.1 -snapshot=$PWD/snapshot -config-file=agent.json";
-        let agent = Agent::spawn(command(&dir, &format!("exec {AS_USER} $VILLEIN agent {flags}")), "");
+        let agent = Agent::spawn(command(&dir, &format!("exec {as_user} $VILLEIN agent {flags}")), "");
         agent.wait_for("agent: Serf agent starting");
         // The user's own commands trust the user's agent.
-        let init = format!("{AS_USER} $VILLEIN init > token && {AS_USER} $VILLEIN kv put probe 1");
+        let init = format!("{as_user} $VILLEIN init > token && {as_user} $VILLEIN kv put probe 1");
         first("the store works", || shell(&dir, &init), |printed| printed.status == Some(0));
         test(&dir);
     };
@@ -104,5 +109,22 @@ fn library_withholds_its_token_and_keys_from_another_users_listener() {
         let named = finish(Connector::new().address(([127, 0, 0, 1], 7373)).connect()).expect("it runs");
         let entries = finish(named.kv().list("")).expect("a named agent is trusted");
         assert_eq!(entries.iter().map(|entry| &*entry.key).collect::<Vec<_>>(), ["probe"]);
+    });
+}
+
+#[test]
+fn service_account_is_trusted_only_if_it_owns_the_state_directory_or_there_is_none() {
+    with_agent_of(33, &json!({}), |dir| {
+        for (change, is_trusted) in [
+            ("mount -t tmpfs tmpfs /var/lib", true),
+            ("mkdir /var/lib/villein", false),
+            ("chown 33 /var/lib/villein", true),
+            ("cd /var/lib && mkdir private && mv villein private && ln -s private/villein .", false),
+        ] {
+            assert_eq!(shell(dir, change).status, Some(0), "{change}");
+            let printed = shell(dir, "$VILLEIN kv put tls secret 2>&1");
+            assert_eq!(printed.status == Some(0), is_trusted, "{change}: {printed:?}");
+            assert_eq!(printed.stdout.contains("another user (ID 33)"), !is_trusted, "{change}: {printed:?}");
+        }
     });
 }
