@@ -65,6 +65,9 @@ pub const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_mins(1), Durati
 /// the connection fails. The limit is above the size of the largest push/pull state (gossip.md 5.7), and of a full store as JSON.
 pub const WRITE_BUFFER: usize = 112 << 20;
 
+/// Unwritten bytes of all closed client connections of one protocol. The largest response still fits.
+pub(crate) const LINGERING_BYTES: usize = WRITE_BUFFER;
+
 /// Time that a closed connection has to deliver its last bytes.
 pub const CLOSE_LINGER: Duration = Duration::from_secs(10);
 

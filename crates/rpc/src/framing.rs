@@ -104,7 +104,15 @@ impl Decoder {
         if let Some(failed) = &self.failed {
             return Err(failed.clone());
         }
-        self.advance().inspect_err(|error| self.failed = Some(error.clone()))
+        let request = self.advance().inspect_err(|error| self.failed = Some(error.clone()));
+
+        // An idle client causes no further push.
+        self.objects.reclaim();
+        request
+    }
+
+    pub(crate) fn allocated(&self) -> usize {
+        self.objects.buffer.capacity()
     }
 
     /// Checks at the end of the stream that it ended between two requests (rpc.md 2.3).
@@ -201,6 +209,7 @@ impl Objects {
             self.start = 0;
         } else if self.start >= self.buffered() {
             self.buffer.drain(..self.start);
+            self.buffer.shrink_to(BUFFER_KEPT_BYTES.max(2 * self.buffer.len()));
             self.start = 0;
         }
     }

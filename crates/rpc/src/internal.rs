@@ -502,6 +502,11 @@ impl From<Reply> for AnyReply {
     }
 }
 
+/// Bytes that a decoder has allocated for its input.
+pub fn allocated(decoder: &Decoder) -> usize {
+    decoder.allocated()
+}
+
 /// Like [`Decoder::next_request`], but also decodes the requests that it returns as unknown.
 pub fn next_request(decoder: &mut Decoder) -> Result<Option<(RequestHeader, AnyRequest)>, FrameError> {
     decoder.decode()

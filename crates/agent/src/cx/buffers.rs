@@ -27,6 +27,13 @@ struct SharedResult {
     readers: Vec<Conn>,
 }
 
+/// Frees the room in a connection's input that its handled requests have left. The margin keeps the cost of copying linear.
+pub(crate) fn trim(input: &mut Vec<u8>) {
+    if input.len() <= input.capacity() / 4 {
+        input.shrink_to_fit();
+    }
+}
+
 impl Buffers {
     pub(crate) fn is_full(&self, account: Account) -> bool {
         self.ledger.is_exhausted(account, ACCOUNT_BUFFERS)

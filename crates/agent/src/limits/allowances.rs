@@ -12,6 +12,12 @@ pub(crate) const ACCOUNT_WATCHES: usize = 1024;
 /// Bytes that are held for connections, from which on no further result is kept: a second export of a full store still begins.
 pub(crate) const ACCOUNT_BUFFERS: usize = 128 << 20;
 
+/// Bytes that are allocated for the unfinished RPC requests of all clients without full access.
+pub(crate) const RPC_INPUT_TOTAL: usize = ACCOUNT_BUFFERS;
+
+/// Bytes of requests that an RPC connection may have even beyond that: a full pipeline, and what arrives until reading stops.
+pub(crate) const RPC_INPUT_SMALL: usize = 2 * super::RPC_PIPELINE_BYTES;
+
 /// Allowances that all tokens have together, so that their number does not multiply the agent's memory.
 pub(crate) const TOKEN_ALLOWANCES: usize = 4;
 

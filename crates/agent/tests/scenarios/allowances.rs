@@ -199,6 +199,59 @@ fn unfinished_bodies_count_as_bytes_of_their_token() {
     assert_eq!(ask_with(cluster, "db", "PUT kv/db/a", &"x".repeat(VALUE)).status, 200);
 }
 
+fn put_head(length: usize) -> String {
+    format!(
+        "PUT /v1/kv/shop/a HTTP/1.1\r\nHost: localhost\r\nX-Consul-Token: shop-secret\r\nContent-Length: {length}\r\n\r\n"
+    )
+}
+
+#[test]
+fn unfinished_bodies_count_with_all_that_they_have_allocated() {
+    let cluster = &mut site(tokens());
+    let accepted = (CONSUL_CONN + 1000..).take(140).position(|conn| {
+        cluster.browse(0, conn, NEAR, put_head(1_200_000).as_bytes());
+        cluster.browse_on(0, conn, &vec![b' '; 1 << 20]);
+        // This byte doubles the buffer.
+        cluster.browse_on(0, conn, b" ");
+        cluster.page(0, conn).starts_with("HTTP/1.1 429")
+    });
+    assert_eq!(accepted, Some(63));
+}
+
+#[test]
+fn idle_http_connections_keep_nothing_of_their_requests() {
+    let cluster = &mut site(tokens());
+    for conn in (CONSUL_CONN + 1000..).take(140) {
+        cluster.browse(0, conn, NEAR, put_head(1 << 20).as_bytes());
+        // The last byte begins another request, so the buffer is never empty.
+        cluster.browse_on(0, conn, &vec![b'G'; (1 << 20) + 1]);
+        assert_has(&cluster.page(0, conn), "HTTP/1.1 413");
+    }
+    assert_eq!(ask_with(cluster, "shop", "GET kv/shop/a", "").status, 404);
+}
+
+#[test]
+fn rpc_requests_use_the_allowance_only_while_they_are_unfinished() {
+    let cluster = &mut site(tokens());
+    let mut request = Vec::new();
+    AnyRequest::Kv(transaction(&[("set", "other/a", &"x".repeat(1 << 20))])).encode(1, &mut request);
+    let unfinished = &request[..request.len() - 1];
+    let is_closed_after = |cluster: &mut Cluster, conn: u64, bytes: &[u8]| {
+        cluster.client_sends(0, conn, bytes);
+        cluster.hosts[0].closed.contains(&conn)
+    };
+
+    for conn in 10..150 {
+        cluster.client_of(0, conn, Caller::User(1000));
+        assert!(!is_closed_after(cluster, conn, &request));
+    }
+    let accepted = (10..150).position(|conn| is_closed_after(cluster, conn, unfinished));
+    assert!(matches!(accepted, Some(120..=128)), "{accepted:?}");
+
+    assert!(!is_closed_after(cluster, CLIENT, unfinished));
+    assert_eq!(call(cluster, USER, read("get", "shop/a")).code, "");
+}
+
 #[test]
 fn tree_beyond_a_token_fetches_and_watches_only_its_prefixes() {
     let cluster = &mut site(tokens());

@@ -3,8 +3,8 @@
 //!
 //! Invariants: the driver can no longer reach a connection that it has closed or aborted. The work that is left for a
 //! closed one (to deliver the last bytes, and to wait until the peer has taken them) is limited by
-//! [`limits::CLOSE_LINGER`], and ends early when a new connection needs the slot. A reader has at most one piece of
-//! bytes in the inbox.
+//! [`limits::CLOSE_LINGER`], and ends early when a new connection needs the slot, or newer ones the memory.
+//! A reader has at most one piece of bytes in the inbox.
 
 use crate::event_loop::EventLoop;
 use crate::inbox::{ConnArrival, Pipe, Sender};
@@ -20,7 +20,7 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::task::{Context, Poll};
 use villein_agent::io::Conn;
 use villein_rpc::system::os_words;
@@ -32,7 +32,7 @@ pub(crate) struct Links<L: EventLoop> {
     pub(crate) open: RefCell<BTreeMap<Conn, Link<L::Stream>>>,
     /// Tasks of connections that are closed and may still deliver bytes, oldest first, by the port that accepted them;
     /// the key is `None` for dialled connections.
-    lingering: RefCell<BTreeMap<Option<Port>, VecDeque<Task<()>>>>,
+    lingering: RefCell<BTreeMap<Option<Port>, VecDeque<Lingering>>>,
     pub(crate) unwritten: Rc<Unwritten>,
 }
 
@@ -45,6 +45,18 @@ pub(crate) struct Link<S> {
     /// Dropping it notifies the task that the driver has closed the connection.
     _closed: Bytes<Infallible>,
     task: Task<()>,
+}
+
+/// A closed connection that may still deliver bytes.
+struct Lingering {
+    task: Task<()>,
+    share: Weak<Share>,
+}
+
+impl Lingering {
+    fn bytes(&self) -> usize {
+        self.share.upgrade().map_or(0, |share| share.bytes.get())
+    }
 }
 
 /// Next work for the writing half of a connection's task.
@@ -163,7 +175,7 @@ impl<L: EventLoop> Links<L> {
                 return Some(place);
             }
             let oldest = self.lingering.borrow_mut().get_mut(&Some(port)).and_then(VecDeque::pop_front);
-            oldest?.cancel().await;
+            oldest?.task.cancel().await;
         }
     }
 
@@ -257,15 +269,20 @@ impl<L: EventLoop> Links<L> {
 
     pub(crate) fn close(&self, conn: Conn) {
         // The sender of the waiting bytes is dropped here, which ends the writing half.
-        let Some(Link { task, .. }) = self.open.borrow_mut().remove(&conn) else { return };
+        let Some(Link { task, share, .. }) = self.open.borrow_mut().remove(&conn) else { return };
         let port = port(conn);
         let mut lingering = self.lingering.borrow_mut();
         let lingering = lingering.entry(port).or_default();
-        lingering.retain(|task| !task.is_finished());
+        lingering.retain(|closed| !closed.task.is_finished());
         if port.is_none() && lingering.len() >= limits::DIALED_LINGERING {
             lingering.pop_front();
         }
-        lingering.push_back(task);
+        lingering.push_back(Lingering { task, share: Rc::downgrade(&share) });
+
+        // The agent no longer charges a client for a closed connection.
+        if !matches!(conn, Conn::Gossip(_)) && share.bytes.get() > 0 {
+            shed(lingering, limits::LINGERING_BYTES);
+        }
     }
 
     pub(crate) fn abort(&self, conn: Conn) {
@@ -282,6 +299,18 @@ impl<L: EventLoop> Links<L> {
         };
         future::or(written, too_late).await;
     }
+}
+
+/// Drops the oldest connections that have unwritten bytes, until the rest have at most `limit`.
+fn shed(lingering: &mut VecDeque<Lingering>, limit: usize) {
+    let mut total: usize = lingering.iter().map(Lingering::bytes).sum();
+    lingering.retain(|closed| {
+        let stays = total <= limit || closed.bytes() == 0;
+        if !stays {
+            total -= closed.bytes();
+        }
+        stays
+    });
 }
 
 /// Port that accepted a connection; `None` for a dialled one.
@@ -356,5 +385,19 @@ mod tests {
         assert!(first.is_some() && second.is_some() && places.take().is_none());
         drop(first);
         assert!(places.take().is_some());
+    }
+
+    #[test]
+    fn closed_connections_over_the_limit_are_dropped_oldest_first() {
+        let executor = LocalExecutor::new();
+        let all = Rc::new(Unwritten { bytes: Cell::new(15), is_zero: async_channel::bounded(1) });
+        let shares = [0, 4, 5, 6].map(|bytes| Rc::new(Share { bytes: Cell::new(bytes), all: all.clone() }));
+        let mut lingering: VecDeque<Lingering> = shares
+            .iter()
+            .map(|share| Lingering { task: executor.spawn(future::pending()), share: Rc::downgrade(share) })
+            .collect();
+
+        shed(&mut lingering, 11);
+        assert_eq!(lingering.iter().map(Lingering::bytes).collect::<Vec<_>>(), [0, 5, 6]);
     }
 }

@@ -48,6 +48,11 @@ impl Chunks {
         self.body.len()
     }
 
+    /// Bytes that are allocated for the body so far.
+    pub(super) fn allocated(&self) -> usize {
+        self.body.capacity()
+    }
+
     /// Returns the body if it is complete, and is then ready for the next one.
     pub(super) fn take(&mut self) -> Option<Vec<u8>> {
         (self.part == Part::Done).then(|| std::mem::take(self).body)

@@ -1,7 +1,7 @@
 //! One HTTP connection: its requests in order, and the output that the client has not read yet.
 //!
 //! Invariant: a slow client uses a bounded amount of memory, and its stream is closed at that bound. Large buffers are
-//! also charged to its account.
+//! also charged to its account, with all that they have allocated.
 
 use super::access;
 use super::chunks::{Chunks, too_long};
@@ -12,6 +12,7 @@ use super::response::{LAST_CHUNK, Response, piece, refuse};
 use super::services::Selection;
 use super::transfer::Transfer;
 use crate::cx::Cx;
+use crate::cx::buffers::trim;
 use crate::io::conn::is_on_socket;
 use crate::io::{Conn, ConnEvent, ConnOp};
 use crate::limits::{
@@ -137,8 +138,7 @@ impl Session {
                     self.input.extend_from_slice(bytes);
                 }
                 // The request that is next gets a reason instead.
-                let limit =
-                    if self.is_free() || !self.is_over_allowance(cx) { self.body_limit } else { HTTP_BODY };
+                let limit = if self.is_free() || !self.is_over_allowance(cx) { self.body_limit } else { 0 };
                 self.input.len() <= HTTP_HEAD + limit
             }
             ConnEvent::Drained => {
@@ -156,14 +156,22 @@ impl Session {
         stays_open
     }
 
-    /// Brings the charge for its buffers up to date. Small ones are bounded well enough by the number of connections.
+    /// Frees unused room, and charges for the rest. Small buffers are bounded well enough by the number of connections.
     fn meter(&mut self, cx: &mut Cx<'_>) {
+        trim(&mut self.input);
+        if self.backlog.is_empty() {
+            self.backlog.shrink_to_fit();
+        }
+
+        let backlog = self.backlog_bytes + self.backlog.capacity() * size_of::<Vec<u8>>();
         let body = self.transfer.as_ref().map_or(0, |transfer| transfer.response.body.len());
-        let input =
-            Some(self.input.len() + self.chunks.received()).filter(|bytes| *bytes > HTTP_HEAD + HTTP_BODY);
-        let output = (!self.has_room()).then_some(self.in_flight + self.backlog_bytes + body);
+        let input = Some(self.input.capacity() + self.chunks.allocated()).filter(|bytes| *bytes > HTTP_HEAD);
+        let output = (!self.has_room()).then_some(self.in_flight + backlog + body);
         let bytes = input.unwrap_or(0) + output.unwrap_or(0);
-        if std::mem::replace(&mut self.charged, bytes) != bytes {
+
+        // Even an equal charge is renewed, because the account changes with the request.
+        if self.charged > 0 || bytes > 0 {
+            self.charged = bytes;
             cx.buffers.release(Conn::Http(self.conn));
             cx.buffers.add(Conn::Http(self.conn), self.account, bytes);
         }
@@ -186,7 +194,9 @@ impl Session {
             return Incoming::Nothing;
         }
         let incomplete = if self.is_last { Incoming::End } else { Incoming::Nothing };
-        let (request, body) = match self.read_request(cx) {
+        let read = self.read_request(cx);
+        self.meter(cx);
+        let (request, body) = match read {
             Ok(Some(read)) => read,
             Ok(None) => return incomplete,
             Err(refusal) => {
@@ -205,7 +215,6 @@ impl Session {
         self.began_at = (!self.input.is_empty()).then_some(cx.clock.now);
         self.is_last |= request.is_last;
         self.in_chunks = request.takes_chunks;
-        self.meter(cx);
         Incoming::Request(Box::new(request), body)
     }
 

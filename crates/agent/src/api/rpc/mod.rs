@@ -27,8 +27,8 @@ use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RequestKind, Response};
 use crate::io::{Caller, Conn, ConnEvent, ConnOp};
 use crate::limits::{
-    RPC_BACKLOG_TOTAL, RPC_CONNECTIONS, RPC_GREETING_BYTES, RPC_HANDSHAKE, RPC_INPUT_BYTES, RPC_LOOK_UP,
-    RPC_QUERIES,
+    RPC_BACKLOG_TOTAL, RPC_CONNECTIONS, RPC_GREETING_BYTES, RPC_HANDSHAKE, RPC_INPUT_BYTES, RPC_INPUT_SMALL,
+    RPC_INPUT_TOTAL, RPC_LOOK_UP, RPC_QUERIES,
 };
 use crate::text::escape;
 use std::collections::VecDeque;
@@ -168,6 +168,12 @@ impl Rpc {
         if let Some(session) = self.sessions.get(&conn) {
             if session.buffered() > RPC_INPUT_BYTES {
                 self.close_with_reason(conn, "Closed a connection: too many pending requests", cx);
+            } else if self.exceeds_input_allowance(session, cx.settings) {
+                self.close_with_reason(
+                    conn,
+                    "Closed a connection: too many large requests are unfinished",
+                    cx,
+                );
             } else if session.is_greeting(cx.settings) && session.buffered() > RPC_GREETING_BYTES {
                 self.close_with_reason(
                     conn,
@@ -182,6 +188,16 @@ impl Rpc {
                 self.greeting.retain(|&(_, greeting)| greeting != conn);
             }
         }
+    }
+
+    /// Whether a large request must give way. Its token is unknown until it is complete, so all clients without full access share
+    /// one allowance.
+    fn exceeds_input_allowance(&self, session: &Session, settings: &Settings) -> bool {
+        if session.buffered() <= RPC_INPUT_SMALL || session.may(Need::Keys, settings) {
+            return false;
+        }
+        let restricted = self.sessions.values().filter(|other| !other.may(Need::Keys, settings));
+        restricted.map(Session::allocated).sum::<usize>() > RPC_INPUT_TOTAL
     }
 
     fn settle(&mut self, conn: u64, outcome: Outcome, cx: &mut Cx<'_>) {

@@ -149,6 +149,11 @@ impl Session {
         self.decoder.buffered()
     }
 
+    /// Bytes that are allocated for them.
+    pub(super) fn allocated(&self) -> usize {
+        internal::allocated(&self.decoder)
+    }
+
     pub(super) fn receive(&mut self, bytes: &[u8], now: Instant) {
         self.active_at = now;
         self.decoder.push(bytes);

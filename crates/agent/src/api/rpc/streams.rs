@@ -80,7 +80,9 @@ impl Backlog {
     }
 
     /// Appends a record that must not be lost. The caller makes sure that there are few of them.
-    pub(super) fn push_always(&mut self, record: Vec<u8>) {
+    pub(super) fn push_always(&mut self, mut record: Vec<u8>) {
+        // Its length is what counts, and encoding may have allocated twice as much.
+        record.shrink_to_fit();
         self.bytes += record.len();
         self.records.push_back(record);
     }
@@ -88,6 +90,9 @@ impl Backlog {
     pub(super) fn pop(&mut self) -> Option<Vec<u8>> {
         let record = self.records.pop_front()?;
         self.bytes -= record.len();
+        if self.records.is_empty() {
+            self.records.shrink_to_fit();
+        }
         Some(record)
     }
 }

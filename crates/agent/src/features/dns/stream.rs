@@ -3,6 +3,7 @@
 //! A resolver may pipeline its queries (RFC 7766). Invariant: a resolver that does not read costs one window of responses and
 //! one query; after that its connection is not read either.
 
+use crate::cx::buffers::trim;
 use crate::io::{Conn, ConnOp, Outbox};
 use crate::limits::DNS_WINDOW_BYTES;
 use std::net::SocketAddr;
@@ -72,6 +73,7 @@ impl Stream {
         }
         let taken = self.input.len() - rest.len();
         self.input.drain(..taken);
+        trim(&mut self.input);
         self.waits || !self.has_ended
     }
 
@@ -84,4 +86,17 @@ impl Stream {
 fn first(stream: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = stream.split_first_chunk::<2>()?;
     rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answered_query_leaves_no_memory() {
+        let mut stream = Stream::new(1, ([127, 0, 0, 1], 53).into(), Instant::default());
+        stream.receive(&vec![0xff; 2 + 0xffff]);
+        assert!(stream.serve(|_, _| true, &mut Vec::new(), &mut Outbox::new()));
+        assert_eq!(stream.input.capacity(), 0);
+    }
 }
