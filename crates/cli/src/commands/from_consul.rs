@@ -2,14 +2,16 @@
 
 use std::ffi::OsStr;
 use std::fs;
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use villein_sorted::internal::StableSort;
 
 use villein_agent::internal::api::{Translation, translate};
 use villein_agent::io::ConfigFile;
+use villein_host::internal::fs::path::open_input;
 use villein_host::internal::net::aliases;
+use villein_host::limits::CONFIG_BYTES;
 use villein_rpc::system::os_words;
 
 use super::{Failure, Outcome, warn};
@@ -25,9 +27,14 @@ pub(crate) fn run(args: &FromConsulArgs, out: &mut impl Write) -> Outcome {
         Failure::Remark(format!("Cannot read {}: {}", path.display(), os_words(&error)).into())
     };
     let mut files = Vec::new();
+    let mut room = CONFIG_BYTES;
     for given in args.words.iter().map(|word| Path::new(OsStr::from_bytes(word))) {
         for path in expand(given).map_err(|error| unreadable(given, error))? {
-            let bytes = fs::read(&path).map_err(|error| unreadable(&path, error))?;
+            let mut bytes = Vec::new();
+            open_input(&path)
+                .and_then(|file| file.take(room as u64 + 1).read_to_end(&mut bytes))
+                .map_err(|error| unreadable(&path, error))?;
+            room = room.checked_sub(bytes.len()).ok_or_else(|| too_large(&path))?;
             files.push(ConfigFile { path: path.display().to_string(), bytes });
         }
     }
@@ -44,6 +51,12 @@ pub(crate) fn run(args: &FromConsulArgs, out: &mut impl Write) -> Outcome {
         warn(&line);
     }
     if omitted.is_empty() { Ok(()) } else { Err(Failure::AlreadyReported) }
+}
+
+fn too_large(path: &Path) -> Failure {
+    let limit = CONFIG_BYTES >> 20;
+    let why = format!("the input exceeds {limit} MiB. Name only Consul's configuration files.");
+    Failure::Remark(format!("Cannot read {}: {why}", path.display()).into())
 }
 
 /// The file itself, or those that Consul would read in a directory.

@@ -3,8 +3,7 @@
 //! Decides what is shown first about a recording, and how a difference between the recorded and the replayed agent is
 //! reported. Payloads appear only where `monitor` shows them; inputs and actions appear with the number of their bytes.
 
-use std::fs;
-use std::io::Write;
+use std::io::{self, Read, Write};
 use std::panic;
 use std::path::Path;
 use std::sync::Arc;
@@ -18,23 +17,26 @@ use villein_agent::internal::io::{Input, all_actions};
 use villein_agent::internal::recording::{self, AnyStep, next_entry};
 use villein_agent::internal::text::time::time_text;
 use villein_agent::io::{Clock, Socket};
-use villein_agent::recording::{End, Ending, Reader};
+use villein_agent::recording::{End, Ending, MAGIC, Reader};
 use villein_agent::replay::Replay;
 use villein_core::gotext::duration;
 use villein_core::note::Level;
-use villein_host::internal::fs::path::Dir;
+use villein_host::internal::fs::path::{Dir, open_input};
 use villein_host::internal::fs::recorder;
 use villein_host::internal::os_words;
 
 use super::{Failure, Outcome, members, monitor, print_line};
 use crate::args::ReplayArgs;
 
+/// Bytes that are read from a pipe or a device, which may never end. A recording of the default `record_limit` fits.
+const STREAM_BYTES: usize = 300 << 20;
+
 pub(crate) fn run(args: &ReplayArgs, out: &mut impl Write) -> Outcome {
     let [path] = &args.files[..] else {
         return Err(Failure::Misuse(Some("One recording must be specified, after the flags.")));
     };
     let failed = |why: String| format!("{}: {why}", path.display()).into_bytes();
-    let bytes = fs::read(path).map_err(|error| failed(os_words(&error)))?;
+    let bytes = read(path).map_err(failed)?;
     let (header, reader) = Reader::open(&bytes).map_err(failed)?;
     if let Some(folder) = &args.extract {
         return extract(reader, folder, out);
@@ -75,6 +77,33 @@ pub(crate) fn run(args: &ReplayArgs, out: &mut impl Write) -> Outcome {
         Err(_) => {}
     }
     Err(Failure::AlreadyReported)
+}
+
+/// Reads a recording. Of any other input it returns only the beginning, which [`Reader::open`] refuses.
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    let words = |error: io::Error| os_words(&error);
+    let mut file = open_input(path).map_err(words)?;
+    let mut bytes = Vec::new();
+    (&file).take(2 * MAGIC.len() as u64).read_to_end(&mut bytes).map_err(words)?;
+    if !bytes.starts_with(MAGIC) {
+        return Ok(bytes);
+    }
+
+    if file.metadata().map_err(words)?.is_file() {
+        file.read_to_end(&mut bytes).map_err(words)?;
+        return Ok(bytes);
+    }
+
+    // Growing by doubling would overshoot the limit. If there is less memory, a short recording may still fit.
+    let _ = bytes.try_reserve_exact(STREAM_BYTES);
+    file.take(STREAM_BYTES as u64).read_to_end(&mut bytes).map_err(words)?;
+    if bytes.len() > STREAM_BYTES {
+        return Err(format!(
+            "the stream exceeds {} MiB: save the recording in a file, and replay that",
+            STREAM_BYTES >> 20
+        ));
+    }
+    Ok(bytes)
 }
 
 /// Replays the recording and prints it. Returns a message about the first difference.

@@ -2,6 +2,7 @@
 
 mod commands;
 mod config_values;
+mod endless;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
