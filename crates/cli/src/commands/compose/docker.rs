@@ -8,8 +8,12 @@ use serde_json::Value;
 use villein_rpc::system::os_words;
 
 use super::container::Container;
+use super::definition::Hook;
 use super::failure;
 use crate::commands::{Failure, Outcome};
+
+/// Bytes of a line that Docker surely accepts in a file of variables.
+const ENV_LINE: usize = 32 << 10;
 
 /// The inspection of an image; null if this host does not have it.
 pub(super) fn image(name: &str) -> Value {
@@ -58,6 +62,35 @@ pub(super) fn apply(action: &str, containers: &[Container]) -> Outcome {
     Ok(())
 }
 
+/// `docker compose stop` takes only whole services, and Compose 5 runs no hook when it scales down.
+pub(super) fn run_hook(hook: &Hook, container: &Container) -> Outcome {
+    let (mut command, input) = hook_command(hook, &container.id);
+    run(&mut command, &input).map(drop)
+}
+
+/// The command for a hook, and its input. Every user can read arguments, so they contain no value of a variable.
+fn hook_command(hook: &Hook, container: &str) -> (Command, String) {
+    let mut command = Command::new("docker");
+    command.args(["exec", "--env-file=/dev/stdin"]);
+    command.args(hook.user.iter().map(|user| format!("--user={user}")));
+    command.args(hook.working_dir.iter().map(|dir| format!("--workdir={dir}")));
+    command.args(hook.privileged.then_some("--privileged"));
+
+    // A variable such as `HOME` would affect Docker's client, so its environment gets only what does not fit on a line.
+    let mut lines = Vec::new();
+    for (name, value) in &hook.environment {
+        let Some(value) = value else { continue };
+        if value.len() > ENV_LINE || value.contains(['\n', '\r']) {
+            command.arg(format!("--env={name}")).env(name, value);
+        } else {
+            lines.push(format!("{name}={value}\n"));
+        }
+    }
+
+    command.args(["--", container]).args(&hook.command);
+    (command, lines.concat())
+}
+
 /// Sends a request to the Engine API of the daemon that `docker` uses, whatever its context is.
 pub(super) fn post(path: &str, body: &Value) -> Outcome {
     let (mut child, body) = (spawn(Command::new("docker").args(["system", "dial-stdio"]))?, body.to_string());
@@ -85,7 +118,7 @@ fn spawn(command: &mut Command) -> Result<Child, Failure> {
     })
 }
 
-/// Returns the standard output and the standard error of a command that has succeeded. The input must fit into a pipe.
+/// Returns the standard output and the standard error of a command that has succeeded. It must read its input before it prints much.
 pub(super) fn run(command: &mut Command, input: &str) -> Result<(String, String), Failure> {
     let mut child = spawn(command)?;
     // A command that does not read its input says why.
@@ -97,12 +130,34 @@ pub(super) fn run(command: &mut Command, input: &str) -> Result<(String, String)
         return Ok((stdout, stderr));
     }
     let words = std::iter::once(command.get_program()).chain(command.get_args());
-    // The variables of a hook may be secret.
-    let words: Vec<_> =
-        words.map(|word| word.to_string_lossy()).filter(|word| !word.starts_with("--env=")).collect();
+    let words: Vec<_> = words.map(|word| word.to_string_lossy()).collect();
     Err(failure(format!("'{}' failed:\n{stderr}", words.join(" "))))
 }
 
 pub(super) fn decode<T: DeserializeOwned>(json: &str) -> Result<T, Failure> {
     serde_json::from_str(json).map_err(|error| failure(format!("Cannot read Docker's output: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::ffi::OsStr;
+
+    #[test]
+    fn hook_gets_its_variables_outside_the_arguments() {
+        let json =
+            r#"{"command": ["stop"], "environment": {"HOME": "secret", "PEM": "a\nsecret", "UNSET": null}}"#;
+        let hook: Hook = serde_json::from_str(json).expect("it is a hook");
+        let (command, input) = hook_command(&hook, "id");
+
+        assert_eq!(
+            command.get_args().collect::<Vec<_>>(),
+            ["exec", "--env-file=/dev/stdin", "--env=PEM", "--", "id", "stop"]
+        );
+        assert_eq!(
+            command.get_envs().collect::<Vec<_>>(),
+            [(OsStr::new("PEM"), Some(OsStr::new("a\nsecret")))]
+        );
+        assert_eq!(input, "HOME=secret\n");
+    }
 }

@@ -1,6 +1,5 @@
 //! Runs `docker compose` for one project, with the user's options. Only Compose reads the user's files.
 
-use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{File, TryLockError};
 use std::os::unix::ffi::OsStrExt;
@@ -15,8 +14,7 @@ use villein_host::internal::fs::path::Dir;
 use villein_rpc::Text;
 use villein_rpc::system::os_words;
 
-use super::container::Container;
-use super::definition::{Definition, Hook};
+use super::definition::Definition;
 use super::docker::{self, decode};
 use super::dry_run::DryRun;
 use super::failure;
@@ -145,16 +143,6 @@ impl Project<'_> {
         .map(drop)
     }
 
-    /// `docker compose stop` takes only whole services, and Compose 5 runs no hook when it scales down.
-    pub(super) fn run_hook(&self, hook: &Hook, container: &Container) -> Outcome {
-        let mut command = self.command();
-        command.args(["exec", "-T", "--index", container.label("container-number")]);
-        command.args(hook.user.iter().map(|user| format!("--user={user}")));
-        command.args(hook.working_dir.iter().map(|dir| format!("--workdir={dir}")));
-        command.args(hook.privileged.then_some("--privileged")).args(env_flags(&hook.environment));
-        docker::run(command.args(["--", container.service()]).args(&hook.command), "").map(drop)
-    }
-
     pub(super) fn compose(&self, args: &[&str]) -> Result<String, Failure> {
         Ok(docker::run(self.command().args(args), "")?.0)
     }
@@ -174,10 +162,6 @@ impl Project<'_> {
         command.env("COMPOSE_PROGRESS", "plain").env("COMPOSE_ANSI", "never");
         command
     }
-}
-
-fn env_flags(variables: &BTreeMap<String, Option<String>>) -> impl Iterator<Item = String> {
-    variables.iter().filter_map(|(name, value)| Some(format!("--env={name}={}", value.as_ref()?)))
 }
 
 fn add_option(command: &mut Command, option: &str, values: &[Text]) {

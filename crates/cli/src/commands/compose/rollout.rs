@@ -358,7 +358,7 @@ impl<W: Write> Rollout<'_, W> {
     fn stop(&mut self, name: &str, containers: &[Container]) -> Outcome {
         let hooks = &self.definition.services[name].pre_stop;
         for container in containers.iter().filter(|one| one.status() == "running") {
-            if let Err(error) = hooks.iter().try_for_each(|hook| self.project.run_hook(hook, container)) {
+            if let Err(error) = hooks.iter().try_for_each(|hook| docker::run_hook(hook, container)) {
                 self.report_error(name, "warning: pre_stop", error)?;
             }
         }

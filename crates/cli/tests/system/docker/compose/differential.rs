@@ -35,7 +35,7 @@ fn projects() -> [(&'static str, &'static str, Value); 10] {
         (
             "",
             "-shared-volumes",
-            json!({"web": {"volumes": marks, "post_start": [{"command": mark("start")}], "pre_stop": [{"command": mark("stop")}]}}),
+            json!({"web": {"volumes": marks, "post_start": [{"command": mark("start")}], "pre_stop": [{"command": mark("$${FIRST}$${REST%?x}"), "environment": {"FIRST": "st", "REST": "op\nx"}}]}}),
         ),
         (
             "",
