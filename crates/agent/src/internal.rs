@@ -304,6 +304,10 @@ pub mod text {
         pub use crate::text::gojson::*;
     }
 
+    pub mod secrets {
+        pub use crate::text::secrets::{hide_credentials, hide_key_as_path};
+    }
+
     pub mod suggest {
         pub use crate::text::suggest::nearest;
     }

@@ -11,9 +11,11 @@ use super::lint::suspicious::lint_source;
 use super::lint::{self, type_hints, unknown_key};
 use super::raw::{RawConfig, Record, Setting, Slot, all_settings};
 use crate::config::entry::handler::HandlerSpec;
+use crate::limits::TOKEN_SHORT;
 use crate::model::join_token::JoinToken;
 use crate::text::escape;
 use crate::text::json::{self, Entry, Item, Json};
+use crate::text::secrets::{OMITTED, redacted};
 use crate::text::suggest::fold;
 use villein_core::gotext::{duration_remedy, parse_duration};
 use villein_core::text::Text;
@@ -203,7 +205,12 @@ impl Decoder {
                     objects.insert(object, self.match_keys(object, entries, &names));
                 }
                 Some((line, other)) => {
-                    self.refuse(line, object, expected_map(&other), &type_hints::of_object(object, &other));
+                    self.refuse(
+                        line,
+                        object,
+                        expected_map(&other),
+                        &type_hints::of_object(object, &quotable(object, &other)),
+                    );
                 }
             }
         }
@@ -272,6 +279,10 @@ impl Decoder {
                 None if self.problems.len() >= SUGGESTIONS => "is unknown".to_owned(),
                 None => unknown_key::message(parent, &key, names),
             };
+            // An entry without a token may have been written as {"TOKEN": "PREFIX"}.
+            let may_be_token =
+                names.contains(&"token") && !known.contains_key("token") && key.len() >= TOKEN_SHORT;
+            let key = if may_be_token { OMITTED.to_owned() } else { key };
             self.problems.push(Problem {
                 line: Some(value.0),
                 key: full(&key),
@@ -381,7 +392,12 @@ impl Decoder {
                     }
                 }
                 other => {
-                    self.refuse(line, &name, expected_map(&other), &type_hints::of_object(&name, &other));
+                    self.refuse(
+                        line,
+                        &name,
+                        expected_map(&other),
+                        &type_hints::of_object(&name, &quotable(&name, &other)),
+                    );
                 }
             }
             place.push(record);
@@ -390,8 +406,9 @@ impl Decoder {
 
     /// Reports a value whose type does not fit the setting.
     fn reject_type(&mut self, (line, name): (usize, &str), slot: &Slot<'_>, value: &Json) {
-        let own = type_hints::of(name, slot, value);
-        let typed = |wanted| expected(wanted, value, &shown(value));
+        let quoted = quotable(name, value);
+        let own = type_hints::of(name, slot, &quoted);
+        let typed = |wanted| expected(wanted, value, &shown(&quoted));
         let (reason, general) = match slot {
             Slot::Tags(_) => (expected_map(value), MAP),
             Slot::Texts(_)
@@ -438,11 +455,12 @@ impl Decoder {
             Json::Null => Some(Text::default()),
             Json::Text(text) => Some(Text::from(self.readable((line, name), text))),
             other => {
-                let own = type_hints::of_text(name, &other);
+                let quoted = quotable(name, &other);
+                let own = type_hints::of_text(name, &quoted);
                 self.refuse(
                     line,
                     name,
-                    expected("string", &other, &shown(&other)),
+                    expected("string", &other, &shown(&quoted)),
                     own.as_deref().unwrap_or(TEXT),
                 );
                 None
@@ -531,6 +549,11 @@ fn reading_order(key: &str) -> usize {
 pub(super) fn not_utf8(line: usize, name: &str) -> Problem {
     let (reason, remedy) = ("is not UTF-8".to_owned(), "save the file as UTF-8".to_owned());
     Problem { line: Some(line), key: name.to_owned(), reason, remedy }
+}
+
+/// A rejected value without its secrets. Errors and remedies quote only this form.
+fn quotable(name: &str, value: &Json) -> Json {
+    redacted(&lint::general(name), value)
 }
 
 fn expected_map(value: &Json) -> String {

@@ -4,5 +4,6 @@ pub(crate) mod encoding;
 pub(crate) mod escape;
 pub(crate) mod gojson;
 pub(crate) mod json;
+pub(crate) mod secrets;
 pub(crate) mod suggest;
 pub(crate) mod time;

@@ -12,6 +12,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 use villein_agent::internal::model::join_token::JoinToken;
 use villein_agent::internal::text::escape;
+use villein_agent::internal::text::secrets::hide_key_as_path;
 use villein_host::internal::fs::path::open_input;
 use villein_host::internal::os_words;
 use villein_rpc::internal::{AnyRequest, Token, perform_any};
@@ -38,8 +39,9 @@ pub(super) fn reset(rpc: &RpcArgs) -> Result<Client, Failure> {
 
 /// Joins with the token in a file, and returns when the host is a member.
 pub(super) fn join(rpc: &RpcArgs, path: &Path, further: &[Text], out: &mut impl Write) -> Outcome {
-    let text = read(path)
-        .map_err(|error| message(&format!("Error reading {}: {}", path.display(), os_words(&error))))?;
+    let text = read(path).map_err(|error| {
+        message(&hide_key_as_path(&format!("Error reading {}: {}", path.display(), os_words(&error)), path))
+    })?;
     let token = JoinToken::decode(&text).map_err(|why| message(&format!("{JOINING}: {why}")))?;
     let mut client = change(rpc, &AnyRequest::JoinToken(Token { token: token.encode().into() }), JOINING)?;
     // The agent joins by itself, but only this request says why that fails.

@@ -10,6 +10,7 @@ use villein_agent::internal::config::enrollment::{
 };
 use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::model::join_token::JoinToken;
+use villein_agent::internal::text::secrets::hide_key_as_path;
 use villein_core::crypto::Key;
 use villein_core::snapshot::Restored;
 use xxhash_rust::xxh64::xxh64;
@@ -73,7 +74,7 @@ impl Resolved {
                 "join_token_file is the token itself: save that in a file with mode 600, and set the path"
                     .to_owned()
             } else {
-                format!("cannot read the join token: {why}")
+                format!("cannot read the join token: {}", hide_key_as_path(&why, path))
             }
         });
         let token = match read.and_then(decode) {

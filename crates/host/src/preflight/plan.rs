@@ -16,6 +16,7 @@ use villein_agent::internal::config::entry::handler::Handler;
 use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::config::values::{self as check, Given};
 use villein_agent::internal::features::handlers::events_file::is_events_file;
+use villein_agent::internal::text::secrets::hide_key_as_path;
 use villein_core::config::Config as NodeConfig;
 use villein_core::crypto::Keyring;
 use villein_core::member::{Tags, WireAddr};
@@ -121,9 +122,12 @@ pub(super) fn keyring(
     let shown = path.display();
     if let Err(error) = fs::metadata(path) {
         let given = given.filter(|_| error.kind() == io::ErrorKind::NotFound);
-        let Some(Ok(key)) = given else { return Err(format!("stat {shown}: {}", os_words(&error))) };
+        let Some(Ok(key)) = given else {
+            return Err(hide_key_as_path(&format!("stat {shown}: {}", os_words(&error)), path));
+        };
         let keyring = check::keyring(Ok(key.clone()))?;
-        files::check_savable(path).map_err(|why| format!("Failed to write keyring file: {why}"))?;
+        files::check_savable(path)
+            .map_err(|why| format!("Failed to write keyring file: {}", hide_key_as_path(&why, path)))?;
         lines.push((Level::Info, format!("Created the keyring file {shown} with the encryption key")));
         return Ok((keyring, true));
     }

@@ -12,6 +12,7 @@ use villein_agent::config::File;
 use villein_agent::internal::config::decoder::Problem;
 use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
 use villein_agent::internal::config::raw::{RawConfig, Record, Slot};
+use villein_agent::internal::text::secrets::hide_key_as_path;
 use villein_core::text::Text;
 use villein_core::{character, limits};
 
@@ -76,7 +77,8 @@ pub(crate) fn of_machine(file: &RawConfig) -> Vec<Diagnostic> {
     let state_files =
         [("tags_file", "tags", &file.tags_file), ("keyring_file", "keyring", &file.keyring_file)];
     let state_files = state_files.into_iter().filter_map(|(key, what, path)| {
-        let why = path.as_deref().and_then(|path| files::check_savable(path).err())?;
+        let path = path.as_deref()?;
+        let why = hide_key_as_path(&files::check_savable(path).err()?, path);
         Some(about(key, format!("the {what} file cannot be written: {why}")))
     });
     let exposed = file.keyring_file.as_deref().filter(|path| files::is_world_readable(path));

@@ -9,6 +9,7 @@ use crate::config::raw::RawCheck;
 use crate::limits::CHECK_PAUSE;
 use crate::model::service::check_state::CheckIdentity;
 use crate::model::service::consul_check::Heartbeat;
+use crate::text::secrets::hide_credentials;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -82,7 +83,12 @@ impl Method {
         let usual = if is_tls { 443 } else { 80 };
         let (host, port) =
             host_and_port(authority, if is_http && !authority.is_empty() { usual } else { port })
-                .ok_or_else(|| format!("has no valid host and port: write \"{scheme}://:{port}{path}\""))?;
+                .ok_or_else(|| {
+                    format!(
+                        "has no valid host and port: write \"{scheme}://:{port}{}\"",
+                        hide_credentials(path)
+                    )
+                })?;
         let url = Url {
             is_tls,
             authority: authority.to_owned(),

@@ -1,7 +1,7 @@
 //! Lints health checks that can never fail or never pass.
 //!
 //! A literal `true` or `false` is taken as intended. Invariant: a remedy that begins with `write "` holds the whole value
-//! as JSON, and that value gets no warning.
+//! as JSON, except for credentials, and that value gets no warning.
 
 use super::command::{Line, Token, is_or_fail, quoted};
 use super::name::listed;

@@ -27,6 +27,7 @@ use crate::config::raw::{Record, Slot};
 use crate::limits::TOKEN_SHORT;
 use crate::model::service::endpoint;
 use crate::model::tags;
+use crate::text::secrets::hide_credentials;
 use villein_core::gotext::duration;
 use villein_core::internal::catalog::Size;
 use villein_core::text::Secret;
@@ -109,9 +110,9 @@ pub struct Flaw {
 }
 
 impl Flaw {
-    /// Makes a flaw of its two parts.
+    /// Makes a flaw of its two parts. They may quote a command or a URL, whose credentials are removed.
     pub fn new(reason: impl Into<String>, remedy: impl Into<String>) -> Flaw {
-        Flaw { reason: reason.into(), remedy: remedy.into() }
+        Flaw { reason: hide_credentials(&reason.into()), remedy: hide_credentials(&remedy.into()) }
     }
 
     /// The flaw as a problem of this key.

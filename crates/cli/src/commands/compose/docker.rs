@@ -5,6 +5,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use villein_agent::internal::text::secrets::hide_credentials;
 use villein_rpc::system::os_words;
 
 use super::container::Container;
@@ -131,7 +132,7 @@ pub(super) fn run(command: &mut Command, input: &str) -> Result<(String, String)
     }
     let words = std::iter::once(command.get_program()).chain(command.get_args());
     let words: Vec<_> = words.map(|word| word.to_string_lossy()).collect();
-    Err(failure(format!("'{}' failed:\n{stderr}", words.join(" "))))
+    Err(failure(format!("'{}' failed:\n{stderr}", hide_credentials(&words.join(" ")))))
 }
 
 pub(super) fn decode<T: DeserializeOwned>(json: &str) -> Result<T, Failure> {

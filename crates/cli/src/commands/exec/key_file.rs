@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use ed25519_dalek::SigningKey;
 use villein_agent::internal::model::ssh::{KEY_TYPE, Reader};
 use villein_agent::internal::text::escape;
+use villein_agent::internal::text::secrets::hide_key_as_path;
 use villein_host::internal::fs::path::open_input;
 use villein_host::internal::os_words;
 
@@ -45,6 +46,7 @@ pub(super) fn load(flag: Option<&Path>) -> Result<Option<SigningKey>, String> {
     if name.is_empty() || name.contains('\n') || name.contains("PRIVATE KEY") {
         return Err(format!("-signing-key and {VARIABLE} need the path of the file that holds the key."));
     }
+    let name = hide_key_as_path(&name, &path);
     let name = escape::line(name.as_bytes());
     let mut bytes = Vec::new();
     let metadata = open_input(&path)

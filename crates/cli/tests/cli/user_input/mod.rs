@@ -3,6 +3,7 @@
 mod commands;
 mod config_values;
 mod endless;
+mod secrets;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -1,0 +1,110 @@
+//! Removes keys and tokens from the user's own text, before an error quotes it.
+//!
+//! Settings that are meant for secrets have the type `Secret`, and join tokens have a prefix. This file finds the rest by their
+//! place or their form. Invariant: only messages change, so a wrong guess never changes what is accepted.
+
+use super::json::{Entry, Item, Json};
+use std::path::Path;
+
+/// What a message has in place of a secret.
+pub(crate) const OMITTED: &str = "...";
+
+/// What precedes a credential in a URL, a header or a command line, in lower case.
+const MARKERS: [&str; 14] = [
+    "bearer ",
+    ": basic ",
+    "-token:",
+    "api-key:",
+    "token=",
+    "password=",
+    "secret=",
+    "api_key=",
+    "apikey=",
+    "auth=",
+    "-rpc-auth ",
+    "-encrypt=",
+    "-encrypt ",
+    "-token ",
+];
+
+/// How the names of settings end whose values are secret, or are easily confused with a secret.
+const NAMES: [&str; 7] =
+    ["token", "tokens", "encrypt_key", "rpc_auth", "header", "headers", "authorized_keys"];
+
+/// Characters of the shortest key in base64.
+const KEY_MIN: usize = 24;
+
+/// Characters of the longest likely path. An encoded private key has more.
+const PATH_MAX: usize = 255;
+
+/// A URL or a command line without the credentials in it. References to variables stay.
+pub fn hide_credentials(text: &str) -> String {
+    let folded = text.to_ascii_lowercase();
+    let mut shown = String::new();
+    let mut copied = 0;
+    for (at, _) in text.char_indices() {
+        if at < copied || !MARKERS.iter().any(|marker| folded[..at].ends_with(marker)) {
+            continue;
+        }
+        let value = text[at..].trim_start_matches([' ', '\\', '"', '\'']);
+        let length = value.find([' ', '\\', '"', '\'', '&', '\n']).unwrap_or(value.len());
+        if length > 0 && !value.starts_with('$') {
+            let start = text.len() - value.len();
+            shown.extend([&text[copied..start], OMITTED]);
+            copied = start + length;
+        }
+    }
+    shown + &text[copied..]
+}
+
+/// A message about the file of a key or a token, without its path if that looks like the secret itself.
+pub fn hide_key_as_path(message: &str, path: &Path) -> String {
+    let name = path.to_string_lossy();
+    if is_like_key(name.trim()) {
+        message.replace(&*name, "(hidden: this looks like a key, but must be the path of a file)")
+    } else {
+        message.to_owned()
+    }
+}
+
+fn is_like_key(name: &str) -> bool {
+    if name.len() > PATH_MAX || name.starts_with(['[', '{']) {
+        return true;
+    }
+    if name.len() < KEY_MIN || name.contains('.') {
+        return false;
+    }
+
+    // Base64 has slashes too, but far more capitals than a path.
+    let capitals = name.bytes().filter(u8::is_ascii_uppercase).count();
+    let has_digit = name.bytes().any(|byte| byte.is_ascii_digit());
+    name.ends_with('=') || 5 * capitals >= name.len() || has_digit && !name.contains('/')
+}
+
+/// The value of the setting `name`, as an error may quote it.
+pub(crate) fn redacted(name: &str, value: &Json) -> Json {
+    redact(value, is_secret(name.as_bytes()))
+}
+
+fn is_secret(name: &[u8]) -> bool {
+    let name = name.to_ascii_lowercase();
+    NAMES.iter().any(|end| name.ends_with(end.as_bytes()))
+}
+
+fn redact(value: &Json, hides_all: bool) -> Json {
+    let item = |item: &Item| Item { line: item.line, value: redact(&item.value, hides_all) };
+    let entry = |entry: &Entry| Entry {
+        key: entry.key.clone(),
+        line: entry.line,
+        value: redact(&entry.value, hides_all || is_secret(&entry.key)),
+    };
+    match value {
+        Json::Text(_) | Json::Number(_) if hides_all => Json::Text(OMITTED.into()),
+        Json::Text(text) => Json::Text(
+            str::from_utf8(text).map_or_else(|_| text.clone(), |text| hide_credentials(text).into_bytes()),
+        ),
+        Json::List(items) => Json::List(items.iter().map(item).collect()),
+        Json::Map(entries) => Json::Map(entries.iter().map(entry).collect()),
+        other => other.clone(),
+    }
+}
