@@ -78,6 +78,9 @@ pub struct Options {
     /// Instead of worlds with faults, run those in which an operator follows the manual
     #[arg(long)]
     operator: bool,
+    /// Have that operator perform this procedure in every world, between two random ones
+    #[arg(long, requires = "operator")]
+    procedure: Option<operator::Procedure>,
     /// Instead of those, run worlds of two to five hosts whose duty has no quorum
     #[arg(long)]
     elections: bool,
@@ -126,7 +129,7 @@ pub fn run(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> bool
     } else if options.bootstrap {
         bootstrap::campaign(seed, worlds, is_traced)
     } else if options.operator {
-        operator::campaign(seed, worlds, is_traced)
+        operator::campaign(seed, worlds, options.procedure, is_traced)
     } else if let Some(path) = &options.plan {
         rerun::check(path, options, is_traced)
     } else if options.print_plan {

@@ -207,6 +207,17 @@ impl Operator<'_> {
         })
     }
 
+    /// Waits until `villein members` on no host shows this member as alive.
+    pub(super) fn await_failure(&mut self, name: &str) -> Verdict {
+        self.wait(|this| {
+            let is_alive = |host: &HostId| {
+                let member = this.world.hosts[host.index()].agent.node().member(name.as_bytes());
+                member.is_some_and(|member| member.status == villein_core::member::Status::Alive)
+            };
+            Ok(this.hosts.iter().any(is_alive).then(|| format!("{name} does not fail")))
+        })
+    }
+
     pub(super) fn voters(&mut self) -> Verdict<Voters> {
         Ok(self.call(self.any_host(), AnyRequest::Voters)?.unwrap_or_default())
     }

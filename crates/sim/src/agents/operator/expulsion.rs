@@ -4,7 +4,6 @@ use super::{Operator, Planted, Rule, Verdict};
 use crate::agents::plan::Operation;
 use crate::network::HostId;
 use villein_core::crypto::Key;
-use villein_core::member::Status;
 use villein_core::time::Duration;
 use villein_rpc::internal::{AnyRequest, Expel, Expelled};
 use villein_rpc::{Text, request};
@@ -78,13 +77,7 @@ impl Operator<'_> {
             self.pass(ALONE)?;
         }
         // It counts as alive for a while if it has announced a restart.
-        self.wait(|this| {
-            let is_alive = |host: &HostId| {
-                let member = this.world.hosts[host.index()].agent.node().member(name.as_bytes());
-                member.is_some_and(|member| member.status == Status::Alive)
-            };
-            Ok(this.hosts.iter().any(is_alive).then(|| format!("{name} does not fail")))
-        })?;
+        self.await_failure(&name)?;
         self.forget(thief)?;
         self.await_voters()?;
         self.steady_leader = None;

@@ -8,7 +8,7 @@ mod commands;
 mod expulsion;
 mod procedures;
 
-use self::procedures::Procedure;
+pub(super) use self::procedures::Procedure;
 use super::plan::{Operation, Plan, Role, Step, Store, time};
 use super::run::Coverage;
 use super::site::SiteWorld;
@@ -86,14 +86,16 @@ struct Operator<'a> {
     key: Option<Key>,
 }
 
-/// Runs so many worlds, and returns whether every rule held in each.
-pub(super) fn campaign(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
+/// Runs so many worlds, and returns whether every rule held in each. The second procedure of each is `focus`, if that is set.
+pub(super) fn campaign(seed: &Seed, worlds: u64, focus: Option<Procedure>, is_traced: bool) -> bool {
+    let value = focus.and_then(|procedure| procedure.to_possible_value());
+    let flag = value.map(|value| format!(" --procedure={}", value.get_name())).unwrap_or_default();
     let tally = run_worlds(seed, worlds, |seed, tally| {
-        let (verdict, coverage, inputs) = run(&seed, None, is_traced);
+        let (verdict, coverage, inputs) = run(&seed, focus, None, is_traced);
         tally.lock().expect("no worker panics").add(verdict.is_err(), &coverage, inputs);
         let (rule, what) = verdict.err()?;
         Some(format!(
-            "{rule:?}: {what}\n    cargo xtask sim agents --operator --seeds 1 --seed '{seed}' --trace"
+            "{rule:?}: {what}\n    cargo xtask sim agents --operator{flag} --seeds 1 --seed '{seed}' --trace"
         ))
     });
     let procedures = Procedure::value_variants().iter().map(|procedure| procedure.counter());
@@ -104,7 +106,12 @@ pub(super) fn campaign(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
     )
 }
 
-fn run(seed: &Seed, planted: Option<Planted>, is_traced: bool) -> (Verdict, Coverage, u64) {
+fn run(
+    seed: &Seed,
+    focus: Option<Procedure>,
+    planted: Option<Planted>,
+    is_traced: bool,
+) -> (Verdict, Coverage, u64) {
     let plan = Plan {
         seed: seed.clone(),
         roles: vec![Role::default(); MACHINES],
@@ -132,17 +139,19 @@ fn run(seed: &Seed, planted: Option<Planted>, is_traced: bool) -> (Verdict, Cove
         key: None,
     };
     operator.world.hosts.iter_mut().for_each(|host| host.is_retired = true);
-    let verdict =
-        operator.work().map_err(|(rule, what)| (rule, format!("at {}: {what}", time(operator.world.now))));
+    let verdict = operator
+        .work(focus)
+        .map_err(|(rule, what)| (rule, format!("at {}: {what}", time(operator.world.now))));
     (verdict, operator.world.env.coverage, operator.world.inputs)
 }
 
 impl Operator<'_> {
-    fn work(&mut self) -> Verdict {
+    fn work(&mut self, focus: Option<Procedure>) -> Verdict {
         let count = 1 + self.rng.below(HOSTS);
         self.found_cluster(count)?;
-        for _ in 0..PROCEDURES {
-            let procedure = Procedure::value_variants()[self.rng.below(Procedure::value_variants().len())];
+        for number in 0..PROCEDURES {
+            let drawn = Procedure::value_variants()[self.rng.below(Procedure::value_variants().len())];
+            let procedure = focus.filter(|_| number == 1).unwrap_or(drawn);
             self.world
                 .trace(self.hosts[0], format_args!("PROCEDURE {procedure:?} on {} hosts", self.hosts.len()));
             self.world.count(procedure.counter());
@@ -283,7 +292,7 @@ mod tests {
             (Planted::NewKeyByRotation, Rule::ThiefIsExpelled),
         ] {
             let breaks = |number| {
-                let (verdict, ..) = run(&Seed::new(format!("planted/{number}")), Some(planted), false);
+                let (verdict, ..) = run(&Seed::new(format!("planted/{number}")), None, Some(planted), false);
                 verdict.is_err_and(|(broken, _)| broken == rule)
             };
             assert!((0..100).any(breaks), "{planted:?} is not found");

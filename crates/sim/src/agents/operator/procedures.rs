@@ -8,7 +8,7 @@ use clap::ValueEnum;
 use villein_core::time::Duration;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Procedure {
+pub(in crate::agents) enum Procedure {
     /// Some hosts are drained at once, and rebooted
     RebootTogether,
     /// Each of some hosts is drained and shut down before the next, and then all boot
@@ -30,10 +30,14 @@ pub(super) enum Procedure {
     ReplaceAll,
     RenameInTurn,
     RenameAtOnce,
+    /// One voter misses a write, and returns when all other hosts have new names
+    RenameWithVoterBehind,
     PinVoters,
     ProvisionAgain,
     RestoreFromExport,
     RestoreFromImages,
+    /// One voter misses a write, and returns when all other hosts are restored from images
+    RestoreWithVoterBehind,
     /// The key is replaced while a stolen host keeps running
     Expel,
 }
@@ -86,6 +90,7 @@ impl Operator<'_> {
                 all[..some].iter().try_for_each(|host| self.rename(*host))?;
             }
             Procedure::RenameInTurn | Procedure::RenameAtOnce => self.rename_at_once(&all)?,
+            Procedure::RenameWithVoterBehind => self.rename_with_voter_behind(&all)?,
             Procedure::PinVoters => {
                 let names = all[..(some - 1) | 1].iter().map(|host| self.name(*host).into()).collect();
                 self.set_voters("set", names)?;
@@ -93,6 +98,7 @@ impl Operator<'_> {
             Procedure::ProvisionAgain => self.set_voters("init", Vec::new())?,
             Procedure::RestoreFromExport => self.restore_from_export(&all)?,
             Procedure::RestoreFromImages => self.restore_from_images(&all)?,
+            Procedure::RestoreWithVoterBehind => self.restore_with_voter_behind(&all)?,
             Procedure::Expel if all.len() > 1 => self.expel(&all)?,
             Procedure::Expel => {}
         }
@@ -328,11 +334,76 @@ impl Operator<'_> {
         (self.is_excused, self.keys) = (true, before_first_image);
         for host in all {
             self.take_down(*host, Operation::Restore(Duration::ZERO));
-            self.world.hosts[host.index()].files.remove(&format!("{SNAPSHOT}.voter"));
+            self.remove_voter_file(*host);
         }
         self.boot(all)?;
         self.pass(Duration::from_secs(5))?;
         self.init_or_recover()?;
+        self.await_voters()
+    }
+
+    fn remove_voter_file(&mut self, host: HostId) {
+        self.world.hosts[host.index()].files.remove(&format!("{SNAPSHOT}.voter"));
+    }
+
+    /// Switches a voter off, and writes a key without it. Returns `None` if the quorum needs every voter.
+    fn leave_voter_behind(&mut self) -> Verdict<Option<HostId>> {
+        self.await_voters()?;
+        let listing = self.voters()?;
+        if listing.tolerates < 1 {
+            return Ok(None);
+        }
+        let name = &listing.voters[self.rng.below(listing.voters.len())].node;
+        let Some(behind) = self.hosts.iter().copied().find(|host| *name == *self.name(*host)) else {
+            return Ok(None);
+        };
+
+        self.is_excused = true;
+        self.take_down(behind, Operation::PowerLoss(Duration::ZERO));
+        let known = self.keys.len();
+        self.wait(|this| {
+            this.write()?;
+            Ok((this.keys.len() == known).then(|| format!("no key can be written without {name}")))
+        })?;
+        Ok(Some(behind))
+    }
+
+    fn rename_with_voter_behind(&mut self, all: &[HostId]) -> Verdict {
+        let Some(behind) = self.leave_voter_behind()? else { return self.rename_at_once(all) };
+        let others: Vec<HostId> = all.iter().copied().filter(|host| *host != behind).collect();
+        let old: Vec<String> = others.iter().map(|host| self.name(*host).to_owned()).collect();
+
+        self.shut_down(&others)?;
+        for host in &others {
+            self.provision_mut(*host).name.push('x');
+        }
+        self.boot(all)?;
+
+        self.await_advice_to_recover(all[0])?;
+        self.recover(all[0])?;
+        // The voter has missed the shutdown, so it may take the old names for alive.
+        for name in &old {
+            self.await_failure(name)?;
+            self.force_leave(name)?;
+        }
+        self.await_voters()
+    }
+
+    fn restore_with_voter_behind(&mut self, all: &[HostId]) -> Verdict {
+        let Some(behind) = self.leave_voter_behind()? else { return self.restore_from_images(all) };
+        for host in all.iter().filter(|host| **host != behind) {
+            self.operate(*host, Operation::Backup);
+            self.take_down(*host, Operation::Restore(Duration::ZERO));
+            self.remove_voter_file(*host);
+        }
+        let keeps_identity = self.rng.below(3) > 0;
+        if !keeps_identity {
+            self.remove_voter_file(behind);
+        }
+
+        self.boot(all)?;
+        self.pass(Duration::from_secs(5))?;
+        self.recover(all[0])?;
         self.await_voters()
     }
 }
