@@ -261,6 +261,8 @@ records! {
         pub names: Vec<Text> = "Names",
         /// Without it, `recover` only says what it would do.
         pub is_confirmed: bool = "Confirmed",
+        /// For `recover`, the host whose log the store continues from. Agents before 0.7 ignore it.
+        pub source: Text = "Source" unless "",
     }
 
     /// Body of the reply to `change-voters`.
@@ -271,7 +273,7 @@ records! {
         pub needs_key: bool = "NeedsKey",
         /// For `recover`: the voters that must be off.
         pub lost: Vec<Text> = "Lost",
-        /// The host with the most advanced log; empty if none has one.
+        /// The host whose log the store continues from; empty if none has one.
         pub source: Text = "Source",
         /// Time until leases are granted again.
         pub seconds: u64 = "Seconds",
@@ -279,6 +281,10 @@ records! {
         pub unowned: Text = "Unowned",
         /// Whether the recovery founds a new store, because no member knows the earlier one.
         pub is_new_store: bool = "NewStore",
+        /// The hosts whose logs are newer than the source's, or cannot be compared with it.
+        pub passed_over: Vec<Text> = "PassedOver",
+        /// The hosts that have not reported whether they have a log.
+        pub unknown: Vec<Text> = "Unknown",
     }
 
     /// Body of `margin`.
@@ -297,7 +303,7 @@ records! {
         pub earlier: Vec<Text> = "Earlier",
         /// The duties in this host's configuration.
         pub duties: Vec<Text> = "Duties",
-        /// Whether this host has a copy of the store, and no other live host is known to have one.
+        /// Whether this host may have a copy of the store, and no other host has reported one that is as new.
         pub has_last_copy: bool = "LastCopy",
     }
 

@@ -199,8 +199,8 @@ remedies! {
     lagging_replica() = "check that host's disk with 'vmstat 1' and its network with 'villein doctor', or replace it with 'villein voters set'";
     diverged_store() = "writes that only one copy has may be lost, so check the keys with 'villein kv export', and then run 'villein voters dismiss'; if the problem returns, no majority agrees, and docs/guides/voters.md describes how to choose a copy";
     kept_log(path) = "it may have keys that the store lacks, which 'villein kv export -log={path}' prints on that host; once you do not need it, remove it with 'rm {path}'";
-    unowned_log() = "if its cluster still runs, reach that with 'villein join'; if all voters were renamed or restored, run 'villein voters recover'; to discard the keys, run 'villein voters reset' on that host";
-    two_stores() = "on each host of the store to give up, run 'villein voters reset', and join with a token of the other";
+    unowned_log() = "if its cluster still runs, reach that with 'villein join'; if most voters were renamed or restored, run 'villein voters recover', which compares all logs; 'villein voters reset' on that host discards the log, and first warns if no other host has its entries";
+    two_stores() = "save the keys of the store to give up, as docs/guides/backup.md describes; then on each of its hosts, run 'villein voters reset', and join with a token of the other";
     many_sessions() = "find the client that leaks them in the Consul API, with 'curl 127.0.0.1:8500/v1/session/list'";
     full_store() = "see 'villein kv list', and make room with 'villein kv delete'";
 }

@@ -5,7 +5,9 @@ use crate::voters::{CLIENT, ask_on, assert_has, change, initialized, kill, probl
 use serde_json::json;
 use villein_core::time::Duration;
 use villein_rpc::Request;
-use villein_rpc::internal::{AnyRequest, AwaitDrain, Margin, MarginFor, Voters, intent};
+use villein_rpc::internal::{
+    AnyRequest, AwaitDrain, ChangeVoters, Margin, MarginFor, Voters, VotersChanged, intent,
+};
 use villein_rpc::request::{Drain, ForceLeave, TagChange};
 use villein_rpc::response::Finding;
 
@@ -203,7 +205,7 @@ fn recovery_of_a_lone_clone_cannot_supersede_its_cluster() {
 }
 
 #[test]
-fn log_with_an_owner_outranks_a_newer_one_without() {
+fn recovery_with_a_newer_unowned_log_needs_its_source_named() {
     let mut cluster = hosts(3);
     kill(&mut cluster, 2);
     cluster.pass(seconds(5));
@@ -214,8 +216,41 @@ fn log_with_an_owner_outranks_a_newer_one_without() {
     let renamed = start(&mut cluster, 1, &json!({"node_name": "renamed"}), Some(0));
     cluster.join(renamed, owner);
     cluster.pass(seconds(20));
-    let plan = change(&mut cluster, renamed, "recover", &[]).unwrap();
-    assert!(plan.source == "n3" && plan.unowned.is_empty() && !plan.is_new_store, "{plan:?}");
+    let error = change(&mut cluster, renamed, "recover", &["n1", "n2"]).unwrap_err();
+    assert_has(&error, "The log on renamed is newer than the log on n3.");
+    assert!(margin(&mut cluster, renamed, intent::LEAVE, false).has_last_copy);
+    assert!(!margin(&mut cluster, owner, intent::LEAVE, false).has_last_copy);
+
+    let mut recover_from = |source: &str, is_confirmed| {
+        let names = vec!["n1".into(), "n2".into()];
+        let request = ChangeVoters { action: "recover".into(), names, is_confirmed, source: source.into() };
+        ask_on::<VotersChanged>(&mut cluster, (owner, CLIENT), &AnyRequest::ChangeVoters(request))
+    };
+    assert_has(&recover_from("n2", true).unwrap_err(), "n2 has reported no log");
+    let plan = recover_from("n3", false).unwrap();
+    assert!(
+        plan.source == "n3" && plan.passed_over == ["renamed"] && plan.unknown == ["n1", "n2"],
+        "{plan:?}"
+    );
+    assert!(recover_from("n3", true).unwrap().is_done);
+    cluster.pass(seconds(15));
+    assert!(cluster.hosts[renamed].files.contains_key("/s.store/log.old"));
+}
+
+#[test]
+fn voters_that_were_reinstalled_do_not_count_as_copies() {
+    let mut cluster = hosts(3);
+    assert!(!margin(&mut cluster, 0, intent::LEAVE, false).has_last_copy);
+
+    kill(&mut cluster, 1);
+    kill(&mut cluster, 2);
+    for number in [2, 3] {
+        let reinstalled = start(&mut cluster, number, &json!({}), None);
+        cluster.join(reinstalled, 0);
+    }
+    cluster.pass(seconds(10));
+    assert_eq!(listing(&mut cluster, 0).voters[1].why, "its replica is not running");
+    assert!(margin(&mut cluster, 0, intent::LEAVE, false).has_last_copy);
 }
 
 #[test]

@@ -91,6 +91,7 @@ pub(crate) fn change(
         action: action.into(),
         names: names.iter().map(|name| (*name).into()).collect(),
         is_confirmed: !names.is_empty(),
+        ..ChangeVoters::default()
     };
     ask_on(cluster, (at, CLIENT), &AnyRequest::ChangeVoters(request))
 }

@@ -26,6 +26,9 @@ pub(crate) struct VotersArgs {
     /// Output format: text or json [default: text]
     #[arg(long, text = "FORMAT", default_value = "text")]
     pub(crate) format: Text,
+    /// For recover: the host whose log the store continues from
+    #[arg(long, text = "NAME")]
+    pub(crate) from: Option<Text>,
     /// For recover and reset: do not ask for confirmation
     #[arg(long, switch = false)]
     pub(crate) yes: bool,

@@ -219,6 +219,8 @@ pub enum Refusal {
     AcceptsPlaintext(Text),
     /// Only so many members are eligible. It is never sent.
     TooFew(usize),
+    /// This host has reported no log that a recovery could continue. It is never sent.
+    NoCopy(Text),
 }
 
 impl Envelope {

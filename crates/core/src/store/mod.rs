@@ -17,7 +17,10 @@ mod version;
 mod tests;
 
 pub use crate::lease::managed::{LeaseStatus, adopt, lease_status, resume_leases, uses_other_list};
-pub use link::{Action, Command, Config, DepartureKind, Input, Link, Local, Note, Outcome, Recovery};
+pub use link::{
+    Action, Command, Config, Conflict, DepartureKind, Input, Inventory, Link, Local, LogCopy, Note, Outcome,
+    Recovery,
+};
 pub use list::{ListVersion, LogId, Phase, ReplicaId, Role, SEATS, Seat, VoterList, are_related};
 pub use message::{
     Body, Envelope, HostDetails, HostReport, Intent, Margin, Part, Poll, Progress, ProgressDetails, Refusal,

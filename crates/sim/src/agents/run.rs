@@ -4,6 +4,7 @@ use super::plan::{FIRST_STEP, Operation, Plan, Scope, Step, Store};
 use super::rules::{Oracle, Rule, Violation, keys, readers, rest, status};
 use super::site::SiteWorld;
 use super::site::clients::DRAIN_TIMEOUT;
+use super::site::clients::suggested_source;
 use super::truth::State;
 use crate::network::HostId;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -69,8 +70,7 @@ impl Run<'_> {
             self.world.env.uses_keys = false;
             // Each changes nothing, unless wipes have taken the quorum or the whole store.
             for action in ["recover", "init"] {
-                self.world.change_voters(action);
-                self.wait(VOTER_CHANGE, |_| false)?;
+                self.change_voters(action)?;
             }
         }
         self.require(Rule::Converges, RECOVERY, rest::disagreement)?;
@@ -108,6 +108,19 @@ impl Run<'_> {
                 self.drain(seconds)?;
             }
             self.require(Rule::Converges, RECOVERY, rest::disagreement)?;
+        }
+        Ok(())
+    }
+
+    /// Repeats the command with a source if it asks for one, as it does when a clone has the newest log.
+    fn change_voters(&mut self, action: &str) -> Result<(), Violation> {
+        let conn = self.world.change_voters(action, None);
+        self.wait(VOTER_CHANGE, |_| false)?;
+
+        let error = conn.and_then(|conn| self.world.env.replies.remove(&conn)?.err());
+        if let Some(source) = error.as_ref().and_then(suggested_source) {
+            self.world.change_voters(action, Some(source));
+            self.wait(VOTER_CHANGE, |_| false)?;
         }
         Ok(())
     }

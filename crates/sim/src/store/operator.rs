@@ -22,6 +22,8 @@ pub(super) struct Operator {
     /// No remaining host knows the last epoch, or none may vote. The world ends there.
     pub(super) is_beyond_limits: bool,
     recover_at: Instant,
+    /// The source that the present recovery has asked for.
+    source: Option<Text>,
 }
 
 impl Machine {
@@ -95,6 +97,7 @@ impl World {
             machine.service == Service::Active && newest.is_some() && log(machine) == newest
         });
         if let Some(at) = hosts.first().filter(|_| self.now >= self.operator.recover_at) {
+            self.operator.source = None;
             self.run_recovery(*at, None);
         }
     }
@@ -102,13 +105,19 @@ impl World {
     fn run_recovery(&mut self, at: usize, confirmed: Option<Vec<Text>>) {
         self.operator.recover_at = self.now + Duration::from_secs(if self.now < self.end { 0 } else { 5 });
         let hosts = self.agent(at).hosts().into_iter().filter(|host| host.is_alive).collect();
-        self.notify(at, self.now, AgentEvent::Command(Command::Recover { hosts, confirmed }));
+        let source = self.operator.source.clone();
+        self.notify(at, self.now, AgentEvent::Command(Command::Recover { hosts, confirmed, source }));
     }
 
     pub(super) fn on_outcome(&mut self, at: usize, outcome: Outcome) {
         self.trace(at, || format!("{outcome:?}"));
-        if let Outcome::Unconfirmed(recovery) = outcome {
-            self.run_recovery(at, Some(recovery.lost));
+        match outcome {
+            Outcome::Unconfirmed(recovery) => self.run_recovery(at, Some(recovery.lost)),
+            Outcome::Conflict(conflict) => {
+                self.operator.source = Some(conflict.newer.unwrap_or(conflict.best).host);
+                self.run_recovery(at, None);
+            }
+            _ => {}
         }
     }
 

@@ -51,7 +51,7 @@ pub(super) fn refusal(refusal: &Refusal) -> String {
         Refusal::Unsaved(hosts) => format!("{} cannot store that, or the copies still differ. See 'villein status'", names(hosts)),
         Refusal::UnownedLog(host) => format!(
             "{} has the log of an earlier store, which was written under another name or identity. To go on with its keys, run \
-             'villein voters recover'. To join a cluster that still runs, run 'villein join'. To discard the log, run 'villein voters reset' there",
+             'villein voters recover'. To join a cluster that still runs, run 'villein join'. To start afresh, save its keys as docs/guides/backup.md describes, and run 'villein voters reset' there",
             name(host)
         ),
         Refusal::LostStore(host) => format!(
@@ -65,6 +65,10 @@ pub(super) fn refusal(refusal: &Refusal) -> String {
             name(host)
         ),
         Refusal::TooFew(count) => format!("only {count} of the members can vote, fewer than bootstrap_expect. A voter has snapshot_path, and no \"voter\": false"),
+        Refusal::NoCopy(host) => format!(
+            "{} has reported no log that this store could continue from. Check its name with 'villein members', or run 'villein voters recover' without -from",
+            name(host)
+        ),
         Refusal::Count => "name 1, 3, 5 or 7 different hosts".to_owned(),
     }
 }

@@ -1,17 +1,67 @@
 //! Whether the quorum can spare this host, for `drain`, `leave` and `voters reset` (store.md 10).
 //!
-//! The store's leader knows best. Without its answer, and under a static list, the member list has to tell.
+//! The store's leader knows best. Without its answer, and under a static list, the member list has to tell. Only the
+//! replicas' own reports tell whether this host has the last copy of the store.
 
 use super::requests::Waiter;
-use super::{Report, Store, describe};
+use super::{Report, Store, describe, hosts};
 use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
 use crate::limits::STORE_REQUESTS;
 use crate::model::elections;
-use crate::model::voters::{is_alive, is_available};
-use villein_core::internal::store::{Command, Intent, Link, Margin, ProgressDetails, Request, Seat, Status};
+use crate::model::voters::is_available;
+use villein_core::internal::store::{Command, Host, Intent, Link, Margin, Outcome, ProgressDetails, Request};
 use villein_core::text::Text;
 use villein_rpc::internal::{self, AnyReply, MarginFor, intent};
+use villein_sorted::internal::SortedMap;
+
+/// The clients that wait for the leader's answer, and for the survey of copies that runs beside it.
+#[derive(Debug, Default)]
+pub(super) struct Margins {
+    last: u64,
+    questions: SortedMap<u64, Question>,
+}
+
+#[derive(Debug)]
+struct Question {
+    client: RequestId,
+    intent: Intent,
+    reserves: bool,
+    open_commands: usize,
+    answer: Option<ProgressDetails>,
+    has_last_copy: bool,
+}
+
+impl Margins {
+    fn add(&mut self, question: Question) -> u64 {
+        self.last += 1;
+        self.questions.insert(self.last, question);
+        self.last
+    }
+
+    /// Returns whether this host's reservation is to end now.
+    pub(super) fn on_outcome(&mut self, number: u64, outcome: &Outcome, cx: &mut Cx<'_>) -> bool {
+        let Some(mut question) = self.questions.remove(&number) else { return false };
+        match outcome {
+            Outcome::Answered(progress) => question.answer = Some(progress.details.clone()),
+            Outcome::Surveyed(inventory) => {
+                question.has_last_copy = inventory.has_last_copy(&cx.node.name().into());
+            }
+            _ => {}
+        }
+        question.open_commands -= 1;
+        if question.open_commands > 0 {
+            self.questions.insert(number, question);
+            return false;
+        }
+
+        cx.respond(
+            question.client,
+            reply(question.intent, question.answer.as_ref(), question.has_last_copy, cx),
+        );
+        !question.reserves
+    }
+}
 
 impl Report<'_> {
     /// Valid while the margin is [watched](super::Input::WatchMargin).
@@ -41,11 +91,30 @@ impl Store {
         match (self.admit(STORE_REQUESTS), &self.link) {
             // Without a quorum, the question would only delay the leave.
             (Ok(()), Some(link)) if intent == Intent::Leave && link.id().is_none() => {
-                cx.respond(client, reply(intent, None, link, cx));
+                cx.respond(client, reply(intent, None, false, cx));
             }
-            (Ok(()), _) => {
-                let waiter = Waiter::Margin { client, intent, reserves: wanted.reserves };
-                self.begin(waiter, Command::Ask(Request::Reserve(intent)), cx);
+            (Ok(()), link) => {
+                let mut commands = vec![Command::Ask(Request::Reserve(intent))];
+                // A host with a log has a replica ID, even if that log has no owner.
+                if link.as_deref().and_then(Link::id).is_some() {
+                    // A drain discards nothing, so it is not worth a question to every member.
+                    let is_asked = |host: &Host| {
+                        *host.name == *cx.node.name() || intent == Intent::Leave && host.is_alive
+                    };
+                    commands.push(Command::Survey(hosts(cx).into_iter().filter(is_asked).collect()));
+                }
+
+                let number = self.requests.margins.add(Question {
+                    client,
+                    intent,
+                    reserves: wanted.reserves,
+                    open_commands: commands.len(),
+                    answer: None,
+                    has_last_copy: false,
+                });
+                for command in commands {
+                    self.begin(Waiter::Margin(number), command, cx);
+                }
             }
             (Err(why), _) => cx.respond(client, Response::Done(Err(why))),
         }
@@ -59,19 +128,16 @@ impl Store {
 }
 
 /// The reply to `margin`, from the leader's answer if there is one.
-pub(super) fn reply(intent: Intent, answer: Option<&ProgressDetails>, link: &Link, cx: &Cx<'_>) -> Response {
+fn reply(intent: Intent, answer: Option<&ProgressDetails>, has_last_copy: bool, cx: &Cx<'_>) -> Response {
     let is_needed = match answer.and_then(|answer| answer.margin) {
         Some(margin) => margin == Margin::Needed,
         None => intent != Intent::DrainServices && !cx.voters.can_spare_this_host(cx.node),
     };
-    let is_other_copy =
-        |seat: &Seat| Some(seat.id) != link.id() && !seat.is_evicted && is_alive(&seat.name, cx.node);
-    let has_copy = link.unowned_log().is_some() || link.replica().is_some_and(Status::has_entries);
     Response::Body(AnyReply::Margin(internal::Margin {
         warning: if is_needed && !is_alone(cx) { warning(cx).into() } else { Text::default() },
         earlier: answer.map(|answer| answer.earlier.clone()).unwrap_or_default(),
         duties: cx.settings.dynamic.duties.iter().map(|duty| duty.name.clone()).collect(),
-        has_last_copy: has_copy && !link.list().is_some_and(|list| list.seats.iter().any(is_other_copy)),
+        has_last_copy,
     }))
 }
 

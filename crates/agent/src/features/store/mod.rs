@@ -19,6 +19,7 @@ mod keys;
 mod mailbox;
 mod margin;
 mod reach;
+mod recovery;
 mod requests;
 mod reserve;
 mod transport;

@@ -1,14 +1,15 @@
 //! The requests of `villein init` and `villein voters`. It checks what the member list can tell, and the link does the rest.
 
 use super::bootstrap::Bootstrap;
-use super::{Store, accepts_plaintext, describe, hosts, margin};
+use super::margin::Margins;
+use super::{Store, accepts_plaintext, describe, hosts, recovery};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{RequestId, Response};
 use crate::limits::STORE_REQUESTS;
-use crate::model::voters::{describe_unowned, is_present, lacks_store};
+use crate::model::voters::{is_present, lacks_store};
 use crate::text::escape;
-use villein_core::internal::store::{self, Command, Intent, Link, Outcome, Recovery, Refusal, Request};
+use villein_core::internal::store::{self, Command, Link, Outcome, Refusal, Request};
 use villein_core::member::{Member, Status};
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -20,6 +21,7 @@ use villein_sorted::internal::{SortedMap, StableSort};
 pub(super) struct Requests {
     last: u64,
     waiting: SortedMap<u64, Waiter>,
+    pub(super) margins: Margins,
 }
 
 #[derive(Debug)]
@@ -28,7 +30,8 @@ pub(super) enum Waiter {
     Inspection,
     Change(RequestId),
     Eviction(Text),
-    Margin { client: RequestId, intent: Intent, reserves: bool },
+    /// With the number of the question in [`Margins`].
+    Margin(u64),
     Bootstrap,
     Nobody,
 }
@@ -44,34 +47,17 @@ impl Requests {
         cx: &mut Cx<'_>,
     ) -> bool {
         let Some(waiter) = self.waiting.remove(&number) else { return false };
-        let progress = if let Outcome::Answered(progress) = outcome { Some(progress) } else { None };
         let result = match outcome {
-            Outcome::Founded | Outcome::Answered(_) | Outcome::Dismissed => {
+            Outcome::Founded | Outcome::Answered(_) | Outcome::Dismissed | Outcome::Surveyed(_) => {
                 Ok(VotersChanged { is_done: true, ..VotersChanged::default() })
             }
-            Outcome::Unconfirmed(Recovery { lost, source, wait, unowned_log, is_new_store }) => {
-                Ok(VotersChanged {
-                    lost: lost.clone(),
-                    source: source.clone().unwrap_or_default(),
-                    seconds: wait.as_secs() + 1,
-                    unowned: unowned_log
-                        .as_ref()
-                        .map(|log| describe_unowned(log, cx.clock.unix_seconds))
-                        .unwrap_or_default()
-                        .into(),
-                    is_new_store: *is_new_store,
-                    ..VotersChanged::default()
-                })
-            }
+            Outcome::Unconfirmed(plan) => Ok(recovery::plan(plan, cx.clock.unix_seconds)),
+            Outcome::Conflict(conflict) => Err(recovery::conflict(conflict, cx.clock.unix_seconds)),
             Outcome::Refused(refusal) => Err(describe::refusal(refusal)),
             Outcome::TimedOut | Outcome::Leaderless(_) => Err(describe::timeout(link)),
         };
         match (waiter, result) {
-            (Waiter::Margin { client, intent, reserves }, _) => {
-                let reply = margin::reply(intent, progress.map(|progress| &progress.details), link, cx);
-                cx.respond(client, reply);
-                return !reserves;
-            }
+            (Waiter::Margin(question), _) => return self.margins.on_outcome(question, outcome, cx),
             (Waiter::List(client), _) => {
                 cx.respond(
                     client,
@@ -119,7 +105,7 @@ impl Store {
     pub(super) fn change(
         &mut self,
         client: RequestId,
-        ChangeVoters { action, mut names, is_confirmed }: ChangeVoters,
+        ChangeVoters { action, mut names, is_confirmed, source }: ChangeVoters,
         cx: &mut Cx<'_>,
     ) {
         names.stable_sort();
@@ -132,7 +118,11 @@ impl Store {
             b"set" => check_members(&names, cx).map(|()| Command::Ask(Request::Pin(names))),
             b"auto" => Ok(Command::Ask(Request::Pin(Vec::new()))),
             b"dismiss" => Ok(Command::Dismiss(hosts(cx).into_iter().filter(|host| host.is_alive).collect())),
-            b"recover" => Ok(Command::Recover { hosts: hosts(cx), confirmed: is_confirmed.then_some(names) }),
+            b"recover" => Ok(Command::Recover {
+                hosts: hosts(cx),
+                confirmed: is_confirmed.then_some(names),
+                source: (!source.is_empty()).then_some(source),
+            }),
             _ => Err("the action must be init, set, auto, dismiss or recover".to_owned()),
         });
         match command {

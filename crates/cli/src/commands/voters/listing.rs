@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::text::escape;
 use villein_agent::internal::text::time::span;
 use villein_core::gotext::duration;
@@ -97,7 +98,7 @@ pub(super) fn progress(Voters { change, seconds, .. }: &Voters) -> String {
 
 /// What an operator must know before a recovery.
 pub(super) fn recovery(
-    VotersChanged { lost, source, seconds, unowned, is_new_store, .. }: &VotersChanged,
+    VotersChanged { lost, source, seconds, unowned, is_new_store, passed_over, unknown, .. }: &VotersChanged,
 ) -> String {
     let voters = match &lost[..] {
         lost if *is_new_store => {
@@ -114,13 +115,14 @@ pub(super) fn recovery(
         [] => "All voters answer, but too few of their replicas run.".to_owned(),
         lost => format!(
             "These voters are lost: {}\n\n\
-             Make sure that their machines are off, and wipe their state before they boot. Until they reach a recovered\n\
-             member, they can still grant leases, and a duty could run twice.",
+             Make sure that their machines are off, unless they are members again after a rename, a restore or a reinstallation.\n\
+             Until a lost voter reaches a recovered member, it can still grant leases, and a duty could run twice. So remove\n\
+             /var/lib/villein/snapshot.voter before its agent starts again. Keep snapshot.store, which may have the last changes.",
             names(lost)
         ),
     };
     let log = match &**source {
-        [] => "No reachable host has a copy of the store, so it starts empty.".to_owned(),
+        [] => "No host has reported a copy of the store, so it starts empty.".to_owned(),
         source if !unowned.is_empty() => format!(
             "The store continues from a log on {} that was {}. It may lack the last changes.",
             escape::line(source),
@@ -131,8 +133,22 @@ pub(super) fn recovery(
             escape::line(source)
         ),
     };
+    let unknown = match &unknown[..] {
+        [] => String::new(),
+        hosts => {
+            format!("\nIt is unknown whether there is a log on {}.", escape::line(listed(hosts).as_bytes()))
+        }
+    };
+    let warning = match &passed_over[..] {
+        [] => String::new(),
+        hosts => format!(
+            "\n\nWarning: the logs on these hosts may have entries that the store will lack: {}\n\
+             They will be set aside. Do not reset these hosts before you have saved their keys; 'villein doctor' will say how.",
+            names(hosts)
+        ),
+    };
     let wait = duration(Duration::from_secs(*seconds));
     format!(
-        "{voters}\n\n{log}\nThe cluster then chooses its own voters. All leases end, and duties start again after about {wait}."
+        "{voters}\n\n{log}{unknown}\nThe cluster then chooses its own voters. All leases end, and duties start again after about {wait}.{warning}"
     )
 }

@@ -17,7 +17,7 @@ use villein_agent::internal::model::join_token::JoinToken;
 use villein_agent::internal::render;
 use villein_agent::internal::text::escape;
 use villein_rpc::internal::{
-    AnyRequest, ChangeVoters, VOTERS_UNKNOWN, Voters, VotersChanged, call, change_voters, intent,
+    AnyRequest, ChangeVoters, VOTERS_UNKNOWN, Voters, VotersChanged, call, change_voters, intent, is_at_least,
 };
 use villein_rpc::{Client, RpcError, Text};
 
@@ -32,16 +32,15 @@ const POLL: Duration = Duration::from_millis(200);
 /// Time for which a change may stay at one step, unless that step has a known end.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-const RESET: &str = "This host will leave its cluster. It will discard all its logs of the store, its join token, and the key that\n\
-    'villein init' or 'villein join' has stored. Its duties will stop.";
+const RESET: &str = "This host will leave its cluster. It will discard all its logs of the store, including those that were set aside,\n\
+    its join token, and the key that 'villein init' or 'villein join' has stored. Its duties will stop.";
 
-const LAST_COPY: &str = "Warning: no other live host is known to have a copy of the store. To keep its keys, first run\n\
-    'villein kv export -log=/var/lib/villein/snapshot.store/log'.";
+const LAST_COPY: &str = "Warning: no other live host is known to have a copy of the store that is as new as this host's.\n\
+    To keep its keys, first run 'villein kv export -log=/var/lib/villein/snapshot.store/log'.";
 
 pub(crate) fn init(args: &InitArgs, out: &mut impl Write) -> Outcome {
     let mut client = connect(&args.rpc)?;
-    let request =
-        |client: &mut Client| change(client, "init", Vec::new(), false, "Error initializing the cluster");
+    let request = |client: &mut Client| change(client, "init", Vec::new(), "Error initializing the cluster");
     let mut voters = fetch(&mut client)?;
     let is_new = voters.store.is_empty();
     if is_new {
@@ -79,6 +78,9 @@ pub(crate) fn run(args: &VotersArgs, out: &mut impl Write) -> Outcome {
     let names = rest.iter().flat_map(|word| word.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
     let names: Vec<Text> = names.filter(|name| !name.is_empty()).map(Text::from).collect();
     let misuse = match (action, names.len()) {
+        _ if args.from.as_ref().is_some_and(|host| host.is_empty() || action != b"recover") => {
+            Some("-from is for voters recover, and takes the name of a host.")
+        }
         (b"list" | b"dismiss" | b"recover" | b"reset", _) if args.detailed_exitcode => {
             Some("-detailed-exitcode is for voters set and voters auto.")
         }
@@ -104,19 +106,18 @@ pub(crate) fn run(args: &VotersArgs, out: &mut impl Write) -> Outcome {
             )?);
         }
         b"dismiss" => {
-            change(&mut client, "dismiss", Vec::new(), false, "Error dismissing the difference")?;
+            change(&mut client, "dismiss", Vec::new(), "Error dismissing the difference")?;
             return Ok(writeln!(
                 out,
                 "Dismissed. 'villein status' reports it again if the copies still differ."
             )?);
         }
-        b"recover" => recover(&mut client, args.yes).and_then(|()| settle(&mut client))?,
+        b"recover" => recover(&mut client, args).and_then(|()| settle(&mut client))?,
         _ => {
             change(
                 &mut client,
                 if names.is_empty() { "auto" } else { "set" },
                 names,
-                false,
                 "Error changing the voters",
             )?;
             settle(&mut client)?
@@ -138,11 +139,22 @@ fn reset_consequences(client: &mut Client) -> String {
     [RESET.to_owned()].into_iter().chain(quorum).chain(copy).collect::<Vec<_>>().join("\n\n")
 }
 
-fn recover(client: &mut Client, is_confirmed: bool) -> Outcome {
+fn recover(client: &mut Client, args: &VotersArgs) -> Outcome {
     const FAILED: &str = "Error recovering the quorum";
-    let plan = change(client, "recover", Vec::new(), false, FAILED)?;
-    confirm(&listing::recovery(&plan), "Recover the quorum?", is_confirmed)?;
-    if change(client, "recover", plan.lost, true, FAILED)?.is_done {
+    let failure = |error| enrollment::failure(FAILED, error);
+    // An earlier agent would ignore the source, and choose another log.
+    if args.from.is_some() && !is_at_least(&client.stats().map_err(failure)?, [0, 7]) {
+        let why = format!("{FAILED}: -from needs an agent of Villein 0.7 or later: upgrade and restart it");
+        return Err(why.into_bytes().into());
+    }
+
+    let source = args.from.clone().unwrap_or_default();
+    let request = ChangeVoters { action: "recover".into(), source, ..ChangeVoters::default() };
+    let plan = change_voters(client, request.clone()).map_err(failure)?;
+    confirm(&listing::recovery(&plan), "Recover the quorum?", args.yes)?;
+
+    let confirmed = ChangeVoters { names: plan.lost, is_confirmed: true, ..request };
+    if change_voters(client, confirmed).map_err(failure)?.is_done {
         return Ok(());
     }
     Err(format!(
@@ -210,13 +222,7 @@ fn fetch(client: &mut Client) -> Result<Voters, Failure> {
     }
 }
 
-fn change(
-    client: &mut Client,
-    action: &str,
-    names: Vec<Text>,
-    is_confirmed: bool,
-    what: &str,
-) -> Result<VotersChanged, Failure> {
-    change_voters(client, ChangeVoters { action: action.into(), names, is_confirmed })
+fn change(client: &mut Client, action: &str, names: Vec<Text>, what: &str) -> Result<VotersChanged, Failure> {
+    change_voters(client, ChangeVoters { action: action.into(), names, ..ChangeVoters::default() })
         .map_err(|error| enrollment::failure(what, error))
 }

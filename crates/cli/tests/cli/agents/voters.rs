@@ -92,6 +92,10 @@ fn recovery_needs_a_confirmation_and_raises_fencing_tokens(runtime: Runtime) {
         unconfirmed.status == Some(1) && unconfirmed.stderr.contains("lost: lost1, lost2"),
         "{unconfirmed:?}"
     );
+    assert!(
+        unconfirmed.stderr.contains("unknown whether there is a log on lost1 and lost2"),
+        "{unconfirmed:?}"
+    );
     first(
         "there is no leader",
         || villein(&survivor, "voters"),
@@ -200,6 +204,12 @@ fn renamed_host_exports_and_recovers_its_keys(runtime: Runtime) {
     let no_log = villein(&host, &format!("kv export -log={}", host.dir.path("etc/2.json").display()));
     assert!(no_log.status == Some(1) && no_log.stderr.contains("is no log of the store"), "{no_log:?}");
 
+    let misspelled = villein(&host, "voters recover -yes -from=old");
+    assert!(
+        misspelled.status == Some(1) && misspelled.stdout.contains("old has reported no log"),
+        "{misspelled:?}"
+    );
+    assert_eq!(villein(&host, "voters -from=new").status, Some(1));
     succeeds(&host, "voters recover -yes");
     assert_eq!(succeeds(&host, "kv export"), exported);
 }

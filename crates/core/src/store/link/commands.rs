@@ -3,7 +3,8 @@
 //! `init` and `recover` first ask all members for a report. A host reports that it runs one from before its first question on, so of
 //! two that overlap, at least one sees the other and refuses.
 
-use super::founding::{self, Founder, Recovery, Reports, Respondent};
+use super::founding::{self, Founder, Recovery};
+use super::inventory::{Conflict, Inventory, Reports, Respondent, awaits_replica};
 use super::{Action, Cx, Link};
 use crate::store::list::successor;
 use crate::store::{Body, Host, HostReport, Progress, Refusal, ReplicaId, Request, SEATS, VoterList};
@@ -18,6 +19,9 @@ const REPEAT: Duration = Duration::from_millis(250);
 const BATCH: usize = 128;
 const BATCH_PAUSE: Duration = Duration::from_millis(20);
 const ROUNDS: u32 = 12;
+
+/// The rounds of a survey, which must end within [`RESERVE`] because the same client waits for both.
+const SURVEY_ROUNDS: u32 = 6;
 
 /// Time for an answer of the log's leader, which covers an election; for a change; and for a new log.
 const DESCRIBE: Duration = Duration::from_secs(2);
@@ -41,7 +45,11 @@ pub enum Command {
     Recover {
         hosts: Vec<Host>,
         confirmed: Option<Vec<Text>>,
+        /// The host whose log the operator has chosen.
+        source: Option<Text>,
     },
+    /// Asks these members, which include this one, and the hosts of all seats for their copies, until one is found that covers this host's.
+    Survey(Vec<Host>),
     Ask(Request),
     /// Has those of these members that report a divergence forget it.
     Dismiss(Vec<Host>),
@@ -52,7 +60,10 @@ pub enum Outcome {
     /// The store, or the new epoch, exists. Its voters may still be changing.
     Founded,
     /// What a recovery would do. Nothing has changed.
-    Unconfirmed(Recovery),
+    Unconfirmed(Box<Recovery>),
+    /// The operator must name the source of the recovery. Nothing has changed.
+    Conflict(Box<Conflict>),
+    Surveyed(Inventory),
     /// The request is committed.
     Answered(Progress),
     /// No leader has answered a [`Request::Describe`]. The agents of these hosts have, each with the replica that it runs.
@@ -99,20 +110,33 @@ enum Stage {
 enum Purpose {
     Init,
     Bootstrap(usize),
-    Recover(Option<Vec<Text>>),
+    Recover { confirmed: Option<Vec<Text>>, source: Option<Text> },
+    Survey,
     Dismiss,
 }
 
 impl Purpose {
     /// The hosts to ask in the next round.
-    fn open_hosts(&self, reports: &Reports) -> Vec<Text> {
+    fn open_hosts(&self, reports: &Reports, own: &Text) -> Vec<Text> {
         match self {
-            Purpose::Init | Purpose::Bootstrap(_) | Purpose::Recover(_) => founding::inconclusive(reports),
-            Purpose::Dismiss => {
-                let is_open = |one: &Respondent| one.report.is_none() || has_divergence(one);
-                reports.iter().filter(|(_, one)| is_open(one)).map(|(name, _)| name.clone()).collect()
+            Purpose::Init | Purpose::Bootstrap(_) => silent_or(reports, |_, _| false),
+            Purpose::Recover { .. } => founding::inconclusive(reports),
+            Purpose::Survey if !Inventory::of(reports).has_last_copy(own) => Vec::new(),
+            // This host's first position stands, so that the other replicas can reach it although writes go on.
+            Purpose::Survey => {
+                silent_or(
+                    reports,
+                    |name, report| {
+                        if name == own { awaits_replica(report) } else { report.id.is_some() }
+                    },
+                )
             }
+            Purpose::Dismiss => silent_or(reports, |_, report| report.details.has_divergence),
         }
+    }
+
+    fn rounds(&self) -> u32 {
+        if *self == Purpose::Survey { SURVEY_ROUNDS } else { ROUNDS }
     }
 
     /// Only a host that has reported a divergence is known to understand a dismissal.
@@ -123,6 +147,12 @@ impl Purpose {
             Body::ReportRequest(number)
         }
     }
+}
+
+/// The hosts that have not answered, or whose answer is not final.
+fn silent_or(reports: &Reports, is_open: impl Fn(&Text, &HostReport) -> bool) -> Vec<Text> {
+    let is_meant = |name: &&Text| founding::answer(reports, name).is_none_or(|report| is_open(name, report));
+    reports.keys().filter(is_meant).cloned().collect()
 }
 
 fn has_divergence(respondent: &Respondent) -> bool {
@@ -143,7 +173,7 @@ impl Link {
                 pending.stage,
                 Stage::Founding { .. }
                     | Stage::Collecting {
-                        purpose: Purpose::Init | Purpose::Bootstrap(_) | Purpose::Recover(_),
+                        purpose: Purpose::Init | Purpose::Bootstrap(_) | Purpose::Recover { .. },
                         ..
                     }
             )
@@ -162,10 +192,11 @@ impl Link {
             (Command::Init(_) | Command::Bootstrap { .. }, Some(_)) => {
                 return cx.out.push(Action::Done(id, Outcome::Founded));
             }
-            (Command::Recover { hosts, confirmed }, _) if !self.is_founding() => {
-                collect(Purpose::Recover(confirmed), hosts)
+            (Command::Recover { hosts, confirmed, source }, _) if !self.is_founding() => {
+                collect(Purpose::Recover { confirmed, source }, hosts)
             }
             (Command::Recover { .. }, _) => Err(Refusal::Busy(self.config.name.clone())),
+            (Command::Survey(hosts), _) => collect(Purpose::Survey, hosts),
             (_, None) if self.unowned.is_some() => Err(Refusal::UnownedLog(self.config.name.clone())),
             (_, None) if self.config.token_store.is_some() => Err(Refusal::Invited),
             (Command::Ask(_) | Command::Dismiss(_), None) => Err(Refusal::NoStore),
@@ -238,6 +269,12 @@ impl Link {
             Stage::Describing { agents, .. } if pending.until <= cx.now => {
                 return Err(Outcome::Leaderless(std::mem::take(agents)));
             }
+            // A drain waits for this, so it ends without the pause after a round.
+            Stage::Collecting { purpose: Purpose::Survey, reports, round: 1.., .. }
+                if Purpose::Survey.open_hosts(reports, &self.config.name).is_empty() =>
+            {
+                return Err(Outcome::Surveyed(Inventory::of(reports)));
+            }
             _ if pending.until <= cx.now => return Err(Outcome::TimedOut),
             _ if pending.send_at > cx.now => return Ok(()),
             Stage::Asking(request) => self.send_to_leader(&Body::Request(number, request.clone()), cx),
@@ -258,10 +295,10 @@ impl Link {
                             .entry(seat.name.clone())
                             .or_insert(Respondent { addr: seat.addr, report: None });
                     }
-                    *unasked = purpose.open_hosts(reports);
+                    *unasked = purpose.open_hosts(reports, &self.config.name);
                     *round += 1;
                 }
-                if unasked.is_empty() || *round > ROUNDS {
+                if unasked.is_empty() || *round > purpose.rounds() {
                     pending.stage = self.conclude(purpose, reports, cx)?;
                     pending.until = cx.now + FOUND;
                     return self.advance_command(number, pending, cx);
@@ -277,6 +314,9 @@ impl Link {
     }
 
     fn conclude(&mut self, purpose: &Purpose, reports: &Reports, cx: &Cx<'_>) -> Result<Stage, Outcome> {
+        if *purpose == Purpose::Survey {
+            return Err(Outcome::Surveyed(Inventory::of(reports)));
+        }
         if *purpose == Purpose::Dismiss {
             let remaining = reports.iter().filter(|(_, one)| has_divergence(one));
             let names: Vec<Text> = remaining.map(|(name, _)| name.clone()).collect();
@@ -293,33 +333,56 @@ impl Link {
         {
             return Err(Outcome::Refused(Refusal::Busy(name.clone())));
         }
-        let Purpose::Recover(confirmed) = purpose else {
+        let Purpose::Recover { confirmed, source } = purpose else {
             let founder = match purpose {
                 Purpose::Bootstrap(expected) => founding::bootstrapper(reports, own, *expected),
-                _ => founding::founder(reports, own, None),
+                _ => founding::founder(reports, own, &[]),
             };
             let founder = founder.map_err(Outcome::Refused)?;
             let list =
                 founding::init(self.rng.u64(), self.config.lease_time, reports).map_err(Outcome::Refused)?;
             return Ok(Stage::Founding { founder, list });
         };
-        let (founder, recovery, list) = self.plan_recovery(reports, cx).map_err(Outcome::Refused)?;
+        let (founder, recovery, list) = self.plan_recovery(reports, source.as_ref(), cx)?;
         // A lost voter that still runs could go on granting leases of the old epoch.
         let are_all_off =
             confirmed.as_ref().is_some_and(|names| recovery.lost.iter().all(|name| names.contains(name)));
-        if are_all_off { Ok(Stage::Founding { founder, list }) } else { Err(Outcome::Unconfirmed(recovery)) }
+        if are_all_off {
+            Ok(Stage::Founding { founder, list })
+        } else {
+            Err(Outcome::Unconfirmed(recovery.into()))
+        }
     }
 
     fn plan_recovery(
         &mut self,
         reports: &Reports,
+        named: Option<&Text>,
         cx: &Cx<'_>,
-    ) -> Result<(Founder, Recovery, VoterList), Refusal> {
-        let known = self.version().map(|version| version.log.store);
-        let store = known.or_else(|| founding::lost_store(reports)).ok_or(Refusal::NoStore)?;
-        let founder = founding::founder(reports, &self.config.name, Some(store))?;
-        let (recovery, list) = if let Some(old) = &self.state.list {
-            founding::recover(old, reports, &founder, cx.local.unix_seconds)?
+    ) -> Result<(Founder, Recovery, VoterList), Outcome> {
+        let old = self.state.list.as_ref();
+        let damage = old.map(|old| founding::assess(old, reports)).transpose().map_err(Outcome::Refused)?;
+
+        let inventory = Inventory::of(reports);
+        let current = old.map(|old| old.version.log);
+        let store = current.map(|log| log.store).or_else(|| founding::lost_store(reports, &inventory));
+        let store = store.ok_or(Outcome::Refused(Refusal::NoStore))?;
+        let sources = match named {
+            Some(host) => vec![inventory.named_source(host, store, current).map_err(Outcome::Refused)?],
+            None => inventory.best_sources(store, current),
+        };
+
+        // Without a list no log has an owner, as after a restore from images. The new store then supersedes no other one.
+        if named.is_none()
+            && current.is_some()
+            && let Some(conflict) = sources.first().and_then(|best| inventory.conflict_with(best))
+        {
+            return Err(Outcome::Conflict(conflict.into()));
+        }
+
+        let founder = founding::founder(reports, &self.config.name, &sources).map_err(Outcome::Refused)?;
+        let (recovery, list) = if let Some((old, damage)) = old.zip(damage) {
+            founding::recover(old, &damage, reports, &founder, cx.local.unix_seconds)
         } else {
             let store = successor(store, self.rng.u64() as u32);
             founding::refound(store, self.config.lease_time, reports, &founder, cx.local.unix_seconds)

@@ -1,57 +1,38 @@
 //! Derives the first list of a log from the answers of all members (store.md 3 and 4). The founder adds its own seat.
 
+use super::inventory::{Inventory, LogCopy, Reports, awaits_replica};
 use crate::store::{
-    HostReport, ListVersion, LogId, Phase, Position, Refusal, Role, SEATS, Seat, StaticList, Status,
-    UnownedLog, VoterList, are_related,
+    HostReport, ListVersion, LogId, Phase, Refusal, Role, SEATS, Seat, StaticList, Status, UnownedLog,
+    VoterList,
 };
 use crate::text::Text;
 use crate::time::Duration;
-use std::net::SocketAddr;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::internal::SortedSet;
 
 /// What a recovery skips, to get past whatever the lost voters alone knew. Tokens follow the clock, in microseconds, so
 /// that is more than a year.
 const SKIPPED_TOKENS: u64 = 1 << 45;
 const SKIPPED_INDEXES: u64 = 1 << 32;
 
-/// The members that are asked, by name.
-pub(super) type Reports = SortedMap<Text, Respondent>;
-
-#[derive(Debug)]
-pub(super) struct Respondent {
-    pub(super) addr: SocketAddr,
-    /// `None` until it has answered.
-    pub(super) report: Option<HostReport>,
-}
-
 /// The agent that begins the log. After a restart it is another one, whose report may differ.
 #[derive(Debug)]
 pub(super) struct Founder {
     pub(super) name: Text,
     pub(super) run: u64,
-    /// The log that it continues, if no host has one of its own.
-    unowned_log: Option<Box<UnownedLog>>,
-}
-
-/// How far a host's copy of the log reaches. The greatest has every committed entry that any of them has.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Reach {
-    log: LogId,
-    last: Position,
+    /// The log that it continues.
+    source: Option<LogCopy>,
 }
 
 /// The greatest is the best founder. Each field decides only if those before it are equal.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct FounderRank {
-    reach: Option<Reach>,
-    unowned_reach: Option<(u64, Position)>,
     grants_leases: bool,
     is_permanent: bool,
     is_coordinator: bool,
 }
 
 /// Why a recovery is needed.
-struct Damage<'a> {
+pub(super) struct Damage<'a> {
     lost_voters: SortedSet<&'a Text>,
     /// The wait of an earlier recovery that has not finished.
     earlier_wait: Duration,
@@ -62,71 +43,61 @@ struct Damage<'a> {
 pub struct Recovery {
     /// The voters that do not answer, or have lost their identity.
     pub lost: Vec<Text>,
-    /// The host with the most advanced log, if any has one.
-    pub source: Option<Text>,
+    /// The log that the store continues from, if any host has one.
+    pub source: Option<LogCopy>,
+    /// The hosts whose logs are newer than the source, or cannot be compared with it.
+    pub passed_over: Vec<Text>,
+    /// The hosts that have not reported whether they have a log.
+    pub unknown: Vec<Text>,
     /// Time until leases are granted again.
     pub wait: Duration,
-    /// Set if that log has no owner.
-    pub unowned_log: Option<Box<UnownedLog>>,
     /// No member knows the store's voters, so they may all be running elsewhere. A new store cannot supersede them.
     pub is_new_store: bool,
+}
+
+impl Founder {
+    fn unowned_log(&self) -> Option<&UnownedLog> {
+        self.source.as_ref()?.unowned.as_deref()
+    }
 }
 
 pub(super) fn answers(reports: &Reports) -> impl Iterator<Item = (&Text, &HostReport)> {
     reports.iter().filter_map(|(name, respondent)| Some((name, respondent.report.as_ref()?)))
 }
 
-fn answer<'a>(reports: &'a Reports, name: &Text) -> Option<&'a HostReport> {
+pub(super) fn answer<'a>(reports: &'a Reports, name: &Text) -> Option<&'a HostReport> {
     reports.get(name)?.report.as_ref()
 }
 
-/// The hosts to ask again: those that have not answered, and all replicas until one of them leads.
+/// The hosts to ask again for a recovery: those that have not answered, and all replicas until one of them leads.
 pub(super) fn inconclusive(reports: &Reports) -> Vec<Text> {
-    let has_leader = answers(reports).any(|(_, report)| report.replica.is_some_and(Status::leads));
-    let is_open =
-        |name: &&Text| answer(reports, name).is_none_or(|report| !has_leader && reach(report).is_some());
+    let has_leader = Inventory::of(reports).has_leader;
+    // A replica that is still starting may have the newest log.
+    let may_change =
+        |report: &HostReport| report.replica.is_some_and(Status::has_entries) || awaits_replica(report);
+    let is_open = |name: &&Text| answer(reports, name).is_none_or(|report| !has_leader && may_change(report));
     reports.keys().filter(is_open).cloned().collect()
 }
 
-fn reach(report: &HostReport) -> Option<Reach> {
-    let status = report.replica.filter(|status| status.has_entries())?;
-    Some(Reach { log: status.log, last: status.position })
-}
-
-/// Orders logs without an owner, also of different epochs and stores. Each recovery raises the first token.
-fn unowned_reach(log: &UnownedLog) -> (u64, Position) {
-    (log.first_token, log.position)
-}
-
 /// The store of which the members have traces, although none has a list.
-pub(super) fn lost_store(reports: &Reports) -> Option<u64> {
-    let logs = answers(reports).filter_map(|(_, report)| report.details.unowned_log.as_ref());
-    let of_logs = logs.max_by_key(|log| unowned_reach(log)).map(|log| log.log.store);
-    answers(reports).find_map(|(_, report)| report.details.token_store).or(of_logs)
+pub(super) fn lost_store(reports: &Reports, inventory: &Inventory) -> Option<u64> {
+    answers(reports).find_map(|(_, report)| report.details.token_store).or_else(|| inventory.latest_store())
 }
 
-/// A host with a copy of this store founds the log even if it may not vote, because its keys would otherwise be lost.
-pub(super) fn founder<'a>(reports: &'a Reports, own: &Text, store: Option<u64>) -> Result<Founder, Refusal> {
-    let unowned_log = |report: &'a HostReport| {
-        let is_usable = |log: &&UnownedLog| store.is_some_and(|store| are_related(store, log.log.store));
-        report.details.unowned_log.as_deref().filter(is_usable)
-    };
-    let rank = |name: &Text, report: &'a HostReport| FounderRank {
-        reach: reach(report),
-        unowned_reach: unowned_log(report).map(unowned_reach),
+/// Chooses among the hosts of these sources, even if they may not vote, because the keys would otherwise be lost. Without any
+/// source, it chooses among the eligible hosts.
+pub(super) fn founder(reports: &Reports, own: &Text, sources: &[&LogCopy]) -> Result<Founder, Refusal> {
+    let source = |name: &Text| sources.iter().copied().find(|copy| copy.host == *name);
+    let rank = |name: &Text, report: &HostReport| FounderRank {
         grants_leases: report.lease_status.votes,
         is_permanent: !report.is_ephemeral,
         is_coordinator: name == own,
     };
     let (name, report) = answers(reports)
-        .filter(|(_, report)| report.is_eligible || reach(report).is_some() || unowned_log(report).is_some())
+        .filter(|(name, report)| if sources.is_empty() { report.is_eligible } else { source(name).is_some() })
         .max_by_key(|(name, report)| rank(name, report))
         .ok_or_else(|| Refusal::Ineligible(own.clone()))?;
-    Ok(Founder {
-        name: name.clone(),
-        run: report.run,
-        unowned_log: unowned_log(report).cloned().map(Box::new),
-    })
+    Ok(Founder { name: name.clone(), run: report.run, source: source(name).cloned() })
 }
 
 /// This host as the founder. On any other, a later coordinator might never hear of the log.
@@ -136,7 +107,7 @@ pub(super) fn bootstrapper(reports: &Reports, own: &Text, expected: usize) -> Re
     match answer(reports, own).filter(|report| report.is_eligible) {
         None => Err(Refusal::Ineligible(own.clone())),
         Some(_) if eligible < expected => Err(Refusal::TooFew(eligible)),
-        Some(report) => Ok(Founder { name: own.clone(), run: report.run, unowned_log: None }),
+        Some(report) => Ok(Founder { name: own.clone(), run: report.run, source: None }),
     }
 }
 
@@ -190,7 +161,7 @@ pub(super) fn init(store: u64, lease_time: Duration, reports: &Reports) -> Resul
 }
 
 /// Refuses if nothing needs to be recovered.
-fn assess<'a>(old: &'a VoterList, reports: &Reports) -> Result<Damage<'a>, Refusal> {
+pub(super) fn assess<'a>(old: &'a VoterList, reports: &Reports) -> Result<Damage<'a>, Refusal> {
     // A host that answers with another ID has forgotten the votes and grants of this seat.
     let holder = |seat: &Seat| {
         answer(reports, &seat.name).filter(|report| seat.role == Role::Survivor || report.id == Some(seat.id))
@@ -224,15 +195,15 @@ fn assess<'a>(old: &'a VoterList, reports: &Reports) -> Result<Damage<'a>, Refus
 /// Begins the next epoch of the store with this list.
 pub(super) fn recover(
     old: &VoterList,
+    damage: &Damage<'_>,
     reports: &Reports,
     founder: &Founder,
     unix_seconds: i64,
-) -> Result<(Recovery, VoterList), Refusal> {
-    let damage = assess(old, reports)?;
-    let of_source = founder.unowned_log.iter().filter(|unowned| unowned.log.store == old.version.log.store);
-    let epoch = of_source.map(|unowned| unowned.log.epoch).fold(old.version.log.epoch, u32::max);
+) -> (Recovery, VoterList) {
+    let of_source = founder.source.iter().filter(|copy| copy.log.store == old.version.log.store);
+    let epoch = of_source.map(|copy| copy.log.epoch).fold(old.version.log.epoch, u32::max);
     let log = LogId { epoch: epoch.saturating_add(1), ..old.version.log };
-    Ok(first_list(log, old, &damage, reports, founder, unix_seconds))
+    first_list(log, old, damage, reports, founder, unix_seconds)
 }
 
 /// Begins a new store in place of one whose list no member has.
@@ -244,7 +215,7 @@ pub(super) fn refound(
     unix_seconds: i64,
 ) -> (Recovery, VoterList) {
     let mut old = empty_list(store, lease_time);
-    if let Some(unowned) = &founder.unowned_log {
+    if let Some(unowned) = founder.unowned_log() {
         old.lease_time = unowned.lease_time;
         old.size = old.size.max(unowned.size);
     }
@@ -269,12 +240,11 @@ fn first_list(
         .fold(old.lease_time * 11 / 10, Duration::max);
     let wait = damage.earlier_wait.max(longest * 5 / 4);
     let clock = u64::try_from(unix_seconds).unwrap_or(0).saturating_mul(1_000_000);
-    let unowned_log = founder.unowned_log.clone();
-    let known_floor = unowned_log.as_ref().map_or(0, |unowned| unowned.floor).max(old.floor);
+    let known_floor = founder.unowned_log().map_or(0, |unowned| unowned.floor).max(old.floor);
     let floor = highest_ballot(reports).max(known_floor).max(clock).saturating_add(SKIPPED_TOKENS);
-    let owned = answer(reports, &founder.name).and_then(reach).map(|reach| reach.last);
-    let source = owned.or(unowned_log.as_ref().map(|unowned| unowned.position));
-    let index = source.map_or(0, |last| last.index).max(old.version.index).saturating_add(SKIPPED_INDEXES);
+    let source = founder.source.as_ref();
+    let index =
+        source.map_or(0, |copy| copy.position.index).max(old.version.index).saturating_add(SKIPPED_INDEXES);
     // Each host that may vote under an earlier list must confirm that it has stopped.
     let may_grant = |(name, report): &(&Text, &HostReport)| {
         **name == founder.name
@@ -294,9 +264,17 @@ fn first_list(
     };
     debug_assert!(list.lease_voters().next().is_none(), "a recovery grants nothing until its wait is over");
     debug_assert!(list.first_token > old.floor, "fencing tokens rise across a recovery");
-    let lost = damage.lost_voters.iter().copied().cloned().collect();
-    let source = source.map(|_| founder.name.clone());
-    (Recovery { lost, source, wait, unowned_log, is_new_store: false }, list)
+
+    let inventory = Inventory::of(reports);
+    let recovery = Recovery {
+        lost: damage.lost_voters.iter().copied().cloned().collect(),
+        source: source.cloned(),
+        passed_over: inventory.hosts_beyond(source),
+        unknown: inventory.unknown,
+        wait,
+        is_new_store: false,
+    };
+    (recovery, list)
 }
 
 fn empty_list(store: u64, lease_time: Duration) -> VoterList {

@@ -2,7 +2,7 @@
 
 use super::{LOOK, Operator, Planted, Rule, Verdict};
 use crate::agents::plan::Operation;
-use crate::agents::site::clients::decode;
+use crate::agents::site::clients::{decode, suggested_source};
 use crate::network::HostId;
 use villein_agent::internal::client::drain::{Answer, DrainClient, Order, Outcome, Step, Target};
 use villein_agent::internal::model::drain::DrainReason;
@@ -24,9 +24,10 @@ const WARNED: &str = "drain warned";
 const REFUSED: &str = "drain -safe refused";
 const WAITED: &str = "drain waited for a handover";
 const RECOVERED: &str = "recovery from a log without an owner";
+const NAMED_SOURCE: &str = "recovery asked for its source";
 
 /// The results that a campaign must reach.
-pub(super) const RESULTS: [&str; 4] = [WARNED, REFUSED, WAITED, RECOVERED];
+pub(super) const RESULTS: [&str; 5] = [WARNED, REFUSED, WAITED, RECOVERED, NAMED_SOURCE];
 
 /// A body, or the agent's error.
 type Reply = Result<Vec<u8>, Text>;
@@ -37,6 +38,10 @@ fn untrue<T>(what: String) -> Verdict<T> {
 
 fn margin(intent: &str) -> AnyRequest {
     AnyRequest::Margin(MarginFor { intent: intent.into(), reserves: true })
+}
+
+fn request_for(action: &str) -> ChangeVoters {
+    ChangeVoters { action: action.into(), ..ChangeVoters::default() }
 }
 
 impl Operator<'_> {
@@ -245,18 +250,7 @@ impl Operator<'_> {
         })
     }
 
-    /// A recovery is confirmed if it has `names`, even none.
-    fn change_voters(
-        &mut self,
-        host: HostId,
-        action: &str,
-        names: Option<Vec<Text>>,
-    ) -> Verdict<Result<VotersChanged, Text>> {
-        let change = ChangeVoters {
-            action: action.into(),
-            is_confirmed: names.is_some(),
-            names: names.unwrap_or_default(),
-        };
+    fn change_voters(&mut self, host: HostId, change: ChangeVoters) -> Verdict<Result<VotersChanged, Text>> {
         let result = self.call(host, AnyRequest::ChangeVoters(change))?;
         self.world.trace(host, format_args!("RESULT {result:?}"));
         Ok(result)
@@ -264,7 +258,7 @@ impl Operator<'_> {
 
     /// Runs `init`, `voters set` or `voters auto`, which must succeed.
     pub(super) fn set_voters(&mut self, action: &str, names: Vec<Text>) -> Verdict {
-        match self.change_voters(self.any_host(), action, Some(names))? {
+        match self.change_voters(self.any_host(), ChangeVoters { names, ..request_for(action) })? {
             Ok(changed) if changed.is_done => self.await_voters(),
             result => untrue(format!("{action} ends with {result:?}")),
         }
@@ -273,7 +267,7 @@ impl Operator<'_> {
     /// Runs `init` on some host, and then what its error says.
     pub(super) fn init_or_recover(&mut self) -> Verdict {
         let host = self.hosts[self.rng.below(self.hosts.len())];
-        let mut result = self.change_voters(host, "init", None)?;
+        let mut result = self.change_voters(host, request_for("init"))?;
         // An image remembers the hosts that were removed after it was taken.
         let error = result.as_ref().err().map(Text::to_string).unwrap_or_default();
         if let Some((names, _)) =
@@ -285,7 +279,7 @@ impl Operator<'_> {
                     AnyRequest::ForceLeave(ForceLeave { node: name.into(), prune: true }),
                 )])?;
             }
-            result = self.change_voters(host, "init", None)?;
+            result = self.change_voters(host, request_for("init"))?;
         }
         match result {
             Ok(_) => Ok(()),
@@ -294,16 +288,34 @@ impl Operator<'_> {
         }
     }
 
+    /// `villein voters recover -yes`, which must need no other flag.
     pub(super) fn recover(&mut self, host: HostId) -> Verdict {
+        self.recover_from(host, Text::default())
+    }
+
+    /// The same, but with the source that the command suggests, if it asks for one.
+    pub(super) fn recover_as_advised(&mut self, host: HostId) -> Verdict {
+        let error = self.change_voters(host, request_for("recover"))?.err();
+        let source = error.as_ref().and_then(suggested_source);
+        if source.is_some() {
+            self.world.count(NAMED_SOURCE.to_owned());
+        }
+        self.recover_from(host, source.unwrap_or_default())
+    }
+
+    fn recover_from(&mut self, host: HostId, source: Text) -> Verdict {
         let action = if self.planted == Some(Planted::InitInsteadOfRecover) { "init" } else { "recover" };
-        let plan = match self.change_voters(host, action, None)? {
-            Ok(plan) => plan,
-            Err(why) => return untrue(format!("{action} is refused: {why}")),
-        };
+        let plan =
+            match self.change_voters(host, ChangeVoters { source: source.clone(), ..request_for(action) })? {
+                Ok(plan) => plan,
+                Err(why) => return untrue(format!("{action} is refused: {why}")),
+            };
         if !plan.unowned.is_empty() {
             self.world.count(RECOVERED.to_owned());
         }
-        match self.change_voters(host, "recover", Some(plan.lost))? {
+        let confirmed =
+            ChangeVoters { action: "recover".into(), names: plan.lost, is_confirmed: true, source };
+        match self.change_voters(host, confirmed)? {
             Ok(changed) if changed.is_done => Ok(()),
             result => untrue(format!("recover ends with {result:?}")),
         }

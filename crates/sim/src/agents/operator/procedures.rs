@@ -380,7 +380,7 @@ impl Operator<'_> {
         self.boot(all)?;
 
         self.await_advice_to_recover(all[0])?;
-        self.recover(all[0])?;
+        self.recover_as_advised(all[0])?;
         // The voter has missed the shutdown, so it may take the old names for alive.
         for name in &old {
             self.await_failure(name)?;
@@ -403,7 +403,11 @@ impl Operator<'_> {
 
         self.boot(all)?;
         self.pass(Duration::from_secs(5))?;
-        self.recover(all[0])?;
+        if keeps_identity {
+            self.recover_as_advised(all[0])?;
+        } else {
+            self.recover(all[0])?;
+        }
         self.await_voters()
     }
 }

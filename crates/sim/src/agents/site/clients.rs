@@ -164,13 +164,12 @@ impl SiteWorld<'_> {
         self.env.clients.insert(conn, Client { host, session, command: Command::Register });
     }
 
-    /// Runs `init` or `voters recover` on the first host. The rules see the result.
-    pub(in crate::agents) fn change_voters(&mut self, action: &str) {
-        let Some((conn, _)) = self.connect(HostId(0)) else { return };
-        let (names, mut bytes) = (self.hosts.iter().map(|host| name(host.id).into()).collect(), Vec::new());
-        AnyRequest::ChangeVoters(ChangeVoters { action: action.into(), names, is_confirmed: true })
-            .encode(HANDSHAKE + 1, &mut bytes);
-        self.post(HostId(0), Duration::ZERO, Message::Data(Conn::Rpc(conn), bytes));
+    /// Runs `init` or `voters recover` on the first host, and returns the connection. The rules see the result.
+    pub(in crate::agents) fn change_voters(&mut self, action: &str, source: Option<Text>) -> Option<u64> {
+        let names = self.hosts.iter().map(|host| name(host.id).into()).collect();
+        let source = source.unwrap_or_default();
+        let request = ChangeVoters { action: action.into(), names, is_confirmed: true, source };
+        self.send_plain(HostId(0), &AnyRequest::ChangeVoters(request))
     }
 
     pub(super) fn set_tag(&mut self, host: HostId, value: u8) {
@@ -378,4 +377,9 @@ impl SiteWorld<'_> {
             self.continue_script(host, key, was_off, is_confirmed);
         }
     }
+}
+
+/// The host that this error of `voters recover` suggests as the source.
+pub(in crate::agents) fn suggested_source(error: &Text) -> Option<Text> {
+    error.to_string().split_once("villein voters recover -from=").map(|(_, host)| host.into())
 }

@@ -109,7 +109,7 @@ impl Environment for Site<'_> {
         match event {
             Event::Step(step) => world.operate(step),
             Event::Start(host) => world.start(host),
-            Event::Init => world.change_voters("init"),
+            Event::Init => _ = world.change_voters("init", None),
             Event::ChildEnds(host, child) => world.finish_child(host, child),
             Event::Watch(host, run) => world.watch(host, run),
             Event::Read(host, run, at) => world.read(host, run, at),
