@@ -205,8 +205,12 @@ pub mod model {
         pub use crate::model::alerts::rewrite;
     }
 
+    pub mod trailer {
+        pub use crate::model::peer::trailer::rewrite;
+    }
+
     pub mod problem {
-        pub use crate::model::problem::{CLUSTER_PREFIX, listed};
+        pub use crate::model::problem::{CLUSTER_PREFIX, listed, reference};
     }
     pub mod remedy {
         pub use crate::model::remedy::{ALL, argument};

@@ -6,6 +6,7 @@
 mod expel;
 pub mod kv;
 pub mod listener;
+pub mod problems;
 #[cfg(target_os = "linux")]
 pub mod sockets;
 
@@ -108,6 +109,10 @@ replies! {
     Expelled(Expelled),
     /// Reply to `duties` if one of them needs no quorum.
     DutyList(DutyList),
+    /// Reply to `status`.
+    Status(problems::Status),
+    /// Reply to `doctor`.
+    Findings(Vec<problems::Finding>),
 }
 
 records! {

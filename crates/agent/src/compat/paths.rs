@@ -151,8 +151,12 @@ pub mod shebang {
 
 #[doc(hidden)]
 pub mod status {
-    pub use crate::ops::status::json;
+    use crate::ops::status;
     pub use crate::text::time::span;
+
+    pub fn json(released: &villein_rpc::response::Status) -> String {
+        status::json(&status::with_codes(released.clone().into()))
+    }
 }
 
 #[doc(hidden)]

@@ -246,6 +246,10 @@ macro_rules! table {
                     /// Whether requests must be signed while no key is listed: true admits nobody then, and false admits all members
                     exec_require_signature: Switch { key: "exec.require_signature", default: "true once this host has had keys", reload: true },
                 }
+                "Logging and metrics": {
+                    /// Warnings of 'villein status' that count only as information, each as CODE or CODE:SUBJECT; 'villein doctor' shows the codes
+                    accept_warnings: Texts { reload: true } checked by values::accepted_warnings,
+                }
             }
         }
 

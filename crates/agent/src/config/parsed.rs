@@ -19,6 +19,7 @@ use super::{Changes, Discover, Facility, HostFacts, LogFormat, Machine, ServiceM
 use crate::io::{Aliases, ProcessEnv, Sink};
 use crate::model::alerts::Group;
 use crate::model::domain::Domain;
+use crate::model::problem::Acceptance;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use villein_core::config::Config as NodeConfig;
@@ -126,6 +127,7 @@ pub(crate) struct Dynamic {
     pub(crate) kv_optional: bool,
     pub(crate) keeps_registrations: bool,
     pub(crate) accepts_single_voter: bool,
+    pub(crate) accepted_warnings: Vec<Acceptance>,
     pub(crate) store_id: Option<u64>,
     /// The valid `encrypt_key`, if any. Only a restart applies it; status compares it with the key in use.
     pub(crate) configured_key: Option<Key>,
@@ -286,6 +288,7 @@ impl Dynamic {
             kv_optional: values::on(file.kv_optional),
             keeps_registrations: values::on(file.keep_registrations),
             accepts_single_voter: values::on(file.accept_single_voter),
+            accepted_warnings: values::accepted_warnings(file)?,
             store_id: values::store_id(file)?,
             duties: duty::validate_merged(file).map(|()| duty::rules(&file.duties, scope))?,
             services: services?,

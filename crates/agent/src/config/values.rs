@@ -12,7 +12,9 @@ use crate::config::entry::handler::Handler;
 use crate::config::entry::{consul, docker, duty};
 use crate::config::kept;
 use crate::io::{ConfigFile, Sink};
+use crate::limits::ACCEPTED_WARNINGS;
 use crate::model::domain::Domain;
+use crate::model::problem::Acceptance;
 use crate::model::service::SERVICES;
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::text::escape;
@@ -495,6 +497,16 @@ pub(super) fn duration(nanos: i64) -> Duration {
 /// Converts a size limit; a negative one becomes zero.
 fn size(limit: i64) -> usize {
     usize::try_from(limit).unwrap_or(0)
+}
+
+pub(crate) fn accepted_warnings(file: &RawConfig) -> Result<Vec<Acceptance>, String> {
+    let invalid = |why: String| format!("Invalid accept_warnings: {why}");
+    if file.accept_warnings.len() > ACCEPTED_WARNINGS {
+        return Err(invalid(format!(
+            "the limit is {ACCEPTED_WARNINGS} entries; a code without a subject stands for all subjects"
+        )));
+    }
+    file.accept_warnings.iter().map(|entry| Acceptance::parse(&entry.to_string()).map_err(invalid)).collect()
 }
 
 pub(crate) fn store_id(file: &RawConfig) -> Result<Option<u64>, String> {

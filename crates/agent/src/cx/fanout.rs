@@ -82,8 +82,18 @@ impl Cx<'_> {
         owner: FanOutOwner,
         questions: impl IntoIterator<Item = (Member, PeerMessage<'a>)>,
     ) -> u64 {
-        let call = |(member, question): (Member, PeerMessage<'_>)| {
-            let question = Question { to: member.socket_addr(), body: question.encode() };
+        let questions = questions.into_iter().map(|(member, question)| (member, question.encode()));
+        self.fan_out_encoded(owner, questions)
+    }
+
+    /// The same for questions that have a trailer.
+    pub(crate) fn fan_out_encoded(
+        &mut self,
+        owner: FanOutOwner,
+        questions: impl IntoIterator<Item = (Member, Box<[u8]>)>,
+    ) -> u64 {
+        let call = |(member, body): (Member, Box<[u8]>)| {
+            let question = Question { to: member.socket_addr(), body };
             (member.name, question)
         };
         let waiting = questions.into_iter().map(call).collect();

@@ -10,8 +10,9 @@ use std::sync::Arc;
 use villein_core::internal::store::kv;
 use villein_core::io::StreamId;
 use villein_core::text::Text;
+use villein_rpc::internal::problems::Status;
 use villein_rpc::internal::{AnyReply, AnyRequest, Register};
-use villein_rpc::response::{ExecRecord, LeaseRecord, Status};
+use villein_rpc::response::{ExecRecord, LeaseRecord};
 
 /// Identifies a request that has not been answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -151,13 +151,14 @@ impl Settings {
         Setup::from_config(config).settings
     }
 
-    /// The settings of [`config`], with the services, the checks and the keys of this file that [`Config`] does not have.
+    /// The settings of [`config`], with the services, checks and handlers, and the keys of this file that [`Config`] does not have.
     pub(crate) fn of_json(json: &str) -> Settings {
         let mut file = decode(json.as_bytes()).expect("the configuration is valid").file;
         let (services, checks) = (std::mem::take(&mut file.services), std::mem::take(&mut file.checks));
         let mut settings = Setup::from_config_and(config(), &file).expect("the values are valid").settings;
         settings.dynamic.services = entries(&services, service::parse).parsed;
         settings.dynamic.checks = entries(&checks, check::parse).parsed;
+        settings.dynamic.handlers = crate::config::values::handlers(&file).expect("the handlers are valid");
         settings
     }
 }

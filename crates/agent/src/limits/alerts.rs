@@ -13,6 +13,28 @@ pub(crate) const ALERTS: usize = 500;
 pub(crate) const ALERT_TEXT: usize = 400;
 pub(crate) const ALERT_EFFECTS: usize = 3;
 
+/// Live alerts from which new problems share an alert. A critical problem whose code has few alerts may use a reserve.
+pub(crate) const ALERTS_SEPARATE: usize = 400;
+pub(crate) const ALERTS_CRITICAL: usize = 460;
+pub(crate) const ALERTS_OF_RARE_CODE: usize = 20;
+
+/// Live alerts up to which moves are entered, and the most that a ledger holds: there is a shared one for each code and severity.
+/// Both exceed [`ALERTS`], because release 0.6 may have filled the ledger.
+pub(crate) const ALERTS_WITH_MOVES: usize = ALERTS + 20;
+pub(crate) const ALERTS_MAX: usize = ALERTS_WITH_MOVES + 130;
+
+/// Problems that a shared alert tells apart: more than a cluster has hosts. Further ones are only counted.
+pub(crate) const ALERT_SHARED_KEYS: usize = 6000;
+
+/// Entries of `accept_warnings`. Each report carries them.
+pub(crate) const ACCEPTED_WARNINGS: usize = 256;
+
+/// Delay from which a message says how long ago its alert was noticed.
+pub(crate) const ALERT_LATE: Duration = Duration::from_mins(1);
+
+/// Time in which a host finds its cluster once its network works again: the default `reconnect_interval`, and a margin.
+pub(crate) const ALERT_RECONNECT: Duration = Duration::from_secs(40);
+
 /// Alerts in the text for people. A variable holds 128 KiB at most, and the JSON has them all.
 pub(crate) const ALERTS_SHOWN: usize = 20;
 
@@ -34,13 +56,15 @@ pub(crate) const ALERT_RECOVERY: Duration = Duration::from_mins(1);
 
 /// Pause between two surveys of all hosts while this agent sees no change, and what each host adds to it in a large cluster. A survey
 /// costs a host one connection. After a change, the pause is a sixth.
-pub(crate) const ALERT_SURVEY: [Duration; 2] = [Duration::from_secs(30), Duration::from_millis(12)];
+pub(crate) const ALERT_SURVEY_MIN: Duration = Duration::from_secs(30);
+pub(crate) const ALERT_SURVEY_PER_HOST: Duration = Duration::from_millis(12);
 
 /// Pause between two looks at who notifies while members change, and between two questions about a delivery.
 pub(crate) const ALERT_POLL: Duration = Duration::from_secs(1);
 
 /// Pause after a failed delivery. It doubles up to the second value.
-pub(crate) const ALERT_RETRY: [Duration; 2] = [Duration::from_secs(2), Duration::from_mins(5)];
+pub(crate) const ALERT_RETRY_FIRST: Duration = Duration::from_secs(2);
+pub(crate) const ALERT_RETRY_MAX: Duration = Duration::from_mins(5);
 
 /// Time limit of a handler that has none of its own.
 pub(crate) const ALERT_TIMEOUT: Duration = Duration::from_secs(30);

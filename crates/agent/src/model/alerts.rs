@@ -2,19 +2,25 @@
 //!
 //! Invariant: two ledgers that have merged each other are equal, and a merge never takes a delivery back.
 
-use super::problem::Severity;
-use crate::limits::{ALERT_EFFECTS, ALERT_MEMORY, ALERT_TEXT, ALERTS};
+use super::problem::{Age, Coding, Problem, ReleasedProblem, Severity};
+use crate::limits::{
+    ALERT_EFFECTS, ALERT_HOSTS, ALERT_MEMORY, ALERT_SHARED_KEYS, ALERT_TEXT, ALERTS, ALERTS_MAX,
+};
 use serde::{Deserialize, Serialize};
 use villein_core::internal::catalog::{Definition, Instance};
 use villein_core::member::Tags;
 use villein_core::text::Text;
+use villein_core::wire::native;
 use villein_sorted::internal::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 /// Name of the event.
 pub(crate) const EVENT: &str = "problem";
 
-/// First bytes of the state file. The ledger follows in postcard.
+/// The kind of an alert about the move of a duty.
+pub(crate) const MOVE: &str = "move";
+
+/// First bytes of the state file. The ledger follows in postcard, and then the details of its alerts, which 0.6 ignores.
 const MAGIC: &[u8] = b"villein alerts 1\n";
 
 /// Identifies a list of handlers.
@@ -25,7 +31,7 @@ pub(crate) struct Group(u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct AlertId(pub(crate) u64);
 
-/// The last news of one problem or move. Agents send and store it, so a new field needs a new format.
+/// The last news of one problem or move. Agents send and store it, so its fields are frozen.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Alert {
     /// Counts the news with this ID.
@@ -46,6 +52,46 @@ pub(crate) struct Alert {
     pub(crate) sentence: String,
     pub(crate) remedy: String,
     pub(crate) effects: Vec<String>,
+    /// `None` for a move, a test, and an alert from release 0.6.
+    #[serde(skip)]
+    pub(crate) details: Option<Details>,
+}
+
+/// What release 0.7 adds to an alert. It follows the ledger, in messages and in the file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Details {
+    pub(crate) code: String,
+    pub(crate) name: String,
+    pub(crate) end: Option<End>,
+    /// Whether a handler has had an earlier message since the problem began.
+    pub(crate) is_announced: bool,
+    /// If its author may have been partitioned, the notifying hosts that the author reached, itself included.
+    pub(crate) side: Vec<Text>,
+    pub(crate) shared: Option<Shared>,
+}
+
+/// Why an alert has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum End {
+    Repaired,
+    /// The problem is no longer found, but nothing shows that it was repaired.
+    Unobservable,
+    Accepted,
+}
+
+/// The problems that share one alert.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Shared {
+    pub(crate) count: u32,
+    /// Their hashes, in ascending order.
+    pub(crate) keys: Vec<u32>,
+}
+
+/// One version of an alert.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct News {
+    pub(crate) id: AlertId,
+    pub(crate) sequence: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -73,6 +119,9 @@ pub(crate) struct Exchange {
     pub(crate) ledger: Ledger,
     /// The number of the delivery that the receiver is to make; in the answer, that of the last one that has ended.
     pub(crate) attempt: Option<u64>,
+    /// The alerts of that delivery. It travels in the trailer, so it is `None` if the sender runs release 0.6.
+    #[serde(skip)]
+    pub(crate) approved: Option<Vec<News>>,
 }
 
 impl Group {
@@ -100,24 +149,100 @@ impl AlertId {
     }
 }
 
+impl Details {
+    pub(crate) fn of(problem: &Problem) -> Details {
+        Details { code: problem.code_text().to_owned(), name: problem.name.clone(), ..Details::default() }
+    }
+}
+
+impl Shared {
+    pub(crate) fn has(&self, key: u32) -> bool {
+        self.keys.binary_search(&key).is_ok()
+    }
+}
+
 impl Alert {
     pub(crate) fn is_open(&self) -> bool {
         matches!(self.state, State::Began | State::Changed)
     }
 
-    fn is_obsolete(&self, unix_seconds: i64) -> bool {
-        !self.is_open() && self.unsent == 0 && self.time.abs_diff(unix_seconds) >= ALERT_MEMORY.as_secs()
+    /// Whether it is open or undelivered, and so must be kept.
+    pub(crate) fn is_live(&self) -> bool {
+        self.is_open() || self.unsent != 0
     }
 
-    /// Its texts as one line each, within their limit.
+    /// Whether it is undelivered, and its author may have been partitioned.
+    pub(crate) fn is_provisional(&self) -> bool {
+        self.unsent != 0 && self.details.as_ref().is_some_and(|details| !details.side.is_empty())
+    }
+
+    /// Whether one of these handlers has heard of the problem since it began.
+    pub(crate) fn is_announced(&self, handlers: u32) -> bool {
+        let has_predecessor =
+            self.details.as_ref().map_or(self.state != State::Began, |details| details.is_announced);
+        has_predecessor || self.unsent & handlers != handlers
+    }
+
+    /// `None` unless it has ended. Release 0.6 knows only one kind of end.
+    pub(crate) fn end(&self) -> Option<End> {
+        let end = self.details.as_ref().and_then(|details| details.end);
+        (self.state == State::Ended).then_some(end.unwrap_or(End::Repaired))
+    }
+
+    pub(crate) fn shared(&self) -> Option<&Shared> {
+        self.details.as_ref()?.shared.as_ref()
+    }
+
+    /// The problem that it reports, for its code and subject.
+    pub(crate) fn problem(&self) -> Problem {
+        let released = ReleasedProblem {
+            severity: self.severity,
+            kind: self.kind.clone(),
+            subject: self.subject.clone(),
+            what: self.sentence.clone(),
+            why: String::new(),
+            remedy: self.remedy.clone(),
+            age: Age::Unknown,
+        };
+        let coding = |details: &Details| Coding {
+            code: details.code.clone(),
+            name: details.name.clone(),
+            ..Coding::default()
+        };
+        released.decode(self.details.as_ref().map(coding))
+    }
+
+    fn is_obsolete(&self, unix_seconds: i64) -> bool {
+        !self.is_live() && self.time.abs_diff(unix_seconds) >= ALERT_MEMORY.as_secs()
+    }
+
+    /// Orders the versions of one alert. Details outlast a pass through 0.6, and a confirmed alert replaces a provisional one.
+    fn precedence(&self) -> (u32, State, Option<bool>, &Alert) {
+        (self.sequence, self.state, self.details.as_ref().map(|details| details.side.is_empty()), self)
+    }
+
+    /// Its texts as one line each, and everything within its limit.
     fn bounded(mut self) -> Alert {
-        self.effects.truncate(ALERT_EFFECTS);
-        let texts = [&mut self.kind, &mut self.subject, &mut self.sentence, &mut self.remedy];
-        for text in texts.into_iter().chain(&mut self.effects) {
+        let one_line = |text: &mut String| {
             *text = crate::text::escape::line(text.as_bytes()).into_owned();
             text.truncate(text.floor_char_boundary(ALERT_TEXT));
+        };
+        let name = |host: &mut Text| *host = host[..host.len().min(villein_core::limits::NAME)].into();
+
+        self.effects.truncate(ALERT_EFFECTS);
+        let texts = [&mut self.kind, &mut self.subject, &mut self.sentence, &mut self.remedy];
+        texts.into_iter().chain(&mut self.effects).for_each(one_line);
+        name(&mut self.host);
+
+        if let Some(details) = &mut self.details {
+            one_line(&mut details.code);
+            details.name.truncate(details.name.floor_char_boundary(ALERT_TEXT));
+            details.side.truncate(ALERT_HOSTS);
+            details.side.iter_mut().for_each(name);
+            if let Some(shared) = &mut details.shared {
+                shared.keys.truncate(ALERT_SHARED_KEYS);
+            }
         }
-        self.host = self.host[..self.host.len().min(villein_core::limits::NAME)].into();
         self
     }
 }
@@ -135,38 +260,83 @@ impl Ledger {
         self.alerts.is_empty()
     }
 
-    /// Whether a new alert can be added. One that is over and delivered makes room.
-    pub(crate) fn has_room(&self) -> bool {
-        self.alerts.len() < ALERTS || self.alerts.values().any(|alert| !alert.is_open() && alert.unsent == 0)
+    /// The alert with this version, unless a later one has replaced it.
+    pub(crate) fn current(&self, news: News) -> Option<&Alert> {
+        self.get(news.id).filter(|alert| alert.sequence == news.sequence)
     }
 
-    /// Whether one of these handlers has not had an alert.
-    pub(crate) fn has_unsent(&self, handlers: u32) -> bool {
-        self.alerts.values().any(|alert| alert.unsent & handlers != 0)
+    /// The alerts that one of these handlers has not had.
+    pub(crate) fn unsent(&self, handlers: u32) -> impl Iterator<Item = (AlertId, &Alert)> {
+        self.iter().filter(move |(_, alert)| alert.unsent & handlers != 0)
+    }
+
+    pub(crate) fn has_provisional(&self) -> bool {
+        self.alerts.values().any(Alert::is_provisional)
+    }
+
+    /// Marks the undelivered alerts since this time as provisional.
+    pub(crate) fn make_provisional(&mut self, since: i64, side: &[Text]) {
+        let recent = self.alerts.values_mut().filter(|alert| alert.unsent != 0 && alert.time >= since);
+        for details in recent.filter_map(|alert| alert.details.as_mut()) {
+            details.side = side.to_vec();
+        }
+    }
+
+    pub(crate) fn take_provisional(&mut self) -> Vec<(AlertId, Alert)> {
+        self.alerts.take_if(|_, alert| alert.is_provisional())
     }
 
     /// Adds news, unless later ones are known.
     pub(crate) fn put(&mut self, id: AlertId, alert: Alert) {
         let mut alert = alert.bounded();
-        if let Some(known) = self.alerts.remove(&id) {
-            let unsent = (known.sequence == alert.sequence).then_some(known.unsent & alert.unsent);
-            let [known, new] =
-                [known, alert].map(|one| Alert { unsent: unsent.unwrap_or(one.unsent), ..one });
-            alert = known.max(new);
+        if let Some(mut known) = self.alerts.remove(&id) {
+            if known.sequence == alert.sequence {
+                known.unsent &= alert.unsent;
+                alert.unsent = known.unsent;
+            }
+            if known.precedence() > alert.precedence() {
+                alert = known;
+            }
         }
         self.alerts.insert(id, alert);
-        if self.alerts.len() > ALERTS {
-            let worth =
-                |(id, alert): &(AlertId, &Alert)| (alert.is_open() || alert.unsent != 0, alert.time, *id);
-            let least = self.iter().min_by_key(worth).map(|(id, _)| id);
-            self.alerts.retain(|id, _| Some(*id) != least);
+        self.trim();
+    }
+
+    /// Drops the least important alert of a ledger that is too large.
+    fn trim(&mut self) {
+        if self.alerts.len() <= ALERTS {
+            return;
+        }
+
+        // A move that is forgotten too early would be reported again.
+        let is_needed = |alert: &Alert| alert.is_live() || alert.state == State::Moved;
+        let worth = |(id, alert): &(AlertId, &Alert)| {
+            (alert.unsent != 0, alert.is_open(), is_needed(alert), alert.time, *id)
+        };
+        let least = self
+            .iter()
+            .min_by_key(worth)
+            .filter(|(_, alert)| !is_needed(alert) || self.alerts.len() > ALERTS_MAX);
+        if let Some((id, _)) = least {
+            self.alerts.remove(&id);
         }
     }
 
-    /// Records that these handlers have had the news with this number.
-    pub(crate) fn confirm(&mut self, id: AlertId, sequence: u32, handlers: u32) {
-        if let Some(alert) = self.alerts.get_mut(&id).filter(|alert| alert.sequence == sequence) {
+    /// Records that these handlers have had this version of an alert.
+    pub(crate) fn confirm(&mut self, news: News, handlers: u32) {
+        if let Some(alert) = self.alerts.get_mut(&news.id).filter(|alert| alert.sequence == news.sequence) {
             alert.unsent &= !handlers;
+        }
+    }
+
+    /// The details of all alerts, in the order of their IDs.
+    pub(super) fn details(&self) -> Vec<Option<Details>> {
+        self.alerts.values().map(|alert| alert.details.clone()).collect()
+    }
+
+    pub(super) fn restore_details(&mut self, all: Vec<Option<Details>>) {
+        for (alert, details) in self.alerts.values_mut().zip(all) {
+            alert.details = details;
         }
     }
 
@@ -175,7 +345,7 @@ impl Ledger {
         other.expire(unix_seconds);
         self.expire(unix_seconds);
         self.since = self.since.into_iter().chain(other.since).min();
-        other.alerts.into_iter().take(ALERTS).for_each(|(id, alert)| self.put(id, alert));
+        other.alerts.into_iter().take(ALERTS_MAX).for_each(|(id, alert)| self.put(id, alert));
     }
 
     pub(crate) fn expire(&mut self, unix_seconds: i64) {
@@ -184,11 +354,18 @@ impl Ledger {
 
     /// Contents of the state file.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, MAGIC.to_vec()).expect("a vector has room")
+        let mut file = MAGIC.to_vec();
+        native::append(self, &mut file);
+        if self.alerts.values().any(|alert| alert.details.is_some()) {
+            native::append(&self.details(), &mut file);
+        }
+        file
     }
 
     pub(crate) fn decode(file: &[u8]) -> Option<Ledger> {
-        postcard::from_bytes(file.strip_prefix(MAGIC)?).ok()
+        let (mut ledger, rest) = postcard::take_from_bytes::<Ledger>(file.strip_prefix(MAGIC)?).ok()?;
+        ledger.restore_details(postcard::from_bytes(rest).unwrap_or_default());
+        Some(ledger)
     }
 }
 
@@ -221,6 +398,12 @@ mod tests {
                 sentence: "two\nlines".to_owned(),
                 remedy: String::new(),
                 effects: Vec::new(),
+                details: (rng.below(3) > 0).then(|| Details {
+                    code: "file-failing".to_owned(),
+                    side: vec!["a".into(); rng.below(2)],
+                    shared: (rng.below(2) > 0).then(|| Shared { count: 2, keys: vec![1, 2] }),
+                    ..Details::default()
+                }),
             };
             ledger.put(AlertId(rng.below(4) as u64), alert);
         }

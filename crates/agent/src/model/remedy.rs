@@ -1,33 +1,36 @@
-//! The remedies of `status`, `doctor` and `why`. A problem can only have one from this table, so that one test covers them all.
+//! The remedies of `status`, `doctor` and `why`. Each row of the table of problems names its remedies from this list, so that one
+//! test covers them all.
 //!
-//! Invariant: each remedy has a command in single quotes. A name that varies is its last argument where possible, because
-//! `doctor` groups its output by the rest.
+//! Invariant: each remedy has a command in single quotes.
 
 use std::fmt::{self, Display};
 
 /// What to do about a problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Remedy(String);
+pub(crate) struct Remedy {
+    template: Option<&'static str>,
+    text: String,
+}
 
 impl Remedy {
     /// For a note that calls for no action.
-    pub(crate) const NONE: Remedy = Remedy(String::new());
+    pub(crate) const NONE: Remedy = Remedy { template: None, text: String::new() };
 
-    /// Whether this is the remedy of a problem, which may have come from another host.
-    pub(crate) fn is(&self, text: &[u8]) -> bool {
-        self.0.as_bytes() == text
+    /// Whether it is empty, or was made from one of these templates.
+    pub(crate) fn is_one_of(&self, templates: &[&str]) -> bool {
+        self.template.is_none_or(|template| templates.contains(&template))
     }
 }
 
 impl Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.text)
     }
 }
 
 impl From<Remedy> for String {
     fn from(remedy: Remedy) -> String {
-        remedy.0
+        remedy.text
     }
 }
 
@@ -42,8 +45,15 @@ pub fn argument(bytes: &[u8]) -> String {
 macro_rules! remedies {
     ($($name:ident($($argument:ident),*) = $text:literal;)+) => {
         $(pub(crate) fn $name($($argument: impl Display),*) -> Remedy {
-            Remedy(fmt::format(format_args!($text)))
+            Remedy { template: Some(template::$name()), text: fmt::format(format_args!($text)) }
         })+
+
+        /// The text of each remedy, with its placeholders in braces.
+        pub(crate) mod template {
+            $(pub(crate) const fn $name() -> &'static str {
+                $text
+            })+
+        }
 
         /// The texts of all remedies, with their placeholders in braces.
         pub const ALL: &[&str] = &[$($text),+];

@@ -1,13 +1,13 @@
 //! Instances as JSON, for `villein services`, HTTP and events.
 
-use crate::model::problem::kind;
+use crate::model::problem::Code;
 use crate::model::service::{Health, Instance};
 use crate::text::gojson::text;
 use serde_json::{Map, Value, json};
 use std::net::SocketAddr;
 use villein_core::member::Tags;
 use villein_core::text::Text;
-use villein_rpc::response::StatusFault;
+use villein_rpc::internal::problems::StatusFault;
 use villein_sorted::internal::SortedMap;
 
 /// One instance of a service, as a listing shows it.
@@ -49,26 +49,24 @@ impl Row {
     }
 }
 
-/// Why checks fail, by host and subject. Only the host of a check knows that, and reports it as a problem.
+/// Why checks fail, by host and instance. Only the host of a check knows that, and reports it as a problem.
 #[derive(Debug, Default)]
 pub struct Reasons<'a>(SortedMap<(&'a Text, &'a [u8]), &'a Text>);
 
 impl<'a> Reasons<'a> {
     /// Takes them from the problems of the cluster's status.
     pub fn new(problems: &'a [StatusFault]) -> Reasons<'a> {
-        let of_checks = problems.iter().filter(|one| one.kind == *kind::SERVICE && !one.why.is_empty());
+        let codes = [Code::InstanceFailing, Code::InstanceFlapping].map(|code| code.row().code.as_bytes());
+        let of_checks = problems.iter().filter(|one| codes.contains(&&*one.code) && !one.why.is_empty());
         Reasons(
-            of_checks
-                .flat_map(|one| one.hosts.iter().map(|host| ((host, &*one.subject), &one.why)))
-                .collect(),
+            of_checks.flat_map(|one| one.hosts.iter().map(|host| ((host, &*one.name), &one.why))).collect(),
         )
     }
 
     /// Why an instance gets no traffic; empty if it is healthy.
     pub fn why(&self, one: Instance<'_>) -> String {
         if one.health == Health::Unhealthy
-            && let Some(reason) =
-                self.0.get(&(&one.host().name, format!("service {}", one.label()).as_bytes()))
+            && let Some(reason) = self.0.get(&(&one.host().name, one.label().as_bytes()))
         {
             return format!("{}: {reason}", one.why());
         }

@@ -1,11 +1,12 @@
 //! The handlers of `problem`: who runs them, how often, and with what.
 
 use crate::lab::cluster::Cluster;
-use crate::voters::{CLIENT, assert_has, initialized, kill, problems, seconds, start};
+use crate::voters::{CLIENT, assert_has, cluster, initialized, kill, problems, seconds, start};
 use serde_json::{Value, json};
 use villein_agent::internal::io::Input;
-use villein_agent::io::Signal;
+use villein_agent::io::{ConfigFile, Signal};
 use villein_rpc::internal::AnyRequest;
+use villein_rpc::request::{Drain, Request};
 
 fn settings() -> Value {
     json!({"event_handlers": ["problem=notify", "*=other"], "rejoin_after_leave": true, "retry_join": ["127.0.0.1", "127.0.0.2"]})
@@ -207,4 +208,133 @@ fn test_message_runs_the_handlers_of_this_host() {
     assert_eq!(messages(cluster), ["n2: test test cluster"]);
     cluster.env.failing.insert("notify".to_owned());
     assert_has(&ask(cluster), "handler notify has failed to deliver alerts: exit status 1");
+}
+
+/// Two hosts without a store, with these further settings.
+fn pair(more: &Value) -> Cluster {
+    let mut cluster = cluster(&vec![settings_with(more); 2]);
+    cluster.pass(seconds(65));
+    cluster
+}
+
+fn settings_with(more: &Value) -> Value {
+    let mut settings = settings();
+    settings.as_object_mut().expect("it is one").extend(more.as_object().expect("it is one").clone());
+    settings
+}
+
+/// The alerts of the next seconds, each as `CODE HOST STATE`, or with its end in place of its state.
+fn alerts_within(time: u64, cluster: &mut Cluster) -> Vec<String> {
+    cluster.pass(seconds(time));
+    let describe = |alert: &Value| {
+        let last = if alert["end"].is_null() { "state" } else { "end" };
+        ["code", "host", last].map(|key| alert[key].as_str().unwrap_or("cluster")).join(" ")
+    };
+    let messages = take(cluster);
+    let all = messages.iter().flat_map(|(_, body)| body["alerts"].as_array().expect("it has some"));
+    let mut all: Vec<String> = all.map(describe).collect();
+    all.sort_unstable();
+    all
+}
+
+#[test]
+fn forgotten_host_is_not_resolved() {
+    let cluster = &mut pair(&json!({"reconnect_timeout": "45s"}));
+    kill(cluster, 1);
+    cluster.pass(seconds(120));
+
+    let [(_, began), (_, ended)] = &take(cluster)[..] else { panic!("not two messages") };
+    assert_eq!(began["partitioned"], true);
+    assert_has(
+        began["text"].as_str().unwrap(),
+        "Code: host-failed\n\nSent by n1, which reaches no other member",
+    );
+    assert_eq!([&ended["severity"], &ended["alerts"][0]["end"]], ["info", "unobservable"]);
+    assert_has(ended["summary"].as_str().unwrap(), "no longer observed after");
+}
+
+#[test]
+#[ignore = "slow"]
+fn unplugged_host_blames_no_peer_when_it_is_back() {
+    for (hosts, unplugged, time) in [(2, 0, 40), (2, 1, 40), (2, 1, 47), (3, 0, 60), (3, 2, 60)] {
+        let cluster = &mut if hosts == 2 { pair(&json!({})) } else { site(hosts, &settings()) };
+        cluster.hosts[unplugged].side = 1;
+        cluster.hosts[unplugged].failing.insert("notify".to_owned());
+        cluster.pass(seconds(time));
+        assert!(!take(cluster).is_empty());
+
+        cluster.hosts[unplugged].side = 0;
+        cluster.hosts[unplugged].failing.clear();
+        let name = format!("n{}", unplugged + 1);
+        let alerts = alerts_within(120, cluster);
+        assert!(alerts.contains(&format!("host-failed {name} repaired")), "{hosts} hosts: {alerts:?}");
+        assert!(alerts.iter().all(|alert| alert.contains(&name)), "{name} of {hosts}: {alerts:?}");
+    }
+}
+
+#[test]
+fn outage_that_has_ended_before_its_delivery_is_reported_with_its_length() {
+    let cluster = &mut pair(&json!({}));
+    cluster.env.failing.insert("notify".to_owned());
+    kill(cluster, 1);
+    cluster.pass(seconds(200));
+    start(cluster, 2, &settings(), Some(1));
+    take(cluster);
+
+    cluster.env.failing.clear();
+    cluster.pass(seconds(60));
+    let texts: String = take(cluster).iter().map(|(_, body)| body["text"].as_str().unwrap()).collect();
+    assert_has(&texts, "resolved after 3 min: n2: failed");
+    assert!(!texts.contains("critical"), "{texts}");
+}
+
+#[test]
+fn failure_of_the_peer_is_still_sent_after_the_receiver_was_down() {
+    let cluster = &mut pair(&json!({}));
+    cluster.env.failing.insert("notify".to_owned());
+    kill(cluster, 1);
+    alerts_within(30, cluster);
+
+    cluster.env.failing.clear();
+    let alerts = alerts_within(90, cluster);
+    assert!(alerts.contains(&"host-failed n2 began".to_owned()), "{alerts:?}");
+}
+
+#[test]
+fn drain_explains_an_outage_only_without_a_failure() {
+    let cluster =
+        &mut pair(&json!({"services": [{"name": "web", "port": 80, "check": "check", "every": "2s"}]}));
+    cluster.request(1, CLIENT, 1, &Request::Drain(Drain::default()));
+    assert_eq!(alerts_within(40, cluster), [""; 0]);
+
+    cluster.hosts[0].failing.insert("check".to_owned());
+    assert_eq!(alerts_within(40, cluster), ["instance-failing n1 began", "service-down cluster began"]);
+
+    // A drain hides the failing check, but repairs nothing.
+    cluster.request(0, CLIENT, 1, &Request::Drain(Drain::default()));
+    assert_eq!(alerts_within(40, cluster), ["instance-failing n1 unobservable"]);
+
+    cluster.request(1, CLIENT, 2, &Request::Drain(Drain { off: true, ..Drain::default() }));
+    assert_eq!(alerts_within(40, cluster), ["service-down cluster repaired"]);
+    cluster.request(1, CLIENT, 3, &Request::Drain(Drain::default()));
+    assert_eq!(alerts_within(40, cluster), [""; 0]);
+}
+
+#[test]
+fn accepted_warning_ends_its_alert_and_is_no_problem_on_any_host() {
+    let checks = json!([{"name": "disk", "command": "check", "every": "2s"}]);
+    let cluster = &mut pair(&json!({"checks": checks}));
+    cluster.hosts[1].failing.insert("check".to_owned());
+    cluster.hosts[1].clock_ahead = 60;
+    assert_eq!(alerts_within(45, cluster), ["check-failing n2 began", "clock-skew n2 began"]);
+
+    // The file lacks the settings that only a restart applies.
+    let accepted = ["check-failing:disk", "clock-skew", "config-needs-restart"];
+    let text = settings_with(&json!({"checks": checks, "accept_warnings": accepted})).to_string();
+    cluster.give(
+        1,
+        Input::ConfigRead(Ok(vec![ConfigFile { path: "c.json".to_owned(), bytes: text.into() }].into())),
+    );
+    assert_eq!(alerts_within(45, cluster), ["check-failing n2 accepted", "clock-skew n2 accepted"]);
+    assert_eq!([problems(cluster, 0), problems(cluster, 1)], ["", ""]);
 }

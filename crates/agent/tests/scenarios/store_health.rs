@@ -6,9 +6,9 @@ use crate::voters::{CLIENT, ask_on, assert_has, initialized, kill, problems, sec
 use serde_json::{Value, json};
 use villein_agent::internal::ops::status::json;
 use villein_core::time::{Duration, Instant};
+use villein_rpc::internal::problems::Status;
 use villein_rpc::internal::{AnyRequest, Voters};
 use villein_rpc::request::StatusOf;
-use villein_rpc::response::Status;
 
 /// Three voters, and a load balancer with a key.
 fn site() -> Cluster {
@@ -42,15 +42,15 @@ fn assert_tolerance(cluster: &mut Cluster, expected: i64, words: &str) {
 #[ignore = "slow"]
 fn idle_store_finds_a_hung_disk_by_itself() {
     let cluster = &mut site();
-    assert_tolerance(cluster, 1, "1 may fail");
+    assert_tolerance(cluster, 1, "tolerates 1 failure");
     assert_has(&status(cluster)["lists"]["store"].to_string(), "stored on n1, n2 and n3");
     cluster.hosts[2].hung_until = cluster.now + seconds(100);
     cluster.pass(seconds(80));
-    assert_tolerance(cluster, 0, "none may fail");
+    assert_tolerance(cluster, 0, "tolerates no failure");
     assert_has(&metrics(cluster), "villein_store_replica_working{replica=\"n3\"} 0\n");
     assert_has(&problems(cluster, 3), "lags by more than 5 s on n3");
     cluster.pass(seconds(35));
-    assert_tolerance(cluster, 1, "1 may fail");
+    assert_tolerance(cluster, 1, "tolerates 1 failure");
     assert_eq!(problems(cluster, 3), "");
 }
 

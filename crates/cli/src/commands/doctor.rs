@@ -4,9 +4,8 @@ use std::io::Write;
 use villein_agent::internal::model::problem::CLUSTER_PREFIX;
 
 use serde::Serialize;
-use villein_agent::internal::config::lint;
 use villein_agent::internal::text::escape;
-use villein_rpc::response::Finding;
+use villein_rpc::internal::problems::{self, Finding};
 
 use super::{Failure, Format, Outcome, connect_without_secrets, failed, output_format, suggest};
 use crate::args::AskArgs;
@@ -15,14 +14,15 @@ use crate::terminal::{Colour, Terminal};
 pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
     let mut client = connect_without_secrets(&args.rpc)?;
-    let findings = client.doctor(args.words.clone()).map_err(failed("Error querying the agent"))?;
+    let findings =
+        problems::doctor(&mut client, args.words.clone()).map_err(failed("Error querying the agent"))?;
     if !args.words.is_empty() {
         suggest::propose(&mut client, &args.words);
     }
     let is_well = findings.iter().all(|finding| finding.weight == "note");
     out.write_all(shown(&findings, format, terminal).as_bytes())?;
     if is_well && matches!(format, Format::Text) {
-        let has_remarks = findings.iter().any(|finding| finding.remedy == lint::REMEDY);
+        let has_remarks = findings.iter().any(|finding| finding.code == "config-warning");
         writeln!(out, "Nothing {}is wrong.", if has_remarks { "else " } else { "" })?;
     }
     if is_well { Ok(()) } else { Err(Failure::AlreadyReported) }
@@ -36,8 +36,13 @@ pub(super) fn shown(findings: &[Finding], format: Format, terminal: Option<Termi
     }
 }
 
-/// What the findings of a series have in common: the severity, and the remedy without the names in its commands.
+/// What the findings of a series have in common: the severity and the code.
 fn series_of(finding: &Finding) -> (&[u8], Vec<&[u8]>) {
+    if !finding.code.is_empty() {
+        return (&finding.weight, vec![&finding.code]);
+    }
+
+    // `why` and agents before 0.7 send no codes, so take the remedy without the names in its commands.
     if finding.remedy.is_empty() {
         return (&finding.weight, vec![&finding.what]);
     }
@@ -73,7 +78,7 @@ fn shortened(findings: &[Finding]) -> Vec<Finding> {
 
 fn text(findings: &[Finding], terminal: Option<Terminal>) -> String {
     let mut text = String::new();
-    for Finding { weight, node, what, remedy } in &shortened(findings) {
+    for Finding { weight, node, what, remedy, code } in &shortened(findings) {
         let [node, what, remedy] = [node, what, remedy].map(|text| escape::line(text));
         let (node, what) =
             what.strip_prefix(CLUSTER_PREFIX).map_or((&*node, &*what), |what| ("cluster", what));
@@ -84,7 +89,8 @@ fn text(findings: &[Finding], terminal: Option<Terminal>) -> String {
         };
         let node = terminal.map_or_else(|| node.to_owned(), |terminal| terminal.paint(node, colour));
         let remedy = if remedy.is_empty() { String::new() } else { format!(". Remedy: {remedy}") };
-        text.push_str(&[&node, ": ", what, &remedy, "\n"].concat());
+        let code = if code.is_empty() { String::new() } else { format!(" [{}]", escape::line(code)) };
+        text.push_str(&[&node, ": ", what, &remedy, &code, "\n"].concat());
     }
     text
 }
@@ -97,10 +103,12 @@ fn json(finding: &Finding) -> String {
         node: String,
         what: String,
         remedy: String,
+        #[serde(skip_serializing_if = "String::is_empty")]
+        code: String,
     }
-    let Finding { weight, node, what, remedy } = finding;
-    let [weight, node, what, remedy] = [weight, node, what, remedy].map(ToString::to_string);
-    let line = Line { weight, node, what, remedy };
+    let Finding { weight, node, what, remedy, code } = finding;
+    let [weight, node, what, remedy, code] = [weight, node, what, remedy, code].map(ToString::to_string);
+    let line = Line { weight, node, what, remedy, code };
     serde_json::to_string(&line).expect("texts can be written") + "\n"
 }
 
@@ -115,6 +123,7 @@ mod tests {
             node: format!("web{at}").into(),
             what: "failed".into(),
             remedy: format!("try 'ping 10.0.0.{at}', then look").into(),
+            code: "".into(),
         };
         let other = Finding { remedy: "other".into(), ..failed(0) };
         let text = text(&(1..=120).map(failed).chain([other]).collect::<Vec<_>>(), None);
@@ -129,6 +138,7 @@ mod tests {
             node: "web1".into(),
             what: "x\ny".into(),
             remedy: remedy.into(),
+            code: "".into(),
         };
         assert_eq!(text(&[finding("bad", "do it")], None), "web1: x\\ny. Remedy: do it\n");
         assert_eq!(text(&[finding("note", "")], None), "web1: x\\ny\n");
@@ -136,5 +146,9 @@ mod tests {
         assert_eq!(text(&[of_cluster], None), "cluster: quorum lost\n");
         let line = "{\"weight\":\"odd\",\"node\":\"web1\",\"what\":\"x\\ny\",\"remedy\":\"\"}\n";
         assert_eq!(json(&finding("odd", "")), line);
+
+        let coded = Finding { code: "host-failed".into(), ..finding("bad", "do it") };
+        assert!(json(&coded).ends_with(",\"code\":\"host-failed\"}\n"));
+        assert_eq!(text(&[coded], None), "web1: x\\ny. Remedy: do it [host-failed]\n");
     }
 }

@@ -41,7 +41,8 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
         selected.iter().copied().filter(|one| states.is_empty() || states.contains(&one.health)).collect();
     // Only its host knows why a check fails. An agent of Serf or of an older release cannot ask.
     let has_failure = all.iter().any(|one| one.health == Health::Unhealthy);
-    let status = has_failure.then(|| client.status("".into()).ok()).flatten().unwrap_or_default();
+    let status =
+        has_failure.then(|| super::status::fetch(&mut client, "".into()).ok()).flatten().unwrap_or_default();
     let reasons = Reasons::new(&status.faults);
     match format {
         Format::Json => {

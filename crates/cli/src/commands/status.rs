@@ -11,8 +11,9 @@ use villein_agent::internal::text::escape;
 use villein_agent::internal::text::time::time_text;
 use villein_agent::io::Clock;
 use villein_core::time::Instant;
-use villein_rpc::response::{Status, StatusItem, StatusList, refusal, verdict};
-use villein_rpc::{RpcError, Text};
+use villein_rpc::internal::problems::{self, Status};
+use villein_rpc::response::{StatusItem, StatusList, refusal, verdict};
+use villein_rpc::{Client, RpcError, Text};
 
 use super::{Failure, Format, Outcome, connect_without_secrets, failed, output_format, suggest, warn};
 use crate::args::AskArgs;
@@ -36,6 +37,11 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
     }
 }
 
+/// The status of a member, or of the cluster if `node` is empty. It has codes, whichever release the agent runs.
+pub(super) fn fetch(client: &mut Client, node: Text) -> Result<Status, RpcError> {
+    problems::status(client, node).map(status::with_codes)
+}
+
 /// Returns the exit status: the worst of all that were asked for.
 fn show(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Result<u8, Failure> {
     let format = output_format(&args.format)?;
@@ -45,7 +51,7 @@ fn show(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Res
     let mut client = connect_without_secrets(&args.rpc)?;
     let (mut worst, whole) = (0, [Text::default()]);
     for (number, node) in if args.words.is_empty() { &whole[..] } else { &args.words }.iter().enumerate() {
-        let status = match client.status(node.clone()) {
+        let status = match fetch(&mut client, node.clone()) {
             Err(RpcError::Refused(why)) if why == refusal::UNSUPPORTED_COMMAND => {
                 return Err(b"This agent does not support 'status' (it is Serf or an older release). Use 'villein members'.".to_vec().into());
             }
@@ -154,7 +160,7 @@ fn clock(unix_seconds: i64, status: &Status) -> Clock {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use villein_rpc::response::StatusFault;
+    use villein_rpc::internal::problems::StatusFault;
 
     fn list(title: &str, count: usize, text: impl Fn(usize) -> &'static str) -> StatusList {
         let item = |at| StatusItem { name: format!("name{at}").into(), text: text(at).into(), at: 0 };

@@ -33,6 +33,7 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
         {
             (finding.remedy, hint) = (villein_rpc::Text::default(), "Run 'villein why NAME' for details.\n");
         }
+        let found: Vec<_> = found.into_iter().map(Into::into).collect();
         return Ok(out.write_all((doctor::shown(&found, format, terminal) + hint).as_bytes())?);
     }
     for node in &args.words {

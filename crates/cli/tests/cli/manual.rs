@@ -100,6 +100,19 @@ fn configuration_page_lists_all_settings() {
 }
 
 #[test]
+fn problems_page_explains_all_codes() {
+    let page = page("docs/reference/problems.md");
+    let (introduction, _) = page.split_once(" -->\n\n").expect("a comment ends the introduction");
+    let wanted = format!("{introduction} -->\n\n{}", villein_agent::internal::model::problem::reference());
+    if env::var_os("VILLEIN_WRITE_DOCS").is_some() {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/problems.md");
+        fs::write(path, &wanted).expect("the sources can be written");
+    } else {
+        assert!(page == wanted, "VILLEIN_WRITE_DOCS=1 writes docs/reference/problems.md anew");
+    }
+}
+
+#[test]
 fn compatibility_page_lists_only_existing_keys() {
     let page = page("docs/reference/serf-compatibility.md");
     let files = section(&page, "## Configuration files").expect("there is a section about files");

@@ -4,7 +4,7 @@ use super::isolated::{self, IsolatedAgent};
 use super::twins;
 use villein_agent::internal::features::handlers::events_file;
 use villein_agent::internal::io::Input;
-use villein_agent::internal::model::{alerts, leaders};
+use villein_agent::internal::model::{alerts, leaders, trailer};
 use villein_agent::internal::ops::{catch_up, departures, history_file};
 use villein_agent::io::{ChildId, Process};
 use villein_core::time::Duration;
@@ -23,6 +23,9 @@ pub fn events(bytes: &[u8]) {
     assert_eq!(terms.as_deref().and_then(leaders::rewrite), terms);
     let ledger = alerts::rewrite(&[b"villein alerts 1\n", bytes].concat());
     assert_eq!(ledger.as_deref().and_then(alerts::rewrite), ledger);
+    // Messages carry the same ledger, and the problems from which it is made.
+    let message = trailer::rewrite(bytes);
+    assert_eq!(message.as_deref().and_then(trailer::rewrite), message);
     let mut agent = IsolatedAgent::new(isolated::config(twins::settings(0)));
     agent.give(Input::EventsRead(bytes));
     agent.pass(Duration::from_secs(3));

@@ -7,7 +7,7 @@ use crate::client::exec::{Proof, Selector, Statement, hash};
 use crate::model::alerts::{Alert, AlertId, Exchange, Group, Ledger, State};
 use crate::model::elections::{self, ElectionView};
 use crate::model::expulsion::Progress;
-use crate::model::peer::{CAN_SIGN, Offer, PeerMessage, Request};
+use crate::model::peer::{Offer, PeerMessage, Request, trailer};
 use crate::model::problem::Severity;
 use villein_core::internal::election::Role;
 
@@ -92,12 +92,13 @@ fn alerts_decode_and_are_sent_unchanged() {
             sentence: "sentence".into(),
             remedy: "remedy".into(),
             effects: vec!["effect".into()],
+            details: None,
         };
         ledger.put(AlertId(id), alert);
     }
     ledger.since = Some(16);
 
-    let exchange = Exchange { group: group(), from: "a".into(), ledger, attempt: Some(17) };
+    let exchange = Exchange { group: group(), from: "a".into(), ledger, attempt: Some(17), approved: None };
     assert_is_released("alerts", &PeerMessage::Alerts(exchange.into()));
 }
 
@@ -106,8 +107,8 @@ fn signed_exec_decodes_and_is_sent_unchanged() {
     let command = vec![&b"wc"[..], b"-c"];
     let run = PeerMessage::Run(Request { node: b"b", from: b"a", user: b"alice", command, input: b"input" });
     let bytes = released("run");
-    assert_eq!([&run.encode()[..], CAN_SIGN].concat(), bytes);
-    assert_eq!((PeerMessage::decode(&bytes), PeerMessage::trailer(&bytes)), (Some(run), CAN_SIGN));
+    assert_eq!(trailer::with_can_sign(&run, true).into_vec(), bytes);
+    assert_eq!((PeerMessage::decode(&bytes), trailer::can_sign(&bytes)), (Some(run), true));
 
     assert_is_released("challenge", &PeerMessage::Challenge(NONCE));
     assert_is_released("proof", &PeerMessage::Proof(b"proof"));

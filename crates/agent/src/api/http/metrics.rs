@@ -145,7 +145,7 @@ fn of_faults(page: &mut Page, services: &Services<'_>, view: View<'_>, cx: &Cx<'
     let mut findings = local::problems(view, cx);
     findings.retain(|problem| !services.explains(problem));
     let labels = kind::COUNTED.map(|kind| {
-        (format!("fault={kind}"), findings.iter().filter(|one| one.is_fault() && one.kind == kind).count())
+        (format!("fault={kind}"), findings.iter().filter(|one| one.is_fault() && one.kind() == kind).count())
     });
     let faults: Vec<(&str, f64)> =
         labels.iter().map(|(label, count)| (label.as_str(), *count as f64)).collect();
@@ -284,7 +284,7 @@ fn of_store(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     gauge("voters", "Number of voters.", cx.voters.names().len() as f64);
     gauge(
         "voter_failures_tolerated",
-        "Further working voters that may fail without losing the quorum.",
+        "Further failures of voters that the quorum tolerates.",
         cx.voters.tolerance(&leadership, cx.node).unwrap_or(0) as f64,
     );
     if id.is_some_and(|id| list.seat(id).is_some()) {

@@ -260,7 +260,7 @@ impl Rpc {
             }
             Response::Body(body) => self.answer(ticket, Ok(()), Some(&body), cx),
             Response::Status(status) => {
-                self.answer(ticket, Ok(()), Some(&Body::Status((*status).clone()).into()), cx);
+                self.answer(ticket, Ok(()), Some(&AnyReply::Status((*status).clone())), cx);
             }
             Response::Joined(result) => {
                 let num = result.as_ref().map_or(0, |&count| i32::try_from(count).unwrap_or(i32::MAX));

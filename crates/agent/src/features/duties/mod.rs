@@ -50,7 +50,7 @@ use crate::cx::broadcast::Broadcast;
 use crate::cx::effect::ReplyTo;
 use crate::cx::request::{RequestId, Response};
 use crate::io::{FileContents, FileId};
-use crate::model::peer::{KnownLeases, PeerMessage};
+use crate::model::peer::{KnownLeases, PeerMessage, trailer};
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -363,9 +363,8 @@ impl Duties {
                 let answer = self.known(cx).map_or(PeerMessage::Leases(None), |known| {
                     PeerMessage::Duties(known, self.offers.known(cx))
                 });
-                let mut body = answer.encode().into_vec();
-                self.report().append_elections(&mut body, cx);
-                return cx.command(ReplyTo::Nobody, Command::Say { call, body: body.into() });
+                let body = trailer::with_elections(&answer, &self.election_views(cx));
+                return cx.command(ReplyTo::Nobody, Command::Say { call, body });
             }
             _ => PeerMessage::Leases(self.known(cx)),
         };

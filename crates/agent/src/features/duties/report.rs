@@ -3,6 +3,7 @@
 use super::listing::Listing;
 use super::{Duties, MoveCounts};
 use crate::cx::Cx;
+use crate::model::elections::ElectionView;
 use crate::model::leaders::Table;
 use crate::model::peer::{KnownLeases, Offer, PeerMessage};
 use std::net::IpAddr;
@@ -11,7 +12,6 @@ use villein_core::internal::store::{LeaseStatus, lease_status, uses_other_list};
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_core::wire::native;
 use villein_rpc::request::Ability;
 use villein_sorted::internal::SortedMap;
 
@@ -146,11 +146,9 @@ impl<'a> Report<'a> {
         Listing::new(self.0.known(cx), self.0.offers.known(cx), self.0.survey(cx), cx)
     }
 
-    /// Completes the trailer of an answer to such a question.
-    pub(crate) fn append_elections(self, body: &mut Vec<u8>, cx: &Cx<'_>) {
-        if !self.0.elections.is_empty() {
-            native::append(&self.0.election_views(cx), body);
-        }
+    /// This host's views of its duties without a quorum.
+    pub(crate) fn elections(self, cx: &Cx<'_>) -> Vec<ElectionView> {
+        self.0.election_views(cx)
     }
 
     /// Whether a change of this host's list can concern a duty without a quorum.

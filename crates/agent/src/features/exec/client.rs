@@ -8,7 +8,7 @@ use crate::cx::effect::ReplyTo;
 use crate::cx::request::{RequestId, Response};
 use crate::io::{ChildStatus, Conn};
 use crate::limits::{EXEC_INPUT, EXEC_POSTPONED};
-use crate::model::peer::{CAN_SIGN, PeerMessage, Piece, Request};
+use crate::model::peer::{PeerMessage, Piece, Request, trailer};
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -74,12 +74,11 @@ impl Requests {
             command: asked.command.iter().map(Text::as_bytes).collect(),
             input,
         });
-        let mut body = request.encode().into_vec();
+        let body = trailer::with_can_sign(&request, signing == Signing::Offered);
         if signing == Signing::Offered {
             self.signing.insert(client, signing);
-            body.extend(CAN_SIGN);
         }
-        let call = Command::Call { to: SocketAddr::new(member.addr.ip(), member.port), body: body.into() };
+        let call = Command::Call { to: SocketAddr::new(member.addr.ip(), member.port), body };
         cx.command(ReplyTo::Exec(client), call);
     }
 

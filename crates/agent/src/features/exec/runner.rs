@@ -13,7 +13,7 @@ use crate::cx::effect::ReplyTo;
 use crate::cx::ids::ChildOwner;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId, Printed, Program};
 use crate::limits::{EXEC_HISTORY_WAIT, EXEC_LOGGED_NAME, EXEC_NONCE_LIFETIME, EXEC_RUNNING};
-use crate::model::peer::{CAN_SIGN, PeerMessage, Request};
+use crate::model::peer::{PeerMessage, Request, trailer};
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::Command;
@@ -183,7 +183,7 @@ impl Runner {
                 let signed = signer.map(|signer| format!(", signed with {}", signer.shown));
                 self.begin(received.call, &request, received.requester(&signed.unwrap_or_default()), cx);
             }
-            Err(Refusal::Unsigned) if PeerMessage::trailer(&received.body).starts_with(CAN_SIGN) => {
+            Err(Refusal::Unsigned) if trailer::can_sign(&received.body) => {
                 let (nonce, expires) = (self.new_nonce(cx), cx.clock.now + EXEC_NONCE_LIFETIME);
                 cx.send(received.call, &PeerMessage::Challenge(nonce));
                 self.challenges.insert(received.call, Challenge { request: received, nonce, expires });

@@ -11,7 +11,7 @@ use crate::cx::request::Response;
 use crate::cx::testing::{CLIENT, TestCx, config};
 use crate::io::{Action, FileContents};
 use crate::limits::{EXEC_HISTORY_WAIT, EXEC_NONCE_LIFETIME};
-use crate::model::peer::{CAN_SIGN, PeerMessage, Request};
+use crate::model::peer::{PeerMessage, Request, trailer};
 use crate::model::ssh::{PublicKey, Signature};
 use ed25519_dalek::{Signer as _, SigningKey};
 use villein_core::command::Command;
@@ -91,7 +91,7 @@ impl Target {
         let mut target = Target { exec: Exec::new([1; 32]), test: TestCx::new(Config { exec, ..config() }) };
         target.test.advance(after);
         let request = Request { node: b"n", from: b"other", user: b"root", command: vec![b"id"], input: b"" };
-        target.receive(&[&PeerMessage::Run(request).encode(), CAN_SIGN].concat(), true);
+        target.receive(&trailer::with_can_sign(&PeerMessage::Run(request), true), true);
         let Some(Effect::Command(_, Command::Say { body, .. })) = target.test.effects.pop_back() else {
             panic!("it answers")
         };

@@ -1,8 +1,12 @@
-//! One run of this host's handlers of `problem`. They run side by side, so one that hangs delays no other.
+//! One attempt of this host to deliver alerts. The handlers run side by side, so one that hangs delays no other.
+//!
+//! A handler first gets all its alerts in one message. If it fails, it gets one brief alert, which shows whether the size was the
+//! reason. If that works, the rest follows in messages of half the size, and so on.
 //!
 //! Invariant: an alert counts as delivered only to a handler that has exited with status 0.
 
-use super::message;
+use super::message::{self, Length};
+use super::partition::awaits_review;
 use crate::config::lint::command::program_name;
 use crate::cx::Cx;
 use crate::cx::child::Command;
@@ -12,24 +16,33 @@ use crate::cx::effect::Effect;
 use crate::cx::ids::ChildOwner;
 use crate::io::{ChildId, ChildStatus};
 use crate::limits::ALERT_TIMEOUT;
-use crate::model::alerts::{AlertId, Ledger};
+use crate::model::alerts::{Alert, AlertId, Ledger, News, State};
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_sorted::internal::StableSort;
 
 #[derive(Debug)]
 pub(super) struct Delivery {
+    /// The alerts that may be sent.
+    pub(super) approved: Vec<News>,
+    /// Chooses the brief alert. It changes with each failed delivery, so an alert that the receiver refuses blocks no other.
+    rotation: usize,
     runs: Vec<Run>,
     /// A sentence for each handler that has failed.
     pub(super) failures: Vec<String>,
 }
 
+/// One message to one handler.
 #[derive(Debug)]
 struct Run {
     command: Command,
     program: String,
-    /// The handler's bit, and the news that it has got.
-    handler: u32,
-    alerts: Vec<(AlertId, u32)>,
+    /// The handler's position in the configuration.
+    place: usize,
+    news: Vec<News>,
+    /// The most alerts in a further message.
+    batch_max: usize,
+    can_shrink: bool,
 }
 
 /// The bits of all handlers.
@@ -38,21 +51,13 @@ pub(super) fn all_handlers(cx: &Cx<'_>) -> u32 {
 }
 
 impl Delivery {
-    /// Starts each handler that has not had some alerts.
-    pub(super) fn begin(ledger: &Ledger, cx: &mut Cx<'_>) -> Delivery {
-        let mut runs = Vec::new();
-        for (place, rule) in cx.settings.dynamic.problem_handlers().enumerate() {
-            let handler = 1 << place;
-            let unsent: Vec<_> = ledger.iter().filter(|(_, alert)| alert.unsent & handler != 0).collect();
-            if !unsent.is_empty() {
-                let alerts = unsent.iter().map(|(id, alert)| (*id, alert.sequence)).collect();
-                let spawn = message::spawn(&rule.command, unsent, cx);
-                let command =
-                    Command::spawn(ChildOwner::Alerts, spawn, rule.timeout.unwrap_or(ALERT_TIMEOUT), cx);
-                runs.push(Run { command, program: program_name(&rule.command), handler, alerts });
-            }
+    /// Starts each handler that has not had some of the approved alerts.
+    pub(super) fn begin(approved: Vec<News>, rotation: usize, ledger: &Ledger, cx: &mut Cx<'_>) -> Delivery {
+        let mut delivery = Delivery { approved, rotation, runs: Vec::new(), failures: Vec::new() };
+        for place in 0..cx.settings.dynamic.problem_handlers().count() {
+            delivery.send(place, usize::MAX, Length::Full, ledger, cx);
         }
-        Delivery { runs, failures: Vec::new() }
+        delivery
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -73,17 +78,27 @@ impl Delivery {
     ) {
         let Some(at) = self.runs.iter().position(|run| run.command.id == id) else { return };
         let run = self.runs.remove(at);
+
         match run.command.outcome(status) {
             Ok(()) => {
-                run.alerts.iter().for_each(|(id, sequence)| ledger.confirm(*id, *sequence, run.handler));
-                let count = run.alerts.len();
-                let text = format!(
-                    "handler {} has delivered {count} alert{}",
-                    run.program,
-                    if count == 1 { "" } else { "s" }
+                for news in &run.news {
+                    ledger.confirm(*news, 1 << run.place);
+                }
+                let count = run.news.len();
+                let plural = if count == 1 { "" } else { "s" };
+                cx.log(
+                    Level::Info,
+                    "agent",
+                    &format!("handler {} has delivered {count} alert{plural}", run.program),
                 );
-                cx.log(Level::Info, "agent", &text);
                 cx.emit(Effect::HandlerEnded(run.program, None));
+
+                self.send(run.place, run.batch_max, Length::Full, ledger, cx);
+            }
+            Err(why) if run.can_shrink => {
+                let text = format!("handler {} has failed ({why}); trying a shorter message", run.program);
+                cx.log(Level::Info, "agent", &text);
+                self.send(run.place, run.news.len().div_ceil(2), Length::Brief, ledger, cx);
             }
             Err(why) => self.fail(run.program, why, &redacted(status, output), cx),
         }
@@ -97,6 +112,40 @@ impl Delivery {
                 None => self.runs.push(run),
             }
         }
+    }
+
+    /// Starts a handler with its most urgent alerts, if it has any left.
+    fn send(&mut self, place: usize, batch_max: usize, length: Length, ledger: &Ledger, cx: &mut Cx<'_>) {
+        let Some(rule) = cx.settings.dynamic.problem_handlers().nth(place) else { return };
+        let current = self.approved.iter().filter_map(|news| Some((news.id, ledger.current(*news)?)));
+        let mut alerts: Vec<(AlertId, &Alert)> = current
+            .filter(|(_, alert)| alert.unsent & (1 << place) != 0 && !awaits_review(alert, cx))
+            .collect();
+        if alerts.is_empty() {
+            return;
+        }
+
+        // What concerns the whole cluster explains the rest. A move must not hide the end of the outage that has caused it.
+        alerts.stable_sort_by_key(|(_, alert)| {
+            (matches!(alert.state, State::Ended | State::Moved), alert.severity, !alert.host.is_empty())
+        });
+        let (_, first) = alerts[0];
+        let batch = match length {
+            Length::Full => &alerts[..batch_max.min(alerts.len())],
+            Length::Brief => std::slice::from_ref(&alerts[self.rotation % alerts.len()]),
+        };
+
+        // A test has the size of the longest brief message, so a shorter one would prove nothing.
+        let has_alternative = alerts.len() > 1 || !first.effects.is_empty() && first.state != State::Test;
+        let spawn = message::spawn(&rule.command, batch, length, cx);
+        self.runs.push(Run {
+            command: Command::spawn(ChildOwner::Alerts, spawn, rule.timeout.unwrap_or(ALERT_TIMEOUT), cx),
+            program: program_name(&rule.command),
+            place,
+            news: batch.iter().map(|(id, alert)| News { id: *id, sequence: alert.sequence }).collect(),
+            batch_max,
+            can_shrink: length == Length::Full && has_alternative,
+        });
     }
 
     /// The output may name a secret URL, so it is only for those who may read the log.

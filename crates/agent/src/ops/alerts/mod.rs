@@ -1,17 +1,33 @@
 //! The event `problem`: one host tells its handlers when a problem of `status` begins, changes or ends (alerts.md).
 //!
 //! Of the hosts with the same handlers, the first three by name keep the [`Ledger`]. The first one has the [`watch`], and another
-//! takes it if that one goes or falls silent. `changes` decides what is news, `delivery` runs the handlers, and `message` makes
-//! their input. Invariants: nothing here needs a quorum, and a host without such a handler has no timer and no file.
+//! takes it if that one goes or falls silent. This file chooses those roles, and exchanges the ledger.
+//!
+//! After each [`survey`], [`matching`] and [`news`] compare the findings with the ledger, and [`changes`] waits until a difference
+//! has lasted. [`delivery`] then runs the handlers with a [`message`]. [`overflow`] and [`partition`] cover the two exceptions.
+//!
+//! Invariants: nothing here needs a quorum, and a host without such a handler has no timer and no file.
 
 mod changes;
 mod delivery;
+mod matching;
 mod message;
+mod news;
+mod overflow;
+mod partition;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod trial;
 mod watch;
 
 use self::delivery::{Delivery, all_handlers};
-use self::watch::Watch;
+use self::matching::IdScheme;
+use self::partition::Review;
+use self::trial::Trial;
+use self::watch::{Attempt, Watch};
 use crate::cx::Cx;
+use crate::cx::effect::ReplyTo;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
 use crate::cx::request::{RequestId, Response};
@@ -19,18 +35,19 @@ use crate::cx::state_file::{Outcome, StateFile};
 use crate::features::cluster::LifecycleState;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId};
 use crate::limits::{ALERT_POLL, ALERT_RECOVERY};
-use crate::model::alerts::{Alert, AlertId, Exchange, Group, Ledger, State};
+use crate::model::alerts::{Exchange, Group, Ledger, News};
 use crate::model::contact::StaleReason;
-use crate::model::peer::PeerMessage;
-use crate::model::problem::Severity;
+use crate::ops::status::departures::is_member;
 use crate::ops::status::history::ChangeKind;
-use crate::ops::status::{StatusCollector, notifiers};
+use crate::ops::status::{StatusCollector, may_be_partitioned, notifiers};
 use crate::ops::{Input, View};
+use villein_core::command::Command;
 use villein_core::internal::earliest;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::SortedSet;
 
 #[derive(Debug, Default)]
 pub(crate) struct Alerts {
@@ -47,13 +64,31 @@ pub(crate) struct Alerts {
     watch: Option<Watch>,
     /// Whether this host has alerts that the one with the watch may lack, and when it next tries to pass them on.
     hand_over_at: Option<Instant>,
-    /// The fan-out with the ledger, and the delivery that it has asked for.
-    exchange: Option<(u64, Option<u64>)>,
+    review: Review,
+    /// The hosts of the group whose last message was one of 0.6.
+    released_hosts: SortedSet<Text>,
+    exchange: Option<PendingExchange>,
     /// The delivery on this host, and the number of the last one that has ended.
-    delivery: Option<(u64, Delivery)>,
+    running: Option<Running>,
     delivered: Option<u64>,
-    test: Option<(RequestId, Delivery)>,
+    /// The deliveries on this host that have failed in a row.
+    failed_deliveries: usize,
+    trial: Option<Trial>,
     deadline: Option<Instant>,
+}
+
+/// The calls that carry the ledger to other hosts.
+#[derive(Debug)]
+struct PendingExchange {
+    fan_out: u64,
+    /// The delivery that they ask for.
+    attempt: Option<Attempt>,
+}
+
+#[derive(Debug)]
+struct Running {
+    number: u64,
+    delivery: Delivery,
 }
 
 /// Whether a doubt about the members is more than a moment of a start or a recovery.
@@ -89,7 +124,12 @@ impl Alerts {
         if std::mem::replace(&mut self.group, group) == group {
             return;
         }
-        (self.chosen_for, self.hosts, self.watch) = (None, Vec::new(), None);
+
+        self.chosen_for = None;
+        self.hosts.clear();
+        self.released_hosts.clear();
+        self.watch = None;
+
         if !std::mem::replace(&mut self.has_opened_file, true) {
             StateFile::Alerts.open(true, cx);
         } else if group.is_none() {
@@ -106,42 +146,52 @@ impl Alerts {
         cx: &mut Cx<'_>,
     ) {
         if let Some(Outcome::Read(Some(file))) = StateFile::Alerts.on_file(id, result, cx) {
-            self.ledger.merge(Ledger::decode(file).unwrap_or_default(), cx.clock.unix_seconds);
+            self.merge(Ledger::decode(file).unwrap_or_default(), cx);
             self.hand_over_at = (!self.ledger.is_empty()).then_some(cx.clock.now);
         }
     }
 
     fn advance(&mut self, status: &mut StatusCollector, view: View<'_>, cx: &mut Cx<'_>) {
         self.advance_deliveries(cx);
+
         let mut deadline = None;
         if self.group.is_some() && view.features.cluster.report().state == LifecycleState::Running {
             deadline = earliest([self.choose_hosts(cx), self.choose_role(view, cx)]);
+            self.advance_review(status, view, cx);
             self.keep_watch(status, view, cx);
             self.hand_over(cx);
+
             let is_exchanging = self.exchange.is_some();
-            let has_unsent = || self.ledger.has_unsent(all_handlers(cx));
-            let of_watch = self.watch.as_ref().and_then(|watch| watch.deadline(is_exchanging, has_unsent()));
-            deadline = earliest([deadline, of_watch, self.hand_over_at.filter(|_| !is_exchanging)]);
+            let of_watch = self.watch.as_ref().and_then(|watch| watch.deadline(is_exchanging));
+            let of_hand_over = if is_exchanging { None } else { self.hand_over_at };
+            deadline = earliest([deadline, of_watch, of_hand_over, self.review.deadline()]);
         }
-        let deliveries = [self.delivery.as_ref().map(|(_, one)| one), self.test.as_ref().map(|(_, one)| one)];
-        let [delivery, test] = deliveries.map(|one| one?.deadline());
-        self.deadline = earliest([deadline, delivery, test]);
+
+        let of_delivery = self.running.as_ref().and_then(|running| running.delivery.deadline());
+        let of_trial = self.trial.as_ref().and_then(|trial| trial.delivery.deadline());
+        self.deadline = earliest([deadline, of_delivery, of_trial]);
     }
 
     /// Returns when it must be called again.
     fn choose_hosts(&mut self, cx: &Cx<'_>) -> Option<Instant> {
-        let (now, state) = (cx.clock.now, Some((cx.changes(), cx.stale_services())));
+        let now = cx.clock.now;
+        let state = Some((cx.changes(), cx.stale_services()));
         if self.chosen_for == state {
             return None;
         }
         if now < self.choose_at {
             return Some(self.choose_at);
         }
-        let (place, hosts) = (self.place(cx), notifiers(cx));
-        if let Some(watch) = self.watch.as_mut().filter(|_| hosts != self.hosts) {
+        self.chosen_for = state;
+        self.choose_at = now + ALERT_POLL;
+
+        let place = self.place(cx);
+        let before = std::mem::replace(&mut self.hosts, notifiers(cx));
+        if self.hosts != before
+            && let Some(watch) = &mut self.watch
+        {
             watch.exchange_at = now;
         }
-        (self.hosts, self.chosen_for, self.choose_at) = (hosts, state, now + ALERT_POLL);
         if self.place(cx) != place {
             self.heard_at = now;
         }
@@ -164,6 +214,7 @@ impl Alerts {
             }
             return takes_over_at;
         }
+
         // An agent that has just started does not know yet who comes before it.
         if self.watch.is_none() && cx.stale_services().is_some_and(|reason| !is_lasting(reason, view, cx)) {
             return Some(now + ALERT_POLL);
@@ -173,27 +224,45 @@ impl Alerts {
         None
     }
 
+    fn advance_review(&mut self, status: &mut StatusCollector, view: View<'_>, cx: &mut Cx<'_>) {
+        if self.review.advance(&mut self.ledger, status, view, cx) {
+            StateFile::Alerts.write(self.ledger.encode(), cx);
+            match &mut self.watch {
+                Some(watch) => watch.on_alerts_added(cx.clock.now),
+                None => self.hand_over_at = Some(cx.clock.now),
+            }
+        }
+    }
+
     fn keep_watch(&mut self, status: &mut StatusCollector, view: View<'_>, cx: &mut Cx<'_>) {
-        let (Some(watch), now) = (&mut self.watch, cx.clock.now) else { return };
+        let Some(watch) = &mut self.watch else { return };
+        let now = cx.clock.now;
+
         // A lone host has nobody to ask.
         watch.has_exchanged |= self.hosts.len() == 1;
-        if watch.survey(&mut self.ledger, status, view, cx) {
+        if watch.attempt.as_ref().is_some_and(|attempt| !self.hosts.contains(&attempt.host)) {
+            watch.on_attempt_ended(&self.ledger, cx);
+        }
+
+        if watch.poll_survey(status, view, cx) {
+            // A host that has failed still counts, because it takes the watch when it returns.
+            self.released_hosts.retain(|host| is_member(host, cx));
+            let scheme = if self.released_hosts.is_empty() { IdScheme::Codes } else { IdScheme::Released };
+            let terms = view.features.duties.report().terms();
+            watch.follow(&status.assessment(view, cx), terms, &self.hosts, scheme, &mut self.ledger, cx);
             StateFile::Alerts.write(self.ledger.encode(), cx);
         }
-        if self.ledger.has_unsent(all_handlers(cx)) {
-            watch.dispatch(&self.hosts, AlertId::of(&[cx.node.name(), &now.as_nanos().to_be_bytes()]).0, now);
-        }
-        if watch.attempt.as_ref().is_some_and(|(_, host)| !self.hosts.contains(host)) {
-            watch.on_attempt_ended(true, now);
-        }
-        let attempt = watch.attempt.clone();
+
+        let local = watch.attempt.as_ref().filter(|attempt| *attempt.host == *cx.node.name());
+        let local = local.map(|attempt| (attempt.number, watch.approved.clone()));
         if self.exchange.is_none() && watch.exchange_at <= now {
-            let is_remote = attempt.as_ref().is_some_and(|(_, host)| **host != *cx.node.name());
+            let is_remote = watch.attempt.is_some() && local.is_none();
             watch.exchange_at = now + if is_remote { ALERT_POLL } else { watch::period(cx) };
-            self.send_ledger(&self.hosts.clone(), attempt.as_ref(), cx);
+            let attempt = watch.attempt.clone();
+            self.send_ledger(&self.hosts.clone(), attempt, cx);
         }
-        if let Some((number, _)) = attempt.filter(|(_, host)| **host == *cx.node.name()) {
-            self.deliver(number, cx);
+        if let Some((number, approved)) = local {
+            self.deliver(number, approved, cx);
         }
     }
 
@@ -205,115 +274,145 @@ impl Alerts {
         }
     }
 
-    fn send_ledger(&mut self, hosts: &[Text], attempt: Option<&(u64, Text)>, cx: &mut Cx<'_>) {
-        let others = hosts.iter().filter(|host| ***host != *cx.node.name());
-        let questions = others.filter_map(|host| {
-            let attempt = attempt.filter(|(_, chosen)| chosen == host).map(|(number, _)| *number);
-            Some((cx.node.member(host)?, self.message(attempt, cx)?))
-        });
-        let questions: Vec<_> = questions.collect();
-        self.exchange =
-            Some((cx.fan_out(FanOutOwner::Alerts, questions), attempt.map(|(number, _)| *number)));
-    }
-
-    fn message(&self, attempt: Option<u64>, cx: &Cx<'_>) -> Option<PeerMessage<'static>> {
-        let exchange = Exchange {
-            group: self.group?,
-            from: cx.node.name().into(),
-            ledger: self.ledger.clone(),
-            attempt,
+    fn send_ledger(&mut self, hosts: &[Text], attempt: Option<Attempt>, cx: &mut Cx<'_>) {
+        let question = |host: &Text| {
+            let number =
+                attempt.as_ref().filter(|attempt| attempt.host == *host).map(|attempt| attempt.number);
+            Some((cx.node.member(host)?, self.message(host, number, cx)?))
         };
-        Some(PeerMessage::Alerts(exchange.into()))
+        let questions: Vec<_> =
+            hosts.iter().filter(|host| ***host != *cx.node.name()).filter_map(question).collect();
+
+        let fan_out = cx.fan_out_encoded(FanOutOwner::Alerts, questions);
+        self.exchange = Some(PendingExchange { fan_out, attempt });
     }
 
-    /// Merges the ledger in a message. Returns its sender, and its number of a delivery.
-    fn take(&mut self, message: &[u8], cx: &mut Cx<'_>) -> Option<(Text, Option<u64>)> {
-        let PeerMessage::Alerts(exchange) = PeerMessage::decode(message)? else { return None };
-        let Exchange { group, from, ledger, attempt } = *exchange;
-        if Some(group) != self.group {
-            return None;
+    fn message(&self, to: &Text, attempt: Option<u64>, cx: &Cx<'_>) -> Option<Box<[u8]>> {
+        // A provisional alert goes only to the hosts on its side of the partition. One of 0.6 would never review it.
+        let mut ledger = self.ledger.clone();
+        let may_share = may_be_partitioned(cx) && !self.released_hosts.contains(to);
+        for (id, alert) in ledger.take_provisional() {
+            if may_share && alert.details.as_ref().is_some_and(|details| details.side.contains(to)) {
+                ledger.put(id, alert);
+            }
         }
-        self.ledger.merge(ledger, cx.clock.unix_seconds);
+
+        let approved = Some(self.watch.as_ref().map(|watch| watch.approved.clone()).unwrap_or_default());
+        Some(Exchange { group: self.group?, from: cx.node.name().into(), ledger, attempt, approved }.encode())
+    }
+
+    /// Merges the ledger of a message from this host's group, and returns the rest of that message.
+    fn receive(&mut self, message: &[u8], cx: &mut Cx<'_>) -> Option<Exchange> {
+        let mut exchange = Exchange::decode(message).filter(|exchange| Some(exchange.group) == self.group)?;
+        if exchange.approved.is_none() && is_member(&exchange.from, cx) {
+            self.released_hosts.insert(exchange.from.clone());
+        } else {
+            self.released_hosts.remove(&exchange.from);
+        }
+
+        self.merge(std::mem::take(&mut exchange.ledger), cx);
         StateFile::Alerts.write(self.ledger.encode(), cx);
-        Some((from, attempt))
+        Some(exchange)
+    }
+
+    fn merge(&mut self, other: Ledger, cx: &Cx<'_>) {
+        let before = self.unsent(cx);
+        self.ledger.merge(other, cx.clock.unix_seconds);
+
+        let has_added = self.unsent(cx).iter().any(|news| before.binary_search(news).is_err());
+        if has_added && let Some(watch) = &mut self.watch {
+            watch.on_alerts_added(cx.clock.now);
+        }
+    }
+
+    /// The alerts that a handler has not had, in the order of their IDs.
+    fn unsent(&self, cx: &Cx<'_>) -> Vec<News> {
+        let unsent = self.ledger.unsent(all_handlers(cx)).filter(|(_, alert)| !alert.is_provisional());
+        unsent.map(|(id, alert)| News { id, sequence: alert.sequence }).collect()
     }
 
     pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         let CallNews::Heard { body, .. } = news else { return };
-        if let Some((from, attempt)) = self.take(body, cx) {
+        if let Some(Exchange { from, attempt, approved, .. }) = self.receive(body, cx) {
             if *from < *cx.node.name() {
                 self.heard_at = cx.clock.now;
             }
             if let Some(number) = attempt {
-                self.deliver(number, cx);
+                // A watch of 0.6 wants everything delivered.
+                let approved = approved.unwrap_or_else(|| self.unsent(cx));
+                self.deliver(number, approved, cx);
             }
-            if let Some(answer) = self.message(self.delivered, cx) {
-                cx.send(call, &answer);
+            if let Some(body) = self.message(&from, self.delivered, cx) {
+                cx.command(ReplyTo::Nobody, Command::Say { call, body });
             }
         }
         cx.hang_up(call);
     }
 
     pub(crate) fn on_answers(&mut self, number: u64, answers: &Answers, cx: &mut Cx<'_>) {
-        let Some((_, asked)) = self.exchange.take_if(|(awaited, _)| *awaited == number) else { return };
+        let Some(pending) = self.exchange.take_if(|pending| pending.fan_out == number) else { return };
         for (host, answer) in answers {
-            let ended = answer.as_ref().ok().and_then(|body| self.take(body, cx)).map(|(_, ended)| ended);
-            let has_unsent = self.ledger.has_unsent(all_handlers(cx));
+            let answer = answer.as_ref().ok().and_then(|body| self.receive(body, cx));
+            let has_ended = |asked: &Attempt| {
+                asked.host == *host
+                    && answer.as_ref().is_none_or(|answer| answer.attempt == Some(asked.number))
+            };
             match &mut self.watch {
-                Some(watch) if asked.is_some() && watch.attempt == asked.zip(Some(host.clone())) => {
-                    if ended.is_none_or(|ended| ended == asked) {
-                        watch.on_attempt_ended(has_unsent, cx.clock.now);
-                    }
+                Some(watch)
+                    if watch.attempt == pending.attempt
+                        && pending.attempt.as_ref().is_some_and(has_ended) =>
+                {
+                    watch.on_attempt_ended(&self.ledger, cx);
                 }
-                Some(_) => {}
-                None => _ = self.hand_over_at.take_if(|_| ended.is_some()),
+                // A review may have asked for another hand-over meanwhile.
+                None if answer.is_some() => _ = self.hand_over_at.take_if(|at| cx.clock.now < *at),
+                _ => {}
             }
         }
+
         if let Some(watch) = &mut self.watch {
             watch.has_exchanged = true;
-        } else if self.hand_over_at.is_none() && self.place(cx).is_none() {
-            // It would not hear of their ends.
+        } else if self.hand_over_at.is_none() && self.place(cx).is_none() && !self.ledger.has_provisional() {
+            // This host no longer notifies, so its alerts would never resolve. Drop them.
             self.ledger = Ledger::default();
             StateFile::Alerts.remove(cx);
         }
     }
 
     /// Begins the delivery with this number, unless that was done, or another one still runs.
-    fn deliver(&mut self, number: u64, cx: &mut Cx<'_>) {
-        if self.delivery.is_none() && self.delivered != Some(number) {
-            self.delivery = Some((number, Delivery::begin(&self.ledger, cx)));
-            self.advance_deliveries(cx);
+    fn deliver(&mut self, number: u64, approved: Vec<News>, cx: &mut Cx<'_>) {
+        match &mut self.running {
+            // A delivery in many messages can outlast several surveys.
+            Some(running) if running.number == number => running.delivery.approved = approved,
+            None if self.delivered != Some(number) => {
+                let delivery = Delivery::begin(approved, self.failed_deliveries, &self.ledger, cx);
+                self.running = Some(Running { number, delivery });
+                self.advance_deliveries(cx);
+            }
+            _ => {}
         }
     }
 
     /// Serves `notify-test`.
     pub(crate) fn send_test(&mut self, client: RequestId, cx: &mut Cx<'_>) {
-        let refusal = match (self.group, &self.test) {
-            (None, _) => {
-                "this host has no handler of the event 'problem'; add one to event_handlers, and reload the agent"
-            }
-            (_, Some(_)) => "another test is still running on this host",
-            _ => {
-                let alert = Alert {
-                    kind: "test".to_owned(),
-                    sentence: format!("this is a test from {}", Text::from(cx.node.name())),
-                    ..changes::blank(State::Test, Severity::Info, cx)
-                };
-                let mut ledger = Ledger::default();
-                ledger.put(AlertId::of(&[cx.node.name(), &alert.time.to_be_bytes()]), alert);
-                return self.test = Some((client, Delivery::begin(&ledger, cx)));
-            }
+        let refusal = if self.group.is_none() {
+            "this host has no handler of the event 'problem'; add one to event_handlers, and reload the agent"
+        } else if self.trial.is_some() {
+            "another test is still running on this host"
+        } else {
+            self.trial = Some(Trial::begin(client, cx));
+            return;
         };
         cx.respond(client, Response::Done(Err(refusal.to_owned())));
     }
 
     pub(crate) fn on_child(&mut self, id: ChildId, status: &ChildStatus, output: &[u8], cx: &mut Cx<'_>) {
-        if let Some((_, delivery)) = &mut self.delivery {
-            delivery.on_child(id, status, output, &mut self.ledger, cx);
+        if let Some(running) = &mut self.running {
+            running.delivery.on_child(id, status, output, &mut self.ledger, cx);
             StateFile::Alerts.write(self.ledger.encode(), cx);
         }
-        if let Some((_, test)) = &mut self.test {
-            test.on_child(id, status, output, &mut Ledger::default(), cx);
+        if let Some(trial) = &mut self.trial {
+            trial.delivery.on_child(id, status, output, &mut Ledger::default(), cx);
         }
     }
 
@@ -322,20 +421,21 @@ impl Alerts {
             delivery.on_tick(cx);
             delivery.is_over()
         };
-        let test = self.test.take_if(|(_, test)| has_ended(test));
-        if let Some((number, delivery)) = self.delivery.take_if(|(_, delivery)| has_ended(delivery)) {
+        let trial = self.trial.take_if(|trial| has_ended(&mut trial.delivery));
+        let ended = self.running.take_if(|running| has_ended(&mut running.delivery));
+
+        if let Some(Running { number, delivery }) = ended {
             self.delivered = Some(number);
-            let is_awaited =
-                |watch: &&mut Watch| watch.attempt.as_ref().is_some_and(|(awaited, _)| *awaited == number);
-            if let Some(watch) = self.watch.as_mut().filter(is_awaited) {
-                watch.on_attempt_ended(!delivery.failures.is_empty(), cx.clock.now);
+            self.failed_deliveries =
+                if delivery.failures.is_empty() { 0 } else { self.failed_deliveries + 1 };
+            if let Some(watch) = &mut self.watch
+                && watch.attempt.as_ref().is_some_and(|attempt| attempt.number == number)
+            {
+                watch.on_attempt_ended(&self.ledger, cx);
             }
         }
-        if let Some((client, Delivery { failures, .. })) = test {
-            cx.respond(
-                client,
-                Response::Done(if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }),
-            );
+        if let Some(trial) = trial {
+            trial.respond(cx);
         }
     }
 }

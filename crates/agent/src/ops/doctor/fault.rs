@@ -4,6 +4,7 @@
 
 use crate::limits::{EXAM_LOST, EXAM_PACKETS};
 use crate::model::peer::Got;
+use crate::model::problem::Code;
 use crate::model::remedy::{self, Remedy};
 use std::mem::discriminant;
 use std::net::SocketAddr;
@@ -73,6 +74,16 @@ impl Kind {
 }
 
 impl Fault {
+    pub(super) fn code(&self) -> Code {
+        match self.kind {
+            Kind::Closed | Kind::Udp | Kind::Tcp(_) => Code::NetworkBlocked,
+            Kind::Large => Code::NetworkMtu,
+            Kind::Loss { .. } => Code::NetworkLoss,
+            Kind::Address { .. } => Code::NetworkWrongAddress,
+            Kind::Clock(_) => Code::ClockSkew,
+        }
+    }
+
     /// Whether both are of the same kind, so that they can have one cause.
     pub(super) fn is_like(&self, other: &Fault) -> bool {
         self.way == other.way && discriminant(&self.kind) == discriminant(&other.kind)

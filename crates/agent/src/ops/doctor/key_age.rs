@@ -8,7 +8,7 @@ use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::io::{FileContents, FileId};
 use crate::limits::{KEY_AGE_PAUSE, KEY_MESSAGES, KEY_MESSAGES_PER_SECOND};
-use crate::model::problem::Severity;
+use crate::model::problem::{Code, Severity};
 use crate::model::remedy;
 use crate::text::time::span;
 use sha2::{Digest, Sha256};
@@ -92,7 +92,9 @@ impl KeyAge {
         let record = self.record.filter(|record| Some(record.fingerprint) == fingerprint(cx))?;
         let age = u64::try_from(cx.clock.unix_seconds.checked_sub(record.unix_seconds)?).ok()?;
         let (severity, what) = verdict(Duration::from_secs(age), cx.node.live_nodes())?;
-        Some(Diagnosis::new(severity, &cx.node.name().into(), &what, remedy::worn_key()))
+        let diagnosis =
+            Diagnosis::new(Code::KeyRotationDue, &cx.node.name().into(), &what, remedy::worn_key());
+        Some(Diagnosis { severity, ..diagnosis })
     }
 }
 

@@ -23,9 +23,8 @@ use crate::cx::effect::{DoctorCall, ReplyTo};
 use crate::cx::request::{RequestId, Response};
 use crate::limits::{EXAM_MEMBERS, EXAM_MEMORY, EXAMS};
 use crate::model::peer::{Examine, Got, PeerMessage};
-use crate::model::problem::{Placed, Severity, folded, kind};
+use crate::model::problem::{Acceptance, Code, Placed, causes, folded, kind};
 use crate::model::remedy;
-use crate::ops::status::causes;
 use crate::ops::why::absence;
 use crate::ops::{Input, View};
 use std::net::SocketAddr;
@@ -36,7 +35,7 @@ use villein_core::note::Note;
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_rpc::Reply as Body;
+use villein_rpc::internal::AnyReply;
 use villein_sorted::internal::{SortedMap, StableSort};
 
 /// Tests that this agent does, for its own clients and for other agents.
@@ -71,7 +70,8 @@ pub(crate) struct Examination {
 /// Receiver of problems.
 #[derive(Debug)]
 enum Requester {
-    Client(RequestId),
+    /// A client, with the warnings that are accepted.
+    Client(RequestId, Vec<Acceptance>),
     /// The log, about the member with this name.
     Log(Text),
 }
@@ -110,6 +110,7 @@ impl Doctor {
         Examination { client, names, may_change }: &Examination,
         known: Vec<Placed>,
         reported: Vec<Text>,
+        accepted: Vec<Acceptance>,
         cx: &mut Cx<'_>,
     ) {
         let own = cx.node.name().to_vec();
@@ -126,12 +127,17 @@ impl Doctor {
         for name in names.iter().filter(|name| ***name != *own && !is_expected(name)) {
             if !members.iter().any(|member| member.name == *name) {
                 let what = "no live or failed member has this name";
-                findings.push(Diagnosis::new(Severity::Warning, name, what, remedy::unknown_member()));
+                findings.push(Diagnosis::new(Code::HostUnknown, name, what, remedy::unknown_member()));
             }
         }
         if self.tests.len() + members.len().min(EXAM_MEMBERS) > EXAMS {
             let what = "too many network tests are already running";
-            findings.push(Diagnosis::new(Severity::Info, &own[..].into(), what, remedy::too_many_tests()));
+            findings.push(Diagnosis::new(
+                Code::NetworkUntested,
+                &own[..].into(),
+                what,
+                remedy::too_many_tests(),
+            ));
             members.clear();
         }
         self.rng.shuffle(&mut members);
@@ -140,7 +146,7 @@ impl Doctor {
             let remedy = remedy::untested_members(remedy::argument(&members[EXAM_MEMBERS].name));
             members.truncate(EXAM_MEMBERS);
             let what = format!("{EXAM_MEMBERS} of {all} other members were tested");
-            findings.push(Diagnosis::new(Severity::Info, &own[..].into(), &what, remedy));
+            findings.push(Diagnosis::new(Code::NetworkUntested, &own[..].into(), &what, remedy));
         }
         let overloaded = add_known(known, names, &members, &mut findings, &own);
         let round = self.rng.u64();
@@ -157,7 +163,7 @@ impl Doctor {
         self.rounds.insert(
             round,
             Round {
-                asker: Requester::Client(*client),
+                asker: Requester::Client(*client, accepted),
                 findings,
                 hosts: Hosts { reported, overloaded },
                 tests: left,
@@ -186,14 +192,17 @@ impl Doctor {
         }
         let Some(Round { asker, mut findings, tests, .. }) = self.rounds.remove(&round) else { return };
         match asker {
-            Requester::Client(client) => {
+            Requester::Client(client, accepted) => {
                 findings.extend(self.key_age.diagnosis(cx));
                 findings.stable_sort_by(|one, other| one.order().cmp(&other.order()));
                 let mut findings =
                     problems::folded(&findings, tests, &cx.node.name().into(), cx.settings.advertised());
+                for finding in &mut findings {
+                    finding.accept(&accepted, cx.node.name());
+                }
                 findings.stable_sort_by(|one, other| one.order().cmp(&other.order()));
                 let found = findings.into_iter().map(Diagnosis::into_record).collect();
-                cx.respond(client, Response::Body(Body::Findings(found).into()));
+                cx.respond(client, Response::Body(AnyReply::Findings(found)));
             }
             Requester::Log(name) => {
                 if self.watch.on_tested(&name, &findings, cx)
@@ -397,17 +406,17 @@ fn add_known(
     own: &[u8],
 ) -> Vec<Text> {
     let is_tested = |(host, finding): &Placed| {
-        let is_seen = [kind::FAILED, kind::SILENT].contains(&&*finding.kind)
+        let is_seen = [kind::FAILED, kind::SILENT].contains(&finding.kind())
             && members.iter().any(|member| member.name == *host);
-        is_seen || finding.kind == kind::CLOCK
+        is_seen || finding.code == Code::ClockSkew
     };
     known.retain(|placed| {
         !is_tested(placed) && (names.is_empty() || names.contains(&placed.0) || *placed.0 == *own)
     });
-    let overloaded = known.iter().filter(|(_, finding)| finding.kind == kind::OVERLOAD);
+    let overloaded = known.iter().filter(|(_, finding)| finding.kind() == kind::OVERLOAD);
     let overloaded = overloaded.map(|(host, _)| host.clone()).collect();
     let known = folded(known);
-    let causes = causes::of(known.iter().map(|(hosts, problem)| causes::Facts::new(hosts, problem)));
+    let causes = causes::of(known.iter().map(|(hosts, problem)| (&hosts[..], problem)));
     for (at, (hosts, problem)) in known.iter().enumerate() {
         let diagnosis = Diagnosis::of_status(hosts, problem);
         findings.push(match causes[at] {

@@ -9,7 +9,7 @@ use crate::cx::Cx;
 use crate::limits::{CLOCK_DIFFERENCE, PROBLEM_NAMES};
 use crate::model::contact::ConnectFailure;
 use crate::model::peer::{Examined, Got};
-use crate::model::problem::{self, CLUSTER_PREFIX, Severity, kind, listed};
+use crate::model::problem::{Acceptance, CLUSTER_PREFIX, Code, Problem, Severity, kind, listed};
 use crate::model::remedy::{self, Remedy, argument};
 use crate::model::voters::is_present;
 use crate::ops::View;
@@ -18,11 +18,13 @@ use std::net::SocketAddr;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::member::Member;
 use villein_core::text::Text;
-use villein_rpc::response;
+use villein_rpc::internal::problems::Finding;
 
 /// Something that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Diagnosis {
+    /// As text, because a later release may have reported it.
+    pub(super) code: String,
     pub(super) severity: Severity,
     /// Node that it is about.
     pub(super) about: Text,
@@ -42,26 +44,48 @@ pub(super) enum Rank {
 }
 
 impl Diagnosis {
-    pub(super) fn new(weight: Severity, about: &Text, what: &str, remedy: Remedy) -> Diagnosis {
-        Diagnosis::verbatim(weight, about, what, &String::from(remedy))
+    pub(super) fn new(code: Code, about: &Text, what: &str, remedy: Remedy) -> Diagnosis {
+        Diagnosis::verbatim(code, about, what, &String::from(remedy))
     }
 
     /// A diagnosis whose remedy is text already, such as one from another agent.
-    pub(super) fn verbatim(weight: Severity, about: &Text, what: &str, remedy: &str) -> Diagnosis {
-        let (what, remedy) = (what.to_owned(), remedy.to_owned());
-        Diagnosis { severity: weight, about: about.clone(), what, remedy, fault: None, rank: Rank::Plain }
+    pub(super) fn verbatim(code: Code, about: &Text, what: &str, remedy: &str) -> Diagnosis {
+        Diagnosis {
+            code: code.row().code.to_owned(),
+            severity: code.row().severities[0],
+            about: about.clone(),
+            what: what.to_owned(),
+            remedy: remedy.to_owned(),
+            fault: None,
+            rank: Rank::Plain,
+        }
     }
 
     /// A problem from `status` that these hosts share.
-    pub(super) fn of_status(hosts: &[Text], finding: &problem::Problem) -> Diagnosis {
+    pub(super) fn of_status(hosts: &[Text], problem: &Problem) -> Diagnosis {
         let what = match &hosts[1..] {
-            _ if kind::OF_CLUSTER.contains(&&*finding.kind) => {
-                format!("{CLUSTER_PREFIX}{}", finding.sentence())
+            _ if kind::OF_CLUSTER.contains(&problem.kind()) => {
+                format!("{CLUSTER_PREFIX}{}", problem.sentence())
             }
-            [] => finding.sentence(),
-            others => format!("{} (also on {})", finding.sentence(), listed(others)),
+            [] => problem.sentence(),
+            others => format!("{} (also on {})", problem.sentence(), listed(others)),
         };
-        Diagnosis::verbatim(finding.severity, &hosts[0], &what, &finding.remedy)
+        let diagnosis = Diagnosis::verbatim(problem.code, &hosts[0], &what, &problem.remedy);
+        Diagnosis { code: problem.code_text().to_owned(), severity: problem.severity, ..diagnosis }
+    }
+
+    /// Turns a warning of `doctor` itself into information, if one of the entries covers it. `status` has judged the others.
+    pub(super) fn accept(&mut self, accepted: &[Acceptance], own: &[u8]) {
+        let is_covered = |code: Code| {
+            // A test compares two clocks, and either may be the wrong one.
+            let covers =
+                |entry: &Acceptance| entry.covers(code, "", &self.about) || entry.covers(code, "", own);
+            (self.fault.is_some() || code.row().kind == kind::NONE) && accepted.iter().any(covers)
+        };
+        if self.severity == Severity::Warning && Code::parse(&self.code).is_some_and(is_covered) {
+            self.severity = Severity::Info;
+            self.what += " (accepted)";
+        }
     }
 
     /// The same as an effect of another diagnosis, whose remedy is the only one that helps.
@@ -76,9 +100,14 @@ impl Diagnosis {
     }
 
     /// The problem for the client.
-    pub(super) fn into_record(self) -> response::Finding {
-        let (what, remedy) = (self.what.into(), self.remedy.into());
-        response::Finding { weight: self.severity.word().into(), node: self.about, what, remedy }
+    pub(super) fn into_record(self) -> Finding {
+        Finding {
+            weight: self.severity.word().into(),
+            node: self.about,
+            what: self.what.into(),
+            remedy: self.remedy.into(),
+            code: self.code.into(),
+        }
     }
 }
 
@@ -94,14 +123,14 @@ pub(super) struct Hosts {
 /// About a member that has said why it went, and still has time to come back.
 pub(super) fn expected(member: &Member, cx: &Cx<'_>) -> Option<Diagnosis> {
     let absence = cx.node.absence(&member.name).filter(|absence| absence::is_expected(Some(*absence)))?;
-    Some(Diagnosis::new(Severity::Info, &member.name, absence::describe(absence).1, Remedy::NONE))
+    Some(Diagnosis::new(Code::HostOutOfService, &member.name, absence::describe(absence).1, Remedy::NONE))
 }
 
 /// About a member whose agent cannot be asked.
 pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Diagnosis {
     if let Some(failure) = absence::failure(&member.name, cx) {
         return Diagnosis::new(
-            Severity::Critical,
+            Code::HostFailed,
             &member.name,
             &failure,
             remedy::failed_host(argument(&member.name)),
@@ -113,7 +142,7 @@ pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Diagnosis {
     } else {
         "has not answered since this agent started, so it was not tested"
     };
-    Diagnosis::new(Severity::Info, &member.name, what, Remedy::NONE)
+    Diagnosis::new(Code::NetworkUntested, &member.name, what, Remedy::NONE)
 }
 
 /// Diagnoses of a test. `got` are the packets that arrived at this agent.
@@ -135,20 +164,19 @@ pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, view: View<'_>, cx:
             let (what, remedy) = fault.describe(ends);
             let busy = hosts.overloaded.iter().find(|host| **host == test.name || ***host == *cx.node.name());
             let remedy = busy.map_or(remedy, remedy::overloaded_peer);
-            Diagnosis { fault: Some(fault), ..Diagnosis::new(Severity::Critical, &test.name, &what, remedy) }
+            let diagnosis = Diagnosis::new(fault.code(), &test.name, &what, remedy);
+            Diagnosis { fault: Some(fault), ..diagnosis }
         })
         .collect();
     let apart = cx.clock.unix_seconds.abs_diff(answer.unix_seconds);
     if apart >= CLOCK_DIFFERENCE {
         let fault = Fault { way: Way::Both, kind: Kind::Clock(apart) };
         let (what, remedy) = fault.describe(ends);
-        let odd = Diagnosis::new(Severity::Warning, &test.name, &what, remedy);
+        let odd = Diagnosis::new(Code::ClockSkew, &test.name, &what, remedy);
         found.push(Diagnosis { fault: Some(fault), ..odd });
     }
-    let own = answer
-        .own
-        .iter()
-        .map(|(what, remedy)| Diagnosis::verbatim(Severity::Warning, &test.name, what, remedy));
+    let own =
+        answer.own.iter().map(|(what, remedy)| Diagnosis::verbatim(Code::Other, &test.name, what, remedy));
     found.extend(own.filter(|_| !hosts.reported.contains(&test.name)));
     found
 }
@@ -187,27 +215,31 @@ fn faults(test: &Test, answer: &Examined, got: &Got, here: SocketAddr) -> Vec<Fa
 }
 
 fn unanswered(test: &Test, view: View<'_>, cx: &Cx<'_>) -> Diagnosis {
-    let bad = |what: String, remedy| Diagnosis::new(Severity::Critical, &test.name, &what, remedy);
+    let critical = |code, what: String, remedy| Diagnosis {
+        severity: Severity::Critical,
+        ..Diagnosis::new(code, &test.name, &what, remedy)
+    };
     let why = test.unconnected.clone().unwrap_or_default();
     let connect = why.0.as_ref().and_then(ConnectFailure::of);
     let (addr, ip) = (test.addr, test.addr.ip());
     if let Some(seen) = view.journal.other_port(addr, cx.clock.now) {
         let what = format!("advertises {addr}, where no agent responds, but sends packets from {seen}");
-        return bad(what, remedy::wrong_address(&test.name, seen));
+        return critical(Code::NetworkWrongAddress, what, remedy::wrong_address(&test.name, seen));
     }
     if connect == Some(ConnectFailure::Refused) {
         let what = format!("no agent is listening on {addr}: connection refused");
-        return bad(what, remedy::stopped_agent());
+        return critical(Code::AgentStopped, what, remedy::stopped_agent());
     }
     if connect == Some(ConnectFailure::NoRoute) {
         let family = if ip.is_ipv4() { "IPv4" } else { "IPv6" };
         let what = format!("advertises {addr}, but this host has no {family} address or route to reach it");
-        return bad(what, remedy::no_route(ip));
+        return critical(Code::NetworkBlocked, what, remedy::no_route(ip));
     }
     // A peer reports a wrong key in Serf's words, and the protocol has no code for it.
     let has_other_key = matches!(&why.0, Some(ExchangeError::Remote(text) | ExchangeError::Malformed(text)) if text.contains("decrypt"));
     if has_other_key || cx.node.strangers().any(|host| host == ip.to_canonical()) {
-        return bad(
+        return critical(
+            Code::KeyMismatch,
             "has no encryption key in common with this host".to_owned(),
             remedy::missed_rotation(argument(&test.name)),
         );
@@ -215,17 +247,17 @@ fn unanswered(test: &Test, view: View<'_>, cx: &Cx<'_>) -> Diagnosis {
     if let Some(failure) = absence::failure(&test.name, cx) {
         let what = format!("{failure}: unreachable at {addr} ({why})");
         let remedy = remedy::unreachable_host(ip, argument(&test.name));
-        return bad(what, remedy);
+        return critical(Code::HostFailed, what, remedy);
     }
     if why.0 == Some(ExchangeError::Closed) {
         let what = format!("closed the connection to {addr} without responding");
-        return bad(what, remedy::other_key_or_label());
+        return critical(Code::HostUnresponsive, what, remedy::other_key_or_label());
     }
     let what =
         format!("is listed as alive, but responds neither at {addr} ({why}) nor through other members");
     match view.features.cluster.report().unadvertised_seed {
-        Some(joined) => bad(what, remedy::maybe_behind_nat(joined)),
-        None => bad(what, remedy::silent_host()),
+        Some(joined) => critical(Code::HostUnresponsive, what, remedy::maybe_behind_nat(joined)),
+        None => critical(Code::HostUnresponsive, what, remedy::silent_host()),
     }
 }
 
@@ -255,7 +287,7 @@ pub(super) fn folded(findings: &[Diagnosis], tested: usize, own: &Text, here: So
                 "check {own} first, because it has this problem with {} hosts; {remedy}",
                 alike.len()
             );
-            let common = Diagnosis::verbatim(finding.severity, own, &what, &remedy);
+            let common = Diagnosis::verbatim(fault.code(), own, &what, &remedy);
             left.push(Diagnosis { fault: Some(fault.clone()), ..common });
         }
     }
@@ -271,9 +303,9 @@ mod tests {
         let here = SocketAddr::from(([10, 0, 0, 1], 7946));
         let find = |about: &str, way| Diagnosis {
             fault: Some(Fault { way, kind: Kind::Udp }),
-            ..Diagnosis::new(Severity::Critical, &about.into(), "alone", Remedy::NONE)
+            ..Diagnosis::new(Code::NetworkBlocked, &about.into(), "alone", Remedy::NONE)
         };
-        let other = Diagnosis::new(Severity::Warning, &"b".into(), "other", Remedy::NONE);
+        let other = Diagnosis::new(Code::Other, &"b".into(), "other", Remedy::NONE);
         let (back, out) = (Way::Back, Way::Out);
         let findings = vec![find("b", back), find("b", out), other.clone(), find("c", back), find("d", back)];
         let told = |tested| -> Vec<(String, String)> {

@@ -6,7 +6,7 @@ use super::problems::Diagnosis;
 use crate::config::decoder::place_of;
 use crate::cx::Cx;
 use crate::limits::VOTER_UNKNOWN;
-use crate::model::problem::Severity;
+use crate::model::problem::Code;
 use crate::text::escape;
 use villein_core::gotext::quote;
 use villein_core::note::Level;
@@ -46,7 +46,7 @@ impl Settings {
             let place = place_of(warning).unwrap_or("the configuration");
             let brief = format!("{place} has a warning; run 'sudo villein doctor' to see it");
             Diagnosis::verbatim(
-                Severity::Info,
+                Code::ConfigWarning,
                 &own,
                 if may_change { warning } else { &brief },
                 crate::config::lint::REMEDY,

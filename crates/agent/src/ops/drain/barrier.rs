@@ -15,7 +15,7 @@ use crate::io::Conn;
 use crate::limits::{DRAIN_LAG, DRAIN_NAMED, DRAIN_READERS, DRAIN_RETRY};
 use crate::model::contact::StaleReason;
 use crate::model::drain::INSTANCE_MARK;
-use crate::model::peer::PeerMessage;
+use crate::model::peer::{PeerMessage, trailer};
 use crate::text::escape;
 use villein_core::command::{Command, Reply};
 use villein_core::internal::is_snapshot_behind;
@@ -367,9 +367,9 @@ impl Inquiry {
     fn call(&mut self, cx: &mut Cx<'_>) {
         while let Some((name, to)) = self.roster.next_call(cx) {
             let [out, services] = self.announcement.tags.each_ref().map(Option::as_deref);
-            let body = PeerMessage::AwaitDrain { node: &self.announcement.node, out, services }.encode();
-            let (service, body) =
-                (self.target.clone(), [&body[..], &self.announcement.trailer()].concat().into());
+            let question = PeerMessage::AwaitDrain { node: &self.announcement.node, out, services };
+            let body = trailer::with_drain_scope(&question, &self.announcement.scope());
+            let service = self.target.clone();
             cx.command(ReplyTo::Drain { service, member: name }, Command::Call { to, body });
         }
     }

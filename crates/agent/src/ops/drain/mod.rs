@@ -23,6 +23,7 @@ use crate::features::Features;
 use crate::features::dns;
 use crate::features::files;
 use crate::io::Conn;
+use crate::model::peer::trailer::DrainScope;
 use crate::model::service::SERVICES;
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::Input;
@@ -34,7 +35,6 @@ use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_core::wire::native;
 use villein_rpc::internal::AwaitDrain;
 
 /// Both sides of this agent.
@@ -134,11 +134,8 @@ impl Announcement {
         Announcement { node, service, tags, version, known: None, readers: ReaderWait::default() }
     }
 
-    /// What follows the question. Releases before 0.4 ignore it, and send none.
-    fn trailer(&self) -> Vec<u8> {
-        let mut trailer = Vec::new();
-        native::append(&(&self.service, self.version), &mut trailer);
-        trailer
+    fn scope(&self) -> DrainScope {
+        DrainScope { service: self.service.clone(), version: self.version }
     }
 
     /// Why this agent has not followed yet; `None` if it has.

@@ -4,13 +4,11 @@ use super::{Announcement, Blocker, Parts};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::limits::DRAIN_READERS;
+use crate::model::peer::{PeerMessage, trailer};
 use villein_core::command::Command;
-use villein_core::time::Instant;
-use villein_core::wire::native;
-
-use crate::model::peer::PeerMessage;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
+use villein_core::time::Instant;
 
 /// Questions of other hosts. Their number is that of the calls that a node takes.
 #[derive(Debug, Default)]
@@ -34,13 +32,13 @@ impl Responder {
         if let CallNews::Heard { body, .. } = news
             && let Some(PeerMessage::AwaitDrain { node, out, services }) = PeerMessage::decode(body)
         {
-            let saying = Announcement::new(
-                node.into(),
-                postcard::from_bytes(PeerMessage::trailer(body)).unwrap_or_default(),
-                [out, services].map(|tag| tag.map(Into::into)),
-            );
-            let patience = PeerMessage::trailer(body).is_empty().then_some(now + DRAIN_READERS);
-            self.questions.push(Question { call, announcement: saying, sent: None, patience });
+            let scope = trailer::drain_scope(body);
+            let patience = scope.is_none().then_some(now + DRAIN_READERS);
+
+            let trailer::DrainScope { service, version } = scope.unwrap_or_default();
+            let tags = [out, services].map(|tag| tag.map(Into::into));
+            let announcement = Announcement::new(node.into(), (service, version), tags);
+            self.questions.push(Question { call, announcement, sent: None, patience });
         }
     }
 
@@ -54,12 +52,11 @@ impl Responder {
             let is_late = question.patience.is_some_and(|until| until <= cx.clock.now);
             blocker.take_if(|blocker| is_late && matches!(blocker, Blocker::Readers(_)));
             if blocker.is_none() || blocker != question.sent {
-                let mut body =
-                    PeerMessage::DrainProgress(blocker.as_ref().map(Blocker::text)).encode().into_vec();
-                if let Some(Blocker::Readers(who)) = &blocker {
-                    native::append(who, &mut body);
-                }
-                cx.command(ReplyTo::Nobody, Command::Say { call: question.call, body: body.into() });
+                let progress = PeerMessage::DrainProgress(blocker.as_ref().map(Blocker::text));
+                let readers =
+                    if let Some(Blocker::Readers(who)) = &blocker { Some(who.as_str()) } else { None };
+                let body = trailer::with_awaited_readers(&progress, readers);
+                cx.command(ReplyTo::Nobody, Command::Say { call: question.call, body });
                 question.sent.clone_from(&blocker);
             }
             // The other side hangs up.

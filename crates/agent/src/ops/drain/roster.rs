@@ -6,7 +6,7 @@
 use super::Blocker;
 use crate::cx::Cx;
 use crate::limits::{DRAIN_CALLS, DRAIN_RETRY, DRAIN_TURNS, DRAIN_UNCONFIRMED};
-use crate::model::peer::PeerMessage;
+use crate::model::peer::{PeerMessage, trailer};
 use std::net::SocketAddr;
 use villein_core::command::Reply;
 use villein_core::io::StreamId;
@@ -232,8 +232,8 @@ impl Roster {
 fn progress(news: &CallNews) -> Option<Option<Blocker>> {
     let CallNews::Heard { body, .. } = news else { return None };
     let PeerMessage::DrainProgress(blocker) = PeerMessage::decode(body)? else { return None };
-    let readers = postcard::from_bytes(PeerMessage::trailer(body));
-    Some(blocker.map(|why| readers.map_or_else(|_| Blocker::Agent(why.to_owned()), Blocker::Readers)))
+    let readers = trailer::awaited_readers(body);
+    Some(blocker.map(|why| readers.map_or_else(|| Blocker::Agent(why.to_owned()), Blocker::Readers)))
 }
 
 #[cfg(test)]

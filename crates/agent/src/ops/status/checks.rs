@@ -6,7 +6,7 @@
 use crate::config::entry::check::CheckTarget;
 use crate::features::health::{CheckOutcome, ExpectedCheck, Report};
 use crate::limits::CHECK_FLAPPING;
-use crate::model::problem::{Age, Problem, Severity, kind, listed};
+use crate::model::problem::{Age, Code, Problem, listed};
 use crate::model::remedy;
 use crate::model::tags::TAGS_TOO_LONG_REMEDY;
 use std::net::{IpAddr, SocketAddr};
@@ -20,25 +20,23 @@ pub(super) fn problems(health: Report<'_>, own: IpAddr, now: Instant) -> Vec<Pro
         let shown = |ip: IpAddr| Text::from(SocketAddr::new(ip, port).to_string());
         let addresses: Vec<Text> = addresses.into_iter().map(shown).collect();
         let what = format!("listens only on {}, but clients are sent to {}", listed(&addresses), shown(own));
-        Problem::new(Severity::Warning, kind::SERVICE, what, remedy::listens_elsewhere())
-            .of(format!("service {name}"))
+        Problem::new(Code::InstanceWrongAddress, &what, remedy::listens_elsewhere()).of(name)
     }));
     all.extend(health.excess().map(|excess| {
         let problem = Problem::new(
-            Severity::Critical,
-            kind::SETTINGS,
+            Code::ServicesNotAdvertised,
             "not advertised",
             remedy::tags_too_long(TAGS_TOO_LONG_REMEDY),
         );
-        problem.of("services").because(&excess.to_string()).aged(Age::For(now.since(excess.since).as_secs()))
+        problem.because(&excess.to_string()).aged(Age::For(now.since(excess.since).as_secs()))
     }));
     all
 }
 
 fn of_check(check: &ExpectedCheck<'_>, now: Instant) -> Option<Problem> {
-    let kind = match check.target {
-        CheckTarget::Host => kind::CHECK,
-        CheckTarget::Service => kind::SERVICE,
+    let (failing_code, flapping_code) = match check.target {
+        CheckTarget::Host => (Code::CheckFailing, Code::CheckFlapping),
+        CheckTarget::Service => (Code::InstanceFailing, Code::InstanceFlapping),
     };
     let failing = |since: Instant, why: &str| {
         let remedy = match check.target {
@@ -46,24 +44,25 @@ fn of_check(check: &ExpectedCheck<'_>, now: Instant) -> Option<Problem> {
             CheckTarget::Service if check.is_held => remedy::held_container(),
             CheckTarget::Service => remedy::failing_service(),
         };
-        Problem::new(Severity::Warning, kind, "failing", remedy)
+        Problem::new(failing_code, "failing", remedy)
             .because(&format!("{}{why}", check.prefix))
             .aged(Age::For(now.since(since).as_secs()))
     };
+
     let problem = match &check.last.outcome {
         CheckOutcome::Failing { since, why } => failing(*since, why),
         _ if check.is_flapping => {
             let (onsets, runs) = CHECK_FLAPPING;
             let why =
                 format!("{}started failing at least {onsets} times in its last {runs} runs", check.prefix);
-            Problem::new(Severity::Warning, kind, "flapping", remedy::flapping_check()).because(&why)
+            Problem::new(flapping_code, "flapping", remedy::flapping_check()).because(&why)
         }
         CheckOutcome::Recovering { successes, limit, since: Some(since) } => {
             failing(*since, &format!("recovering, with {successes} of {limit} successes"))
         }
         _ => return None,
     };
-    Some(problem.of(format!("{kind} {}", check.name)))
+    Some(problem.of(check.name))
 }
 
 #[cfg(test)]
@@ -76,6 +75,7 @@ mod tests {
     use crate::io::inner::Action;
     use crate::io::outbox::all_actions;
     use crate::model::drain::Drain;
+    use crate::model::problem::Severity;
     use villein_core::snapshot::Restored;
     use villein_core::time::Duration;
 

@@ -8,7 +8,8 @@ use super::{connectivity, duties, local};
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
 use crate::limits::{CLOCK_DIFFERENCE, FLAPPING};
-use crate::model::problem::{Age, Placed, Problem, Severity, kind};
+use crate::model::problem::row::Scope;
+use crate::model::problem::{Acceptance, Age, Code, Placed, Problem};
 use crate::model::remedy;
 use crate::ops::View;
 use crate::ops::why::absence;
@@ -24,72 +25,95 @@ pub(super) fn assess<'a>(
     view: View<'_>,
     cx: &Cx<'a>,
 ) -> (Vec<Placed>, Services<'a>) {
-    let (mut problems, mut services) = (of_hosts(gathered, view, cx), Services::new(view, cx));
-    if let Some(gathered) = gathered.filter(|_| cx.stale_services().is_none()) {
+    let mut problems = of_hosts(gathered, view, cx);
+
+    let mut services = Services::new(view, cx);
+    if let Some(gathered) = gathered
+        && cx.stale_services().is_none()
+    {
         services.add_outages(&gathered.outages, cx);
     }
     services.take_reported(&mut problems);
     problems.retain(|placed| !services.is_of_drained(placed));
-    problems.extend(services.problems().map(|problem| (cx.node.name().into(), problem)));
-    let notes = super::instances::of_unaware(cx).into_iter().chain(super::instances::of_spellings(cx));
-    problems.extend(
-        super::routes::problems(cx).into_iter().chain(notes).map(|problem| (cx.node.name().into(), problem)),
-    );
+
+    let of_cluster = services
+        .problems()
+        .chain(super::routes::problems(cx))
+        .chain(super::instances::of_unaware(cx))
+        .chain(super::instances::of_spellings(cx));
+    problems.extend(of_cluster.map(|problem| (cx.node.name().into(), problem)));
+
+    // Each host has judged its own warnings already.
+    let accepted = accepted(gathered, cx);
+    for (host, problem) in problems.iter_mut().filter(|(_, problem)| problem.row().scope != Scope::Local) {
+        problem.accept(&accepted, host);
+    }
     (problems, services)
+}
+
+/// The warnings that this host accepts, and those that any other accepts for the whole cluster.
+pub(super) fn accepted(gathered: Option<&Gathered>, cx: &Cx<'_>) -> Vec<Acceptance> {
+    let reports = gathered.into_iter().flat_map(|gathered| gathered.reports.values().flatten());
+    let all: SortedSet<&Acceptance> =
+        reports.flat_map(|report| &report.accepted).chain(&cx.settings.dynamic.accepted_warnings).collect();
+    all.into_iter().cloned().collect()
 }
 
 fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
     let own: Text = cx.node.name().into();
     let mut found: Vec<Placed> =
-        local::problems(view, cx).into_iter().map(|finding| (own.clone(), finding)).collect();
-    let Some(gathered) = gathered.filter(|_| cx.stale.is_none()) else { return found };
+        local::problems(view, cx).into_iter().map(|problem| (own.clone(), problem)).collect();
+    let (Some(gathered), None) = (gathered, cx.stale) else { return found };
+
+    let report_age = cx.clock.now.since(gathered.at);
     for member in cx.node.members() {
-        let reported = match gathered.reports.get(&member.name).filter(|_| is_there(&member, cx)) {
-            Some(Ok(report)) => report
-                .problems
-                .iter()
-                .map(|finding| finding.clone().later(cx.clock.now.since(gathered.at)))
-                .collect(),
+        let reported = match gathered.reports.get(&member.name) {
+            _ if !is_there(&member, cx) => Vec::new(),
+            Some(Ok(report)) => {
+                report.problems.iter().map(|problem| problem.clone().later(report_age)).collect()
+            }
             Some(Err(why)) => vec![unresponsive(why)],
             None => Vec::new(),
         };
-        let is_overloaded = reported.iter().any(|finding| finding.kind == kind::OVERLOAD);
-        let seen =
-            of_member(&member, view, cx).filter(|finding| !(is_overloaded && finding.kind == kind::FLAPPING));
-        found.extend(reported.into_iter().chain(seen).map(|finding| (member.name.clone(), finding)));
+        let is_hidden =
+            |seen: &Problem| reported.iter().any(|problem| seen.row().hidden_by.contains(&problem.code));
+        let seen = of_member(&member, view, cx).filter(|seen| !is_hidden(seen));
+        found.extend(reported.into_iter().chain(seen).map(|problem| (member.name.clone(), problem)));
     }
     found.extend(gathered.outages.problems(cx));
     found.extend(of_clocks(gathered, &own));
+
     let of_duties = duties::problems(&gathered.summary, view, cx);
-    // The line of a duty without a leader or a standby has the reasons of its hosts, and that of a voter says whether it answers.
-    let subjects = |kind: &str| -> SortedSet<(&Text, &str)> {
-        of_duties
-            .iter()
-            .filter(|(_, finding)| finding.kind == kind)
-            .map(|(host, finding)| (host, &*finding.subject))
-            .collect()
-    };
-    let (no_holder, stuck, voters) =
-        (subjects(kind::NO_HOLDER), subjects(kind::STUCK), subjects(kind::VOTER));
-    let no_standby = subjects(kind::STANDBY);
-    found.retain(|(host, finding)| match &*finding.kind {
-        kind::DUTY => {
-            let here = (host, &*finding.subject);
-            !no_holder.contains(&(&own, &finding.subject))
-                && !no_standby.contains(&here)
-                && !stuck.contains(&here)
-        }
-        kind::STUCK => !stuck.contains(&(host, &finding.subject)),
-        kind::SILENT => !voters.contains(&(host, "")),
-        _ => true,
-    });
+    remove_repetitions(&mut found, &of_duties, &own);
     found.extend(of_duties);
+
     super::voters::complete(&mut found, &gathered.summary.duties.voters, cx);
     super::store::complete(&mut found, gathered, cx);
     found.extend(duties::flapping(view, cx));
+
+    // Last, because they withdraw conclusions of the steps above.
     connectivity::doubt_own_tcp(&mut found, gathered, cx);
     connectivity::withhold_blame(&mut found, cx);
     found
+}
+
+/// The problem of a duty includes the reasons of its hosts, and the problem of a voter says whether it answers.
+fn remove_repetitions(found: &mut Vec<Placed>, of_duties: &[Placed], own: &Text) {
+    let index: SortedSet<(Code, &Text, &str)> =
+        of_duties.iter().map(|(host, problem)| (problem.code, host, &*problem.name)).collect();
+
+    found.retain(|(host, problem)| {
+        let has = |code, host: &Text| index.contains(&(code, host, &*problem.name));
+        let is_repeated = match problem.code {
+            Code::DutyCannotRun | Code::DutyLeaderUnhealthy => {
+                has(Code::DutyNoLeader, own) || has(Code::DutyNoStandby, host) || has(Code::DutyStuck, host)
+            }
+            Code::DutyStuck | Code::DutyUnsupervised => has(Code::DutyStuck, host),
+            Code::HostUnresponsive | Code::HostNotAsked => has(Code::VoterUnavailable, host),
+            _ => false,
+        };
+        !is_repeated
+    });
 }
 
 /// The problem that this agent sees with a member: it has failed, or is flapping.
@@ -112,7 +136,7 @@ pub(super) fn of_member(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<
 /// The problem of a failed host.
 pub(super) fn failed(host: &Text, why: &str, age: Age) -> Problem {
     let remedy = remedy::failed_host(remedy::argument(host));
-    Problem::new(Severity::Critical, kind::FAILED, "failed", remedy).because(why).aged(age)
+    Problem::new(Code::HostFailed, "failed", remedy).because(why).aged(age)
 }
 
 /// The problem of a member that is alive, but fails again and again.
@@ -126,10 +150,7 @@ pub(crate) fn flapping(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<P
         recent.len(),
         span(within)
     );
-    Some(
-        Problem::new(Severity::Warning, kind::FLAPPING, what, remedy::flapping_host())
-            .aged(Age::Ago(last.as_secs())),
-    )
+    Some(Problem::new(Code::HostFlapping, &what, remedy::flapping_host()).aged(Age::Ago(last.as_secs())))
 }
 
 /// A member counts as alive, and has given no report.
@@ -139,17 +160,12 @@ pub(super) fn unresponsive(why: &NoAnswer) -> Problem {
         NoAnswer::Lost(error) => error.to_string(),
         NoAnswer::Unknown => why.to_string(),
         NoAnswer::NotAsked => {
-            let problem = Problem::new(Severity::Warning, kind::SILENT, "not asked", remedy::not_asked());
+            let problem = Problem::new(Code::HostNotAsked, "not asked", remedy::not_asked());
             return problem.because("the agent that collects the status has too many open connections");
         }
     };
-    Problem::new(
-        Severity::Warning,
-        kind::SILENT,
-        "listed as alive, but not responding",
-        remedy::unresponsive_host(),
-    )
-    .because(&why)
+    Problem::new(Code::HostUnresponsive, "listed as alive, but not responding", remedy::unresponsive_host())
+        .because(&why)
 }
 
 /// Hosts whose clocks differ from those of most. Of two hosts this one is believed.
@@ -171,7 +187,7 @@ fn of_clocks(gathered: &Gathered, own: &Text) -> Vec<Placed> {
             span(Duration::from_secs(ahead.abs_diff(usual))),
             if ahead > usual { "ahead" } else { "behind" }
         );
-        (name.clone(), Problem::new(Severity::Warning, kind::CLOCK, what, remedy::clock()))
+        (name.clone(), Problem::new(Code::ClockSkew, &what, remedy::clock()))
     };
     odd.map(finding).collect()
 }

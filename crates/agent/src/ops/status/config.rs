@@ -4,7 +4,7 @@
 
 use crate::config::reload::Unapplied;
 use crate::cx::Cx;
-use crate::model::problem::{Age, Problem, Severity, kind, listed};
+use crate::model::problem::{Age, Code, Problem, listed};
 use crate::model::remedy;
 use villein_core::text::Text;
 use villein_core::time::Instant;
@@ -27,18 +27,19 @@ impl ConfigState {
 
     /// An error hides a pending restart, because that restart would fail.
     pub(super) fn problem(&self, cx: &Cx<'_>) -> Option<Problem> {
-        let warning = |what: &str, remedy| Problem::new(Severity::Warning, kind::SETTINGS, what, remedy);
         if let Some(at) = self.rejected_at {
-            let problem = warning("failed", remedy::rejected_config()).of("reload");
+            let problem = Problem::new(Code::ReloadFailed, "failed", remedy::rejected_config());
             let age = Age::Ago(cx.clock.now.since(at).as_secs());
             return Some(problem.because("the previous configuration is still in effect").aged(age));
         }
+
         let Unapplied { invalid, waiting } = &self.unapplied;
         if !invalid.is_empty() {
             let keys: Vec<Text> = invalid.iter().map(|key| key.as_str().into()).collect();
             let what = format!("has an error in {}, so the agent would fail to restart", listed(&keys));
-            return Some(warning(&what, remedy::rejected_config()).of("configuration"));
+            return Some(Problem::new(Code::ConfigInvalid, &what, remedy::rejected_config()));
         }
+
         let keys = waiting.iter().filter(|key| **key != "encrypt_key" || restart_applies_key(cx));
         let keys: Vec<Text> = keys.map(|key| (*key).into()).collect();
         // A voter that restarts alone with another list blocks new leases.
@@ -47,7 +48,11 @@ impl ConfigState {
             && waiting.iter().any(|key| matches!(*key, "lease_voters" | "lease_time"));
         (!keys.is_empty()).then(|| {
             let remedy = if changes_voters { remedy::pending_voters() } else { remedy::pending_restart() };
-            warning(&format!("needs a restart to apply {}", listed(&keys)), remedy).of("configuration")
+            Problem::new(
+                Code::ConfigNeedsRestart,
+                &format!("needs a restart to apply {}", listed(&keys)),
+                remedy,
+            )
         })
     }
 }

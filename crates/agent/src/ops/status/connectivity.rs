@@ -5,7 +5,7 @@ use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
 use crate::features::cluster::{JoinFailure, JoinFailureKind};
 use crate::model::contact::{ConnectFailure, StaleReason};
-use crate::model::problem::{Placed, Problem, Severity, kind, listed};
+use crate::model::problem::{Code, Placed, Problem, kind, listed};
 use crate::model::remedy::{self, Remedy};
 use crate::model::voters::is_alive;
 use crate::ops::View;
@@ -15,22 +15,24 @@ use villein_core::text::Text;
 use villein_sorted::internal::StableSort;
 
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
-    let mut found = Vec::new();
-    if let Some((what, remedy)) = isolation(view, cx) {
-        found.push(Problem::new(Severity::Critical, kind::CONTACT, what, remedy));
+    let mut found = Vec::from_iter(isolation(view, cx));
+    for (address, error) in &view.local.bind_errors {
+        found.push(Problem::new(Code::PortUnavailable, error, remedy::busy_port()).of(address));
     }
-    found.extend(
-        view.local
-            .bind_errors
-            .values()
-            .map(|line| Problem::new(Severity::Critical, kind::PORT, line, remedy::busy_port())),
-    );
+
     if cx.settings.binds_private && cx.settings.advertised().ip().is_loopback() {
         let what =
             "this host has no private address, so the agent listens only on 127.0.0.1 until it gets one";
-        found.push(Problem::new(Severity::Info, kind::SETTINGS, what, Remedy::NONE));
+        found.push(Problem::new(Code::HostLoopbackOnly, what, Remedy::NONE));
     }
     found
+}
+
+/// Whether this host reaches so few members that its conclusions about the others may be false. In a pair, that is so as soon as
+/// the other host has failed.
+pub(crate) fn may_be_partitioned(cx: &Cx<'_>) -> bool {
+    cx.stale.is_some_and(|reason| reason.is_fault() || reason == StaleReason::NotJoined)
+        || cx.node.stats().failed >= cx.node.live_nodes()
 }
 
 /// A warning if most members have failed, because this host may be the partitioned one.
@@ -39,13 +41,13 @@ pub(crate) fn minority(cx: &Cx<'_>) -> Option<Problem> {
     let what = format!("most members are marked as failed: {failed} failed, {alive} alive");
     let remedy = remedy::minority();
     (cx.stale.is_none() && failed > alive && cx.node.others_live())
-        .then(|| Problem::new(Severity::Warning, kind::CONTACT, what, remedy))
+        .then(|| Problem::new(Code::HostInMinority, &what, remedy))
 }
 
 /// On an agent that has lost all others one by one, replaces their failures with one problem of its own, because nobody can
 /// confirm them. Its member list stays in use, or the last host of a site would keep sending traffic to the dead ones.
 pub(super) fn withhold_blame(problems: &mut Vec<Placed>, cx: &Cx<'_>) {
-    let is_failure = |(_, problem): &Placed| problem.kind == kind::FAILED;
+    let is_failure = |(_, problem): &Placed| problem.code == Code::HostFailed;
     let failed = problems.iter().filter(|placed| is_failure(placed));
     let mut names: Vec<_> = failed.map(|(name, _)| name.clone()).collect();
     // In a pair, the failure of the other host is believed. A new host may know only one of many, but has their addresses.
@@ -55,10 +57,10 @@ pub(super) fn withhold_blame(problems: &mut Vec<Placed>, cx: &Cx<'_>) {
     }
     names.stable_sort();
     let why = format!("either this host is partitioned, or {} failed", listed(&names));
-    let problem =
-        Problem::new(Severity::Critical, kind::CONTACT, "reaches no other member", remedy::minority());
+    let problem = Problem::new(Code::HostAlone, "reaches no other member", remedy::minority());
     // A voter that had left may be back by now.
-    let is_other_voter = |(host, problem): &Placed| problem.kind == kind::VOTER && **host != *cx.node.name();
+    let is_other_voter =
+        |(host, problem): &Placed| problem.kind() == kind::VOTER && **host != *cx.node.name();
     problems.retain(|placed| !is_failure(placed) && !is_other_voter(placed));
     problems.push((cx.node.name().into(), problem.because(&why)));
 }
@@ -98,46 +100,47 @@ pub(super) fn doubt_own_tcp(problems: &mut Vec<Placed>, gathered: &Gathered, cx:
     if unreached.is_empty() || !(reaches_none || hides_quorum) {
         return;
     }
-    problems.retain(|(host, problem)| match &*problem.kind {
+    problems.retain(|(host, problem)| match problem.kind() {
         kind::QUORUM | kind::NO_HOLDER => !hides_quorum,
         kind::SILENT | kind::VOTER => !is_unreached(host),
         _ => true,
     });
     let what =
         if hides_quorum { "cannot check the quorum and the duties" } else { "cannot check the other hosts" };
-    let problem = Problem::new(Severity::Warning, kind::CONTACT, what, remedy::lost_tcp());
+    let problem = Problem::new(Code::HostTcpBlocked, what, remedy::lost_tcp());
     problems.push((
         cx.node.name().into(),
         problem.because(&format!("UDP works, but TCP to {} gets no answer", listed(&unreached))),
     ));
 }
 
-/// Why this agent is without its cluster, as exactly as that is known, and the remedy.
-fn isolation(view: View<'_>, cx: &Cx<'_>) -> Option<(String, Remedy)> {
+/// Why this agent is without its cluster, as exactly as that is known.
+fn isolation(view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
     let cluster = view.features.cluster.report();
     if let Some(lost) = cluster.lost_address {
-        return Some((
-            format!("this host no longer has its advertised address {lost}"),
-            remedy::lost_address(),
-        ));
+        let what = format!("this host no longer has its advertised address {lost}");
+        return Some(Problem::new(Code::HostAddressLost, &what, remedy::lost_address()));
     }
+
     let is_alone = !cx.node.others_live();
-    let failed = || cx.node.members().find(|member| member.status == Status::Failed);
-    if let Some((joined, member)) =
-        cluster.unadvertised_seed.filter(|_| is_alone).and_then(|at| Some((at, failed()?)))
+    if is_alone
+        && let Some(joined) = cluster.unadvertised_seed
+        && let Some(member) = cx.node.members().find(|member| member.status == Status::Failed)
     {
-        let (name, announced) = (&member.name, member.socket_addr());
-        return Some((
-            format!(
-                "joined the cluster at {joined}, but {name} advertises {announced}, which is unreachable"
-            ),
-            remedy::seed_behind_nat(joined),
-        ));
+        let advertised = member.socket_addr();
+        let what = format!(
+            "joined the cluster at {joined}, but {} advertises {advertised}, which is unreachable",
+            member.name
+        );
+        return Some(Problem::new(Code::HostIsolated, &what, remedy::seed_behind_nat(joined)));
     }
+
     let stale = cx.stale?;
-    Some(match cluster.join_failure.filter(|_| is_alone) {
-        Some(JoinFailure { kind, message }) => (format!("{stale}: {message}"), remedy_for_join(kind)),
-        None => (stale.to_string(), remedy_for_silence(stale, cx)),
+    Some(match cluster.join_failure {
+        Some(JoinFailure { kind, message }) if is_alone => {
+            Problem::new(Code::HostIsolated, &format!("{stale}: {message}"), remedy_for_join(kind))
+        }
+        _ => Problem::new(Code::HostIsolated, stale.text(), remedy_for_silence(stale, cx)),
     })
 }
 

@@ -173,7 +173,7 @@ impl Departures {
 }
 
 /// Whether a host belongs to the cluster as this agent sees it. One that has shut down and is expected back does.
-pub(super) fn is_member(name: &[u8], cx: &Cx<'_>) -> bool {
+pub(crate) fn is_member(name: &[u8], cx: &Cx<'_>) -> bool {
     cx.node
         .member(name)
         .is_some_and(|member| member.status != Status::Left || cx.node.absence(name).is_some())

@@ -5,7 +5,7 @@ use crate::cx::Cx;
 use crate::features::duties::Summary;
 use crate::limits::{DUTY_FLAPPING, DUTY_VACANT, WHY_DAY};
 use crate::model::floating::mac_text;
-use crate::model::problem::{Age, Placed, Problem, Severity, kind, listed};
+use crate::model::problem::{Age, Code, Placed, Problem, Severity, listed};
 use crate::model::remedy;
 use crate::ops::View;
 use crate::ops::why::absence::is_expected;
@@ -19,6 +19,7 @@ use villein_sorted::internal::StableSort;
 pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
     let Summary { duties, starting_voters, without_standby, foreign_holders, .. } = summary;
     let mut found = of_elections(summary);
+
     let is_starting = |voter: &VoterState| {
         starting_voters.contains(&voter.node) || cx.node.absence(&voter.node) == Some(Absence::Restarting)
     };
@@ -30,23 +31,23 @@ pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Pl
     if !duties.voters.is_empty() && votes + starting <= duties.voters.len() / 2 {
         let what = format!("lost: {votes} of {} voters available", duties.voters.len());
         let remedy = super::voters::quorum_remedy(&duties.voters, cx);
-        found.push((own(), Problem::new(Severity::Critical, kind::QUORUM, what, remedy).of("quorum")));
+        found.push((own(), Problem::new(Code::QuorumLost, &what, remedy)));
     }
+
     for (name, (hosts, why)) in without_standby {
-        let remedy = if summary.without_quorum.contains(name) {
-            remedy::no_elected_standby()
-        } else {
-            remedy::no_standby()
-        };
-        let problem = Problem::new(Severity::Warning, kind::STANDBY, "no standby", remedy);
-        let problem = problem.of(name.to_string()).because(why);
+        let is_elected = summary.without_quorum.contains(name);
+        let remedy = if is_elected { remedy::no_elected_standby() } else { remedy::no_standby() };
+        let problem = Problem::new(Code::DutyNoStandby, "no standby", remedy);
+        let problem = problem.of(name.to_string()).elected(is_elected).because(why);
         found.extend(hosts.iter().map(|host| (host.clone(), problem.clone())));
     }
+
     for (name, host) in foreign_holders {
         let what = "is blocked by a lock on this host, which does not offer the duty";
-        let problem = Problem::new(Severity::Critical, kind::DUTY, what, remedy::locked_duty());
+        let problem = Problem::new(Code::DutyLocked, what, remedy::locked_duty());
         found.push((host.clone(), problem.of(name.to_string())));
     }
+
     for Duty { name, holders, why, stuck: hosts, .. } in &duties.leases {
         let needs_quorum = !summary.without_quorum.contains(name);
         if holders.is_empty() && !(needs_quorum && duties.voters.is_empty()) {
@@ -59,6 +60,7 @@ pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Pl
             hosts.iter().map(|host| (host.node.clone(), stuck(&name.to_string(), &host.why.to_string()))),
         );
     }
+
     // A voter that has failed, or is expected back, has its line already.
     let is_told = |voter: &VoterState| {
         is_expected(cx.node.absence(&voter.node))
@@ -69,7 +71,7 @@ pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Pl
             Some(_) => remedy::missing_voter(),
             None => remedy::missing_static_voter(),
         };
-        let finding = Problem::new(Severity::Warning, kind::VOTER, "voter unavailable", remedy);
+        let finding = Problem::new(Code::VoterUnavailable, "voter unavailable", remedy);
         found.push((voter.node.clone(), finding.because(&voter.why.to_string())));
     }
     found
@@ -87,6 +89,7 @@ fn vacancy(name: &Text, summary: &Summary, is_passing: bool, view: View<'_>, cx:
     });
     let shortest = vacancies.min();
     let is_overdue = shortest.flatten() > Some(DUTY_VACANT + cx.voters.lease_time * 2);
+
     // A leader goes on while agents are restarted, but hardly while voters boot. Otherwise only a term's end shows a failover.
     let is_unconfirmed = if is_passing {
         shortest.is_none() || !summary.starting_voters.is_empty()
@@ -100,28 +103,28 @@ fn vacancy(name: &Text, summary: &Summary, is_passing: bool, view: View<'_>, cx:
     } else {
         return None;
     };
-    let remedy =
-        if summary.without_quorum.contains(name) { remedy::no_elected_leader() } else { remedy::no_leader() };
-    Some(Problem::new(severity, kind::NO_HOLDER, what, remedy))
+
+    let is_elected = summary.without_quorum.contains(name);
+    let remedy = if is_elected { remedy::no_elected_leader() } else { remedy::no_leader() };
+    Some(Problem::new(Code::DutyNoLeader, what, remedy).with_severity(severity).elected(is_elected))
 }
 
 /// The problems that only a duty without a quorum can have.
 fn of_elections(summary: &Summary) -> Vec<Placed> {
-    let conflict = |name: &Text, what: String, remedy| {
-        Problem::new(Severity::Critical, kind::CONFLICT, what, remedy).of(name.to_string())
-    };
     let mut found = Vec::new();
     for (name, [with, without]) in &summary.mixed {
         let what = format!("needs a quorum here, but has \"quorum\": false on {}", listed(without));
-        let problem = conflict(name, what, remedy::mixed_quorum());
+        let problem = Problem::new(Code::DutyMixedQuorum, &what, remedy::mixed_quorum()).of(name.to_string());
         found.extend(with.iter().map(|host| (host.clone(), problem.clone())));
     }
+
     for Duty { name, holders, .. } in &summary.duties.leases {
         let Some(time) = summary.overlaps.get(name) else { continue };
-        let what = "running on several hosts".to_owned();
-        let problem = conflict(name, what, remedy::several_leaders())
-            .aged(Age::For(time.as_secs()))
-            .because("they do not hear each other");
+        let problem =
+            Problem::new(Code::DutySeveralLeaders, "running on several hosts", remedy::several_leaders())
+                .of(name.to_string())
+                .aged(Age::For(time.as_secs()))
+                .because("they do not hear each other");
         found.extend(holders.iter().map(|holder| (holder.node.clone(), problem.clone())));
     }
     found
@@ -139,8 +142,7 @@ pub(super) fn of_single_voter(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     names.stable_sort();
     let problem = |offers: &[Text]| {
         let what = "cannot fail over if this host fails, because it is the only voter";
-        Problem::new(Severity::Warning, kind::VOTERS, what, remedy::single_voter())
-            .of(format!("duty {}", offers[0]))
+        Problem::new(Code::DutySingleVoter, what, remedy::single_voter()).of(offers[0].to_string())
     };
     names.chunk_by(Text::eq).filter(|offers| offers.len() > 1).map(problem).collect()
 }
@@ -151,7 +153,7 @@ pub(super) fn flapping(view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
     for (name, moves) in view.features.duties.report().terms().flapping(cx.clock.unix_seconds) {
         let what = format!("failed over {} times within {}", moves.len(), span(DUTY_FLAPPING.1));
         let remedy = remedy::flapping_duty(remedy::argument(name));
-        let problem = Problem::new(Severity::Warning, kind::MOVES, what, remedy).of(name.to_string());
+        let problem = Problem::new(Code::DutyFlapping, &what, remedy).of(name.to_string());
         found.push((cx.node.name().into(), problem));
     }
     found
@@ -164,16 +166,18 @@ pub(super) fn of_leader<'a>(view: View<'a>, cx: &Cx<'_>) -> impl Iterator<Item =
         let mac = mac_text(mac);
         let what = format!("another host ({mac}) also answers for {address}");
         let remedy = remedy::address_conflict();
-        Problem::new(Severity::Critical, kind::CONFLICT, what, remedy).of(name.to_string())
+        Problem::new(Code::DutyAddressConflict, &what, remedy).of(name.to_string())
     });
+
     let hung = report.hung(cx.clock.now).map(|name| {
-        Problem::new(Severity::Critical, kind::STUCK, "unsupervised on this host", remedy::hung_guard())
+        Problem::new(Code::DutyUnsupervised, "unsupervised on this host", remedy::hung_guard())
             .of(name.to_string())
             .because("its guard does not respond")
     });
+
     conflicts.chain(hung).chain(report.degraded().map(|(name, why)| {
         let remedy = remedy::unhealthy_leader();
-        Problem::new(Severity::Warning, kind::DUTY, "runs on an unhealthy leader", remedy)
+        Problem::new(Code::DutyLeaderUnhealthy, "runs on an unhealthy leader", remedy)
             .of(name.to_string())
             .because(why)
     }))
@@ -193,5 +197,5 @@ pub(super) fn moves(view: View<'_>, cx: &Cx<'_>) -> Vec<StatusItem> {
 /// A host cannot end the work under a lease.
 pub(super) fn stuck(name: &str, why: &str) -> Problem {
     let remedy = remedy::stuck_duty(remedy::argument(name.as_bytes()));
-    Problem::new(Severity::Critical, kind::STUCK, "stuck on this host", remedy).of(name).because(why)
+    Problem::new(Code::DutyStuck, "stuck on this host", remedy).of(name).because(why)
 }

@@ -6,8 +6,8 @@ use crate::features::files::{FileReport, FileState, HoldReason, Wait};
 use crate::limits::{STEP_OVERDUE, VALUE_OUTAGE};
 use crate::model::contact::StaleReason;
 use crate::model::kv::describe;
-use crate::model::problem::{Problem, Severity, kind, listed};
-use crate::model::remedy::{self, Remedy, argument};
+use crate::model::problem::{Code, Problem, Severity, listed};
+use crate::model::remedy::{self, argument};
 use crate::ops::View;
 use crate::text::escape;
 use villein_core::internal::store::{Link, kv};
@@ -26,7 +26,11 @@ pub(super) fn problems(view: View<'_>, now: Instant) -> impl Iterator<Item = Pro
             .or_else(|| overdue.get(&path).map(|(wait, since)| of_wait(*wait).aged(lasting(*since, now))))
             .or_else(|| {
                 let (since, error) = unfollowed.get(&path)?;
-                let problem = warning("not following its keys", remedy::unreadable_keys());
+                let problem = Problem::new(
+                    Code::FileKeysUnreadable,
+                    "not following its keys",
+                    remedy::unreadable_keys(),
+                );
                 Some(problem.because(&describe(*error)).aged(lasting(*since, now)))
             })
             .or_else(|| of_kept(file))
@@ -38,18 +42,23 @@ pub(super) fn problems(view: View<'_>, now: Instant) -> impl Iterator<Item = Pro
 /// Those of the files' contents.
 pub(super) fn warnings(view: View<'_>) -> impl Iterator<Item = Problem> {
     let by_path: SortedMap<_, _> = view.features.files.report().files().collect();
-    by_path.into_values().flat_map(|file| &file.warnings).map(|what| warning(what, remedy::file_warning()))
-}
-
-fn warning(what: &str, remedy: Remedy) -> Problem {
-    Problem::new(Severity::Warning, kind::FILE, what, remedy)
+    by_path.into_iter().flat_map(|(path, file)| {
+        let problem =
+            move |what: &String| Problem::new(Code::FileContents, what, remedy::file_warning()).of(&path);
+        file.warnings.iter().map(problem)
+    })
 }
 
 fn of_failure(path: &str, file: &FileReport, view: View<'_>, now: Instant) -> Option<Problem> {
     let Some((since, why)) = &file.failure else {
         let why = view.local.unwritable.get(path)?;
         return Some(
-            warning("not writable", remedy::unwritable_file(argument(path.as_bytes()))).because(why),
+            Problem::new(
+                Code::FileUnwritable,
+                "not writable",
+                remedy::unwritable_file(argument(path.as_bytes())),
+            )
+            .because(why),
         );
     };
     let remedy = match view.features.files.report().source_with_keys(path) {
@@ -59,26 +68,28 @@ fn of_failure(path: &str, file: &FileReport, view: View<'_>, now: Instant) -> Op
         }
         _ => remedy::failing_file(),
     };
-    let problem = Problem::new(Severity::Critical, kind::FILE, "failing to update", remedy);
+    let problem = Problem::new(Code::FileFailing, "failing to update", remedy);
     Some(problem.because(why).aged(lasting(*since, now)))
 }
 
 fn of_hold(file: &FileReport) -> Option<Problem> {
     match &file.state {
-        Some(FileState::Held(reason @ HoldReason::TooFewMembers { .. })) => {
-            Some(warning("not updated", remedy::too_few_members()).because(&reason.to_string()))
-        }
+        Some(FileState::Held(reason @ HoldReason::TooFewMembers { .. })) => Some(
+            Problem::new(Code::FileTooFewMembers, "not updated", remedy::too_few_members())
+                .because(&reason.to_string()),
+        ),
         // The partition itself is no longer reported, but its effect is not over.
-        Some(FileState::Held(reason @ HoldReason::Stale(StaleReason::Rejoining))) => {
-            Some(warning("not updated", remedy::rejoining()).because(&reason.to_string()))
-        }
+        Some(FileState::Held(reason @ HoldReason::Stale(StaleReason::Rejoining))) => Some(
+            Problem::new(Code::FileRejoining, "not updated", remedy::rejoining())
+                .because(&reason.to_string()),
+        ),
         Some(FileState::Held(reason @ HoldReason::NoValues(_))) => {
-            let problem =
-                Problem::new(Severity::Critical, kind::FILE, "not updated", remedy::unreadable_keys());
-            Some(problem.because(&reason.to_string()))
+            let problem = Problem::new(Code::FileKeysUnreadable, "not updated", remedy::unreadable_keys());
+            Some(problem.with_severity(Severity::Critical).because(&reason.to_string()))
         }
         _ => file.lacks_values.then(|| {
-            warning(
+            Problem::new(
+                Code::FileKeysUnreadable,
                 "uses defaults for keys that are not cached, because it cannot read them",
                 remedy::unreadable_keys(),
             )
@@ -88,10 +99,12 @@ fn of_hold(file: &FileReport) -> Option<Problem> {
 
 fn of_wait(wait: Wait) -> Problem {
     match wait {
-        Wait::Disk => warning("has been waiting for the disk", remedy::hung_disk()),
-        Wait::Command => {
-            warning("has been waiting for its check or reload command", remedy::slow_file_command())
-        }
+        Wait::Disk => Problem::new(Code::FileSlow, "has been waiting for the disk", remedy::hung_disk()),
+        Wait::Command => Problem::new(
+            Code::FileSlow,
+            "has been waiting for its check or reload command",
+            remedy::slow_file_command(),
+        ),
     }
 }
 
@@ -100,12 +113,18 @@ fn of_invalid_keys(file: &FileReport) -> Option<Problem> {
     let all: Vec<&str> = file.invalid_keys.values().map(String::as_str).collect();
     let what =
         if all.len() == 1 { "skips a value".to_owned() } else { format!("skips {} values", all.len()) };
-    Some(warning(&what, remedy).because(&escape::line(all.join("; ").as_bytes())))
+    Some(
+        Problem::new(Code::FileInvalidValue, &what, remedy).because(&escape::line(all.join("; ").as_bytes())),
+    )
 }
 
 fn of_kept(file: &FileReport) -> Option<Problem> {
     let services: Vec<Text> = file.kept.iter().map(|(name, _)| Text::from(&**name)).collect();
-    let problem = warning("not updated", remedy::kept_instances(argument(services.first()?)));
+    let problem = Problem::new(
+        Code::FileKeepsInstances,
+        "not updated",
+        remedy::kept_instances(argument(services.first()?)),
+    );
     Some(problem.because(&format!("keeping the last known instances of {}", listed(&services))))
 }
 

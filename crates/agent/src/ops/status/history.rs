@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use villein_core::member::{Absence, Event, Member, MemberEventKind};
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_sorted::internal::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
@@ -215,6 +215,11 @@ impl History {
         self.changes.iter().rev().take_while(move |change| change.at.age(now) < WHY_DAY)
     }
 
+    /// For how long this agent has run, if its start is still in the history.
+    pub(crate) fn uptime(&self, now: Instant) -> Option<Duration> {
+        self.recent(now).find(|change| change.what == ChangeKind::Started).map(|start| start.at.age(now))
+    }
+
     /// The changes of the last day that affect instances of services.
     pub(crate) fn instance_changes(&self, now: Instant) -> InstanceChanges<'_> {
         let mut last = SortedMap::new();
@@ -238,7 +243,6 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use villein_core::time::Duration;
 
     #[test]
     fn a_deployment_is_one_entry_and_a_relapse_another() {

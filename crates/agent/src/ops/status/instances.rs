@@ -5,7 +5,7 @@ use crate::cx::Cx;
 use crate::cx::refusals::Refusal;
 use crate::features::instances::Report;
 use crate::limits::{DROPPED_MEMORY, READER_MISSING};
-use crate::model::problem::{Age, Problem, Severity, kind, listed};
+use crate::model::problem::{Age, Code, Problem, listed};
 use crate::model::remedy::{self, Remedy};
 use crate::model::service::endpoint::cluster_limit;
 use crate::model::service::{Instance, ServiceName};
@@ -21,22 +21,23 @@ pub(super) fn problems(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let mut all = Vec::new();
     all.extend(report.rejected.iter().map(|rejection| {
         // The reason says what to change.
-        let problem =
-            Problem::new(Severity::Warning, kind::SETTINGS, "is not announced", remedy::rejected_instance());
+        let problem = Problem::new(Code::InstanceRejected, "is not announced", remedy::rejected_instance());
         problem.of(line(&rejection.subject)).because(&line(&rejection.why))
     }));
+
     all.extend(report.docker.failures().map(|(name, (since, why))| {
         let remedy = remedy::silent_docker();
-        let problem = Problem::new(Severity::Warning, kind::SETTINGS, "not answering", remedy);
+        let problem = Problem::new(Code::DockerUnreachable, "not answering", remedy);
         problem.of(name).because(why).aged(Age::For(cx.clock.now.since(*since).as_secs()))
     }));
     all.extend(report.docker.notes(cx).map(|(name, note)| of_container(&line(name), &note, cx)));
     all.extend(of_readers(cx));
     all.extend(of_clients(report, cx));
+
     let dropped: Vec<Text> = cx.lists.dropped().cloned().collect();
     all.extend((!dropped.is_empty()).then(|| {
         let what = format!("the catalog is full, and lacks the instances of {}", listed(&dropped));
-        let problem = Problem::new(Severity::Critical, kind::SETTINGS, what, remedy::full_catalog());
+        let problem = Problem::new(Code::CatalogFull, &what, remedy::full_catalog());
         problem.because(&format!("the limit is {}", cluster_limit()))
     }));
     all
@@ -56,24 +57,32 @@ fn of_readers(cx: &Cx<'_>) -> Option<Problem> {
             "has lost a reader since the agent started: {} may still use old routes",
             listed(&Vec::from_iter(clients))
         );
-        Problem::new(Severity::Warning, kind::SETTINGS, what, remedy).of("the Consul API")
+        Problem::new(Code::ConsulReaderMissing, &what, remedy)
     })
 }
 
 /// Notes about what clients may not have noticed. Anybody can cause a refusal, so none of them is a warning.
 fn of_clients(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
-    let (note, now) =
-        (|what: String, remedy| Problem::new(Severity::Info, kind::SETTINGS, what, remedy), cx.clock.now);
+    let now = cx.clock.now;
     let refused = cx.faults.refusals.recent(now).map(|Refusal { client, route, why, count, last }| {
         let times = if *count == 1 { String::new() } else { format!(" {count} times, last") };
-        let problem = note(format!("refused {route} from {client}{times}"), Remedy::NONE);
-        problem.of("the Consul API").because(why).aged(Age::Ago(now.since(*last).as_secs()))
+        let problem = Problem::new(
+            Code::ConsulRequestRefused,
+            &format!("refused {route} from {client}{times}"),
+            Remedy::NONE,
+        );
+        problem.because(why).aged(Age::Ago(now.since(*last).as_secs()))
     });
+
     let labels: Vec<Text> =
         report.dropped.iter().map(|label| escape::line(label.as_bytes()).as_ref().into()).collect();
     let dropped = (!labels.is_empty() && now.since(report.dropped_at) < DROPPED_MEMORY).then(|| {
         let remedy = remedy::dropped_registrations();
-        note(format!("the last reboot has dropped the registrations {}", listed(&labels)), remedy)
+        Problem::new(
+            Code::RegistrationsDropped,
+            &format!("the last reboot has dropped the registrations {}", listed(&labels)),
+            remedy,
+        )
     });
     refused.chain(dropped).collect()
 }
@@ -103,12 +112,8 @@ pub(super) fn of_unaware(cx: &Cx<'_>) -> Vec<Problem> {
         let services: SortedSet<&str> = missed.map(|one| one.service().0).collect();
         let services: Vec<Text> = services.into_iter().map(Text::from).collect();
         let what = format!("cannot see all instances of {}", listed(&services));
-        let problem = Problem::new(
-            Severity::Info,
-            kind::SETTINGS,
-            what,
-            remedy::unseen_instances(remedy::argument(&hosts[0])),
-        );
+        let problem =
+            Problem::new(Code::InstancesUnseen, &what, remedy::unseen_instances(remedy::argument(&hosts[0])));
         let why = format!("that needs Villein {release} or later, without -dialect=serf");
         (!services.is_empty()).then(|| problem.because(&why).of(listed(&hosts)))
     };
@@ -129,13 +134,9 @@ pub(super) fn of_spellings(cx: &Cx<'_>) -> Vec<Problem> {
             .map(|(name, host)| format!("'{name}' on {}", escape::line(host)).into())
             .collect();
         let remedy = remedy::spellings(name.0);
-        let problem = Problem::new(
-            Severity::Info,
-            kind::SETTINGS,
-            "has several spellings, which count as one service",
-            remedy,
-        );
-        problem.of(format!("service {name}")).because(&listed(&all))
+        let problem =
+            Problem::new(Code::ServiceSpellings, "has several spellings, which count as one service", remedy);
+        problem.of(name.0).because(&listed(&all))
     };
     services.into_iter().filter(|(_, spellings)| spellings.len() > 1).map(note).collect()
 }

@@ -3,20 +3,11 @@
 use crate::text::gojson::text;
 use crate::text::time::time;
 use serde_json::{Map, Value, json};
-use villein_rpc::response::{Status, StatusFault, StatusItem};
+use villein_rpc::internal::problems::{Status, StatusFault};
+use villein_rpc::response::StatusItem;
 
 /// One line of JSON. The key of each list is its title in lower case, with `_` for spaces.
 pub fn json(status: &Status) -> String {
-    let fault = |(fault, cause): (&StatusFault, Option<usize>)| {
-        let StatusFault { weight, kind, subject, text: words, hosts, .. } = fault;
-        let remedy = &cause.map_or(fault, |at| &status.faults[at]).remedy;
-        let hosts: Vec<Value> = hosts.iter().map(|host| text(host)).collect();
-        let mut entry = json!({"weight": text(weight), "kind": text(kind), "subject": text(subject), "text": text(words), "remedy": text(remedy), "hosts": hosts});
-        if let Some(at) = cause {
-            entry["cause"] = at.into();
-        }
-        entry
-    };
     let item = |item: &StatusItem| json!({"name": text(&item.name), "text": text(&item.text), "time": (item.at != 0).then(|| time(item.at))});
     let lists = status.lists.iter().map(|list| {
         (list.title.to_string().to_lowercase().replace(' ', "_"), list.items.iter().map(item).collect())
@@ -27,8 +18,28 @@ pub fn json(status: &Status) -> String {
         "time": time(status.time),
         "alive": status.alive,
         "hosts": status.hosts,
-        "faults": status.faults.iter().zip(super::causes::of_faults(&status.faults)).map(fault).collect::<Value>(),
+        "faults": status.faults.iter().map(|one| fault(one, &status.faults)).collect::<Value>(),
         "lists": lists.collect::<Map<String, Value>>(),
     });
     format!("{all}\n")
+}
+
+fn fault(fault: &StatusFault, all: &[StatusFault]) -> Value {
+    // Only the remedy of its cause helps an effect.
+    let cause = fault.cause_in(all);
+    let remedy = &cause.map_or(fault, |at| &all[at]).remedy;
+
+    let mut entry = json!({
+        "weight": text(&fault.weight),
+        "code": text(&fault.code),
+        "kind": text(&fault.kind),
+        "subject": text(&fault.subject),
+        "text": text(&fault.text),
+        "remedy": text(remedy),
+        "hosts": fault.hosts.iter().map(|host| text(host)).collect::<Value>(),
+    });
+    if let Some(at) = cause {
+        entry["cause"] = at.into();
+    }
+    entry
 }

@@ -8,7 +8,7 @@ use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::state_file::Failure;
 use crate::features::duties::{Blocked, Cause, stateless_voter_warning};
 use crate::limits::{HANDLER_STILL_RUNNING, PROBLEM_NAMES, STEP_OVERDUE, WRITABLE_RETRY};
-use crate::model::problem::{Age, Problem, Severity, kind, listed};
+use crate::model::problem::{Age, Code, Problem, Severity, listed};
 use crate::model::remedy::{self, argument};
 use crate::model::voters::is_present;
 use crate::ops::{Input, View};
@@ -102,7 +102,8 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(view.local.config.problem(cx));
     all.extend(files::problems(view, now));
     all.extend(of_handlers(view, now));
-    all.stable_sort_by(|one, other| (&one.kind, &one.subject).cmp(&(&other.kind, &other.subject)));
+    all.stable_sort_by_key(|problem| (problem.row().kind, problem.subject()));
+
     all.extend(connectivity::problems(view, cx));
     all.extend(of_keys(cx));
     all.extend(of_duties(view, cx));
@@ -112,6 +113,10 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(super::store::of_host(view, cx));
     all.extend(files::warnings(view));
     all.extend(slow_handler(view, now));
+
+    for problem in &mut all {
+        problem.accept(&cx.settings.dynamic.accepted_warnings, cx.node.name());
+    }
     all
 }
 
@@ -120,11 +125,13 @@ pub(super) fn lasting(since: Instant, now: Instant) -> Age {
 }
 
 fn of_fault(fault: &Fault, age: Duration, cx: &Cx<'_>) -> Problem {
-    let overload = |what: &str| Problem::new(Severity::Warning, kind::OVERLOAD, what, remedy::overload());
+    let overload = |code, what: &str| Problem::new(code, what, remedy::overload());
     let problem = match fault {
-        Fault::Stalled(time) => overload(&format!("agent stalled for {} s, most recently", time.as_secs())),
+        Fault::Stalled(time) => {
+            overload(Code::AgentStalled, &format!("agent stalled for {} s, most recently", time.as_secs()))
+        }
         Fault::Overflow => {
-            overload("could not keep up and dropped incoming packets, most recently").of("the agent")
+            overload(Code::AgentOverloaded, "could not keep up and dropped incoming packets, most recently")
         }
         Fault::WriteFailed(file, why) => {
             let path = match file {
@@ -143,8 +150,7 @@ fn of_fault(fault: &Fault, age: Duration, cx: &Cx<'_>) -> Problem {
                 FailedFile::LongestLease => "the voter's lease duration",
             };
             Problem::new(
-                Severity::Warning,
-                kind::WRITE,
+                Code::StateWriteFailed,
                 "not saved, last attempt",
                 remedy::write_failure(argument(path)),
             )
@@ -156,35 +162,29 @@ fn of_fault(fault: &Fault, age: Duration, cx: &Cx<'_>) -> Problem {
 }
 
 fn of_state_file(Failure { path, why, since }: &Failure, now: Instant) -> Problem {
-    let problem = Problem::new(
-        Severity::Warning,
-        kind::WRITE,
-        "not saved",
-        remedy::write_failure(argument(path.as_bytes())),
-    );
+    let problem =
+        Problem::new(Code::StateNotSaved, "not saved", remedy::write_failure(argument(path.as_bytes())));
     problem.of(path).because(why).aged(lasting(*since, now))
 }
 
 fn of_hung_disk(cx: &Cx<'_>) -> Option<Problem> {
     let (path, since) = cx.state_files.oldest_operation(cx.settings)?;
-    let problem =
-        Problem::new(Severity::Warning, kind::WRITE, "has been waiting for the disk", remedy::hung_disk());
+    let problem = Problem::new(Code::DiskHung, "has been waiting for the disk", remedy::hung_disk());
     (cx.clock.now.since(since) >= STEP_OVERDUE).then(|| problem.of(path).aged(lasting(since, cx.clock.now)))
 }
 
 fn of_handlers(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
     view.features.handlers.report().recent_failures(now).map(|(program, age, why)| {
-        let problem = Problem::new(Severity::Warning, kind::HANDLER, "failed", remedy::failed_handler());
-        problem.of(format!("handler {program}")).because(why).aged(Age::Ago(age.as_secs()))
+        let problem = Problem::new(Code::HandlerFailed, "failed", remedy::failed_handler());
+        problem.of(program).because(why).aged(Age::Ago(age.as_secs()))
     })
 }
 
 fn slow_handler(view: View<'_>, now: Instant) -> Option<Problem> {
     let (since, program) = view.features.handlers.report().oldest_script()?;
     let remedy = remedy::slow_handler();
-    let problem = Problem::new(Severity::Warning, kind::HANDLER, "has been running", remedy);
-    (now.since(since) >= HANDLER_STILL_RUNNING[0])
-        .then(|| problem.of(format!("handler {program}")).aged(lasting(since, now)))
+    let problem = Problem::new(Code::HandlerSlow, "has been running", remedy);
+    (now.since(since) >= HANDLER_STILL_RUNNING[0]).then(|| problem.of(program).aged(lasting(since, now)))
 }
 
 /// Hosts without a common key. That is critical only if it keeps a member out, or this agent. Any other sender was removed,
@@ -206,11 +206,11 @@ fn of_key_mismatches(cx: &Cx<'_>) -> Vec<Problem> {
         };
         let members: Vec<Text> = members.iter().map(|ip| ip.to_string().into()).collect();
         let what = format!("no encryption key in common with {}", listed(&members));
-        Problem::new(Severity::Critical, kind::KEY, what, remedy)
+        Problem::new(Code::KeyMismatch, &what, remedy)
     });
     let note = |ip: &IpAddr| {
         let what = format!("locked out a sender at {ip}, which is not a member and lacks the encryption key");
-        Problem::new(Severity::Info, kind::KEY, what, remedy::locked_out())
+        Problem::new(Code::KeyLockedOut, &what, remedy::locked_out())
     };
     critical.into_iter().chain(others.iter().take(PROBLEM_NAMES).map(note)).collect()
 }
@@ -224,7 +224,10 @@ fn unfinished_encryption(cx: &Cx<'_>) -> Option<Problem> {
         (false, None) => (Severity::Warning, "sends unencrypted gossip"),
         (false, Some(_)) => (Severity::Critical, "cannot use the store, because it sends unencrypted gossip"),
     };
-    Some(Problem::new(severity, kind::KEY, what, remedy::unfinished_encryption()))
+    Some(
+        Problem::new(Code::EncryptionUnfinished, what, remedy::unfinished_encryption())
+            .with_severity(severity),
+    )
 }
 
 fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
@@ -233,11 +236,11 @@ fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
     if let Some(hosts) = expelled(cx.node) {
         let against = if hosts.is_empty() { String::new() } else { format!(" against {}", listed(hosts)) };
         let what = format!("sealed{against}, and the compromised key still works");
-        all.push(Problem::new(Severity::Warning, kind::KEY, what, remedy::sealed()));
+        all.push(Problem::new(Code::KeyCompromised, &what, remedy::sealed()));
     }
     // With a keyring file the key in use survives a restart, so this is the normal state after a rotation.
     if has_old_key(cx) && cx.settings.keyring_file.is_none() {
-        all.push(Problem::new(Severity::Warning, kind::KEY, OLD_KEY, remedy::old_key()));
+        all.push(Problem::new(Code::KeyOutdated, OLD_KEY, remedy::old_key()));
     }
     if cx.settings.dynamic.exec.is_on() && cx.settings.dynamic.exec.keys.is_empty() {
         // Agents of Serf, and of Villein before 0.2, give keys to every user. The snapshot does not say which agent a
@@ -251,16 +254,17 @@ fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
                 listed(&names)
             );
             let remedy = remedy::open_keys(argument(&names[0]));
-            all.push(Problem::new(Severity::Warning, kind::KEY, what, remedy));
+            all.push(Problem::new(Code::KeyExposed, &what, remedy));
         }
     }
     all
 }
 
 fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
-    let warning = |what: &str, remedy| Problem::new(Severity::Warning, kind::SETTINGS, what, remedy);
-    let mut all: Vec<Problem> =
-        stateless_voter_warning(cx).map(|(what, remedy)| warning(what, remedy)).into_iter().collect();
+    let stateless = stateless_voter_warning(cx);
+    let mut all =
+        Vec::from_iter(stateless.map(|(what, remedy)| Problem::new(Code::VoterStateless, what, remedy)));
+
     let is_old = |voter: &&Text| {
         cx.node
             .member(voter)
@@ -272,7 +276,7 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
             "ends_in has no effect while the quorum depends on voters with an older release: {}",
             listed(&old)
         );
-        all.push(warning(&what, remedy::old_release()));
+        all.push(Problem::new(Code::DutyEndsInIgnored, &what, remedy::old_release()));
     }
     all.extend(view.features.duties.report().blocked().into_iter().map(|(name, Blocked { cause, why })| {
         let (name, why) = (name.to_string(), escape::line(why));
@@ -283,7 +287,7 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
             Cause::CommandFails => Severity::Warning,
         };
         let remedy = remedy::blocked_duty();
-        Problem::new(severity, kind::DUTY, "cannot run", remedy).of(name).because(&why)
+        Problem::new(Code::DutyCannotRun, "cannot run", remedy).with_severity(severity).of(name).because(&why)
     }));
     all
 }

@@ -1,21 +1,23 @@
 //! The status of one member: its problems, details, changes of the last day, and the evidence of its last failure.
 
 use super::cluster::{of_member, unresponsive};
-use super::history::History;
-use super::overview::{item, line, out_of_service, status, timed, unsure, with_age};
+use super::lines::{Line, records};
+use super::overview::{item, out_of_service, status, timed, unsure, with_age};
 use super::title;
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
 use crate::limits::HISTORY_SHOWN;
 use crate::model::host::Host;
 use crate::model::peer::HostReport;
-use crate::model::problem::Problem;
+use crate::model::problem::row::Scope;
+use crate::model::problem::{Acceptance, Problem};
 use crate::model::service::Instance;
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::View;
 use crate::ops::why::absence;
 use villein_core::member::Member;
-use villein_rpc::response::{Account, Status, StatusItem, verdict};
+use villein_rpc::internal::problems::Status;
+use villein_rpc::response::{Account, StatusItem, verdict};
 use villein_sorted::internal::StableSort;
 
 /// `report` is `None` for a member that was not asked.
@@ -23,7 +25,7 @@ pub(super) fn describe(
     member: &Member,
     report: Option<&Result<HostReport, NoAnswer>>,
     account: Account,
-    history: &History,
+    accepted: &[Acceptance],
     view: View<'_>,
     cx: &Cx<'_>,
 ) -> Status {
@@ -32,6 +34,10 @@ pub(super) fn describe(
     findings.extend(report.into_iter().flat_map(|report| {
         report.as_ref().map_or_else(|why| vec![unresponsive(why)], |report| report.problems.clone())
     }));
+    for problem in findings.iter_mut().filter(|problem| problem.row().scope != Scope::Local) {
+        problem.accept(accepted, name);
+    }
+
     let (faults, notes): (Vec<Problem>, Vec<Problem>) = findings.into_iter().partition(Problem::is_fault);
     let state = match cx.node.absence(name).filter(|absence| absence::is_expected(Some(*absence))) {
         Some(absence) => absence::describe(absence).1.to_owned(),
@@ -50,7 +56,7 @@ pub(super) fn describe(
         let all = known.iter().flat_map(|report| &report.details).filter(|(title, ..)| title == wanted);
         (wanted, all.map(|(_, name, text)| item(name.as_str(), text.as_str())).collect())
     };
-    let changes = history.recent(cx.clock.now).filter(|change| change.name == *name).take(HISTORY_SHOWN);
+    let changes = view.history.recent(cx.clock.now).filter(|change| change.name == *name).take(HISTORY_SHOWN);
     let seen = account.traces.into_iter().filter(|trace| account.failures > 0 || trace.kind != "heard");
     let (_, checks): (_, Vec<StatusItem>) = details(title::SERVICES);
     let lists = [
@@ -76,7 +82,7 @@ pub(super) fn describe(
     status(
         verdict,
         &headline,
-        faults.iter().map(|finding| line(vec![name.clone()], finding)).collect(),
+        records(faults.into_iter().map(|problem| Line::new(vec![name.clone()], problem)).collect()),
         lists,
         cx,
     )

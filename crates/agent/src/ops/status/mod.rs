@@ -2,13 +2,13 @@
 //!
 //! Each agent knows the problems of its own host ([`local`]). When a client asks, this agent collects the [`report`]s of all
 //! others, and adds what only others can see ([`cluster`]), including [`services`] and [`duties`] as a whole, and the
-//! [`outages`] from before it joined, and what the [`store`] commits. [`causes`] relates them, and [`overview`] and [`member`] make the text.
+//! [`outages`] from before it joined, and what the [`store`] commits.
+//! [`overview`] and [`member`] make the text, and [`assessment`] serves the alerts.
 //!
 //! Invariants: every request is answered once. Other agents are asked at most once in [`STATUS_PAUSE`], unless a duty's leader
 //! changes; what this agent sees itself is always current.
 
 mod assessment;
-pub mod causes;
 mod checks;
 mod cluster;
 mod config;
@@ -22,10 +22,13 @@ mod files;
 pub(crate) mod history;
 pub(crate) mod instances;
 mod json;
+mod lines;
 pub(crate) mod local;
+mod maintenance;
 mod member;
 mod notifiers;
 mod outages;
+mod outcome;
 mod overview;
 mod report;
 mod routes;
@@ -35,8 +38,10 @@ mod voters;
 
 pub(crate) use self::assessment::{Assessment, Finding};
 pub(crate) use self::cluster::flapping;
+pub(crate) use self::connectivity::may_be_partitioned;
 pub use self::details::is_failure;
 pub use self::json::json;
+pub use self::lines::with_codes;
 pub(crate) use self::local::LocalState;
 pub(crate) use self::notifiers::notifiers;
 pub use self::overview::service_counts;
@@ -61,10 +66,9 @@ use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_core::wire::native;
 use villein_rpc::internal::Voters;
+use villein_rpc::internal::problems::Status;
 use villein_rpc::request::StatusOf;
-use villein_rpc::response::Status;
 use villein_sorted::internal::SortedMap;
 
 /// Titles that identify lists, in a [`Status`] and in the reports of other agents. Programs match them.
@@ -172,9 +176,13 @@ impl StatusCollector {
         self.next_round
     }
 
-    /// The problems, once no round is under way.
-    pub(crate) fn assessment(&self, view: View<'_>, cx: &Cx<'_>) -> Option<Assessment> {
-        self.round.is_none().then(|| Assessment::new(self.gathered.as_ref(), view, cx))
+    pub(crate) fn is_collecting(&self) -> bool {
+        self.round.is_some()
+    }
+
+    /// The problems, with the answers of the last round.
+    pub(crate) fn assessment<'a>(&'a self, view: View<'_>, cx: &'a Cx<'_>) -> Assessment<'a> {
+        Assessment::new(self.gathered.as_ref(), view, cx)
     }
 
     /// Asks all other agents, unless that is pointless or was just done. Returns the queue for their answers, if any are due.
@@ -191,7 +199,9 @@ impl StatusCollector {
             let others = cx.node.members().filter(|member| can_report(member, cx));
             asked.extend(others.map(|member| (member, PeerMessage::Report { has_details: false })));
             cx.fan_out(FanOutOwner::Status, asked);
-            (self.asked, self.terms) = (cx.clock.now, terms);
+            self.asked = cx.clock.now;
+            self.terms = terms;
+
             let awaits_store = cx.voters.managed().is_some();
             if awaits_store {
                 cx.emit(Effect::InspectStore);
@@ -212,7 +222,7 @@ impl StatusCollector {
         cx: &mut Cx<'_>,
     ) {
         if let Some((client, question)) = self.members.remove(&number) {
-            return Self::respond_about_member(client, question, answers, view, cx);
+            return self.respond_about_member(client, question, answers, view, cx);
         }
         let Some(round) = self.round.take() else { return };
         let gathered = match round.stage {
@@ -252,7 +262,8 @@ impl StatusCollector {
         cx: &mut Cx<'_>,
     ) {
         if let Some(round) = &mut self.round {
-            (round.awaits_store, round.voters) = (false, voters);
+            round.awaits_store = false;
+            round.voters = voters;
         }
         self.finish(doctor, view, cx);
     }
@@ -267,7 +278,9 @@ impl StatusCollector {
         let gathered = Gathered { voters, ..*gathered };
         self.early_round = self.asked + cx.clock.now.since(self.asked) * 2;
         self.next_round = self.early_round.max(self.asked + STATUS_PAUSE);
-        (self.gathered, self.cached) = (Some(gathered), None);
+        self.gathered = Some(gathered);
+        self.cached = None;
+
         for waiting in waiting {
             match waiting {
                 Waiting::Status(client) => self.respond(client, view, cx),
@@ -293,13 +306,16 @@ impl StatusCollector {
             gathered.filter(|_| cx.stale.is_none()).into_iter().flat_map(|gathered| &gathered.reports);
         let reported = reports.filter(|(_, report)| report.is_ok()).map(|(name, _)| name.clone()).collect();
         let (mut problems, _) = cluster::assess(gathered, view, cx);
-        problems.extend(connectivity::minority(cx).map(|problem| (cx.node.name().into(), problem)));
+        if let Some(mut problem) = connectivity::minority(cx) {
+            problem.accept(&cx.settings.dynamic.accepted_warnings, cx.node.name());
+            problems.push((cx.node.name().into(), problem));
+        }
         for member in cx.node.members().filter(|member| is_there(member, cx)) {
             problems.extend(
                 overview::out_of_service_note(&member, gathered, view, cx).map(|note| (member.name, note)),
             );
         }
-        doctor.begin(request, problems, reported, cx);
+        doctor.begin(request, problems, reported, cluster::accepted(gathered, cx), cx);
     }
 
     /// Asks a member for its report, and others for what they have seen of it.
@@ -315,6 +331,7 @@ impl StatusCollector {
     }
 
     fn respond_about_member(
+        &self,
         client: RequestId,
         question: Question,
         answers: &Answers,
@@ -327,7 +344,8 @@ impl StatusCollector {
         };
         let own = (*member.name == *cx.node.name()).then(|| Ok(HostReport::new(true, view, cx)));
         let report = own.or_else(|| answers.get(&member.name).map(HostReport::read));
-        let status = member::describe(&member, report.as_ref(), account, view.history, view, cx);
+        let accepted = cluster::accepted(self.gathered.as_ref(), cx);
+        let status = member::describe(&member, report.as_ref(), account, &accepted, view, cx);
         cx.respond(client, Response::Status(Arc::new(status)));
     }
 
@@ -336,12 +354,11 @@ impl StatusCollector {
         let CallNews::Heard { body, .. } = news else { return };
         match PeerMessage::decode(body) {
             Some(PeerMessage::Report { has_details }) => {
-                let voter = view.features.duties.report().as_voter(cx);
-                let report = HostReport { voter, ..HostReport::new(has_details, view, cx) };
-                let mut body = PeerMessage::Reported(Box::new(report)).encode().into_vec();
-                native::append(&outages::digest(view, cx), &mut body);
-                view.features.duties.report().append_elections(&mut body, cx);
-                cx.command(ReplyTo::Nobody, Command::Say { call, body: body.into() });
+                let duties = view.features.duties.report();
+                let report =
+                    HostReport { voter: duties.as_voter(cx), ..HostReport::new(has_details, view, cx) };
+                let body = report.encode(outages::digest(view, cx), &duties.elections(cx));
+                cx.command(ReplyTo::Nobody, Command::Say { call, body });
             }
             Some(PeerMessage::ListOutages) => cx.send(call, &PeerMessage::Outages(outages::own(view, cx))),
             _ => {}

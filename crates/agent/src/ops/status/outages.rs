@@ -10,7 +10,7 @@ use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::limits::{OUTAGE_WITNESSES, SERVICE_MISSED};
 use crate::model::outages::{FailedHost, ListDigest, OutageDigest, Outages, Removal};
-use crate::model::peer::PeerMessage;
+use crate::model::peer::{PeerMessage, trailer};
 use crate::model::problem::{Age, Placed};
 use crate::ops::View;
 use crate::text::escape;
@@ -61,9 +61,7 @@ impl Witnesses {
     pub(super) fn among(reports: &Answers, own: OutageDigest) -> Witnesses {
         let digests: Vec<(&Text, OutageDigest)> = reports
             .iter()
-            .filter_map(|(name, answer)| {
-                Some((name, postcard::from_bytes(PeerMessage::trailer(answer.as_ref().ok()?)).ok()?))
-            })
+            .filter_map(|(name, answer)| Some((name, trailer::outage_digest(answer.as_ref().ok()?)?)))
             .collect();
         // A departure that no established agent has seen is an old one, which somebody has only just noticed.
         let has_established = own.is_established || digests.iter().any(|(_, digest)| digest.is_established);

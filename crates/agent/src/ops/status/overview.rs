@@ -1,23 +1,25 @@
 //! The cluster's status on one screen: a headline, one line per problem, and further lists.
 
 use super::history::History;
+use super::lines::{self, Line};
 use super::report::{Gathered, is_there};
 use super::services::{Service, Services};
-use super::{causes, store, title};
+use super::{store, title};
 use crate::cx::Cx;
 use crate::features::duties::LeaseState;
-use crate::limits::{FAILED_APART, FAILED_TOGETHER, HISTORY_SHOWN, HISTORY_TOGETHER};
+use crate::limits::{HISTORY_SHOWN, HISTORY_TOGETHER};
 use crate::model::contact::StaleReason;
 use crate::model::drain::{DRAINED, is_drain};
-use crate::model::problem::{Age, Placed, Problem, Severity, counted, folded, kind, listed};
+use crate::model::problem::{Age, Code, Placed, Problem, Severity, counted, folded, kind, listed};
 use crate::model::remedy::{self, Remedy};
 use crate::model::service::{self, Health, ServiceName, endpoint};
-use crate::model::tags::{UNAVAILABLE_TAG, is_reserved};
+use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::View;
 use villein_core::member::{Absence, Member, Status as State};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::response::{Status, StatusFault, StatusItem, StatusList, verdict};
+use villein_rpc::internal::problems::{Status, StatusFault};
+use villein_rpc::response::{StatusItem, StatusList, verdict};
 use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 
 /// Changes that `Last` names.
@@ -39,35 +41,20 @@ pub(super) fn of_cluster(
     let gathered = gathered.filter(|_| cx.stale.is_none());
     let total = hosts.len() + gathered.map_or(0, |gathered| gathered.outages.failed(cx).count());
     let alive = hosts.iter().filter(|host| host.status == State::Alive).count();
-    let (failed, others): (Vec<Placed>, Vec<Placed>) =
-        findings.into_iter().partition(|(_, finding)| finding.kind == kind::FAILED);
-    let (faults, notes): (Vec<_>, Vec<_>) =
-        folded(others).into_iter().partition(|(_, finding)| finding.is_fault());
-    let mut lines = of_failed(failed, &hosts);
-    lines.extend(faults.into_iter().map(|(hosts, finding)| line(hosts, &finding)));
-    // Causes come first, and then what users notice.
-    let is_critical = |line: &StatusFault| line.weight == Severity::Critical.word();
-    lines.stable_sort_by_key(|line| {
-        (
-            !is_critical(line),
-            kind::OF_CLUSTER.iter().position(|kind| line.kind == *kind).unwrap_or(usize::MAX),
-        )
-    });
-    let roots = lines.iter().zip(causes::of_faults(&lines)).filter(|(_, cause)| cause.is_none());
-    let problems = counted(
-        roots.map(|(line, _)| if is_critical(line) { Severity::Critical } else { Severity::Warning }),
-    );
+
+    let (faults, notes) = problem_lines(findings, &hosts);
+    let severity = |fault: &StatusFault| {
+        if fault.weight == Severity::Critical.word() { Severity::Critical } else { Severity::Warning }
+    };
+    let problems = counted(faults.iter().filter(|fault| fault.cause == 0).map(severity));
     let (verdict, headline) = match cx.stale {
         Some(stale) => (verdict::UNSURE, unsure(stale, view, cx)),
         None => (
-            if lines.is_empty() { verdict::WELL } else { verdict::FAULTS },
+            if faults.is_empty() { verdict::WELL } else { verdict::FAULTS },
             format!("{problems} {}", alive_of(alive, total)),
         ),
     };
-    let notes = notes
-        .into_iter()
-        .map(|(hosts, finding)| line(hosts, &finding))
-        .map(|line| item(line.subject, line.text.to_string()));
+
     let changes = changes(history, view, cx);
     let mut last: Vec<StatusItem> = changes.iter().take(LAST).cloned().collect();
     last.extend(
@@ -86,11 +73,30 @@ pub(super) fn of_cluster(
         ("Notifying", Vec::from_iter(notifying(cx))),
         ("Not asked", gathered.map(|gathered| not_asked(&hosts, gathered, cx)).unwrap_or_default()),
         ("Releases", gathered.map(|gathered| releases(gathered, cx)).unwrap_or_default()),
-        (title::NOTES, notes.collect()),
+        (title::NOTES, notes),
         ("Last", last),
         (title::CHANGES, changes),
     ];
-    Status { alive: alive as u64, hosts: total as u64, ..status(verdict, &headline, lines, lists, cx) }
+    Status { alive: alive as u64, hosts: total as u64, ..status(verdict, &headline, faults, lists, cx) }
+}
+
+/// The lines of the critical problems and warnings, and the notes.
+fn problem_lines(problems: Vec<Placed>, hosts: &[Member]) -> (Vec<StatusFault>, Vec<StatusItem>) {
+    let (failed, others): (Vec<Placed>, Vec<Placed>) =
+        problems.into_iter().partition(|(_, problem)| problem.code == Code::HostFailed);
+    let mut all = lines::of_failed(failed, hosts);
+    all.extend(folded(others).into_iter().map(|(hosts, problem)| Line::new(hosts, problem)));
+    let (mut faults, notes): (Vec<Line>, Vec<Line>) =
+        all.into_iter().partition(|line| line.problem.is_fault());
+
+    // Causes come first, and then what users notice.
+    faults.stable_sort_by_key(|Line { problem, .. }| {
+        let rank = kind::OF_CLUSTER.iter().position(|kind| problem.kind() == *kind);
+        (problem.severity, rank.unwrap_or(usize::MAX))
+    });
+
+    let notes = notes.into_iter().map(|note| item(note.record.subject, note.record.text));
+    (lines::records(faults), notes.collect())
 }
 
 /// The hosts that run the handlers of `problem` which this one has.
@@ -143,96 +149,6 @@ pub(super) fn unsure(reason: StaleReason, view: View<'_>, cx: &Cx<'_>) -> String
         }
         None => format!("{}{}.", why[..1].to_uppercase(), &why[1..]),
     }
-}
-
-/// The line for a problem of these hosts.
-pub(super) fn line(hosts: Vec<Text>, finding: &Problem) -> StatusFault {
-    let is_of_cluster = kind::OF_CLUSTER.contains(&&*finding.kind);
-    let (subject, text) = match (&*finding.kind, &*finding.subject) {
-        (_, subject) if is_of_cluster => (subject.to_owned(), finding.text()),
-        (_, "") if hosts.len() == 1 => (hosts[0].to_string(), finding.text()),
-        (_, "") => (format!("{} hosts", hosts.len()), format!("({}) {}", listed(&hosts), finding.text())),
-        // People know a file by its name.
-        (kind::FILE, path) => (
-            path.rsplit('/').next().unwrap_or(path).to_owned(),
-            format!("on {}: {}", listed(&hosts), finding.text()),
-        ),
-        (_, subject) => (subject.to_owned(), format!("on {}: {}", listed(&hosts), finding.text())),
-    };
-    // The other problems of the cluster are found by this agent, which is not to blame for them.
-    let hosts = if is_of_cluster && finding.kind != kind::STANDBY { Vec::new() } else { hosts };
-    let (weight, kind, remedy) =
-        (finding.severity.word().into(), finding.kind.as_str().into(), finding.remedy.as_str().into());
-    StatusFault {
-        weight,
-        kind,
-        subject: subject.into(),
-        text: text.into(),
-        why: finding.why.as_str().into(),
-        remedy,
-        hosts,
-    }
-}
-
-/// Lines for the failed hosts. A tag that they share comes before their names, because it points to the cause.
-fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<StatusFault> {
-    let mut failed: SortedMap<Text, Problem> = failed.into_iter().collect();
-    let mut tagged: SortedMap<(&Text, &Text), Vec<&Text>> = SortedMap::new();
-    for host in hosts.iter().filter(|_| failed.len() >= FAILED_TOGETHER) {
-        for tag in host.tags.iter().filter(|(name, _)| !is_reserved(name)) {
-            tagged.entry(tag).or_default().push(&host.name);
-        }
-    }
-    let together = |subject: String, of: String, group: Vec<Placed>| {
-        let ages = group.iter().map(|(_, finding)| finding.age);
-        let (newest, oldest) = (
-            ages.clone().min().unwrap_or(Age::Unknown).describe(),
-            ages.max().unwrap_or(Age::Unknown).describe(),
-        );
-        let when = if newest == oldest { newest } else { format!(", the last{newest}") };
-        let hosts: Vec<Text> = group.into_iter().map(|(host, _)| host).collect();
-        let remedy = String::from(remedy::failed_hosts(remedy::argument(&hosts[0]))).into();
-        let text = format!("{of}failed{when}: {}", listed(&hosts));
-        StatusFault {
-            weight: Severity::Critical.word().into(),
-            kind: kind::FAILED.into(),
-            subject: subject.into(),
-            text: text.into(),
-            why: Text::default(),
-            remedy,
-            hosts,
-        }
-    };
-    // A tag whose hosts have all failed says more than one that a few more failed hosts share with live ones.
-    let share = |names: &[&Text], failed: &SortedMap<Text, Problem>| {
-        names.iter().filter(|name| failed.contains_key(**name)).count()
-    };
-    let mut tags: Vec<_> = tagged.into_iter().collect();
-    tags.stable_sort_by_key(|(_, names)| {
-        std::cmp::Reverse((share(names, &failed) * 100 / names.len(), names.len()))
-    });
-    let mut lines = Vec::new();
-    for ((name, value), names) in tags {
-        let count = share(&names, &failed);
-        if count >= FAILED_TOGETHER && 2 * count > names.len() {
-            let of = if count == names.len() {
-                format!("all {count} hosts ")
-            } else {
-                format!("{count} of {} hosts ", names.len())
-            };
-            lines.push(together(
-                format!("{name}={value}"),
-                of,
-                names.iter().filter_map(|name| failed.remove_entry(*name)).collect(),
-            ));
-        }
-    }
-    if failed.len() > FAILED_APART {
-        lines.push(together(format!("{} hosts", failed.len()), String::new(), failed.into_iter().collect()));
-    } else {
-        lines.extend(failed.into_iter().map(|(host, finding)| line(vec![host], &finding)));
-    }
-    lines
 }
 
 /// Why a host is out of service, if it has not failed.
@@ -416,5 +332,5 @@ pub(super) fn out_of_service_note(
     let reasons = out_of_service(host, gathered, view, cx)?.text.to_string();
     let is_drained = host.tags.get(UNAVAILABLE_TAG.as_bytes()).is_some_and(|tag| is_drain(&tag.to_string()));
     let remedy = if is_drained { remedy::drained_host() } else { Remedy::NONE };
-    Some(Problem::new(Severity::Info, kind::SETTINGS, "out of service", remedy).because(&reasons))
+    Some(Problem::new(Code::HostOutOfService, "out of service", remedy).because(&reasons))
 }

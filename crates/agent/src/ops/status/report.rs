@@ -9,8 +9,9 @@ use crate::cx::Cx;
 use crate::cx::fanout::{Answers, NoAnswer};
 use crate::features::duties::{Listing, Summary};
 use crate::limits::{PROBLEM_TEXT, REPORT_PROBLEMS};
-use crate::model::peer::{HostReport, PeerMessage};
-use crate::model::problem::kind;
+use crate::model::peer::HostReport;
+use crate::model::problem::row::Scope;
+use crate::model::problem::{Problem, kind};
 use crate::model::service::endpoint::is_id;
 use crate::ops::View;
 use villein_core::member::{Member, Status};
@@ -29,7 +30,8 @@ impl HostReport {
         }
         // An agent that has just started finds its cluster within moments.
         let is_starting = cx.stale.is_some_and(|reason| !reason.is_fault()) && cx.node.others_live();
-        findings.retain(|finding| !(is_starting && finding.kind == kind::CONTACT));
+        findings.retain(|finding| !(is_starting && finding.kind() == kind::CONTACT));
+
         let mut details = super::drain_reasons::details(view);
         if has_details {
             for (title, lines) in [
@@ -41,12 +43,17 @@ impl HostReport {
                 details.extend(lines.into_iter().map(|(name, text)| (title.to_owned(), name, text)));
             }
         }
+
+        let accepted = cx.settings.dynamic.accepted_warnings.iter();
         let drained = drained_for(view, cx);
         let version = env!("CARGO_PKG_VERSION").to_owned();
         HostReport {
             version,
             unix_seconds: cx.clock.unix_seconds,
+            released_problems: Vec::new(),
             problems: findings,
+            accepted: accepted.filter(|entry| entry.code.row().scope != Scope::Local).cloned().collect(),
+            uptime_seconds: view.history.uptime(cx.clock.now).map(|time| time.as_secs()),
             drained,
             drained_services: drained_services(view, cx),
             voter: None,
@@ -57,26 +64,22 @@ impl HostReport {
 
     /// Reads the answer of another agent, or says why there is none.
     pub(super) fn read(answer: &Result<Box<[u8]>, NoAnswer>) -> Result<HostReport, NoAnswer> {
-        match PeerMessage::decode(answer.as_ref().map_err(NoAnswer::clone)?) {
-            Some(PeerMessage::Reported(report)) => Ok(HostReport { voter: None, ..*report }.bounded()),
-            _ => Err(NoAnswer::Unknown),
-        }
+        let report =
+            HostReport::decode(answer.as_ref().map_err(NoAnswer::clone)?).ok_or(NoAnswer::Unknown)?;
+        Ok(HostReport { voter: None, ..report }.bounded())
     }
 
     fn bounded(mut self) -> HostReport {
         self.problems.stable_sort_by_key(|finding| finding.severity);
         self.problems.truncate(REPORT_PROBLEMS);
+        self.problems.iter_mut().for_each(Problem::truncate);
+
         self.drained_services.retain(|(name, _)| name.splitn(2, ':').all(|part| is_id(part.as_bytes())));
         self.drained_services.truncate(REPORT_PROBLEMS);
         self.drained_services.shrink_to_fit();
-        let texts = self
-            .problems
-            .iter_mut()
-            .flat_map(|one| [&mut one.kind, &mut one.subject, &mut one.what, &mut one.why, &mut one.remedy]);
-        for text in texts.chain([&mut self.version]) {
-            text.truncate(text.floor_char_boundary(2 * PROBLEM_TEXT));
-            text.shrink_to_fit();
-        }
+
+        self.version.truncate(self.version.floor_char_boundary(PROBLEM_TEXT));
+        self.version.shrink_to_fit();
         self
     }
 }

@@ -1,7 +1,7 @@
 //! The routes that Traefik drops although their instances are healthy.
 
 use crate::cx::Cx;
-use crate::model::problem::{Problem, Severity, kind, listed};
+use crate::model::problem::{Code, Problem, listed};
 use crate::model::remedy;
 use crate::model::traefik::{Conflict, Routing};
 use crate::text::escape;
@@ -12,15 +12,21 @@ pub(super) fn problems(cx: &Cx<'_>) -> Vec<Problem> {
     }
     let [healthy, others] = [true, false]
         .map(|wanted| Routing::new(cx.services.all().filter(|one| one.health.gets_traffic() == wanted)));
-    let problem = |object: &str, what, why: String, remedy| {
-        Problem::new(Severity::Critical, kind::ROUTE, what, remedy)
+    let problem = |code, object: &str, what, why: String, remedy| {
+        Problem::new(code, what, remedy)
             .of(escape::line(object.as_bytes()))
             .because(&escape::line(why.as_bytes()))
     };
     let conflicts = healthy.conflicts().map(|Conflict { object, option, sides }| {
         let sides: Vec<String> = sides.iter().map(|hosts| listed(hosts)).collect();
         let why = format!("its {option} has one value on {}", sides.join(", and another on "));
-        problem(&object, "differs between instances, so Traefik drops it", why, remedy::route_conflict())
+        problem(
+            Code::RouteConflict,
+            &object,
+            "differs between instances, so Traefik drops it",
+            why,
+            remedy::route_conflict(),
+        )
     });
     let missing = healthy.missing_middlewares().into_iter().filter_map(|(object, users)| {
         let hosts = Some(others.hosts(&object)).filter(|hosts| !hosts.is_empty())?;
@@ -30,7 +36,13 @@ pub(super) fn problems(cx: &Cx<'_>) -> Vec<Problem> {
             listed(&hosts)
         );
         let what = "has no healthy instance, so Traefik drops its routers";
-        Some(problem(&format!("traefik.{object}"), what, why, remedy::unhealthy_middleware()))
+        Some(problem(
+            Code::RouteMiddlewareMissing,
+            &format!("traefik.{object}"),
+            what,
+            why,
+            remedy::unhealthy_middleware(),
+        ))
     });
     conflicts.chain(missing).collect()
 }

@@ -7,7 +7,8 @@
 
 use super::outages::ReportedOutages;
 use crate::cx::Cx;
-use crate::model::problem::{Age, Placed, Problem, Severity, kind, listed};
+use crate::model::problem::row::Subject;
+use crate::model::problem::{Age, Code, Placed, Problem, listed};
 use crate::model::remedy;
 use crate::model::service::retirement::Retirement;
 use crate::model::service::{Health, Instance, ServiceName, endpoint};
@@ -104,8 +105,10 @@ impl<'a> Services<'a> {
 
     /// Takes such problems of other hosts out of the list, and counts their services.
     pub(super) fn take_reported(&mut self, problems: &mut Vec<Placed>) {
-        for (host, problem) in problems.extract_if(.., |(_, problem)| problem.kind == kind::UNAVAILABLE) {
-            self.0.entry(ServiceName(problem.subject)).or_default().wanted_by.push(host);
+        for (host, problem) in
+            problems.extract_if(.., |(_, problem)| problem.row().subject == Subject::Service)
+        {
+            self.0.entry(ServiceName(problem.name)).or_default().wanted_by.push(host);
         }
     }
 
@@ -118,27 +121,35 @@ impl<'a> Services<'a> {
     pub(super) fn is_of_drained(&self, (host, problem): &Placed) -> bool {
         let mut instances = self.service_of(problem).into_iter().flat_map(|service| &service.instances);
         instances.any(|one| {
-            one.host().name == *host
-                && one.health == Health::Drained
-                && problem.subject.ends_with(&format!(" {}", one.label()))
+            one.host().name == *host && one.health == Health::Drained && problem.name == one.label()
         })
     }
 
     /// Whether this problem of a host is only a part of a service's outage, which has an alert of its own.
     pub(crate) fn explains(&self, problem: &Problem) -> bool {
-        let is_held_file = problem.kind == kind::FILE && problem.severity == Severity::Warning;
-        self.service_of(problem).is_some_and(|service| !service.is_available())
-            || is_held_file && self.0.values().any(|service| !service.is_available())
+        self.service_of(problem).is_some_and(|service| !service.is_available()) || self.hold_back(problem)
+    }
+
+    /// Whether this is the problem of a generated file that waits for a service to return.
+    pub(super) fn hold_back(&self, problem: &Problem) -> bool {
+        matches!(problem.code, Code::FileTooFewMembers | Code::FileKeepsInstances)
+            && self.0.values().any(|service| !service.is_available())
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&Service<'a>> {
+        self.0.get(&ServiceName(name.to_owned()))
     }
 
     fn service_of(&self, problem: &Problem) -> Option<&Service<'a>> {
-        let name = problem.subject.strip_prefix("service ").filter(|_| problem.kind == kind::SERVICE)?;
-        self.0.get(&ServiceName(endpoint::service_of(name).to_owned()))
+        if problem.row().subject == Subject::Instance {
+            self.get(endpoint::service_of(&problem.name))
+        } else {
+            None
+        }
     }
 
     fn problem(&self, name: &str, service: &Service<'_>) -> Problem {
-        let problem =
-            |what: &str, remedy| Problem::new(Severity::Critical, kind::UNAVAILABLE, what, remedy).of(name);
+        let problem = |code, what: &str, remedy| Problem::new(code, what, remedy).of(name);
         if service.total() > 0 {
             let counts = Health::PRESENT
                 .iter()
@@ -150,12 +161,12 @@ impl<'a> Services<'a> {
             } else {
                 remedy::no_healthy_instance(name)
             };
-            return problem("no healthy instance", remedy).because(&counts.join(", "));
+            return problem(Code::ServiceDown, "no healthy instance", remedy).because(&counts.join(", "));
         }
         if service.wanted_by.is_empty() {
             let age = service.gone_for.map_or(Age::Unknown, Age::Ago);
             let remedy = remedy::vanished_service(name);
-            return problem("no instance", remedy)
+            return problem(Code::ServiceVanished, "no instance", remedy)
                 .because(&format!("the last one disappeared{}", age.describe()));
         }
         let offered: Vec<&str> = self
@@ -166,7 +177,7 @@ impl<'a> Services<'a> {
             .collect();
         let meant =
             nearest(name, &offered).map(|other| format!("; did you mean '{other}'?")).unwrap_or_default();
-        problem("no instance", remedy::unknown_service())
+        problem(Code::ServiceMissing, "no instance", remedy::unknown_service())
             .because(&format!("a generated file on {} needs it{meant}", listed(&service.wanted_by)))
     }
 }

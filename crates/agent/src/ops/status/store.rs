@@ -1,13 +1,12 @@
 //! Whether the store works, by what its leader has seen of its entries. Live agents prove nothing.
 
-use super::causes::STORE;
 use super::overview::item;
 use super::report::{Gathered, is_there};
 use crate::cx::Cx;
 use crate::features::store::Obstacle;
 use crate::limits::VOTER_CHANGE;
 use crate::model::kv::describe;
-use crate::model::problem::{Age, Placed, Problem, Severity, kind, listed};
+use crate::model::problem::{Age, Code, Placed, Problem, listed};
 use crate::model::remedy;
 use crate::ops::View;
 use crate::text::time::span;
@@ -25,8 +24,7 @@ pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> impl Iterator<Item = Probl
 fn of_reach(view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
     let (report, now) = (view.features.store.report(), cx.clock.now);
     let (obstacle, since) = report.obstacle(now)?;
-    let unable =
-        Problem::new(Severity::Warning, kind::VOTERS, "unable to use the store", remedy::unreachable_store());
+    let unable = Problem::new(Code::StoreUnreachable, "unable to use the store", remedy::unreachable_store());
     let problem = match obstacle {
         Obstacle::RequestsFail(error) => unable.because(&describe(error)),
         Obstacle::Unheard => unable.because("no voter has been heard"),
@@ -42,7 +40,7 @@ fn of_reach(view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
         }
         Obstacle::NoList => {
             let what = "has joined a cluster with a store, but has not heard from its voters";
-            Problem::new(Severity::Critical, kind::VOTERS, what, remedy::unknown_voters())
+            Problem::new(Code::VotersUnheard, what, remedy::unknown_voters())
         }
     };
     Some(problem.aged(Age::For(now.since(since).as_secs())))
@@ -54,9 +52,8 @@ fn of_change(view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
     let Leadership::Held(observation) = report.leadership(cx.clock.now) else { return None };
     let time =
         observation.changing.filter(|time| *time >= VOTER_CHANGE && report.link.is_some_and(Link::leads))?;
-    let problem =
-        Problem::new(Severity::Warning, kind::STORE, "has not finished", remedy::unfinished_change());
-    Some(problem.of("the change of voters").aged(Age::For(time.as_secs())))
+    let problem = Problem::new(Code::VoterChangeUnfinished, "has not finished", remedy::unfinished_change());
+    Some(problem.aged(Age::For(time.as_secs())))
 }
 
 /// Adds what the answer of the leader shows, or the lack of one.
@@ -69,15 +66,14 @@ pub(super) fn complete(found: &mut Vec<Placed>, gathered: &Gathered, cx: &Cx<'_>
     }
     for voter in &voters.voters {
         let explains = |(host, problem): &Placed| {
-            *host == voter.node
-                && (problem.kind == kind::VOTER || remedy::failed_replica().is(problem.remedy.as_bytes()))
+            *host == voter.node && matches!(problem.code, Code::VoterUnavailable | Code::ReplicaFailed)
         };
         // A host that has failed, or is expected back, has its line already. One that has just returned is starting its replica.
         let is_up = cx.node.member(&voter.node).is_some_and(|member| is_there(&member, cx))
             && !gathered.summary.starting_voters.contains(&voter.node);
         if voter.silence >= Observation::PATIENCE.as_secs() && is_up && !found.iter().any(explains) {
             let what = format!("its replica has not answered the store's leader, {},", voters.leader);
-            let problem = Problem::new(Severity::Warning, kind::VOTER, what, remedy::silent_replica());
+            let problem = Problem::new(Code::ReplicaUnresponsive, &what, remedy::silent_replica());
             found.push((voter.node.clone(), problem.aged(Age::For(voter.silence))));
         }
     }
@@ -92,12 +88,11 @@ fn stopped(voters: &Voters, cx: &Cx<'_>) -> Problem {
         seconds => ("has committed no write".to_owned(), Age::For(seconds)),
     };
     let why: Vec<String> = down.iter().map(|voter| format!("{}: {}", voter.node, voter.why)).collect();
-    let problem =
-        Problem::new(Severity::Critical, kind::STOPPED, what, remedy::stopped_store(listed(&names)));
-    problem.of(STORE).aged(age).because(&why.join("; "))
+    let problem = Problem::new(Code::StoreStopped, &what, remedy::stopped_store(listed(&names)));
+    problem.aged(age).because(&why.join("; "))
 }
 
-/// The managed voters, and how many of them may fail.
+/// The managed voters, and how many failures they tolerate.
 pub(super) fn summary(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Option<StatusItem> {
     let (list, _) = cx.voters.managed()?;
     let spare = match gathered.and_then(|gathered| gathered.voters.as_ref()) {
@@ -111,8 +106,9 @@ pub(super) fn summary(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) 
         // Leases need only the agents of the voters.
         None if cx.voters.spare(cx.node).is_some() => "no quorum for keys".to_owned(),
         None => "no quorum".to_owned(),
-        Some(0) => "none may fail".to_owned(),
-        Some(count) => format!("{count} may fail"),
+        Some(0) => "tolerates no failure".to_owned(),
+        Some(1) => "tolerates 1 failure".to_owned(),
+        Some(count) => format!("tolerates {count} failures"),
     };
     let change = if list.phase == Phase::Joint { ", changing" } else { "" };
     (!names.is_empty()).then(|| item(names.join(", "), format!("({leader}{tolerance}{change})")))

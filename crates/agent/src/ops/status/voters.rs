@@ -1,11 +1,10 @@
 //! Problems of the voter list and of the store that decides it.
 
-use super::causes::STORE;
 use crate::cx::Cx;
 use crate::limits::{STORE_LEADERLESS, STORE_NEARLY_FULL, STORE_UNOWNED};
 use crate::model::contact::StaleReason;
 use crate::model::kv::{refuses_tokens, shares};
-use crate::model::problem::{Age, Placed, Problem, Severity, kind, listed};
+use crate::model::problem::{Age, Code, Placed, Problem, Severity, listed};
 use crate::model::remedy::{self, Remedy};
 use crate::model::voters::{describe_unowned, is_present, lacks_store};
 use crate::ops::View;
@@ -14,48 +13,43 @@ use villein_core::internal::store::{Divergence, Link, Phase, are_related};
 use villein_core::text::Text;
 use villein_rpc::response::VoterState;
 
-/// Subject of a problem that the cluster's view takes up.
-const STATIC_LIST: &str = "lease_voters";
-
 /// What this host can see by itself.
 pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
-    let problem = |severity, what: &str, remedy| Problem::new(severity, kind::VOTERS, what, remedy);
     let (report, has_duties) =
         (view.features.store.report(), cx.settings.dynamic.duties_with_quorum().next().is_some());
     let mut all = report.link.map(|link| of_link(link, cx)).unwrap_or_default();
     if let Some(why) = report.unreadable {
         let path = cx.settings.state_file("voter").unwrap_or_default();
         let remedy = remedy::unreadable_voter_list(remedy::argument(path.as_os_str().as_encoded_bytes()));
-        all.push(problem(Severity::Critical, "cannot read the voter list", remedy).because(why));
+        all.push(Problem::new(Code::VoterListUnreadable, "cannot read the voter list", remedy).because(why));
     }
     for path in report.kept_logs {
         let what = "is a log of the store that was set aside";
         all.push(
-            Problem::new(
-                Severity::Info,
-                kind::STORE,
-                what,
-                remedy::kept_log(remedy::argument(path.as_bytes())),
-            )
-            .of(path),
+            Problem::new(Code::StoreLogKept, what, remedy::kept_log(remedy::argument(path.as_bytes())))
+                .of(path),
         );
     }
     if let Some(rival) = view.features.duties.report().rival() {
         let what = format!("conflicts with the list of {rival}, so this voter grants no new lease");
-        all.push(problem(Severity::Warning, &what, remedy::different_voters()).of(STATIC_LIST));
+        all.push(Problem::new(Code::VoterListConflict, &what, remedy::different_voters()));
     }
     let has_unowned_log = report.link.is_some_and(|link| link.unowned_log().is_some());
     if let Some(why) = report.awaited.filter(|_| cx.voters.store().is_none()) {
         let severity = if has_duties { Severity::Critical } else { Severity::Warning };
-        all.push(problem(severity, "no store yet", remedy::awaited_store()).because(why));
+        all.push(
+            Problem::new(Code::StoreAwaited, "no store yet", remedy::awaited_store())
+                .with_severity(severity)
+                .because(why),
+        );
     } else if has_duties
         && cx.voters.are_absent()
         && cx.stale.is_none()
         && !has_unowned_log
         && report.is_absent()
     {
-        all.push(problem(
-            Severity::Critical,
+        all.push(Problem::new(
+            Code::DutyNoVoters,
             "duties cannot run without voters, which 'villein init' sets up",
             remedy::no_voters(),
         ));
@@ -63,12 +57,12 @@ pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(report.link.and_then(|link| of_store_id(link, cx)));
     if cx.voters.managed().is_some() && !cx.settings.lease_voters.is_empty() {
         let what = "lease_voters is obsolete after 'villein init', and a wiped host would fall back to it";
-        all.push(problem(Severity::Warning, what, remedy::obsolete_voters()));
+        all.push(Problem::new(Code::VoterListObsolete, what, remedy::obsolete_voters()));
     }
     if has_duties && cx.voters.lease_time != cx.settings.lease_time {
         let remedy = remedy::lease_time(duration(cx.voters.lease_time));
-        all.push(problem(
-            Severity::Warning,
+        all.push(Problem::new(
+            Code::LeaseTimeMismatch,
             "lease_time differs from the one that 'villein init' has fixed",
             remedy,
         ));
@@ -86,27 +80,21 @@ fn of_store_id(link: &Link, cx: &Cx<'_>) -> Option<Problem> {
         }
         None => ("which this host has not found".to_owned(), remedy::missing_named_store()),
     };
-    Some(Problem::new(
-        Severity::Critical,
-        kind::VOTERS,
-        format!("store_id names store {named:016x}, {what}"),
-        remedy,
-    ))
+    Some(Problem::new(Code::StoreIdMismatch, &format!("store_id names store {named:016x}, {what}"), remedy))
 }
 
 fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
-    let problem = |severity, what: &str, remedy| Problem::new(severity, kind::VOTERS, what, remedy);
     let mut all = of_leader(link);
     if let Some(why) = link.replica_failure() {
         let remedy = remedy::failed_replica();
-        all.push(problem(Severity::Warning, "the store's replica has failed", remedy).because(why));
+        all.push(Problem::new(Code::ReplicaFailed, "the store's replica has failed", remedy).because(why));
     }
     if let Some(Divergence { hosts, since }) = link.divergence() {
         let hosts: Vec<Text> = hosts.iter().cloned().collect();
         let why = format!("{} had different contents after the same entry", listed(&hosts));
         let age = Age::Ago(u64::try_from(cx.clock.unix_seconds.saturating_sub(*since)).unwrap_or(0));
-        let diverged = problem(Severity::Critical, "were found to differ", remedy::diverged_store());
-        all.push(diverged.of("the copies of the store").because(&why).aged(age));
+        let diverged = Problem::new(Code::StoreDiverged, "were found to differ", remedy::diverged_store());
+        all.push(diverged.because(&why).aged(age));
     }
     let is_alone = cx.stale.is_none() && !cx.node.others_live();
     if let Some((log, _)) =
@@ -115,7 +103,7 @@ fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
         let what = "has a log of the store from another name or identity, and reaches no quorum of its voters; \
                     if none is left, run 'villein voters recover'";
         let why = format!("it was {}", describe_unowned(log, cx.clock.unix_seconds));
-        all.push(problem(Severity::Critical, what, remedy::unowned_log()).because(&why));
+        all.push(Problem::new(Code::StoreLogUnowned, what, remedy::unowned_log()).because(&why));
     }
     if link.foreign(cx.clock.now).is_some()
         && let Some(store) = cx.voters.store().or(cx.settings.token_store)
@@ -123,7 +111,7 @@ fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
         let what =
             format!("uses store {store:016x}, but other members use another one, so a duty can run twice");
         let remedy = remedy::two_stores();
-        all.push(problem(Severity::Critical, &what, remedy));
+        all.push(Problem::new(Code::StoreDuplicate, &what, remedy));
     }
     let leaderless = link
         .leaderless_since()
@@ -135,15 +123,15 @@ fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
         && cx.voters.spare(cx.node).is_none();
     if link.list().is_some_and(|list| matches!(list.phase, Phase::Recovering(_))) {
         let remedy = remedy::recovering();
-        all.push(problem(
-            Severity::Critical,
+        all.push(Problem::new(
+            Code::QuorumRecovering,
             "no duty runs until the recovery of the quorum is complete",
             remedy,
         ));
     } else if leaderless.is_some() || is_cut_off {
         let remedy = remedy::no_store_leader();
         let age = leaderless.map_or(Age::Unknown, |time| Age::For(time.as_secs()));
-        all.push(problem(Severity::Critical, "has had no leader", remedy).of(STORE).aged(age));
+        all.push(Problem::new(Code::StoreNoLeader, "has had no leader", remedy).aged(age));
     }
     all
 }
@@ -153,32 +141,25 @@ fn of_leader(link: &Link) -> Vec<Problem> {
     let Some((status, list)) = link.replica().filter(|status| status.leads()).zip(link.list()) else {
         return Vec::new();
     };
+
+    let mut all = Vec::new();
     let limits = shares(status.usage).into_iter().zip(refuses_tokens(status.usage));
-    let full =
-        limits.filter(|((_, share), _)| *share >= STORE_NEARLY_FULL).map(|((name, share), is_full)| {
-            let remedy = if name == "sessions" { remedy::many_sessions() } else { remedy::full_store() };
-            let (severity, state) = if is_full {
-                (Severity::Critical, "full for tokens")
-            } else {
-                (Severity::Warning, "nearly full")
-            };
-            (
-                severity,
-                format!("is {state}: it has {:.0} % of the {name} that it can hold", share * 100.0),
-                remedy,
-            )
-        });
-    let lag = status.lagging.and_then(|id| list.seat(id)).map(|seat| {
-        let remedy = remedy::lagging_replica();
-        (
-            Severity::Warning,
-            format!("lags by more than 5 s on {}", listed(std::slice::from_ref(&seat.name))),
-            remedy,
-        )
-    });
-    full.chain(lag)
-        .map(|(severity, what, remedy)| Problem::new(severity, kind::STORE, what, remedy).of(STORE))
-        .collect()
+    for ((name, share), is_full) in limits.filter(|((_, share), _)| *share >= STORE_NEARLY_FULL) {
+        let remedy = if name == "sessions" { remedy::many_sessions() } else { remedy::full_store() };
+        let (severity, state) = if is_full {
+            (Severity::Critical, "full for tokens")
+        } else {
+            (Severity::Warning, "nearly full")
+        };
+        let what = format!("is {state}: it has {:.0} % of the {name} that it can hold", share * 100.0);
+        all.push(Problem::new(Code::StoreFull, &what, remedy).with_severity(severity));
+    }
+
+    if let Some(seat) = status.lagging.and_then(|id| list.seat(id)) {
+        let what = format!("lags by more than 5 s on {}", seat.name);
+        all.push(Problem::new(Code::ReplicaLagging, &what, remedy::lagging_replica()));
+    }
+    all
 }
 
 /// What to do about a quorum that is lost.
@@ -195,31 +176,27 @@ pub(super) fn quorum_remedy(voters: &[VoterState], cx: &Cx<'_>) -> Remedy {
 
 /// Adds what only the reports of all hosts show.
 pub(super) fn complete(found: &mut Vec<Placed>, voters: &[VoterState], cx: &Cx<'_>) {
-    let is_about = |problem: &Problem, subject| problem.kind == kind::VOTERS && problem.subject == subject;
     let blocked: Vec<Text> = found
         .iter()
-        .filter(|(_, problem)| is_about(problem, STATIC_LIST))
+        .filter(|(_, problem)| problem.code == Code::VoterListConflict)
         .map(|(host, _)| host.clone())
         .collect();
     let voting: Vec<&Text> = voters.iter().filter(|voter| voter.votes).map(|voter| &voter.node).collect();
-    if !found.iter().any(|(_, problem)| problem.kind == kind::QUORUM)
+    if !found.iter().any(|(_, problem)| problem.code == Code::QuorumLost)
         && voting.len() > voters.len() / 2
         && voting.iter().filter(|name| !blocked.contains(name)).count() <= voters.len() / 2
     {
         let others: Vec<Text> = blocked.iter().filter(|name| !voting.contains(name)).cloned().collect();
         // Voters of earlier releases report no conflict, and only the warnings of the others name them.
-        found.retain(|(_, problem)| others.is_empty() || !is_about(problem, STATIC_LIST));
+        found.retain(|(_, problem)| others.is_empty() || problem.code != Code::VoterListConflict);
         let others = if others.is_empty() { "the other voters".to_owned() } else { listed(&others) };
         let what = format!("blocked by another voter list on {others}: no duty can start or fail over");
         let remedy = remedy::blocking_voters(others);
-        found.push((
-            cx.node.name().into(),
-            Problem::new(Severity::Critical, kind::QUORUM, what, remedy).of("quorum"),
-        ));
+        found.push((cx.node.name().into(), Problem::new(Code::QuorumBlocked, &what, remedy)));
     }
     if cx.voters.managed().is_some() {
         let what = "gets no lease, because its release is older than the cluster's managed voters";
-        let problem = Problem::new(Severity::Warning, kind::VOTERS, what, remedy::old_release());
+        let problem = Problem::new(Code::ReleaseTooOld, what, remedy::old_release());
         let old = cx.node.members().filter(|member| lacks_store(member) && is_present(member, cx.node));
         found.extend(old.map(|member| (member.name, problem.clone())));
     }

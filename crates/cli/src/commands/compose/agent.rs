@@ -12,7 +12,7 @@ use villein_rpc::{Client, Text};
 use super::{POLL, failure};
 use crate::args::ComposeArgs;
 use crate::commands::catalog::Catalog;
-use crate::commands::{Failure, Outcome, connect_without_secrets, drain, failed, warn};
+use crate::commands::{Failure, Outcome, connect_without_secrets, drain, failed, status, warn};
 
 /// Longest wait for the members to confirm a change, as for `villein drain`.
 const CONFIRMATION_NS: u64 = 60_000_000_000;
@@ -62,9 +62,9 @@ impl Agent<'_> {
 
     /// What `status` says of an instance.
     pub(super) fn reason(&mut self, id: &str) -> Option<Text> {
-        let faults = self.client.as_mut()?.status("".into()).ok()?.faults;
+        let faults = status::fetch(self.client.as_mut()?, "".into()).ok()?.faults;
         let mut own = faults.into_iter().filter(|one| one.hosts.contains(&self.name));
-        own.find(|one| one.subject.ends_with(id.as_bytes())).map(|one| one.why).filter(|why| !why.is_empty())
+        own.find(|one| one.name.ends_with(id.as_bytes())).map(|one| one.why).filter(|why| !why.is_empty())
     }
 
     fn request<T>(&mut self, request: impl Fn(&mut Client) -> Result<T, Failure>) -> Result<T, Failure> {

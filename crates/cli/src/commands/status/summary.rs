@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use villein_sorted::internal::StableSort;
 
 use villein_agent::internal::model::problem::listed;
-use villein_agent::internal::ops::status::{causes, service_counts};
+use villein_agent::internal::ops::status::service_counts;
 use villein_rpc::Text;
-use villein_rpc::response::{StatusFault, StatusItem};
+use villein_rpc::internal::problems::StatusFault;
+use villein_rpc::response::StatusItem;
 
 /// Lines for problems, unless there are so many kinds that two lines for each need more.
 const PROBLEM_LINES: usize = 20;
@@ -30,8 +31,8 @@ const EFFECT_LINES: usize = 5;
 pub(super) fn folded(all: &[StatusFault]) -> Vec<StatusFault> {
     let mut effects = BTreeMap::<usize, Vec<&StatusFault>>::new();
     let mut roots = Vec::new();
-    for (fault, cause) in all.iter().zip(causes::of_faults(all)) {
-        match cause {
+    for fault in all {
+        match fault.cause_in(all) {
             Some(at) => effects.entry(at).or_default().push(fault),
             None => roots.push(fault.clone()),
         }

@@ -8,6 +8,7 @@ pub(crate) mod duties;
 pub(crate) mod event_queue;
 pub(crate) mod library;
 pub(crate) mod mixed_cluster;
+mod notifications;
 pub(crate) mod reused_addresses;
 mod signed_exec;
 pub(crate) mod store;

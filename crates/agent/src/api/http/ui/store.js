@@ -11,7 +11,7 @@ async function loadVoters() {
 function toleranceLook({ quorum, tolerates, voters }) {
   if (!quorum) return look("critical", "No quorum");
   const tone = voters.every(({ up }) => up) ? "healthy" : "warning";
-  return look(tone, tolerates ? `${count(tolerates)} may fail` : "None may fail");
+  return look(tone, `Tolerates ${tolerates ? plural(tolerates, "failure") : "no failure"}`);
 }
 
 function voterItem({ node, role, up, why, leads, lag_seconds: lag }) {

@@ -10,8 +10,7 @@ use crate::features::duties::Duties;
 use crate::features::duties::summary::{OfferTable, Summary};
 use crate::limits::{ELECTION_HOSTS, OFFER_REASON, OVERLAP_REPORTED};
 use crate::model::elections::ElectionView;
-use crate::model::outages::OutageDigest;
-use crate::model::peer::{Offer, PeerMessage};
+use crate::model::peer::{Offer, trailer};
 use std::cmp::Reverse;
 use villein_core::internal::election::Role;
 use villein_core::limits::LEASES_WANTED;
@@ -101,11 +100,7 @@ impl Survey {
 
 /// The views at the end of an answer.
 fn views_in(answer: &[u8]) -> Option<Vec<ElectionView>> {
-    let trailer = match postcard::take_from_bytes(answer).ok()? {
-        (PeerMessage::Reported(_), trailer) => postcard::take_from_bytes::<OutageDigest>(trailer).ok()?.1,
-        (_, trailer) => trailer,
-    };
-    let views: Vec<ElectionView> = postcard::from_bytes(trailer).ok()?;
+    let views = trailer::elections(answer)?;
     let is_sound = |view: &ElectionView| {
         view.offer.why.len() <= OFFER_REASON && view.with_quorum.len() <= ELECTION_HOSTS + 1
     };

@@ -1,26 +1,25 @@
 //! Messages between two agents, for `exec`, `doctor`, `why`, `status`, leases and the drain barrier.
 //!
-//! The encoding is postcard, which is positional: new variants go last, and a new field needs a new message.
+//! The encoding is postcard, which is positional: new variants go last, and a new field needs a new message or a [`trailer`].
+
+pub(crate) mod trailer;
 
 use crate::io::{ChildStatus, raw};
 use crate::model::alerts::Exchange;
 use crate::model::expulsion::Progress;
 use crate::model::leaders::Term;
 use crate::model::outages::Outages;
-use crate::model::problem::Problem;
+use crate::model::problem::{Acceptance, Problem, ReleasedProblem};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use villein_core::internal::election::Advert;
 use villein_core::text::Text;
 use villein_core::wire::native;
 
-/// Trailer of [`PeerMessage::Run`] from a caller that answers a challenge. Hosts that need no signature ignore it.
-pub(crate) const CAN_SIGN: &[u8] = &[1];
-
 /// A message in a call.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum PeerMessage<'a> {
-    /// Run this command. The first message of the agent that asks. Its trailer may be [`CAN_SIGN`].
+    /// Run this command. The first message of the agent that asks.
     Run(#[serde(borrow)] Request<'a>),
     /// End the command.
     Stop,
@@ -69,8 +68,7 @@ pub(crate) enum PeerMessage<'a> {
     /// The answer to such a question.
     Recalled(Recalled),
     /// Say when your files and your names have followed what this node says of its work. Only for members that
-    /// [can](villein_core::member::Versions::can_heed). The [trailer](PeerMessage::trailer) has the service
-    /// that is meant, and the version of the node's list in the catalog.
+    /// [can](villein_core::member::Versions::can_heed). A [`trailer::DrainScope`] follows.
     AwaitDrain {
         /// Name of the node.
         node: &'a [u8],
@@ -120,7 +118,7 @@ pub(crate) enum PeerMessage<'a> {
     Store(#[serde(serialize_with = "raw")] &'a [u8]),
     /// So many more bytes of such messages have arrived.
     StoreAck(usize),
-    /// The command runs only with a signature that covers this nonce. Only for callers that sent [`CAN_SIGN`].
+    /// The command runs only with a signature that covers this nonce. Only for callers that [can sign](trailer::can_sign).
     Challenge([u8; 32]),
     /// The answer to that (exec.md 3).
     Proof(#[serde(serialize_with = "raw")] &'a [u8]),
@@ -323,20 +321,24 @@ impl PeerMessage<'_> {
     pub(crate) fn decode(bytes: &[u8]) -> Option<PeerMessage<'_>> {
         postcard::from_bytes(bytes).ok()
     }
-
-    /// The bytes that follow the message. Releases before 0.4 ignore them, so they can only hold what is safe to ignore.
-    pub(crate) fn trailer(bytes: &[u8]) -> &[u8] {
-        postcard::take_from_bytes::<PeerMessage<'_>>(bytes).map_or(&[], |(_, rest)| rest)
-    }
 }
 
-/// The report of an agent about its host. A new field needs a new message.
+/// The report of an agent about its host. The fields that serde skips travel in the trailer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HostReport {
     pub(crate) version: String,
     /// Its time of day, in seconds since 1970.
     pub(crate) unix_seconds: i64,
+    /// Filled only while the report is encoded or decoded.
+    pub(crate) released_problems: Vec<ReleasedProblem>,
+    #[serde(skip)]
     pub(crate) problems: Vec<Problem>,
+    /// The warnings that it accepts for the whole cluster.
+    #[serde(skip)]
+    pub(crate) accepted: Vec<Acceptance>,
+    /// For how long its agent has run; `None` if that is unknown, or more than a day.
+    #[serde(skip)]
+    pub(crate) uptime_seconds: Option<u64>,
     /// Seconds since it was drained.
     pub(crate) drained: Option<u64>,
     /// The same for each of its services that is drained.

@@ -1,0 +1,343 @@
+//! A problem, in the form that `status`, `doctor`, alerts and the web UI share.
+//!
+//! A problem is a [`Code`] of the [`table`], a name for its subject, and sentences for people. [`causes`] relates problems,
+//! and [`released`] translates those of earlier releases.
+//!
+//! Invariant: no decision depends on the sentences, so they can be reworded freely.
+
+mod acceptance;
+pub(crate) mod causes;
+mod page;
+mod released;
+pub(crate) mod row;
+mod table;
+#[cfg(test)]
+pub(crate) mod tests;
+
+pub(crate) use self::acceptance::Acceptance;
+pub use self::page::reference;
+pub(crate) use self::released::{Coding, ReleasedProblem};
+pub(crate) use self::table::Code;
+
+use self::row::{Cause, Row, Subject};
+use crate::limits::{PROBLEM_NAMES, PROBLEM_TEXT};
+use crate::model::alerts::AlertId;
+use crate::model::remedy::Remedy;
+use crate::text::time::span;
+use serde::{Deserialize, Serialize};
+use villein_core::text::Text;
+use villein_core::time::Duration;
+use villein_sorted::internal::{SortedMap, StableSort};
+
+/// Coarse groups of codes, which programs read in JSON and in the labels of metrics.
+pub(crate) mod kind {
+    pub(crate) const CHECK: &str = "check";
+    pub(crate) const CONFLICT: &str = "conflict";
+    pub(crate) const DUTY: &str = "duty";
+    pub(crate) const FILE: &str = "file";
+    pub(crate) const HANDLER: &str = "handler";
+    pub(crate) const KEY: &str = "key";
+    pub(crate) const OVERLOAD: &str = "overload";
+    pub(crate) const PORT: &str = "port";
+    pub(crate) const SERVICE: &str = "service";
+    pub(crate) const SETTINGS: &str = "settings";
+    pub(crate) const STUCK: &str = "stuck";
+    pub(crate) const VOTERS: &str = "voters";
+    pub(crate) const WRITE: &str = "write";
+    /// Faults that an agent finds on its own host and counts in a metric. A lost contact has a metric of its own.
+    pub(crate) const COUNTED: [&str; 13] =
+        [CHECK, CONFLICT, DUTY, FILE, HANDLER, KEY, OVERLOAD, PORT, SERVICE, SETTINGS, STUCK, VOTERS, WRITE];
+
+    pub(crate) const CONTACT: &str = "contact";
+    pub(crate) const CLOCK: &str = "clock";
+    pub(crate) const FAILED: &str = "failed";
+    pub(crate) const FLAPPING: &str = "flapping";
+    pub(crate) const MOVES: &str = "moves";
+    pub(crate) const NO_HOLDER: &str = "nobody";
+    pub(crate) const QUORUM: &str = "quorum";
+    pub(crate) const ROUTE: &str = "route";
+    pub(crate) const SILENT: &str = "silent";
+    pub(crate) const STANDBY: &str = "standby";
+    pub(crate) const STORE: &str = "store";
+    pub(crate) const STOPPED: &str = "stopped";
+    pub(crate) const UNAVAILABLE: &str = "unavailable";
+    pub(crate) const VOTER: &str = "voter";
+
+    /// The findings of `doctor` have no kind.
+    pub(crate) const NONE: &str = "";
+
+    /// Problems of a service, a duty or the voters as a whole, which belong to no host.
+    pub(crate) const OF_CLUSTER: [&str; 7] = [QUORUM, STOPPED, UNAVAILABLE, ROUTE, NO_HOLDER, STANDBY, MOVES];
+}
+
+/// Beginning of a finding of `doctor` that is about no host. Its record still has the name of the agent that found it.
+pub const CLUSTER_PREFIX: &str = "cluster: ";
+
+/// How much a problem matters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Severity {
+    /// Something does not work.
+    Critical,
+    /// Somebody should look.
+    Warning,
+    /// No fault: nothing is wrong, or nothing is known.
+    Info,
+}
+
+impl Severity {
+    /// Its name for people and in notifications.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Severity::Critical => "critical",
+            Severity::Warning => "warning",
+            Severity::Info => "info",
+        }
+    }
+
+    /// Its word in the replies of `status` and `doctor`.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Severity::Critical => "bad",
+            Severity::Warning => "odd",
+            Severity::Info => "note",
+        }
+    }
+}
+
+/// Time of a problem, in seconds before now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Age {
+    Unknown,
+    /// It has been so since then.
+    For(u64),
+    /// It happened then.
+    Ago(u64),
+}
+
+/// Something that was found on a host, or in the cluster as a whole.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Problem {
+    pub(crate) code: Code,
+    /// Set if the code is [`Code::Other`].
+    foreign: Option<Box<Foreign>>,
+    /// Names the [`Subject`] that the code's row has.
+    pub(crate) name: String,
+    pub(crate) severity: Severity,
+    /// Whether it is information only because the operator has accepted it.
+    pub(crate) is_accepted: bool,
+    is_of_elected_duty: bool,
+    what: String,
+    /// Evidence, such as the output of a command; may be empty.
+    pub(crate) why: String,
+    pub(crate) remedy: String,
+    pub(crate) age: Age,
+}
+
+/// How another release has classified a problem that has no row here.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Foreign {
+    code: String,
+    kind: String,
+}
+
+/// A problem with the name of its host.
+pub(crate) type Placed = (Text, Problem);
+
+impl Problem {
+    /// A problem with the usual severity of its code.
+    pub(crate) fn new(code: Code, what: &str, remedy: Remedy) -> Problem {
+        debug_assert!(
+            remedy.is_one_of(code.row().remedies),
+            "the row of {code:?} lacks the remedy: {remedy}"
+        );
+        Problem {
+            code,
+            foreign: None,
+            name: String::new(),
+            severity: code.row().severities[0],
+            is_accepted: false,
+            is_of_elected_duty: false,
+            what: what.to_owned(),
+            why: String::new(),
+            remedy: remedy.into(),
+            age: Age::Unknown,
+        }
+    }
+
+    pub(crate) fn of(self, name: impl Into<String>) -> Problem {
+        let has_name = !matches!(self.row().subject, Subject::Host | Subject::Part(_));
+        debug_assert!(has_name, "the subject of {:?} has no name", self.code);
+        Problem { name: name.into(), ..self }
+    }
+
+    /// Says whether the duty that it is about elects its leader without a quorum.
+    pub(crate) fn elected(self, is_of_elected_duty: bool) -> Problem {
+        Problem { is_of_elected_duty, ..self }
+    }
+
+    pub(crate) fn with_severity(self, severity: Severity) -> Problem {
+        debug_assert!(
+            self.row().severities.contains(&severity),
+            "the row of {:?} lacks {severity:?}",
+            self.code
+        );
+        Problem { severity, ..self }
+    }
+
+    pub(crate) fn because(self, why: &str) -> Problem {
+        let end = why.floor_char_boundary(PROBLEM_TEXT);
+        Problem { why: [&why[..end], if end < why.len() { "…" } else { "" }].concat(), ..self }
+    }
+
+    pub(crate) fn aged(self, age: Age) -> Problem {
+        Problem { age, ..self }
+    }
+
+    pub(crate) fn is_fault(&self) -> bool {
+        self.severity != Severity::Info
+    }
+
+    pub(crate) fn row(&self) -> &'static Row {
+        self.code.row()
+    }
+
+    pub(crate) fn code_text(&self) -> &str {
+        self.foreign.as_ref().map_or(self.row().code, |foreign| &foreign.code)
+    }
+
+    pub(crate) fn kind(&self) -> &str {
+        self.foreign.as_ref().map_or(self.row().kind, |foreign| &foreign.kind)
+    }
+
+    /// The label of the file, check or duty; empty for the host itself.
+    pub(crate) fn subject(&self) -> String {
+        self.row().subject.label(&self.name)
+    }
+
+    fn possible_causes(&self) -> &'static [Cause] {
+        // Such a duty needs neither the voters nor the store.
+        if self.is_of_elected_duty { &[] } else { self.row().causes }
+    }
+
+    /// Identifies the alert about this problem of a host. The host is empty for the cluster.
+    pub(crate) fn alert_id(&self, host: &[u8]) -> AlertId {
+        let has_own_alert = self.row().has_own_alert || self.foreign.is_some() && self.name.is_empty();
+        match released::fixed_words(self.code) {
+            Some(words) => self.hash(host, words),
+            None if has_own_alert => self.hash(host, &format!("{}:{}", self.code_text(), self.name)),
+            None => self.hash(host, ""),
+        }
+    }
+
+    /// The ID that release 0.6 gives the same alert. It differs only where it is ambiguous.
+    pub(crate) fn released_alert_id(&self, host: &[u8]) -> AlertId {
+        self.hash(host, &released::identifying_words(self))
+    }
+
+    fn hash(&self, host: &[u8], distinction: &str) -> AlertId {
+        AlertId::of(&[self.kind().as_bytes(), self.subject().as_bytes(), host, distinction.as_bytes()])
+    }
+
+    /// Cuts its texts to the length that a report may have.
+    pub(crate) fn truncate(&mut self) {
+        let foreign = self.foreign.iter_mut().flat_map(|foreign| [&mut foreign.code, &mut foreign.kind]);
+        for text in foreign.chain([&mut self.name, &mut self.what, &mut self.why, &mut self.remedy]) {
+            text.truncate(text.floor_char_boundary(2 * PROBLEM_TEXT));
+            text.shrink_to_fit();
+        }
+    }
+
+    /// The same problem after this time.
+    pub(crate) fn later(self, time: Duration) -> Problem {
+        let age = match self.age {
+            Age::Unknown => Age::Unknown,
+            Age::For(seconds) => Age::For(seconds.saturating_add(time.as_secs())),
+            Age::Ago(seconds) => Age::Ago(seconds.saturating_add(time.as_secs())),
+        };
+        self.aged(age)
+    }
+
+    /// The problem without its subject: `failing for 12 min: exit status 1`.
+    pub(crate) fn text(&self) -> String {
+        let colon = if self.why.is_empty() { "" } else { ": " };
+        let accepted = if self.is_accepted { " (accepted)" } else { "" };
+        format!("{}{}{colon}{}{accepted}", self.what, self.age.describe(), self.why)
+    }
+
+    /// The problem with its subject, as one sentence.
+    pub(crate) fn sentence(&self) -> String {
+        let subject = self.subject();
+        let text = self.text();
+        match self.kind() {
+            _ if subject.is_empty() => text,
+            kind::NO_HOLDER | kind::STANDBY | kind::MOVES => format!("duty {subject} has {text}"),
+            kind::UNAVAILABLE => format!("service {subject} has {text}"),
+            kind::STUCK => format!("{subject} is {text}"),
+            kind::FILE | kind::WRITE | kind::CONFLICT => format!("{subject}: {text}"),
+            _ => format!("{subject} {text}"),
+        }
+    }
+}
+
+impl Age {
+    /// Words for it, with a space before them.
+    pub(crate) fn describe(self) -> String {
+        match self {
+            Age::Unknown => String::new(),
+            Age::For(seconds) => format!(" for {}", span(Duration::from_secs(seconds))),
+            Age::Ago(seconds) => format!(" {} ago", span(Duration::from_secs(seconds))),
+        }
+    }
+}
+
+/// Groups equal problems of several hosts, the most severe first. Each group has the age of its oldest problem.
+pub(crate) fn folded(problems: Vec<Placed>) -> Vec<(Vec<Text>, Problem)> {
+    let mut groups = SortedMap::new();
+    for (host, problem) in problems {
+        // Each failed host has an entry of its own.
+        let failed_host = (problem.code == Code::HostFailed).then(|| host.clone());
+        let key = (problem.clone().aged(Age::Unknown), failed_host);
+
+        let (hosts, age) = groups.entry(key).or_insert((Vec::new(), Age::Unknown));
+        hosts.push(host);
+        *age = problem.age.max(*age);
+    }
+
+    let mut all = Vec::new();
+    for ((problem, _), (mut hosts, age)) in groups {
+        hosts.stable_sort();
+        all.push((hosts, problem.aged(age)));
+    }
+    all.stable_sort_by_key(|(_, problem)| {
+        (problem.severity, problem.code != Code::HostFailed, problem.kind().to_owned(), problem.subject())
+    });
+    all
+}
+
+/// The beginning of a headline, for problems of these severities: `1 critical problem, 2 warnings.`
+pub(crate) fn counted(severities: impl Iterator<Item = Severity>) -> String {
+    let severities: Vec<Severity> = severities.collect();
+    let part = |wanted, noun| match severities.iter().filter(|severity| **severity == wanted).count() {
+        0 => None,
+        1 => Some(format!("1 {noun}")),
+        count => Some(format!("{count} {noun}s")),
+    };
+    let parts: Vec<String> =
+        [part(Severity::Critical, "critical problem"), part(Severity::Warning, "warning")]
+            .into_iter()
+            .flatten()
+            .collect();
+    if parts.is_empty() { "Nothing is wrong.".to_owned() } else { parts.join(", ") + "." }
+}
+
+/// `a`, `a and b`, `a, b and c`; of a long list the first names and the number of the others.
+pub fn listed(names: &[Text]) -> String {
+    let shown: Vec<String> = names.iter().take(PROBLEM_NAMES).map(ToString::to_string).collect();
+    match shown.split_last() {
+        _ if names.len() > shown.len() => {
+            format!("{} and {} more", shown.join(", "), names.len() - shown.len())
+        }
+        Some((last, first @ [_, ..])) => format!("{} and {last}", first.join(", ")),
+        _ => shown.concat(),
+    }
+}

@@ -1,0 +1,88 @@
+//! Generates the entries of `docs/reference/problems.md` from the table.
+
+use super::Code;
+use super::row::{Cause, Maintenance, Subject};
+use super::table::SECTIONS;
+
+/// All sections of the page, in Markdown.
+pub fn reference() -> String {
+    let mut paragraphs = Vec::new();
+    for (title, codes) in SECTIONS {
+        paragraphs.push(format!("## {title}"));
+        paragraphs.extend(codes.iter().map(|code| entry(*code)));
+    }
+    paragraphs.join("\n\n") + "\n"
+}
+
+fn entry(code: Code) -> String {
+    let row = code.row();
+    let severities: Vec<&str> = row.severities.iter().map(|severity| severity.name()).collect();
+    let mut facts =
+        vec![format!("**Severity:** {}. **Subject:** {}.", severities.join(" or "), subject(row.subject))];
+
+    if !row.causes.is_empty() {
+        let link = |(Cause::Anywhere(cause) | Cause::SameHost(cause)): &Cause| {
+            format!("[{0}](#{0})", cause.row().code)
+        };
+        let links: Vec<String> = row.causes.iter().map(link).collect();
+        facts.push(format!("**Possible causes:** {}.", links.join(", ")));
+    }
+
+    let maintenance = match row.maintenance {
+        Maintenance::OfHost => None,
+        Maintenance::Never => Some("it is sent during maintenance too"),
+        Maintenance::OfAnyHost => Some("it waits while any host is in maintenance"),
+        Maintenance::OfInstances => {
+            Some("it waits while an instance is in maintenance, unless another instance has failed")
+        }
+    };
+    facts.extend(maintenance.map(|rule| format!("**Notification:** {rule}.")));
+
+    match row.remedies {
+        [] => {}
+        [only] => facts.push(format!("**Remedy:** {}.", markdown(only))),
+        several => {
+            let items: Vec<String> = several.iter().map(|remedy| markdown(remedy)).collect();
+            facts.push(format!("**Remedy,** depending on the case:\n  - {}.", items.join(".\n  - ")));
+        }
+    }
+    format!("### {}\n\n{}\n\n- {}", row.code, row.meaning.trim(), facts.join("\n- "))
+}
+
+fn subject(subject: Subject) -> &'static str {
+    match subject {
+        Subject::Host => "the host",
+        Subject::Part(label) => label,
+        Subject::Check => "the check",
+        Subject::Container => "the container",
+        Subject::Duty | Subject::DutyOfHost => "the duty",
+        Subject::Engine => "the container engine",
+        Subject::File | Subject::FileContents => "the file",
+        Subject::Handler => "the handler's program",
+        Subject::Instance => "the service, or `SERVICE:ID`",
+        Subject::Listener => "the address",
+        Subject::Route => "the object of Traefik",
+        Subject::Service => "the service",
+        Subject::Described => "as `villein status` shows it",
+    }
+}
+
+/// A remedy with its commands as code, and its placeholders in capitals.
+fn markdown(template: &str) -> String {
+    let mut text = String::new();
+    let mut is_command = false;
+    let mut is_placeholder = false;
+    for character in template.chars() {
+        match character {
+            '{' | '}' => is_placeholder = character == '{',
+            // Outside a command, a quote after a letter is an apostrophe.
+            '\'' if is_command || !text.ends_with(char::is_alphanumeric) => {
+                is_command = !is_command;
+                text.push('`');
+            }
+            _ if is_placeholder => text.push(character.to_ascii_uppercase()),
+            _ => text.push(character),
+        }
+    }
+    text
+}

@@ -1,0 +1,153 @@
+//! What the [table](super::table) says about each problem.
+
+use super::{Code, Severity};
+
+#[derive(Debug)]
+pub(crate) struct Row {
+    /// The code as users and other agents see it. It never changes.
+    pub(crate) code: &'static str,
+    /// The explanation on the reference page.
+    pub(crate) meaning: &'static str,
+    /// The usual severity, and then the others that the problem can have.
+    pub(crate) severities: &'static [Severity],
+    pub(crate) kind: &'static str,
+    pub(crate) subject: Subject,
+    /// The remedies that the problem can have, with their placeholders.
+    pub(crate) remedies: &'static [&'static str],
+    pub(crate) scope: Scope,
+    /// The problems that this one can follow from, the deepest first.
+    pub(crate) causes: &'static [Cause],
+    /// The problems during which this one cannot be observed.
+    pub(crate) hidden_by: &'static [Code],
+    pub(crate) maintenance: Maintenance,
+    pub(crate) repair: Repair,
+    /// Problems with the same kind and subject are normally stages of one alert, so that a problem which gets worse does not
+    /// end. A problem that can exist beside them needs its own alert.
+    pub(crate) has_own_alert: bool,
+}
+
+impl Row {
+    pub(super) const DEFAULT: Row = Row {
+        code: "",
+        meaning: "",
+        severities: &[],
+        kind: "",
+        subject: Subject::Host,
+        remedies: &[],
+        scope: Scope::Local,
+        causes: &[],
+        hidden_by: &[],
+        maintenance: Maintenance::OfHost,
+        repair: Repair::NotReported,
+        has_own_alert: false,
+    };
+}
+
+/// What the name in a problem refers to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Subject {
+    /// The host itself. The name is empty.
+    Host,
+    /// Something that exists only once, with its label. The name is empty.
+    Part(&'static str),
+    Check,
+    Container,
+    Duty,
+    /// A duty, in a sentence about one of its hosts.
+    DutyOfHost,
+    /// Docker or Podman.
+    Engine,
+    File,
+    /// A generated file, in a sentence that names it by itself.
+    FileContents,
+    Handler,
+    /// `SERVICE` or `SERVICE:ID`.
+    Instance,
+    /// The address of a listener, in a sentence that names it by itself.
+    Listener,
+    /// A router, service or middleware of Traefik.
+    Route,
+    Service,
+    /// Anything else, as people read it.
+    Described,
+}
+
+impl Subject {
+    /// The field `subject` of JSON and RPC. Programs read it, so its form is frozen.
+    pub(crate) fn label(self, name: &str) -> String {
+        match (self, self.prefix()) {
+            (Subject::Part(label), _) => label.to_owned(),
+            (_, Some(prefix)) => format!("{prefix}{name}"),
+            (_, None) => String::new(),
+        }
+    }
+
+    /// What precedes the name in a label; `None` if the label has no name.
+    pub(super) fn prefix(self) -> Option<&'static str> {
+        match self {
+            Subject::Host | Subject::Part(_) | Subject::FileContents | Subject::Listener => None,
+            Subject::Check => Some("check "),
+            Subject::Container => Some("container "),
+            Subject::DutyOfHost => Some("duty "),
+            Subject::Handler => Some("handler "),
+            Subject::Instance => Some("service "),
+            Subject::Duty
+            | Subject::Engine
+            | Subject::File
+            | Subject::Route
+            | Subject::Service
+            | Subject::Described => Some(""),
+        }
+    }
+}
+
+/// Whom a problem belongs to, and who observes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// A host reports it about itself.
+    Local,
+    /// Other hosts observe it about a host.
+    Remote,
+    /// It belongs to no host.
+    Cluster,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// This problem, wherever it is critical.
+    Anywhere(Code),
+    /// This problem, on each host that has the effect.
+    SameHost(Code),
+}
+
+/// The planned maintenance that explains a problem, so that no notification is sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Maintenance {
+    Never,
+    OfHost,
+    OfAnyHost,
+    /// Maintenance of the service's instances, if no other instance has failed.
+    OfInstances,
+}
+
+/// What shows that a problem is repaired, once it is no longer found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Repair {
+    /// Its host answers, and does not report it.
+    NotReported,
+    /// Nothing does, because the problem also expires.
+    Unknowable,
+    HostAlive,
+    /// The host reaches other members again, and has not merely forgotten them.
+    MemberReached,
+    /// The same for most members.
+    MajorityReached,
+    /// The host is not in maintenance, during which it reports no failing checks.
+    HostInService,
+    InstanceHealthy,
+    ServiceAvailable,
+    DutyHasLeader,
+    DutyHasStandby,
+    QuorumAvailable,
+    StoreCommits,
+}

@@ -1,0 +1,61 @@
+//! Finds the alert of each finding.
+//!
+//! Invariant: an open alert keeps its ID until it ends, whichever release has opened it.
+
+use crate::model::alerts::{Alert, AlertId, Ledger};
+use crate::model::problem::row::Subject;
+use crate::ops::status::Finding;
+use villein_sorted::internal::{SortedMap, SortedSet};
+
+/// The IDs that new alerts get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum IdScheme {
+    Codes,
+    /// A host of 0.6 notifies too. It would end an alert whose ID it does not derive itself.
+    Released,
+}
+
+pub(super) struct Matching {
+    /// For each alert, the index of its most severe finding.
+    pub(super) findings: SortedMap<AlertId, usize>,
+    /// The IDs that the findings have by their codes.
+    identities: SortedSet<AlertId>,
+}
+
+impl Matching {
+    pub(super) fn new(findings: &[Finding], ledger: &Ledger, scheme: IdScheme) -> Matching {
+        let open = ledger.iter().filter(|(_, alert)| alert.is_open() && alert.shared().is_none());
+        let open: SortedMap<AlertId, AlertId> = open.map(|(id, alert)| (identity(alert), id)).collect();
+
+        let mut matching = Matching { findings: SortedMap::new(), identities: SortedSet::new() };
+        for (at, Finding { host, problem, .. }) in findings.iter().enumerate() {
+            // The texts of 0.6 do not say which listener or file is meant, so its alert stands for all of them.
+            let mut identities = vec![problem.alert_id(host)];
+            if matches!(problem.row().subject, Subject::Listener | Subject::FileContents) {
+                identities.push(problem.clone().of("").alert_id(host));
+            }
+
+            let id = match (identities.iter().find_map(|identity| open.get(identity)), scheme) {
+                (Some(id), _) => *id,
+                (None, IdScheme::Codes) => identities[0],
+                (None, IdScheme::Released) => problem.released_alert_id(host),
+            };
+            matching.identities.extend(identities);
+
+            let worst = matching.findings.entry(id).or_insert(at);
+            if problem.severity < findings[*worst].problem.severity {
+                *worst = at;
+            }
+        }
+        matching
+    }
+
+    /// Whether the problem of this alert is among the findings.
+    pub(super) fn is_found(&self, id: AlertId, alert: &Alert) -> bool {
+        self.findings.contains_key(&id) || self.identities.contains(&identity(alert))
+    }
+}
+
+fn identity(alert: &Alert) -> AlertId {
+    alert.problem().alert_id(&alert.host)
+}

@@ -1,0 +1,158 @@
+//! Problems as the lines of a status.
+
+use crate::limits::{FAILED_APART, FAILED_TOGETHER};
+use crate::model::problem::row::Subject;
+use crate::model::problem::{Age, Code, Placed, Problem, ReleasedProblem, Severity, causes, kind, listed};
+use crate::model::remedy;
+use crate::model::tags::is_reserved;
+use std::cmp::Reverse;
+use villein_core::member::Member;
+use villein_core::text::Text;
+use villein_rpc::internal::problems::{Status, StatusFault};
+use villein_sorted::internal::{SortedMap, StableSort};
+
+/// A problem that several hosts may share, with the record that clients get.
+pub(super) struct Line {
+    pub(super) problem: Problem,
+    pub(super) record: StatusFault,
+}
+
+impl Line {
+    pub(super) fn new(hosts: Vec<Text>, problem: Problem) -> Line {
+        let is_of_cluster = kind::OF_CLUSTER.contains(&problem.kind());
+        let label = problem.subject();
+        let text = problem.text();
+        let (subject, text) = match &hosts[..] {
+            _ if is_of_cluster => (label, text),
+            [host] if label.is_empty() => (host.to_string(), text),
+            _ if label.is_empty() => {
+                (format!("{} hosts", hosts.len()), format!("({}) {text}", listed(&hosts)))
+            }
+            _ => {
+                // People know a generated file by its name.
+                let file_name = if problem.kind() == kind::FILE { label.rsplit('/').next() } else { None };
+                (file_name.unwrap_or(&label).to_owned(), format!("on {}: {text}", listed(&hosts)))
+            }
+        };
+
+        // This agent finds the problems of the cluster, but is not to blame for them.
+        let names_hosts = !is_of_cluster || problem.code == Code::DutyNoStandby;
+        let record = StatusFault {
+            weight: problem.severity.word().into(),
+            kind: problem.kind().into(),
+            subject: subject.into(),
+            text: text.into(),
+            why: problem.why.as_str().into(),
+            remedy: problem.remedy.as_str().into(),
+            hosts: if names_hosts { hosts } else { Vec::new() },
+            code: problem.code_text().into(),
+            name: problem.name.as_str().into(),
+            cause: 0,
+        };
+        Line { problem, record }
+    }
+}
+
+/// The records of these lines, each with its cause.
+pub(super) fn records(lines: Vec<Line>) -> Vec<StatusFault> {
+    let causes = causes::of(lines.iter().map(|line| (&line.record.hosts[..], &line.problem)));
+    let record = |(line, cause): (Line, Option<usize>)| StatusFault {
+        cause: cause.map_or(0, |at| at as u64 + 1),
+        ..line.record
+    };
+    lines.into_iter().zip(causes).map(record).collect()
+}
+
+/// Adds the codes and causes that an agent before 0.7 does not send.
+pub fn with_codes(status: Status) -> Status {
+    if status.faults.iter().all(|fault| !fault.code.is_empty()) {
+        return status;
+    }
+    Status { faults: records(status.faults.into_iter().map(translated).collect()), ..status }
+}
+
+fn translated(record: StatusFault) -> Line {
+    let is_critical = record.weight == Severity::Critical.word();
+    let with_subject = |subject: String| {
+        let released = ReleasedProblem {
+            severity: if is_critical { Severity::Critical } else { Severity::Warning },
+            kind: record.kind.to_string(),
+            subject,
+            what: record.text.to_string(),
+            why: String::new(),
+            remedy: record.remedy.to_string(),
+            age: Age::Unknown,
+        };
+        released.decode(None)
+    };
+
+    // The line of a problem without a subject has its hosts in that column.
+    let mut problem = with_subject(record.subject.to_string());
+    if problem.code == Code::Other {
+        problem = with_subject(String::new());
+    }
+
+    // The line has only the last part of a path.
+    let name = if problem.row().subject == Subject::File { "" } else { problem.name.as_str() };
+    let record = StatusFault { code: problem.code_text().into(), name: name.into(), ..record };
+    Line { problem, record }
+}
+
+/// Lines for the failed hosts. A tag that they share comes before their names, because it points to the cause.
+pub(super) fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<Line> {
+    let mut failed: SortedMap<Text, Problem> = failed.into_iter().collect();
+    let mut tagged: SortedMap<(&Text, &Text), Vec<&Text>> = SortedMap::new();
+    if failed.len() >= FAILED_TOGETHER {
+        for host in hosts {
+            for tag in host.tags.iter().filter(|(name, _)| !is_reserved(name)) {
+                tagged.entry(tag).or_default().push(&host.name);
+            }
+        }
+    }
+
+    // A tag whose hosts have all failed says more than one that a few more failed hosts share with live ones.
+    let failed_among = |names: &[&Text], failed: &SortedMap<Text, Problem>| {
+        names.iter().filter(|name| failed.contains_key(**name)).count()
+    };
+    let mut tags: Vec<_> = tagged.into_iter().collect();
+    tags.stable_sort_by_key(|(_, names)| {
+        Reverse((failed_among(names, &failed) * 100 / names.len(), names.len()))
+    });
+
+    let mut lines = Vec::new();
+    for ((name, value), names) in tags {
+        let count = failed_among(&names, &failed);
+        if count >= FAILED_TOGETHER && 2 * count > names.len() {
+            let share = if count == names.len() {
+                format!("all {count} hosts ")
+            } else {
+                format!("{count} of {} hosts ", names.len())
+            };
+            let group = names.iter().filter_map(|name| failed.remove_entry(*name)).collect();
+            lines.push(of_failed_group(format!("{name}={value}"), &share, group));
+        }
+    }
+
+    if failed.len() > FAILED_APART {
+        lines.push(of_failed_group(format!("{} hosts", failed.len()), "", failed.into_iter().collect()));
+    } else {
+        lines.extend(failed.into_iter().map(|(host, problem)| Line::new(vec![host], problem)));
+    }
+    lines
+}
+
+fn of_failed_group(subject: String, share: &str, group: Vec<Placed>) -> Line {
+    let ages = group.iter().map(|(_, problem)| problem.age);
+    let newest = ages.clone().min().unwrap_or(Age::Unknown).describe();
+    let oldest = ages.max().unwrap_or(Age::Unknown).describe();
+    let when = if newest == oldest { newest } else { format!(", the last{newest}") };
+
+    let hosts: Vec<Text> = group.into_iter().map(|(host, _)| host).collect();
+    let text = format!("{share}failed{when}: {}", listed(&hosts));
+    let problem = Problem::new(Code::HostFailed, &text, remedy::failed_hosts(remedy::argument(&hosts[0])));
+
+    let mut line = Line::new(hosts, problem);
+    line.record.subject = subject.into();
+    line.record.text = text.into();
+    line
+}

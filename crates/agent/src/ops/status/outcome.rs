@@ -1,0 +1,147 @@
+//! How a problem has ended, once an assessment no longer finds it.
+//!
+//! Invariant: a problem counts as repaired only if the assessment shows the repair. If its host, service or duty is gone, it
+//! ends as unobservable. While the assessment cannot tell, it stays open.
+
+use super::assessment::Assessment;
+use super::connectivity::may_be_partitioned;
+use super::departures::is_member;
+use super::report::{Gathered, is_there};
+use super::services::Service;
+use crate::cx::Cx;
+use crate::limits::REPORT_PROBLEMS;
+use crate::model::alerts::End;
+use crate::model::problem::row::{Repair, Scope};
+use crate::model::problem::{Code, Problem};
+use crate::model::service::{Health, State};
+use crate::model::voters::is_in_maintenance;
+use villein_core::text::Text;
+use villein_rpc::response::Duty;
+
+/// What this agent knows of a problem's host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Presence {
+    /// It has reported all its problems.
+    Reported,
+    /// It is alive, but its report is missing or incomplete.
+    Alive,
+    /// It has failed, or is expected back.
+    Down,
+    /// It has left, was removed, or has been forgotten.
+    Gone,
+}
+
+impl Assessment<'_> {
+    /// The end of a problem that is not among the findings; `None` if it may still exist. The host is empty for the cluster.
+    pub(crate) fn end_of(&self, host: &Text, problem: &Problem, cx: &Cx<'_>) -> Option<End> {
+        let row = problem.row();
+        let id = problem.alert_id(host);
+        if self.accepted.contains(&id) {
+            return Some(End::Accepted);
+        }
+
+        let own = Text::from(cx.node.name());
+        let observer = if host.is_empty() { &own } else { host };
+        let is_hidden = row.hidden_by.iter().any(|code| self.codes.contains(&(*code, observer.clone())));
+        let is_out_of_sight = self.gathered.is_none() && (row.scope != Scope::Local || *host != own);
+        if is_hidden || is_out_of_sight || self.reported.contains(&id) {
+            return None;
+        }
+
+        // Any host can take the place of a lost standby.
+        let duty = self.duty(&problem.name);
+        let has_leader = duty.is_some_and(|duty| !duty.holders.is_empty());
+        if row.repair == Repair::DutyHasStandby && has_leader && self.has_standby(&problem.name) {
+            return Some(End::Repaired);
+        }
+
+        match self.presence(observer, cx) {
+            Presence::Gone => return Some(End::Unobservable),
+            Presence::Alive if row.repair == Repair::HostAlive => {}
+            Presence::Alive | Presence::Down => return None,
+            Presence::Reported => {}
+        }
+
+        match row.repair {
+            Repair::NotReported | Repair::HostAlive => Some(End::Repaired),
+            Repair::Unknowable => Some(End::Unobservable),
+            Repair::MajorityReached if may_be_partitioned(cx) => None,
+            Repair::MemberReached | Repair::MajorityReached => Some(repaired_if(cx.node.others_live())),
+            Repair::HostInService => Some(repaired_if(!is_in_maintenance(&cx.node.member(host)?))),
+            Repair::InstanceHealthy => end_of_instance(host, &problem.name, cx),
+            Repair::ServiceAvailable => {
+                Some(repaired_if(self.services.get(&problem.name).is_some_and(Service::is_available)))
+            }
+            Repair::DutyHasLeader if has_leader => Some(End::Repaired),
+            Repair::DutyHasStandby if has_leader => Some(End::Unobservable),
+            Repair::DutyHasLeader | Repair::DutyHasStandby => {
+                // Voters that are down or have just started do not list every duty.
+                (duty.is_none() && (has_quorum(self.gathered?) || !cx.voters.exist()))
+                    .then_some(End::Unobservable)
+            }
+            Repair::QuorumAvailable if !cx.voters.exist() => Some(End::Unobservable),
+            Repair::QuorumAvailable => has_quorum(self.gathered?).then_some(End::Repaired),
+            Repair::StoreCommits if cx.voters.managed().is_none() => Some(End::Unobservable),
+            Repair::StoreCommits => self.store_commits(self.gathered?, cx).then_some(End::Repaired),
+        }
+    }
+
+    fn presence(&self, host: &Text, cx: &Cx<'_>) -> Presence {
+        if **host == *cx.node.name() {
+            return Presence::Reported;
+        }
+
+        if !is_member(host, cx) {
+            // Other agents may still list a host that failed before this one joined.
+            let has_failed = self.codes.contains(&(Code::HostFailed, host.clone()));
+            return if has_failed { Presence::Down } else { Presence::Gone };
+        }
+        let Some(member) = cx.node.member(host).filter(|member| is_there(member, cx)) else {
+            return Presence::Down;
+        };
+
+        match self.gathered.and_then(|gathered| gathered.reports.get(host)) {
+            Some(Ok(report))
+                if report.problems.get(REPORT_PROBLEMS - 1).is_none_or(|last| !last.is_fault()) =>
+            {
+                Presence::Reported
+            }
+            // Serf has nothing to report.
+            None if !member.versions.can_heed() => Presence::Reported,
+            _ => Presence::Alive,
+        }
+    }
+
+    fn duty(&self, name: &str) -> Option<&Duty> {
+        self.gathered?.summary.duties.leases.iter().find(|duty| duty.name == name)
+    }
+
+    fn has_standby(&self, duty: &str) -> bool {
+        self.duty(duty).is_some_and(|duty| !duty.waiting.is_empty())
+    }
+
+    /// Only the store's leader reports some of its problems, so that host must have answered too.
+    fn store_commits(&self, gathered: &Gathered, cx: &Cx<'_>) -> bool {
+        gathered.voters.as_ref().is_some_and(|voters| {
+            voters.stalled == 0 && self.presence(&voters.leader, cx) == Presence::Reported
+        })
+    }
+}
+
+fn has_quorum(gathered: &Gathered) -> bool {
+    let voters = &gathered.summary.duties.voters;
+    voters.iter().filter(|voter| voter.votes).count() > voters.len() / 2
+}
+
+fn repaired_if(is_repaired: bool) -> End {
+    if is_repaired { End::Repaired } else { End::Unobservable }
+}
+
+/// A host reports nothing about an instance that is drained or gone.
+fn end_of_instance(host: &Text, label: &str, cx: &Cx<'_>) -> Option<End> {
+    match cx.services.on(host).find(|one| one.label() == label) {
+        Some(one) if one.state() == State::Unknown => None,
+        Some(one) => Some(repaired_if(one.state() == State::Well && one.health != Health::Drained)),
+        None => Some(End::Unobservable),
+    }
+}

@@ -1,0 +1,115 @@
+//! The complete replies to `status` and `doctor`. The released records are frozen, and their clients ignore the further fields.
+
+use crate::client::{Client, RpcError};
+use crate::decode;
+use crate::internal::{AnyRequest, call};
+use crate::request::{Doctor, StatusOf};
+use crate::response::{self, DecodeError, FromReply, StatusList};
+use crate::table::records;
+use crate::text::Text;
+
+records! {
+    derive(Debug, Eq);
+
+    /// [`response::Status`], with codes.
+    pub struct Status {
+        /// See [`response::Status::verdict`].
+        pub verdict: Text = "Verdict",
+        /// See [`response::Status::headline`].
+        pub headline: Text = "Headline",
+        /// See [`response::Status::alive`].
+        pub alive: u64 = "Alive",
+        /// See [`response::Status::hosts`].
+        pub hosts: u64 = "Hosts",
+        /// See [`response::Status::faults`].
+        pub faults: Vec<StatusFault> = "Faults",
+        /// See [`response::Status::lists`].
+        pub lists: Vec<StatusList> = "Lists",
+        /// See [`response::Status::time`].
+        pub time: i64 = "Time",
+        /// See [`response::Status::offset`].
+        pub offset: i32 = "Offset",
+    }
+
+    /// [`response::StatusFault`], with its code.
+    pub struct StatusFault {
+        /// See [`response::StatusFault::weight`].
+        pub weight: Text = "Weight",
+        /// See [`response::StatusFault::kind`].
+        pub kind: Text = "Kind",
+        /// See [`response::StatusFault::subject`].
+        pub subject: Text = "Subject",
+        /// See [`response::StatusFault::text`].
+        pub text: Text = "Text",
+        /// See [`response::StatusFault::why`].
+        pub why: Text = "Why",
+        /// See [`response::StatusFault::remedy`].
+        pub remedy: Text = "Remedy",
+        /// See [`response::StatusFault::hosts`].
+        pub hosts: Vec<Text> = "Hosts",
+        /// Its stable code. Agents before 0.7 send neither this field nor the next two.
+        pub code: Text = "Code",
+        /// The bare name of its file, check, duty, service or instance; may be empty.
+        pub name: Text = "Name",
+        /// The position of the problem that it follows from, counted from 1; 0 if there is none.
+        pub cause: u64 = "Cause" unless 0,
+    }
+
+    /// [`response::Finding`], with its code.
+    pub struct Finding {
+        /// See [`response::Finding::weight`].
+        pub weight: Text = "Weight",
+        /// See [`response::Finding::node`].
+        pub node: Text = "Node",
+        /// See [`response::Finding::what`].
+        pub what: Text = "What",
+        /// See [`response::Finding::remedy`].
+        pub remedy: Text = "Remedy",
+        /// Its stable code; empty from agents before 0.7.
+        pub code: Text = "Code",
+    }
+}
+
+impl StatusFault {
+    /// The index of its cause among all problems of its status.
+    pub fn cause_in(&self, all: &[StatusFault]) -> Option<usize> {
+        usize::try_from(self.cause.checked_sub(1)?).ok().filter(|at| *at < all.len())
+    }
+}
+
+/// Does what [`Client::status`] does, with all fields of the reply.
+pub fn status(client: &mut Client, node: Text) -> Result<Status, RpcError> {
+    call(client, &AnyRequest::Status(StatusOf { node, gone: false }))
+}
+
+/// Does what [`Client::doctor`] does, with all fields of the reply.
+pub fn doctor(client: &mut Client, nodes: Vec<Text>) -> Result<Vec<Finding>, RpcError> {
+    call(client, &AnyRequest::Doctor(Doctor { nodes }))
+}
+
+impl FromReply for Vec<Finding> {
+    fn from_reply(object: &[u8]) -> Result<Vec<Finding>, DecodeError> {
+        decode::record(object)
+    }
+}
+
+impl From<response::Status> for Status {
+    fn from(released: response::Status) -> Status {
+        let response::Status { verdict, headline, alive, hosts, faults, lists, time, offset } = released;
+        let faults = faults.into_iter().map(StatusFault::from).collect();
+        Status { verdict, headline, alive, hosts, faults, lists, time, offset }
+    }
+}
+
+impl From<response::StatusFault> for StatusFault {
+    fn from(released: response::StatusFault) -> StatusFault {
+        let response::StatusFault { weight, kind, subject, text, why, remedy, hosts } = released;
+        StatusFault { weight, kind, subject, text, why, remedy, hosts, ..StatusFault::default() }
+    }
+}
+
+impl From<response::Finding> for Finding {
+    fn from(response::Finding { weight, node, what, remedy }: response::Finding) -> Finding {
+        Finding { weight, node, what, remedy, code: Text::default() }
+    }
+}
