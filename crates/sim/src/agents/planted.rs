@@ -9,6 +9,13 @@ use super::site::SiteHost;
 use super::site::machine::SNAPSHOT;
 use crate::disk::Disk;
 
+/// Operations among which an isolation is often the only fault of its world.
+const RARE_ISOLATION: [Kind; 16] = {
+    let mut kinds = [Kind::Tag; 16];
+    kinds[0] = Kind::Isolate;
+    kinds
+};
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// A load balancer confirms a file that it has not loaded.
@@ -59,6 +66,12 @@ pub enum Fault {
     BlamingStatus,
     /// No alert reaches a handler.
     MuteHandler,
+    /// A host that was isolated reports the others as failed when it is back.
+    UnreviewedAlerts,
+    /// No message says that its sender may be partitioned.
+    ConcealedPartition,
+    /// A failed host is forgotten, and then reported as repaired.
+    FalseRepair,
     /// Requests for keys get no answer while the leader's disk hangs.
     StubbornLeader,
     /// An agent acknowledges every third write without passing it on.
@@ -71,7 +84,7 @@ pub enum Fault {
 
 impl Fault {
     /// Each fault with the rule that must notice it.
-    pub(super) const ALL: [(Fault, Rule); 31] = [
+    pub(super) const ALL: [(Fault, Rule); 34] = [
         (Fault::EarlyConfirmation, Rule::DrainedGetsNoTraffic),
         (Fault::DrainNotStored, Rule::OutcomeIsTrue),
         (Fault::SnapshotOverridesCluster, Rule::BalancersFollow),
@@ -99,6 +112,9 @@ impl Fault {
         (Fault::GreenStatus, Rule::BrokenIsNotGreen),
         (Fault::BlamingStatus, Rule::IsolatedBlamesNobody),
         (Fault::MuteHandler, Rule::FailuresAreNotified),
+        (Fault::UnreviewedAlerts, Rule::MessagesAreTrue),
+        (Fault::ConcealedPartition, Rule::MessagesAreTrue),
+        (Fault::FalseRepair, Rule::MessagesAreTrue),
         (Fault::StubbornLeader, Rule::StoreServes),
         (Fault::LostWrites, Rule::KeysAreKept),
         (Fault::LostRenewals, Rule::SessionsLast),
@@ -117,8 +133,11 @@ impl Fault {
             Fault::StubbornLeader | Fault::LostWrites | Fault::LostRenewals | Fault::UnwatchedKey => {
                 &[Kind::Tag]
             }
-            Fault::SilentStatus | Fault::MuteHandler => &[Kind::Retire, Kind::Tag],
-            Fault::GreenStatus | Fault::BlamingStatus => &[Kind::Isolate, Kind::Tag],
+            Fault::SilentStatus | Fault::MuteHandler | Fault::FalseRepair => &[Kind::Retire, Kind::Tag],
+            Fault::GreenStatus | Fault::BlamingStatus | Fault::ConcealedPartition => {
+                &[Kind::Isolate, Kind::Tag]
+            }
+            Fault::UnreviewedAlerts => &RARE_ISOLATION,
             _ => &[],
         }
     }

@@ -93,7 +93,8 @@ impl Run<'_> {
         self.conclude(Rule::ConsumersAgree, found)?;
         self.check_status()?;
         if status::failed_for_notifier(&self.world).next().is_some() {
-            self.require(Rule::FailuresAreNotified, DELIVERY, status::unnotified)?;
+            // The pauses after a failed delivery also grow to 5 minutes.
+            self.require(Rule::FailuresAreNotified, RECOVERY + DELIVERY, status::unnotified)?;
         }
         if status::depends_on_memory(&self.world) {
             self.restart_all()?;
@@ -167,6 +168,7 @@ impl Run<'_> {
             self.world.ask_agents(false);
             self.world.use_keys();
             self.oracle.check(&self.world)?;
+            self.oracle.notifications(&mut self.world).map_err(|(rule, what)| self.violation(rule, what))?;
             self.oracle.diagnosis(&mut self.world).map_err(|(rule, what)| self.violation(rule, what))?;
         }
         Ok(())

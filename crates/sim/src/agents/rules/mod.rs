@@ -5,6 +5,7 @@ mod consumers;
 mod diagnosis;
 pub(super) mod instances;
 pub(super) mod keys;
+mod notifications;
 pub(super) mod readers;
 pub(super) mod rest;
 pub(super) mod status;
@@ -56,6 +57,8 @@ pub enum Rule {
     BrokenIsNotGreen,
     /// A host that reaches no other one blames none of them.
     IsolatedBlamesNobody,
+    /// Each notification is true of what its sender can observe when it is sent, and a partitioned sender says so.
+    MessagesAreTrue,
     /// A container that has been announced stays so while it runs, through restarts of the agent and outages of Docker.
     InstancesStay,
     /// A container that crashes, or is asked to stop, is out at once.
@@ -106,10 +109,11 @@ pub enum Rule {
 
 impl Rule {
     /// The rules that apply only at times, which a campaign must therefore meet.
-    pub(super) const COUNTED: [Rule; 30] = [
+    pub(super) const COUNTED: [Rule; 31] = [
         Rule::BrokenIsNotGreen,
         Rule::IsolatedBlamesNobody,
         Rule::FailuresAreNotified,
+        Rule::MessagesAreTrue,
         Rule::OutInTime,
         Rule::StaysOut,
         Rule::ReadyTogether,
@@ -178,6 +182,7 @@ pub(super) struct Oracle {
     /// The clients that wait for the store although it should work for them, and since when.
     unserved: SortedMap<HostId, Instant>,
     diagnosis: diagnosis::Diagnosis,
+    samples: notifications::Samples,
 }
 
 pub(super) type Verdict = Result<(), (Rule, String)>;

@@ -36,7 +36,7 @@ pub(in crate::agents) enum Job {
     List,
     /// The handler of user events, which has a timeout.
     User,
-    /// The handler of `problem`, which fails while checks hang.
+    /// The handler of `problem`, which fails while checks hang, and in most worlds while its host is isolated.
     Alert {
         fails: bool,
     },
@@ -73,18 +73,12 @@ impl SiteWorld<'_> {
                 self.env.truth.events.on_run(&variable("SERF_USER_EVENT"), id, now);
                 Job::User
             }
-            ON_PROBLEM => {
-                let fails = now < host.hangs_until;
-                if !fails && !host.role.speaks_serf && self.env.plan.planted != Some(Fault::MuteHandler) {
-                    self.env.truth.on_alerts(&input);
-                }
-                Job::Alert { fails }
-            }
+            ON_PROBLEM => Job::Alert { fails: !self.run_problem_handler(id, &input) },
             reload => Job::Reload {
                 fails: now < host.bad_reload.1 && reload == format!("reload-{}", host.bad_reload.0),
             },
         };
-        let hangs = now < host.hangs_until;
+        let hangs = now < self.hosts[id.index()].hangs_until;
         if job.is_handler() {
             self.trace(
                 id,

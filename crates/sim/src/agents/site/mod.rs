@@ -14,6 +14,7 @@ mod guards;
 pub(super) mod keys;
 pub(super) mod listeners;
 pub(super) mod machine;
+pub(super) mod notifications;
 mod operations;
 mod partial;
 mod readers;

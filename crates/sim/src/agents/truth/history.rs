@@ -122,7 +122,7 @@ impl History {
 
 impl SiteHost {
     /// Whether its agents must have known another host as a member ever since that time.
-    pub(super) fn must_know(&self, other: &SiteHost, since: Instant) -> bool {
+    pub(in crate::agents) fn must_know(&self, other: &SiteHost, since: Instant) -> bool {
         let met = self.history.met.get(&other.id);
         met.is_some_and(|met| {
             *met <= since && *met > self.history.forgot_at && !other.history.has_left_since(*met)

@@ -12,6 +12,7 @@ use self::instances::{Instance, Instances};
 use self::traffic::Exclusion;
 use super::plan::{Scope, Service, name};
 use super::rules::is_drained;
+use super::site::notifications::Notification;
 use super::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
 use std::ops::Range;
@@ -31,7 +32,7 @@ const LONGEST_DRAIN: Duration = Duration::from_secs(30);
 const NOTICE: Duration = Duration::from_secs(10);
 
 /// Time after a partition in which members may still take each other for failed: Serf's interval of reconnection.
-const HEALING: Duration = Duration::from_secs(40);
+pub(super) const HEALING: Duration = Duration::from_secs(40);
 
 /// Longest loss of all packets after which no member takes another for failed.
 const SHORT_LOSS: Duration = Duration::from_millis(1500);
@@ -40,6 +41,10 @@ const SHORT_LOSS: Duration = Duration::from_millis(1500);
 pub(super) struct Truth {
     /// The hosts whose last alert has said that they have failed.
     pub(super) notified_failures: SortedSet<String>,
+    /// The messages that the rules have not judged yet.
+    pub(super) notifications: Vec<Notification>,
+    /// When a handler of `problem` has last failed.
+    pub(super) delivery_failed_at: Option<Instant>,
     /// In the order in which agents got them.
     changes: Vec<Change>,
     /// Faults of the network, each with the host that it isolates, if it does.
@@ -208,6 +213,23 @@ impl Truth {
     /// Time from which no fault of the network so far has any effect.
     pub(super) fn settled_at(&self) -> Instant {
         self.partitions.iter().map(|(_, time)| time.end + HEALING).fold(self.blackout.end, Instant::max)
+    }
+
+    /// The end of the last fault of the network that is not the isolation of one host.
+    pub(super) fn link_faults_end(&self) -> Option<Instant> {
+        self.partitions.iter().filter(|(isolated, _)| isolated.is_none()).map(|(_, time)| time.end).max()
+    }
+
+    /// The last isolation of a host. Isolations without a pause between them count as one.
+    pub(super) fn last_isolation(&self, host: HostId) -> Option<Range<Instant>> {
+        let own = self.partitions.iter().filter(|(isolated, _)| *isolated == Some(host));
+        own.map(|(_, time)| time.clone())
+            .reduce(|earlier, later| if earlier.end < later.start { later } else { earlier.start..later.end })
+    }
+
+    /// The last isolation of a host, if it includes this time.
+    pub(super) fn isolation_at(&self, host: HostId, at: Instant) -> Option<Range<Instant>> {
+        self.last_isolation(host).filter(|time| time.contains(&at))
     }
 
     pub(super) fn on_blackout(&mut self, time: Range<Instant>) {
