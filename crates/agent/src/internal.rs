@@ -141,6 +141,10 @@ pub mod features {
             pub use crate::features::duties::guard::*;
         }
 
+        pub mod standbys {
+            pub use crate::features::duties::standbys::rewrite;
+        }
+
         pub mod supervisor {
             pub use crate::features::duties::supervisor::*;
         }

@@ -41,6 +41,7 @@ impl Agent {
                 Effect::Removed(removal) => self.send(health::Input::Removed(&removal), out),
                 Effect::Discovered(rules) => self.send(health::Input::Discovered(&rules), out),
                 Effect::Retired(markers) => self.send(health::Input::Retired(&markers), out),
+                Effect::StandbyMarkers(markers) => self.send(health::Input::StandbyMarkers(&markers), out),
                 Effect::HostChecks(rules) => self.send(health::Input::HostChecks(&rules), out),
                 Effect::CheckStates(states) => self.on_check_states(states, out),
                 Effect::PublishInstances(list) => {
@@ -64,10 +65,7 @@ impl Agent {
                 Effect::HandlerEnded(program, failure) => {
                     self.send(handlers::Input::Ended(&program, failure.as_deref()), out);
                 }
-                Effect::ForcedOut(name) => {
-                    self.send(cluster::Input::ForcedOut(&name), out);
-                    self.send(store::Input::ForcedOut(name), out);
-                }
+                Effect::ForcedOut(name) => self.on_forced_out(name, out),
                 Effect::Seal(expelled) => self.on_seal(expelled, out),
                 Effect::Bar(hosts) => bar(&mut self.node, hosts),
                 Effect::ReplaceKeyring(keyring) => {
@@ -91,6 +89,12 @@ impl Agent {
         seal(&mut self.node, expelled);
         self.send_to_store(store::Input::SealChanged, out);
         self.follow_barred(out);
+    }
+
+    fn on_forced_out(&mut self, name: Text, out: &mut Outbox) {
+        self.send(cluster::Input::ForcedOut(&name), out);
+        self.send(duties::Input::ForcedOut(&name), out);
+        self.send(store::Input::ForcedOut(name), out);
     }
 
     fn on_check_states(&mut self, states: Vec<CheckState>, out: &mut Outbox) {

@@ -51,6 +51,7 @@ impl Agent {
         }
         match note {
             Note::MemberFailed { name, .. } => self.log_failure(name, out),
+            Note::MemberForcedLeft { name, .. } => self.send(duties::Input::MemberForcedLeft(name), out),
             Note::MemberRestarted { name } => {
                 self.ops.history.on_restarted(name, self.clock.now);
                 self.send(duties::Input::MemberRestarted(name), out);

@@ -58,6 +58,7 @@ impl Agent {
             FileOwner::Guards => self.send(duties::Input::GuardFile(id, &result), out),
             FileOwner::Leaders => self.send(duties::Input::TermsFile(id, &result), out),
             FileOwner::Exec => self.send(exec::Input::File(id, &result), out),
+            FileOwner::Standbys => self.send(duties::Input::StandbysFile(id, &result), out),
             FileOwner::Drains => self.send(health::Input::File(id, &result), out),
             FileOwner::Instances => self.send(instances::Input::File(id, result), out),
             FileOwner::Catalog => {

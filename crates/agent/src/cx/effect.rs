@@ -52,6 +52,8 @@ pub(crate) enum Effect {
     CheckStates(Vec<CheckState>),
     /// These are the markers of the services that this host declares as removed on purpose.
     Retired(Vec<villein_core::internal::catalog::Instance>),
+    /// These are the markers of lost standbys and of removed hosts.
+    StandbyMarkers(Vec<villein_core::internal::catalog::Instance>),
     /// Instances that are gone were removed on purpose.
     Removed(Removal),
     /// These are this host's instances in the catalog now.

@@ -38,6 +38,7 @@ pub(crate) enum FileOwner {
     KeyAge,
     Alerts,
     Exec,
+    Standbys,
 }
 
 /// Part that talks in calls.
@@ -124,6 +125,7 @@ impl FileOwner {
             FileOwner::KeyAge,
             FileOwner::Alerts,
             FileOwner::Exec,
+            FileOwner::Standbys,
         ];
         all.get((id.0 >> 56) as usize).copied()
     }

@@ -31,6 +31,7 @@ pub(crate) enum StateFile {
     Members,
     Readers,
     SignedExec,
+    Standbys,
     Stream,
     Values,
 }
@@ -87,7 +88,7 @@ enum Change {
 
 impl StateFile {
     /// The files that a clone must not use. It has the generated files too, so their list stays true.
-    pub(crate) const PERSONAL: [StateFile; 11] = [
+    pub(crate) const PERSONAL: [StateFile; 12] = [
         StateFile::Alerts,
         StateFile::Catalog,
         StateFile::Drains,
@@ -97,6 +98,7 @@ impl StateFile {
         StateFile::Leaders,
         StateFile::Members,
         StateFile::Readers,
+        StateFile::Standbys,
         StateFile::Stream,
         StateFile::Values,
     ];
@@ -116,6 +118,7 @@ impl StateFile {
             StateFile::Members => ("members", FileOwner::CatchUp),
             StateFile::Readers => ("readers", FileOwner::Readers),
             StateFile::SignedExec => ("signed-exec", FileOwner::Exec),
+            StateFile::Standbys => ("standbys", FileOwner::Standbys),
             StateFile::Stream => ("stream", FileOwner::Http),
             StateFile::Values => ("values", FileOwner::Files),
         }

@@ -59,3 +59,18 @@ pub(crate) const GUARD_SILENCE: Duration = Duration::from_secs(5);
 
 /// Shortest time between two dials of failed members whose adverts arrive. In a one-way partition, all of them fail.
 pub(crate) const ELECTION_REJOIN_PAUSE: Duration = Duration::from_secs(5);
+
+/// Standbys of a duty that each of its hosts remembers, and as many in maintenance. Others take their places when they go.
+pub(crate) const STANDBYS_REMEMBERED: usize = 8;
+
+/// Time after which a standby that has returned without offering its duty has dropped it. Its list may wait for Docker.
+pub(crate) const STANDBY_LIST_AWAITED: Duration = Duration::from_secs(30);
+
+/// Removed hosts that an agent announces at once: an eighth of its list.
+pub(crate) const REMOVALS: usize = 32;
+
+/// Time for which it announces each. A host that reboots meanwhile still learns of the removal.
+pub(crate) const REMOVAL_ANNOUNCED: Duration = Duration::from_hours(1);
+
+/// Time after which a removed host that is alive has refuted its removal.
+pub(crate) const REMOVAL_REFUTED: Duration = Duration::from_secs(2);

@@ -34,6 +34,7 @@ mod send_failures;
 mod service_view;
 mod services;
 mod signed_exec;
+mod standbys;
 mod status;
 mod store_health;
 mod voters;

@@ -75,7 +75,7 @@ fn save(file: &RawConfig, enrollment: &Enrollment) -> Result<(), String> {
 /// Removes the state of the cluster, and returns what remains of the enrollment. Lease files stay, because forgetting a vote is unsafe.
 fn reset(file: &RawConfig, snapshot: &Path, enrollment: &Enrollment) -> Result<Enrollment, String> {
     remove_store(&snapshot.with_added_extension("store"))?;
-    for extension in ["voter", "catalog", "leaders", "departures", "values"] {
+    for extension in ["voter", "catalog", "leaders", "standbys", "departures", "values"] {
         remove(&snapshot.with_added_extension(extension))?;
     }
     let mut rest = Enrollment { token_hash: enrollment.token_hash, ..Enrollment::default() };

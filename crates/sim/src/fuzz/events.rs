@@ -2,6 +2,7 @@
 
 use super::isolated::{self, IsolatedAgent};
 use super::twins;
+use villein_agent::internal::features::duties::standbys;
 use villein_agent::internal::features::handlers::events_file;
 use villein_agent::internal::io::Input;
 use villein_agent::internal::model::{alerts, leaders, trailer};
@@ -21,6 +22,8 @@ pub fn events(bytes: &[u8]) {
     assert_eq!(departed.as_deref().and_then(departures::rewrite), departed);
     let terms = leaders::rewrite(&[b"villein leaders 1\n", bytes].concat());
     assert_eq!(terms.as_deref().and_then(leaders::rewrite), terms);
+    let peers = standbys::rewrite(&[b"villein standbys 1\n", bytes].concat());
+    assert_eq!(peers.as_deref().and_then(standbys::rewrite), peers);
     let ledger = alerts::rewrite(&[b"villein alerts 1\n", bytes].concat());
     assert_eq!(ledger.as_deref().and_then(alerts::rewrite), ledger);
     // Messages carry the same ledger, and the problems from which it is made.

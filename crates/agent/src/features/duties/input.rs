@@ -1,6 +1,6 @@
 //! The inputs of the duties feature, and where each goes.
 
-use super::Duties;
+use super::{Duties, Standbys};
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
@@ -56,7 +56,12 @@ pub(crate) enum Input<'a> {
     Disconnected(Conn),
     Members(MemberEventKind, &'a [Member]),
     MemberRestarted(&'a Text),
-    /// The list of this host has changed, and has or had a duty without a quorum.
+    /// An operator has run `force-leave` for this name on this agent.
+    ForcedOut(&'a Text),
+    /// This member had failed, and now counts as left.
+    MemberForcedLeft(&'a Text),
+    StandbysFile(FileId, &'a Result<Option<FileContents>, &'a str>),
+    /// The list of this host has changed, and has or had a marker that concerns duties.
     ListChanged(&'a Text),
     /// A lease message of another agent.
     Datagram(SocketAddr, &'a [u8]),
@@ -98,6 +103,7 @@ impl Duties {
             Input::Tick => self.on_tick(cx),
             Input::ProcessStarted => {
                 self.leaders.start(cx);
+                Standbys::open_file(cx);
                 self.begin(cx);
             }
             Input::Boottime(ahead) => self.on_clock(ahead, cx),
@@ -131,7 +137,13 @@ impl Duties {
                 self.on_joined(name, cx);
                 self.leaders.greet([name], cx);
             }
-            Input::ListChanged(host) => self.elections.roster.follow(host, cx.lists),
+            Input::ForcedOut(host) => self.standbys.announce_removal(host, cx),
+            Input::MemberForcedLeft(host) => self.standbys.on_forced_left(host, cx),
+            Input::StandbysFile(id, result) => self.standbys.on_file(id, result, cx),
+            Input::ListChanged(host) => {
+                self.elections.roster.follow(host, cx.lists);
+                self.standbys.follow(host, cx.lists);
+            }
             Input::Datagram(from, message) => self.on_datagram(from, message, cx),
             Input::Call(call, news) => self.on_call(call, news, cx),
             Input::Sealed(want, reply) => self.on_sealed(want, reply, cx),

@@ -24,6 +24,7 @@ mod reasons;
 mod report;
 mod routes;
 mod shutdown;
+pub(crate) mod standbys;
 mod storage;
 mod summary;
 pub(crate) mod supervisor;
@@ -41,6 +42,7 @@ use self::offers::Offers;
 pub(crate) use self::report::{Blocked, Cause, LeaseState, Report};
 use self::routes::Routes;
 use self::shutdown::Shutdown;
+use self::standbys::Standbys;
 use self::storage::{Found, News, Storage};
 pub(crate) use self::summary::Summary;
 use self::supervisor::Supervisor;
@@ -100,6 +102,7 @@ pub(crate) struct Duties {
     /// Whether this host is in service, and so may run duties.
     is_in_service: bool,
     offers: Offers,
+    standbys: Standbys,
     missing_voters: MissingVoters,
     guards: Guards,
     broadcast: Broadcast,
@@ -144,6 +147,7 @@ impl Duties {
             listings: SortedMap::new(),
             is_in_service: false,
             offers: Offers::default(),
+            standbys: Standbys::default(),
             missing_voters: MissingVoters::default(),
             guards: Guards::default(),
             broadcast: Broadcast::default(),
@@ -162,6 +166,7 @@ impl Duties {
     /// Takes up the duties of the configuration after it was read.
     fn reload(&mut self, cx: &mut Cx<'_>) {
         self.supervisor.reload(cx);
+        self.standbys.on_reload();
         for name in self.guards.idle() {
             self.supervisor.renew(name, cx);
         }
@@ -390,6 +395,7 @@ impl Duties {
         self.poll_shutdown(cx);
         self.broadcast.on_tick(cx);
         self.tick_terms(cx);
+        self.standbys.on_tick(cx);
         self.handovers.on_tick(&self.leaders.table, cx);
     }
 
@@ -405,6 +411,7 @@ impl Duties {
             self.broadcast.deadline(),
             self.leaders.deadline(),
             self.handovers.deadline(),
+            self.standbys.deadline(),
             self.shutdown_deadline(),
         ];
         own.into_iter().chain([leases]).flatten().min()

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a host counts as the holder of a lease only if a majority of the voters says so.
 
-use super::reasons;
+use super::{reasons, standbys};
 use crate::cx::Cx;
 use crate::limits::PROBLEM_NAMES;
 use crate::model::drain::is_drain;
@@ -161,16 +161,28 @@ fn explain(duty: &mut Duty, offers: &SortedMap<Text, Offer>, is_vacant: bool) {
 
 /// Why no host can take over from the leader. A duty of a single host has no standby to lose, and a drain is planned.
 fn lost_standby(duty: &Duty, offers: &SortedMap<Text, Offer>, cx: &Cx<'_>) -> Option<(Vec<Text>, String)> {
-    let others = || offers.iter().filter(|(node, _)| duty.holders.iter().all(|holder| holder.node != **node));
+    let mut others = offers.clone();
+    others.retain(|node, _| duty.holders.iter().all(|holder| holder.node != *node));
+    let lost = standbys::lost_hosts(duty, cx);
+    let has_standby = others.iter().any(|(node, offer)| offer.why.is_empty() && !lost.contains(node));
+    if duty.holders.is_empty() || has_standby {
+        return None;
+    }
+
     let is_drained = |node: &Text| {
         let out =
             cx.node.member(node).and_then(|member| member.tags.get(UNAVAILABLE_TAG.as_bytes()).cloned());
         out.is_some_and(|why| is_drain(&why.to_string()))
     };
-    let broken = || others().filter(|(node, _)| !is_drained(node));
-    let hosts: Vec<Text> = broken().map(|(node, _)| node.clone()).collect();
-    let has_standby = others().any(|(_, offer)| offer.why.is_empty());
-    (!duty.holders.is_empty() && !has_standby && !hosts.is_empty()).then(|| (hosts, reasons_of(broken())))
+    others.retain(|node, _| !is_drained(node));
+
+    // The offer of a host ends when it leaves or is forgotten.
+    for node in lost {
+        let has_failed = cx.node.member(&node).is_some_and(|member| member.status == Status::Failed);
+        let why = if has_failed { "the agent has failed" } else { "the agent is no longer in the cluster" };
+        others.insert(node, Offer { name: duty.name.clone(), why: why.into(), is_stuck: false });
+    }
+    (!others.is_empty()).then(|| (others.keys().cloned().collect(), reasons_of(others.iter())))
 }
 
 /// `on web1 and web2, REASON; on web3, OTHER`

@@ -10,6 +10,7 @@ use crate::model::alerts::Group;
 use crate::model::elections;
 use crate::model::service::endpoint::{Endpoint, WARNING_TAG, host_limit};
 use crate::model::service::{SERVICES, Service, ServiceName};
+use crate::model::standbys::offer_marker;
 use crate::model::tags::{self, Fitted, TAGS_TOO_LONG_REMEDY, TagChange, UNAVAILABLE_TAG};
 use villein_core::internal::catalog::{Instance, List, Size};
 use villein_core::member::Tags;
@@ -58,6 +59,11 @@ impl Health {
         self.publish_list(cx);
     }
 
+    pub(super) fn publish_standby_markers(&mut self, markers: &[Instance], cx: &mut Cx<'_>) {
+        self.standby_markers = markers.to_vec();
+        self.publish_list(cx);
+    }
+
     /// The entries of the list, and the labels of the instances for which it has no room.
     fn fit_list(&self, in_tag: &[Endpoint], with_details: bool, cx: &Cx<'_>) -> (Vec<Instance>, Vec<String>) {
         let (room, group) = (cx.settings.catalog_room, cx.settings.dynamic.alert_group());
@@ -80,7 +86,10 @@ impl Health {
             }
         }
         let duties = cx.settings.dynamic.duties_without_quorum().map(elections::marker);
-        for marker in duties.chain(group.map(Group::marker)) {
+        let with_quorum = cx.settings.dynamic.duty_names().filter(|duty| !cx.settings.dynamic.elects(duty));
+        let of_standbys =
+            with_quorum.map(|duty| offer_marker(duty)).chain(self.standby_markers.iter().cloned());
+        for marker in duties.chain(group.map(Group::marker)).chain(of_standbys) {
             if (size + Size::of(&marker)).fits(room) {
                 size = size + Size::of(&marker);
                 listed.push(marker);

@@ -72,6 +72,8 @@ pub(crate) struct Health {
     list: Option<List>,
     /// Markers of services that were removed on purpose, which travel in the same list.
     retired: Vec<Instance>,
+    /// Markers of lost standbys and of removed hosts.
+    standby_markers: Vec<Instance>,
     /// The states of single checks that were last passed on.
     check_states: Vec<CheckState>,
     /// Services for which there is no room.
@@ -118,6 +120,8 @@ pub(crate) enum Input<'a> {
     HostChecks(&'a [CheckRule]),
     /// These are the markers of the services that were removed on purpose.
     Retired(&'a [Instance]),
+    /// These are the markers of lost standbys and of removed hosts.
+    StandbyMarkers(&'a [Instance]),
     /// A client takes the host out of service until the next boot.
     HostShutsDown(RequestId),
     /// The agent is about to end, and not for a restart.
@@ -180,6 +184,7 @@ impl Health {
             }
             Input::Discovered(rules) => self.update_services(Some(rules), cx),
             Input::Retired(markers) => self.publish_retired(markers, cx),
+            Input::StandbyMarkers(markers) => self.publish_standby_markers(markers, cx),
             Input::HostChecks(rules) => self.update_host_checks(rules, cx),
             Input::Removed(removal) => {
                 self.services.drains.on_removed(removal);

@@ -224,8 +224,8 @@ problems! {
         /// voters cannot confirm one.
         DutyNoLeader = "duty-no-leader": Critical | Warning, NO_HOLDER, Duty, [no_leader, no_elected_leader],
             scope: Cluster, causes: NO_QUORUM, maintenance: Never, repair: Repair::DutyHasLeader;
-        /// A duty has lost its last standby, so it cannot fail over.
-        DutyNoStandby = "duty-no-standby": Warning, STANDBY, Duty, [no_standby, no_elected_standby],
+        /// A duty has [lost its last standby](../guides/failover.md#a-lost-standby), so it cannot fail over.
+        DutyNoStandby = "duty-no-standby": Warning, STANDBY, Duty, [lost_standby, no_standby, no_elected_standby],
             scope: Remote, causes: NO_QUORUM, repair: Repair::DutyHasStandby;
         /// A duty has had three unplanned [moves](../guides/monitoring.md#moves-of-duties) within 30 minutes.
         DutyFlapping = "duty-flapping": Warning, MOVES, Duty, [flapping_duty], scope: Cluster, repair: Repair::DutyHasLeader;

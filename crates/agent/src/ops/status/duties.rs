@@ -7,6 +7,7 @@ use crate::limits::{DUTY_FLAPPING, DUTY_VACANT, WHY_DAY};
 use crate::model::floating::mac_text;
 use crate::model::problem::{Age, Code, Placed, Problem, Severity, listed};
 use crate::model::remedy;
+use crate::model::voters::is_alive;
 use crate::ops::View;
 use crate::ops::why::absence::is_expected;
 use crate::text::time::span;
@@ -36,10 +37,15 @@ pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Pl
 
     for (name, (hosts, why)) in without_standby {
         let is_elected = summary.without_quorum.contains(name);
-        let remedy = if is_elected { remedy::no_elected_standby() } else { remedy::no_standby() };
-        let problem = Problem::new(Code::DutyNoStandby, "no standby", remedy);
-        let problem = problem.of(name.to_string()).elected(is_elected).because(why);
-        found.extend(hosts.iter().map(|host| (host.clone(), problem.clone())));
+        for host in hosts {
+            let remedy = match (is_alive(host, cx.node), is_elected) {
+                (false, _) => remedy::lost_standby(remedy::argument(host)),
+                (true, true) => remedy::no_elected_standby(),
+                (true, false) => remedy::no_standby(),
+            };
+            let problem = Problem::new(Code::DutyNoStandby, "no standby", remedy);
+            found.push((host.clone(), problem.of(name.to_string()).elected(is_elected).because(why)));
+        }
     }
 
     for (name, host) in foreign_holders {

@@ -48,10 +48,15 @@ impl Assessment<'_> {
             return None;
         }
 
-        // Any host can take the place of a lost standby.
+        // Only a duty with a leader shows whether it has a standby, and any host can take the place of a lost one.
         let duty = self.duty(&problem.name);
         let has_leader = duty.is_some_and(|duty| !duty.holders.is_empty());
-        if row.repair == Repair::DutyHasStandby && has_leader && self.has_standby(&problem.name) {
+        if matches!(row.repair, Repair::DutyHasLeader | Repair::DutyHasStandby) && !has_leader {
+            // Voters that are down or have just started do not list every duty.
+            let is_removed = duty.is_none() && (has_quorum(self.gathered?) || !cx.voters.exist());
+            return is_removed.then_some(End::Unobservable);
+        }
+        if row.repair == Repair::DutyHasStandby && duty.is_some_and(|duty| !duty.waiting.is_empty()) {
             return Some(End::Repaired);
         }
 
@@ -63,21 +68,14 @@ impl Assessment<'_> {
         }
 
         match row.repair {
-            Repair::NotReported | Repair::HostAlive => Some(End::Repaired),
-            Repair::Unknowable => Some(End::Unobservable),
+            Repair::NotReported | Repair::HostAlive | Repair::DutyHasLeader => Some(End::Repaired),
+            Repair::Unknowable | Repair::DutyHasStandby => Some(End::Unobservable),
             Repair::MajorityReached if may_be_partitioned(cx) => None,
             Repair::MemberReached | Repair::MajorityReached => Some(repaired_if(cx.node.others_live())),
             Repair::HostInService => Some(repaired_if(!is_in_maintenance(&cx.node.member(host)?))),
             Repair::InstanceHealthy => end_of_instance(host, &problem.name, cx),
             Repair::ServiceAvailable => {
                 Some(repaired_if(self.services.get(&problem.name).is_some_and(Service::is_available)))
-            }
-            Repair::DutyHasLeader if has_leader => Some(End::Repaired),
-            Repair::DutyHasStandby if has_leader => Some(End::Unobservable),
-            Repair::DutyHasLeader | Repair::DutyHasStandby => {
-                // Voters that are down or have just started do not list every duty.
-                (duty.is_none() && (has_quorum(self.gathered?) || !cx.voters.exist()))
-                    .then_some(End::Unobservable)
             }
             Repair::QuorumAvailable if !cx.voters.exist() => Some(End::Unobservable),
             Repair::QuorumAvailable => has_quorum(self.gathered?).then_some(End::Repaired),
@@ -114,10 +112,6 @@ impl Assessment<'_> {
 
     fn duty(&self, name: &str) -> Option<&Duty> {
         self.gathered?.summary.duties.leases.iter().find(|duty| duty.name == name)
-    }
-
-    fn has_standby(&self, duty: &str) -> bool {
-        self.duty(duty).is_some_and(|duty| !duty.waiting.is_empty())
     }
 
     /// Only the store's leader reports some of its problems, so that host must have answered too.

@@ -1,0 +1,337 @@
+//! Remembers the other hosts of this host's duties, so that a lost standby is still missed when gossip has forgotten it
+//! (leaders.md 4).
+//!
+//! Markers in the catalog say who offers a duty, which hosts it has lost, and which hosts an operator has removed. Every host
+//! of a duty keeps `SNAPSHOT.standbys`, because any of them may be the last one. `summary` reads the markers of the leader.
+//!
+//! Invariant: neither time nor a restart makes this host forget a host that is gone.
+
+use crate::cx::Cx;
+use crate::cx::effect::Effect;
+use crate::cx::state_file::{Outcome, StateFile};
+use crate::io::{FileContents, FileId};
+use crate::limits::{
+    OUTAGE_HOST_NAME, PROBLEM_NAMES, REMOVAL_ANNOUNCED, REMOVAL_REFUTED, REMOVALS, STANDBY_LIST_AWAITED,
+    STANDBYS_REMEMBERED,
+};
+use crate::model::drain::Drain;
+use crate::model::standbys::{loss_marker, lost, offered, removal_marker, removed};
+use crate::model::tags::UNAVAILABLE_TAG;
+use crate::model::voters::{is_alive, is_present};
+use serde::{Deserialize, Serialize};
+use villein_core::internal::catalog::{Instance, Lists};
+use villein_core::internal::{membership, tracks_leaders};
+use villein_core::member::{Absence, Member, Status};
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+use villein_core::wire::native;
+use villein_rpc::response::Duty;
+use villein_sorted::internal::{SortedMap, SortedSet};
+
+/// First bytes of the file. A [`Saved`] follows in postcard.
+const MAGIC: &[u8] = b"villein standbys 1\n";
+
+/// Each entry has the names of a duty and of one of its hosts.
+type Saved = Vec<(Text, Text, Peer)>;
+
+#[derive(Debug, Default)]
+pub(super) struct Standbys {
+    /// The hosts whose lists offer each duty.
+    offering: SortedMap<Text, SortedSet<Text>>,
+    /// The hosts whose lists announce a removal.
+    removing: SortedSet<Text>,
+    /// The other hosts of each duty of this host, from the last time that it had a standby.
+    peers: SortedMap<Text, SortedMap<Text, Peer>>,
+    /// The hosts that an operator has removed through this agent, the oldest first.
+    removals: Vec<Removal>,
+    published: Vec<Instance>,
+    /// The state of the member list at the last review; `None` if something else has changed since.
+    reviewed: Option<(u64, usize, u64)>,
+    review_at: Option<Instant>,
+    /// Whether the file of the previous run has been read. Nothing is written before that.
+    is_read: bool,
+}
+
+/// Another host of a duty.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+struct Peer {
+    /// The end of the drain with which it was last seen, in seconds since 1970; `i64::MAX` if an operator ends it.
+    drained_until: Option<i64>,
+    /// The time from which its list counts as current; `None` while its agent does not run.
+    #[serde(skip)]
+    list_due: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Removal {
+    host: Text,
+    at: Instant,
+}
+
+impl Standbys {
+    pub(super) fn open_file(cx: &mut Cx<'_>) {
+        if tracks_leaders(cx.node.local_member().versions) {
+            StateFile::Standbys.open(true, cx);
+        }
+    }
+
+    /// A missing or damaged file counts as empty.
+    pub(super) fn on_file(
+        &mut self,
+        id: FileId,
+        result: &Result<Option<FileContents>, &str>,
+        cx: &mut Cx<'_>,
+    ) {
+        let Some(Outcome::Read(file)) = StateFile::Standbys.on_file(id, result, cx) else { return };
+        for (duty, host, peer) in file.and_then(decode).unwrap_or_default() {
+            self.peers.entry(duty).or_default().entry(host).or_insert(peer);
+        }
+        self.is_read = true;
+
+        // The first list of this run must have the losses already, or the warning would pause.
+        self.review(cx);
+    }
+
+    /// Whether the list of this host has an offer or a removal, or had one.
+    pub(super) fn concerns(&self, host: &Text, lists: &Lists) -> bool {
+        lists.get(host).is_some_and(|list| offered(list).chain(removed(list)).next().is_some())
+            || self.removing.contains(host)
+            || self.offering.values().any(|hosts| hosts.contains(host))
+    }
+
+    pub(super) fn follow(&mut self, host: &Text, lists: &Lists) {
+        self.reviewed = None;
+        self.removing.remove(host);
+        self.offering.retain(|_, hosts| {
+            hosts.remove(host);
+            !hosts.is_empty()
+        });
+
+        let Some(list) = lists.get(host) else { return };
+        for duty in offered(list) {
+            self.offering.entry(duty.into()).or_default().insert(host.clone());
+        }
+        if removed(list).next().is_some() {
+            self.removing.insert(host.clone());
+        }
+    }
+
+    pub(super) fn on_reload(&mut self) {
+        self.reviewed = None;
+    }
+
+    /// Announces a `force-leave`. Gossip shows none for a member that has left or was forgotten.
+    pub(super) fn announce_removal(&mut self, host: &Text, cx: &mut Cx<'_>) {
+        if host.len() > OUTAGE_HOST_NAME {
+            return;
+        }
+        self.removals.retain(|removal| removal.host != *host);
+        if self.removals.len() == REMOVALS {
+            self.removals.remove(0);
+        }
+        self.removals.push(Removal { host: host.clone(), at: cx.clock.now });
+        self.review(cx);
+    }
+
+    /// Forgets a failed member that now counts as left. That is all that the `force-leave` of an earlier release shows.
+    pub(super) fn on_forced_left(&mut self, host: &Text, cx: &Cx<'_>) {
+        // The late news of a shutdown has the same effect on the member list.
+        if cx.node.absence(host).is_none() {
+            for peers in self.peers.values_mut() {
+                peers.remove(host);
+            }
+            self.reviewed = None;
+        }
+    }
+
+    pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        if self.reviewed != Some(membership(cx.node)) || self.review_at.is_some_and(|at| at <= cx.clock.now) {
+            self.review(cx);
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.review_at
+    }
+
+    fn review(&mut self, cx: &mut Cx<'_>) {
+        self.removals.retain(|Removal { host, at }| {
+            let lifetime = if present(host, cx).is_some() { REMOVAL_REFUTED } else { REMOVAL_ANNOUNCED };
+            cx.clock.now < *at + lifetime
+        });
+
+        // Only the duties that are still configured keep their hosts.
+        let mut before = std::mem::take(&mut self.peers);
+        for duty in &cx.settings.dynamic.duties {
+            let mut peers = before.remove(&duty.name).unwrap_or_default();
+            self.renew(&mut peers, &duty.name, usize::from(duty.at_most), cx);
+            peers.retain(|host, peer| {
+                peer.observe_drain(host, cx);
+                self.still_belongs(host, peer, &duty.name, cx)
+            });
+            self.peers.insert(duty.name.clone(), peers);
+        }
+
+        self.reviewed = Some(membership(cx.node));
+        self.review_at = self.next_review(cx);
+        self.publish(cx);
+        self.save(cx);
+    }
+
+    /// If a duty has more hosts in service than it has leaders, they replace the hosts that are gone.
+    fn renew(&self, peers: &mut SortedMap<Text, Peer>, duty: &Text, leaders: usize, cx: &Cx<'_>) {
+        let is_in_service = |host: &&Text| {
+            present(host, cx).is_some_and(|member| !member.tags.contains_key(UNAVAILABLE_TAG.as_bytes()))
+        };
+        let hosts = self.offering.get(duty).into_iter().flatten();
+        let in_service: Vec<&Text> =
+            hosts.filter(is_in_service).take(leaders + STANDBYS_REMEMBERED).collect();
+        if in_service.len() <= leaders {
+            return;
+        }
+
+        // A host in maintenance may be the last standby later.
+        let others = std::mem::take(peers).into_iter();
+        let others = others.filter(|(host, _)| !in_service.contains(&host) && !is_gone(host, cx));
+        peers.extend(others.take(STANDBYS_REMEMBERED));
+        for host in in_service.into_iter().filter(|host| ***host != *cx.node.name()) {
+            peers.insert(host.clone(), Peer::default());
+        }
+    }
+
+    /// Whether a host was neither removed nor has dropped the duty.
+    fn still_belongs(&self, host: &Text, peer: &mut Peer, duty: &Text, cx: &Cx<'_>) -> bool {
+        let now = cx.clock.now;
+        if present(host, cx).is_none() {
+            peer.list_due = None;
+            return !self.is_removed(host, cx);
+        }
+        if self.offering.get(duty).is_some_and(|hosts| hosts.contains(host)) {
+            peer.list_due = Some(now);
+            return true;
+        }
+
+        // A host that returns is a member before its list arrives.
+        now < *peer.list_due.get_or_insert(now + STANDBY_LIST_AWAITED)
+    }
+
+    fn is_removed(&self, host: &[u8], cx: &Cx<'_>) -> bool {
+        // A failed member keeps its list, and cannot withdraw a removal that is outdated.
+        let owners = self.removing.iter().filter(|owner| is_alive(owner, cx.node));
+        owners.filter_map(|owner| cx.lists.get(owner)).any(|list| removed(list).any(|name| name == host))
+    }
+
+    fn next_review(&self, cx: &Cx<'_>) -> Option<Instant> {
+        let now = cx.clock.now;
+        let mut times = Vec::new();
+        for removal in &self.removals {
+            times.extend([removal.at + REMOVAL_REFUTED, removal.at + REMOVAL_ANNOUNCED]);
+        }
+        for peer in self.peers.values().flat_map(SortedMap::values) {
+            times.extend(peer.list_due);
+            times.extend(peer.remaining_drain(cx).map(|time| now + time));
+        }
+        times.into_iter().filter(|at| *at > now).min()
+    }
+
+    fn publish(&mut self, cx: &mut Cx<'_>) {
+        let mut markers = Vec::new();
+        for (duty, peers) in &self.peers {
+            let missed =
+                peers.iter().filter(|(host, peer)| is_gone(host, cx) && peer.remaining_drain(cx).is_none());
+            markers.extend(missed.take(PROBLEM_NAMES).map(|(host, _)| loss_marker(duty, host)));
+        }
+        // In a cluster without duties, nobody reads them.
+        if !self.offering.is_empty() {
+            markers.extend(self.removals.iter().map(|removal| removal_marker(&removal.host)));
+        }
+
+        if markers != self.published {
+            self.published.clone_from(&markers);
+            cx.emit(Effect::StandbyMarkers(markers));
+        }
+    }
+
+    fn save(&self, cx: &mut Cx<'_>) {
+        if !self.is_read {
+            return;
+        }
+        let mut saved = Saved::new();
+        for (duty, peers) in &self.peers {
+            saved.extend(peers.iter().map(|(host, peer)| (duty.clone(), host.clone(), *peer)));
+        }
+
+        if saved.is_empty() {
+            StateFile::Standbys.remove(cx);
+        } else {
+            StateFile::Standbys.write(encode(&saved), cx);
+        }
+    }
+}
+
+impl Peer {
+    fn observe_drain(&mut self, host: &[u8], cx: &Cx<'_>) {
+        let Some(member) = cx.node.member(host) else { return };
+        let drain = member.tags.get(UNAVAILABLE_TAG.as_bytes()).and_then(|why| Drain::read(&why.to_string()));
+
+        // A member that is known only from the snapshot may lack its tags.
+        if drain.is_some() || is_present(&member, cx.node) {
+            self.drained_until = drain.map(|drain| drain.until.unwrap_or(i64::MAX));
+        }
+    }
+
+    /// `None` if it is not drained. The time is capped, so that it can be added to the clock.
+    fn remaining_drain(&self, cx: &Cx<'_>) -> Option<Duration> {
+        let seconds = self.drained_until?.saturating_sub(cx.clock.unix_seconds);
+        (seconds > 0).then(|| Duration::from_secs(seconds.unsigned_abs()).min(Duration::from_hours(1)))
+    }
+}
+
+/// The hosts that the leaders of a duty miss, and that are gone for this agent too.
+pub(super) fn lost_hosts(duty: &Duty, cx: &Cx<'_>) -> SortedSet<Text> {
+    let lists = duty.holders.iter().filter_map(|holder| cx.lists.get(&holder.node));
+    lists.flat_map(|list| lost(list, &duty.name)).filter(|host| is_gone(host, cx)).map(Text::from).collect()
+}
+
+/// Whether a host has failed, has left or is unknown, and is not expected back.
+fn is_gone(host: &[u8], cx: &Cx<'_>) -> bool {
+    cx.node.member(host).is_none_or(|member| matches!(member.status, Status::Failed | Status::Left))
+        && cx.node.absence(host) != Some(Absence::Away)
+}
+
+fn present(host: &[u8], cx: &Cx<'_>) -> Option<Member> {
+    cx.node.member(host).filter(|member| is_present(member, cx.node))
+}
+
+fn decode(file: &[u8]) -> Option<Saved> {
+    postcard::from_bytes(file.strip_prefix(MAGIC)?).ok()
+}
+
+fn encode(saved: &Saved) -> Vec<u8> {
+    let mut file = MAGIC.to_vec();
+    native::append(saved, &mut file);
+    file
+}
+
+/// Decodes a file and encodes it again, for the fuzzer. `None` if the file is damaged.
+pub fn rewrite(file: &[u8]) -> Option<Vec<u8>> {
+    decode(file).as_ref().map(encode)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn damaged_file_is_refused_or_stable(drained_until: Option<i64>, index: prop::sample::Index, byte: u8) {
+            let mut file = encode(&vec![("www".into(), "lb2".into(), Peer { drained_until, list_due: None })]);
+            prop_assert_eq!(rewrite(&file), Some(file.clone()));
+
+            *index.get_mut(&mut file) = byte;
+            let once = rewrite(&file);
+            prop_assert_eq!(once.as_deref().and_then(rewrite), once);
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! A duty warns of its lost standby until it has one again, or an operator acts. The tests play the guards.
+
+use crate::lab::cluster::Cluster;
+use crate::voters::{CLIENT, ask_on, assert_has, kill, seconds};
+use serde_json::{Value, json};
+use villein_agent::internal::io::Input;
+use villein_agent::io::{ChildStatus, ConfigFile, Conn, ConnEvent, Printed, ProcessEnv, Service, Signal};
+use villein_rpc::Request;
+use villein_rpc::internal::{AnyRequest, GuardReport};
+use villein_rpc::request::{Drain, ForceLeave, Lock, StatusOf, Stop};
+use villein_rpc::response::Status;
+
+const GUARD: u64 = 2;
+
+/// The numbers of the hosts. The observer has no duty, and is the only voter.
+const OBSERVER: u8 = 1;
+const LEADER: u8 = 2;
+const STANDBY: u8 = 3;
+const NEWCOMER: u8 = 4;
+
+/// Jobs that systemd lists while it ends an agent.
+const STOP: &str = "1 villein.service stop running";
+const RESTART: &str = "1 villein.service restart running";
+const SHUTDOWN: &str = "1 shutdown.target start waiting";
+
+struct Site {
+    cluster: Cluster,
+    duty: Value,
+    /// The latest agent of each host, by its number.
+    agents: [Option<usize>; 5],
+}
+
+impl Site {
+    fn new(duty: Value) -> Site {
+        let mut site = Site { cluster: Cluster::default(), duty, agents: [None; 5] };
+        site.start(OBSERVER, false);
+        site.start(LEADER, true);
+        site.start(STANDBY, true);
+        site.assert_missed(&[]);
+        site
+    }
+
+    fn at(&self, host: u8) -> usize {
+        self.agents[usize::from(host)].expect("it was started")
+    }
+
+    fn config(&self, host: u8, has_duty: bool) -> Value {
+        json!({
+            "node_name": format!("n{host}"), "snapshot_path": "/s", "lease_voters": ["n1"], "lease_time": "3s",
+            "reconnect_timeout": "30s", "tombstone_timeout": "30s",
+            "duties": Vec::from_iter(has_duty.then_some(&self.duty)),
+        })
+    }
+
+    fn start(&mut self, host: u8, has_duty: bool) {
+        let config = self.config(host, has_duty);
+        let cluster = &mut self.cluster;
+        let at = cluster.add_configured(host, &config, self.agents[usize::from(host)]);
+        self.agents[usize::from(host)] = Some(at);
+        let service = Some(Service { unit: "villein.service".to_owned(), is_of_user: false });
+        cluster.give(at, Input::Surroundings(ProcessEnv { service, ..ProcessEnv::default() }));
+        cluster.begin(at);
+        cluster.join(at, 0);
+        cluster.client(at, CLIENT);
+
+        if has_duty {
+            let status = json!({"work": 1, "has_no_quorum": self.duty["quorum"] == false}).to_string();
+            let mut bytes = Vec::new();
+            AnyRequest::GuardReport(GuardReport { name: "vip".into(), status: status.into() })
+                .encode(1, &mut bytes);
+            cluster.local_client(at, GUARD);
+            cluster.client_sends(at, GUARD, &bytes);
+            let at_most = if self.duty["at_most"] == 2 { 2 } else { 1 };
+            let lock = Lock { name: "vip".into(), at_most, wait: true, duty: 1, ..Lock::default() };
+            cluster.request(at, GUARD, 2, &Request::Lock(lock));
+        }
+        cluster.pass(seconds(10));
+    }
+
+    /// Ends an agent and its guard while systemd has this job.
+    fn end(&mut self, host: u8, job: &str) {
+        let at = self.at(host);
+        self.cluster.request(at, GUARD, 3, &Request::Stop(Stop { stop: 2 }));
+        self.cluster.give(at, Input::Signal(Signal::Interrupt));
+        while let Some((id, _)) = self.cluster.hosts[at].programs.pop() {
+            let output = Printed { last: job.as_bytes(), ..Printed::default() };
+            let status = ChildStatus::Exited(0);
+            self.cluster.give(at, Input::ProgramEnded { id, status, output, errors: Printed::default() });
+        }
+        self.cluster.give(at, Input::Conn { conn: Conn::Rpc(GUARD), event: ConnEvent::Failed("done") });
+        self.cluster.pass(seconds(8));
+        assert!(self.cluster.hosts[at].exit.is_some(), "{}", self.cluster.log_since(at, 0));
+    }
+
+    fn crash(&mut self, host: u8) {
+        let at = self.at(host);
+        kill(&mut self.cluster, at);
+        self.cluster.pass(seconds(15));
+    }
+
+    fn perform(&mut self, host: u8, request: &Request) {
+        let at = self.at(host);
+        self.cluster.request(at, CLIENT, 1, request);
+        self.cluster.pass(seconds(6));
+        self.cluster.take(at, CLIENT);
+    }
+
+    fn remove_standby(&mut self, on: u8, prune: bool) {
+        self.perform(on, &Request::ForceLeave(ForceLeave { node: "n3".into(), prune }));
+    }
+
+    fn reload(&mut self, host: u8, has_duty: bool) {
+        let at = self.at(host);
+        let bytes = self.config(host, has_duty).to_string().into();
+        let files = vec![ConfigFile { path: "c.json".to_owned(), bytes }];
+        self.cluster.give(at, Input::ConfigRead(Ok(files.into())));
+        self.cluster.pass(seconds(3));
+    }
+
+    fn await_forgetting(&mut self) {
+        while self.cluster.hosts[0].agent.node().member(b"n3").is_some() {
+            self.cluster.pass(seconds(20));
+        }
+    }
+
+    /// The hosts for which `status` on this host says that the duty has no standby.
+    #[track_caller]
+    fn missed_on(&mut self, host: u8) -> Vec<String> {
+        let client = (self.at(host), CLIENT);
+        let status: Status =
+            ask_on(&mut self.cluster, client, &AnyRequest::Status(StatusOf::default())).unwrap();
+        let mut missed = Vec::new();
+        for fault in status.faults.iter().filter(|fault| fault.subject == "vip") {
+            assert!(fault.kind == "standby", "{fault:?}");
+            assert_has(&fault.remedy.to_string(), &format!("'villein force-leave {}'", fault.hosts[0]));
+            missed.extend(fault.hosts.iter().map(ToString::to_string));
+        }
+        missed
+    }
+
+    #[track_caller]
+    fn assert_missed(&mut self, hosts: &[&str]) {
+        for host in [OBSERVER, LEADER] {
+            assert_eq!(self.missed_on(host), hosts, "on n{host}, for {}", self.duty);
+        }
+    }
+}
+
+/// One site whose duty needs a quorum, and one whose duty needs none.
+fn sites() -> impl Iterator<Item = Site> {
+    [true, false].into_iter().map(|quorum| Site::new(json!({"name": "vip", "run": "job", "quorum": quorum})))
+}
+
+#[test]
+fn dead_standby_is_missed_after_gossip_forgets_it_and_the_leader_reboots() {
+    for mut site in sites() {
+        site.crash(STANDBY);
+        site.assert_missed(&["n3"]);
+        site.await_forgetting();
+        site.assert_missed(&["n3"]);
+
+        site.crash(LEADER);
+        site.start(LEADER, true);
+        site.assert_missed(&["n3"]);
+        site.start(NEWCOMER, false);
+        assert_eq!(site.missed_on(NEWCOMER), ["n3"]);
+
+        site.remove_standby(NEWCOMER, false);
+        site.assert_missed(&[]);
+        assert!(!site.cluster.hosts[site.at(LEADER)].files.contains_key("/s.standbys"));
+    }
+}
+
+#[test]
+fn stopped_standby_is_missed_each_time_until_it_is_removed() {
+    for mut site in sites() {
+        for (on, prune) in [(OBSERVER, false), (LEADER, true)] {
+            site.end(STANDBY, STOP);
+            site.assert_missed(&["n3"]);
+            site.remove_standby(on, prune);
+            site.assert_missed(&[]);
+            site.start(STANDBY, true);
+        }
+    }
+}
+
+#[test]
+fn stopped_leader_is_missed_by_its_successor() {
+    for mut site in sites() {
+        site.end(LEADER, STOP);
+        assert_eq!(site.missed_on(OBSERVER), ["n2"]);
+    }
+}
+
+#[test]
+fn removal_while_the_leader_is_down_reaches_it_later() {
+    for mut site in sites() {
+        site.end(STANDBY, STOP);
+        site.end(LEADER, SHUTDOWN);
+        site.remove_standby(OBSERVER, true);
+        site.start(LEADER, true);
+        site.assert_missed(&[]);
+    }
+}
+
+#[test]
+fn standby_in_maintenance_is_not_missed() {
+    for mut site in sites() {
+        for job in [RESTART, SHUTDOWN] {
+            site.end(STANDBY, job);
+            site.assert_missed(&[]);
+            site.start(STANDBY, true);
+        }
+
+        site.perform(STANDBY, &Request::Drain(Drain::default()));
+        site.end(STANDBY, STOP);
+        site.await_forgetting();
+        site.crash(LEADER);
+        site.start(LEADER, true);
+        site.assert_missed(&[]);
+    }
+}
+
+#[test]
+fn new_standby_replaces_the_lost_one() {
+    for mut site in sites() {
+        site.end(STANDBY, STOP);
+        site.start(NEWCOMER, true);
+        site.assert_missed(&[]);
+        site.end(NEWCOMER, STOP);
+        site.assert_missed(&["n4"]);
+    }
+}
+
+#[test]
+fn standby_that_drops_the_duty_is_not_missed() {
+    for mut site in sites() {
+        site.reload(STANDBY, false);
+        site.end(STANDBY, STOP);
+        site.assert_missed(&[]);
+
+        site.start(STANDBY, true);
+        site.end(STANDBY, STOP);
+        site.start(STANDBY, false);
+        site.assert_missed(&[]);
+        site.cluster.pass(seconds(30));
+        site.crash(STANDBY);
+        site.assert_missed(&[]);
+    }
+}
+
+#[test]
+fn leader_that_drops_the_duty_forgets_its_standby() {
+    for mut site in sites() {
+        site.end(STANDBY, STOP);
+        for has_duty in [false, true] {
+            site.crash(LEADER);
+            site.start(LEADER, has_duty);
+        }
+        site.assert_missed(&[]);
+    }
+}
+
+#[test]
+fn duty_whose_hosts_all_lead_has_no_standby_to_lose() {
+    let mut site = Site::new(json!({"name": "vip", "run": "job", "at_most": 2}));
+    site.end(STANDBY, STOP);
+    site.assert_missed(&[]);
+}
