@@ -7,6 +7,7 @@ use super::enrollment::{Resolved, stored};
 use super::plan::{check_events, check_settings, check_snapshot, keyring, prepare};
 use super::{lints, warnings};
 use crate::fs::files;
+use crate::fs::path::is_below_other_user;
 use crate::fs::recorder::Recording;
 use crate::fs::snapshot::Snapshot;
 use crate::net::address::HostPort;
@@ -185,12 +186,15 @@ impl Diagnostics {
         for (index, path) in
             file.files.iter().enumerate().filter_map(|(index, spec)| Some((index, spec.path.as_ref()?)))
         {
-            let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.is_dir());
+            let dir =
+                path.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.is_dir() && !dir.is_symlink());
             let missing = dir.map(|dir| format!("directory {} does not exist", dir.display()));
             let why = missing.map_or_else(|| files::check_savable(path), Err);
-            self.settings.extend(
-                why.err().map(|why| Diagnostic::new(Severity::Error, format!("files[{index}].path"), why)),
-            );
+
+            // An error stops `systemctl reload`, and a service's user must not be able to block the revocation of a token.
+            let severity = if is_below_other_user(path) { Severity::Warning } else { Severity::Error };
+            self.settings
+                .extend(why.err().map(|why| Diagnostic::new(severity, format!("files[{index}].path"), why)));
         }
     }
 

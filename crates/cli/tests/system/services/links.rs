@@ -214,6 +214,10 @@ fn planted_drafts_and_backups_are_replaced_and_a_refused_path_is_in_status() {
         first("the refusal", status, |text| text.contains(REFUSAL) && text.contains("use a path without it"));
         site.assert_untouched();
 
+        // The package validates before each reload.
+        let validated = villein(&host, &format!("validate {}", host.dir.path("etc").display()));
+        assert!(validated.status == Some(0) && format!("{validated:?}").contains(REFUSAL), "{validated:?}");
+
         fs::remove_file(site.path("app/dir")).expect("it exists");
         site.directory("app/dir", USER, 0o755);
         site.wait_for("app/dir/site.pem", "one", &host);

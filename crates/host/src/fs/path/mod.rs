@@ -37,6 +37,12 @@ pub(crate) fn existing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
+/// Whether another user owns a directory above this path, and so can break it at any time. This grants nothing, so it may race.
+pub(crate) fn is_below_other_user(path: &Path) -> bool {
+    let mut owners = path.ancestors().skip(1).filter_map(|dir| Some(dir.metadata().ok()?.uid()));
+    owners.any(|uid| !is_trusted(uid) && !may_be_host_root(uid))
+}
+
 /// Whether this is root or the user of this process.
 pub(crate) fn is_trusted(uid: u32) -> bool {
     uid == 0 || uid == rustix::process::geteuid().as_raw()

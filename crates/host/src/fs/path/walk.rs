@@ -237,7 +237,7 @@ impl ForeignLink {
     fn refusal(&self, why: &str) -> io::Error {
         let path = escape::line(self.path.as_os_str().as_bytes());
         io::Error::other(format!(
-            "{path} is a link of user {} {why} (remove the link, or use a path without it)",
+            "{path} is a link of user {} {why} (check the target's owner, remove the link, or use a path without it)",
             self.uid
         ))
     }
