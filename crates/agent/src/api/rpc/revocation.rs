@@ -171,7 +171,7 @@ impl Session {
         self.end_subscriptions();
         cx.emit(Effect::Revoked(Conn::Rpc(self.conn)));
         if self.holdings.duty.is_none() {
-            let text = format!("The reload has ended the access of {}", self.describe_client());
+            let text = format!("The reload has revoked an open connection of {}", self.describe_client());
             cx.log_sparingly("revoked clients", (Level::Info, "agent.ipc"), &text);
         }
 

@@ -43,6 +43,9 @@ impl Acceptance {
             _ if subject.as_deref() == Some("") => {
                 Err(format!("the subject after \"{word}:\" is empty; name one, or remove the colon"))
             }
+            _ if subject.as_ref().is_some_and(|subject| subject.contains('*')) => {
+                Err(format!("a subject is not a pattern; write \"{word}\" alone for all subjects"))
+            }
             _ => Ok(Acceptance { code, subject }),
         }
     }

@@ -196,6 +196,7 @@ fn invalid_entry_names_its_remedy() {
         ("host-failed", "is critical"),
         ("duty-no-standy", "did you mean \"duty-no-standby\""),
         ("", "'villein doctor'"),
+        ("clock-skew:*", "not a pattern"),
         ("clock-skew:", "remove the colon"),
     ] {
         let error = Acceptance::parse(entry).expect_err("it is invalid");

@@ -101,7 +101,7 @@ fn of_link(link: &Link, cx: &Cx<'_>) -> Vec<Problem> {
         link.unowned_log().filter(|(_, since)| is_alone || cx.clock.now.since(*since) >= STORE_UNOWNED)
     {
         let what = "has a log of the store from another name or identity, and reaches no quorum of its voters; \
-                    if none is left, run 'villein voters recover'";
+                    if most are gone for good, run 'villein voters recover'";
         let why = format!("it was {}", describe_unowned(log, cx.clock.unix_seconds));
         all.push(Problem::new(Code::StoreLogUnowned, what, remedy::unowned_log()).because(&why));
     }
