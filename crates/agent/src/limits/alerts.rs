@@ -30,7 +30,10 @@ pub(crate) const ALERT_SHARED_KEYS: usize = 6000;
 pub(crate) const ACCEPTED_WARNINGS: usize = 256;
 
 /// Delay from which a message says how long ago its alert was noticed.
-pub(crate) const ALERT_LATE: Duration = Duration::from_mins(1);
+pub(crate) const ALERT_LATE: Duration = Duration::from_secs(30);
+
+/// Longest time between the first failure that a partitioned host sees, and the one that leaves it in the minority.
+pub(crate) const ALERT_PARTITION_ONSET: Duration = Duration::from_mins(1);
 
 /// Time in which a host finds its cluster once its network works again: the default `reconnect_interval`, and a margin.
 pub(crate) const ALERT_RECONNECT: Duration = Duration::from_secs(40);

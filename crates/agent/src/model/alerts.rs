@@ -52,7 +52,7 @@ pub(crate) struct Alert {
     pub(crate) sentence: String,
     pub(crate) remedy: String,
     pub(crate) effects: Vec<String>,
-    /// `None` for a move, a test, and an alert from release 0.6.
+    /// `None` for a test, and for an alert from release 0.6. Those of a move have no code.
     #[serde(skip)]
     pub(crate) details: Option<Details>,
 }

@@ -5,8 +5,8 @@ use crate::voters::{CLIENT, assert_has, cluster, initialized, kill, problems, se
 use serde_json::{Value, json};
 use villein_agent::internal::io::Input;
 use villein_agent::io::{ConfigFile, Signal};
-use villein_rpc::internal::AnyRequest;
-use villein_rpc::request::{Drain, Request};
+use villein_rpc::internal::{AnyRequest, GuardReport};
+use villein_rpc::request::{Drain, Lock, Request, Stop};
 
 fn settings() -> Value {
     json!({"event_handlers": ["problem=notify", "*=other"], "rejoin_after_leave": true, "retry_join": ["127.0.0.1", "127.0.0.2"]})
@@ -270,6 +270,45 @@ fn unplugged_host_blames_no_peer_when_it_is_back() {
         assert!(alerts.contains(&format!("host-failed {name} repaired")), "{hosts} hosts: {alerts:?}");
         assert!(alerts.iter().all(|alert| alert.contains(&name)), "{name} of {hosts}: {alerts:?}");
     }
+}
+
+#[test]
+fn standby_that_has_led_in_a_partition_reports_no_move_afterwards() {
+    const GUARD: u64 = 2;
+    let duty = json!({"name": "vip", "run": "job", "quorum": false});
+    let cluster = &mut cluster(&vec![settings_with(&json!({"duties": [duty]})); 2]);
+    for at in [0, 1] {
+        let status = json!({"work": 1, "has_no_quorum": true}).to_string();
+        let mut bytes = Vec::new();
+        AnyRequest::GuardReport(GuardReport { name: "vip".into(), status: status.into() })
+            .encode(1, &mut bytes);
+        cluster.local_client(at, GUARD);
+        cluster.client_sends(at, GUARD, &bytes);
+        let lock = Lock { name: "vip".into(), at_most: 1, wait: true, duty: 1, ..Lock::default() };
+        cluster.request(at, GUARD, 2, &Request::Lock(lock));
+        cluster.pass(seconds(35));
+    }
+
+    // Any attempt could meet the moment at which the network returns, so only the first one blames the leader.
+    cluster.hosts[1].side = 1;
+    cluster.hosts[1].failing.insert("notify".to_owned());
+    cluster.pass(seconds(50));
+    let mut attempts = messages(cluster);
+    attempts.retain(|message| message.starts_with("n2:"));
+    assert!(attempts[0].contains("failed n1") && attempts[0].contains("moved"), "{attempts:?}");
+    assert!(
+        attempts[1..].iter().all(|message| !message.contains("n1") && !message.contains("moved")),
+        "{attempts:?}"
+    );
+
+    cluster.hosts[1].side = 0;
+    cluster.hosts[1].failing.clear();
+    cluster.pass(seconds(2));
+    cluster.request(1, GUARD, 3, &Request::Stop(Stop { stop: 2 }));
+    cluster.pass(seconds(60));
+    let texts: String = take(cluster).iter().map(|(_, body)| body["text"].as_str().unwrap()).collect();
+    assert_has(&texts, "duty vip also ran on n2");
+    assert!(!texts.contains("moved from") && !texts.contains("n1: failed"), "{texts}");
 }
 
 #[test]

@@ -149,6 +149,11 @@ impl<'a> Move<'a> {
         !self.is_planned() && !self.to.is_claimed
     }
 
+    /// Whether a second leader has given way to the one that had led all along.
+    pub(crate) fn ends_overlap(self) -> bool {
+        self.is_outlasted_by(self.to)
+    }
+
     fn reason(self) -> Option<&'a Reason> {
         self.from.end.as_ref().map(|end| &end.reason)
     }
@@ -173,7 +178,7 @@ impl<'a> Move<'a> {
             format!("restarted on {to}: {why}")
         } else if self.is_outlasted_by(self.from) {
             format!("also ran on {to}, which did not hear {from}")
-        } else if self.is_outlasted_by(self.to) {
+        } else if self.ends_overlap() {
             format!("stayed on {to}, and stopped on {from}: {why}")
         } else {
             format!("moved from {from} to {to}: {why}")

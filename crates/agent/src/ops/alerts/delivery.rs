@@ -6,7 +6,7 @@
 //! Invariant: an alert counts as delivered only to a handler that has exited with status 0.
 
 use super::message::{self, Length};
-use super::partition::awaits_review;
+use super::partition::{awaits_review, is_held_on_failure};
 use crate::config::lint::command::program_name;
 use crate::cx::Cx;
 use crate::cx::child::Command;
@@ -137,6 +137,8 @@ impl Delivery {
 
         // A test has the size of the longest brief message, so a shorter one would prove nothing.
         let has_alternative = alerts.len() > 1 || !first.effects.is_empty() && first.state != State::Test;
+        let is_held = batch.iter().any(|(_, alert)| is_held_on_failure(alert, 1 << place, ledger, cx));
+
         let spawn = message::spawn(&rule.command, batch, length, cx);
         self.runs.push(Run {
             command: Command::spawn(ChildOwner::Alerts, spawn, rule.timeout.unwrap_or(ALERT_TIMEOUT), cx),
@@ -144,7 +146,7 @@ impl Delivery {
             place,
             news: batch.iter().map(|(id, alert)| News { id: *id, sequence: alert.sequence }).collect(),
             batch_max,
-            can_shrink: length == Length::Full && has_alternative,
+            can_shrink: length == Length::Full && has_alternative && !is_held,
         });
     }
 

@@ -96,7 +96,8 @@ pub(super) fn of_moves(terms: &Table, ledger: &Ledger, cx: &Cx<'_>) -> Vec<(Aler
             && one.to.began.abs_diff(now) < ALERT_MOVE_AGE.as_secs()
     };
     let is_wanted = |one: &Move<'_>| {
-        one.is_planned() || one.counts_as_failure() && !flapping.contains_key(&one.to.id.duty)
+        one.is_planned()
+            || (one.counts_as_failure() || one.ends_overlap()) && !flapping.contains_key(&one.to.id.duty)
     };
 
     let alert = |one: Move<'_>| {
@@ -113,6 +114,7 @@ pub(super) fn of_moves(terms: &Table, ledger: &Ledger, cx: &Cx<'_>) -> Vec<(Aler
             host: one.to.node.clone(),
             sentence: format!("duty {} {}", term.duty, one.describe()),
             remedy,
+            details: Some(Details::default()),
             ..blank(State::Moved, severity, cx)
         };
         ledger.get(id).is_none().then_some((id, alert))

@@ -12,10 +12,10 @@ use super::news;
 use super::survey::Survey;
 use crate::cx::Cx;
 use crate::limits::{ALERT_RECONNECT, ALERT_SETTLE};
-use crate::model::alerts::{Alert, AlertId, Ledger};
+use crate::model::alerts::{Alert, AlertId, Ledger, State};
 use crate::model::problem::row::{Scope, Subject};
 use crate::model::problem::{Code, Problem, Severity, listed};
-use crate::model::remedy;
+use crate::model::remedy::{self, Remedy};
 use crate::ops::View;
 use crate::ops::status::history::{ChangeKind, History};
 use crate::ops::status::{Assessment, StatusCollector, may_be_partitioned};
@@ -57,7 +57,7 @@ impl Hold {
                 let began = blaming.map(|(_, alert)| alert.time).min()?;
 
                 let problem = isolation(cx);
-                let id = problem.alert_id(cx.node.name());
+                let id = isolation_id(cx);
                 match ledger.get(id) {
                     Some(open) if open.is_open() && is_undelivered(open) => *self = Hold::UntilDelivered(id),
                     // A message has left this host since it lost the others, so the fault lies with the receiver.
@@ -101,8 +101,20 @@ pub(super) fn describe_reach(cx: &Cx<'_>) -> &'static str {
     if cx.node.others_live() { "reaches at most half of the members" } else { "reaches no other member" }
 }
 
+/// Whether the failure of this handler to deliver an alert leads to a [`Hold`], because nothing shows that its network works.
+pub(super) fn is_held_on_failure(alert: &Alert, handler: u32, ledger: &Ledger, cx: &Cx<'_>) -> bool {
+    let is_delivered = |own: &Alert| own.is_open() && own.unsent & handler == 0;
+    blames_others(alert, cx) && !ledger.get(isolation_id(cx)).is_some_and(is_delivered)
+}
+
+/// A move to this host says that the previous leader has stopped.
 fn blames_others(alert: &Alert, cx: &Cx<'_>) -> bool {
-    alert.is_provisional() && *alert.host != *cx.node.name()
+    alert.is_provisional() && (alert.state == State::Moved || *alert.host != *cx.node.name())
+}
+
+/// All problems of this host's contact with its cluster share this ID.
+fn isolation_id(cx: &Cx<'_>) -> AlertId {
+    Problem::new(Code::HostInMinority, "", Remedy::NONE).alert_id(cx.node.name())
 }
 
 fn isolation(cx: &Cx<'_>) -> Problem {
@@ -161,10 +173,15 @@ impl Review {
 fn review(ledger: &mut Ledger, assessment: &Assessment<'_>, back_at: i64, view: View<'_>, cx: &Cx<'_>) {
     let matching = Matching::new(&assessment.findings, ledger, IdScheme::Codes);
     for (id, mut alert) in ledger.take_provisional() {
+        // The watch finds a move again in the terms of both sides, which show whether the duty has really moved.
+        if alert.state == State::Moved && !alert.is_announced(all_handlers(cx)) {
+            continue;
+        }
+
         alert.details.get_or_insert_default().side.clear();
         let problem = alert.problem();
 
-        if alert.shared().is_none() && !matching.is_found(id, &alert) {
+        if alert.state != State::Moved && alert.shared().is_none() && !matching.is_found(id, &alert) {
             let unreached = only_unreached(&alert, assessment, view.history, cx);
             let offers_service =
                 |host: &&Text| cx.services.on(host).any(|one| one.service().is(&problem.name));

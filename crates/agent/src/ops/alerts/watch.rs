@@ -11,7 +11,8 @@ use super::partition::{Hold, awaits_review};
 use super::survey::Survey;
 use crate::cx::Cx;
 use crate::limits::{
-    ALERT_LATE, ALERT_POLL, ALERT_RETRY_FIRST, ALERT_RETRY_MAX, ALERT_SURVEY_MIN, ALERT_SURVEY_PER_HOST,
+    ALERT_PARTITION_ONSET, ALERT_POLL, ALERT_RETRY_FIRST, ALERT_RETRY_MAX, ALERT_SURVEY_MIN,
+    ALERT_SURVEY_PER_HOST,
 };
 use crate::model::alerts::{Alert, AlertId, Ledger, News, State};
 use crate::model::leaders::Table;
@@ -111,8 +112,10 @@ impl Watch {
         let is_partitioned = may_be_partitioned(cx);
         match (std::mem::replace(&mut self.was_partitioned, is_partitioned), is_partitioned) {
             // The first failures of a partition may have been entered before it showed as one.
-            (false, true) => ledger
-                .make_provisional(cx.clock.unix_seconds.saturating_sub_unsigned(ALERT_LATE.as_secs()), hosts),
+            (false, true) => ledger.make_provisional(
+                cx.clock.unix_seconds.saturating_sub_unsigned(ALERT_PARTITION_ONSET.as_secs()),
+                hosts,
+            ),
             // What this host saw from inside the partition has not lasted in the cluster.
             (true, false) => self.changes = Changes::default(),
             _ => {}
@@ -136,7 +139,11 @@ impl Watch {
 
         // A quorum or a leader that is about to return changes nothing that would prompt the next survey.
         let is_recovering = |(id, alert): (AlertId, &Alert)| {
-            alert.is_open() && alert.host.is_empty() && alert.shared().is_none() && !matching.is_found(id, alert) && !self.changes.contradict(id)
+            alert.is_open()
+                && alert.host.is_empty()
+                && alert.shared().is_none()
+                && !matching.is_found(id, alert)
+                && !self.changes.contradict(id)
         };
         if ledger.iter().any(is_recovering) {
             self.survey.request(self.survey.began + period(cx) / 6);
