@@ -38,8 +38,6 @@ pub(crate) struct Supervisor {
     /// Whether the agent runs and this host is in service, as of the last tick.
     is_open: bool,
     duties: Vec<Duty>,
-    /// The last update of the [`token_file`].
-    token_update: Option<FileId>,
 }
 
 #[derive(Debug)]
@@ -167,15 +165,13 @@ impl Supervisor {
 
     /// Gives running guards the current token. It must not travel over their connections, because whoever has the old token
     /// could pose as a guard.
-    fn share_token(&mut self, cx: &mut Cx<'_>) {
+    fn share_token(&self, cx: &mut Cx<'_>) {
         let folder = &cx.settings.process_env.run_files;
         if folder.is_empty() || self.duties.is_empty() {
             return;
         }
-        let id = cx.ids.new_file(FileOwner::Guards);
         let op = token(cx.settings).map_or(FileOp::Remove, |token| FileOp::Keep(Contents(token)));
-        cx.out.file(id, token_file(folder), op);
-        self.token_update = Some(id);
+        cx.out.file(token_update(), token_file(folder), op);
     }
 
     /// Ends the guard of a duty, so that another one begins anew.
@@ -219,7 +215,7 @@ impl Supervisor {
         cx: &mut Cx<'_>,
     ) {
         if let Err(why) = result
-            && self.token_update == Some(id)
+            && id == token_update()
         {
             let why = escape::line(why.as_bytes());
             let text = format!("cannot update rpc_auth for the duties: {why}. Correct that, and reload");
@@ -333,6 +329,11 @@ impl Supervisor {
 pub fn guard_file(folder: &[u8], name: &[u8]) -> PathBuf {
     let own = format!(".{}.guard", guard::file_name(name));
     OsString::from_vec([folder, own.as_bytes()].concat()).into()
+}
+
+/// The ID of each update of the [`token_file`]. A counted one would shift the IDs that recordings of earlier releases answer.
+fn token_update() -> FileId {
+    FileOwner::Guards.id(1 << 55)
 }
 
 /// Private file with the current `rpc_auth`, which exists only if guards need that. `folder` is as in [`guard_file`].
