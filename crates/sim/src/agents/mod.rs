@@ -147,7 +147,7 @@ fn find(seed: &Seed, fault: Fault, rule: Rule) -> bool {
     let breaks = |number: &u64| {
         let plan = Plan::draw_from(Seed::new(format!("{seed}/{number}")), fault.operations());
         let plan = if Rule::OF_STORE.contains(&rule) { plan.with_store(Store::Managed) } else { plan };
-        let plan = Plan { planted: Some(fault), only_rule: Some(rule), ..plan };
+        let plan = Plan { planted: Some(fault), only_rule: Some(rule), ..fault.adapt(plan) };
         run::run(&plan, false).violation.is_some_and(|violation| violation.rule == rule)
     };
     let found = (1..=SEARCH).find(breaks);

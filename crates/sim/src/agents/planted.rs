@@ -3,11 +3,12 @@
 //! Production code has no test hooks, so each fault is made in the agent's environment, with the effect that the fault in the
 //! agent would have.
 
-use super::plan::Kind;
+use super::plan::{Kind, Operation, Plan};
 use super::rules::Rule;
 use super::site::SiteHost;
 use super::site::machine::SNAPSHOT;
 use crate::disk::Disk;
+use villein_core::time::Duration;
 
 /// Operations among which an isolation is often the only fault of its world.
 const RARE_ISOLATION: [Kind; 16] = {
@@ -140,6 +141,17 @@ impl Fault {
             Fault::UnreviewedAlerts => &RARE_ISOLATION,
             _ => &[],
         }
+    }
+
+    /// Makes a random plan fit to show the fault.
+    pub(super) fn adapt(self, mut plan: Plan) -> Plan {
+        for step in &mut plan.steps {
+            // Most isolations end before their host has entered an alert.
+            if let (Fault::UnreviewedAlerts, Operation::Isolate(time)) = (self, &mut step.operation) {
+                *time = Duration::from_secs(40);
+            }
+        }
+        plan
     }
 
     /// Damages the disk of a host whose agent is about to start.
