@@ -48,7 +48,7 @@ fn exec_reports_every_host_with_its_outcome(runtime: Runtime) {
     let json = hosts.exec(&["-format=json", "-node=web2", "--", "sh", "-c", "echo a; exit 4"]).stdout;
     let line: serde_json::Value = serde_json::from_str(&json).expect("it is one line of JSON");
     assert_eq!((&line["node"], &line["status"], &line["stdout"]), (&"web2".into(), &4.into(), &"a\n".into()));
-    hosts.agents[1].wait_for("on web1, ");
+    hosts.agents[1].wait_for("on web1 (127.0.0.1): true");
     if has_serf() {
         let doctor = run(&mut hosts.client(&["doctor"])).stdout;
         assert!(

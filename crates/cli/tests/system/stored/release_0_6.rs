@@ -92,7 +92,8 @@ fn assert_alerts_resume(site: &Site) {
     for (_, sentence) in MOVES {
         site.wait_for_file("delivered", sentence);
     }
-    site.wait_for_file("delivered", "resolved after 38 s: rel2: the store's replica has failed");
+    site.wait_for_file("delivered", "resolved after 38 s (noticed ");
+    site.wait_for_file("delivered", "ago): rel2: the store's replica has failed");
 
     let mail = r#""id":"49edda5146efddf0","sequence":"#;
     fs::remove_file(site.dir.path("rel2/mail-is-down")).expect("it was copied");
