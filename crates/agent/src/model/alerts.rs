@@ -109,6 +109,9 @@ pub(crate) struct Ledger {
     /// When any host first watched, in seconds since 1970. Earlier moves are not reported.
     pub(crate) since: Option<i64>,
     alerts: SortedMap<AlertId, Alert>,
+    /// When another ledger last had an undelivered alert that expires as soon as it is delivered.
+    #[serde(skip)]
+    overdue_at: Option<i64>,
 }
 
 /// What two notifying hosts send each other: first the one that surveys, and then the other.
@@ -213,7 +216,11 @@ impl Alert {
     }
 
     fn is_obsolete(&self, unix_seconds: i64) -> bool {
-        !self.is_live() && self.time.abs_diff(unix_seconds) >= ALERT_MEMORY.as_secs()
+        self.unsent == 0 && self.is_old(unix_seconds)
+    }
+
+    fn is_old(&self, unix_seconds: i64) -> bool {
+        !self.is_open() && self.time.abs_diff(unix_seconds) >= ALERT_MEMORY.as_secs()
     }
 
     /// Orders the versions of one alert. Details outlast a pass through 0.6, and a confirmed alert replaces a provisional one.
@@ -341,15 +348,27 @@ impl Ledger {
     }
 
     pub(crate) fn merge(&mut self, mut other: Ledger, unix_seconds: i64) {
-        // A sequence begins anew once its end is forgotten, and that end must not override it.
-        other.expire(unix_seconds);
-        self.expire(unix_seconds);
+        if other.alerts.values().any(|alert| alert.unsent != 0 && alert.is_old(unix_seconds)) {
+            self.overdue_at = Some(unix_seconds);
+        }
+
+        // A sequence begins anew once its end is forgotten, and that end must not override it. But it confirms its own delivery.
+        let is_kept = |id: &AlertId, alert: &Alert, beside: &Ledger| {
+            !alert.is_obsolete(unix_seconds) || beside.get(*id).is_some_and(|known| known.time <= alert.time)
+        };
+        other.alerts.retain(|id, alert| is_kept(id, alert, self));
+        self.alerts.retain(|id, alert| other.get(*id).is_none() || is_kept(id, alert, &other));
+
         self.since = self.since.into_iter().chain(other.since).min();
         other.alerts.into_iter().take(ALERTS_MAX).for_each(|(id, alert)| self.put(id, alert));
+        self.expire(unix_seconds);
     }
 
     pub(crate) fn expire(&mut self, unix_seconds: i64) {
-        self.alerts.retain(|_, alert| !alert.is_obsolete(unix_seconds));
+        // A host that has not heard of a delivery would bring the alert back, to be sent again and again.
+        if self.overdue_at.is_none_or(|at| at.abs_diff(unix_seconds) >= ALERT_MEMORY.as_secs()) {
+            self.alerts.retain(|_, alert| !alert.is_obsolete(unix_seconds));
+        }
     }
 
     /// Contents of the state file.
@@ -423,6 +442,28 @@ mod tests {
                 ledger
             };
             assert_eq!(merged([0, 1, 2]), merged([2, 0, 1]));
+        }
+    }
+
+    #[test]
+    fn alert_that_is_delivered_hours_late_is_not_repeated() {
+        let rng = &mut Rng::new([3; 32]);
+        let now = 2 * ALERT_MEMORY.as_secs() as i64;
+        for _ in 0..50 {
+            let mut other = random(rng);
+            let mut watch = Ledger::default();
+            watch.merge(other.clone(), now);
+            for (id, alert) in other.iter() {
+                watch.confirm(News { id, sequence: alert.sequence }, u32::MAX);
+            }
+
+            watch.expire(now);
+            watch.merge(other.clone(), now);
+            other.merge(watch.clone(), now);
+            assert_eq!(watch.unsent(u32::MAX).chain(other.unsent(u32::MAX)).count(), 0);
+
+            watch.expire(2 * now);
+            assert!(watch.iter().all(|(_, alert)| alert.is_open()));
         }
     }
 

@@ -24,7 +24,7 @@ use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_sorted::internal::{SortedSet, StableSort};
 
-/// A host that reaches neither its cluster nor a receiver is probably the one that is cut off. It reports only that, and holds
+/// A host that reaches neither its cluster nor a receiver is probably the partitioned one. It reports only that, and holds
 /// back its conclusions about the others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Hold {
