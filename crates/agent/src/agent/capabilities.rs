@@ -15,19 +15,34 @@ pub(crate) struct Capabilities {
     pub(crate) leaders: bool,
     /// Whether it reads the state file of signed `exec`. Recordings up to release 0.6 have no answer for that.
     pub(crate) key_history: bool,
+    /// Whether it announces standbys, and splits alerts. The further calls and processes would shift the IDs that recordings up to
+    /// release 0.6 answer.
+    pub(crate) further_ids: bool,
     /// Whether the driver performs all actions, and not only the frozen ones.
     pub(crate) all_actions: bool,
 }
 
 impl Capabilities {
-    pub(crate) const ALL: Capabilities =
-        Capabilities { catalog: true, leaders: true, key_history: true, all_actions: true };
-    pub(crate) const FROZEN: Capabilities =
-        Capabilities { catalog: false, leaders: false, key_history: false, all_actions: false };
+    pub(crate) const ALL: Capabilities = Capabilities {
+        catalog: true,
+        leaders: true,
+        key_history: true,
+        further_ids: true,
+        all_actions: true,
+    };
+    pub(crate) const FROZEN: Capabilities = Capabilities {
+        catalog: false,
+        leaders: false,
+        key_history: false,
+        further_ids: true,
+        all_actions: false,
+    };
 
     /// Sets the settings that depend on the driver.
     pub(super) fn configure(self, settings: &mut Settings) {
         settings.catalog_room = if self.catalog { Size::HOST } else { Size::default() };
+        settings.announces_standbys = self.further_ids;
+        settings.splits_alerts = self.further_ids;
         settings.port_query = if self.all_actions { PortQuery::Shared } else { PortQuery::PerPort };
     }
 

@@ -53,10 +53,15 @@ impl<'a> Replay<'a> {
             !["0.1.", "0.2.", "0.3."].iter().any(|release| header.build.version.starts_with(release))
                 && matches!(next, Ok(AnyEntry { input: Input::Enable, .. }));
         let leaders = !header.build.version.starts_with("0.4.");
-        let key_history =
+        let is_after_0_6 =
             !["0.4.", "0.5.", "0.6."].iter().any(|release| header.build.version.starts_with(release));
         let capabilities = if has_catalog {
-            Capabilities { leaders, key_history, ..Capabilities::ALL }
+            Capabilities {
+                leaders,
+                key_history: is_after_0_6,
+                further_ids: is_after_0_6,
+                ..Capabilities::ALL
+            }
         } else {
             Capabilities::FROZEN
         };

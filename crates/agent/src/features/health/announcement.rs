@@ -89,6 +89,7 @@ impl Health {
         let with_quorum = cx.settings.dynamic.duty_names().filter(|duty| !cx.settings.dynamic.elects(duty));
         let of_standbys =
             with_quorum.map(|duty| offer_marker(duty)).chain(self.standby_markers.iter().cloned());
+        let of_standbys = cx.settings.announces_standbys.then_some(of_standbys).into_iter().flatten();
         for marker in duties.chain(group.map(Group::marker)).chain(of_standbys) {
             if (size + Size::of(&marker)).fits(room) {
                 size = size + Size::of(&marker);
