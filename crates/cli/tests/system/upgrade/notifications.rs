@@ -59,7 +59,7 @@ fn report_dead_host(old: usize) {
 
     // The message about the second host shows that the notifiers have stored the first one.
     for (host, name) in [(&mut first, "c"), (&mut second, "d")] {
-        host.agent.signal("STOP");
+        host.agent.signal("KILL");
         wait_for(name, "began");
     }
     notifiers[old].replace("KILL", Kind::from(Runtime::Smol).command());
