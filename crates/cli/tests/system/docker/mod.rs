@@ -163,12 +163,17 @@ fn stopped_container_is_removed_and_crashed_one_stays() {
     }
     let mut site = Site::new(5, Runtime::Smol, |_| json!({}));
     let quick = "-l villein.check.every=1s";
-    for name in ["crashed", "stopped", "unseen"] {
+    for name in ["crashed", "stopped"] {
         site.run(name, &format!("{quick} {WEB}"));
     }
-    site.sees("crashed=well stopped=well unseen=well");
-    site.docker("kill -s USR2", "crashed");
+    site.sees("crashed=well stopped=well");
     site.docker("stop", "stopped");
+    site.docker("kill -s USR2", "crashed");
+    site.reports(&["web:crashed", "exited with status 3"]);
+
+    // Until the agent has inspected a stopped container, the stop could be that of a daemon that shuts down.
+    // A new container needs a further round of inspections, which shows that the previous round has ended.
+    site.run("unseen", &format!("{quick} {WEB}"));
     site.sees("crashed=ill unseen=well");
 
     // Without Docker, the check decides. This stop looks like one by a daemon that shuts down, so it is a problem too.
