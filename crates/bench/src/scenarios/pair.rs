@@ -15,13 +15,16 @@ use villein_sim::statistics::median;
 /// Time in which a standby takes over from a leader that it does not hear.
 const SETTLE: Duration = Duration::from_secs(5);
 
-const ROWS: [(&str, Trial); 6] = [
+const PAUSE: Duration = Duration::from_secs(2);
+
+const ROWS: [(&str, Trial); 7] = [
     ("power loss", Trial::Takeover(Fault::Power)),
     ("pulled cables", Trial::Takeover(Fault::Cable)),
     ("dead HAProxy", Trial::Takeover(Fault::Proxy)),
     ("loss of the standby", Trial::LostStandby),
     ("boot of both", Trial::Boot),
     ("healed partition", Trial::Reunion),
+    ("pause of both machines for 2 s", Trial::Pause),
 ];
 
 #[derive(Clone, Copy)]
@@ -30,6 +33,7 @@ enum Trial {
     LostStandby,
     Boot,
     Reunion,
+    Pause,
 }
 
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
@@ -93,7 +97,33 @@ fn measure(trial: Trial, group: &Group<'_>, run: &Run<'_>) -> Result<Vec<f64>, S
             trials.hold(Fault::Partition, trials.leader()?, SETTLE + Duration::from_secs(1) * turn / 3)?;
             Ok(outage(&trials, group))
         }),
+        Trial::Pause => {
+            // Whether the lease outlasts the pause depends on the age of its last renewal, so this needs more samples.
+            let times = run.pick(6, 1);
+            let once = |turn: u32| {
+                thread::sleep(SETTLE + Duration::from_secs(1) * turn / times);
+                pause_both(group, trials.leader()?)?;
+                Ok(outage(&trials, group))
+            };
+            (0..times).map(once).collect()
+        }
     }
+}
+
+/// A paused virtual machine runs nothing and loses its packets. The leader resumes first, and so hears nobody at that moment.
+fn pause_both(group: &Group<'_>, leader: usize) -> Result<(), String> {
+    let standby = 1 - leader;
+    let frozen = Fault::Freeze(&[]);
+
+    group.apply(frozen, standby, true)?;
+    group.apply(frozen, leader, true)?;
+    let start = Instant::now();
+    group.apply(Fault::Partition, standby, true)?;
+    thread::sleep(PAUSE.saturating_sub(start.elapsed()));
+
+    group.apply(frozen, leader, false)?;
+    group.apply(Fault::Partition, standby, false)?;
+    group.apply(frozen, standby, false)
 }
 
 /// Seconds from now to the last moment with a failed connection, or with the address on both hosts.
