@@ -1,5 +1,6 @@
 //! What happens to the hosts of an election, and what must hold meanwhile. Each episode begins at rest, and ends with its faults.
 
+use super::serving::BACKEND;
 use super::{LOOK, PATIENCE, REUNION, Rule, Trial, Verdict};
 use crate::agents::partial::{Partial, Victim};
 use crate::agents::plan::{Operation, Scope, Step, name};
@@ -12,10 +13,10 @@ use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
 
 /// Time in which the package's unit restarts an agent.
-const RESTART: Duration = Duration::from_millis(550);
+pub(super) const RESTART: Duration = Duration::from_millis(550);
 
 /// Time that a change of leaders takes once it is due.
-const HANDOVER: Duration = Duration::from_millis(1500);
+pub(super) const HANDOVER: Duration = Duration::from_millis(1500);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Episode {
@@ -38,11 +39,24 @@ pub(super) enum Episode {
     Move,
     /// Only the leader's guard stands still.
     HungGuard,
+    /// All machines stand still for about the same time.
+    AllPause,
+    /// All other hosts die while one reboots.
+    DeathDuringReboot,
+    /// All hosts shut down in turn, and only one starts.
+    ShutDownInTurn,
+    /// A host's backend fails, and recovers after all other hosts have died.
+    BackendRecoversAlone,
+    /// A host drops the duty, which it may have offered with a quorum, and dies.
+    Withdrawal,
+    /// All hosts switch to a quorum, and back.
+    SwitchQuorum,
 }
 
 impl Episode {
-    pub(super) const ALL: [Episode; 13] = [
+    pub(super) const ALL: [Episode; 20] = [
         Episode::Harmless,
+        Episode::Faults,
         Episode::Faults,
         Episode::Faults,
         Episode::Faults,
@@ -55,6 +69,12 @@ impl Episode {
         Episode::Drain,
         Episode::Move,
         Episode::HungGuard,
+        Episode::AllPause,
+        Episode::DeathDuringReboot,
+        Episode::ShutDownInTurn,
+        Episode::BackendRecoversAlone,
+        Episode::Withdrawal,
+        Episode::SwitchQuorum,
     ];
 
     pub(super) fn counter(self) -> String {
@@ -84,18 +104,7 @@ impl Trial<'_> {
                 self.stay_put(time * 2)?;
                 self.pass(time)
             }
-            Episode::BootTogether => {
-                let (how, spread) = (
-                    self.pick([Operation::PowerLoss, Operation::Reboot, Operation::Wipe]),
-                    self.pick([LOOK, time]),
-                );
-                for id in self.ids() {
-                    let pause = time + self.rng.duration_below(spread);
-                    self.operate(id, how(pause));
-                }
-                self.pass(time + spread)?;
-                self.await_agents()
-            }
+            Episode::BootTogether => self.boot_together(time),
             Episode::PulledCable if self.has_addresses => {
                 let time = self.rng.duration_below(time * 3);
                 self.unplug(leader, time);
@@ -128,7 +137,41 @@ impl Trial<'_> {
                 self.await_status(any, "its guard does not respond")?;
                 self.pass(self.world.hosts[leader.index()].work.frozen_until.since(self.world.now))
             }
+            Episode::AllPause => self.pause_all(),
+            Episode::DeathDuringReboot => self.die_during_reboot(any),
+            Episode::ShutDownInTurn => self.shut_down_in_turn(any),
+            Episode::BackendRecoversAlone => self.recover_backend_alone(any),
+            Episode::SwitchQuorum if self.has_voters => self.switch_quorum(),
+            Episode::Withdrawal | Episode::SwitchQuorum => self.withdraw(any),
         }
+    }
+
+    fn boot_together(&mut self, time: Duration) -> Verdict {
+        let how = self.pick([Operation::PowerLoss, Operation::Reboot, Operation::Wipe]);
+        let spread = self.pick([LOOK, time]);
+        for id in self.ids() {
+            let pause = time + self.rng.duration_below(spread);
+            self.operate(id, how(pause));
+        }
+
+        self.pass(time + spread)?;
+        self.await_agents()
+    }
+
+    fn pause_all(&mut self) -> Verdict {
+        let shortest = self.rng.duration_below(self.lease_time * 2);
+        let spread = self.pick([LOOK, LOOK * 10]);
+        let drops_packets = self.pick([false, true]);
+        for id in self.ids() {
+            let time = shortest + self.rng.duration_below(spread);
+            self.stall(id, time);
+            if drops_packets {
+                self.world.network.change(&Change::Block(id, Transport::Udp, self.world.now + time));
+            }
+        }
+
+        // The old leader may need a moment to notice that its lease is over.
+        self.pass(shortest + spread + HANDOVER)
     }
 
     fn overlap_faults(&mut self, leader: HostId) -> Verdict {
@@ -136,13 +179,14 @@ impl Trial<'_> {
         for _ in 0..=self.rng.below(4) {
             let (any, time) = (self.any_host(), self.rng.duration_below(self.lease_time * 3));
             let (host, until) = (self.pick([any, any, leader]), self.world.now + time);
-            match self.rng.below(11) {
+            match self.rng.below(13) {
                 0 if self.has_addresses => self.unplug(host, time),
                 1 => self.stall(host, time),
                 2 => {
                     self.operate(host, Operation::Isolate(time));
                     self.excuse(time);
                 }
+                3 => self.change_priority(host),
                 _ => {
                     let operation = self.pick([
                         Operation::PowerLoss(time),
@@ -153,6 +197,7 @@ impl Trial<'_> {
                         Operation::Kill(time),
                         Operation::Freeze(time),
                         Operation::Outage(Scope::Host, time),
+                        Operation::Outage(BACKEND, time),
                     ]);
                     self.operate(host, operation);
                 }
@@ -224,9 +269,12 @@ impl Trial<'_> {
     }
 
     /// A stop takes its time before its pause begins.
-    fn await_agents(&mut self) -> Verdict {
+    pub(super) fn await_agents(&mut self) -> Verdict {
         let end = self.world.now + PATIENCE;
-        while self.world.now < end && self.ids().any(|id| self.world.working(id).is_none()) {
+        let is_awaited = |trial: &Self, id: HostId| {
+            !trial.world.hosts[id.index()].is_retired && trial.world.working(id).is_none()
+        };
+        while self.world.now < end && self.ids().any(|id| is_awaited(self, id)) {
             self.pass(LOOK)?;
         }
         Ok(())
@@ -247,6 +295,9 @@ impl Trial<'_> {
     }
 
     pub(super) fn operate(&mut self, host: HostId, operation: Operation) {
+        if matches!(operation, Operation::Wipe(_)) {
+            self.obligations[host.index()].has_state = false;
+        }
         self.world.operate(Step { number: 0, at: self.world.now, host, operation });
     }
 }

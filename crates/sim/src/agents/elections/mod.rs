@@ -1,11 +1,15 @@
 //! Worlds of two to five whole agents whose duty has `"quorum": false`.
 //!
-//! A world is a series of `episodes`. The rules look at the kernels and the processes, whatever the agents believe.
+//! A world is a series of `episodes`. The rules look at the kernels, the processes and what clients get, whatever the agents believe.
 
+mod configuration;
 mod episodes;
+mod last_host;
+mod serving;
 
 use self::episodes::Episode;
-use super::plan::{Plan, Role, name};
+use self::serving::Obligations;
+use super::plan::{Plan, Role, Service, name};
 use super::site::clients::decode;
 use super::site::machine::DUTY;
 use super::site::{Event, SiteHost, SiteWorld};
@@ -39,8 +43,12 @@ enum Rule {
     HasLeader,
     /// A harmless fault moves nothing, and leaders do not alternate in a partition.
     StaysPut,
-    /// At rest every host names the true leader, and the others have run `standby`.
+    /// At rest every host names the true leader and lists every backend, and the others have run `standby`.
     IsKnown,
+    /// While a leader's own backend is healthy, its load balancer serves a client within a bound.
+    Serves,
+    /// Its DNS gives that backend within a bound too, in a pair or after `force-leave` of all others.
+    Resolves,
 }
 
 /// Ends a world.
@@ -52,8 +60,14 @@ struct Trial<'a> {
     lease_time: Duration,
     has_addresses: bool,
     has_command: bool,
+    /// Whether the duty can get a leader with a quorum.
+    has_voters: bool,
+    /// The duty of each host, as it is configured at rest.
+    duties: Vec<Value>,
     /// Until then two hosts may run the duty.
     excused_until: Instant,
+    obligations: Vec<Obligations>,
+    next_request: Instant,
 }
 
 /// Runs so many worlds, and returns whether every rule held in each.
@@ -72,7 +86,12 @@ pub(super) fn campaign(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
             "{rule:?}: {what}\n    cargo xtask sim agents --elections --seeds 1 --seed '{seed}' --trace"
         ))
     });
-    tally.print(Episode::ALL.map(Episode::counter).into_iter().filter(|_| worlds >= FULL_CAMPAIGN))
+
+    let episodes = Episode::ALL.into_iter().map(Episode::counter);
+    let situations = serving::COUNTERS.into_iter().chain(last_host::COUNTERS).map(str::to_owned);
+    tally.print(
+        episodes.chain(situations).chain(configuration::counters()).filter(|_| worlds >= FULL_CAMPAIGN),
+    )
 }
 
 pub(super) fn plan(seed: &Seed) -> Plan {
@@ -97,16 +116,30 @@ impl<'a> Trial<'a> {
         let (has_addresses, has_command) = [(true, false), (true, true), (false, true)][rng.below(3)];
         let lease_time = Duration::from_secs([3, 3, 5][rng.below(3)]);
         let world = SiteWorld::without_boots(plan, is_traced);
-        let mut trial =
-            Trial { world, rng, lease_time, has_addresses, has_command, excused_until: Instant::ORIGIN };
-        let seeds: Vec<String> = trial.ids().map(|id| addr(id).to_string()).collect();
+        let has_voters = rng.below(3) == 0;
+        let mut trial = Trial {
+            world,
+            rng,
+            lease_time,
+            has_addresses,
+            has_command,
+            has_voters,
+            duties: Vec::new(),
+            excused_until: Instant::ORIGIN,
+            obligations: vec![Obligations::default(); plan.roles.len()],
+            next_request: Instant::ORIGIN,
+        };
+
         let (spread, may_fail) = (trial.pick([LOOK, lease_time * 2]), trial.pick([false, false, true]));
+        let joins_itself = trial.pick([false, true, true]);
         for id in trial.ids() {
             let duty = trial.draw_duty(may_fail);
-            trial.world.trace(id, &duty);
+            trial.duties.push(duty);
+            let settings = trial.draw_settings(id, joins_itself);
+            trial.world.trace(id, &settings);
+
             let host = &mut trial.world.hosts[id.index()];
-            host.settings =
-                Some(json!({"duties": [duty], "retry_join": seeds, "lease_time": format!("{lease_time:?}")}));
+            host.settings = Some(settings);
             host.work.stop_time = trial.rng.duration_below(lease_time / 8);
             trial.world.plan(trial.rng.duration_below(spread), Event::Start(id));
         }
@@ -115,6 +148,24 @@ impl<'a> Trial<'a> {
             Weather { loss: chance, duplication: chance, reordering: chance, delay: LOOK, ..Weather::CALM };
         trial.world.network.change(&Change::Weather(weather));
         trial
+    }
+
+    fn draw_settings(&mut self, id: HostId, joins_itself: bool) -> Value {
+        let seeds = self.ids().filter(|seed| joins_itself || *seed != id);
+        let mut settings = json!({
+            "duties": [self.duties[id.index()]],
+            "retry_join": seeds.map(|seed| addr(seed).to_string()).collect::<Vec<_>>(),
+            "lease_time": format!("{:?}", self.lease_time),
+            "services": [{"name": Service::Web.name(), "port": Service::Web.port(), "every": "1s", "failures": 2}],
+            "files": [self.draw_load_balancer()],
+            "dns_addr": "127.0.0.1:7353",
+        });
+
+        if self.has_voters {
+            let voters = if self.world.hosts.len() == 2 { 1 } else { 3 };
+            settings["lease_voters"] = self.ids().take(voters).map(name).collect();
+        }
+        settings
     }
 
     fn draw_duty(&mut self, may_fail: bool) -> Value {
@@ -147,6 +198,15 @@ impl<'a> Trial<'a> {
 
     fn ids(&self) -> impl Iterator<Item = HostId> + use<> {
         (0..self.world.hosts.len() as u32).map(HostId)
+    }
+
+    fn others(&self, id: HostId) -> impl Iterator<Item = HostId> + use<> {
+        self.ids().filter(move |other| *other != id)
+    }
+
+    /// Longest time without a leader. The last host to return may listen, and then wait for one that has just been heard of.
+    fn election_time(&self) -> Duration {
+        self.lease_time * 2 + REUNION
     }
 
     fn pick<T: Copy, const N: usize>(&mut self, choices: [T; N]) -> T {
@@ -182,6 +242,7 @@ impl<'a> Trial<'a> {
                     format!("{} and {} both run the duty", name(one), name(other)),
                 ));
             }
+            self.check_clients()?;
         }
         Ok(())
     }
@@ -216,15 +277,19 @@ impl<'a> Trial<'a> {
 
     /// Waits for the end of all that faults have caused, and returns the leader.
     fn settle(&mut self) -> Verdict<HostId> {
-        // The last host to return may listen, and then wait for one that has just been heard of.
-        self.await_leader(self.lease_time * 2 + REUNION, |_| true)?;
+        self.await_leader(self.election_time(), |_| true)?;
         let end = self.world.now + PATIENCE;
         // A preferred host takes the duty back meanwhile.
         self.pass(Duration::from_secs(4))?;
         loop {
             let leader = self.await_leader(self.lease_time, |_| true)?;
             match self.misconception(leader)? {
-                None => return Ok(leader),
+                None => {
+                    for host in &mut self.obligations {
+                        host.has_state = true;
+                    }
+                    return Ok(leader);
+                }
                 Some(what) if self.world.now >= end => return Err((Rule::IsKnown, what)),
                 Some(_) => self.pass(Duration::from_secs(2))?,
             }
@@ -254,24 +319,25 @@ impl<'a> Trial<'a> {
             if host.work.is_demoted == (id == leader) || host.agent.node().live_nodes() != hosts {
                 return Ok(Some(format!("{} lacks members, or is wrong about 'standby'", name(id))));
             }
+            if !self.lists_all_backends(id) {
+                return Ok(Some(format!("the load balancer or the DNS of {} lacks a backend", name(id))));
+            }
         }
         Ok(None)
     }
 
     /// A failed request gives the default.
     fn call<T: FromReply + Default>(&mut self, host: HostId, request: &AnyRequest) -> Verdict<T> {
-        let Some(conn) = self.world.send_plain(host, request) else { return Ok(T::default()) };
+        Ok(self.request(host, request)?.map(|body| decode(&body)).unwrap_or_default())
+    }
+
+    /// Returns the body of the reply, unless the request fails.
+    fn request(&mut self, host: HostId, request: &AnyRequest) -> Verdict<Option<Vec<u8>>> {
+        let Some(conn) = self.world.send_plain(host, request) else { return Ok(None) };
         while self.world.is_waiting(conn) {
             self.pass(LOOK)?;
         }
-        Ok(self
-            .world
-            .env
-            .replies
-            .remove(&conn)
-            .and_then(Result::ok)
-            .map(|body| decode(&body))
-            .unwrap_or_default())
+        Ok(self.world.env.replies.remove(&conn).and_then(Result::ok))
     }
 }
 
@@ -317,5 +383,29 @@ mod tests {
             Some(Rule::HasLeader)
         );
         assert_eq!(broken(Operation::PowerLoss, |trial, _| trial.settle().map(drop)), Some(Rule::IsKnown));
+    }
+
+    #[test]
+    fn rules_about_clients_can_fail() {
+        let plan = Plan { roles: vec![Role::default(); 2], ..plan(&Seed::new("rules")) };
+        let broken = |fault: fn(&mut Trial<'_>, HostId)| {
+            let mut trial = Trial::new(&plan, false);
+            let leader =
+                trial.pass(REUNION * 5).and_then(|()| trial.settle()).expect("nothing has failed yet");
+            fault(&mut trial, leader);
+            trial.pass(serving::RESOLVED_WITHIN + REUNION).err().map(|(rule, _)| rule)
+        };
+
+        assert_eq!(broken(|_, _| ()), None);
+        assert_eq!(
+            broken(|trial, leader| trial.world.hosts[leader.index()].loaded.clear()),
+            Some(Rule::Serves)
+        );
+
+        // The standby's backend still serves the clients of the load balancer.
+        assert_eq!(
+            broken(|trial, leader| trial.operate(leader, Operation::Drain(serving::BACKEND, 0))),
+            Some(Rule::Resolves)
+        );
     }
 }

@@ -53,8 +53,10 @@ pub(super) const RUN_FILES: &str = "/run/villein/agent";
 pub(in crate::agents) const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
 pub(in crate::agents) const KEYRING_FILE: &str = "/var/lib/villein/keyring.json";
 const TAGS_FILE: &str = "/var/lib/villein/tags";
-const TEMPLATE: (&str, &str) =
+pub(in crate::agents) const TEMPLATE: (&str, &str) =
     ("/etc/villein/lb.j2", "{% for member in members %}{{ member.name }}\n{% endfor %}");
+pub(in crate::agents) const SERVICES_TEMPLATE: (&str, &str) =
+    ("/etc/villein/services.j2", "{% for host in services['web'] %}{{ host.name }}\n{% endfor %}");
 
 const APP_FILE: &str = "/etc/lb/app.cfg";
 const APP_TEMPLATE: (&str, &str) =
@@ -303,7 +305,8 @@ impl SiteHost {
     pub(super) fn boot_up(&mut self) {
         self.clear_run_dir();
         self.files.extend(
-            [TEMPLATE, APP_TEMPLATE, SETTING_TEMPLATE].map(|(path, text)| (path.to_owned(), text.into())),
+            [TEMPLATE, SERVICES_TEMPLATE, APP_TEMPLATE, SETTING_TEMPLATE]
+                .map(|(path, text)| (path.to_owned(), text.into())),
         );
         self.load();
     }
@@ -364,6 +367,6 @@ impl SiteHost {
     }
 }
 
-fn proxy_file(service: Service) -> String {
+pub(in crate::agents) fn proxy_file(service: Service) -> String {
     format!("/etc/lb/{}.cfg", service.name())
 }
