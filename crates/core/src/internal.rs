@@ -5,6 +5,7 @@ use crate::config::Config;
 use crate::crypto::{Key, Keyring};
 use crate::member::{Member, MemberEventKind, Versions};
 pub use crate::snapshot::owner::Owner;
+pub use crate::snapshot::standing::Standing;
 pub use crate::snapshot::whole::Snapshot;
 use crate::text::Text;
 use crate::time::{Instant, earlier};
@@ -58,6 +59,17 @@ pub fn take_unmerged_events(node: &mut Node) -> Vec<(MemberEventKind, Member)> {
 /// Whether the last write of the node's snapshot has failed, so that the next node would not know what this one does.
 pub fn is_snapshot_behind(node: &Node) -> bool {
     node.serf.is_snapshot_behind()
+}
+
+/// Stores the application's conclusion in the node's snapshot.
+pub fn record_standing(node: &mut Node, standing: Standing, now: Instant) {
+    node.due = earliest([node.due, node.serf.record_standing(standing, now)]);
+}
+
+/// Has the node mark the members of its snapshot that have not answered as failed, at its next tick.
+pub fn give_up_awaited(node: &mut Node, now: Instant) {
+    node.serf.end_patience(now);
+    node.due = earliest([node.due, Some(now)]);
 }
 
 /// Has the node sync its snapshot without the usual pause, so that what it knows now outlasts a power failure.

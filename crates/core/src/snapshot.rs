@@ -9,6 +9,7 @@
 mod delivered;
 pub(crate) mod owner;
 mod record;
+pub(crate) mod standing;
 pub(crate) mod whole;
 
 pub(crate) use self::delivered::Delivered;
@@ -16,6 +17,7 @@ use self::owner::Owner;
 pub(crate) use self::record::Record;
 pub(crate) use self::whole::Snapshot;
 
+use self::standing::Standing;
 use crate::limits;
 use crate::note::Note;
 use crate::serf::Answers;
@@ -93,7 +95,7 @@ impl Restored {
 }
 
 /// Beginnings of all kinds of records.
-const KEYS: [&[u8]; 23] = [
+const KEYS: [&[u8]; 24] = [
     b"alive: ",
     b"not-alive: ",
     b"clock: ",
@@ -114,6 +116,7 @@ const KEYS: [&[u8]; 23] = [
     b"# seed: ",
     b"# answered: ",
     b"# drained: ",
+    b"# standing: ",
     b"# owner: ",
     b"# delivered: ",
     b"# delivered-before: ",
@@ -218,6 +221,7 @@ pub(crate) struct Known {
     answered: Answers,
     pub(crate) owner: Option<Owner>,
     pub(crate) delivered: Delivered,
+    pub(crate) standing: Standing,
     /// Why this node takes no work; empty if it does.
     pub(crate) drained: Text,
     /// Tags of this node that were set by command.
@@ -254,6 +258,7 @@ impl Known {
             Record::DeliveredBefore(time) => self.delivered.include_before(plausible("event", time)?),
             Record::Owner(owner) => self.owner = Some(owner),
             Record::QueryClock(time) => self.query_clock = plausible("query", time)?,
+            Record::Standing(standing) => self.standing = standing,
             Record::Drained(why) => self.drained = why,
             // A drain and tags are meant for the host, which may leave and come back.
             Record::Leave => {
@@ -304,6 +309,7 @@ impl Known {
             | Record::Delivered(_)
             | Record::DeliveredBefore(_)
             | Record::Owner(_)
+            | Record::Standing(_)
             | Record::Drained(_) => return,
         };
         if time <= limits::CLOCK_LEAP {
@@ -367,6 +373,9 @@ impl Known {
         if !self.drained.is_empty() {
             Record::Drained(self.drained.clone()).write(out);
         }
+        if self.standing != Standing::Ordinary {
+            Record::Standing(self.standing).write(out);
+        }
         if !self.own_tags.is_empty() {
             Record::OwnTags(self.own_tags.clone()).write(out);
         }
@@ -420,7 +429,7 @@ impl Known {
 }
 
 impl From<&Snapshot> for Known {
-    fn from(Snapshot { restored, owner, delivered, .. }: &Snapshot) -> Known {
+    fn from(Snapshot { restored, owner, delivered, standing, .. }: &Snapshot) -> Known {
         let Restored { alive, failed, away, details, .. } = restored;
         let places = [(alive, Presence::Alive), (failed, Presence::Failed), (away, Presence::Away)];
         let members = places.into_iter().flat_map(|(places, presence)| {
@@ -433,6 +442,7 @@ impl From<&Snapshot> for Known {
             members: members.collect(),
             owner: owner.clone(),
             delivered: delivered.clone(),
+            standing: *standing,
             seeds: restored.seeds.clone(),
             answered: restored.answered[..].into(),
             drained: restored.drained.clone(),

@@ -204,7 +204,12 @@ impl Catalog {
     /// Whether this run has published its own list, and has caught up with another catalog or given up on that. Until
     /// then, [`lists`](Catalog::lists) may lack instances.
     pub fn is_complete(&self) -> bool {
-        self.is_published && !self.is_provisional && self.repair.is_synced
+        self.has_own_list() && self.repair.is_synced
+    }
+
+    /// Whether this host has published all its instances.
+    pub fn has_own_list(&self) -> bool {
+        self.is_published && !self.is_provisional
     }
 
     /// Whether it still waits for another catalog.

@@ -109,12 +109,15 @@ impl Serf {
         cx: &mut Cx<'_>,
     ) -> Result<(), CommandError> {
         // If a member that is there were forgotten, the two layers would disagree (gossip.md 20.3).
-        if prune && self.members.status(name) == Status::Alive {
+        if prune && self.members.status(name) == Status::Alive && !self.awaits(name) {
             return Err(CommandError::MemberAlive(name.clone()));
         }
         if self.leaving.waits.len() >= limits::WAITING_COMMANDS {
             return Err(CommandError::Busy);
         }
+
+        // A member that only the snapshot names is not probed, so nothing else would complete its leave.
+        self.give_up(name, false, cx);
         let intent = LeaveIntent { ltime: self.members.clock.tick(), node: name, prune };
         match self.send_leave_intent(intent, swim, cx) {
             Some(token) => self.await_broadcast(token, Wait::Removal(id), cx),

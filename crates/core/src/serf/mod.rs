@@ -119,6 +119,8 @@ enum Due {
     Reconnect,
     /// An attempt to reach the nodes of the snapshot.
     Rejoin,
+    /// The application no longer waits for them.
+    GiveUp,
     /// A check of the queues.
     QueueCheck,
     /// A check whether the other node with this node's name is still there.
@@ -382,6 +384,7 @@ impl Serf {
                 Due::Rotation => self.rotate_on(swim, cx),
                 Due::Absence => self.on_absence_due(swim, cx),
                 Due::MissedAbsences => self.on_missed_absences_due(cx),
+                Due::GiveUp => self.give_up_all(cx),
                 Due::Sweep => self.on_sweep_due(swim, cx),
                 Due::Inquiry => self.on_inquiry_due(swim, cx),
                 Due::Departure => self.on_departure_due(cx),

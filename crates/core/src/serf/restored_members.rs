@@ -7,11 +7,13 @@
 //! there and has failed.
 //!
 //! A host that refuses a connection lives: its agent may be being restarted too. One that is silent has failed, but only
-//! if this node hears others. The invariant: a member that is awaited is looked for ([`rejoining`](super::rejoining),
+//! if this node hears others, or the application or an operator says so.
+//!
+//! The invariant: a member that is awaited is looked for ([`rejoining`](super::rejoining),
 //! [`sweep`](super::sweep)).
 
-use super::Serf;
 use super::entry::{Memory, Phase};
+use super::{Due, Serf};
 use crate::cx::Cx;
 use crate::exchange_error::ExchangeError;
 use crate::identity::Identity;
@@ -101,6 +103,18 @@ impl Serf {
         };
         if self.awaits(name) && !why.is_own_fault() && cx.now.since(self.started) >= patience {
             self.give_up(name, is_back, cx);
+        }
+    }
+
+    /// Has the next tick give up all awaited members.
+    pub(crate) fn end_patience(&mut self, now: Instant) {
+        self.timers.set(Due::GiveUp, now);
+    }
+
+    pub(super) fn give_up_all(&mut self, cx: &mut Cx<'_>) {
+        let names: Vec<Text> = self.members.entries().map(|(identity, _)| identity.name().into()).collect();
+        for name in &names {
+            self.give_up(name, false, cx);
         }
     }
 

@@ -15,6 +15,7 @@ use crate::limits;
 use crate::member::{MemberEventKind, Status};
 use crate::note::Note;
 use crate::snapshot::owner::Owner;
+use crate::snapshot::standing::Standing;
 use crate::snapshot::{Details, Known, Record, Snapshot};
 use crate::text::Text;
 use crate::time::{Duration, Instant, earlier};
@@ -423,6 +424,16 @@ impl Serf {
     pub(crate) fn hurry_snapshot(&mut self, now: Instant) -> Option<Instant> {
         self.snapshot.hurry(now);
         self.snapshot.deadline()
+    }
+
+    /// Returns the time of the next write.
+    pub(crate) fn record_standing(&mut self, standing: Standing, now: Instant) -> Option<Instant> {
+        let writer = &mut self.snapshot;
+        if writer.on && !writer.left {
+            writer.put(Record::Standing(standing)).expect("a standing is always possible");
+            writer.await_flush(now);
+        }
+        writer.deadline()
     }
 
     pub(super) fn record_delivered(&mut self, now: Instant) {

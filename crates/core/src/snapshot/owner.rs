@@ -49,6 +49,7 @@ impl Snapshot {
         // It is rewritten at once, like a damaged file.
         self.restored = Restored { torn: true, oddities, ..Restored::default() };
         (self.delivered, self.is_copy) = (Delivered::default(), true);
+        self.standing = super::Standing::Ordinary;
         if needs_members {
             let [alive, failed, away, answered] = [alive, failed, away, answered]
                 .map(|places| places.into_iter().filter(|(name, _)| *name != original.name).collect());

@@ -4,6 +4,7 @@
 
 use super::owner::Owner;
 use super::shown;
+use super::standing::Standing;
 use crate::gotext;
 use crate::limits;
 use crate::note::Note;
@@ -43,6 +44,8 @@ pub(crate) enum Record {
     Answered(Text, SocketAddr),
     /// Why this node takes no work; empty if it does.
     Drained(Text),
+    /// What the application has concluded from silence.
+    Standing(Standing),
     /// The node that writes the file.
     Owner(Owner),
     /// This user event was delivered.
@@ -120,6 +123,7 @@ impl Record {
             b"answered: " => escaped_member().map(|(name, addr)| Record::Answered(name, addr))?,
             b"seed: " => Record::Seed(unescaped(value)),
             b"drained: " => Record::Drained(unescaped(value)),
+            b"standing: " => Record::Standing(Standing::parse(value)?),
             b"owner: " => {
                 let (rest, machine) = value.split_at(value.iter().rposition(|byte| *byte == b' ')?);
                 let machine = u64::from_str_radix(std::str::from_utf8(&machine[1..]).ok()?, 16).ok()?;
@@ -167,6 +171,7 @@ impl Record {
             Record::Restarts(name, ltime) => write_time("restarts", name, *ltime, out),
             Record::ShutsDown(name, ltime) => write_time("shuts-down", name, *ltime, out),
             Record::OwnTags(tags) => write_text("own-tags", tags, out),
+            Record::Standing(standing) => writeln!(out, "# standing: {standing}"),
             Record::Seed(seed) => write_text("seed", seed, out),
             Record::Drained(why) => write_text("drained", why, out),
             Record::Owner(Owner { name, addr, machine }) => {

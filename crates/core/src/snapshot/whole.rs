@@ -1,6 +1,7 @@
 //! All that a snapshot file says: [`Restored`], which is frozen, and the records that were added after release 0.3.0.
 
 use super::owner::Owner;
+use super::standing::Standing;
 use super::{Anomalies, Delivered, Known, Line, Record, Restored, lines};
 use crate::limits::FORMER_MEMBERS;
 use crate::note::Note;
@@ -13,6 +14,8 @@ use villein_sorted::internal::SortedSet;
 pub struct Snapshot {
     /// The released part.
     pub restored: Restored,
+    /// What the application has concluded from silence.
+    pub standing: Standing,
     pub(crate) delivered: Delivered,
     /// The owner according to the file, and the node that starts with it.
     pub(crate) owner: Option<Owner>,
@@ -56,8 +59,9 @@ impl Snapshot {
         // A loss of power may have cut the file between an event and its clock.
         known.event_clock = known.event_clock.max(known.delivered.last());
         let (owner, delivered) = (known.owner.take(), std::mem::take(&mut known.delivered));
+        let standing = known.standing;
         let restored = Restored { length: bytes.len() as u64, torn, oddities, ..known.into() };
-        Snapshot { restored, owner, delivered, claimant: None, is_copy: false, former }
+        Snapshot { restored, standing, owner, delivered, claimant: None, is_copy: false, former }
     }
 
     /// Whether a node that starts with this file takes the user event for delivered.
