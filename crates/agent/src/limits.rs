@@ -270,6 +270,17 @@ pub const LONELY_DISCOVERY: Duration = Duration::from_secs(10);
 /// boots with its hosts takes less.
 pub const LONELY_JOIN: Duration = Duration::from_mins(5);
 
+/// Time after which a starting agent that leads a duty without a quorum believes that its only peer has failed. Clients
+/// come to this host by then, and a peer that runs has had several chances to answer.
+pub(crate) const LONELY_LEADER: Duration = Duration::from_secs(10);
+
+/// Time for which an agent looks for others if its predecessor was alone. One that has returned meanwhile answers sooner, and
+/// DNS holds its queries for longer.
+pub(crate) const LONELY_AGAIN: Duration = Duration::from_secs(1);
+
+/// Time after which a starting agent that has not joined makes its files from the stored state, which may be outdated.
+pub(crate) const LONELY_FILES: Duration = Duration::from_secs(3);
+
 /// Longest time that changes may delay a file, in units of `settle`.
 pub const SETTLE_MAX: u32 = 10;
 

@@ -15,8 +15,8 @@ pub(crate) struct Capabilities {
     pub(crate) leaders: bool,
     /// Whether it reads the state file of signed `exec`. Recordings up to release 0.6 have no answer for that.
     pub(crate) key_history: bool,
-    /// Whether it announces standbys, and splits alerts. The further calls and processes would shift the IDs that recordings up to
-    /// release 0.6 answer.
+    /// Whether it announces standbys, splits alerts, and writes files while it is isolated. The further operations would shift the
+    /// IDs that recordings up to release 0.6 answer.
     pub(crate) further_ids: bool,
     /// Whether the driver performs all actions, and not only the frozen ones.
     pub(crate) all_actions: bool,

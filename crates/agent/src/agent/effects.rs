@@ -12,7 +12,9 @@ use crate::model::service::check_state::CheckState;
 use crate::model::shutdown::Ending;
 use crate::ops;
 use villein_core::command::{Command, CommandId};
-use villein_core::internal::{bar, catalog, hurry_snapshot, replace_keyring, seal};
+use villein_core::internal::{
+    bar, catalog, give_up_awaited, hurry_snapshot, record_standing, replace_keyring, seal,
+};
 use villein_core::io as node_io;
 use villein_core::text::Text;
 use villein_rpc::internal::Voters;
@@ -65,6 +67,8 @@ impl Agent {
                 Effect::HandlerEnded(program, failure) => {
                     self.send(handlers::Input::Ended(&program, failure.as_deref()), out);
                 }
+                Effect::GiveUpAwaited => give_up_awaited(&mut self.node, self.clock.now),
+                Effect::RecordStanding(standing) => record_standing(&mut self.node, standing, self.clock.now),
                 Effect::ForcedOut(name) => self.on_forced_out(name, out),
                 Effect::Seal(expelled) => self.on_seal(expelled, out),
                 Effect::Bar(hosts) => bar(&mut self.node, hosts),
@@ -92,7 +96,7 @@ impl Agent {
     }
 
     fn on_forced_out(&mut self, name: Text, out: &mut Outbox) {
-        self.send(cluster::Input::ForcedOut(&name), out);
+        self.send(cluster::Input::ForcedOut, out);
         self.send(duties::Input::ForcedOut(&name), out);
         self.send(store::Input::ForcedOut(name), out);
     }

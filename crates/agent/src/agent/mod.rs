@@ -161,6 +161,7 @@ pub(crate) mod catalog;
 pub(crate) mod claim;
 mod effects;
 mod inputs;
+mod isolation;
 mod last_step;
 mod node;
 mod notes;
@@ -199,7 +200,7 @@ impl Agent {
         let [node_seed, discovery, healing, events, doctor, leases, why, catalog_seed, index, store, exec] =
             std::array::from_fn(|_| rng.seed());
         let seeds = Seeds { discovery, healing, events, leases, store, exec };
-        let features = Features::new(&mut settings, &snapshot.restored, &seeds, now);
+        let features = Features::new(&mut settings, &snapshot, &seeds, now);
         let new_node = match capabilities {
             _ if settings.is_embedded => new_embedded_node,
             Capabilities { leaders: true, .. } => new_node_with_catalog,

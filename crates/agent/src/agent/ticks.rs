@@ -3,6 +3,7 @@
 //! Features do not know each other, so the agent watches their reports and turns a change into an input.
 
 use super::Agent;
+use super::isolation::Isolation;
 use crate::cx::state_file::StateFiles;
 use crate::features::cluster::LifecycleState;
 use crate::features::{Feature, cluster, dns, duties, files, handlers, health};
@@ -18,6 +19,7 @@ pub(super) struct Shared {
     member_changes: u64,
     catalog_changes: u64,
     is_partitioned: bool,
+    isolation: Isolation,
     stale_services: Option<StaleReason>,
     knows_members: bool,
     knows_instances: bool,
@@ -89,6 +91,7 @@ impl Agent {
             knows_members: cluster.is_complete,
             knows_instances: self.knows_instances(),
             is_partitioned: cluster.partitioned_since.is_some(),
+            isolation: self.isolation(),
             stale_services: with_cx!(self, out, |cx| cx.stale_services()),
             is_awaited: self.ops.drain.awaits_service(),
             is_in_service: self.features.health.report().is_in_service(),
@@ -112,6 +115,9 @@ impl Agent {
         }
         if now.stale_services != before.stale_services {
             self.send(files::Input::Stale(now.stale_services), out);
+        }
+        if now.isolation != before.isolation {
+            self.propagate_isolation(now.isolation, out);
         }
         if now.stale_services.is_none() {
             self.ops.service_events.on_ready(&self.services);

@@ -78,6 +78,10 @@ pub(crate) enum Effect {
     HandlerEnded(String, Option<String>),
     /// An operator has removed this member, so its vote may go to another host.
     ForcedOut(Text),
+    /// The members of the snapshot that have not answered count as failed.
+    GiveUpAwaited,
+    /// The next agent must know this conclusion.
+    RecordStanding(villein_core::internal::Standing),
     /// Seal the node against these hosts, or end its seal.
     Seal(Option<Vec<Text>>),
     /// These hosts have been expelled, and have not come back with the new key.

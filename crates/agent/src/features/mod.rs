@@ -22,8 +22,7 @@ pub(crate) mod store;
 use crate::config::Settings;
 use crate::cx::Cx;
 
-use villein_core::internal::earliest;
-use villein_core::snapshot::Restored;
+use villein_core::internal::{Snapshot, earliest};
 use villein_core::time::Instant;
 
 /// Generates what is the same for all features from the list of them.
@@ -131,13 +130,14 @@ pub(crate) struct Seeds {
 impl Features {
     /// Creates the features of an agent that has not started. Restored tags and the health tags are added to `config`, so
     /// that the node announces them from its first packet on.
-    pub(crate) fn new(settings: &mut Settings, restored: &Restored, seeds: &Seeds, now: Instant) -> Features {
+    pub(crate) fn new(settings: &mut Settings, snapshot: &Snapshot, seeds: &Seeds, now: Instant) -> Features {
+        let restored = &snapshot.restored;
         let tags = cluster::RuntimeTags::restore(settings, &restored.own_tags);
         let health = health::Health::new(settings, restored, now);
         let mut features = Features {
-            cluster: cluster::Cluster::new(settings, restored, tags, [seeds.discovery, seeds.healing], now),
+            cluster: cluster::Cluster::new(settings, snapshot, tags, [seeds.discovery, seeds.healing], now),
             handlers: handlers::Handlers::new(&settings.dynamic.handlers, seeds.events),
-            files: files::Files::new(restored),
+            files: files::Files::new(snapshot, &settings.node.name),
             health,
             instances: instances::Instances::default(),
             exec: exec::Exec::new(seeds.exec),

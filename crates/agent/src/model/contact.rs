@@ -1,7 +1,9 @@
 //! How well this agent is connected to its cluster, and so whether its member list can be trusted.
 
 use std::fmt;
+use villein_core::Node;
 use villein_core::exchange_error::ExchangeError;
+use villein_core::member::{Member, Status};
 use villein_core::note::Level;
 
 /// Why the member list of this agent may be wrong or incomplete.
@@ -51,6 +53,16 @@ impl StaleReason {
             StaleReason::Rejoining => "this agent is rejoining its cluster after a partition",
         }
     }
+}
+
+/// The members that do not answer, but have not left for good.
+pub(crate) fn missing_members(node: &Node) -> impl Iterator<Item = Member> {
+    node.members().filter(|member| match member.status {
+        _ if *member.name == *node.name() => false,
+        Status::Failed => true,
+        Status::Left => node.absence(&member.name).is_some(),
+        _ => node.awaits(&member.name),
+    })
 }
 
 impl fmt::Display for StaleReason {

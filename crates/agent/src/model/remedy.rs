@@ -104,6 +104,8 @@ remedies! {
     minority() = "run 'villein status' on one of those hosts; if it is up, this host is in a minority partition";
     partitioned() = "test the network with 'villein doctor', and run 'villein status' on another host";
     unanswered_join(address) = "start the agent at {address} if it is down; otherwise run 'villein join {address}' to see the error";
+    missing_members(address, hosts) = "start the agent at {address} if it is down; otherwise run 'villein join {address}' to see the error; if all other hosts stay down, end the wait by removing each, as with 'villein force-leave {hosts}'";
+    silent_members(hosts) = "test the network with 'villein doctor', and run 'villein status' on another host; if all other hosts stay down, end the wait by removing each, as with 'villein force-leave {hosts}'";
     rejected_join(address) = "run 'villein join {address}' to see the error; this host needs the cluster's label and its current key, from a new join token or a member's keyring file";
     no_seed() = "set retry_join to the addresses of members, and run 'systemctl restart villein'";
     unresolved_seed(name) = "correct the name in retry_join, or its DNS record; test it with 'getent hosts {name}'";

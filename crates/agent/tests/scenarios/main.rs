@@ -19,6 +19,7 @@ mod kv;
 mod kv_clients;
 mod lab;
 mod large_responses;
+mod last_host;
 mod leaders;
 mod lifecycle;
 mod lint;

@@ -13,14 +13,13 @@
 //!
 //! Invariant: an agent that hears two or more others is not fully partitioned.
 
+use super::solitude::Solitude;
 use crate::config::Settings;
 use crate::cx::Cx;
 use crate::limits::{LONELY_DISCOVERY, LONELY_JOIN, REUNION, SILENT_PROBES};
 use crate::model::contact::StaleReason;
-use villein_core::internal::{earliest, is_gone};
-use villein_core::member::{Member, Status};
+use villein_core::internal::{Snapshot, earliest, is_gone};
 use villein_core::note::Level;
-use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_sorted::internal::SortedMap;
@@ -30,12 +29,13 @@ use villein_sorted::internal::SortedMap;
 pub(crate) struct Connectivity {
     /// Whether there are members to find, and none was found yet.
     seeks: bool,
+    pub(super) solitude: Solitude,
     /// Time after which an agent that finds nobody is the first of its cluster; `None` if there must be others.
     first_after: Option<Duration>,
     /// Whether the agent runs, and whether its first attempt to join in the background is still to end.
     is_running: bool,
     has_to_try: bool,
-    /// Number of other members that were there before the restart.
+    /// Number of other members that were there before the restart, or whose failure was not believed.
     remembered: usize,
     /// Whether some of them have neither answered nor failed yet.
     awaits: bool,
@@ -66,8 +66,10 @@ pub(crate) struct Connectivity {
 }
 
 impl Connectivity {
-    pub(crate) fn new(settings: &Settings, restored: &Restored) -> Connectivity {
-        let remembered = restored.alive.iter().filter(|(name, _)| *name != settings.node.name).count();
+    pub(crate) fn new(settings: &Settings, snapshot: &Snapshot) -> Connectivity {
+        let restored = &snapshot.restored;
+        let alive = restored.alive.iter().filter(|(name, _)| *name != settings.node.name).count();
+        let remembered = alive + snapshot.doubted().count();
         let joins = !settings.start_join.is_empty() || !settings.retry_join.is_empty() || remembered > 0;
         Connectivity {
             seeks: joins || settings.discover.is_some(),
@@ -76,7 +78,8 @@ impl Connectivity {
             tags_checked: restored.details.is_empty().then_some(0),
             first_after: (!joins).then_some(LONELY_DISCOVERY),
             remembered,
-            awaits: remembered > 0,
+            awaits: alive > 0,
+            solitude: Solitude::new(snapshot, &settings.node.name, remembered),
             is_running: false,
             has_to_try: !settings.retry_join.is_empty(),
             patience: settings.node.profile.probe_interval.saturating_mul(SILENT_PROBES),
@@ -99,21 +102,10 @@ impl Connectivity {
         let remembers = self.remembered > 0;
         if others && !remembers {
             self.first_after = Some(LONELY_JOIN);
+            self.solitude.expected_others = true;
         } else {
             self.seeks &= remembers;
         }
-    }
-
-    /// Ends the search for the cluster if an operator removes the last other member that may be in it.
-    pub(crate) fn on_forced_out(&mut self, name: &Text, cx: &Cx<'_>) {
-        let may_return =
-            |member: &Member| member.status != Status::Left || cx.node.absence(&member.name).is_some();
-        let mut others =
-            cx.node.members().filter(|member| *member.name != *cx.node.name()).filter(may_return);
-        let is_last =
-            others.next().is_some_and(|first| first.name == *name && first.status == Status::Failed)
-                && others.next().is_none();
-        self.seeks &= !is_last;
     }
 
     pub(crate) fn on_program_refuses(&mut self, name: Text, cx: &Cx<'_>) {
@@ -127,6 +119,7 @@ impl Connectivity {
     /// nothing can be sent from this host.
     pub(crate) fn poll(&mut self, is_mute: bool, cx: &mut Cx<'_>) {
         self.evaluate(is_mute, cx);
+        self.solitude.record(self.incomplete_reason().is_none(), cx);
         match (self.partitioned_since, self.stale_reason()) {
             (None, Some(reason)) if self.is_partitioned || self.hears_few => {
                 self.partitioned_since = Some(cx.clock.now);
@@ -140,8 +133,11 @@ impl Connectivity {
         }
     }
 
-    fn evaluate(&mut self, is_mute: bool, cx: &Cx<'_>) {
+    fn evaluate(&mut self, is_mute: bool, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
+        if self.began.is_none() {
+            self.solitude.resume(cx);
+        }
         let began = *self.began.get_or_insert(now);
         self.awaits = cx.node.awaited() > 0;
         if let Some(checked) = self.tags_checked.as_mut().filter(|_| self.awaits)
@@ -155,6 +151,8 @@ impl Connectivity {
         {
             self.seeks = false;
         }
+        self.seeks = self.seeks && !self.solitude.ends_wait(began, cx);
+
         self.reunion.take_if(|end| *end <= now);
         let limit = cx.node.last_heard().map(|heard| heard + self.patience);
         self.silence_limit = limit.filter(|limit| now < *limit);
@@ -162,6 +160,8 @@ impl Connectivity {
         let misses_any = cx.node.live_nodes() > 1 || cx.node.stats().failed > 0;
         if limit.is_some_and(|limit| limit <= now) {
             self.is_partitioned = self.others > 1 && misses_any;
+            self.hears_few &= misses_any;
+            self.is_mute &= misses_any;
             return;
         }
         let hears_few = cx.node.hears_few();
@@ -220,6 +220,6 @@ impl Connectivity {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let first =
             self.began.filter(|_| self.seeks).zip(self.first_after).map(|(began, after)| began + after);
-        earliest([first, self.reunion])
+        earliest([first, self.reunion, self.solitude.deadline()])
     }
 }

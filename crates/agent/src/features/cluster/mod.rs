@@ -13,6 +13,7 @@ mod persist;
 mod runtime_tags;
 mod seeds;
 mod send_failures;
+mod solitude;
 
 pub(crate) use self::banner::details as banner;
 pub(crate) use self::enrollment::EnrollmentChange;
@@ -40,11 +41,10 @@ use crate::model::tags::TagChange;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::command::Reply;
 use villein_core::crypto::Key;
-use villein_core::internal::earliest;
+use villein_core::internal::{Snapshot, earliest};
 use villein_core::io::StreamId;
 use villein_core::mdns;
 use villein_core::member::{CallNews, Tags};
-use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::internal::Expel;
@@ -119,8 +119,10 @@ pub(crate) enum Input<'a> {
     SendFailed(SocketAddr, &'a str),
     /// Nothing listens at the address of this embedded member.
     ProgramRefuses(Text),
-    /// An operator is about to remove this member.
-    ForcedOut(&'a Text),
+    /// An operator is about to remove a member.
+    ForcedOut,
+    /// Whether this host leads a duty without a quorum, while it has no cluster.
+    LeadsWithoutQuorum(bool),
     /// The host has lost the advertised address, and may have another one `now`.
     AddressLost {
         lost: IpAddr,
@@ -151,12 +153,14 @@ pub(crate) struct Report<'a> {
     pub(crate) is_ready: bool,
     /// Why the member list may be wrong.
     pub(crate) stale: Option<StaleReason>,
-    /// Why generated files must not be written from it.
+    /// Why generated files must not take other hosts from it.
     pub(crate) incomplete: Option<StaleReason>,
     /// The embedded members that are known to have exited.
     pub(crate) exited: &'a SortedMap<Text, Instant>,
     /// Whether no member is missing from it.
     pub(crate) is_complete: bool,
+    /// Whether the only peer counts as failed merely because this host leads without it.
+    pub(crate) presumes_failure: bool,
     pub(crate) partitioned_since: Option<Instant>,
     /// Time from which hearing nobody means a partition. Probes wake the agent often enough, so it is no deadline.
     pub(crate) silence_limit: Option<Instant>,
@@ -173,20 +177,24 @@ pub(crate) struct Report<'a> {
 impl Cluster {
     pub(crate) fn new(
         settings: &Settings,
-        restored: &Restored,
+        snapshot: &Snapshot,
         runtime_tags: RuntimeTags,
         [discovery_seed, healing_seed]: [[u8; 32]; 2],
         now: Instant,
     ) -> Cluster {
         let discovery = |discover| Discovery::new(discover, &settings.node, discovery_seed, now);
-        let seeds: Vec<Text> =
-            settings.enrollment.seeds().map(Text::from).chain(restored.seeds.iter().cloned()).collect();
+        let seeds: Vec<Text> = settings
+            .enrollment
+            .seeds()
+            .map(Text::from)
+            .chain(snapshot.restored.seeds.iter().cloned())
+            .collect();
         Cluster {
             lifecycle: Lifecycle::new(),
             joins: Joins::default(),
             seeds: Seeds::new(&seeds, healing_seed),
             discovery: settings.discover.as_ref().map(discovery),
-            connectivity: Connectivity::new(settings, restored),
+            connectivity: Connectivity::new(settings, snapshot),
             send_failures: SendFailures::new(settings),
             persistence: Persistence::default(),
             expulsion: Expulsion::new(&settings.enrollment),
@@ -240,7 +248,8 @@ impl Cluster {
             }
             Input::Gossip => self.send_failures.poll(cx),
             Input::Sent(to) => self.send_failures.on_sent(cx.clock.now, to),
-            Input::ForcedOut(name) => self.connectivity.on_forced_out(name, cx),
+            Input::ForcedOut => self.connectivity.solitude.has_removed = true,
+            Input::LeadsWithoutQuorum(leads) => self.connectivity.solitude.leads = leads,
             Input::ProgramRefuses(name) => self.connectivity.on_program_refuses(name, cx),
             Input::SendFailed(to, why) => self.send_failures.on_failed(to, why, cx),
             Input::AddressLost { lost, now } => self.on_address_lost(lost, now, cx),
@@ -286,6 +295,7 @@ impl Cluster {
             incomplete: self.connectivity.incomplete_reason(),
             exited: &self.connectivity.exited,
             is_complete: self.connectivity.misses_no_member(),
+            presumes_failure: self.connectivity.solitude.presumes_failure(),
             partitioned_since: self.connectivity.partitioned_since,
             silence_limit: self.connectivity.silence_limit,
             join_failure: self.joins.last_failure.as_ref(),

@@ -9,13 +9,13 @@ use crate::model::contact::{ConnectFailure, StaleReason};
 use std::net::SocketAddr;
 use villein_core::command::Reply;
 use villein_core::exchange_error::ExchangeError;
-use villein_core::snapshot::Restored;
+use villein_core::internal::Snapshot;
 use villein_core::time::Instant;
 
 fn start(config: Config) -> (Cluster, TestCx) {
     let mut settings = Settings::new(config);
     let tags = RuntimeTags::restore(&mut settings, &"".into());
-    let mut cluster = Cluster::new(&settings, &Restored::default(), tags, [[1; 32]; 2], Instant::ORIGIN);
+    let mut cluster = Cluster::new(&settings, &Snapshot::default(), tags, [[1; 32]; 2], Instant::ORIGIN);
     let mut test = TestCx::of(settings);
     for input in [Input::NodeStarted, Input::Start, Input::Tick] {
         cluster.handle(input, &mut test.cx());

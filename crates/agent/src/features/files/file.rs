@@ -1,5 +1,6 @@
 //! One generated file: its contents, its state, and what is logged about it.
 
+use super::basis::{Basis, View, keep_presumed};
 use super::loaded::{Loaded, mentions};
 use super::lookups::{Lack, Lookups};
 use super::report::{Blocker, FileReport, FileState, HoldReason, summary};
@@ -9,6 +10,7 @@ use crate::config::entry::file::{FileRule, Source};
 use crate::cx::Cx;
 use crate::io::Clock;
 use crate::limits::LEFT_OUT_NAMED;
+use crate::model::contact::StaleReason;
 use crate::model::host::{Distances, Host};
 use crate::model::records::of_member;
 use crate::model::service::{ServiceName, Services};
@@ -31,6 +33,7 @@ use villein_sorted::internal::{SortedMap, SortedSet};
 pub(super) struct GeneratedFile {
     pub(super) rule: FileRule,
     lost: Arc<Lost>,
+    pub(super) basis: Basis,
     /// The template, once it is read.
     template: Option<Template>,
     /// Whether the template is to be read again before the next round.
@@ -53,6 +56,8 @@ pub(super) struct GeneratedFile {
     /// State of the member table of which they were made, and the last one for which the file is right.
     made_of: u64,
     right_for: Option<u64>,
+    /// Why they have the other hosts only as they were last known.
+    made_stale: Option<StaleReason>,
     /// Time at which this agent last changed the file.
     written: Option<Clock>,
     /// Used only for templates, because the formats route no traffic.
@@ -66,6 +71,7 @@ impl GeneratedFile {
         GeneratedFile {
             rule,
             lost,
+            basis: Basis::Present,
             template: None,
             is_stale: true,
             held_for: None,
@@ -78,6 +84,7 @@ impl GeneratedFile {
             made: None,
             made_of: 0,
             right_for: None,
+            made_stale: None,
             written: None,
             loaded: Loaded::default(),
             report: FileReport::default(),
@@ -119,6 +126,12 @@ impl GeneratedFile {
     /// Makes the new contents, and logs which members they cannot hold.
     pub(super) fn make(&mut self, now: Option<&[u8]>, cx: &mut Cx<'_>) -> Result<Vec<u8>, String> {
         self.lack = None;
+        self.made_stale = self.basis.stale();
+        if let Some(reason) = self.made_stale.filter(|_| !self.follows_own_host(cx)) {
+            self.lack = Some(Lack::Lasting(HoldReason::Stale(reason)));
+            return Err(reason.to_string());
+        }
+
         self.report.warnings.clear();
         self.report.invalid_keys.clear();
         let form = match (&self.rule.source, &self.template) {
@@ -127,28 +140,13 @@ impl GeneratedFile {
             (Source::Template(_), template) => Form::Template(template.clone().unwrap_or_default()),
         };
         let node = cx.node;
-        let mut chosen =
-            choose(&self.rule.choice, &form, &cx.member_cache.records(node), cx.services, |name| {
-                Host::distance(name, node)
-            });
-        omit_expelled(&mut chosen, &form, barred(node));
-        if self.rule.omits_departed() {
-            chosen.members.retain(|Host { member, .. }| {
-                member.status != Status::Left.name() || departed::may_return(&member.name, node)
-            });
-        }
-        let leaders = (cx.leaders.live(node))
-            .map(|(duty, member)| (duty.to_string(), Host { member: of_member(&member), rtt_ms: None }));
-        let mut extras = Extras::new(
-            leaders.collect(),
-            &self.rule.choice,
-            &form,
-            &cx.member_cache.records(node),
-            cx.services,
-        );
+        let view = self.basis.view(cx);
+        let mut chosen = self.choose(&form, &view, cx);
+        let mut extras =
+            Extras::new(view.leading_hosts(), &self.rule.choice, &form, &view.members, &view.services);
         (extras.values, extras.hides_values) =
             (self.lookups.as_ref().map(Lookups::table), self.lookups.is_some());
-        let contents = self.render(&form, &mut chosen, &extras, now, cx);
+        let contents = self.render(&form, &view, &mut chosen, &extras, now, cx);
         if let Some((lookups, table)) = self.lookups.as_mut().zip(extras.values.as_deref()) {
             let verdict = lookups.on_rendered(table, contents.is_ok());
             (self.lack, self.report.lacks_values) = (verdict.err(), verdict == Ok(false));
@@ -181,6 +179,33 @@ impl GeneratedFile {
         Ok(contents.bytes)
     }
 
+    fn choose(&self, form: &Form, view: &View<'_>, cx: &Cx<'_>) -> Chosen {
+        let choice = &self.rule.choice;
+        let mut chosen =
+            choose(choice, form, &view.members, &view.services, |name| Host::distance(name, cx.node));
+        if matches!(self.basis, Basis::Presumed) {
+            keep_presumed(&mut chosen, choice, form, cx);
+        }
+
+        omit_expelled(&mut chosen, form, barred(cx.node));
+        if self.rule.omits_departed() {
+            chosen.members.retain(|Host { member, .. }| {
+                member.status != Status::Left.name() || departed::may_return(&member.name, cx.node)
+            });
+        }
+        chosen
+    }
+
+    /// Whether it is made although the member list is stale, because it may list instances of this host.
+    pub(super) fn follows_own_host(&self, cx: &Cx<'_>) -> bool {
+        self.basis.stale().is_some()
+            && match self.rule.source {
+                Source::Template(_) => self.routes_to(&cx.node.local_member(), cx.services),
+                Source::Format(_) => self.rule.choice.service().is_some(),
+                Source::Key(_) => false,
+            }
+    }
+
     fn copy(&mut self, key: &[u8], cx: &Cx<'_>) -> Result<Vec<u8>, String> {
         let value = self.lookups.as_ref().expect("a file with a key looks it up").only_value();
         (self.lack, self.made_of) = (value.err(), cx.changes());
@@ -194,6 +219,7 @@ impl GeneratedFile {
     fn render(
         &mut self,
         form: &Form,
+        view: &View<'_>,
         chosen: &mut Chosen,
         extras: &Extras,
         now: Option<&[u8]>,
@@ -203,7 +229,7 @@ impl GeneratedFile {
         let me = Host::of(&node.local_member(), node);
         let mut kept = SortedMap::new();
         if self.rule.keep_last {
-            kept = keep_last::instances(choice, chosen, &cx.member_cache.records(node)[..], cx.services);
+            kept = keep_last::instances(choice, chosen, &view.members, &view.services);
         }
         kept.values_mut().flatten().for_each(|host| host.rtt_ms = Host::distance(&host.member.name, node));
         let services = chosen.services.iter_mut().map(|(_, host)| host);
@@ -287,9 +313,11 @@ impl GeneratedFile {
     pub(super) fn hold(&mut self, reason: HoldReason, cx: &mut Cx<'_>) {
         if self.held_for.replace(reason) != Some(reason) {
             let level = if let HoldReason::Stale(stale) = reason { stale.level() } else { Level::Warn };
-            cx.log(level, "agent", &format!("file {} not updated: {reason}", self.shown()));
-            self.report.state = Some(FileState::Held(reason));
+            let is_partial = matches!(reason, HoldReason::Stale(_)) && self.follows_own_host(cx);
+            let rest = if is_partial { "; only this host's entries still change" } else { "" };
+            cx.log(level, "agent", &format!("file {} not updated: {reason}{rest}", self.shown()));
         }
+        self.report.state = Some(FileState::Held(reason));
     }
 
     fn too_few(&self) -> HoldReason {
@@ -316,12 +344,19 @@ impl GeneratedFile {
         self.loaded.on_round_ended(end.change.is_ok());
         match end.change {
             Ok(change) => {
-                (self.held_for, self.fault, self.right_for) = (None, None, Some(self.made_of));
                 if change == Change::Written {
                     cx.log(Level::Info, "agent", &format!("file {name} written with {}", summary(members)));
                     self.written = Some(cx.clock);
                 }
                 self.report.failure = None;
+                self.fault = None;
+
+                // It lacks the changes of other hosts, so it must not confirm their drains.
+                if let Some(reason) = self.made_stale {
+                    return self.hold(HoldReason::Stale(reason), cx);
+                }
+                self.held_for = None;
+                self.right_for = Some(self.made_of);
                 self.report.state = Some(FileState::Current { members, written: self.written });
             }
             Err(_) if self.lack.is_some() => {

@@ -153,13 +153,13 @@ impl Group {
         let is_due = self.schedule.due().is_some_and(|due| due <= now);
         let is_look = self.next_look().is_some_and(|look| look <= now);
         match stale {
-            Some(reason) if is_due => {
+            Some(reason) if is_due && !self.files.iter().any(|file| file.follows_own_host(cx)) => {
                 self.is_held = true;
                 self.files.iter_mut().for_each(|file| file.hold(HoldReason::Stale(reason), cx));
             }
+            _ if is_due && self.schedule.has_changes() => self.begin(Purpose::Follow, manifest, cx),
+            _ if is_due => self.begin(Purpose::Retry, manifest, cx),
             Some(_) if is_look => self.look = now + FILE_LOOK,
-            None if is_due && self.schedule.has_changes() => self.begin(Purpose::Follow, manifest, cx),
-            None if is_due => self.begin(Purpose::Retry, manifest, cx),
             None if is_look => self.begin(Purpose::Look, manifest, cx),
             _ => {}
         }

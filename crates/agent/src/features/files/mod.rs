@@ -1,11 +1,13 @@
 //! Generated files (`files` in the configuration): when each is written.
 //!
 //! The contents of a file come from the whole member list, never from single events. [`render`](crate::render) makes them,
-//! and a [`round`] replaces the file together with the others that the same service reads. Nothing is written before the
-//! agent has joined, while it is partitioned or leaves, or with fewer members than `at_least`. The last good file stays then.
+//! and a [`round`] replaces the file together with the others that the same service reads. Nothing is written while the
+//! agent leaves, or with fewer members than `at_least`. The last good file stays then. Before the agent has joined and while it
+//! is partitioned, files follow only this host ([`basis`]).
 //!
 //! Invariant: the last change of the members, and each failure, is followed by another round.
 
+mod basis;
 pub(crate) mod departed;
 mod file;
 mod group;
@@ -20,6 +22,7 @@ pub(crate) mod values;
 
 pub(crate) use self::report::{Blocker, FileReport, FileState, HoldReason, Report, Wait, summary};
 
+use self::basis::{Basis, Memory};
 use self::file::GeneratedFile;
 use self::groups::Groups;
 use self::manifest::Manifest;
@@ -31,9 +34,9 @@ use crate::model::contact::StaleReason;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use villein_core::internal::Snapshot;
 use villein_core::internal::store::kv;
 use villein_core::member::Member;
-use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_sorted::internal::{SortedMap, SortedSet};
@@ -48,6 +51,11 @@ pub(crate) struct Files {
     is_running: bool,
     /// Why no file may be written from the member list.
     stale: Option<StaleReason>,
+    knows_own_instances: bool,
+    presumes_failure: bool,
+    memory: Memory,
+    /// What follows from these four. Each file has a copy.
+    basis: Basis,
     seen: Seen,
     /// Time of the next look at it, if it has changed.
     glance: Option<Instant>,
@@ -64,6 +72,10 @@ pub(crate) enum Input<'a> {
     Tick,
     /// The member list can no longer be trusted, or can be trusted again.
     Stale(Option<StaleReason>),
+    /// Whether this host's instances and the stored ones of others are known, although the member list is stale.
+    KnowsOwnInstances(bool),
+    /// Whether the only peer is merely presumed to have failed.
+    PresumesFailure(bool),
     /// A host or an instance must no longer get traffic.
     BadNews,
     /// A host was expelled, or has come back.
@@ -95,10 +107,15 @@ struct Lost {
 }
 
 impl Files {
-    pub(crate) fn new(restored: &Restored) -> Files {
+    pub(crate) fn new(snapshot: &Snapshot, own: &Text) -> Files {
+        let restored = &snapshot.restored;
         let is_bare = |(name, _): &&(Text, SocketAddr)| !restored.details.contains_key(name);
         let names = restored.failed.iter().filter(is_bare).map(|(name, _)| name.to_string()).collect();
-        Files { lost: Lost { names, until: Instant::NEVER }.into(), ..Files::default() }
+        Files {
+            lost: Lost { names, until: Instant::NEVER }.into(),
+            memory: Memory::new(snapshot, own),
+            ..Files::default()
+        }
     }
 
     pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
@@ -108,6 +125,8 @@ impl Files {
             Input::Stop => self.is_running = false,
             Input::Tick => self.on_tick(cx),
             Input::Stale(stale) => self.stale = stale,
+            Input::KnowsOwnInstances(knows) => self.knows_own_instances = knows,
+            Input::PresumesFailure(presumes) => self.presumes_failure = presumes,
             Input::BadNews => self.seen.has_bad_news = true,
             Input::BarredChanged => self.groups.change(|group| group.change(Urgency::Bad, cx.clock.now)),
             Input::Hurry(member) => self.hurry(member, cx),
@@ -143,6 +162,7 @@ impl Files {
             let mut file = same.unwrap_or_else(|| GeneratedFile::new(rule.clone(), self.lost.clone()));
             file.report = FileReport { failure, ..FileReport::default() };
             file.is_stale = true;
+            file.basis = self.basis.clone();
             files.push(file);
         }
         self.groups.restart(files, cx.clock.now);
@@ -157,6 +177,7 @@ impl Files {
         self.values.on_tick(&mut self.groups, cx);
         self.values.save(cx);
         if self.may_begin() {
+            self.choose_basis(cx);
             self.expire(cx);
             self.poll(cx);
             self.groups.begin_due(self.stale, &mut self.manifest, cx);
@@ -164,8 +185,35 @@ impl Files {
     }
 
     fn may_begin(&self) -> bool {
-        // While the member list is stale, a round only says that it is held.
         self.is_running && self.manifest.is_read() && self.stale != Some(StaleReason::AwaitingInstances)
+    }
+
+    /// Decides what the files are made from, and has a round follow each change of that.
+    fn choose_basis(&mut self, cx: &mut Cx<'_>) {
+        if self.stale.is_none() {
+            self.memory = Memory::Current;
+        } else if self.knows_own_instances {
+            self.memory.freeze(cx);
+        }
+
+        let basis = match (self.stale, &self.memory) {
+            (Some(reason), Memory::Frozen(view)) => Basis::LastKnown(reason, view.clone()),
+            _ if self.presumes_failure => Basis::Presumed,
+            _ => Basis::Present,
+        };
+        if basis.is_same(&self.basis) {
+            return;
+        }
+
+        self.groups.change(|group| {
+            group.files.iter_mut().for_each(|file| file.basis = basis.clone());
+            if basis.stale().is_some() {
+                group.release();
+            } else {
+                group.change(Urgency::Unblocked, cx.clock.now);
+            }
+        });
+        self.basis = basis;
     }
 
     /// Schedules the hosts files when the grace period of a member that has left is over.
@@ -216,7 +264,8 @@ impl Files {
     /// Time at which the next round, or the next step to end a command, is due.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let may_begin = self.may_begin();
-        let own = [self.glance, self.expiry].into_iter().flatten().filter(|_| may_begin);
+        let recall = self.memory.deadline().filter(|_| self.knows_own_instances);
+        let own = [self.glance, self.expiry, recall].into_iter().flatten().filter(|_| may_begin);
         self.groups.deadline(may_begin).into_iter().chain(own).chain(self.values.deadline()).min()
     }
 

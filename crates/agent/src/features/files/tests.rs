@@ -6,14 +6,16 @@ use crate::config::{Config, FileSpec};
 use crate::cx::testing::{TestCx, config};
 use crate::io::{Action, FileId, Outbox};
 use crate::model::contact::StaleReason;
-use villein_core::snapshot::Restored;
+use villein_core::internal::Snapshot;
 use villein_core::time::Duration;
 
 fn start(at_least: i64) -> (Files, TestCx) {
     let (path, format) = (Some("/members.json".into()), Some("json".into()));
     let spec = FileSpec { path, format, at_least: Some(at_least), ..FileSpec::default() };
-    let (mut files, mut test) =
-        (Files::new(&Restored::default()), TestCx::new(Config { files: vec![spec], ..config() }));
+    let (mut files, mut test) = (
+        Files::new(&Snapshot::default(), &"alpha".into()),
+        TestCx::new(Config { files: vec![spec], ..config() }),
+    );
     files.handle(Input::Start, &mut test.cx());
     (files, test)
 }

@@ -82,7 +82,7 @@ problems! {
         /// An agent has not joined its cluster, or is partitioned from it. It does not trust its member list.
         HostIsolated = "host-isolated": Critical, CONTACT, Host, [
             partitioned, rejoining, no_seed, unanswered_join, rejected_join, unresolved_seed, refusing_seed, unrouted_seed,
-            silent_seed, seed_behind_nat
+            silent_seed, seed_behind_nat, missing_members, silent_members
         ], repair: Repair::MemberReached;
         /// All other hosts have become unreachable, one by one. This host may be the partitioned one, so it blames none.
         HostAlone = "host-alone": Critical, CONTACT, Host, [minority], repair: Repair::MemberReached;

@@ -13,7 +13,7 @@ use villein_rpc::response;
 use villein_sorted::internal::StableSort;
 
 /// All hosts with instances.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Services(BTreeMap<Text, Arc<Provider>>);
 
 impl Services {

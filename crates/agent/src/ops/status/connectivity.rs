@@ -4,7 +4,7 @@ use super::report::Gathered;
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
 use crate::features::cluster::{JoinFailure, JoinFailureKind};
-use crate::model::contact::{ConnectFailure, StaleReason};
+use crate::model::contact::{ConnectFailure, StaleReason, missing_members};
 use crate::model::problem::{Code, Placed, Problem, kind, listed};
 use crate::model::remedy::{self, Remedy};
 use crate::model::voters::is_alive;
@@ -13,6 +13,9 @@ use villein_core::exchange_error::ExchangeError;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_sorted::internal::StableSort;
+
+/// Most hosts that a remedy names in one command.
+const NAMED_HOSTS: usize = 8;
 
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let mut found = Vec::from_iter(isolation(view, cx));
@@ -136,12 +139,40 @@ fn isolation(view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
     }
 
     let stale = cx.stale?;
+    if is_alone && let Some(problem) = last_host(stale, cluster.join_failure, cx) {
+        return Some(problem);
+    }
     Some(match cluster.join_failure {
         Some(JoinFailure { kind, message }) if is_alone => {
             Problem::new(Code::HostIsolated, &format!("{stale}: {message}"), remedy_for_join(kind))
         }
         _ => Problem::new(Code::HostIsolated, stale.text(), remedy_for_silence(stale, cx)),
     })
+}
+
+/// The problem of an agent that knows other members, none of which answers. Only an operator can tell that they are down.
+fn last_host(stale: StaleReason, join: Option<&JoinFailure>, cx: &Cx<'_>) -> Option<Problem> {
+    // A host that rejects the join is not down.
+    if join.is_some_and(|join| matches!(join.kind, JoinFailureKind::Exchange(_))) {
+        return None;
+    }
+    let address = missing_members(cx.node).next()?.socket_addr();
+    let names: Vec<Text> = missing_members(cx.node).map(|member| member.name).collect();
+    let arguments: Vec<String> = names.iter().take(NAMED_HOSTS).map(|name| remedy::argument(name)).collect();
+    let hosts = arguments.join(" ");
+
+    match stale {
+        StaleReason::NotJoined => {
+            let verb = if names.len() == 1 { "is" } else { "are" };
+            let what = format!("{stale}: {} {verb} down or unreachable", listed(&names));
+            let problem = Problem::new(Code::HostIsolated, &what, remedy::missing_members(address, hosts));
+            Some(problem.because(join.map_or("", |join| &join.message)))
+        }
+        StaleReason::Partitioned => {
+            Some(Problem::new(Code::HostIsolated, stale.text(), remedy::silent_members(hosts)))
+        }
+        _ => None,
+    }
 }
 
 /// What to do while no failed join says more.

@@ -64,8 +64,12 @@ impl Oracle {
     ) -> Verdict {
         let answers = &host.answers;
         let ready @ [dns, http, consul] = [answers.dns.is_some(), answers.http.is_some(), answers.has_consul];
+        // A host always knows its own instances.
+        let others = |lists: &[(Consumer, Vec<Instance>)]| -> Vec<Instance> {
+            list_of(lists, Consumer::Files).iter().filter(|(owner, _)| *owner != host.id).copied().collect()
+        };
         // An update that has begun is completed.
-        let has_written = list_of(lists, Consumer::Files) != list_of(&memory.lists, Consumer::Files)
+        let has_written = others(lists) != others(&memory.lists)
             && now > answers.answered_at.max(able_since(host, Consumer::Files)) + SLACK * 2;
         self.require(Rule::ReadyTogether, dns == http && http == consul && !has_written, || {
             let files = if has_written { ", but a file has changed" } else { "" };

@@ -47,7 +47,7 @@ pub enum Rule {
     OutInTime,
     /// It does not return while that lasts.
     StaysOut,
-    /// Files, DNS, HTTP and the Consul API of a host refuse only while all of them do.
+    /// Files, DNS, HTTP and the Consul API of a host refuse only while all of them do. Files still follow its own instances.
     ReadyTogether,
     /// A drain that succeeds names each member that it has not asked.
     DrainNamesUnasked,

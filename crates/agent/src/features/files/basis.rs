@@ -1,0 +1,177 @@
+//! The view of the cluster from which files are made.
+//!
+//! A host always knows its own instances. So while its member list is stale, files follow those, and have all other hosts as
+//! they were when the doubt began, or as the previous agent has stored them.
+//!
+//! Invariant: while the member list is stale, no other host enters or leaves that view.
+
+use crate::cx::Cx;
+use crate::limits::LONELY_FILES;
+use crate::model::contact::StaleReason;
+use crate::model::host::Host;
+use crate::model::records::of_member;
+use crate::model::service::{Provider, ServiceName, Services};
+use crate::render::Form;
+use crate::render::selector::{Choice, Chosen, choose};
+use std::borrow::Cow;
+use std::sync::Arc;
+use villein_core::internal::Snapshot;
+use villein_core::member::{Member, Status};
+use villein_core::text::Text;
+use villein_core::time::Instant;
+use villein_rpc::response;
+use villein_sorted::internal::{SortedMap, SortedSet};
+
+/// What a file is made from.
+#[derive(Clone, Debug, Default)]
+pub(super) enum Basis {
+    /// The cluster as it is.
+    #[default]
+    Present,
+    /// The same, but the only peer is merely presumed to have failed.
+    Presumed,
+    /// This host as it is, and the others as they were.
+    LastKnown(StaleReason, Arc<View<'static>>),
+}
+
+/// One state of the cluster.
+#[derive(Clone, Debug)]
+pub(super) struct View<'a> {
+    pub(super) members: Arc<[response::Member]>,
+    pub(super) services: Cow<'a, Services>,
+    /// By duty.
+    leaders: SortedMap<Text, response::Member>,
+}
+
+/// What this agent can say about the other hosts without asking them.
+#[derive(Debug, Default)]
+pub(super) enum Memory {
+    /// Nothing, as on a new host.
+    #[default]
+    Empty,
+    /// What the previous agent has stored.
+    Stored {
+        /// The members whose failure it has not believed.
+        doubted: SortedSet<Text>,
+        /// When to use it. Most agents join before that.
+        due: Option<Instant>,
+    },
+    /// The member list is trusted.
+    Current,
+    Frozen(Arc<View<'static>>),
+}
+
+impl Memory {
+    pub(super) fn new(snapshot: &Snapshot, own: &Text) -> Memory {
+        if snapshot.describes_members() && snapshot.others(own).next().is_some() {
+            Memory::Stored { doubted: snapshot.doubted().cloned().collect(), due: None }
+        } else {
+            Memory::Empty
+        }
+    }
+
+    /// Freezes the view if it is time for that. The member list is stale, and the stored state has been read.
+    pub(super) fn freeze(&mut self, cx: &mut Cx<'_>) {
+        let view = match self {
+            Memory::Current => View::capture(&SortedSet::new(), cx),
+            Memory::Stored { doubted, due } => {
+                if cx.clock.now < *due.get_or_insert(cx.clock.now + LONELY_FILES) {
+                    return;
+                }
+                View::capture(doubted, cx)
+            }
+            Memory::Empty | Memory::Frozen(_) => return,
+        };
+        *self = Memory::Frozen(Arc::new(view));
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        if let Memory::Stored { due, .. } = self { *due } else { None }
+    }
+}
+
+impl Basis {
+    pub(super) fn stale(&self) -> Option<StaleReason> {
+        if let Basis::LastKnown(reason, _) = self { Some(*reason) } else { None }
+    }
+
+    pub(super) fn is_same(&self, other: &Basis) -> bool {
+        std::mem::discriminant(self) == std::mem::discriminant(other) && self.stale() == other.stale()
+    }
+
+    pub(super) fn view<'a>(&self, cx: &mut Cx<'a>) -> View<'a> {
+        let Basis::LastKnown(_, known) = self else {
+            let members = cx.member_cache.records(cx.node);
+            return View { members, services: Cow::Borrowed(cx.services), leaders: leaders(cx) };
+        };
+
+        let own = cx.node.local_member();
+        let mut view = View::clone(known);
+        view.set_member(&own);
+        view.services.to_mut().replace(&own.name, cx.services.provider(&own.name));
+        view.leaders.retain(|_, leader| leader.name != own.name);
+        view.leaders.extend(leaders(cx).into_iter().filter(|(_, leader)| leader.name == own.name));
+        view
+    }
+}
+
+impl View<'_> {
+    /// The present state, in which the `doubted` members have not failed.
+    fn capture(doubted: &SortedSet<Text>, cx: &mut Cx<'_>) -> View<'static> {
+        let mut view = View {
+            members: cx.member_cache.records(cx.node),
+            services: Cow::Owned(cx.services.clone()),
+            leaders: leaders(cx),
+        };
+
+        for member in revived(cx).filter(|member| doubted.contains(&member.name)) {
+            let name = member.name.clone();
+            view.set_member(&member);
+            let provider = Arc::new(Provider::new(member, cx.lists.get(&name)));
+            view.services.to_mut().replace(&name, Some(&provider));
+        }
+        view
+    }
+
+    fn set_member(&mut self, member: &Member) {
+        if let Ok(at) = self.members.binary_search_by(|known| known.name.cmp(&member.name)) {
+            Arc::make_mut(&mut self.members)[at] = of_member(member);
+        }
+    }
+
+    /// The leaders, as templates get them.
+    pub(super) fn leading_hosts(&self) -> Vec<(String, Host)> {
+        let host = |member: &response::Member| Host { member: member.clone(), rtt_ms: None };
+        self.leaders.iter().map(|(duty, member)| (duty.to_string(), host(member))).collect()
+    }
+}
+
+/// Adds the instances of a peer that is presumed to have failed, for the services that have no other one.
+pub(super) fn keep_presumed(chosen: &mut Chosen, choice: &Choice, form: &Form, cx: &Cx<'_>) {
+    let Some(peer) = revived(cx).next() else { return };
+    let mut kept = choose(choice, form, &[of_member(&peer)], cx.services, |_| None);
+    let is_other = |host: &Host| host.member.name != peer.name;
+    let serves = |host: &Host| is_other(host) && host.takes_work();
+
+    let lists_instances = choice.service().is_some() || matches!(form, Form::Template(_));
+    if lists_instances && !chosen.members.iter().any(serves) {
+        chosen.members.retain(is_other);
+        chosen.members.append(&mut kept.members);
+    }
+
+    let serving = chosen.services.iter().filter(|(_, host)| serves(host));
+    let covered: SortedSet<_> = serving.map(|(name, _)| ServiceName(name.clone())).collect();
+    let is_covered = |name: &String| covered.contains(&ServiceName(name.clone()));
+    chosen.services.retain(|(name, host)| is_other(host) || is_covered(name));
+    chosen.services.extend(kept.services.into_iter().filter(|(name, _)| !is_covered(name)));
+}
+
+/// The failed members, as if they were alive.
+fn revived<'a>(cx: &Cx<'a>) -> impl Iterator<Item = Member> + use<'a> {
+    let failed = cx.node.members().filter(|member| member.status == Status::Failed);
+    failed.map(|member| Member { status: Status::Alive, ..member })
+}
+
+fn leaders(cx: &Cx<'_>) -> SortedMap<Text, response::Member> {
+    cx.leaders.live(cx.node).map(|(duty, member)| (duty.clone(), of_member(&member))).collect()
+}
