@@ -47,7 +47,7 @@ pub enum Action {
 /// The time for which a leader's work may run without its agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lease {
-    /// A random number, for which [`is_term`](super::is_term) holds.
+    /// A random number, which converts to [`LeaseNumber::Elected`](super::LeaseNumber::Elected).
     pub term: u64,
     /// Beginning of the term.
     pub since: Instant,

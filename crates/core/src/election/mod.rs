@@ -8,6 +8,7 @@
 
 mod advert;
 mod io;
+mod number;
 mod peer;
 #[cfg(test)]
 mod tests;
@@ -15,6 +16,7 @@ mod tests;
 use self::advert::AdvertId;
 pub use self::advert::{Advert, Bid, Leadership, Role};
 pub use self::io::{Action, Cause, Input, Lease};
+pub use self::number::LeaseNumber;
 use self::peer::Peer;
 use crate::limits::{ADVERT_INTERVAL, ADVERT_REPEAT, ELECTION_PEERS, ELECTION_REDIAL};
 use crate::rng::Rng;
@@ -27,7 +29,7 @@ use villein_sorted::internal::SortedMap;
 const TERM_MARK: u64 = 1 << 63;
 
 /// Whether the number of a lease is that of a term without a quorum, and so no fencing token.
-pub fn is_term(number: u64) -> bool {
+fn is_term(number: u64) -> bool {
     number & TERM_MARK != 0
 }
 

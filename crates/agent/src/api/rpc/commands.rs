@@ -23,7 +23,7 @@ use crate::ops::status::instances::unaware;
 use crate::text::escape;
 use villein_core::command::{Command, CommandError, KeyRequest, QueryParams};
 use villein_core::internal::barred;
-use villein_core::internal::election::is_term;
+use villein_core::internal::election::LeaseNumber;
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -392,7 +392,7 @@ pub(crate) fn equal_in_constant_time(given: &[u8], wanted: &[u8]) -> bool {
 
 /// Only the guard of a duty without a quorum needs none. It may still have to stop one that is no longer configured.
 fn lacks_voters(lock: &Lock, cx: &Cx<'_>) -> bool {
-    let resumes_term = lock.resume.as_ref().is_some_and(|lease| is_term(lease.number));
+    let resumes_term = lock.resume.as_ref().is_some_and(|lease| LeaseNumber::from(lease.number).is_elected());
     cx.voters.are_absent() && (lock.duty == 0 || !(resumes_term || cx.settings.dynamic.elects(&lock.name)))
 }
 

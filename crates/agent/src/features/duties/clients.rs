@@ -5,9 +5,8 @@ use super::{Client, Duties, LockRequest, notify, voters};
 use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
 use crate::io::Conn;
-use crate::model::leaders::lease_text;
 use crate::text::escape;
-use villein_core::internal::election;
+use villein_core::internal::election::{self, LeaseNumber};
 use villein_core::lease::{self, Grip, Want, WantId};
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -103,8 +102,8 @@ impl Duties {
         self.early.retain(|early| early.id != ticket);
         for id in self.wants_of(|client| client.request == ticket) {
             self.end_term(id, cx);
-            if let Some((name, held)) = self.remove(id) {
-                cx.log(Level::Info, "agent", &format!("released {name} ({})", lease_text(held.number)));
+            if let Some((name, lease)) = self.remove(id) {
+                cx.log(Level::Info, "agent", &format!("released {name} ({lease})"));
             }
             self.leave_election(id, election::Input::Release, cx);
             self.drive(lease::Input::GiveBack { id }, cx);
@@ -118,11 +117,8 @@ impl Duties {
         self.guards.forget(conn);
         self.handovers.forget(conn);
         for id in self.wants_of(|client| client.request.conn == conn) {
-            if let Some((name, held)) = self.remove(id) {
-                let text = format!(
-                    "the client that held {name} disconnected: {} will expire",
-                    lease_text(held.number)
-                );
+            if let Some((name, lease)) = self.remove(id) {
+                let text = format!("the client that held {name} disconnected: {lease} will expire");
                 cx.log(Level::Warn, "agent", &text);
                 self.leaders.await_resume(cx);
             }
@@ -146,12 +142,12 @@ impl Duties {
     }
 
     /// Forgets a client. Returns the name of the lease for people, and the lease if the client has held it.
-    pub(super) fn remove(&mut self, id: WantId) -> Option<(String, Held)> {
+    pub(super) fn remove(&mut self, id: WantId) -> Option<(String, LeaseNumber)> {
         let Client { name, held, .. } = self.clients.remove(&id)?;
         if !self.clients.values().any(|client| client.name == name) {
             self.states.remove(&name);
         }
-        Some((escape::line(&name).into_owned(), held?))
+        Some((escape::line(&name).into_owned(), held?.number.into()))
     }
 
     fn wants_of(&self, is_meant: impl Fn(&Client) -> bool) -> Vec<WantId> {

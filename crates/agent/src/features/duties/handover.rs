@@ -12,7 +12,7 @@ use crate::limits::MOVE_TIMEOUT;
 use crate::model::leaders::{Table, Term};
 use crate::model::peer::PeerMessage;
 use crate::text::escape;
-use villein_core::internal::election::is_term;
+use villein_core::internal::election::LeaseNumber;
 use villein_core::internal::tracks_leaders;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
@@ -185,7 +185,10 @@ fn plan(
 
 /// A number that is higher for each later lease of a duty.
 fn order(term: &Term) -> u64 {
-    if is_term(term.token) { term.id.rank } else { term.token }
+    match term.token {
+        LeaseNumber::Granted(token) => token,
+        LeaseNumber::Elected(_) => term.id.rank,
+    }
 }
 
 /// The member with this name, if its agent can take a claim.

@@ -442,7 +442,7 @@ fn refusal(why: &lease::Why, waits: bool, silent: &SortedMap<Text, Instant>, cx:
 
 fn notify(states: &mut SortedMap<Text, LeaseState>, client: &Client, record: LeaseRecord, cx: &mut Cx<'_>) {
     let state = match &record {
-        LeaseRecord::Held(held) => LeaseState::Held(held.number),
+        LeaseRecord::Held(held) => LeaseState::Held(held.number.into()),
         LeaseRecord::Waiting(why) | LeaseRecord::Refused(why) | LeaseRecord::Taken { why, .. } => {
             LeaseState::Waiting(why.clone())
         }

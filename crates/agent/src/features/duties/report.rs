@@ -8,6 +8,7 @@ use crate::model::leaders::Table;
 use crate::model::peer::{KnownLeases, Offer, PeerMessage};
 use std::net::IpAddr;
 use villein_core::internal::catalog::Lists;
+use villein_core::internal::election::LeaseNumber;
 use villein_core::internal::store::{LeaseStatus, lease_status, uses_other_list};
 use villein_core::member::Member;
 use villein_core::text::Text;
@@ -22,8 +23,8 @@ pub(crate) struct Report<'a>(pub(super) &'a Duties);
 /// What a client of this host was last told about a lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LeaseState {
-    /// It holds the lease, with this fencing token.
-    Held(u64),
+    /// It holds this lease.
+    Held(LeaseNumber),
     /// It waits, for the reason that it was sent.
     Waiting(Text),
     /// It must stop, for the reason that it was sent; without one an operator has confirmed the end.

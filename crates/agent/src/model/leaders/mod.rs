@@ -9,7 +9,7 @@ pub(crate) use self::table::Table;
 use crate::limits::{DUTY_NAME_RESERVED, TERM_REASON};
 use serde::{Deserialize, Serialize};
 use villein_core::Node;
-use villein_core::internal::election::is_term;
+use villein_core::internal::election::LeaseNumber;
 use villein_core::internal::tracks_leaders;
 use villein_core::limits::{LEASE_NAME, LEASE_PLACES, NAME};
 use villein_core::member::{Member, Status};
@@ -22,7 +22,7 @@ pub(crate) struct Term {
     pub(crate) id: TermId,
     pub(crate) node: Text,
     /// Fencing token of the lease, or the number of a term without a quorum.
-    pub(crate) token: u64,
+    pub(crate) token: LeaseNumber,
     /// Seconds since 1970, by the leader's clock.
     pub(crate) began: i64,
     /// Whether an operator has moved the duty to this host, or has dismissed the failover.
@@ -161,7 +161,7 @@ impl<'a> Move<'a> {
     /// Whether the host of this term has led both before and after the move, as one side of a partition does without a quorum.
     fn is_outlasted_by(self, term: &Term) -> bool {
         let same_lease = || self.slot.iter().filter(|other| other.has_lease_of(term));
-        is_term(term.token)
+        term.token.is_elected()
             && same_lease().any(|other| other.id <= self.from.id)
             && same_lease().any(|other| other.id >= self.to.id)
     }
@@ -232,11 +232,6 @@ impl Leaders {
             (!is_downgraded).then_some((duty, member))
         })
     }
-}
-
-/// Names a lease for people.
-pub(crate) fn lease_text(number: u64) -> String {
-    if is_term(number) { "lease without a quorum".to_owned() } else { format!("lease {number}") }
 }
 
 /// Decodes the stored terms and encodes them again, for the fuzzer. `None` if the file is damaged.

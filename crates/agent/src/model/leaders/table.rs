@@ -143,7 +143,7 @@ mod tests {
     fn term(slot: u8, token: u64, node: &str, reason: Option<Reason>) -> Term {
         let (id, end) =
             (TermId { duty: "vip".into(), slot, rank: token }, reason.map(|reason| End { reason, at: 0 }));
-        Term { id, node: node.into(), token, began: 0, is_claimed: false, end }
+        Term { id, node: node.into(), token: token.into(), began: 0, is_claimed: false, end }
     }
 
     fn table(terms: impl IntoIterator<Item = Term>) -> Table {
@@ -186,8 +186,10 @@ mod tests {
 
     #[test]
     fn leader_that_outlasts_a_partition_has_not_moved() {
-        let elected =
-            |rank, lease: u64, node, reason| Term { token: u64::MAX - lease, ..term(0, rank, node, reason) };
+        let elected = |rank, lease: u64, node, reason| Term {
+            token: (u64::MAX - lease).into(),
+            ..term(0, rank, node, reason)
+        };
         let table = table([
             elected(1, 1, "a", None),
             elected(2, 2, "b", Some(Reason::of_guard("it ran on both"))),
@@ -208,7 +210,10 @@ mod tests {
         for token in 0..20 {
             table.merge((0..64).map(|slot| term(slot, token, "a", None)).collect());
         }
-        assert_eq!((table.terms().len(), table.open().filter(|term| term.token == 19).count()), (TERMS, 64));
+        assert_eq!(
+            (table.terms().len(), table.open().filter(|term| term.token == 19.into()).count()),
+            (TERMS, 64)
+        );
     }
 
     fn terms() -> impl Strategy<Value = Vec<Term>> {

@@ -3,7 +3,6 @@
 use crate::features::duties::LeaseState;
 use crate::features::files::{FileState, summary};
 use crate::features::health::{CheckOutcome, CheckResult};
-use crate::model::leaders::lease_text;
 use crate::ops::View;
 use crate::text::escape;
 use crate::text::time::time_text;
@@ -61,7 +60,7 @@ pub(crate) fn files(view: View<'_>) -> Lines {
 /// Duties and locks that this host holds, waits for, or cannot run.
 pub(crate) fn duties(view: View<'_>) -> Lines {
     let line = |state: &LeaseState| match state {
-        LeaseState::Held(token) => format!("held, {}", lease_text(*token)),
+        LeaseState::Held(lease) => format!("held, {lease}"),
         LeaseState::Waiting(why) => format!("waiting: {}", escape::line(why)),
         LeaseState::Stopping(Some(why)) => format!("stopping: {}", escape::line(why)),
         LeaseState::Stopping(None) => "stopping".to_owned(),

@@ -19,7 +19,7 @@ use nix::unistd::{ForkResult, Pid, fork, getpid, getppid, setpgid};
 use rustix::process::{PidfdFlags, pidfd_open, pidfd_send_signal};
 use villein_agent::internal::features::duties::guard::Job;
 use villein_agent::internal::text::escape;
-use villein_core::internal::election::is_term;
+use villein_core::internal::election::LeaseNumber;
 use villein_host::internal::os::priority;
 use villein_host::internal::os::process::{self, Stat, stat};
 use villein_host::internal::os_words;
@@ -33,7 +33,10 @@ pub(super) const NUMBER: &str = "VILLEIN_LEASE_NUMBER";
 /// The variable by which a later guard finds the processes of this lease, and its value. A term without a quorum has no fencing
 /// token, and its number must not be taken for one.
 pub(super) fn lease_variable(number: u64) -> (&'static str, String) {
-    (if is_term(number) { "VILLEIN_GUARD_TERM" } else { NUMBER }, number.to_string())
+    match number.into() {
+        LeaseNumber::Granted(token) => (NUMBER, token.to_string()),
+        LeaseNumber::Elected(term) => ("VILLEIN_GUARD_TERM", term.to_string()),
+    }
 }
 
 /// Result of reaping a child.

@@ -10,7 +10,6 @@ use crate::limits::{ELECTION_HOSTS, QUORUM_OFFER_INTERVAL, QUORUM_OFFER_SILENCE}
 use crate::model::peer::PeerMessage;
 use crate::model::voters::is_alive;
 use villein_core::command::Command;
-use villein_core::internal::election::is_term;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::Instant;
@@ -71,7 +70,7 @@ impl Duties {
             .table
             .slot(duty, 0)
             .last()
-            .filter(|term| term.end.is_none() && !is_term(term.token))?;
+            .filter(|term| term.end.is_none() && !term.token.is_elected())?;
         (*last.node != *cx.node.name() && is_alive(&last.node, cx.node)).then_some(&last.node)
     }
 }

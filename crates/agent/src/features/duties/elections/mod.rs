@@ -16,14 +16,15 @@ use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::limits::{ELECTION_HOSTS, ELECTION_REJOIN_PAUSE};
 use crate::model::floating::mac_text;
-use crate::model::leaders::lease_text;
 use crate::model::peer::PeerMessage;
 use crate::model::problem::listed;
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::gotext::duration;
-use villein_core::internal::election::{Action, Advert, Bid, Cause, Election, Input, Lease, Role, is_term};
+use villein_core::internal::election::{
+    Action, Advert, Bid, Cause, Election, Input, Lease, LeaseNumber, Role,
+};
 use villein_core::lease::{Event, Want, WantId, Why};
 use villein_core::limits::LEASE_ENDS_IN;
 use villein_core::member::Status;
@@ -34,9 +35,6 @@ use villein_core::time::{Duration, Instant};
 use villein_rpc::request::Resume;
 use villein_rpc::response::{Held, LeaseRecord};
 use villein_sorted::internal::{SortedMap, SortedSet};
-
-/// The slot in a guard's record of a term. No lease has it, so after a rollback the voters are not asked to resume one.
-const NO_SLOT: u8 = u8::MAX;
 
 #[derive(Debug)]
 pub(super) struct Elections {
@@ -107,7 +105,11 @@ impl Duties {
     /// A lease is resumed where it was granted, even if the configuration has changed since.
     pub(super) fn is_for_election(&self, LockRequest { id, lock, .. }: &LockRequest) -> bool {
         let has_no_quorum = self.guards.status(id.conn).is_some_and(|status| status.has_no_quorum);
-        lock.duty != 0 && lock.resume.as_ref().map_or(has_no_quorum, |lease| is_term(lease.number))
+        lock.duty != 0
+            && lock
+                .resume
+                .as_ref()
+                .map_or(has_no_quorum, |lease| LeaseNumber::from(lease.number).is_elected())
     }
 
     pub(super) fn enter_election(
@@ -240,8 +242,12 @@ impl Duties {
         if self.elections.roster.excludes(duty, cx.node.name()) && !is_leader {
             return Vec::new();
         }
-        let last =
-            self.leaders.table.slot(duty, 0).last().filter(|term| term.end.is_none() && is_term(term.token));
+        let last = self
+            .leaders
+            .table
+            .slot(duty, 0)
+            .last()
+            .filter(|term| term.end.is_none() && term.token.is_elected());
         self.elections.roster.hosts(duty).chain(last.map(|term| &term.node)).cloned().collect()
     }
 
@@ -315,11 +321,18 @@ impl Duties {
             cx.log(
                 Level::Info,
                 "agent",
-                &format!("acquired {} ({})", escape::line(duty), lease_text(lease.term)),
+                &format!("acquired {} ({})", escape::line(duty), LeaseNumber::Elected(lease.term)),
             );
         }
         let [life, stop, until] = [lease.since, stop, lease.until].map(Instant::as_nanos);
-        client.held = Some(Held { number: lease.term, life, place: NO_SLOT, stop, until, ..Held::default() });
+        client.held = Some(Held {
+            number: lease.term,
+            life,
+            place: LeaseNumber::ELECTED_SLOT,
+            stop,
+            until,
+            ..Held::default()
+        });
         let body = datagram(&PeerMessage::Advert { from: cx.node.name(), duty, advert });
         cx.command(ReplyTo::Farewell(id), Command::Seal { body });
     }

@@ -51,7 +51,7 @@ impl Duties {
                 let term = Term {
                     id: TermId { duty: name.clone(), slot: *place, rank: receipt.number },
                     node: cx.node.name().into(),
-                    token: receipt.number,
+                    token: receipt.number.into(),
                     began: cx.clock.unix_seconds,
                     is_claimed: self.guards.is_claimed(request.conn),
                     end: None,
@@ -84,7 +84,10 @@ impl Duties {
         let after = self.leaders.table.slot(name, 0).last().map_or(0, |last| last.id.rank);
         let id = TermId { duty: name.clone(), slot: 0, rank: rank.max(after).saturating_add(token % 1000) };
         let is_claimed = self.guards.is_claimed(request.conn);
-        self.leaders.lead(Term { id, node: cx.node.name().into(), token, began, is_claimed, end: None }, cx);
+        self.leaders.lead(
+            Term { id, node: cx.node.name().into(), token: token.into(), began, is_claimed, end: None },
+            cx,
+        );
     }
 
     /// Ends a term before its work has stopped, because another host has the traffic already.
@@ -100,7 +103,7 @@ impl Duties {
         let Some(client @ Client { candidacy: Some(candidacy), .. }) = self.clients.get(&id) else { return };
         let reason = self.end_reason(client, candidacy, cx);
         let is_inherited =
-            |term: &Term| term.id.duty == client.name && candidacy.inherited == Some(term.token);
+            |term: &Term| term.id.duty == client.name && candidacy.inherited == Some(term.token.into());
         let term = self.leaders.table.terms().iter().rfind(|term| holds(client, term) || is_inherited(term));
         if let Some(term) = term.filter(|term| term.end.is_none()).cloned() {
             self.leaders.end(term, reason, cx);
@@ -178,7 +181,7 @@ impl Replica {
 }
 
 fn holds(client: &Client, term: &Term) -> bool {
-    client.name == term.id.duty && client.held.as_ref().is_some_and(|held| held.number == term.token)
+    client.name == term.id.duty && client.held.as_ref().is_some_and(|held| term.token == held.number.into())
 }
 
 fn why_out_of_service(cx: &Cx<'_>) -> Option<Reason> {
