@@ -2,7 +2,6 @@
 //!
 //! A marker is an entry in a host's list that is no valid instance, so all consumers of all releases skip it.
 
-use crate::model::elections;
 use villein_core::internal::catalog::{Definition, Instance, List};
 use villein_core::member::Tags;
 
@@ -25,9 +24,9 @@ pub(crate) fn removal_marker(host: &[u8]) -> Instance {
     marker(REMOVAL, host)
 }
 
-/// The duties that the list's owner offers, with or without a quorum.
-pub(crate) fn offered(list: &List) -> impl Iterator<Item = &[u8]> {
-    names(list, OFFER).chain(elections::offered(list))
+/// The duties that the list's owner offers with a quorum.
+pub(crate) fn offered_with_quorum(list: &List) -> impl Iterator<Item = &[u8]> {
+    names(list, OFFER)
 }
 
 /// The hosts that this duty has lost.

@@ -137,11 +137,11 @@ impl Duties {
                 self.on_joined(name, cx);
                 self.leaders.greet([name], cx);
             }
-            Input::ForcedOut(host) => self.standbys.announce_removal(host, cx),
+            Input::ForcedOut(host) => self.standbys.announce_removal(host, &self.offers.table, cx),
             Input::MemberForcedLeft(host) => self.standbys.on_forced_left(host, cx),
-            Input::StandbysFile(id, result) => self.standbys.on_file(id, result, cx),
+            Input::StandbysFile(id, result) => self.standbys.on_file(id, result, &self.offers.table, cx),
             Input::ListChanged(host) => {
-                self.elections.roster.follow(host, cx.lists);
+                self.offers.table.on_list(host, cx.lists);
                 self.standbys.follow(host, cx.lists);
             }
             Input::Datagram(from, message) => self.on_datagram(from, message, cx),

@@ -1,7 +1,7 @@
 //! Collects the voters' views of all leases for a client, and those of the hosts that elect without them.
 
 use super::elections::Survey;
-use super::summary::{OfferTable, Summary, merged};
+use super::summary::{ReportedOffers, Summary, merged};
 use crate::cx::Cx;
 use crate::cx::fanout::{Answers, NoAnswer};
 use crate::limits::LEASES_LISTED;
@@ -31,7 +31,7 @@ pub(super) fn own(leases: &Leases, now: Instant) -> Option<KnownLeases> {
 /// List that waits for the answers of the voters.
 #[derive(Debug)]
 pub(crate) struct Listing {
-    offers: OfferTable,
+    offers: ReportedOffers,
     survey: Survey,
     /// The voters, with the knowledge of each or why there is none.
     voters: Vec<(Text, Result<KnownLeases, String>)>,
@@ -45,7 +45,7 @@ impl Listing {
         survey: Survey,
         cx: &Cx<'_>,
     ) -> (Listing, Vec<(Member, PeerMessage<'static>)>) {
-        let mut listing = Listing { offers: OfferTable::new(), survey, voters: Vec::new() };
+        let mut listing = Listing { offers: ReportedOffers::new(), survey, voters: Vec::new() };
         add(&mut listing.offers, offers);
         let mut asked: Vec<(Member, PeerMessage<'_>)> = Vec::new();
         for name in cx.voters.names() {
@@ -105,7 +105,7 @@ fn or_if_managed(why: &'static str, cx: &Cx<'_>) -> &'static str {
 }
 
 /// Takes note of offers. The first word about a host counts, because this host knows itself best.
-fn add(all: &mut OfferTable, offers: Vec<(Text, Offer)>) {
+fn add(all: &mut ReportedOffers, offers: Vec<(Text, Offer)>) {
     for (node, offer) in offers {
         all.entry(offer.name.clone()).or_default().entry(node).or_insert(offer);
     }

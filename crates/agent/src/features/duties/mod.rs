@@ -305,7 +305,7 @@ impl Duties {
             match kind {
                 MemberEventKind::Join => self.on_joined(&member.name, cx),
                 MemberEventKind::Leave | MemberEventKind::Reap => {
-                    self.offers.forget(&member.name);
+                    self.offers.table.forget(&member.name);
                     self.drive(lease::Input::Left(&member.name), cx);
                 }
                 MemberEventKind::Failed | MemberEventKind::Update => {}
@@ -332,7 +332,7 @@ impl Duties {
                 self.on_advert((from, sender), duty, advert, cx);
             }
             Some(PeerMessage::QuorumOffer { from, duty, is_withdrawn }) => {
-                self.elections.on_quorum_offer(from, duty, is_withdrawn, cx);
+                self.on_quorum_offer(from, duty, is_withdrawn, cx);
             }
             Some(PeerMessage::Lease { from, message }) => {
                 if let Some(lease::Message::Tells(_)) = lease::Message::decode(message) {
@@ -395,7 +395,8 @@ impl Duties {
         self.poll_shutdown(cx);
         self.broadcast.on_tick(cx);
         self.tick_terms(cx);
-        self.standbys.on_tick(cx);
+        self.offers.table.on_tick(cx);
+        self.standbys.on_tick(&self.offers.table, cx);
         self.handovers.on_tick(&self.leaders.table, cx);
     }
 
@@ -411,6 +412,7 @@ impl Duties {
             self.broadcast.deadline(),
             self.leaders.deadline(),
             self.handovers.deadline(),
+            self.offers.table.deadline(),
             self.standbys.deadline(),
             self.shutdown_deadline(),
         ];

@@ -154,7 +154,7 @@ impl<'a> Report<'a> {
 
     /// Whether a change of this host's list can concern a duty.
     pub(crate) fn follows_list(self, host: &Text, lists: &Lists) -> bool {
-        self.0.elections.roster.concerns(host, lists) || self.0.standbys.concerns(host, lists)
+        self.0.offers.table.concerns(host, lists) || self.0.standbys.concerns(host, lists)
     }
 
     /// The duties that this host leads although their guards do not respond.

@@ -6,6 +6,7 @@
 //!
 //! Invariant: neither time nor a restart makes this host forget a host that is gone.
 
+use super::offers::OfferTable;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::state_file::{Outcome, StateFile};
@@ -15,7 +16,7 @@ use crate::limits::{
     STANDBYS_REMEMBERED,
 };
 use crate::model::drain::Drain;
-use crate::model::standbys::{loss_marker, lost, offered, removal_marker, removed};
+use crate::model::standbys::{loss_marker, lost, removal_marker, removed};
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::model::voters::{is_alive, is_present};
 use serde::{Deserialize, Serialize};
@@ -36,8 +37,6 @@ type Saved = Vec<(Text, Text, Peer)>;
 
 #[derive(Debug, Default)]
 pub(super) struct Standbys {
-    /// The hosts whose lists offer each duty.
-    offering: SortedMap<Text, SortedSet<Text>>,
     /// The hosts whose lists announce a removal.
     removing: SortedSet<Text>,
     /// The other hosts of each duty of this host, from the last time that it had a standby.
@@ -80,6 +79,7 @@ impl Standbys {
         &mut self,
         id: FileId,
         result: &Result<Option<FileContents>, &str>,
+        offers: &OfferTable,
         cx: &mut Cx<'_>,
     ) {
         let Some(Outcome::Read(file)) = StateFile::Standbys.on_file(id, result, cx) else { return };
@@ -89,29 +89,18 @@ impl Standbys {
         self.is_read = true;
 
         // The first list of this run must have the losses already, or the warning would pause.
-        self.review(cx);
+        self.review(offers, cx);
     }
 
-    /// Whether the list of this host has an offer or a removal, or had one.
+    /// Whether the list of this host has a removal, or had one.
     pub(super) fn concerns(&self, host: &Text, lists: &Lists) -> bool {
-        lists.get(host).is_some_and(|list| offered(list).chain(removed(list)).next().is_some())
-            || self.removing.contains(host)
-            || self.offering.values().any(|hosts| hosts.contains(host))
+        lists.get(host).is_some_and(|list| removed(list).next().is_some()) || self.removing.contains(host)
     }
 
     pub(super) fn follow(&mut self, host: &Text, lists: &Lists) {
         self.reviewed = None;
         self.removing.remove(host);
-        self.offering.retain(|_, hosts| {
-            hosts.remove(host);
-            !hosts.is_empty()
-        });
-
-        let Some(list) = lists.get(host) else { return };
-        for duty in offered(list) {
-            self.offering.entry(duty.into()).or_default().insert(host.clone());
-        }
-        if removed(list).next().is_some() {
+        if lists.get(host).is_some_and(|list| removed(list).next().is_some()) {
             self.removing.insert(host.clone());
         }
     }
@@ -121,7 +110,7 @@ impl Standbys {
     }
 
     /// Announces a `force-leave`. Gossip shows none for a member that has left or was forgotten.
-    pub(super) fn announce_removal(&mut self, host: &Text, cx: &mut Cx<'_>) {
+    pub(super) fn announce_removal(&mut self, host: &Text, offers: &OfferTable, cx: &mut Cx<'_>) {
         if host.len() > OUTAGE_HOST_NAME {
             return;
         }
@@ -130,7 +119,7 @@ impl Standbys {
             self.removals.remove(0);
         }
         self.removals.push(Removal { host: host.clone(), at: cx.clock.now });
-        self.review(cx);
+        self.review(offers, cx);
     }
 
     /// Forgets a failed member that now counts as left. That is all that the `force-leave` of an earlier release shows.
@@ -144,9 +133,9 @@ impl Standbys {
         }
     }
 
-    pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn on_tick(&mut self, offers: &OfferTable, cx: &mut Cx<'_>) {
         if self.reviewed != Some(membership(cx.node)) || self.review_at.is_some_and(|at| at <= cx.clock.now) {
-            self.review(cx);
+            self.review(offers, cx);
         }
     }
 
@@ -154,7 +143,7 @@ impl Standbys {
         self.review_at
     }
 
-    fn review(&mut self, cx: &mut Cx<'_>) {
+    fn review(&mut self, offers: &OfferTable, cx: &mut Cx<'_>) {
         self.removals.retain(|Removal { host, at }| {
             let lifetime = if present(host, cx).is_some() { REMOVAL_REFUTED } else { REMOVAL_ANNOUNCED };
             cx.clock.now < *at + lifetime
@@ -164,26 +153,32 @@ impl Standbys {
         let mut before = std::mem::take(&mut self.peers);
         for duty in &cx.settings.dynamic.duties {
             let mut peers = before.remove(&duty.name).unwrap_or_default();
-            self.renew(&mut peers, &duty.name, usize::from(duty.at_most), cx);
+            Self::renew(&mut peers, &duty.name, usize::from(duty.at_most), offers, cx);
             peers.retain(|host, peer| {
                 peer.observe_drain(host, cx);
-                self.still_belongs(host, peer, &duty.name, cx)
+                self.still_belongs(host, peer, &duty.name, offers, cx)
             });
             self.peers.insert(duty.name.clone(), peers);
         }
 
         self.reviewed = Some(membership(cx.node));
         self.review_at = self.next_review(cx);
-        self.publish(cx);
+        self.publish(offers, cx);
         self.save(cx);
     }
 
     /// If a duty has more hosts in service than it has leaders, they replace the hosts that are gone.
-    fn renew(&self, peers: &mut SortedMap<Text, Peer>, duty: &Text, leaders: usize, cx: &Cx<'_>) {
+    fn renew(
+        peers: &mut SortedMap<Text, Peer>,
+        duty: &Text,
+        leaders: usize,
+        offers: &OfferTable,
+        cx: &Cx<'_>,
+    ) {
         let is_in_service = |host: &&Text| {
             present(host, cx).is_some_and(|member| !member.tags.contains_key(UNAVAILABLE_TAG.as_bytes()))
         };
-        let hosts = self.offering.get(duty).into_iter().flatten();
+        let hosts = offers.listed_hosts(duty);
         let in_service: Vec<&Text> =
             hosts.filter(is_in_service).take(leaders + STANDBYS_REMEMBERED).collect();
         if in_service.len() <= leaders {
@@ -200,13 +195,20 @@ impl Standbys {
     }
 
     /// Whether a host was neither removed nor has dropped the duty.
-    fn still_belongs(&self, host: &Text, peer: &mut Peer, duty: &Text, cx: &Cx<'_>) -> bool {
+    fn still_belongs(
+        &self,
+        host: &Text,
+        peer: &mut Peer,
+        duty: &Text,
+        offers: &OfferTable,
+        cx: &Cx<'_>,
+    ) -> bool {
         let now = cx.clock.now;
         if present(host, cx).is_none() {
             peer.list_due = None;
             return !self.is_removed(host, cx);
         }
-        if self.offering.get(duty).is_some_and(|hosts| hosts.contains(host)) {
+        if offers.is_listed(duty, host) {
             peer.list_due = Some(now);
             return true;
         }
@@ -234,7 +236,7 @@ impl Standbys {
         times.into_iter().filter(|at| *at > now).min()
     }
 
-    fn publish(&mut self, cx: &mut Cx<'_>) {
+    fn publish(&mut self, offers: &OfferTable, cx: &mut Cx<'_>) {
         let mut markers = Vec::new();
         for (duty, peers) in &self.peers {
             let missed =
@@ -242,7 +244,7 @@ impl Standbys {
             markers.extend(missed.take(PROBLEM_NAMES).map(|(host, _)| loss_marker(duty, host)));
         }
         // In a cluster without duties, nobody reads them.
-        if !self.offering.is_empty() {
+        if offers.listed_duties().next().is_some() {
             markers.extend(self.removals.iter().map(|removal| removal_marker(&removal.host)));
         }
 

@@ -74,13 +74,13 @@ impl Summary {
     }
 }
 
-/// Offers by duty and host.
-pub(super) type OfferTable = SortedMap<Text, SortedMap<Text, Offer>>;
+/// The offers in the answers of the voters, by duty and host.
+pub(super) type ReportedOffers = SortedMap<Text, SortedMap<Text, Offer>>;
 
 /// Makes one list of what the voters know.
 pub(super) fn merged(
     voters: Vec<(Text, Result<KnownLeases, String>)>,
-    offers: &OfferTable,
+    offers: &ReportedOffers,
     cx: &Cx<'_>,
 ) -> Summary {
     let majority = voters.len() / 2 + 1;

@@ -5,37 +5,40 @@
 use super::Elections;
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
+use crate::features::duties::offers::OfferTable;
 use crate::features::duties::{Duties, address, datagram};
-use crate::limits::{ELECTION_HOSTS, QUORUM_OFFER_INTERVAL, QUORUM_OFFER_SILENCE};
+use crate::limits::QUORUM_OFFER_INTERVAL;
 use crate::model::peer::PeerMessage;
 use crate::model::voters::is_alive;
 use villein_core::command::Command;
-use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_sorted::internal::SortedSet;
 
 impl Elections {
     /// Says which duties this host offers with a quorum, to the hosts that offer them without one.
-    pub(super) fn send_quorum_offers(&mut self, now: Instant, cx: &mut Cx<'_>) {
+    pub(super) fn send_quorum_offers(&mut self, offers: &OfferTable, now: Instant, cx: &mut Cx<'_>) {
         let names = cx.settings.dynamic.duties_with_quorum().map(|rule| &rule.name);
         let disputed: SortedSet<Text> =
-            names.filter(|duty| self.roster.hosts(duty).next().is_some()).cloned().collect();
+            names.filter(|duty| offers.electors(duty).next().is_some()).cloned().collect();
         if disputed == self.disputed && now < self.dispute_at {
             return;
         }
         for duty in disputed.union(&self.disputed) {
             let (from, is_withdrawn) = (cx.node.name(), !disputed.contains(duty));
             let body = datagram(&PeerMessage::QuorumOffer { from, duty, is_withdrawn });
-            for host in self.roster.hosts(duty).filter(|host| ***host != *from) {
+            for host in offers.electors(duty).filter(|host| ***host != *from) {
                 if let Some(to) = cx.node.member(host).as_ref().map(address) {
                     cx.command(ReplyTo::Nobody, Command::Tell { to, body: body.clone() });
                 }
             }
         }
-        (self.disputed, self.dispute_at) = (disputed, now + QUORUM_OFFER_INTERVAL);
+        self.disputed = disputed;
+        self.dispute_at = now + QUORUM_OFFER_INTERVAL;
     }
+}
 
+impl Duties {
     pub(in crate::features::duties) fn on_quorum_offer(
         &mut self,
         from: &[u8],
@@ -43,23 +46,15 @@ impl Elections {
         is_withdrawn: bool,
         cx: &Cx<'_>,
     ) {
-        let Some(own) = self.own.get_mut(duty) else { return };
-        own.quorum_offers.retain(|host, heard| **host != *from && stands(host, *heard, cx));
-        if !is_withdrawn && own.quorum_offers.len() < ELECTION_HOSTS {
-            own.quorum_offers.insert(from.into(), cx.clock.now);
+        if self.elections.own.contains_key(duty) {
+            self.offers.table.on_objection(from, duty, is_withdrawn, cx);
         }
     }
-}
 
-impl Duties {
     /// The other hosts that are known to offer this duty with a quorum.
     pub(super) fn hosts_with_quorum(&self, duty: &Text, cx: &Cx<'_>) -> Vec<Text> {
-        let heard = self.elections.own.get(duty).into_iter().flat_map(|own| &own.quorum_offers);
-        let heard = heard.filter(|(host, at)| {
-            stands(host, **at, cx) && self.elections.roster.hosts(duty).all(|other| other != *host)
-        });
-        let all: SortedSet<&Text> =
-            heard.map(|(host, _)| host).chain(self.leader_with_quorum(duty, cx)).collect();
+        let mut all = self.offers.table.objectors(duty, cx);
+        all.extend(self.leader_with_quorum(duty, cx));
         all.into_iter().cloned().collect()
     }
 
@@ -72,14 +67,5 @@ impl Duties {
             .last()
             .filter(|term| term.end.is_none() && !term.token.is_elected())?;
         (*last.node != *cx.node.name() && is_alive(&last.node, cx.node)).then_some(&last.node)
-    }
-}
-
-/// Whether an offer still counts. A host that has failed may lead on the other side of a partition.
-fn stands(host: &Text, heard: Instant, cx: &Cx<'_>) -> bool {
-    match cx.node.member(host).map(|member| member.status) {
-        Some(Status::Failed) => true,
-        Some(Status::Left) => false,
-        _ => cx.clock.now < heard + QUORUM_OFFER_SILENCE,
     }
 }

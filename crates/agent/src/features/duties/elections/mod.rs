@@ -1,14 +1,12 @@
 //! Duties with `"quorum": false`: connects an [`Election`] for each with its guard and with the other hosts (elections.md).
 //!
-//! `roster` finds those hosts, `mismatch` those that want a quorum, and `survey` lists the elections for operators.
+//! The table of offers has those hosts. `mismatch` finds the hosts that want a quorum, and `survey` lists the elections for operators.
 //!
 //! Invariant: a guard gets the same records as under the voters.
 
 mod mismatch;
-mod roster;
 mod survey;
 
-use self::roster::Roster;
 pub(super) use self::survey::Survey;
 use super::guard::protocol::GuardOrder;
 use super::{Duties, LeaseState, LockRequest, datagram, notify};
@@ -39,7 +37,6 @@ use villein_sorted::internal::{SortedMap, SortedSet};
 #[derive(Debug)]
 pub(super) struct Elections {
     rng: Rng,
-    pub(super) roster: Roster,
     /// Those in which this host takes part, by duty.
     own: SortedMap<Text, OwnElection>,
     /// The duties that need a quorum here but not elsewhere, and when the other hosts are told so next.
@@ -59,15 +56,12 @@ struct OwnElection {
     is_vetoed: bool,
     /// Whether the guard was ordered to probe the addresses.
     is_probing: bool,
-    /// The hosts that have said that they offer it with a quorum, and when.
-    quorum_offers: SortedMap<Text, Instant>,
 }
 
 impl Elections {
     pub(super) fn new(seed: [u8; 32]) -> Elections {
         Elections {
             rng: Rng::new(seed),
-            roster: Roster::default(),
             own: SortedMap::new(),
             disputed: SortedSet::new(),
             dispute_at: Instant::ORIGIN,
@@ -92,7 +86,6 @@ impl Elections {
             hosts: Vec::new(),
             is_vetoed: false,
             is_probing: false,
-            quorum_offers: SortedMap::new(),
         })
     }
 
@@ -190,13 +183,14 @@ impl Duties {
                 self.elections.open(duty, now, cx);
             }
         }
-        self.elections.send_quorum_offers(now, cx);
+        self.elections.send_quorum_offers(&self.offers.table, now, cx);
         for duty in self.elections.names() {
             if cx.settings.dynamic.elects(&duty) || self.elections.own[&duty].want.is_some() {
                 self.tick_election(&duty, cx);
             } else {
                 self.drive_election(&duty, Input::Leave, cx);
                 self.elections.own.remove(&duty);
+                self.offers.table.forget_objections(&duty);
             }
         }
     }
@@ -239,7 +233,7 @@ impl Duties {
     /// The hosts of a duty. Its leader is among them even if the catalog lags.
     fn expected_hosts(&self, duty: &Text, cx: &Cx<'_>) -> Vec<Text> {
         let is_leader = matches!(self.elections.own[duty].machine.role(), Role::Leader(_));
-        if self.elections.roster.excludes(duty, cx.node.name()) && !is_leader {
+        if self.offers.table.excludes(duty, cx.node.name()) && !is_leader {
             return Vec::new();
         }
         let last = self
@@ -248,7 +242,7 @@ impl Duties {
             .slot(duty, 0)
             .last()
             .filter(|term| term.end.is_none() && term.token.is_elected());
-        self.elections.roster.hosts(duty).chain(last.map(|term| &term.node)).cloned().collect()
+        self.offers.table.electors(duty).chain(last.map(|term| &term.node)).cloned().collect()
     }
 
     /// Why this host must not take a duty, although its guard could run it.
@@ -257,7 +251,7 @@ impl Duties {
         if !with_quorum.is_empty() {
             return Some(format!("the duty needs a quorum on {}", listed(&with_quorum)));
         }
-        if self.elections.roster.excludes(duty, cx.node.name()) {
+        if self.offers.table.excludes(duty, cx.node.name()) {
             return Some(format!("at most {ELECTION_HOSTS} hosts can offer a duty without a quorum"));
         }
         let own = self.elections.own.get(duty).filter(|own| own.machine.is_listening())?;

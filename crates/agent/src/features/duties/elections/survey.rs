@@ -3,11 +3,10 @@
 //! Invariant: only a host that answers counts as a standby, because `drain -safe` relies on that. A leader also counts if another
 //! host hears it, as while its agent restarts.
 
-use super::Roster;
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::features::duties::Duties;
-use crate::features::duties::summary::{OfferTable, Summary};
+use crate::features::duties::summary::{ReportedOffers, Summary};
 use crate::limits::{ELECTION_HOSTS, OFFER_REASON, OVERLAP_REPORTED};
 use crate::model::elections::ElectionView;
 use crate::model::peer::{Offer, trailer};
@@ -22,7 +21,8 @@ use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 /// What this host knows before the others have answered.
 #[derive(Debug)]
 pub(in crate::features::duties) struct Survey {
-    roster: Roster,
+    /// The hosts of each election.
+    electors: SortedMap<Text, Vec<Text>>,
     own: Vec<ElectionView>,
 }
 
@@ -31,7 +31,13 @@ type Views = SortedMap<Text, ElectionView>;
 
 impl Duties {
     pub(in crate::features::duties) fn survey(&self, cx: &Cx<'_>) -> Survey {
-        Survey { roster: self.elections.roster.clone(), own: self.election_views(cx) }
+        let offers = &self.offers.table;
+        let mut electors: SortedMap<Text, Vec<Text>> = offers
+            .listed_duties()
+            .map(|duty| (duty.clone(), offers.electors(duty).cloned().collect()))
+            .collect();
+        electors.retain(|_, hosts| !hosts.is_empty());
+        Survey { electors, own: self.election_views(cx) }
     }
 
     pub(in crate::features::duties) fn election_views(&self, cx: &Cx<'_>) -> Vec<ElectionView> {
@@ -51,7 +57,7 @@ impl Duties {
 
 impl Survey {
     pub(in crate::features::duties) fn hosts_to_ask(&self, cx: &Cx<'_>) -> impl Iterator<Item = Member> {
-        let hosts: SortedSet<&Text> = self.roster.duties().flat_map(|duty| self.roster.hosts(duty)).collect();
+        let hosts: SortedSet<&Text> = self.electors.values().flatten().collect();
         let others = hosts
             .into_iter()
             .filter(|host| ***host != *cx.node.name())
@@ -63,12 +69,12 @@ impl Survey {
     pub(in crate::features::duties) fn complete(
         self,
         summary: &mut Summary,
-        with_quorum: &OfferTable,
+        with_quorum: &ReportedOffers,
         answers: &Answers,
         cx: &Cx<'_>,
     ) {
         let mut all: SortedMap<Text, Views> =
-            self.roster.duties().map(|duty| (duty.clone(), Views::new())).collect();
+            self.electors.keys().map(|duty| (duty.clone(), Views::new())).collect();
         if all.is_empty() && self.own.is_empty() {
             return;
         }
@@ -81,7 +87,8 @@ impl Survey {
             }
         }
         for (name, views) in all {
-            let hosts: SortedSet<&Text> = self.roster.hosts(&name).chain(views.keys()).collect();
+            let hosts: SortedSet<&Text> =
+                self.electors.get(&name).into_iter().flatten().chain(views.keys()).collect();
             let at_voters = with_quorum.get(&name).into_iter().flat_map(SortedMap::keys);
             let others: SortedSet<&Text> =
                 views.values().flat_map(|view| &view.with_quorum).chain(at_voters).collect();

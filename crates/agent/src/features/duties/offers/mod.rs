@@ -1,38 +1,32 @@
 //! The duties that hosts have configured, and why they cannot run them.
 //!
 //! A host that cannot run a duty asks for no lease, so the leases alone would not show it. Each host sends the voters its
-//! offers when they change, and whenever a voter announces its list: at its start and every minute. Invariant: offers are
-//! only displayed; no lease depends on them.
+//! offers when they change, and whenever a voter announces its list: at its start and every minute. `table` keeps all that
+//! this host knows of the offers of others.
+//!
+//! Invariant: no lease of the voters depends on an offer.
 
+mod table;
+
+pub(super) use self::table::OfferTable;
 use super::{Duties, LEASE_MARK, address};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
-use crate::limits::{LEASES_LISTED, OFFER_REASON, OFFER_SILENCE, OFFERS, OFFERS_AT_ONCE, PROBLEM_NAMES};
+use crate::limits::{LEASES_LISTED, OFFER_REASON, OFFERS_AT_ONCE, PROBLEM_NAMES};
 use crate::model::peer::{Offer, PeerMessage};
 use villein_core::command::Command;
 use villein_core::limits::LEASE_NAME;
 use villein_core::member::Status;
 use villein_core::text::Text;
-use villein_core::time::Instant;
 use villein_sorted::internal::{SortedMap, StableSort};
 
-/// Offers of this host, and those that it has heard as a voter.
+/// Offers of this host, and those that it knows of.
 #[derive(Debug, Default)]
 pub(super) struct Offers {
     own: Vec<Offer>,
     /// Those of this host that do not concern the voters.
     without_quorum: Vec<Offer>,
-    heard: SortedMap<Text, PeerOffers>,
-    /// The offers of all those hosts together.
-    count: usize,
-}
-
-/// Last offers of another host, by name.
-#[derive(Debug, Default)]
-struct PeerOffers {
-    sum: u32,
-    at: Instant,
-    offers: SortedMap<Text, Offer>,
+    pub(super) table: OfferTable,
 }
 
 impl Offers {
@@ -58,15 +52,10 @@ impl Offers {
         }
     }
 
-    pub(super) fn receive(&mut self, from: &[u8], sum: u32, offers: Vec<Offer>, cx: &Cx<'_>) {
-        let mut heard = self.take(from).filter(|heard| heard.sum == sum).unwrap_or_default();
-        let kept = self.count + heard.offers.len();
-        let is_sound = |offer: &Offer| offer.name.len() <= LEASE_NAME && offer.why.len() <= OFFER_REASON;
-        let offers = offers.into_iter().filter(is_sound).take(OFFERS.saturating_sub(kept));
-        heard.offers.extend(offers.map(|offer| (offer.name.clone(), offer)));
-        if !heard.offers.is_empty() && cx.node.member(from).is_some() {
-            self.count += heard.offers.len();
-            self.heard.insert(from.into(), PeerOffers { sum, at: cx.clock.now, ..heard });
+    pub(super) fn receive(&mut self, from: &[u8], sum: u32, mut offers: Vec<Offer>, cx: &Cx<'_>) {
+        if cx.node.member(from).is_some() {
+            offers.retain(|offer| offer.name.len() <= LEASE_NAME && offer.why.len() <= OFFER_REASON);
+            self.table.on_reports(from, sum, offers, cx.clock.now);
         }
     }
 
@@ -79,31 +68,24 @@ impl Offers {
         self.own_offer(duty).map(|offer| &offer.why).filter(|why| !why.is_empty())
     }
 
-    /// Forgets a host that is no member any more.
-    pub(super) fn forget(&mut self, node: &[u8]) {
-        self.take(node);
-    }
-
-    fn take(&mut self, node: &[u8]) -> Option<PeerOffers> {
-        self.heard.remove(node).inspect(|heard| self.count -= heard.offers.len())
-    }
-
     /// Offers with their hosts: of each duty a few for each reason.
     pub(super) fn known(&self, cx: &Cx<'_>) -> Vec<(Text, Offer)> {
         let mut all: Vec<(Text, Offer)> =
             self.own.iter().map(|offer| (cx.node.name().into(), offer.clone())).collect();
-        for (node, heard) in &self.heard {
-            let gone = match cx.node.member(node).map(|member| member.status) {
-                Some(Status::Failed) => Some("the agent has failed"),
-                Some(Status::Alive) if cx.clock.now.since(heard.at) < OFFER_SILENCE => None,
+
+        let mut reports = self.table.reports(cx);
+        reports.stable_sort_by_key(|(host, _)| *host);
+        for (host, offer) in reports {
+            let offer = match cx.node.member(host).map(|member| member.status) {
+                Some(Status::Alive) => offer.clone(),
+                Some(Status::Failed) => {
+                    Offer { name: offer.name.clone(), why: "the agent has failed".into(), is_stuck: false }
+                }
                 _ => continue,
             };
-            for offer in heard.offers.values() {
-                let why = gone.map_or_else(|| offer.why.clone(), Text::from);
-                let is_stuck = offer.is_stuck && gone.is_none();
-                all.push((node.clone(), Offer { name: offer.name.clone(), why, is_stuck }));
-            }
+            all.push((host.clone(), offer));
         }
+
         let mut alike = SortedMap::<(Text, Text), usize>::new();
         all.retain(|(_, offer)| {
             let count = alike.entry((offer.name.clone(), offer.why.clone())).or_default();
