@@ -29,7 +29,7 @@ pub(crate) fn of<'a>(problems: impl Iterator<Item = (&'a [Text], &'a Problem)>) 
     };
     let direct: Vec<Option<usize>> = all
         .iter()
-        .map(|(hosts, problem)| problem.possible_causes().iter().find_map(|cause| find(*cause, hosts)))
+        .map(|(hosts, problem)| problem.possible_causes().find_map(|cause| find(cause, hosts)))
         .collect();
 
     // The table has no cycles, so each chain ends.

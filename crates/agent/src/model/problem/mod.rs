@@ -214,9 +214,10 @@ impl Problem {
         self.row().subject.label(&self.name)
     }
 
-    fn possible_causes(&self) -> &'static [Cause] {
+    fn possible_causes(&self) -> impl Iterator<Item = Cause> {
         // Such a duty needs neither the voters nor the store.
-        if self.is_of_elected_duty { &[] } else { self.row().causes }
+        let applies = |cause: &Cause| !self.is_of_elected_duty || matches!(cause, Cause::SameHost(_));
+        self.row().causes.iter().copied().filter(applies)
     }
 
     /// Identifies the alert about this problem of a host. The host is empty for the cluster.

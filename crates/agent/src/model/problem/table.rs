@@ -66,6 +66,13 @@ const NO_KEYS: &[Cause] = &[
 const NO_STORE: &[Cause] = NO_KEYS.split_at(7).0;
 const NO_QUORUM: &[Cause] = NO_KEYS.split_at(3).0;
 
+const NO_STANDBY: &[Cause] = &[
+    Anywhere(Code::QuorumLost),
+    Anywhere(Code::QuorumBlocked),
+    Anywhere(Code::StoreAwaited),
+    SameHost(Code::HostFailed),
+];
+
 problems! {
     "Hosts" {
         /// A host does not answer, or is not back in time after a restart or reboot. Gossip forgets a failed host after
@@ -226,7 +233,7 @@ problems! {
             scope: Cluster, causes: NO_QUORUM, maintenance: Never, repair: Repair::DutyHasLeader;
         /// A duty has [lost its last standby](../guides/failover.md#a-lost-standby), so it cannot fail over.
         DutyNoStandby = "duty-no-standby": Warning, STANDBY, Duty, [lost_standby, no_standby, no_elected_standby],
-            scope: Remote, causes: NO_QUORUM, repair: Repair::DutyHasStandby;
+            scope: Remote, causes: NO_STANDBY, repair: Repair::DutyHasStandby;
         /// A duty has had three unplanned [moves](../guides/monitoring.md#moves-of-duties) within 30 minutes.
         DutyFlapping = "duty-flapping": Warning, MOVES, Duty, [flapping_duty], scope: Cluster, repair: Repair::DutyHasLeader;
         /// A host cannot run a duty. A failing command is a warning, and a failing check is only information.
