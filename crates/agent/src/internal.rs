@@ -173,6 +173,10 @@ pub mod io {
 }
 
 pub mod model {
+    pub mod duty_addresses {
+        pub use crate::model::duty_addresses::rewrite;
+    }
+
     pub mod traefik {
         pub use crate::model::traefik::{Conflict, Objects, Routing};
     }
@@ -271,7 +275,7 @@ pub mod render {
     pub use crate::render::*;
 
     pub mod duties {
-        pub use crate::render::duties::json;
+        pub use crate::render::duties::{address_lines, addresses_json, json};
     }
 
     pub mod extras {

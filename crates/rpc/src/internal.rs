@@ -15,7 +15,7 @@ use crate::client::{Client, RpcError};
 use crate::framing::{Decoder, FrameError};
 pub use crate::request::any::AnyRequest;
 use crate::request::{Heed, RequestHeader, StatusOf};
-use crate::response::{Duties, Duty, Finding, FromReply, Member, Reply, Stats, Status, VoterState};
+use crate::response::{Duties, Duty, Finding, FromReply, Member, Reply, Stats, Status, Trace, VoterState};
 use crate::session::Session;
 use crate::table::records;
 use crate::text::Text;
@@ -107,8 +107,10 @@ replies! {
     Margin(Margin),
     /// Reply to `expel`.
     Expelled(Expelled),
-    /// Reply to `duties` if one of them needs no quorum.
+    /// Reply to `duties` if one of them needs no quorum, or has addresses.
     DutyList(DutyList),
+    /// Reply to `why` about a duty that has addresses.
+    DutyAccount(DutyAccount),
     /// Reply to `status`.
     Status(problems::Status),
     /// Reply to `doctor`.
@@ -134,7 +136,7 @@ impl fmt::Debug for Token {
 records! {
     derive(Debug, Eq);
 
-    /// [`Duties`], with a field that released clients ignore.
+    /// [`Duties`], with fields that released clients ignore.
     pub struct DutyList {
         /// See [`Duties::leases`].
         pub leases: Vec<Duty> = "Leases",
@@ -142,6 +144,32 @@ records! {
         pub voters: Vec<VoterState> = "Voters",
         /// Names of the duties that have `"quorum": false`. Their holders have the number 0.
         pub without_quorum: Vec<Text> = "WithoutQuorum",
+        /// The floating addresses. A duty has several entries if its hosts disagree.
+        pub addresses: Vec<DutyAddresses> = "Addresses",
+    }
+
+    /// The floating addresses that some hosts have configured for a duty.
+    pub struct DutyAddresses {
+        /// Name of the duty.
+        pub duty: Text = "Duty",
+        /// The hosts that have exactly these addresses. Agents before 0.7 do not announce theirs.
+        pub hosts: Vec<Text> = "Hosts",
+        /// The IP addresses, sorted and without prefix lengths.
+        pub ips: Vec<Text> = "IPs",
+    }
+
+    /// [`Account`](crate::response::Account), with a field that released clients ignore.
+    pub struct DutyAccount {
+        /// Number of failures or unplanned moves in the last day.
+        pub failures: u64 = "Failures",
+        /// Name of the member or duty.
+        pub node: Text = "Node",
+        /// Status of the member, or `duty`.
+        pub status: Text = "Status",
+        /// The history, in chronological order.
+        pub traces: Vec<Trace> = "Traces",
+        /// The floating addresses of the duty with this name.
+        pub addresses: Vec<DutyAddresses> = "Addresses",
     }
 
     /// Body of `state`, and of its reply.
@@ -500,10 +528,9 @@ pub fn change_voters(client: &mut Client, request: ChangeVoters) -> Result<Voter
     client.call(&AnyRequest::ChangeVoters(request), None)
 }
 
-impl DutyList {
-    /// The released part, and [`without_quorum`](DutyList::without_quorum).
-    pub fn into_parts(self) -> (Duties, Vec<Text>) {
-        (Duties { leases: self.leases, voters: self.voters }, self.without_quorum)
+impl From<Duties> for DutyList {
+    fn from(Duties { leases, voters }: Duties) -> DutyList {
+        DutyList { leases, voters, ..DutyList::default() }
     }
 }
 

@@ -3,12 +3,15 @@
 //! Invariant: the outcome is [`Outcome::Refused`] only if nothing has changed.
 
 use crate::model::drain::{DrainReason, INSTANCE_MARK, is_drain};
+use crate::model::problem::{Code, listed};
+use crate::model::remedy;
 use crate::model::service::{Instance, ServiceName, State};
 use crate::model::tags::UNAVAILABLE_TAG;
 use villein_rpc::Text;
-use villein_rpc::internal::{AnyRequest, DrainWithReason, NEEDS_VOTE, unasked};
+use villein_rpc::internal::problems::Status;
+use villein_rpc::internal::{AnyRequest, DrainWithReason, DutyList, NEEDS_VOTE, unasked};
 use villein_rpc::request::{Drain, DrainService, Heed, MemberFilter};
-use villein_rpc::response::{Duties, Finding, Member, Stats, refusal};
+use villein_rpc::response::{Finding, Member, Stats, refusal};
 
 /// What is drained.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -244,7 +247,7 @@ pub fn last_healthy(all: &[Instance<'_>], host: &Text, targets: &[Target], going
 }
 
 /// Those of this host's duties that no other host holds or waits for, except hosts that are `going`.
-pub fn last_candidate(duties: &Duties, own: &[Text], host: &Text, going: &[Text]) -> Vec<Text> {
+pub fn last_candidate(duties: &DutyList, own: &[Text], host: &Text, going: &[Text]) -> Vec<Text> {
     let has_other = |name: &&Text| {
         let leases = duties.leases.iter().filter(|duty| duty.name == **name);
         let mut hosts =
@@ -252,6 +255,59 @@ pub fn last_candidate(duties: &Duties, own: &[Text], host: &Text, going: &[Text]
         hosts.any(|other| other != host && !going.contains(other))
     };
     own.iter().filter(|name| !has_other(name)).cloned().collect()
+}
+
+/// Addresses that no host would have after a drain, because the next leader of their duty lacks them.
+#[derive(Debug)]
+pub struct AddressLoss {
+    duty: Text,
+    successor: Text,
+    ips: Vec<Text>,
+}
+
+impl AddressLoss {
+    /// The losses if this host is drained after those that are `going`. Unknown addresses cause none.
+    pub fn all(duties: &DutyList, host: &Text, going: &[Text]) -> Vec<AddressLoss> {
+        let goes = |other: &Text| other == host || going.contains(other);
+        let losses = duties.leases.iter().filter_map(|duty| {
+            let leader = &duty.holders.iter().find(|holder| goes(&holder.node))?.node;
+            let next = duty.waiting.iter().position(|other| !goes(other))?;
+            let successor = &duty.waiting[next];
+
+            // A standby matters only if the leader's drain has counted on it.
+            if leader != host && !duty.waiting[..next].contains(host) {
+                return None;
+            }
+
+            let set_of = |host: &Text| {
+                duties.addresses.iter().find(|set| set.duty == duty.name && set.hosts.contains(host))
+            };
+            let kept = &set_of(successor)?.ips;
+            let ips = set_of(leader)?.ips.iter().filter(|ip| !kept.contains(ip)).cloned().collect();
+            Some(AddressLoss { duty: duty.name.clone(), successor: successor.clone(), ips })
+        });
+        losses.filter(|loss| !loss.ips.is_empty()).collect()
+    }
+
+    /// Whether the operator has accepted the difference. Any host can do so, and only `status` asks them all.
+    pub fn is_accepted(&self, status: &Status) -> bool {
+        let name = Text::from(self.duty.to_string());
+        !status
+            .faults
+            .iter()
+            .any(|fault| fault.code == Code::DutyAddressesDiffer.row().code && fault.name == name)
+    }
+
+    /// The reason for the refusal, with its remedy. It is not escaped.
+    pub fn describe(&self) -> String {
+        let AddressLoss { duty, successor, ips } = self;
+        format!(
+            "the duty {duty} would move to {successor}, which lacks {}. Correct its addresses, or choose the next \
+             leader with 'villein duties -move={} -to=HOST'.",
+            listed(ips),
+            remedy::argument(duty)
+        )
+    }
 }
 
 /// The drains of the host with these statistics.

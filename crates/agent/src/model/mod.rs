@@ -7,6 +7,7 @@ pub(crate) mod alerts;
 pub(crate) mod contact;
 pub(crate) mod domain;
 pub(crate) mod drain;
+pub(crate) mod duty_addresses;
 pub(crate) mod elections;
 pub(crate) mod expulsion;
 pub(crate) mod filter;

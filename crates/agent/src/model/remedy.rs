@@ -171,6 +171,7 @@ remedies! {
     no_leader() = "see 'villein duties', and 'journalctl -u villein' on the duty's hosts; they retry automatically, but a failed unit needs 'systemctl reset-failed'";
     no_standby() = "on a standby, run the duty's check by hand and read 'journalctl -u villein'; a failed unit needs 'systemctl reset-failed'; if the check can only pass on the leader, make it a leader_check or set may_fail";
     lost_standby(host) = "start that host and its agent, or give the duty to another host too; if it is gone for good, remove it with 'villein force-leave {host}'";
+    differing_addresses() = "give the duty the same addresses on all hosts, and run 'systemctl reload villein' there; if you intend the difference, add duty-addresses-differ to accept_warnings";
     no_elected_leader() = "see 'villein duties', and 'journalctl -u villein' on the duty's hosts; they need no voters, and retry automatically";
     no_elected_standby() = "on a standby, run the duty's check by hand and read 'journalctl -u villein'; if it does not hear the leader, 'villein doctor' there tests the network";
     mixed_quorum() = "give the duty the same value of quorum on all hosts, and run 'systemctl reload villein' there; keep the standbys drained until then";

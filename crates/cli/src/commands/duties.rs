@@ -6,8 +6,10 @@ use std::time::Duration;
 use villein_agent::internal::render;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
-use villein_rpc::internal::{self, AnyRequest, DismissMoves, MoveDuty, Moved, move_duty, perform_any};
-use villein_rpc::response::{Duties, Duty, VoterState, refusal};
+use villein_rpc::internal::{
+    self, AnyRequest, DismissMoves, DutyList, MoveDuty, Moved, move_duty, perform_any,
+};
+use villein_rpc::response::{Duty, VoterState, refusal};
 use villein_rpc::{RpcError, Text};
 
 use super::waiting::Reminder;
@@ -29,8 +31,7 @@ pub(crate) fn run(args: &DutiesArgs, out: &mut impl Write) -> Outcome {
             .map_err(|error| failed_in_0_6("Error dismissing the failovers", error))?;
         return Ok(writeln!(out, "Dismissed the failovers of {}.", escape::line(name))?);
     }
-    let (mut duties, without_quorum) =
-        internal::duties(&mut client).map_err(failed("Error querying the agent"))?.into_parts();
+    let mut duties = internal::duties(&mut client).map_err(failed("Error querying the agent"))?;
     let unknown = |name: &&Text| !duties.leases.iter().any(|lease| lease.name == **name);
     let mut are_held = true;
     for name in args.words.iter().filter(unknown) {
@@ -45,8 +46,8 @@ pub(crate) fn run(args: &DutiesArgs, out: &mut impl Write) -> Outcome {
         are_held &= duties.leases.iter().all(|lease| !lease.holders.is_empty());
     }
     let text = match format {
-        Format::Text => text(&duties, &without_quorum, args.words.is_empty()),
-        Format::Json => format!("{:#}\n", render::duties::json(&duties, &without_quorum)),
+        Format::Text => text(&duties, args.words.is_empty()),
+        Format::Json => format!("{:#}\n", render::duties::json(&duties)),
     };
     out.write_all(text.as_bytes())?;
     if are_held { Ok(()) } else { Err(Failure::AlreadyReported) }
@@ -86,13 +87,13 @@ fn run_move(args: &DutiesArgs, format: Format, out: &mut impl Write) -> Outcome 
     Ok(writeln!(out, "{text}")?)
 }
 
-fn text(duties: &Duties, without_quorum: &[Text], with_voters: bool) -> String {
+fn text(duties: &DutyList, with_voters: bool) -> String {
     let list = |names: &[Text]| {
         names.iter().map(|name| escape::line(name).into_owned()).collect::<Vec<_>>().join(", ")
     };
     let mut rows = Vec::new();
     for Duty { name, holders, waiting, why, .. } in &duties.leases {
-        let mark = if without_quorum.contains(name) { " (needs no quorum)" } else { "" };
+        let mark = if duties.without_quorum.contains(name) { " (needs no quorum)" } else { "" };
         let name = escape::line(name);
         let waiting = if waiting.is_empty() { String::new() } else { format!("waiting: {}", list(waiting)) };
         if holders.is_empty() {
@@ -111,6 +112,7 @@ fn text(duties: &Duties, without_quorum: &[Text], with_voters: bool) -> String {
         text.push('\n');
     }
     for duty in &duties.leases {
+        text.push_str(&render::duties::address_lines(&duty.name, &duties.addresses));
         for stuck in &duty.stuck {
             let [name, node, why] = [&duty.name, &stuck.node, &stuck.why].map(|text| escape::line(text));
             text.extend(["Stuck: ", &name, " on ", &node, ": ", &why, "\n"]);
@@ -154,9 +156,10 @@ mod tests {
         };
         let voter =
             |node: &str, why: &str| VoterState { node: node.into(), votes: why.is_empty(), why: why.into() };
-        let duties = Duties {
+        let duties = DutyList {
             leases: vec![duty("backup", &[], &["a"], "x\ny"), duty("vip", &["a", "b"], &["c", "d"], "")],
             voters: vec![voter("a", ""), voter("b", ""), voter("c", "it is gone")],
+            ..DutyList::default()
         };
         let expected = "\
 backup  nobody  x\\ny               waiting: a
@@ -166,7 +169,7 @@ Stuck: vip on b: no
 Voters: a, b (2 of 3 voting)
 c does not vote: it is gone
 ";
-        assert_eq!(text(&duties, &[], true), expected);
-        assert_eq!(text(&Duties::default(), &[], true), "Voters: none\n");
+        assert_eq!(text(&duties, true), expected);
+        assert_eq!(text(&DutyList::default(), true), "Voters: none\n");
     }
 }

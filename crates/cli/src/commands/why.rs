@@ -4,11 +4,14 @@ use std::io::Write;
 
 use serde::Serialize;
 use villein_agent::internal::ops::why::{DUTY_STATUS, HINT, unplanned_moves};
+use villein_agent::internal::render::duties::{address_lines, addresses_json};
 use villein_agent::internal::text::escape;
 use villein_agent::internal::text::time::{iso_time, time_text};
 use villein_agent::io::Clock;
 use villein_core::time::Instant;
-use villein_rpc::response::{Account, Trace};
+use villein_rpc::internal::{self, AnyRequest, DutyAccount};
+use villein_rpc::request::Why;
+use villein_rpc::response::Trace;
 
 use super::{Failure, Format, Outcome, connect_without_secrets, doctor, failed, output_format, suggest};
 use crate::args::AskArgs;
@@ -37,7 +40,8 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
         return Ok(out.write_all((doctor::shown(&found, format, terminal) + hint).as_bytes())?);
     }
     for node in &args.words {
-        let account = client.why(node.clone()).map_err(failed(asking))?;
+        let request = AnyRequest::Why(Why { node: node.clone() });
+        let account: DutyAccount = internal::call(&mut client, &request).map_err(failed(asking))?;
         if account.traces.is_empty() {
             suggest::propose(&mut client, std::slice::from_ref(node));
             let name = escape::line(node);
@@ -66,8 +70,8 @@ fn clock(trace: &Trace) -> Clock {
     Clock { now: Instant::ORIGIN, unix_seconds: trace.at, offset_seconds: trace.offset }
 }
 
-fn text(account: &Account, terminal: Option<Terminal>) -> String {
-    let Account { failures, node, status, traces } = account;
+fn text(account: &DutyAccount, terminal: Option<Terminal>) -> String {
+    let DutyAccount { failures, node, status, traces, addresses } = account;
     let colour = (*status == "failed").then_some(Colour::Bad);
     let status = if status.is_empty() { "not a member" } else { &escape::line(status) };
     let status = terminal.map_or_else(|| status.to_owned(), |terminal| terminal.paint(status, colour));
@@ -82,6 +86,7 @@ fn text(account: &Account, terminal: Option<Terminal>) -> String {
         format!("{status}; {times}")
     };
     let mut text = format!("{} is {summary} in the last day.\n", escape::line(node));
+    text.push_str(&address_lines(node, addresses));
     for trace in traces {
         let [by, what] = [&trace.by, &trace.what].map(|text| escape::line(text));
         text.push_str(&[&time_text(clock(trace)), "  ", &by, " ", &what, "\n"].concat());
@@ -89,13 +94,15 @@ fn text(account: &Account, terminal: Option<Terminal>) -> String {
     text
 }
 
-fn json(account: &Account) -> String {
+fn json(account: &DutyAccount) -> String {
     #[derive(Serialize)]
     struct Story {
         node: String,
         status: String,
         failures: u64,
         history: Vec<Line>,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        addresses: Vec<serde_json::Value>,
     }
     #[derive(Serialize)]
     struct Line {
@@ -115,6 +122,7 @@ fn json(account: &Account) -> String {
         status: account.status.to_string(),
         failures: account.failures,
         history: account.traces.iter().map(line).collect(),
+        addresses: addresses_json(&account.node, &account.addresses),
     };
     serde_json::to_string(&story).expect("texts can be written") + "\n"
 }
@@ -132,8 +140,13 @@ mod tests {
             offset: 3600,
             what: "suspected it".into(),
         };
-        let account =
-            Account { failures: 2, node: "web3".into(), status: "failed".into(), traces: vec![trace] };
+        let account = DutyAccount {
+            failures: 2,
+            node: "web3".into(),
+            status: "failed".into(),
+            traces: vec![trace],
+            addresses: Vec::new(),
+        };
         let expected = "web3 is failed; marked as failed 2 times in the last day.\n\
                         2023/11/14 23:13:20  a\\nb suspected it\n";
         assert_eq!(text(&account, None), expected);

@@ -237,12 +237,9 @@ impl Http {
                 _ => Response::new(JSON, status::json(&status).into_bytes()).into(),
             },
             Outcome::Body(AnyReply::Released(villein_rpc::Reply::Duties(duties))) => {
-                routes::duties(&duties, &[], cx).into()
+                routes::duties(&duties.into(), cx).into()
             }
-            Outcome::Body(AnyReply::DutyList(list)) => {
-                let (duties, without_quorum) = list.into_parts();
-                routes::duties(&duties, &without_quorum, cx).into()
-            }
+            Outcome::Body(AnyReply::DutyList(list)) => routes::duties(&list, cx).into(),
             Outcome::Body(AnyReply::Released(villein_rpc::Reply::Stats(stats))) => routes::info(stats).into(),
             Outcome::Body(AnyReply::Voters(voters)) => routes::voters(&voters).into(),
             Outcome::Unavailable(why) => refuse(503, &why).into(),

@@ -23,9 +23,9 @@ use villein_core::command::{Command, QueryParams};
 use villein_core::internal::barred;
 use villein_core::text::Text;
 use villein_rpc::internal::Voters;
-use villein_rpc::internal::{AnyRequest, Deregister, Register};
+use villein_rpc::internal::{AnyRequest, Deregister, DutyList, Register};
 use villein_rpc::request::{MemberFilter, StatusOf};
-use villein_rpc::response::{Duties, Stats};
+use villein_rpc::response::Stats;
 use villein_sorted::internal::StableSort;
 
 /// The web UI as one document, so that it needs no further routes and no token before it can ask for one.
@@ -161,7 +161,7 @@ pub(super) fn next(
         ["v1", "targets"] => targets(request, cx),
         ["v1", "info"] => return forward(AnyRequest::Stats),
         ["v1", "voters"] => return forward(AnyRequest::Voters),
-        ["v1", "duties"] if cx.lacks_leases() => Ok(duties(&Duties::default(), &[], cx)),
+        ["v1", "duties"] if cx.lacks_leases() => Ok(duties(&DutyList::default(), cx)),
         ["v1", "duties"] => return forward(AnyRequest::Duties),
         ["v1", "coordinates"] => coordinates(cx),
         ["v1", "events"] => return stream(request),
@@ -307,8 +307,8 @@ fn services(name: Option<&str>, request: &Request, view: View<'_>, cx: &mut Cx<'
     }
 }
 
-pub(super) fn duties(duties: &Duties, without_quorum: &[Text], cx: &Cx<'_>) -> Response {
-    let mut body = crate::render::duties::json(duties, without_quorum);
+pub(super) fn duties(duties: &DutyList, cx: &Cx<'_>) -> Response {
+    let mut body = crate::render::duties::json(duties);
     if let Some(leader) = cx.voters.leader() {
         body["store_leader"] = leader.to_string().into();
     }

@@ -127,7 +127,7 @@ impl Duties {
             Input::Answers(number, answers) => {
                 self.continue_handover(number, answers, cx);
                 if let Some((client, listing)) = self.listings.remove(&number) {
-                    let reply = listing.merged(answers, cx).into_reply();
+                    let reply = listing.merged(answers, cx).into_reply(self.report(), cx);
                     cx.respond(client, Response::Body(reply));
                 }
             }

@@ -3,6 +3,7 @@
 use super::listing::Listing;
 use super::{Duties, MoveCounts};
 use crate::cx::Cx;
+use crate::model::duty_addresses::AddressSet;
 use crate::model::elections::ElectionView;
 use crate::model::leaders::Table;
 use crate::model::peer::{KnownLeases, Offer, PeerMessage};
@@ -13,6 +14,7 @@ use villein_core::internal::store::{LeaseStatus, lease_status, uses_other_list};
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_rpc::internal::DutyAddresses;
 use villein_rpc::request::Ability;
 use villein_sorted::internal::SortedMap;
 
@@ -150,6 +152,23 @@ impl<'a> Report<'a> {
     /// This host's views of its duties without a quorum.
     pub(crate) fn elections(self, cx: &Cx<'_>) -> Vec<ElectionView> {
         self.0.election_views(cx)
+    }
+
+    /// The duties whose hosts disagree about their floating addresses.
+    pub(crate) fn differing_addresses(self, lists: &Lists) -> Vec<(&'a Text, Vec<AddressSet>)> {
+        let offers = &self.0.offers.table;
+        let all = offers.listed_duties().map(|duty| (duty, offers.addresses(duty, lists)));
+        all.filter(|(_, sets)| sets.len() > 1).collect()
+    }
+
+    /// The floating addresses of a duty, as clients get them.
+    pub(crate) fn addresses(self, duty: &Text, lists: &Lists) -> Vec<DutyAddresses> {
+        let record = |AddressSet { ips, hosts }| DutyAddresses {
+            duty: duty.clone(),
+            hosts,
+            ips: ips.iter().map(|ip| ip.to_string().into()).collect(),
+        };
+        self.0.offers.table.addresses(duty, lists).into_iter().map(record).collect()
     }
 
     /// Whether a change of this host's list can concern a duty.

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a host counts as the holder of a lease only if a majority of the voters says so.
 
-use super::{reasons, standbys};
+use super::{Report, reasons, standbys};
 use crate::cx::Cx;
 use crate::limits::PROBLEM_NAMES;
 use crate::model::drain::is_drain;
@@ -42,8 +42,10 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
-    pub(super) fn into_reply(self) -> AnyReply {
-        if self.without_quorum.is_empty() {
+    pub(super) fn into_reply(self, report: Report<'_>, cx: &Cx<'_>) -> AnyReply {
+        let addresses: Vec<_> =
+            self.duties.leases.iter().flat_map(|duty| report.addresses(&duty.name, cx.lists)).collect();
+        if self.without_quorum.is_empty() && addresses.is_empty() {
             return Reply::Duties(self.duties).into();
         }
         let Duties { leases, voters } = self.duties;
@@ -51,6 +53,7 @@ impl Summary {
             leases,
             voters,
             without_quorum: self.without_quorum.into_iter().collect(),
+            addresses,
         })
     }
 

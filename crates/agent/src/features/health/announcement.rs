@@ -7,11 +7,11 @@ use super::report::Excess;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::model::alerts::Group;
-use crate::model::elections;
 use crate::model::service::endpoint::{Endpoint, WARNING_TAG, host_limit};
 use crate::model::service::{SERVICES, Service, ServiceName};
 use crate::model::standbys::offer_marker;
 use crate::model::tags::{self, Fitted, TAGS_TOO_LONG_REMEDY, TagChange, UNAVAILABLE_TAG};
+use crate::model::{duty_addresses, elections};
 use villein_core::internal::catalog::{Instance, List, Size};
 use villein_core::member::Tags;
 use villein_core::note::Level;
@@ -89,6 +89,9 @@ impl Health {
         let with_quorum = cx.settings.dynamic.duty_names().filter(|duty| !cx.settings.dynamic.elects(duty));
         let of_standbys =
             with_quorum.map(|duty| offer_marker(duty)).chain(self.standby_markers.iter().cloned());
+        let addresses =
+            cx.settings.dynamic.duties.iter().map(|duty| duty_addresses::marker(&duty.name, &duty.group));
+        let of_standbys = of_standbys.chain(addresses);
         let of_standbys = cx.settings.announces_standbys.then_some(of_standbys).into_iter().flatten();
         for marker in duties.chain(group.map(Group::marker)).chain(of_standbys) {
             if (size + Size::of(&marker)).fits(room) {

@@ -234,6 +234,10 @@ problems! {
         /// A duty has [lost its last standby](../guides/failover.md#a-lost-standby), so it cannot fail over.
         DutyNoStandby = "duty-no-standby": Warning, STANDBY, Duty, [lost_standby, no_standby, no_elected_standby],
             scope: Remote, causes: NO_STANDBY, repair: Repair::DutyHasStandby;
+        /// The hosts of a duty have [different floating addresses](../guides/failover.md#hosts-with-different-addresses), so a
+        /// failover would change the addresses that answer.
+        DutyAddressesDiffer = "duty-addresses-differ": Warning, STANDBY, Duty, [differing_addresses],
+            scope: Cluster, maintenance: Never, has_own_alert: true, repair: Repair::DutyHasStandby;
         /// A duty has had three unplanned [moves](../guides/monitoring.md#moves-of-duties) within 30 minutes.
         DutyFlapping = "duty-flapping": Warning, MOVES, Duty, [flapping_duty], scope: Cluster, repair: Repair::DutyHasLeader;
         /// A host cannot run a duty. A failing command is a warning, and a failing check is only information.

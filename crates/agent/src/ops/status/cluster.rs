@@ -39,6 +39,7 @@ pub(super) fn assess<'a>(
     let of_cluster = services
         .problems()
         .chain(super::routes::problems(cx))
+        .chain(super::differing_addresses::problems(view, cx))
         .chain(super::instances::of_unaware(cx))
         .chain(super::instances::of_spellings(cx));
     problems.extend(of_cluster.map(|problem| (cx.node.name().into(), problem)));

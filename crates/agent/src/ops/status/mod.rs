@@ -16,6 +16,7 @@ mod connectivity;
 mod containers;
 pub(crate) mod departures;
 pub(crate) mod details;
+mod differing_addresses;
 mod drain_reasons;
 mod duties;
 mod files;

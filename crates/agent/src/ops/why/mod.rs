@@ -65,7 +65,7 @@ impl Why {
     pub(crate) fn begin(&mut self, client: RequestId, node: &Text, view: View<'_>, cx: &mut Cx<'_>) {
         let terms = view.features.duties.report().terms();
         if let Some(account) = duty::account(node, terms, cx) {
-            return cx.respond(client, Response::Body(Body::Account(account).into()));
+            return cx.respond(client, Response::Body(duty::with_addresses(account, view, cx)));
         }
         if node.is_empty() {
             let findings = [suspects(view, cx), duty::outliers(terms, cx)].concat();
@@ -83,7 +83,7 @@ impl Why {
             // A duty may have the name of a member.
             account.traces.extend(duty::traces(&account.node, view.features.duties.report().terms(), cx));
             account.traces.stable_sort_by_key(|trace| trace.at);
-            cx.respond(client, Response::Body(Body::Account(account).into()));
+            cx.respond(client, Response::Body(duty::with_addresses(account, view, cx)));
         }
     }
 

@@ -1,12 +1,12 @@
-//! `drain -safe`: refuses where `drain` would warn.
+//! `drain -safe`: refuses where `drain` would warn, and where a floating address would be lost.
 //!
 //! The store's leader orders such commands, and each allows for the earlier ones. Without a leader, two at once may both pass the
 //! check. So each checks again once all members know of its drain, and then ends it. Invariant: after a refusal, the same
 //! things are drained as before.
 
-use villein_agent::internal::client::drain::{self, Order, Target};
+use villein_agent::internal::client::drain::{self, AddressLoss, Order, Target};
 use villein_agent::internal::text::escape;
-use villein_rpc::internal::{self, Margin, intent, perform_any};
+use villein_rpc::internal::{self, Margin, intent, perform_any, problems};
 use villein_rpc::{Client, Text};
 
 use crate::commands::catalog::Catalog;
@@ -58,8 +58,15 @@ fn evaluate(client: &mut Client, margin: &Margin, targets: &[Target]) -> Result<
     let leaves_duties = targets == [Target::Host] && !drained.contains(&Target::Host);
     let duties = if leaves_duties { margin.duties.clone() } else { Vec::new() };
     if !duties.is_empty() {
-        let listed = client.duties().map_err(failed(CHECKING))?;
+        let listed = internal::duties(client).map_err(failed(CHECKING))?;
         reasons.extend(drain::last_candidate(&listed, &duties, &host, &margin.earlier).iter().map(last_host));
+
+        let losses = AddressLoss::all(&listed, &host, &margin.earlier);
+        if !losses.is_empty() {
+            let status = problems::status(client, Text::default()).map_err(failed(CHECKING))?;
+            let refused = losses.iter().filter(|loss| !loss.is_accepted(&status));
+            reasons.extend(refused.map(|loss| escape::line(loss.describe().as_bytes()).into_owned()));
+        }
     }
     reasons.extend((!margin.warning.is_empty()).then(|| escape::line(&margin.warning).into_owned()));
     if !reasons.is_empty() {
@@ -84,7 +91,8 @@ impl Reservation {
         reasons.dedup();
         if !self.duties.is_empty() {
             // The hosts of a duty without a quorum may have no store to order their drains.
-            let (listed, mut names) = internal::duties(client).map_err(failed(CHECKING))?.into_parts();
+            let listed = internal::duties(client).map_err(failed(CHECKING))?;
+            let mut names = listed.without_quorum.clone();
             names.retain(|name| self.duties.contains(name));
             reasons.extend(drain::last_candidate(&listed, &names, &self.host, &[]).iter().map(last_host));
         }

@@ -7,6 +7,7 @@
 
 use crate::cx::Cx;
 use crate::limits::{ELECTION_HOSTS, OFFER_SILENCE, OFFERS, QUORUM_OFFER_SILENCE};
+use crate::model::duty_addresses::{self, AddressSet};
 use crate::model::elections;
 use crate::model::peer::Offer;
 use crate::model::standbys::{offer_marker, offered_with_quorum};
@@ -170,6 +171,21 @@ impl OfferTable {
 
     pub(crate) fn is_listed(&self, duty: &Text, host: &Text) -> bool {
         self.duties.get(duty).is_some_and(|hosts| hosts.is_listed(host))
+    }
+
+    /// The hosts of a duty whose addresses are known, grouped by those. It is empty if no host has an address.
+    pub(crate) fn addresses(&self, duty: &Text, lists: &Lists) -> Vec<AddressSet> {
+        let mut sets = SortedMap::<_, Vec<Text>>::new();
+        for host in self.listed_hosts(duty) {
+            if let Some(ips) = lists.get(host).and_then(|list| duty_addresses::announced(list, duty)) {
+                sets.entry(ips).or_default().push(host.clone());
+            }
+        }
+
+        if sets.keys().all(Vec::is_empty) {
+            return Vec::new();
+        }
+        sets.into_iter().map(|(ips, hosts)| AddressSet { ips, hosts }).collect()
     }
 
     /// The hosts that take part in the election of a duty: the first ones by name, so that all agree on them.
