@@ -1,14 +1,16 @@
 //! A duty warns of its lost standby until it has one again, or an operator acts. The tests play the guards.
 
+mod offers;
+
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, ask_on, assert_has, kill, seconds};
 use serde_json::{Value, json};
 use villein_agent::internal::io::Input;
 use villein_agent::io::{ChildStatus, ConfigFile, Conn, ConnEvent, Printed, ProcessEnv, Service, Signal};
 use villein_rpc::Request;
+use villein_rpc::internal::problems::Status;
 use villein_rpc::internal::{AnyRequest, GuardReport};
 use villein_rpc::request::{Drain, ForceLeave, Lock, StatusOf, Stop};
-use villein_rpc::response::Status;
 
 const GUARD: u64 = 2;
 
@@ -26,13 +28,26 @@ const SHUTDOWN: &str = "1 shutdown.target start waiting";
 struct Site {
     cluster: Cluster,
     duty: Value,
+    /// Entries of `accept_warnings`.
+    accepted: Vec<&'static str>,
+    reconnect_timeout: &'static str,
     /// The latest agent of each host, by its number.
     agents: [Option<usize>; 5],
 }
 
 impl Site {
     fn new(duty: Value) -> Site {
-        let mut site = Site { cluster: Cluster::default(), duty, agents: [None; 5] };
+        Site::with_reconnect_timeout(duty, "30s")
+    }
+
+    fn with_reconnect_timeout(duty: Value, reconnect_timeout: &'static str) -> Site {
+        let mut site = Site {
+            cluster: Cluster::default(),
+            duty,
+            accepted: Vec::new(),
+            reconnect_timeout,
+            agents: [None; 5],
+        };
         site.start(OBSERVER, false);
         site.start(LEADER, true);
         site.start(STANDBY, true);
@@ -47,7 +62,7 @@ impl Site {
     fn config(&self, host: u8, has_duty: bool) -> Value {
         json!({
             "node_name": format!("n{host}"), "snapshot_path": "/s", "lease_voters": ["n1"], "lease_time": "3s",
-            "reconnect_timeout": "30s", "tombstone_timeout": "30s",
+            "reconnect_timeout": self.reconnect_timeout, "tombstone_timeout": "30s", "accept_warnings": self.accepted,
             "duties": Vec::from_iter(has_duty.then_some(&self.duty)),
         })
     }
@@ -123,12 +138,15 @@ impl Site {
         }
     }
 
+    fn status(&mut self, host: u8) -> Status {
+        let client = (self.at(host), CLIENT);
+        ask_on(&mut self.cluster, client, &AnyRequest::Status(StatusOf::default())).unwrap()
+    }
+
     /// The hosts for which `status` on this host says that the duty has no standby.
     #[track_caller]
     fn missed_on(&mut self, host: u8) -> Vec<String> {
-        let client = (self.at(host), CLIENT);
-        let status: Status =
-            ask_on(&mut self.cluster, client, &AnyRequest::Status(StatusOf::default())).unwrap();
+        let status = self.status(host);
         let mut missed = Vec::new();
         for fault in status.faults.iter().filter(|fault| fault.subject == "vip") {
             assert!(fault.kind == "standby", "{fault:?}");
@@ -181,6 +199,16 @@ fn stopped_standby_is_missed_each_time_until_it_is_removed() {
             site.assert_missed(&[]);
             site.start(STANDBY, true);
         }
+    }
+}
+
+#[test]
+fn lost_standby_is_folded_under_its_failed_host() {
+    for mut site in sites() {
+        site.crash(STANDBY);
+        let faults = site.status(LEADER).faults;
+        let effect = faults.iter().find(|fault| fault.code == "duty-no-standby").unwrap();
+        assert_eq!(faults[effect.cause_in(&faults).unwrap()].code, "host-failed");
     }
 }
 

@@ -39,6 +39,28 @@ fn pair_moves_and_outlasts_each_host() {
 }
 
 #[test]
+fn standby_with_another_address_is_shown_and_refuses_a_safe_drain() {
+    let Some(mut site) = without_voters("pair-typo") else { return };
+    site.elect(Program::Villein.path(), &duty(false));
+    for command in ["duties", "why www"] {
+        site.wait_for_output(NEIGHBOUR, command, &format!("Addresses of www: {V4}\n"));
+    }
+
+    let mut mistyped = duty(false);
+    mistyped["addresses"] = json!(["10.61.0.77"]);
+    site.reload(SECOND, Some(&mistyped));
+    site.wait_for_output(FIRST, "duties", "Addresses of www on node2: 10.61.0.77\n");
+
+    // The standby's guard restarts, and until then the refusal has another reason.
+    let refusal = || {
+        let printed = site.villein(FIRST, "drain -safe");
+        printed.stdout + &printed.stderr
+    };
+    wait_until("the refusal names a move", || refusal().contains("villein duties -move=www"), refusal);
+    site.expect_history(V4, "+1");
+}
+
+#[test]
 fn healed_partition_keeps_longer_term_and_is_recorded() {
     let Some(mut site) = without_voters("pair-split") else { return };
     site.elect(Program::Villein.path(), &duty(false));
