@@ -154,6 +154,11 @@ impl<'a> Report<'a> {
         self.0.election_views(cx)
     }
 
+    /// A number that grows whenever the addresses of a duty may have changed.
+    pub(crate) fn address_changes(self) -> u64 {
+        self.0.offers.table.list_changes
+    }
+
     /// The duties whose hosts disagree about their floating addresses.
     pub(crate) fn differing_addresses(self, lists: &Lists) -> Vec<(&'a Text, Vec<AddressSet>)> {
         let offers = &self.0.offers.table;

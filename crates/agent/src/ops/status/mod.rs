@@ -100,7 +100,7 @@ pub(crate) struct StatusCollector {
     round: Option<Round>,
     /// Requests about single members, by the number of their fan-out.
     members: SortedMap<u64, (RequestId, Question)>,
-    /// The last overview, with the second and the version of the member list for which it was made.
+    /// The last overview, with the second and the version of the members and their floating addresses for which it was made.
     cached: Option<((i64, u64, bool), Arc<Status>)>,
 }
 
@@ -291,8 +291,9 @@ impl StatusCollector {
     }
 
     fn respond(&mut self, client: RequestId, view: View<'_>, cx: &mut Cx<'_>) {
-        let (gathered, key) =
-            (self.gathered.as_ref(), (cx.clock.unix_seconds, cx.node.changes(), cx.stale.is_some()));
+        let gathered = self.gathered.as_ref();
+        let version = cx.node.changes() + view.features.duties.report().address_changes();
+        let key = (cx.clock.unix_seconds, version, cx.stale.is_some());
         self.cached.take_if(|(cached_for, _)| *cached_for != key);
         let (_, status) = self.cached.get_or_insert_with(|| {
             let assessed = cluster::assess(gathered, view, cx);

@@ -21,6 +21,8 @@ use villein_sorted::internal::{SortedMap, SortedSet};
 #[derive(Debug, Default)]
 pub(crate) struct OfferTable {
     duties: SortedMap<Text, Hosts>,
+    /// Grows with each new list that has or had an offer.
+    pub(crate) list_changes: u64,
     /// No message expires before this time.
     expire_at: Option<Instant>,
     /// While a message stays only because its sender has failed: the state of the member list that says so.
@@ -66,6 +68,7 @@ impl OfferTable {
     }
 
     pub(crate) fn on_list(&mut self, host: &Text, lists: &Lists) {
+        self.list_changes += 1;
         let list = lists.get(host);
         self.update(|duty, hosts| {
             if let Some(list) = list {
@@ -279,5 +282,31 @@ impl Validity {
             Some(Status::Failed) => true,
             _ => cx.clock.now < self.until,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cx::testing::{TestCx, config};
+
+    /// An agent before 0.7 has no marker that could supersede its messages.
+    #[test]
+    fn unlisted_messages_are_deleted_when_they_expire() {
+        let mut test = TestCx::new(config());
+        let mut table = OfferTable::default();
+        let offer = Offer { name: "job".into(), why: Text::default(), is_stuck: false };
+        table.on_reports(b"old", 1, vec![offer], test.cx().clock.now);
+        table.on_objection(b"old", b"www", false, &test.cx());
+
+        let start = test.cx().clock.now;
+        for (lifetime, remaining) in [(QUORUM_OFFER_SILENCE, 1), (OFFER_SILENCE, 0)] {
+            assert_eq!(table.deadline(), Some(start + lifetime));
+            let wait = (start + lifetime).since(test.cx().clock.now);
+            test.advance(wait);
+            table.on_tick(&test.cx());
+            assert_eq!(table.duties.len(), remaining);
+        }
+        assert_eq!(table.deadline(), None);
     }
 }
