@@ -75,6 +75,10 @@ impl Advert {
 }
 
 impl AdvertId {
+    pub(super) fn next(self) -> AdvertId {
+        AdvertId { sequence: self.sequence + 1, ..self }
+    }
+
     /// Whether this is `other`, or a later advert of the same run.
     pub(super) fn covers(self, other: AdvertId) -> bool {
         self.run == other.run && self.sequence >= other.sequence

@@ -4,12 +4,15 @@
 //! that claim or are silent. Of two leaders that meet, one gives way. Finding the hosts and stopping the work are left to the
 //! driver, whose clock is that of [leases](crate::lease).
 //!
-//! Invariant: while the hosts hear each other, at most one leads.
+//! Invariant: while the hosts hear each other, at most one leads. Debug builds assert this host's share of that: it begins no
+//! term while it believes another, it renews no expired lease, and each lease ends before the others stop believing it. No
+//! advert can make an assertion fail.
 
 mod advert;
 mod io;
 mod number;
 mod peer;
+mod stall;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +21,7 @@ pub use self::advert::{Advert, Bid, Leadership, Role};
 pub use self::io::{Action, Cause, Input, Lease};
 pub use self::number::LeaseNumber;
 use self::peer::Peer;
+use self::stall::Stall;
 use crate::limits::{ADVERT_INTERVAL, ADVERT_REPEAT, ELECTION_PEERS, ELECTION_REDIAL};
 use crate::rng::Rng;
 use crate::text::Text;
@@ -42,10 +46,9 @@ pub struct Election {
     now: Instant,
     state: State,
     peers: SortedMap<Text, Peer>,
-    /// Set while there may be a leader that this host has never heard, to the time until which it listens for one.
-    listening: Option<Instant>,
-    /// After a stall, silence means nothing until this time: the adverts may still be in the socket.
-    awake_at: Instant,
+    /// Set while there may be a leader that this host has never heard.
+    listening: Option<Listening>,
+    last_stall: Option<Stall>,
     /// Earliest time at which a leader that knows no other host looks for one again.
     dial_at: Instant,
     is_vetoed: bool,
@@ -73,6 +76,14 @@ struct Claim {
     until: Instant,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct Listening {
+    until: Instant,
+    /// After a stall this host still knows the others, so their answers can end the wait. After a boot, or on a new link,
+    /// the leader may be a host that it does not know.
+    follows_stall: bool,
+}
+
 impl Election {
     /// An idle host that knows no other.
     pub fn new(own: Text, lease_time: Duration, seed: [u8; 32], now: Instant) -> Election {
@@ -85,8 +96,8 @@ impl Election {
             now,
             state: State::Idle,
             peers: SortedMap::new(),
-            listening: Some(now),
-            awake_at: now,
+            listening: Some(Listening { until: now, follows_stall: false }),
+            last_stall: None,
             dial_at: now,
             is_vetoed: false,
             is_leaving: false,
@@ -99,40 +110,21 @@ impl Election {
     /// Handles an input, and appends the resulting actions in their order.
     pub fn handle(&mut self, now: Instant, input: Input<'_>, out: &mut Vec<Action>) {
         self.now = self.now.max(now);
-        if self.now > self.advert_at + self.interval() * 2 {
-            (self.awake_at, self.has_news) = (self.now + self.interval() * 2, true);
-        }
-        self.has_news |= !matches!(input, Input::Tick | Input::Hosts(_) | Input::Advert(..));
-        match input {
-            Input::Tick => {}
-            Input::Hosts(hosts) => self.expect(hosts),
-            Input::Advert(from, advert) => self.receive(from, advert, out),
-            Input::Want(bid) => self.want(bid, out),
-            Input::Resume(bid, lease) => self.resume(bid, lease, out),
-            Input::Release => {
-                if let State::Leader { lease, .. } = std::mem::replace(&mut self.state, State::Idle) {
-                    self.released = Some(lease.term);
-                }
-            }
-            Input::Abandon => self.state = State::Idle,
-            Input::Extend => {
-                if let State::Leader { renew_at, .. } = &mut self.state {
-                    *renew_at = self.now;
-                }
-            }
-            Input::Veto(is_vetoed) => self.is_vetoed = is_vetoed,
-            Input::Leave => self.is_leaving = true,
-        }
+        self.detect_stall();
+        self.apply(input, out);
+
         let now = self.now;
         self.peers.retain(|_, peer| peer.is_expected || peer.role(now).is_some());
         self.poll_standby();
         self.poll_leader(out);
+
         if self.has_news || now >= self.advert_at {
             self.advertise(out);
         } else if let Input::Advert(from, Advert { wants_reply: true, .. }) = input {
-            self.sent.sequence += 1;
+            self.sent = self.sent.next();
             out.extend(self.peers.get(from).map(|peer| Action::Send(from.into(), self.advert(peer))));
         }
+        self.assert_invariants();
     }
 
     /// Time at which [`Input::Tick`] is wanted next.
@@ -141,7 +133,11 @@ impl Election {
             State::Idle => self.advert_at,
             State::Leader { renew_at, .. } => self.advert_at.min(renew_at),
             State::Standby { claim, .. } => {
-                let own = [self.listening, Some(self.awake_at), claim.map(|claim| claim.until)];
+                let own = [
+                    self.listening.map(|listening| listening.until),
+                    self.last_stall.map(|stall| stall.awake_at),
+                    claim.map(|claim| claim.until),
+                ];
                 let timeouts = self.peers.values().flat_map(Peer::timeouts).chain(own.into_iter().flatten());
                 timeouts.filter(|at| *at > self.now).fold(self.advert_at, Instant::min)
             }
@@ -184,6 +180,64 @@ impl Election {
         (self.lease_time / 10).min(ADVERT_INTERVAL)
     }
 
+    /// An advert that is long overdue shows that this host has not run.
+    fn detect_stall(&mut self) {
+        let tolerance = self.interval() * 2;
+        if self.now <= self.advert_at + tolerance {
+            return;
+        }
+
+        self.last_stall = Some(Stall {
+            ended: self.now,
+            awake_at: self.now + tolerance,
+            advert: self.sent.next(),
+            had_link: !matches!(self.state, State::Idle),
+        });
+        self.has_news = true;
+    }
+
+    fn apply(&mut self, input: Input<'_>, out: &mut Vec<Action>) {
+        self.has_news |= !matches!(input, Input::Tick | Input::Hosts(_) | Input::Advert(..));
+        match input {
+            Input::Tick => {}
+            Input::Hosts(hosts) => self.expect(hosts),
+            Input::Advert(from, advert) => self.receive(from, advert, out),
+            Input::Want(bid) => self.want(bid, out),
+            Input::Resume(bid, lease) => self.resume(bid, lease, out),
+            Input::Release => {
+                if let State::Leader { lease, .. } = std::mem::replace(&mut self.state, State::Idle) {
+                    self.released = Some(lease.term);
+                }
+            }
+            Input::Abandon => self.state = State::Idle,
+            Input::Extend => {
+                if let State::Leader { renew_at, .. } = &mut self.state {
+                    *renew_at = self.now;
+                }
+            }
+            Input::Veto(is_vetoed) => self.is_vetoed = is_vetoed,
+            Input::Leave => self.is_leaving = true,
+        }
+    }
+
+    /// What holds after each input.
+    fn assert_invariants(&self) {
+        debug_assert!(!self.peers.contains_key(&self.own), "a host is not its own rival");
+        match &self.state {
+            State::Idle | State::Standby { claim: None, .. } => {}
+            State::Standby { claim: Some(claim), .. } => {
+                debug_assert!(self.sent.covers(claim.advert), "a claim is advertised at once");
+            }
+            State::Leader { lease, stop, .. } => {
+                debug_assert!(self.listening.is_none(), "a leader does not listen for another");
+                debug_assert!(
+                    self.now < lease.until || stop.is_some(),
+                    "the work stops when its lease expires"
+                );
+            }
+        }
+    }
+
     fn expect(&mut self, hosts: &[Text]) {
         for name in hosts.iter().filter(|name| **name != self.own) {
             if !self.peers.contains_key(name) {
@@ -219,11 +273,18 @@ impl Election {
 
     fn want(&mut self, bid: Bid, out: &mut Vec<Action>) {
         self.state = State::Standby { bid, claim: None };
-        // The link may have come up only now.
-        if self.listening.is_some() || !self.peers.values().any(|peer| peer.is_heard(self.now)) {
-            self.listening = Some(self.now + self.lease_time);
-            out.push(Action::Dial);
+
+        let hears_a_host = self.peers.values().any(|peer| peer.is_heard(self.now));
+        if hears_a_host && self.listening.is_none() {
+            return;
         }
+
+        // The link may have come up only now. A stall does not shorten a wait that had another cause.
+        let follows_stall =
+            self.last_stall.is_some_and(|stall| stall.explains_silence(self.now, self.lease_time))
+                && self.listening.is_none_or(|listening| listening.follows_stall);
+        self.listening = Some(Listening { until: self.now + self.lease_time, follows_stall });
+        out.push(Action::Dial);
     }
 
     fn resume(&mut self, bid: Bid, lease: Lease, out: &mut Vec<Action>) {
@@ -233,59 +294,102 @@ impl Election {
         };
         // A guard ignores what answers its earlier request.
         out.extend(stop.clone().map(Action::Stop));
-        (self.state, self.listening) = (State::Leader { bid, lease, renew_at: self.now, stop }, None);
+
+        self.state = State::Leader { bid, lease, renew_at: self.now, stop };
+        self.listening = None;
     }
 
     fn poll_standby(&mut self) {
-        let (now, is_next) = (self.now, self.is_next());
+        let now = self.now;
+        let may_claim = self.is_next() && self.has_listened();
         let State::Standby { bid, claim } = &mut self.state else { return };
-        if !is_next {
+        if !may_claim {
             *claim = None;
             return;
         }
+
         self.has_news |= claim.is_none();
-        let advert = AdvertId { sequence: self.sent.sequence + 1, ..self.sent };
-        let claim = claim.get_or_insert(Claim { advert, until: now + self.lease_time });
+        let claim = claim.get_or_insert(Claim { advert: self.sent.next(), until: now + self.lease_time });
+
         if now >= claim.until || self.peers.values().all(|peer| peer.consents(now, claim.advert)) {
-            let lease = Lease { term: self.rng.u64() | TERM_MARK, since: now, until: Instant::NEVER };
-            self.state = State::Leader { bid: *bid, lease, renew_at: now, stop: None };
-            (self.listening, self.has_news) = (None, true);
+            let bid = *bid;
+            self.begin_term(bid);
         }
     }
 
-    /// Whether this host has listened for long enough, and knows neither a leader nor a better standby.
+    /// Whether this host is a standby that knows neither a leader nor a better standby.
     fn is_next(&self) -> bool {
-        let (now, Role::Standby(own)) = (self.now, self.role()) else { return false };
+        let Role::Standby(own) = self.role() else { return false };
         let is_ahead = |(name, peer): (&Text, &Peer)| {
             let is_better = |bid: Bid| (bid.priority, Reverse(name)) > (own.priority, Reverse(&self.own));
-            peer.leadership(now).is_some() || peer.bid(now).is_some_and(is_better)
+            peer.leadership(self.now).is_some() || peer.bid(self.now).is_some_and(is_better)
         };
-        now >= self.awake_at
-            && self.listening.is_none_or(|until| now >= until)
-            && !self.peers.iter().any(is_ahead)
+        !self.peers.iter().any(is_ahead)
+    }
+
+    /// Whether this host would have heard of a leader by now.
+    fn has_listened(&self) -> bool {
+        let is_awake = self.last_stall.is_none_or(|stall| self.now >= stall.awake_at);
+        let is_confirmed =
+            self.last_stall.is_some_and(|stall| stall.is_vacancy_confirmed(self.now, &self.peers));
+
+        match self.listening {
+            None => is_awake || is_confirmed,
+            Some(Listening { follows_stall: true, .. }) if is_confirmed => true,
+            Some(Listening { until, .. }) => is_awake && self.now >= until,
+        }
+    }
+
+    fn begin_term(&mut self, bid: Bid) {
+        debug_assert!(!self.is_vetoed && !self.is_leaving, "a host that is vetoed or leaves begins no term");
+        debug_assert!(
+            self.peers.values().all(|peer| peer.leadership(self.now).is_none()),
+            "no term begins while another is believed"
+        );
+
+        // The first renewal follows within this input, and sets the end of the lease.
+        let lease = Lease { term: self.rng.u64() | TERM_MARK, since: self.now, until: Instant::NEVER };
+        self.state = State::Leader { bid, lease, renew_at: self.now, stop: None };
+        self.listening = None;
+        self.has_news = true;
     }
 
     fn poll_leader(&mut self, out: &mut Vec<Action>) {
-        let (now, cause) = (self.now, self.cause_to_stop());
+        let now = self.now;
+        let cause = self.cause_to_stop();
         let State::Leader { bid, lease, renew_at, stop } = &mut self.state else { return };
+
         if let Some(cause) = cause {
             out.push(Action::Stop(cause.clone()));
-            (*stop, self.has_news) = (Some(cause), true);
+            *stop = Some(cause);
+            self.has_news = true;
         }
+
         // Hosts that have never met get no adverts from each other when a partition heals.
         if self.peers.is_empty() && now >= self.dial_at {
             self.dial_at = now + ELECTION_REDIAL;
             out.push(Action::Dial);
         }
+
         if now >= lease.until {
             *renew_at = Instant::NEVER;
         } else if now >= *renew_at {
+            debug_assert!(*stop != Some(Cause::Expired), "an expired lease is not renewed");
+
             // These are the times of a lease with a quorum, so a guard survives the same stalls and restarts.
             let tenth = self.lease_time / 10;
-            (*renew_at, lease.until) = (now + tenth * 3, now + tenth * 9 + bid.ends_in);
-            out.push(Action::Lead(*lease, now + tenth * 6));
-            // The others must wait for longer than this lease lasts.
+            let stop_at = now + tenth * 6;
+            *renew_at = now + tenth * 3;
+            lease.until = now + tenth * 9 + bid.ends_in;
+            debug_assert!(stop_at <= lease.until, "work begins to stop before its lease ends");
+            out.push(Action::Lead(*lease, stop_at));
+
+            // The others count from the last advert, so each renewal needs one.
             self.advert_at = now;
+            debug_assert!(
+                lease.until + self.interval() <= self.advert_at + self.lease_time + bid.ends_in,
+                "a lease ends before a standby takes over, even if one advert is lost"
+            );
         }
     }
 
@@ -329,14 +433,14 @@ impl Election {
             self.interval() * 2
         };
         self.advert_at = now + pause;
-        self.sent.sequence += 1;
+        self.sent = self.sent.next();
         for (name, peer) in &self.peers {
             out.push(Action::Send(name.clone(), Advert { wants_reply, ..self.advert(peer) }));
         }
     }
 
     fn advert(&self, to: &Peer) -> Advert {
-        let goes_on = matches!(self.state, State::Leader { stop: None, .. });
+        let is_active_leader = matches!(self.state, State::Leader { stop: None, .. });
         Advert {
             id: self.sent,
             ack: to.last_id(),
@@ -348,7 +452,7 @@ impl Election {
             lease_time: self.lease_time,
             role: self.role(),
             released: self.released,
-            outranks: to.rival(self.now).filter(|_| goes_on).map(|rival| rival.term),
+            outranks: if is_active_leader { to.rival(self.now).map(|rival| rival.term) } else { None },
         }
     }
 }

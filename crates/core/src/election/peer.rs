@@ -91,9 +91,18 @@ impl Peer {
 
     /// Whether it has seen this claim and hears no leader, or cannot make one of its own.
     pub(super) fn consents(&self, now: Instant, claim: AdvertId) -> bool {
-        let agrees = |advert: Advert| !advert.hears_leader && advert.ack.is_some_and(|ack| ack.covers(claim));
-        self.is_silent(now)
-            || self.last.is_some_and(|(advert, _)| advert.role == Role::Leaving || agrees(advert))
+        let is_leaving = self.last.is_some_and(|(advert, _)| advert.role == Role::Leaving);
+        self.is_silent(now) || is_leaving || self.hears_no_leader_after(claim)
+    }
+
+    /// Whether it has answered this advert as a standby that hears no leader. The guard of an idle host may still lead.
+    pub(super) fn confirms_vacancy(&self, now: Instant, advert: AdvertId) -> bool {
+        self.is_heard(now) && self.bid(now).is_some() && self.hears_no_leader_after(advert)
+    }
+
+    fn hears_no_leader_after(&self, sent: AdvertId) -> bool {
+        self.last
+            .is_some_and(|(advert, _)| !advert.hears_leader && advert.ack.is_some_and(|ack| ack.covers(sent)))
     }
 
     /// Whether it says that it has won against this term.

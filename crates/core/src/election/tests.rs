@@ -62,6 +62,23 @@ impl Pair {
         }
     }
 
+    /// Both hosts stand still and lose their packets. Then the guard of this one gives up its lease, and asks again.
+    fn stall(&mut self, leader: usize, millis: u64) {
+        self.packets.clear();
+        self.now = self.now + Duration::from_millis(millis);
+        self.give(leader, Input::Release);
+        self.give(leader, Input::Want(Bid::default()));
+    }
+
+    /// Asserts that the first host, which has just become a standby, claims nothing for a whole lease time.
+    #[track_caller]
+    fn assert_listens_in_full(&mut self) {
+        self.pass(2990);
+        assert!(matches!(self.hosts[0].state, State::Standby { claim: None, .. }), "{:?}", self.hosts[0]);
+        self.pass(100);
+        assert!(self.leaders()[0]);
+    }
+
     fn leaders(&self) -> [bool; 2] {
         self.hosts.each_ref().map(|host| matches!(host.state, State::Leader { stop: None, .. }))
     }
@@ -145,6 +162,73 @@ fn stalled_standby_reads_its_socket_first() {
 }
 
 #[test]
+fn stall_of_both_ends_with_their_answers() {
+    for (leader, millis) in [(0, 2000), (1, 2000), (0, 60_000), (1, 60_000)] {
+        let mut pair = Pair::new([false; 2]);
+        for at in [leader, 1 - leader] {
+            pair.give(at, Input::Want(Bid::default()));
+            pair.pass(4000);
+        }
+        assert!(pair.leaders()[leader]);
+
+        pair.stall(leader, millis);
+        pair.pass(100);
+        assert_eq!(pair.leaders(), [true, false], "{leader} has led, and stalled for {millis} ms");
+    }
+}
+
+#[test]
+fn stalled_host_needs_a_new_answer_of_a_standby_without_a_leader() {
+    let changes: [fn(&mut Advert); 3] = [
+        |advert| advert.role = Role::Idle,
+        |advert| advert.hears_leader = true,
+        |advert| advert.ack = advert.ack.map(|ack| AdvertId { sequence: 1, ..ack }),
+    ];
+    for change in changes {
+        let mut pair = Pair::booted([false; 2]);
+        pair.is_deaf = [true, false];
+        pair.stall(0, 2000);
+        pair.pass(10);
+        let (_, mut answer) = pair.packets.pop_back().expect("the standby answers");
+        change(&mut answer);
+        pair.give(0, Input::Advert(b"b", answer));
+        assert!(!pair.hosts[0].has_listened(), "{answer:?}");
+    }
+}
+
+#[test]
+fn stalled_host_listens_in_full_if_a_host_is_silent() {
+    let mut pair = Pair::booted([false; 2]);
+    pair.give(0, Input::Hosts(&["b", "c"].map(Text::from)));
+    pair.stall(0, 9000);
+    pair.assert_listens_in_full();
+}
+
+#[test]
+fn stalled_host_listens_in_full_if_it_knows_no_other() {
+    let mut pair = Pair::booted([true; 2]);
+    pair.give(0, Input::Hosts(&[]));
+    pair.stall(0, 2000);
+    pair.assert_listens_in_full();
+}
+
+#[test]
+fn stall_shortens_no_listening_after_a_boot() {
+    let mut pair = Pair::new([false; 2]);
+    (0..2).for_each(|at| pair.give(at, Input::Want(Bid::default())));
+    pair.stall(0, 2000);
+    pair.assert_listens_in_full();
+}
+
+#[test]
+fn stall_shortens_no_listening_on_a_new_link() {
+    let mut pair = Pair::booted([false; 2]);
+    pair.give(0, Input::Release);
+    pair.stall(0, 2000);
+    pair.assert_listens_in_full();
+}
+
+#[test]
 fn restarted_leader_is_believed_while_it_is_idle() {
     let mut pair = Pair::booted([false; 2]);
     let State::Leader { lease, bid, .. } = pair.hosts[0].state else { panic!("the lower name leads") };
@@ -178,7 +262,65 @@ fn standby_waits_while_another_host_hears_a_leader() {
     assert_eq!(pair.leaders(), [false, true]);
 }
 
+/// Any advert that a peer could send. Small numbers make its IDs and terms meet.
+fn any_advert() -> impl Strategy<Value = Advert> {
+    let time = || prop::sample::select(vec![Duration::ZERO, Duration::from_secs(3), Duration::MAX]);
+    let number = || prop::sample::select(vec![0, 1, 2, u64::MAX]);
+    let role = (0..4_usize, number(), any::<(i32, bool, bool)>(), time(), time()).prop_map(
+        |(kind, term, (priority, preempts, is_stopping), ends_in, age)| {
+            let bid = Bid { priority, preempts, ends_in };
+            [
+                Role::Idle,
+                Role::Leaving,
+                Role::Standby(bid),
+                Role::Leader(Leadership { term, bid, age, is_stopping }),
+            ][kind]
+        },
+    );
+    let id = (number(), number()).prop_map(|(run, sequence)| AdvertId { run, sequence });
+
+    (id, role, time(), prop::option::of(number()), any::<(bool, bool)>()).prop_map(
+        |(id, role, lease_time, released, (wants_reply, hears_leader))| Advert {
+            id,
+            ack: None,
+            wants_reply,
+            hears_leader,
+            lease_time,
+            role,
+            released,
+            outranks: released,
+        },
+    )
+}
+
 proptest! {
+    #[test]
+    fn no_advert_breaks_an_invariant(steps in prop::collection::vec(("[abc]", any_advert(), 0..4000_u64), 0..40)) {
+        let mut pair = Pair::booted([false; 2]);
+        for (from, advert, millis) in steps {
+            // It acknowledges adverts that have not been sent.
+            let ack = Some(AdvertId { sequence: u64::MAX, ..pair.hosts[0].sent });
+            pair.give(0, Input::Advert(from.as_bytes(), Advert { ack, ..advert }));
+            if millis % 3 == 0 {
+                pair.stall(0, millis);
+            } else {
+                pair.pass(millis / 4);
+            }
+        }
+    }
+
+    #[test]
+    fn stalls_never_make_two_leaders(steps in prop::collection::vec((0..2_usize, 0..5000_u64, 0..12_u64), 0..40)) {
+        let mut pair = Pair::booted([false; 2]);
+        for (at, millis, pause) in steps {
+            pair.stall(at, 1300 + millis);
+            for _ in 0..pause {
+                pair.pass(10);
+                prop_assert_ne!(pair.leaders(), [true, true]);
+            }
+        }
+    }
+
     #[test]
     fn racing_bids_never_make_two_leaders(steps in prop::collection::vec((0..2usize, -1..3i32, 0..4u64), 0..60)) {
         let mut pair = Pair::booted([false; 2]);
