@@ -9,3 +9,4 @@ mod leases;
 mod lock;
 mod pair;
 mod priority;
+mod redis;
