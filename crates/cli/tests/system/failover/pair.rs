@@ -2,7 +2,7 @@
 
 use crate::harness::gateways::{FIRST, Gateways, NEIGHBOUR, SECOND, V4, mac};
 use crate::support::{Program, wait_until};
-use nix::sys::signal::{Signal, kill};
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 fn duty(needs_quorum: bool) -> Value {
@@ -31,10 +31,7 @@ fn pair_moves_and_outlasts_each_host() {
     site.wait_for_standby(FIRST);
     assert_eq!(site.dir.read("node1.roles"), "replica\nprimary\nreplica\n");
 
-    for pid in site.processes(SECOND) {
-        // A command may have exited meanwhile.
-        let _ = kill(pid, Signal::SIGSTOP);
-    }
+    site.signal_all(SECOND, Signal::SIGSTOP);
     site.expect_history(V4, "+1 -1 +2 -2 +1");
 }
 

@@ -184,6 +184,14 @@ impl Gateways {
         listed.lines().filter_map(|pid| pid.parse().ok()).map(Pid::from_raw).collect()
     }
 
+    /// Sends a signal to all processes on a host.
+    pub(crate) fn signal_all(&self, host: &str, signal: nix::sys::signal::Signal) {
+        for pid in self.processes(host) {
+            // A command may have exited meanwhile.
+            let _ = nix::sys::signal::kill(pid, signal);
+        }
+    }
+
     /// The guard of a host's duty, and the process that cleans up after it.
     pub(crate) fn guard_and_front(&self, host: &str) -> [Pid; 2] {
         let all = self.processes(host);

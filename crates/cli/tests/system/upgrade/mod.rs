@@ -5,6 +5,7 @@
 pub(crate) mod catalog;
 pub(crate) mod drains;
 pub(crate) mod duties;
+mod elections;
 pub(crate) mod event_queue;
 pub(crate) mod library;
 pub(crate) mod mixed_cluster;
