@@ -229,7 +229,7 @@ macro_rules! table {
                     exec_authorized_keys: Texts { key: "exec.authorized_keys", reload: true },
                 }
                 "Failover": {
-                    /// On the only voter: accept that no duty fails over when this host fails, and stop the warning about it
+                    /// Accept that no duty fails over when the only voter fails, and stop the warning about it. Set it on every host, because the vote can move
                     accept_single_voter: Flag { default: "false", reload: true },
                     /// Create the store without 'villein init', once so many members can vote, and the hosts at all join addresses have answered that they know none
                     bootstrap_expect: Positive {},

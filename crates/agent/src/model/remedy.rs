@@ -200,7 +200,7 @@ remedies! {
     unreachable_store() = "on that host, run 'villein voters', and test the network with 'villein doctor'";
     unknown_voters() = "compare the addresses in 'villein members' on both hosts; if the token has this host's own address, set 'advertise' on the host that made it, and join with a new one";
     unfinished_change() = "see 'villein voters' for the host that it waits for, and check that host's disk and network; 'villein voters auto' lets the cluster choose others";
-    single_voter() = "have three hosts in service: end their drains, or add one with 'villein join -token-file=-', and run 'villein voters auto' if the voters are pinned; or give the duty \"quorum\": false, if it may run twice in a partition; or set accept_single_voter on the voter, and run 'systemctl reload villein' there";
+    single_voter() = "have three hosts in service: end their drains, or add one with 'villein join -token-file=-', and run 'villein voters auto' if the voters are pinned; or give the duty \"quorum\": false, if it may run twice in a partition; or set accept_single_voter on every host, because the vote can move, and run 'systemctl reload villein' on each";
     recovering() = "see 'villein voters'; if a host that it waits for is gone, run 'villein voters recover' again";
     stateless_voter() = "set snapshot_path, and run 'systemctl restart villein'";
     stateless_embedded_voter() = "call 'Builder::state_dir' in its program";
