@@ -68,6 +68,8 @@ pub(crate) struct Details {
     /// If its author may have been partitioned, the notifying hosts that the author reached, itself included.
     pub(crate) side: Vec<Text>,
     pub(crate) shared: Option<Shared>,
+    /// For a move, the rank of the term that it began, which orders moves whatever the clocks say.
+    pub(crate) rank: Option<u64>,
 }
 
 /// Why an alert has ended.

@@ -19,7 +19,6 @@ use crate::limits::ALERT_TIMEOUT;
 use crate::model::alerts::{Alert, AlertId, Ledger, News, State};
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_sorted::internal::StableSort;
 
 #[derive(Debug)]
 pub(super) struct Delivery {
@@ -125,10 +124,7 @@ impl Delivery {
             return;
         }
 
-        // What concerns the whole cluster explains the rest. A move must not hide the end of the outage that has caused it.
-        alerts.stable_sort_by_key(|(_, alert)| {
-            (matches!(alert.state, State::Ended | State::Moved), alert.severity, !alert.host.is_empty())
-        });
+        message::sort(&mut alerts);
         let (_, first) = alerts[0];
         let batch = match length {
             Length::Full => &alerts[..batch_max.min(alerts.len())],

@@ -14,6 +14,7 @@ use crate::text::escape;
 use crate::text::time::{span, time};
 use serde_json::{Value, json};
 use villein_core::time::Duration;
+use villein_sorted::internal::StableSort;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Length {
@@ -22,15 +23,38 @@ pub(super) enum Length {
     Brief,
 }
 
-/// The process for these alerts. The first one gives the summary.
+/// Puts the most urgent alerts first, but keeps moves in the order in which they happened, so the last one names the leader.
+pub(super) fn sort(alerts: &mut [(AlertId, &Alert)]) {
+    alerts.stable_sort_by_key(|(_, alert)| urgency(alert));
+
+    // An alert from release 0.6 has no rank.
+    let mut moves: Vec<_> = alerts.iter().copied().filter(|(_, alert)| alert.state == State::Moved).collect();
+    moves.stable_sort_by_key(|(_, alert)| {
+        (alert.details.as_ref().and_then(|details| details.rank), alert.time)
+    });
+
+    let places = alerts.iter_mut().filter(|(_, alert)| alert.state == State::Moved);
+    for (place, next) in places.zip(moves) {
+        *place = next;
+    }
+}
+
+/// Lower is more urgent. What concerns the whole cluster explains the rest. A move must not hide the end of the outage that
+/// has caused it.
+fn urgency(alert: &Alert) -> (bool, Severity, bool) {
+    (matches!(alert.state, State::Ended | State::Moved), alert.severity, !alert.host.is_empty())
+}
+
+/// The process for these alerts. The most urgent one gives the summary.
 pub(super) fn spawn(command: &[u8], alerts: &[(AlertId, &Alert)], length: Length, cx: &Cx<'_>) -> Spawn {
     let sender = escape::line(cx.node.name());
-    let (_, first) = alerts[0];
+    let (_, headline) =
+        alerts.iter().min_by_key(|(_, alert)| urgency(alert)).expect("a message has an alert");
     let more = if alerts.len() > 1 { format!(" (and {} more)", alerts.len() - 1) } else { String::new() };
-    let summary = line(first, cx) + &more;
+    let summary = line(headline, cx) + &more;
     let text = text(alerts, length, &sender, cx);
-    let severity = match first.end() {
-        None => first.severity.name(),
+    let severity = match headline.end() {
+        None => headline.severity.name(),
         Some(End::Repaired) => "resolved",
         Some(End::Unobservable | End::Accepted) => Severity::Info.name(),
     };

@@ -114,7 +114,7 @@ pub(super) fn of_moves(terms: &Table, ledger: &Ledger, cx: &Cx<'_>) -> Vec<(Aler
             host: one.to.node.clone(),
             sentence: format!("duty {} {}", term.duty, one.describe()),
             remedy,
-            details: Some(Details::default()),
+            details: Some(Details { rank: Some(term.rank), ..Details::default() }),
             ..blank(State::Moved, severity, cx)
         };
         ledger.get(id).is_none().then_some((id, alert))
