@@ -15,8 +15,8 @@ pub(crate) struct Capabilities {
     pub(crate) leaders: bool,
     /// Whether it reads the state file of signed `exec`. Recordings up to release 0.6 have no answer for that.
     pub(crate) key_history: bool,
-    /// Whether it announces standbys, splits alerts, and writes files while it is isolated. The further operations would shift the
-    /// IDs that recordings up to release 0.6 answer.
+    /// Whether it announces standbys, splits alerts, stores a leader's heartbeats, and writes files while it is isolated. The
+    /// further operations would shift the IDs that recordings up to release 0.6 answer.
     pub(crate) further_ids: bool,
     /// Whether the driver performs all actions, and not only the frozen ones.
     pub(crate) all_actions: bool,
@@ -43,6 +43,7 @@ impl Capabilities {
         settings.catalog_room = if self.catalog { Size::HOST } else { Size::default() };
         settings.announces_standbys = self.further_ids;
         settings.splits_alerts = self.further_ids;
+        settings.stores_heartbeats = self.further_ids;
         settings.port_query = if self.all_actions { PortQuery::Shared } else { PortQuery::PerPort };
     }
 

@@ -45,9 +45,10 @@ pub(crate) struct Settings {
     /// Room for the instances of this host in the catalog.
     pub(crate) catalog_room: Size,
     pub(crate) port_query: PortQuery,
-    /// Both are off only in the replay of an earlier release.
+    /// These three are off only in the replay of an earlier release.
     pub(crate) announces_standbys: bool,
     pub(crate) splits_alerts: bool,
+    pub(crate) stores_heartbeats: bool,
     pub(crate) machine: Machine,
     pub(crate) host_name: String,
     pub(crate) process_env: ProcessEnv,
@@ -181,6 +182,7 @@ impl Settings {
             port_query: PortQuery::Shared,
             announces_standbys: true,
             splits_alerts: true,
+            stores_heartbeats: true,
             machine: facts.machine,
             host_name: facts.host_name,
             process_env: ProcessEnv::default(),

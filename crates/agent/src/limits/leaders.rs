@@ -30,6 +30,12 @@ pub(crate) const LEADER_EXCHANGE_PAUSE: Duration = Duration::from_secs(1);
 /// announcement reaches 5,000 members sooner.
 pub(crate) const MOVE_SETTLE: Duration = Duration::from_secs(3);
 
+/// Interval at which a leader stores that it still runs. An outage after a power loss seems longer by up to this time.
+pub(crate) const LEADER_HEARTBEAT: Duration = Duration::from_secs(30);
+
+/// Shortest time between two terms that is called an outage. A heartbeat's interval and a failover stay below it.
+pub(crate) const DUTY_OUTAGE: Duration = Duration::from_secs(45);
+
 /// Time that a requested move may take, besides the time that the leader has to stop. The target's claim lasts as long.
 pub(crate) const MOVE_TIMEOUT: Duration = Duration::from_mins(1);
 

@@ -272,22 +272,76 @@ fn unplugged_host_blames_no_peer_when_it_is_back() {
     }
 }
 
-#[test]
-fn standby_that_has_led_in_a_partition_reports_no_move_afterwards() {
-    const GUARD: u64 = 2;
-    let duty = json!({"name": "vip", "run": "job", "quorum": false});
-    let cluster = &mut cluster(&vec![settings_with(&json!({"duties": [duty]})); 2]);
+/// The connection of the guard that these tests play, and the sequence number of its request for the lease.
+const GUARD: u64 = 2;
+const LOCK: u64 = 2;
+
+fn settings_with_duty() -> Value {
+    settings_with(&json!({"duties": [{"name": "vip", "run": "job", "quorum": false}]}))
+}
+
+fn start_guard(cluster: &mut Cluster, at: usize) {
+    let status = json!({"work": 1, "has_no_quorum": true}).to_string();
+    let mut bytes = Vec::new();
+    AnyRequest::GuardReport(GuardReport { name: "vip".into(), status: status.into() }).encode(1, &mut bytes);
+    cluster.local_client(at, GUARD);
+    cluster.client_sends(at, GUARD, &bytes);
+    request_lease(cluster, at);
+}
+
+fn request_lease(cluster: &mut Cluster, at: usize) {
+    let lock = Lock { name: "vip".into(), at_most: 1, wait: true, duty: 1, ..Lock::default() };
+    cluster.request(at, GUARD, LOCK, &Request::Lock(lock));
+}
+
+/// `n1` leads a duty without a quorum, and `n2` is its standby.
+fn pair_with_duty() -> Cluster {
+    let mut cluster = cluster(&vec![settings_with_duty(); 2]);
     for at in [0, 1] {
-        let status = json!({"work": 1, "has_no_quorum": true}).to_string();
-        let mut bytes = Vec::new();
-        AnyRequest::GuardReport(GuardReport { name: "vip".into(), status: status.into() })
-            .encode(1, &mut bytes);
-        cluster.local_client(at, GUARD);
-        cluster.client_sends(at, GUARD, &bytes);
-        let lock = Lock { name: "vip".into(), at_most: 1, wait: true, duty: 1, ..Lock::default() };
-        cluster.request(at, GUARD, 2, &Request::Lock(lock));
+        start_guard(&mut cluster, at);
         cluster.pass(seconds(35));
     }
+    cluster
+}
+
+#[test]
+fn power_loss_of_both_hosts_is_reported_with_its_length() {
+    for (leader, words) in [(2, "restarted on n1"), (3, "moved from n1 to n2")] {
+        let cluster = &mut pair_with_duty();
+        kill(cluster, 0);
+        kill(cluster, 1);
+        cluster.pass(seconds(300));
+
+        start(cluster, 1, &settings_with_duty(), Some(0));
+        start(cluster, 2, &settings_with_duty(), Some(1));
+        start_guard(cluster, leader);
+        cluster.pass(seconds(75));
+
+        let texts: String = take(cluster).iter().map(|(_, body)| body["text"].as_str().unwrap()).collect();
+        assert_has(
+            &texts,
+            &format!("{words}: the host or its agent was down; the outage lasted about 5 min"),
+        );
+    }
+}
+
+#[test]
+fn moves_in_one_message_are_in_order() {
+    let cluster = &mut pair_with_duty();
+    for leader in [0, 1, 0, 1, 0] {
+        cluster.request(leader, GUARD, 3, &Request::Stop(Stop { stop: LOCK }));
+        cluster.pass(seconds(1) / 10);
+        request_lease(cluster, leader);
+    }
+    cluster.pass(seconds(30));
+
+    let moves = ["n2", "n1", "n2", "n1", "n2"].map(|host| format!("moved move {host}"));
+    assert_eq!(messages(cluster), [format!("n1: {}", moves.join(", "))]);
+}
+
+#[test]
+fn standby_that_has_led_in_a_partition_reports_no_move_afterwards() {
+    let cluster = &mut pair_with_duty();
 
     // Any attempt could meet the moment at which the network returns, so only the first one blames the leader.
     cluster.hosts[1].side = 1;
@@ -304,7 +358,7 @@ fn standby_that_has_led_in_a_partition_reports_no_move_afterwards() {
     cluster.hosts[1].side = 0;
     cluster.hosts[1].failing.clear();
     cluster.pass(seconds(2));
-    cluster.request(1, GUARD, 3, &Request::Stop(Stop { stop: 2 }));
+    cluster.request(1, GUARD, 3, &Request::Stop(Stop { stop: LOCK }));
     cluster.pass(seconds(60));
     let texts: String = take(cluster).iter().map(|(_, body)| body["text"].as_str().unwrap()).collect();
     assert_has(&texts, "duty vip also ran on n2");

@@ -6,7 +6,8 @@ mod table;
 
 pub(crate) use self::table::Table;
 
-use crate::limits::{DUTY_NAME_RESERVED, TERM_REASON};
+use crate::limits::{DUTY_NAME_RESERVED, DUTY_OUTAGE, TERM_REASON};
+use crate::text::time::span;
 use serde::{Deserialize, Serialize};
 use villein_core::Node;
 use villein_core::internal::election::LeaseNumber;
@@ -14,6 +15,7 @@ use villein_core::internal::tracks_leaders;
 use villein_core::limits::{LEASE_NAME, LEASE_PLACES, NAME};
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
+use villein_core::time::Duration;
 use villein_sorted::internal::{SortedMap, StableSort};
 
 /// The time for which one host has held one lease of a duty. Agents send and store it, so a new field needs a new format.
@@ -173,15 +175,19 @@ impl<'a> Move<'a> {
             Some(Reason::Preempted) if self.to.is_claimed => "an operator moved it",
             Some(reason) => reason.phrase(),
         };
+        let outage = self.from.end.as_ref().and_then(|end| outage_between(end.at, self.to.began));
+        let outage =
+            outage.map(|time| format!("; the outage lasted about {}", span(time))).unwrap_or_default();
+
         let (from, to) = (&self.from.node, &self.to.node);
         if from == to {
-            format!("restarted on {to}: {why}")
+            format!("restarted on {to}: {why}{outage}")
         } else if self.is_outlasted_by(self.from) {
             format!("also ran on {to}, which did not hear {from}")
         } else if self.ends_overlap() {
             format!("stayed on {to}, and stopped on {from}: {why}")
         } else {
-            format!("moved from {from} to {to}: {why}")
+            format!("moved from {from} to {to}: {why}{outage}")
         }
     }
 }
@@ -234,9 +240,16 @@ impl Leaders {
     }
 }
 
+/// The time between two terms, which are given in seconds since 1970, if it is more than a failover takes.
+pub(crate) fn outage_between(ended: i64, began: i64) -> Option<Duration> {
+    let time = Duration::from_secs(u64::try_from(began.saturating_sub(ended)).ok()?);
+    (time >= DUTY_OUTAGE).then_some(time)
+}
+
 /// Decodes the stored terms and encodes them again, for the fuzzer. `None` if the file is damaged.
 pub fn rewrite(file: &[u8]) -> Option<Vec<u8>> {
     let mut table = Table::default();
-    table.merge(Table::decode(file)?);
-    Some(table.encode())
+    let stored = Table::decode(file)?;
+    table.merge(stored.terms);
+    Some(table.encode(stored.heartbeat))
 }

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use villein_core::text::Text;
 use villein_sorted::internal::{SortedMap, StableSort};
 
-/// First bytes of the state file. The terms follow in postcard.
+/// First bytes of the state file. The terms follow in postcard, and then perhaps a heartbeat, which 0.6 ignores.
 const MAGIC: &[u8] = b"villein leaders 1\n";
 
 #[derive(Debug, Default)]
@@ -17,6 +17,14 @@ pub(crate) struct Table {
     terms: Vec<Term>,
     digest: u32,
     revision: u64,
+}
+
+/// The contents of the state file.
+#[derive(Debug, Default)]
+pub(crate) struct Stored {
+    pub(crate) terms: Vec<Term>,
+    /// When the agent was last known to run, in seconds since 1970.
+    pub(crate) heartbeat: Option<i64>,
 }
 
 impl Table {
@@ -39,7 +47,7 @@ impl Table {
             }
         }
         self.trim();
-        let digest = crc32fast::hash(&self.encode());
+        let digest = crc32fast::hash(&self.encode(None));
         self.revision += u64::from(std::mem::replace(&mut self.digest, digest) != digest);
         new
     }
@@ -125,12 +133,17 @@ impl Table {
     }
 
     /// Contents of the state file.
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(&self.terms, MAGIC.to_vec()).expect("a vector has room")
+    pub(crate) fn encode(&self, heartbeat: Option<i64>) -> Vec<u8> {
+        let file = postcard::to_extend(&self.terms, MAGIC.to_vec()).expect("a vector has room");
+        match heartbeat {
+            Some(time) => postcard::to_extend(&time, file).expect("a vector has room"),
+            None => file,
+        }
     }
 
-    pub(crate) fn decode(file: &[u8]) -> Option<Vec<Term>> {
-        postcard::from_bytes(file.strip_prefix(MAGIC)?).ok()
+    pub(crate) fn decode(file: &[u8]) -> Option<Stored> {
+        let (terms, rest) = postcard::take_from_bytes(file.strip_prefix(MAGIC)?).ok()?;
+        Some(Stored { terms, heartbeat: postcard::from_bytes(rest).ok() })
     }
 }
 
@@ -232,8 +245,8 @@ mod tests {
         }
 
         #[test]
-        fn damaged_file_is_refused_or_repaired(terms in terms(), index: prop::sample::Index, byte: u8) {
-            let mut file = table(terms).encode();
+        fn damaged_file_is_refused_or_repaired(terms in terms(), index: prop::sample::Index, byte: u8, heartbeat: Option<i64>) {
+            let mut file = table(terms).encode(heartbeat);
             prop_assert_eq!(rewrite(&file), Some(file.clone()));
             *index.get_mut(&mut file) = byte;
             let once = rewrite(&file);

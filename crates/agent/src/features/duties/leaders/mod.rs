@@ -1,16 +1,19 @@
 //! This agent's replica of the terms of all duties (leaders.md): it stores them, and logs and counts each move.
 //!
 //! `own` reports the terms of this host, `announce` sends them to all members, and `repair` finds what was missed.
+//! `downtime` ends the terms that this host could not end because it died.
 //!
 //! Invariant: an agent that knows no term has no timer and writes no file.
 
 mod announce;
+mod downtime;
 mod own;
 mod repair;
 
 pub(super) use self::own::Candidacy;
 
 use self::announce::Announcer;
+use self::downtime::Downtime;
 use self::repair::Repair;
 use super::LEASE_MARK;
 use crate::cx::Cx;
@@ -44,6 +47,7 @@ pub(super) struct Replica {
     save_at: Option<Instant>,
     /// Time at which this host ends those of its terms that no guard holds.
     expire_at: Option<Instant>,
+    downtime: Option<Downtime>,
 }
 
 /// Numbers of moves of one duty.
@@ -72,6 +76,7 @@ impl Replica {
             unlogged: SortedMap::new(),
             save_at: None,
             expire_at: None,
+            downtime: None,
         }
     }
 
@@ -100,7 +105,11 @@ impl Replica {
         cx: &mut Cx<'_>,
     ) {
         if let Some(Outcome::Read(file)) = StateFile::Leaders.on_file(id, result, cx) {
-            self.merge(file.and_then(Table::decode).unwrap_or_default(), cx);
+            let stored = file.and_then(Table::decode).unwrap_or_default();
+            self.merge(stored.terms, cx);
+            if let Some(heartbeat) = stored.heartbeat {
+                self.restore_heartbeat(heartbeat, cx);
+            }
             self.phase = Phase::Running;
         }
     }
@@ -116,7 +125,7 @@ impl Replica {
             return false;
         }
         self.unlogged.extend(new.into_iter().map(|id| (id, now + MOVE_SETTLE)));
-        self.save_at.get_or_insert(now + MOVE_SETTLE);
+        self.save_at = earliest([self.save_at, Some(now + MOVE_SETTLE)]);
         self.expire_at.get_or_insert(now + cx.voters.lease_time);
         self.repair.on_change(now);
         true
@@ -193,7 +202,7 @@ impl Replica {
 
     fn save(&mut self, cx: &mut Cx<'_>) {
         if self.save_at.take().is_some() {
-            StateFile::Leaders.write(self.table.encode(), cx);
+            StateFile::Leaders.write(self.table.encode(self.heartbeat(cx)), cx);
             self.counts.retain(|duty, _| self.table.terms().iter().any(|term| term.id.duty == *duty));
         }
     }

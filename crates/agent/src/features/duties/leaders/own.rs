@@ -138,11 +138,11 @@ impl Duties {
         }
         // The guard has died, or has not survived a restart of the host.
         if self.leaders.expire_at.take_if(|at| *at <= cx.clock.now).is_some() {
+            let is_held = |term: &Term| self.clients.values().any(|client| holds(client, term));
+            self.leaders.end_interrupted_terms(is_held, cx);
+
             let own = self.leaders.table.open().filter(|term| *term.node == *cx.node.name());
-            let orphans: Vec<Term> = own
-                .filter(|term| !self.clients.values().any(|client| holds(client, term)))
-                .cloned()
-                .collect();
+            let orphans: Vec<Term> = own.filter(|term| !is_held(term)).cloned().collect();
             for term in orphans {
                 self.leaders.end(term, Reason::Expired, cx);
             }
@@ -159,6 +159,8 @@ impl Replica {
 
     /// Makes this the newest term of its slot, unless its lease already has that.
     fn lead(&mut self, mut term: Term, cx: &Cx<'_>) {
+        self.schedule_heartbeat(cx);
+
         let previous = self.table.slot(&term.id.duty, term.id.slot).last();
         if previous
             .is_some_and(|last| last.token == term.token && last.node == term.node && last.end.is_none())
