@@ -232,7 +232,7 @@ pub(crate) struct NotifyTestArgs {
 /// Flags and arguments of `duties`.
 #[derive(Args, Debug)]
 pub struct DutiesArgs {
-    /// Stop reporting that a duty has failed over repeatedly, as after a drill. Later failovers count anew
+    /// Stop reporting that a duty has failed over repeatedly or has run on two hosts, as after a drill. Later failovers count anew
     #[arg(long, text = "NAME")]
     pub(crate) dismiss: Option<Text>,
     /// Release a stuck duty on this host. Confirms that you have stopped it by hand, so that a standby can take over

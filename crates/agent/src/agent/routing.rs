@@ -200,6 +200,7 @@ fn callee(first_message: &[u8]) -> CallOwner {
             PeerMessage::ListLeases
             | PeerMessage::ListDuties
             | PeerMessage::Terms(_)
+            | PeerMessage::AskStarted(_)
             | PeerMessage::Claim { .. },
         ) => CallOwner::Duties,
         Some(PeerMessage::AwaitDrain { .. }) => CallOwner::Drain,

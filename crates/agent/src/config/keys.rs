@@ -490,6 +490,12 @@ macro_rules! table {
                     tls_skip_verify: Flag { default: "false" },
                 }
             }
+            since "0.7" {
+                "Duties": {
+                    /// Without a quorum, run start again on the leader once another host that ran the duty at the same time has stopped
+                    start_after_overlap: Flag { default: "false" },
+                }
+            }
         }
     };
 }

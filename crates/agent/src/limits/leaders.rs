@@ -39,6 +39,9 @@ pub(crate) const DUTY_OUTAGE: Duration = Duration::from_secs(45);
 /// Time that a requested move may take, besides the time that the leader has to stop. The target's claim lasts as long.
 pub(crate) const MOVE_TIMEOUT: Duration = Duration::from_mins(1);
 
+/// Interval at which the target of a move is asked whether the duty has started. An operator waits for the answer.
+pub(crate) const MOVE_POLL: Duration = Duration::from_millis(200);
+
 /// A duty flaps if it has had so many unplanned moves within this time. A failover and a second fault stay below that.
 pub(crate) const DUTY_FLAPPING: (usize, Duration) = (3, Duration::from_mins(30));
 

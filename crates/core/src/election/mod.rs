@@ -170,6 +170,11 @@ impl Election {
         self.listening.is_some() && matches!(self.state, State::Standby { .. })
     }
 
+    /// The last term that each other host has released, even if this host has never heard it lead.
+    pub fn released_terms(&self) -> impl Iterator<Item = u64> {
+        self.peers.values().filter_map(Peer::released)
+    }
+
     /// An advert for all hosts which says that this term has ended. A guard that outlives its agent can send it.
     pub fn release_advert(&self, term: u64) -> Advert {
         let id = AdvertId { sequence: 0, ..self.sent };

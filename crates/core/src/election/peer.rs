@@ -56,6 +56,11 @@ impl Peer {
         self.last.map(|(advert, _)| advert.id)
     }
 
+    /// The last term under which nothing runs there any more.
+    pub(super) fn released(&self) -> Option<u64> {
+        self.last.and_then(|(advert, _)| advert.released).or(self.released)
+    }
+
     pub(super) fn is_silent(&self, now: Instant) -> bool {
         now >= self.silent_at
     }

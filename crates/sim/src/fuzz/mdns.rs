@@ -4,7 +4,7 @@
 
 use super::{Progress, pieces};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use villein_agent::internal::model::floating::neighbour::{parse_advertisement, parse_arp};
+use villein_agent::internal::model::floating::neighbour::{is_reply, parse_advertisement, parse_arp};
 use villein_core::limits;
 use villein_core::mdns::{Action, Config, GROUP_V4, Input, Mdns, Via};
 use villein_core::time::{Duration, Instant};
@@ -27,6 +27,7 @@ pub fn mdns(bytes: &[u8]) {
         if let Some((_, mac)) = parse_arp(packet).or_else(|| parse_advertisement(packet)) {
             assert!(packet.windows(6).any(|part| part == mac), "the claim is not in the packet");
         }
+        assert!(!is_reply(packet) || packet.len() > 4, "a reply has no header");
         twins.pass(Duration::from_millis(PAUSES[usize::from(how >> 6)]));
         let via = if how & 1 == 0 { Via::Group } else { Via::Query };
         let ip: IpAddr =

@@ -77,7 +77,7 @@ impl Kernel {
                 self.route = Some(KernelRoute { key: route.key, src: route.src, is_floating: true });
             }
             KernelRequest::RemoveRoute(_) => self.route = None,
-            KernelRequest::Announce { .. } | KernelRequest::Probe { .. } => {}
+            KernelRequest::Announce { .. } | KernelRequest::Probe { .. } | KernelRequest::Solicit { .. } => {}
         }
         None
     }

@@ -40,6 +40,7 @@ pub(crate) struct DutyRule {
     pub(crate) group: AddressGroup,
     pub(crate) run: Option<Text>,
     pub(crate) start: Option<Text>,
+    pub(crate) start_after_overlap: bool,
     pub(crate) stop: Option<Text>,
     pub(crate) standby: Option<Text>,
     pub(crate) check: Option<CheckRule>,
@@ -96,6 +97,7 @@ impl DutyRule {
             group,
             run: given(&spec.run),
             start: given(&spec.start),
+            start_after_overlap: spec.start_after_overlap == Some(true),
             stop: given(&spec.stop),
             standby: given(&spec.standby),
             needs_quorum: needs_quorum(spec),
@@ -277,6 +279,10 @@ fn validate_entry(spec: &RawDuty) -> Result<(), Diagnostic> {
         () if !needs_quorum(spec) && spec.at_most.is_some_and(|most| most > 1) => {
             Diagnostic::fatal("at_most", "above 1 needs a quorum: remove it, or remove \"quorum\": false")
         }
+        () if spec.start_after_overlap == Some(true) && (needs_quorum(spec) || !is_given(&spec.start)) => {
+            let reason = "applies only to a duty with 'start' and \"quorum\": false: remove it";
+            Diagnostic::fatal("start_after_overlap", reason)
+        }
         () if spec.take_back_after_ns.is_some_and(|time| time < 0) => {
             Diagnostic::fatal("take_back_after", "must not be negative")
         }
@@ -325,6 +331,9 @@ mod tests {
             (r#""run": "x", "leader_check": "tcp://localhost""#, "leader_check' has no port"),
             (r#""run": "x", "check": "true", "every": "1ms""#, "every' must be at least"),
             (r#""run": "x", "check": "true", "statuses": "401""#, "statuses' needs an HTTP check"),
+            (r#""start": "x", "stop": "y", "start_after_overlap": true, "quorum": false"#, "valid"),
+            (r#""start": "x", "stop": "y", "start_after_overlap": true"#, "overlap' applies only"),
+            (r#""run": "x", "start_after_overlap": true, "quorum": false"#, "overlap' applies only"),
             (&many, "split the duty"),
         ] {
             let found = validate_merged(&file(keys)).err().unwrap_or("valid".to_owned());

@@ -2,13 +2,15 @@
 //!
 //! Invariant: a guard's report counts for as long as its connection is open.
 
-use super::guard::protocol::{self, GuardOrder, GuardStatus};
+use super::guard::protocol::{self, EndedTerm, GuardOrder, GuardStatus, REVISION_0_7};
 use super::{Duties, launch};
 use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
 use crate::io::Conn;
 use crate::limits::{DUTY_ADDRESSES, GUARD_SILENCE};
 use crate::model::floating::mac_text;
+use crate::model::leaders::Table;
+use crate::model::voters::is_alive;
 use crate::text::escape;
 use std::net::IpAddr;
 use villein_core::note::Level;
@@ -33,13 +35,34 @@ struct Subscriber {
     request: RequestId,
     name: Text,
     status: GuardStatus,
-    /// The duty's fingerprint and this host's address in the settings that it was sent last.
-    configured: Option<(u64, IpAddr)>,
+    sent: Sent,
     /// Time of the first grant since its last status.
     silent_since: Option<Instant>,
 }
 
+/// What a guard was sent last.
+#[derive(Debug, Default)]
+struct Sent {
+    /// The duty's fingerprint and this host's address in its settings.
+    settings: Option<(u64, IpAddr)>,
+    /// The leader whose addresses it probes.
+    leader: Option<Text>,
+    ended_terms: Vec<EndedTerm>,
+}
+
+/// The addresses of a duty that have stopped answering this host.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Unreachable<'a> {
+    pub(crate) duty: &'a Text,
+    pub(crate) leader: &'a Text,
+    pub(crate) addresses: &'a [IpAddr],
+}
+
 impl Subscriber {
+    fn has_release_0_7(&self) -> bool {
+        self.status.revision >= REVISION_0_7
+    }
+
     fn send(&self, order: &GuardOrder, cx: &mut Cx<'_>) {
         cx.respond(self.request, Response::GuardOrder(protocol::encode(order)));
     }
@@ -54,10 +77,11 @@ impl Guards {
     ) {
         let Ok(mut status) = serde_json::from_slice::<GuardStatus>(&status) else { return };
         status.conflicts.truncate(DUTY_ADDRESSES);
-        let (before, configured) = self
+        status.unreachable.truncate(DUTY_ADDRESSES);
+        let (before, sent) = self
             .subscribers
             .remove(&request.conn)
-            .map(|known| (known.status, known.configured))
+            .map(|known| (known.status, known.sent))
             .unwrap_or_default();
         for (ip, mac) in status.conflicts.iter().filter(|conflict| !before.conflicts.contains(conflict)) {
             let (name, mac) = (escape::line(&name), mac_text(*mac));
@@ -67,8 +91,7 @@ impl Guards {
                 &format!("another host ({mac}) answers for {ip}, which belongs to duty {name}"),
             );
         }
-        self.subscribers
-            .insert(request.conn, Subscriber { request, name, status, configured, silent_since: None });
+        self.subscribers.insert(request.conn, Subscriber { request, name, status, sent, silent_since: None });
     }
 
     /// Sends the guards their settings, if those may have changed. Returns the duties whose guards are too old for them.
@@ -81,16 +104,70 @@ impl Guards {
             else {
                 continue;
             };
-            if guard.configured.replace((rule.fingerprint, own)) != guard.configured {
+            if guard.sent.settings.replace((rule.fingerprint, own)) != guard.sent.settings {
                 let settings = launch::settings(rule, own);
-                if guard.status.grants.is_none() && settings.need_release_0_6() {
-                    outdated.push(guard.name.clone());
-                } else {
+                if guard.status.supports(&settings) {
                     guard.send(&GuardOrder::Configure(settings.into()), cx);
+                } else {
+                    outdated.push(guard.name.clone());
                 }
             }
         }
         outdated
+    }
+
+    pub(super) fn on_reload(&self, cx: &mut Cx<'_>) {
+        for guard in self.subscribers.values().filter(|guard| guard.has_release_0_7()) {
+            guard.send(&GuardOrder::Reloaded, cx);
+        }
+    }
+
+    /// Has the guards probe their addresses for as long as another host claims them.
+    pub(super) fn observe_leaders(&mut self, terms: &Table, cx: &mut Cx<'_>) {
+        for guard in self.subscribers.values_mut().filter(|guard| guard.has_release_0_7()) {
+            let mut rules = cx.settings.dynamic.duties.iter();
+            if !rules.any(|rule| rule.name == guard.name && !rule.group.addresses.is_empty()) {
+                continue;
+            }
+
+            let open = terms.slot(&guard.name, 0).last().filter(|term| term.end.is_none());
+            let leader = open
+                .map(|term| &term.node)
+                .filter(|host| ***host != *cx.node.name() && is_alive(host, cx.node));
+            if guard.sent.leader.as_ref() != leader {
+                guard.sent.leader = leader.cloned();
+                guard.status.unreachable.clear();
+                guard.send(&GuardOrder::Observe(leader.is_some()), cx);
+            }
+        }
+    }
+
+    pub(super) fn unreachable(&self) -> impl Iterator<Item = Unreachable<'_>> {
+        self.subscribers.values().filter(|guard| !guard.status.unreachable.is_empty()).filter_map(|guard| {
+            let leader = guard.sent.leader.as_ref()?;
+            Some(Unreachable { duty: &guard.name, leader, addresses: &guard.status.unreachable })
+        })
+    }
+
+    /// Sends a guard the ended terms of other hosts, if they have changed.
+    pub(super) fn send_ended_terms(&mut self, conn: Conn, terms: Vec<EndedTerm>, cx: &mut Cx<'_>) {
+        if let Some(guard) = self.subscribers.get_mut(&conn)
+            && guard.has_release_0_7()
+            && guard.sent.ended_terms != terms
+        {
+            guard.sent.ended_terms.clone_from(&terms);
+            guard.send(&GuardOrder::Ended(terms), cx);
+        }
+    }
+
+    /// Whether the guard of a duty reports when its work has started.
+    pub(super) fn reports_start(&self, duty: &[u8]) -> bool {
+        self.subscribers.values().any(|guard| *guard.name == *duty && guard.has_release_0_7())
+    }
+
+    /// The number of the lease under which a duty has finished starting on this host.
+    pub(super) fn started(&self, duty: &[u8]) -> Option<u64> {
+        self.subscribers.values().filter(|guard| *guard.name == *duty).find_map(|guard| guard.status.started)
     }
 
     pub(super) fn order(&self, conn: Conn, order: &GuardOrder, cx: &mut Cx<'_>) {

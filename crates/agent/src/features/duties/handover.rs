@@ -1,7 +1,9 @@
 //! `villein duties -move`: chooses a standby, has its guard claim the duty, and waits until it leads.
 //!
-//! Invariant: a request succeeds only when the target has announced a new term.
+//! Invariant: a request succeeds only when the target has announced a new term, and has started the work.
 
+use super::guards::Guards;
+use super::start_watch::StartWatch;
 use super::{Duties, Listing, Summary};
 use crate::cx::Cx;
 use crate::cx::fanout::{Answers, NoAnswer};
@@ -10,7 +12,7 @@ use crate::cx::request::{RequestId, Response};
 use crate::io::Conn;
 use crate::limits::MOVE_TIMEOUT;
 use crate::model::leaders::{Table, Term};
-use crate::model::peer::PeerMessage;
+use crate::model::peer::{PeerMessage, trailer};
 use crate::text::escape;
 use villein_core::internal::election::LeaseNumber;
 use villein_core::internal::tracks_leaders;
@@ -39,6 +41,7 @@ struct Handover {
     /// The leaders before the move, and their highest [`order`].
     from: Vec<Text>,
     token: u64,
+    start: StartWatch,
 }
 
 impl Duties {
@@ -52,7 +55,8 @@ impl Duties {
         if let Some((client, request, listing)) = self.handovers.listing.remove(&number) {
             match plan(client, request, &listing.merged(answers, cx), &self.leaders.table, cx) {
                 Err(why) => fail(client, &why, cx),
-                Ok((handover, target)) if *target.name == *cx.node.name() => {
+                Ok((mut handover, target)) if *target.name == *cx.node.name() => {
+                    handover.start = StartWatch::new(self.guards.reports_start(&handover.duty));
                     let result = self.claim_duty(&target.name, &handover.duty, cx);
                     self.handovers.on_claimed(handover, result, cx);
                 }
@@ -62,15 +66,20 @@ impl Duties {
                     self.handovers.claiming.insert(number, handover);
                 }
             }
-        } else if let Some(handover) = self.handovers.claiming.remove(&number) {
+        } else if let Some(mut handover) = self.handovers.claiming.remove(&number) {
             let answer = answers.get(&handover.to).cloned().unwrap_or(Err(NoAnswer::TimedOut));
             if let Some(PeerMessage::Claimed(result)) = answer.as_deref().ok().and_then(PeerMessage::decode) {
+                handover.start = StartWatch::new(answer.as_deref().is_ok_and(trailer::reports_start));
                 return self.handovers.on_claimed(handover, result, cx);
             }
             let (to, why) = (&handover.to, answer.err().unwrap_or(NoAnswer::Unknown));
             let text =
                 format!("{to} did not confirm the move ({why}); check the leader with 'villein duties'");
             fail(handover.client, &text, cx);
+        } else {
+            for (_, handover) in &mut self.handovers.waiting {
+                handover.start.on_answers(number, answers, cx.clock.now);
+            }
         }
     }
 
@@ -101,8 +110,8 @@ impl Handovers {
         }
     }
 
-    pub(super) fn on_tick(&mut self, table: &Table, cx: &mut Cx<'_>) {
-        self.waiting.retain(|(until, Handover { client, duty, to, from, token })| {
+    pub(super) fn on_tick(&mut self, table: &Table, guards: &Guards, cx: &mut Cx<'_>) {
+        self.waiting.retain_mut(|(until, Handover { client, duty, to, from, token, start })| {
             let is_new = |term: &&Term| term.id.duty == *duty && term.node == *to && order(term) > *token;
             match table.terms().iter().rfind(is_new) {
                 Some(Term { end: Some(end), .. }) => {
@@ -112,7 +121,7 @@ impl Handovers {
                         cx,
                     );
                 }
-                Some(term) => {
+                Some(term) if start.poll(term, guards, cx) => {
                     // A leader of an earlier release has no term.
                     let from = match &from[..] {
                         [only] => Some(only),
@@ -121,7 +130,11 @@ impl Handovers {
                     let moved = Moved { from: from.cloned().unwrap_or_default(), to: to.clone() };
                     cx.respond(*client, Response::Body(AnyReply::Moved(moved)));
                 }
-                None if cx.clock.now < *until => return true,
+                _ if cx.clock.now < *until => return true,
+                Some(_) => {
+                    let why = format!("{to} took over {duty}, but has not finished starting it; see its log");
+                    fail(*client, &why, cx);
+                }
                 None => {
                     fail(
                         *client,
@@ -140,7 +153,8 @@ impl Handovers {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.waiting.iter().map(|(until, _)| *until).min()
+        let questions = self.waiting.iter().filter_map(|(_, handover)| handover.start.deadline());
+        self.waiting.iter().map(|(until, _)| *until).chain(questions).min()
     }
 }
 
@@ -180,7 +194,8 @@ fn plan(
         return Err(format!("{name} has no standby: {why}"));
     };
     let target = target?;
-    Ok((Handover { client, duty: name, to: target.name.clone(), from, token }, target))
+    let start = StartWatch::Unsupported;
+    Ok((Handover { client, duty: name, to: target.name.clone(), from, token, start }, target))
 }
 
 /// A number that is higher for each later lease of a duty.

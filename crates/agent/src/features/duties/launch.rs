@@ -105,6 +105,7 @@ pub(super) fn settings(rule: &DutyRule, own: IpAddr) -> GuardSettings {
         failures: timing.map_or(0, |check| check.failures),
         successes: timing.map_or(0, |check| check.successes),
         may_fail: rule.may_fail,
+        start_after_overlap: rule.start_after_overlap,
         standby: rule.standby.as_ref().map(|line| CheckMethod::Command(line.to_vec())),
     }
 }

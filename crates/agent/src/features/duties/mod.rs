@@ -25,6 +25,7 @@ mod report;
 mod routes;
 mod shutdown;
 pub(crate) mod standbys;
+mod start_watch;
 mod storage;
 mod summary;
 pub(crate) mod supervisor;
@@ -32,6 +33,7 @@ mod voters;
 
 use self::elections::Elections;
 use self::guards::Guards;
+pub(crate) use self::guards::Unreachable;
 use self::handover::Handovers;
 pub(crate) use self::input::{Input, LockRequest};
 pub(crate) use self::leaders::MoveCounts;
@@ -167,6 +169,7 @@ impl Duties {
     fn reload(&mut self, cx: &mut Cx<'_>) {
         self.supervisor.reload(cx);
         self.standbys.on_reload();
+        self.guards.on_reload(cx);
         for name in self.guards.idle() {
             self.supervisor.renew(name, cx);
         }
@@ -363,7 +366,12 @@ impl Duties {
                 self.leaders.merge(terms, cx);
                 PeerMessage::Terms(self.leaders.table.terms().to_vec())
             }
-            Some(PeerMessage::Claim { node, duty }) => PeerMessage::Claimed(self.claim_duty(node, duty, cx)),
+            Some(PeerMessage::Claim { node, duty }) => {
+                let answer = PeerMessage::Claimed(self.claim_duty(node, duty, cx));
+                let body = trailer::with_reports_start(&answer, self.guards.reports_start(duty));
+                return cx.command(ReplyTo::Nobody, Command::Say { call, body });
+            }
+            Some(PeerMessage::AskStarted(duty)) => PeerMessage::Started(self.guards.started(duty)),
             Some(PeerMessage::ListDuties) => {
                 let answer = self.known(cx).map_or(PeerMessage::Leases(None), |known| {
                     PeerMessage::Duties(known, self.offers.known(cx))
@@ -397,7 +405,8 @@ impl Duties {
         self.tick_terms(cx);
         self.offers.table.on_tick(cx);
         self.standbys.on_tick(&self.offers.table, cx);
-        self.handovers.on_tick(&self.leaders.table, cx);
+        self.guards.observe_leaders(&self.leaders.table, cx);
+        self.handovers.on_tick(&self.leaders.table, &self.guards, cx);
     }
 
     /// Time at which something is due.

@@ -1,7 +1,7 @@
 //! The state of this host's duties and leases, as other layers read it.
 
 use super::listing::Listing;
-use super::{Duties, MoveCounts};
+use super::{Duties, MoveCounts, Unreachable};
 use crate::cx::Cx;
 use crate::model::duty_addresses::AddressSet;
 use crate::model::elections::ElectionView;
@@ -104,6 +104,11 @@ impl<'a> Report<'a> {
     /// The addresses of this host's duties for which another host answers, with its MAC address.
     pub(crate) fn conflicts(self) -> impl Iterator<Item = (&'a Text, IpAddr, [u8; 6])> {
         self.0.guards.conflicts()
+    }
+
+    /// The addresses of other leaders that have stopped answering this host.
+    pub(crate) fn unreachable(self) -> impl Iterator<Item = Unreachable<'a>> {
+        self.0.guards.unreachable()
     }
 
     /// The duties that this host leads although their preference check fails, with the reason.

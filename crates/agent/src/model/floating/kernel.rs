@@ -22,6 +22,8 @@ pub enum KernelRequest {
     Announce { link: u32, ip: IpAddr },
     /// Ask whether another host has this address. It answers with [`KernelEvent::Claimed`].
     Probe { link: u32, ip: IpAddr },
+    /// Ask the owner of this address for [`KernelEvent::Answered`]. It fails if the reply would go to other neighbours too.
+    Solicit { link: u32, ip: IpAddr },
 }
 
 /// Something that the kernel reports.
@@ -33,6 +35,8 @@ pub enum KernelEvent {
     Failed(KernelRequest, String),
     /// Another host, with this MAC address, answers for one of the duty's addresses.
     Claimed(IpAddr, [u8; 6]),
+    /// Such a claim was a reply. Unlike an announcement, it shows that the owner also receives packets.
+    Answered(IpAddr),
 }
 
 /// The network configuration of a host.

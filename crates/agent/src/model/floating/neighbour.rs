@@ -24,6 +24,7 @@ const ARP_HEADER: [u8; 6] = [0, 1, 8, 0, 6, 4];
 const ICMPV6: u8 = 58;
 const SOLICITATION: u8 = 135;
 const ROUTER: u8 = 0x80;
+const SOLICITED: u8 = 0x40;
 const OVERRIDE: u8 = 0x20;
 /// Type and length of the option with the sender's MAC address.
 const SOURCE_MAC: [u8; 2] = [1, 1];
@@ -57,17 +58,17 @@ impl Frame {
     }
 
     /// Asks who has `ip`. That cannot be the source, since another owner would ignore the probe or answer itself. Without
-    /// a `link_local` source, an IPv6 owner answers to all nodes, and so attracts their traffic.
-    pub fn probe(mac: Mac, ip: IpAddr, link_local: Option<Ipv6Addr>) -> Frame {
+    /// another `source`, an IPv6 owner answers to all nodes, and so attracts their traffic.
+    pub fn probe(mac: Mac, ip: IpAddr, source: Option<Ipv6Addr>) -> Frame {
         match ip {
             IpAddr::V4(ip) => Frame::arp_request(mac, Ipv4Addr::UNSPECIFIED, ip),
             IpAddr::V6(ip) => {
                 let mut message = [&[SOLICITATION, 0, 0, 0, 0, 0, 0, 0][..], &ip.octets()].concat();
-                if link_local.is_some() {
+                if source.is_some() {
                     message.extend(SOURCE_MAC.iter().chain(&mac));
                 }
                 let group = SOLICITED_NODES | Ipv6Addr::from_bits(ip.to_bits() & 0xff_ffff);
-                Frame::icmp(link_local.unwrap_or(Ipv6Addr::UNSPECIFIED), group, message)
+                Frame::icmp(source.unwrap_or(Ipv6Addr::UNSPECIFIED), group, message)
             }
         }
     }
@@ -111,6 +112,14 @@ pub fn parse_advertisement(message: &[u8]) -> Option<(IpAddr, Mac)> {
     }
 }
 
+/// Whether an ARP packet or an ICMP message replies to a request.
+pub fn is_reply(packet: &[u8]) -> bool {
+    match packet {
+        [ADVERTISEMENT, 0, _, _, flags, ..] => flags & SOLICITED != 0,
+        _ => matches!(packet.strip_prefix(&ARP_HEADER), Some([0, 2, ..])),
+    }
+}
+
 /// The Internet checksum (RFC 1071) of an even number of bytes.
 fn checksum(bytes: &[u8]) -> u16 {
     !bytes.as_chunks().0.iter().fold(0_u16, |sum, word| {
@@ -139,6 +148,20 @@ mod tests {
             prop_assume!(!ip.is_unspecified());
             prop_assert_eq!(claim(&Frame::announcement(mac, ip, is_router)), Some((ip, mac)));
             prop_assert_eq!(claim(&Frame::probe(mac, ip, source)), None);
+        }
+
+        #[test]
+        fn announcement_is_no_reply(mac: Mac, ip: IpAddr, is_router: bool) {
+            let mut packet = Frame::announcement(mac, ip, is_router).payload;
+            let packet = &mut packet[if ip.is_ipv4() { 0 } else { IPV6_HEADER }..];
+            prop_assert!(!is_reply(packet));
+
+            if ip.is_ipv4() {
+                packet[7] = 2;
+            } else {
+                packet[4] |= SOLICITED;
+            }
+            prop_assert!(is_reply(packet));
         }
 
         #[test]

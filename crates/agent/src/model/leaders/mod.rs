@@ -18,6 +18,10 @@ use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_sorted::internal::{SortedMap, StableSort};
 
+/// Begins the phrase of a leader that has given way to another. [`Reason`] has no variant for that, and agents of release 0.6
+/// could not decode a new one, so these words are part of the protocol.
+pub(crate) const OUTRANKED: &str = "it ran for ";
+
 /// The time for which one host has held one lease of a duty. Agents send and store it, so a new field needs a new format.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Term {
@@ -154,6 +158,16 @@ impl<'a> Move<'a> {
     /// Whether a second leader has given way to the one that had led all along.
     pub(crate) fn ends_overlap(self) -> bool {
         self.is_outlasted_by(self.to)
+    }
+
+    /// Whether both hosts have led at once. With `take_back`, the winner can be the one that began later.
+    pub(crate) fn is_overlap(self) -> bool {
+        self.ends_overlap() || self.reason().is_some_and(|reason| reason.phrase().starts_with(OUTRANKED))
+    }
+
+    /// Whether it is an overlap that no operator has dismissed.
+    pub(crate) fn counts_as_overlap(self) -> bool {
+        !self.to.is_claimed && self.is_overlap()
     }
 
     fn reason(self) -> Option<&'a Reason> {

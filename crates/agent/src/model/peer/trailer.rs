@@ -77,6 +77,15 @@ pub(crate) fn can_sign(run: &[u8]) -> bool {
     split(run).and_then(|(_, mut parts)| parts.read()) == Some(true)
 }
 
+/// Encodes [`PeerMessage::Claimed`], and says whether the sender answers [`PeerMessage::AskStarted`].
+pub(crate) fn with_reports_start(claimed: &PeerMessage<'_>, reports_start: bool) -> Box<[u8]> {
+    join(claimed, reports_start.then_some(&true))
+}
+
+pub(crate) fn reports_start(claimed: &[u8]) -> bool {
+    split(claimed).and_then(|(_, mut parts)| parts.read()) == Some(true)
+}
+
 pub(crate) fn with_drain_scope(question: &PeerMessage<'_>, scope: &DrainScope) -> Box<[u8]> {
     join(question, Some(scope))
 }

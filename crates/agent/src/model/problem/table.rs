@@ -245,6 +245,14 @@ problems! {
             hidden_by: &[Code::DutyStuck], repair: Repair::HostInService;
         /// The leader of a duty fails a `may_fail` check, and no other host passes it.
         DutyLeaderUnhealthy = "duty-leader-unhealthy": Warning, DUTY, Duty, [unhealthy_leader], repair: Repair::DutyHasLeader;
+        /// A floating address has [stopped answering a standby](../guides/failover.md#an-address-that-does-not-answer), although
+        /// the duty has a leader. The network port of either host may be dead.
+        DutyAddressUnreachable = "duty-address-unreachable": Warning, DUTY, Duty, [unreachable_address],
+            has_own_alert: true, repair: Repair::Unknowable;
+        /// A duty with `start` has [run on two hosts at once](../guides/two-hosts.md#run-start-again-after-a-partition), and has
+        /// neither `start_after_overlap` nor a `leader_check`. The problem stays until you dismiss it.
+        DutyOverlapped = "duty-overlapped": Warning, DUTY, Duty, [overlapped_duty],
+            has_own_alert: true, repair: Repair::Unknowable;
         /// A [lock](../guides/failover.md#distributed-locks) holds the lease of a duty, on a host that does not offer the duty.
         DutyLocked = "duty-locked": Critical, DUTY, Duty, [locked_duty], scope: Remote, repair: Repair::DutyHasLeader;
         /// A host cannot stop a duty, so it keeps the lease.

@@ -109,6 +109,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(of_duties(view, cx));
     all.extend(voters::of_host(view, cx));
     all.extend(duties::of_leader(view, cx));
+    all.extend(super::duty_traffic::problems(view.features.duties.report(), cx));
     all.extend(duties::of_single_voter(view, cx));
     all.extend(super::store::of_host(view, cx));
     all.extend(files::warnings(view));

@@ -19,6 +19,7 @@ pub(crate) mod details;
 mod differing_addresses;
 mod drain_reasons;
 mod duties;
+mod duty_traffic;
 mod files;
 pub(crate) mod history;
 pub(crate) mod instances;

@@ -3,6 +3,7 @@
 mod address_groups;
 mod agent_restarts;
 mod duty_checks;
+mod duty_traffic;
 mod floating_address;
 mod hold_address;
 mod leases;

@@ -69,9 +69,13 @@ impl Kernel {
                 self.send(link, ip, |mac, is_router| Frame::announcement(mac, ip, is_router))
             }
             KernelRequest::Probe { link, ip } => {
-                let source = self.known.link_local(link);
+                let source = self.known.ipv6_source(link);
                 self.send(link, ip, |mac, _| Frame::probe(mac, ip, source))
             }
+            KernelRequest::Solicit { link, ip } => match self.known.ipv6_source(link) {
+                None if ip.is_ipv6() => Err(Errno::EADDRNOTAVAIL.into()),
+                source => self.send(link, ip, |mac, _| Frame::probe(mac, ip, source)),
+            },
         };
         if let Err(error) = result {
             events.push(KernelEvent::Failed(request, error.to_string()));
@@ -86,8 +90,12 @@ impl Kernel {
         if self.changes.any(|message| self.known.is_outdated_by(message, &self.route_keys)) || self.is_stale {
             self.perform(KernelRequest::Read, events);
         }
-        let foreign = claims.into_iter().filter(|(ip, mac)| self.known.is_second_owner(*ip, *mac));
-        events.extend(foreign.map(|(ip, mac)| KernelEvent::Claimed(ip, mac)));
+        for claim in claims.into_iter().filter(|claim| self.known.is_second_owner(claim.ip, claim.mac)) {
+            events.push(KernelEvent::Claimed(claim.ip, claim.mac));
+            if claim.is_reply {
+                events.push(KernelEvent::Answered(claim.ip));
+            }
+        }
     }
 
     /// Call [`Kernel::receive`] when one of these is readable or has an error. A request can add descriptors.
@@ -243,10 +251,12 @@ impl Known {
         self.own_addresses(link).any(|own| own.length == prefix.length && own.contains(prefix.ip))
     }
 
-    fn link_local(&self, link: u32) -> Option<Ipv6Addr> {
-        self.own_addresses(link).find_map(|prefix| match prefix.ip {
-            IpAddr::V6(ip) if ip.is_unicast_link_local() => Some(ip),
-            _ => None,
-        })
+    /// The source of a solicitation, which is link-local if possible.
+    fn ipv6_source(&self, link: u32) -> Option<Ipv6Addr> {
+        let sources = self.own_addresses(link).filter_map(|prefix| match prefix.ip {
+            IpAddr::V6(ip) => Some(ip),
+            IpAddr::V4(_) => None,
+        });
+        sources.min_by_key(|ip| !ip.is_unicast_link_local())
     }
 }

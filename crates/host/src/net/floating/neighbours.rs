@@ -17,6 +17,14 @@ use std::net::IpAddr;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use villein_agent::internal::model::floating::neighbour::{self, Frame, Mac};
 
+/// A packet whose sender uses a watched address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Claim {
+    pub(super) ip: IpAddr,
+    pub(super) mac: Mac,
+    pub(super) is_reply: bool,
+}
+
 /// Opens its sockets when it first needs them.
 #[derive(Debug)]
 pub(super) struct Neighbours {
@@ -73,7 +81,7 @@ impl Neighbours {
     }
 
     /// Reads a batch of pending packets, and returns who uses the watched addresses. That can be this host.
-    pub(super) fn claims(&self) -> BTreeSet<(IpAddr, Mac)> {
+    pub(super) fn claims(&self) -> BTreeSet<Claim> {
         let mut claims = BTreeSet::new();
         let mut buffer = [0; limits::NEIGHBOUR_PACKET];
         let parsers = [neighbour::parse_arp, neighbour::parse_advertisement];
@@ -81,7 +89,12 @@ impl Neighbours {
             let Some(socket) = socket else { continue };
             for _ in 0..limits::NEIGHBOUR_BATCH {
                 let Ok((link, length)) = receive(socket, &mut buffer) else { break };
-                claims.extend(parse(&buffer[..length]).filter(|(ip, _)| self.watched.get(ip) == Some(&link)));
+                let packet = &buffer[..length];
+                if let Some((ip, mac)) = parse(packet)
+                    && self.watched.get(&ip) == Some(&link)
+                {
+                    claims.insert(Claim { ip, mac, is_reply: neighbour::is_reply(packet) });
+                }
             }
         }
         claims

@@ -38,7 +38,7 @@ impl SiteWorld<'_> {
                 self.plan(lifetime, Event::AddressExpires(id));
             }
             KernelRequest::Announce { .. } => self.hosts[id.index()].work.announced = now,
-            KernelRequest::Probe { ip, .. } => {
+            KernelRequest::Probe { ip, .. } | KernelRequest::Solicit { ip, .. } => {
                 // A firewall that drops one protocol lets ARP pass.
                 let reaches = |from, to| {
                     [Transport::Udp, Transport::Tcp].iter().any(|by| self.network.is_open(now, from, to, *by))
@@ -50,6 +50,7 @@ impl SiteWorld<'_> {
                 if let Some(owner) = others.find(|host| host.work.kernel.floating(now) > 0) {
                     let claim = KernelEvent::Claimed(ip, [owner.id.0 as u8; 6]);
                     self.send_to_guard(id, Duration::ZERO, GuardInput::Kernel(claim));
+                    self.send_to_guard(id, Duration::ZERO, GuardInput::Kernel(KernelEvent::Answered(ip)));
                 }
             }
             _ => {}

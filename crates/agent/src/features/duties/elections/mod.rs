@@ -4,6 +4,7 @@
 //!
 //! Invariant: a guard gets the same records as under the voters.
 
+mod ended_terms;
 mod mismatch;
 mod survey;
 
@@ -14,6 +15,7 @@ use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::limits::{ELECTION_HOSTS, ELECTION_REJOIN_PAUSE};
 use crate::model::floating::mac_text;
+use crate::model::leaders::OUTRANKED;
 use crate::model::peer::PeerMessage;
 use crate::model::problem::listed;
 use crate::text::escape;
@@ -273,6 +275,7 @@ impl Duties {
         if std::mem::replace(&mut own.is_probing, is_listening) != is_listening {
             self.order(want, &GuardOrder::Probe(is_listening), cx);
         }
+        self.report_ended_terms(duty, cx);
         for action in actions {
             match (action, want) {
                 (Action::Send(host, advert), _) => {
@@ -291,7 +294,7 @@ impl Duties {
                         (Text::from(cx.node.name()), duration(Duration::from_secs(time.as_secs().max(1))));
                     self.concede(
                         id,
-                        &format!("it ran for {time} on both {host} and {own}, which did not hear each other"),
+                        &format!("{OUTRANKED}{time} on both {host} and {own}, which did not hear each other"),
                         cx,
                     );
                 }

@@ -15,6 +15,8 @@ const BACKOFF_MIN: Nanos = SECOND;
 const BACKOFF_MAX: Nanos = 5 * SECOND;
 /// Time for which the work must have run before earlier failures are forgotten.
 pub(super) const PROBATION: Nanos = 30 * SECOND;
+/// Time for which a host that waits for the lease again still reports its last failure. Only another attempt could show more.
+const FAILURE_REPORTED: Nanos = 30 * SECOND;
 /// Consecutive passes of a check that has failed, before this host takes the lease back. The number doubles each time that
 /// the check fails while this host has the lease.
 const REQUIRED_PASSES_MIN: u32 = 10;
@@ -68,8 +70,34 @@ impl Candidacy {
     /// Records a failure of the work. Returns the time after which this host tries again.
     pub(super) fn record_failure(&mut self, why: String) -> Nanos {
         let earlier = self.failures.as_ref().map_or(0, |failures| failures.count);
-        self.failures = Some(Failures { count: earlier.saturating_add(1), last_reason: why });
+        self.failures =
+            Some(Failures { count: earlier.saturating_add(1), last_reason: Some(why), waiting_since: None });
         (BACKOFF_MIN << earlier.min(20)).min(BACKOFF_MAX)
+    }
+
+    /// This host counts as a standby again. It still does not preempt, or a broken command would interrupt the duty for ever.
+    fn end_failure_report(&mut self) {
+        if let Some(failures) = &mut self.failures {
+            failures.last_reason = None;
+        }
+    }
+
+    fn review_failure_report(&mut self, now: Nanos, is_requesting: bool) {
+        let Some(failures) = &mut self.failures else { return };
+        failures.waiting_since = if is_requesting { failures.waiting_since.or(Some(now)) } else { None };
+        if now >= self.failure_report_deadline(is_requesting) {
+            self.end_failure_report();
+        }
+    }
+
+    /// Time at which [`review_failure_report`](Candidacy::review_failure_report) has something to do.
+    fn failure_report_deadline(&self, is_requesting: bool) -> Nanos {
+        match &self.failures {
+            Some(Failures { last_reason: Some(_), waiting_since, .. }) if is_requesting => {
+                waiting_since.map_or(0, |since| since + FAILURE_REPORTED)
+            }
+            _ => Nanos::MAX,
+        }
     }
 
     fn has_failed(&self) -> bool {
@@ -120,7 +148,10 @@ enum Health {
 #[derive(Debug)]
 struct Failures {
     count: u32,
-    last_reason: String,
+    /// `None` once this host counts as a standby again.
+    last_reason: Option<String>,
+    /// Set while the guard requests the lease.
+    waiting_since: Option<Nanos>,
 }
 
 impl GuardState {
@@ -161,7 +192,7 @@ impl GuardState {
         if let Some(failure) = self.checks.failure(CheckKind::Standby) {
             return format!("its 'standby' command {failure}");
         }
-        self.candidacy.failures.as_ref().map(|failures| failures.last_reason.clone()).unwrap_or_default()
+        self.candidacy.failures.as_ref().and_then(|failures| failures.last_reason.clone()).unwrap_or_default()
     }
 
     /// The reason for being preempted, if it lies with this host.
@@ -219,6 +250,8 @@ impl GuardState {
         if now >= self.probation_deadline() {
             self.candidacy.failures = None;
         }
+        self.candidacy.review_failure_report(now, self.phase.is_requesting());
+
         let is_healthy = self.is_healthy();
         self.candidacy.update_health(now, is_healthy, &self.settings);
         if !is_healthy || now >= self.claim_deadline() {
@@ -264,7 +297,8 @@ impl GuardState {
             (Health::Healthy { since }, Some(delay)) => since.saturating_add(delay),
             _ => Nanos::MAX,
         };
-        stable_at.min(self.claim_deadline()).min(self.probation_deadline())
+        let report_ends = self.candidacy.failure_report_deadline(self.phase.is_requesting());
+        stable_at.min(report_ends).min(self.claim_deadline()).min(self.probation_deadline())
     }
 
     /// Time at which a claim expires. One that has won lasts as long as its lease.
@@ -305,6 +339,9 @@ impl GuardState {
             }
             GuardOrder::Probe(is_on) => self.addresses.probe(is_on && self.phase.is_requesting()),
             GuardOrder::Announce => self.addresses.announce_again(),
+            GuardOrder::Observe(has_leader) => self.reachability.restart(has_leader),
+            GuardOrder::Ended(terms) => self.overlaps.record(terms),
+            GuardOrder::Reloaded => self.candidacy.end_failure_report(),
             GuardOrder::Yield => {
                 if self.phase.is_active() {
                     self.lose_lease(out);
@@ -325,8 +362,7 @@ impl GuardState {
 
     /// Starts or kills a check, if that is due.
     pub(super) fn poll_checks(&mut self, now: Nanos, out: &mut Vec<Action>) {
-        let is_work_up = self.phase.command() == Some(Command::Serving) || self.runs_in_foreground();
-        if is_work_up && self.settings.leader_check.is_some() {
+        if self.is_work_up() && self.settings.leader_check.is_some() {
             self.checks.enable(CheckKind::Leader, now + self.settings.every, true);
         } else {
             self.checks.disable(CheckKind::Leader);

@@ -1,7 +1,8 @@
 //! The complete interface of a guard. [`GuardState`] and its inputs and actions are released, so what came later is added here.
 
 use super::checks::{CheckFailure, CheckKind};
-use super::protocol::{CheckMethod, DutySpec, GuardOrder, GuardSettings, GuardStatus};
+use super::phase::Command;
+use super::protocol::{CheckMethod, DutySpec, GuardOrder, GuardSettings, GuardStatus, REVISION_0_7};
 use super::{Action, AddressHolder, GuardSpec, GuardState, Input, Nanos};
 use crate::model::floating::{KernelEvent, KernelRequest};
 use villein_core::text::Text;
@@ -152,6 +153,7 @@ impl GuardMachine {
         if state.phase.has_exited() {
             return None;
         }
+        let has_started = state.is_work_up() || state.phase.command() == Some(Command::Detached);
         Some(GuardStatus {
             work: self.work?,
             stops_at_once: state.stops_at_once(),
@@ -162,6 +164,9 @@ impl GuardMachine {
             occupied: state.addresses.occupied(),
             has_no_quorum: state.has_no_quorum,
             grants: Some(self.grants),
+            revision: REVISION_0_7,
+            unreachable: state.reachability.unreachable(),
+            started: if has_started { state.held().map(|lease| lease.number) } else { None },
         })
     }
 }

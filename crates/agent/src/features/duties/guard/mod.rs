@@ -13,6 +13,8 @@
 //! | `jobs` | What follows each step of the work. |
 //! | `stopping`, `termination` | How the work is stopped. |
 //! | `addresses` | What the kernel holds. |
+//! | `reachability` | Whether the addresses of another leader answer. |
+//! | `overlaps` | Whether `start` must run again. |
 //!
 //! Invariants, provided that it is called on time: nothing starts unless the lease has time left, and a lease is released
 //! only when no process, address or route remains and `-stop` has succeeded. Debug builds assert both.
@@ -26,8 +28,10 @@ mod jobs;
 mod lease;
 mod log;
 mod machine;
+mod overlaps;
 mod phase;
 pub mod protocol;
+mod reachability;
 mod spec;
 mod state;
 mod stopping;

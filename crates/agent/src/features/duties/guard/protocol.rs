@@ -14,6 +14,9 @@ use villein_rpc::internal::{AnyRequest, GuardReport};
 /// The variable with a guard's [`DutySpec`].
 pub const DUTY: &str = "VILLEIN_GUARD_DUTY";
 
+/// The [`GuardStatus::revision`] of release 0.7.
+pub(crate) const REVISION_0_7: u32 = 1;
+
 /// What the guard of a duty gets at its start, in addition to its [`GuardSpec`](super::GuardSpec).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct DutySpec {
@@ -56,11 +59,13 @@ pub struct GuardSettings {
     pub successes: u32,
     pub may_fail: bool,
     pub standby: Option<CheckMethod>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub start_after_overlap: bool,
 }
 
 impl GuardSettings {
     /// Whether a guard of release 0.5 would ignore a part of them.
-    pub(crate) fn need_release_0_6(&self) -> bool {
+    fn need_release_0_6(&self) -> bool {
         let uses_tls = |check: &CheckMethod| matches!(check, CheckMethod::Connect { tls: Some(_), .. });
         self.standby.is_some() || self.check.iter().chain(&self.leader_check).any(uses_tls)
     }
@@ -112,6 +117,21 @@ pub enum GuardOrder {
     Yield,
     /// Announce the addresses again.
     Announce,
+    /// The leader has changed. If another host leads, find out whether its addresses answer. Like the next two, since release 0.7.
+    Observe(bool),
+    /// These terms of other hosts have ended.
+    Ended(Vec<EndedTerm>),
+    /// An operator has reloaded the agent, and may have repaired a command that has failed.
+    Reloaded,
+}
+
+/// A term without a quorum that its host no longer claims.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndedTerm {
+    /// The number of the term.
+    pub number: u64,
+    /// Whether its `stop` is known to have finished. A host that has crashed runs it when it returns.
+    pub has_stopped: bool,
 }
 
 /// What a guard reports in addition to its `lock-state`.
@@ -136,9 +156,24 @@ pub struct GuardStatus {
     pub has_no_quorum: bool,
     /// Number of grants and renewals that the guard has read, which shows that it runs. Guards of release 0.5 have none.
     pub grants: Option<u64>,
+    /// Says which settings and orders the guard knows. It is 0 before release 0.7.
+    pub revision: u32,
+    /// The addresses that have stopped answering, during [`GuardOrder::Observe`].
+    pub unreachable: Vec<IpAddr>,
+    /// The number of the lease under which the work has finished starting.
+    pub started: Option<u64>,
 }
 
 impl GuardStatus {
+    /// Whether the guard would ignore none of these settings.
+    pub(crate) fn supports(&self, settings: &GuardSettings) -> bool {
+        if settings.start_after_overlap {
+            self.revision >= REVISION_0_7
+        } else {
+            self.grants.is_some() || !settings.need_release_0_6()
+        }
+    }
+
     /// The request that reports this for a duty.
     pub fn request(&self, name: Text) -> AnyRequest {
         AnyRequest::GuardReport(GuardReport { name, status: encode(self).into() })

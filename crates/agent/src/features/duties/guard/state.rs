@@ -6,8 +6,10 @@ use super::agent_link::{AgentLink, Report};
 use super::checks::{CheckKind, Checks};
 use super::eligibility::Candidacy;
 use super::log::Log;
+use super::overlaps::Overlaps;
 use super::phase::{Command, NextStep, Phase, Step};
 use super::protocol::{DutySpec, GuardSettings};
+use super::reachability::Reachability;
 use super::termination::Deadlines;
 use super::{Action, AddressHolder, GuardInput, Input, Job, LOST, NOT_NOW, Nanos, SECOND, Wishes};
 use crate::model::floating::KernelRequest;
@@ -40,6 +42,8 @@ pub struct GuardState {
     pub(super) checks: Checks,
     pub(super) candidacy: Candidacy,
     pub(super) addresses: AddressHolder,
+    pub(super) reachability: Reachability,
+    pub(super) overlaps: Overlaps,
     /// Requests to the kernel that the last input has caused.
     pub(super) requests: Vec<KernelRequest>,
     pub(super) log: Log,
@@ -85,6 +89,8 @@ impl GuardState {
             checks,
             candidacy: Candidacy::new(&settings),
             addresses: AddressHolder::new(group),
+            reachability: Reachability::default(),
+            overlaps: Overlaps::default(),
             requests: Vec::new(),
             log: Log::default(),
             settings,
@@ -122,7 +128,10 @@ impl GuardState {
         let was_active = self.phase.is_active();
         match input {
             GuardInput::Basic(input) => self.on_input(now, input, out),
-            GuardInput::Kernel(event) => self.addresses.on_event(now, event),
+            GuardInput::Kernel(event) => {
+                self.reachability.on_event(&event);
+                self.addresses.on_event(now, event);
+            }
             GuardInput::Probed(result) => self.on_probed(now, result, out),
             GuardInput::Order(order) => self.on_order(now, order, out),
         }
@@ -186,6 +195,7 @@ impl GuardState {
     fn poll(&mut self, now: Nanos, out: &mut Vec<Action>) {
         self.review_eligibility(now, out);
         self.poll_addresses(now, out);
+        self.poll_reachability(now);
         match self.phase {
             Phase::Standby { .. } if now >= self.agent_deadline() => {
                 self.log.print("The agent did not come back.");
@@ -193,6 +203,7 @@ impl GuardState {
                 self.poll_stopping(now, out);
             }
             Phase::Standby { until } if now >= until && self.may_request() => self.request_lease(out),
+            Phase::Active { step: Step::Started(work), .. } => self.repeat_start(now, work, out),
             Phase::Stopping(_) => self.poll_stopping(now, out),
             Phase::Lingering { ref lease, until, next } if now >= until.min(lease.until) => {
                 self.release(now, next, out);
@@ -213,6 +224,7 @@ impl GuardState {
             .min(self.log.reason_deadline().unwrap_or(Nanos::MAX))
             .min(self.wait_deadline())
             .min(self.eligibility_deadline())
+            .min(self.reachability_deadline())
             .min(self.addresses.deadline());
         if earliest == Nanos::MAX { None } else { Some(earliest) }
     }
@@ -265,6 +277,11 @@ impl GuardState {
     /// Whether a command runs that is the work itself, and not a `-start`.
     pub(super) fn runs_in_foreground(&self) -> bool {
         self.phase.command() == Some(Command::Running) && !self.wishes.serves
+    }
+
+    /// Whether the addresses are there, and `start` has succeeded or `run` runs.
+    pub(super) fn is_work_up(&self) -> bool {
+        self.phase.command() == Some(Command::Serving) || self.runs_in_foreground()
     }
 
     /// What this host can do, and why not.

@@ -121,8 +121,23 @@ impl GuardState {
         };
         self.set_step(Step::Started(Work { since: now, command, needs_stop: self.wishes.has_stop }));
         if command == Command::Running {
+            self.overlaps.on_start();
             self.spawn(now, Job::Main, out);
         }
+    }
+
+    /// Runs `start` again if an overlap calls for that. An earlier run must finish first.
+    pub(super) fn repeat_start(&mut self, now: Nanos, work: Work, out: &mut Vec<Action>) {
+        let is_due = self.settings.start_after_overlap && self.overlaps.may_have_undone_start();
+        let has_finished = self.wishes.serves && work.command == Command::Serving;
+        if !is_due || !has_finished || !self.has_time_left(now) {
+            return;
+        }
+
+        self.log.print("Another host has run the duty too. Running 'start' again.");
+        self.overlaps.on_start();
+        self.set_step(Step::Started(Work { command: Command::Running, ..work }));
+        self.spawn(now, Job::Main, out);
     }
 
     /// Keeps the lease although the command has exited, because what it has started runs on.

@@ -131,13 +131,14 @@ impl Replica {
         true
     }
 
-    /// Marks the unplanned moves of a duty, so that they no longer count as flapping on any host.
+    /// Marks the unplanned moves and the overlaps of a duty, so that no host warns of them any more.
     pub(super) fn dismiss(&mut self, duty: &Text, cx: &mut Cx<'_>) -> Result<(), String> {
         let name = escape::line(duty);
         if !self.table.terms().iter().any(|term| term.id.duty == *duty) {
             return Err(format!("no duty is named '{name}'; see 'villein duties'"));
         }
-        let counted = self.table.moves().filter(|one| one.to.id.duty == *duty && one.counts_as_failure());
+        let moves = self.table.moves().filter(|one| one.to.id.duty == *duty);
+        let counted = moves.filter(|one| one.counts_as_failure() || one.counts_as_overlap());
         let marked: Vec<Term> = counted.map(|one| Term { is_claimed: true, ..one.to.clone() }).collect();
         for term in &marked {
             self.announcer.add(term.id.clone());

@@ -83,11 +83,12 @@ impl Duties {
         let rank = u64::try_from(began).unwrap_or(0).saturating_mul(1_000_000);
         let after = self.leaders.table.slot(name, 0).last().map_or(0, |last| last.id.rank);
         let id = TermId { duty: name.clone(), slot: 0, rank: rank.max(after).saturating_add(token % 1000) };
-        let is_claimed = self.guards.is_claimed(request.conn);
-        self.leaders.lead(
-            Term { id, node: cx.node.name().into(), token: token.into(), began, is_claimed, end: None },
-            cx,
-        );
+        let token = u64::from(token);
+
+        // An operator's move explains only the first record of a lease. It must not dismiss a later overlap.
+        let is_first = self.leaders.table.slot(name, 0).iter().all(|term| term.token != token);
+        let is_claimed = is_first && self.guards.is_claimed(request.conn);
+        self.leaders.lead(Term { id, node: cx.node.name().into(), token, began, is_claimed, end: None }, cx);
     }
 
     /// Ends a term before its work has stopped, because another host has the traffic already.

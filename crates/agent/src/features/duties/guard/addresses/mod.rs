@@ -251,6 +251,7 @@ impl AddressHolder {
                     self.has_addresses() && self.group.routes.iter().all(|route| self.has_route(route));
             }
             KernelEvent::Failed(request, why) => self.on_failed(now, &request, &why),
+            KernelEvent::Answered(_) => {}
             KernelEvent::Claimed(ip, mac) => {
                 let is_in_group = self.group.addresses.iter().any(|address| address.prefix.ip == ip);
                 if self.is_holding() && is_in_group {
@@ -277,6 +278,7 @@ impl AddressHolder {
             KernelRequest::RemoveAddress { prefix, .. } => format!("remove {prefix}"),
             KernelRequest::AddRoute { route, .. } => format!("add the route to {}", route.key.to),
             KernelRequest::RemoveRoute(key) => format!("remove the route to {}", key.to),
+            KernelRequest::Solicit { .. } => return,
             // Neighbours find the address without an announcement too, only later.
             KernelRequest::Announce { ip, .. } | KernelRequest::Probe { ip, .. } => {
                 if !self.has_warned {
@@ -409,7 +411,7 @@ impl AddressHolder {
     }
 
     /// Each address with its link.
-    fn placed(&self) -> impl Iterator<Item = (u32, IpAddr)> {
+    pub(super) fn placed(&self) -> impl Iterator<Item = (u32, IpAddr)> {
         self.address_links().zip(self.group.addresses.iter().map(|address| address.prefix.ip))
     }
 

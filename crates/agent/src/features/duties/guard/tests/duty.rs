@@ -22,6 +22,8 @@ struct Host {
     /// Priority and preemption of the open request.
     bid: Option<(i32, bool)>,
     releases: u32,
+    /// Whether another host replies to probes.
+    is_answered: bool,
 }
 
 fn settings() -> GuardSettings {
@@ -65,6 +67,7 @@ impl Host {
             blocker: String::new(),
             bid: None,
             releases: 0,
+            is_answered: false,
         };
         host.pass(0);
         host
@@ -137,6 +140,9 @@ impl Host {
                 network.routes.push(KernelRoute { key: route.key, src: route.src, is_floating: true });
             }
             KernelRequest::RemoveRoute(_) => network.routes.retain(|found| !found.is_floating),
+            KernelRequest::Solicit { ip, .. } => {
+                return self.is_answered.then_some(KernelEvent::Answered(ip));
+            }
             KernelRequest::Announce { .. } | KernelRequest::Probe { .. } => {}
         }
         None
@@ -365,4 +371,38 @@ fn claim_expires_unless_it_wins_and_then_lasts_for_that_lease() {
     host.give(Input::Lease(LeaseRecord::End("preempted".into())));
     host.pass(0);
     assert_eq!((host.bid, host.status.is_claimed), (Some((5, false)), false));
+}
+
+#[test]
+fn address_that_has_answered_is_unreachable_after_three_probes() {
+    let mut host = Host::new(settings());
+    host.order(GuardOrder::Observe(true));
+    host.pass(60 * SECOND);
+    assert!(host.status.unreachable.is_empty(), "it has never answered");
+
+    host.is_answered = true;
+    host.pass(2 * SECOND);
+    host.is_answered = false;
+    host.pass(7 * SECOND);
+    assert!(host.status.unreachable.is_empty());
+
+    // A leader that receives nothing still announces.
+    host.give(GuardInput::Kernel(KernelEvent::Claimed([10, 0, 0, 100].into(), [2; 6])));
+    host.pass(SECOND);
+    assert_eq!((host.status.unreachable.len(), host.bid), (2, Some((5, false))));
+
+    host.order(GuardOrder::Observe(false));
+    host.pass(60 * SECOND);
+    assert!(host.status.unreachable.is_empty(), "no leader claims it");
+}
+
+#[test]
+fn failed_host_that_waits_becomes_a_standby_but_does_not_preempt() {
+    let leader_check = Some(CheckMethod::Command(vec![1]));
+    let mut host = Host::leader(GuardSettings { leader_check, take_back: true, ..settings() });
+    host.checks[1] = 1;
+    host.pass(30 * SECOND);
+    assert_eq!(host.blocker, "its leader check failed");
+    host.pass(5 * SECOND);
+    assert_eq!((&*host.blocker, host.bid), ("", Some((5, false))));
 }

@@ -1,0 +1,64 @@
+//! Finds out when the target of a move has finished starting its duty (leaders.md 3).
+//!
+//! A failure needs no question, because it ends the term. Invariant: at most one question is under way.
+
+use super::guards::Guards;
+use crate::cx::Cx;
+use crate::cx::fanout::Answers;
+use crate::cx::ids::FanOutOwner;
+use crate::limits::MOVE_POLL;
+use crate::model::leaders::Term;
+use crate::model::peer::PeerMessage;
+use villein_core::time::Instant;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StartWatch {
+    /// The target has a release before 0.7, so its term is all that can be known.
+    Unsupported,
+    NotAsked,
+    /// The fan-out with this number is under way.
+    Asking(u64),
+    Answered {
+        started: Option<u64>,
+        ask_at: Instant,
+    },
+}
+
+impl StartWatch {
+    pub(super) fn new(is_reported: bool) -> StartWatch {
+        if is_reported { StartWatch::NotAsked } else { StartWatch::Unsupported }
+    }
+
+    /// Returns whether the work of this term has started. If not, it asks again when that is due.
+    pub(super) fn poll(&mut self, term: &Term, guards: &Guards, cx: &mut Cx<'_>) -> bool {
+        match *self {
+            StartWatch::Unsupported => true,
+            _ if *term.node == *cx.node.name() => guards.started(&term.id.duty) == Some(term.token),
+            StartWatch::Answered { started, .. } if started == Some(term.token) => true,
+            StartWatch::Answered { ask_at, .. } if cx.clock.now < ask_at => false,
+            StartWatch::Asking(_) => false,
+            StartWatch::NotAsked | StartWatch::Answered { .. } => {
+                let question =
+                    cx.node.member(&term.node).map(|target| (target, PeerMessage::AskStarted(&term.id.duty)));
+                *self = StartWatch::Asking(cx.fan_out(FanOutOwner::Duties, question));
+                false
+            }
+        }
+    }
+
+    /// Takes the answers of a fan-out, if this watch has started it.
+    pub(super) fn on_answers(&mut self, number: u64, answers: &Answers, now: Instant) {
+        if *self != StartWatch::Asking(number) {
+            return;
+        }
+        let started = match answers.values().flatten().find_map(|body| PeerMessage::decode(body)) {
+            Some(PeerMessage::Started(lease)) => lease,
+            _ => None,
+        };
+        *self = StartWatch::Answered { started, ask_at: now + MOVE_POLL };
+    }
+
+    pub(super) fn deadline(self) -> Option<Instant> {
+        if let StartWatch::Answered { ask_at, .. } = self { Some(ask_at) } else { None }
+    }
+}
