@@ -33,8 +33,8 @@ impl StartWatch {
     pub(super) fn poll(&mut self, term: &Term, guards: &Guards, cx: &mut Cx<'_>) -> bool {
         match *self {
             StartWatch::Unsupported => true,
-            _ if *term.node == *cx.node.name() => guards.started(&term.id.duty) == Some(term.token),
-            StartWatch::Answered { started, .. } if started == Some(term.token) => true,
+            _ if *term.node == *cx.node.name() => guards.started(&term.id.duty) == Some(term.token.into()),
+            StartWatch::Answered { started, .. } if started == Some(term.token.into()) => true,
             StartWatch::Answered { ask_at, .. } if cx.clock.now < ask_at => false,
             StartWatch::Asking(_) => false,
             StartWatch::NotAsked | StartWatch::Answered { .. } => {

@@ -25,14 +25,14 @@ impl Duties {
         // A loser that has crashed releases nothing, so only the records show its term.
         let lease = client.held.as_ref().map(|held| held.number);
         let moves = Move::all(self.leaders.table.slot(duty, 0));
-        for overlap in moves.filter(|one| Some(one.to.token) == lease && one.is_overlap()) {
+        for overlap in moves.filter(|one| Some(one.to.token.into()) == lease && one.is_overlap()) {
             let loser = own.machine.peers().find(|(host, _)| **host == overlap.from.node);
             let has_stopped = match loser.and_then(|(_, role)| role) {
                 Some(Role::Leader(_)) => continue,
                 Some(Role::Standby(_)) => true,
                 Some(Role::Idle | Role::Leaving) | None => false,
             };
-            ended.push(EndedTerm { number: overlap.from.token, has_stopped });
+            ended.push(EndedTerm { number: overlap.from.token.into(), has_stopped });
         }
 
         self.guards.send_ended_terms(client.request.conn, ended, cx);

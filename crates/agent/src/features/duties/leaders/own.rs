@@ -9,6 +9,7 @@ use crate::model::drain::{SHUTTING_DOWN, is_drain};
 use crate::model::leaders::{End, Reason, Term, TermId};
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::model::voters::is_alive;
+use villein_core::internal::election::LeaseNumber;
 use villein_core::lease::{Event, WantId};
 
 /// What the agent knows about the guard of a duty that asks for its lease.
@@ -83,7 +84,7 @@ impl Duties {
         let rank = u64::try_from(began).unwrap_or(0).saturating_mul(1_000_000);
         let after = self.leaders.table.slot(name, 0).last().map_or(0, |last| last.id.rank);
         let id = TermId { duty: name.clone(), slot: 0, rank: rank.max(after).saturating_add(token % 1000) };
-        let token = u64::from(token);
+        let token = LeaseNumber::Elected(token);
 
         // An operator's move explains only the first record of a lease. It must not dismiss a later overlap.
         let is_first = self.leaders.table.slot(name, 0).iter().all(|term| term.token != token);
