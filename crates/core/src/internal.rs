@@ -13,6 +13,10 @@ use crate::time::{Instant, earlier};
 /// First date that can be true, in seconds since 1970 (2020-01-01). An earlier one is of a clock that was never set.
 pub const FIRST_DATE: u64 = 1_577_836_800;
 
+/// Up to so many members, a build with debug assertions compares each view that follows changes with one that is built from
+/// scratch. In a larger simulation that would bring back the cost that the view avoids.
+pub const VERIFIED_MEMBERS: usize = 16;
+
 /// The earliest of some deadlines, for code that runs after every input. `flatten().min()` takes several times the instructions.
 #[inline]
 pub fn earliest<const N: usize>(deadlines: [Option<Instant>; N]) -> Option<Instant> {
@@ -120,6 +124,11 @@ pub fn knows_store(versions: Versions) -> bool {
 /// A value that changes whenever [`Peer::all`](catalog::Peer::all) may.
 pub fn membership(node: &Node) -> (u64, usize, u64) {
     (node.changes(), node.awaited(), node.incarnations())
+}
+
+/// Whether views must be compared with rebuilt ones: see [`VERIFIED_MEMBERS`].
+pub fn verifies_views(node: &Node) -> bool {
+    cfg!(debug_assertions) && node.serf.identities().nth(VERIFIED_MEMBERS).is_none()
 }
 
 /// Whether the member with this name has failed or left.

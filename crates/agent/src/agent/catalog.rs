@@ -10,12 +10,12 @@ use crate::model::peer::PeerMessage;
 use crate::ops::catalog_file::WITHHELD;
 use villein_core::command::Command;
 use villein_core::internal::catalog::{Action, Input, List, Peer, RequestId};
-use villein_core::internal::{earliest, is_gone, membership};
+use villein_core::internal::{earliest, is_gone, verifies_views};
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// First bytes of a datagram of the catalog. Those of leases are all zero, and those of `doctor` are random.
 pub const CATALOG_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 1];
@@ -23,8 +23,9 @@ pub const CATALOG_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 1];
 /// What the catalog has been told, and what it waits for.
 #[derive(Debug, Default)]
 pub(super) struct Link {
-    members: Option<(u64, usize, u64)>,
-    next_glance: Instant,
+    /// The members that have changed since, and when it hears of them at the latest. It greets those of a burst together.
+    changed: SortedSet<Text>,
+    next_update: Instant,
     /// Whether it knows that these members are all.
     knows_all: bool,
     /// Its requests, by the numbers of their fan-outs.
@@ -46,10 +47,8 @@ impl Agent {
             return;
         }
         let (now, mut actions) = (self.clock.now, Vec::new());
-        let members = Some(membership(&self.node));
-        if std::mem::replace(&mut self.link.members, members) != members {
-            (self.link.next_glance, self.link.knows_all) = (now + CATALOG_GLANCE, false);
-            self.catalog.handle(now, Input::Members(Peer::all(&self.node)), &mut actions);
+        if !self.link.changed.is_empty() {
+            self.update_catalog_members(&mut actions);
         }
         self.catalog.handle(now, input, &mut actions);
         self.follow_lists(out);
@@ -70,6 +69,34 @@ impl Agent {
         });
     }
 
+    /// Notes that the catalog must hear of a change of this member.
+    pub(super) fn queue_for_catalog(&mut self, name: Text) {
+        if !self.capabilities.catalog {
+            return;
+        }
+        // Nobody may see a returned member with its old list.
+        if self.catalog.is_failed_owner(&name) && !is_gone(&self.node, &name) {
+            self.link.next_update = self.clock.now;
+        }
+        self.link.changed.insert(name);
+    }
+
+    fn update_catalog_members(&mut self, actions: &mut Vec<Action>) {
+        self.link.next_update = self.clock.now + CATALOG_GLANCE;
+        self.link.knows_all = false;
+
+        let changes = std::mem::take(&mut self.link.changed).into_iter().map(|name| {
+            let peer = Peer::named(&self.node, &name);
+            (name, peer)
+        });
+        self.catalog.handle(self.clock.now, Input::MembersChanged(changes.collect()), actions);
+
+        if verifies_views(&self.node) {
+            let missed = self.catalog.differences_from(Peer::all(&self.node));
+            assert!(missed.is_empty(), "the catalog has missed changes of members: {missed:?}");
+        }
+    }
+
     /// Gives the catalog an entry of its file.
     pub(super) fn restore_list(&mut self, owner: Text, version: u64, list: List, out: &mut Outbox) {
         if version == WITHHELD {
@@ -86,17 +113,11 @@ impl Agent {
         if !self.capabilities.catalog || !self.has_started {
             return None;
         }
-        let glance = (self.link.members != Some(membership(&self.node))).then(|| self.glance_time());
+        // An agent that has just joined must not wait for its first comparison.
+        let update_time = if self.catalog.is_syncing() { self.clock.now } else { self.link.next_update };
+        let update = (!self.link.changed.is_empty()).then_some(update_time);
         let all_known = self.must_announce_complete().then_some(self.clock.now);
-        earliest([glance, all_known, self.catalog.deadline()])
-    }
-
-    /// When the catalog must hear that the members have changed. An agent that has just joined must not wait for its first
-    /// comparison, and nobody may see a returned member with its old list.
-    fn glance_time(&self) -> Instant {
-        let is_urgent = self.catalog.is_syncing()
-            || self.catalog.failed_owners().any(|owner| !is_gone(&self.node, owner));
-        if is_urgent { self.clock.now } else { self.link.next_glance }
+        earliest([update, all_known, self.catalog.deadline()])
     }
 
     fn must_announce_complete(&self) -> bool {

@@ -19,6 +19,7 @@ impl Agent {
     pub(super) fn follow_members(&mut self, out: &mut Outbox) {
         while let Some((name, before)) = take_changed_member(&mut self.node) {
             self.follow_host(&name, before, out);
+            self.queue_for_catalog(name);
         }
         if take_readmission(&mut self.node) {
             self.send(cluster::Input::Readmitted, out);

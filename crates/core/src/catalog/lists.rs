@@ -7,7 +7,8 @@
 
 use super::list::{Hash, List, Pool, Size};
 use super::message::Stamp;
-use super::peers::Peers;
+use super::peers::Role;
+use crate::internal::VERIFIED_MEMBERS;
 use crate::limits::{CLUSTER_INSTANCE_BYTES, CLUSTER_INSTANCES};
 use crate::text::Text;
 use std::collections::BTreeMap;
@@ -20,6 +21,10 @@ use xxhash_rust::xxh64::xxh64;
 pub struct Lists {
     entries: BTreeMap<Text, Entry>,
     withheld: SortedSet<Text>,
+    /// Owners for whose lists there was no room.
+    dropped: SortedSet<Text>,
+    /// The combined fingerprints of all entries.
+    sum: u64,
     pool: Pool,
     total: Size,
     changes: u64,
@@ -40,6 +45,11 @@ struct Entry {
 impl Entry {
     fn shown(&self) -> Option<&Arc<List>> {
         self.substitute.as_ref().or(self.list.as_ref())
+    }
+
+    /// What it adds to a digest.
+    fn fingerprint(&self, owner: &[u8]) -> u64 {
+        if self.is_compared { xxh64(&self.stamp.hash, xxh64(owner, self.stamp.version)) } else { 0 }
     }
 }
 
@@ -84,7 +94,7 @@ impl Lists {
 
     /// The hosts for whose lists there was no room.
     pub fn dropped(&self) -> impl Iterator<Item = &Text> {
-        self.entries.iter().filter(|(_, entry)| entry.list.is_none()).map(|(owner, _)| owner)
+        self.dropped.iter()
     }
 
     /// Size of all lists together.
@@ -106,23 +116,17 @@ impl Lists {
         self.withheld.contains(owner)
     }
 
-    /// Withholds the lists of exactly these owners, including lists that arrive later.
-    pub(super) fn withhold(&mut self, owners: SortedSet<Text>) {
-        let changed: Vec<Text> = self.withheld.symmetric_difference(&owners).cloned().collect();
-        self.withheld = owners;
-        for owner in &changed {
+    /// Withholds the list of this owner, including one that arrives later.
+    pub(super) fn withhold(&mut self, owner: &Text) {
+        if self.withheld.insert(owner.clone()) {
             self.set(owner, self.entries.get(owner).cloned());
         }
     }
 
-    pub(super) fn withhold_too(&mut self, owner: &Text) {
-        self.withheld.insert(owner.clone());
-        self.set(owner, self.entries.get(owner).cloned());
-    }
-
     pub(super) fn release(&mut self, owner: &Text) {
-        self.withheld.remove(owner);
-        self.set(owner, self.entries.get(owner).cloned());
+        if self.withheld.remove(owner) {
+            self.set(owner, self.entries.get(owner).cloned());
+        }
     }
 
     pub(super) fn stamp(&self, owner: &[u8]) -> Stamp {
@@ -156,12 +160,21 @@ impl Lists {
         if let Some(entry) = &mut entry {
             let withheld = entry.list.as_ref().filter(|_| self.is_withheld(owner));
             entry.substitute = withheld.and_then(|list| list.out_of_service()).map(Arc::new);
+            self.sum ^= entry.fingerprint(owner);
         }
+        if entry.as_ref().is_some_and(|entry| entry.list.is_none()) {
+            self.dropped.insert(owner.clone());
+        } else {
+            self.dropped.remove(owner);
+        }
+
         let new = entry.as_ref().and_then(|entry| entry.shown().cloned());
         let old = match entry {
             Some(entry) => self.entries.insert(owner.clone(), entry),
             None => self.entries.remove(owner),
         };
+        self.sum ^= old.as_ref().map_or(0, |old| old.fingerprint(owner));
+
         let [old, new] = [old.and_then(|old| old.shown().cloned()), new]
             .map(|list| list.filter(|list| list.size().instances > 0));
         let size = |list: &Option<Arc<List>>| list.as_ref().map(|list| list.size()).unwrap_or_default();
@@ -172,34 +185,39 @@ impl Lists {
         }
     }
 
-    /// Forgets the lists of those who are no longer members.
-    pub(super) fn follow(&mut self, peers: &Peers, own: &Text) {
-        let mut gone = Vec::new();
-        for (owner, entry) in self.entries.iter_mut().filter(|(owner, _)| *owner != own) {
-            match peers.get(owner) {
-                Some(peer) => entry.is_compared = peer.role.is_compared(),
-                None => gone.push(owner.clone()),
+    /// Follows the role of another host. The list of a host that is no longer a member is forgotten.
+    pub(super) fn follow(&mut self, owner: &Text, role: Option<Role>) {
+        let Some(entry) = self.entries.get_mut(owner) else { return };
+        match role {
+            None | Some(Role::Left) => self.set(owner, None),
+            Some(role) => {
+                self.sum ^= entry.fingerprint(owner);
+                entry.is_compared = role.is_compared();
+                self.sum ^= entry.fingerprint(owner);
             }
-        }
-        for owner in &gone {
-            self.set(owner, None);
         }
     }
 
     /// Forgets the stamps of dropped lists once there is room, so that the next comparison fetches them.
     pub(super) fn retry_dropped(&mut self) {
         if self.total.fits(Lists::LIMIT) {
-            self.entries.retain(|_, entry| entry.list.is_some());
+            while let Some(owner) = self.dropped.pop_first() {
+self.set(&owner, None);
+}
         }
     }
 
     fn fingerprints(&self) -> impl Iterator<Item = (&Text, u64)> {
-        let compared = self.entries.iter().filter(|(_, entry)| entry.is_compared);
-        compared.map(|(owner, Entry { stamp, .. })| (owner, xxh64(&stamp.hash, xxh64(owner, stamp.version))))
+        self.entries.iter().map(|(owner, entry)| (owner, entry.fingerprint(owner)))
     }
 
     pub(super) fn sum(&self) -> Hash {
-        self.fingerprints().fold(0, |sum, (_, fingerprint)| sum ^ fingerprint).to_be_bytes()
+        debug_assert!(
+            self.owners() > VERIFIED_MEMBERS
+                || self.sum == self.fingerprints().fold(0, |sum, (_, fingerprint)| sum ^ fingerprint),
+            "the sum follows every change of an entry"
+        );
+        self.sum.to_be_bytes()
     }
 
     /// The sums of so many groups of owners.

@@ -19,7 +19,7 @@ mod tests;
 
 pub use self::list::{Definition, Instance, List, Size};
 pub use self::lists::Lists;
-pub use self::peers::{Peer, Role};
+pub use self::peers::{Peer, PeerChanges, Role};
 
 use self::follow_up::FollowUp;
 use self::lists::Place;
@@ -73,6 +73,8 @@ pub enum Input<'a> {
     Tick,
     /// These are the members now, sorted by name: see [`Peer::all`].
     Members(Vec<Peer>),
+    /// These members may have changed, and no others have: see [`Peer::named`].
+    MembersChanged(PeerChanges),
     /// The node knows its whole cluster. If that has no other catalog, there is none to wait for.
     MembersComplete,
     /// This is the list of this host now.
@@ -148,7 +150,8 @@ impl Catalog {
         self.now = self.now.max(now);
         match input {
             Input::Tick => {}
-            Input::Members(peers) => self.on_members(peers, out),
+            Input::Members(peers) => self.on_members(self.peers.changes_to(peers), out),
+Input::MembersChanged(changes) => self.on_members(changes, out),
             Input::MembersComplete if self.peers.count() == 0 => self.repair.finish_sync(),
             Input::MembersComplete => {}
             Input::Publish { list, unix_seconds } => {
@@ -191,7 +194,7 @@ impl Catalog {
         earliest([
             self.repair.deadline(),
             follow_up,
-            self.returns.due,
+            self.returns.deadline(),
             self.is_unsent.then_some(self.next_send),
         ])
     }
@@ -222,20 +225,37 @@ impl Catalog {
         std::mem::take(&mut self.lists.changed)
     }
 
-    fn on_members(&mut self, peers: Vec<Peer>, out: &mut Vec<Action>) {
-        self.follow_returns(&peers);
-        let before = std::mem::replace(&mut self.peers, Peers::new(peers, &self.own));
-        self.lists.follow(&self.peers, &self.own);
-        self.repair.doubts.retain(|owner, _| self.peers.is_live(owner));
-        if self.peers.neighbour() != before.neighbour() && self.lists.owners() > 0 {
+    /// How the members of this catalog differ from these, for tests of [`Input::MembersChanged`].
+    pub fn differences_from(&self, all: Vec<Peer>) -> PeerChanges {
+        self.peers.changes_to(all)
+    }
+
+    fn on_members(&mut self, changes: PeerChanges, out: &mut Vec<Action>) {
+        let former_neighbour = self.peers.neighbour().cloned();
+        let former_count = self.peers.count();
+
+        let mut arrived = Vec::new();
+        for (name, peer) in changes {
+            if name != self.own {
+                let role = peer.as_ref().map(|peer| peer.role);
+                self.follow_return(&name, role);
+                self.lists.follow(&name, role);
+                if role != Some(Role::Live) {
+                    self.repair.doubts.remove(&name);
+                } else if !self.peers.is_live(&name) {
+                    arrived.extend(peer.as_ref().map(|peer| peer.addr));
+                }
+            }
+            self.peers.set(&name, peer, &self.own);
+        }
+
+        if self.peers.neighbour() != former_neighbour.as_ref() && self.lists.owners() > 0 {
             self.follow_up();
         }
-        let arrived = self.peers.others().filter(|peer| !before.is_live(&peer.name));
-        let arrived: Vec<SocketAddr> = arrived.map(|peer| peer.addr).collect();
         if !arrived.is_empty() {
             self.greet(&arrived, out);
             // Most members are new to this one, so they have not heard what it has sent.
-            if arrived.len() > before.count() && self.is_published && self.lists.version(&self.own) > 0 {
+            if arrived.len() > former_count && self.is_published && self.lists.version(&self.own) > 0 {
                 (self.sent, self.is_unsent, self.next_send) = (None, true, self.now);
             }
         }

@@ -1,10 +1,12 @@
 //! The members as the catalog sees them: whose lists it keeps, and to whom it sends.
 
 use crate::Node;
+use crate::identity::Identity;
 use crate::member::{Absence, Status};
 use crate::rng::Rng;
 use crate::text::Text;
 use std::net::SocketAddr;
+use villein_sorted::internal::SortedMap;
 
 /// Members to which each one forwards a delta. It also gets each delta so many times, so one loss does no harm.
 const DEGREE: usize = 3;
@@ -44,62 +46,93 @@ impl Role {
 }
 
 impl Peer {
-    /// The members of a node that may own a list, sorted by name. Agents of Serf and of releases before 0.4, have none.
+    /// The members of a node that may own a list, sorted by name. Agents of Serf and of releases before 0.4 have none.
     pub fn all(node: &Node) -> Vec<Peer> {
-        if !node.local_member().versions.replicate_catalog() {
-            return Vec::new();
+        node.serf.identities().filter_map(|(identity, status)| Peer::new(node, identity, status)).collect()
+    }
+
+    /// The member with this name, if it may own a list.
+    pub fn named(node: &Node, name: &[u8]) -> Option<Peer> {
+        let (identity, status) = node.serf.identity(name)?;
+        Peer::new(node, identity, status)
+    }
+
+    fn new(node: &Node, identity: &Identity, status: Status) -> Option<Peer> {
+        if !node.serf.versions().replicate_catalog() {
+            return None;
         }
-        let peer = |(name, addr, status, has_catalog): (&[u8], SocketAddr, Status, bool)| {
-            let is_restarting = || node.absence(name) == Some(Absence::Restarting);
-            let role = match status {
-                Status::None => return None,
-                Status::Left => Role::Left,
-                Status::Failed => Role::Failed,
-                _ if has_catalog && is_restarting() => Role::Restarting,
-                _ if has_catalog => Role::Live,
-                // The snapshot has no versions.
-                _ if node.awaits(name) || is_restarting() => Role::Silent,
-                _ => return None,
-            };
-            Some(Peer { name: name.into(), addr, role })
+
+        let name = identity.name();
+        let has_catalog = identity.versions().replicate_catalog();
+        let is_restarting = || node.absence(name) == Some(Absence::Restarting);
+        let role = match status {
+            Status::None => return None,
+            Status::Left => Role::Left,
+            Status::Failed => Role::Failed,
+            _ if has_catalog && is_restarting() => Role::Restarting,
+            _ if has_catalog => Role::Live,
+            // The snapshot has no versions.
+            _ if node.awaits(name) || is_restarting() => Role::Silent,
+            _ => return None,
         };
-        let members = node.serf.identities().map(|(identity, status)| {
-            (identity.name(), identity.socket_addr(), status, identity.versions().replicate_catalog())
-        });
-        members.filter_map(peer).collect()
+        Some(Peer { name: name.into(), addr: identity.socket_addr(), role })
     }
 }
+
+/// New states of members, by name. `None` is a member that is forgotten, or cannot own a list.
+pub type PeerChanges = SortedMap<Text, Option<Peer>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Peers {
-    /// Sorted by name.
-    all: Vec<Peer>,
-    /// Places in `all` of the live members, including this one.
-    ring: Vec<usize>,
-    /// This member's place in `ring`.
+    /// The live members, including this one, sorted by name. The forwarding graph needs their positions.
+    ring: Vec<Peer>,
+    /// This member's position in `ring`.
     own: Option<usize>,
+    /// All other members.
+    inactive: SortedMap<Text, Peer>,
 }
 
 impl Peers {
-    pub(super) fn new(mut all: Vec<Peer>, own: &Text) -> Peers {
-        all.retain(|peer| peer.role != Role::Left);
-        let ring: Vec<usize> = (0..all.len()).filter(|at| all[*at].role == Role::Live).collect();
-        Peers { own: ring.iter().position(|at| all[*at].name == *own), all, ring }
+    /// Adds, replaces or removes one member.
+    pub(super) fn set(&mut self, name: &Text, peer: Option<Peer>, own: &Text) {
+        self.inactive.remove(name);
+        match (self.position(name), peer) {
+            (Ok(at), Some(peer)) if peer.role == Role::Live => self.ring[at] = peer,
+            (Err(at), Some(peer)) if peer.role == Role::Live => self.ring.insert(at, peer),
+            (position, peer) => {
+                if let Ok(at) = position {
+                    self.ring.remove(at);
+                }
+                self.inactive.extend(peer.map(|peer| (name.clone(), peer)));
+            }
+        }
+        self.own = self.position(own).ok();
     }
 
+    /// What must change so that exactly these are the members.
+    pub(super) fn changes_to(&self, all: Vec<Peer>) -> PeerChanges {
+        let mut changes: PeerChanges = all.into_iter().map(|peer| (peer.name.clone(), Some(peer))).collect();
+        for known in self.ring.iter().chain(self.inactive.values()) {
+            if changes.entry(known.name.clone()).or_default().as_ref() == Some(known) {
+                changes.remove(&known.name);
+            }
+        }
+        changes
+    }
+
+    /// The member with this name, unless it has left.
     pub(super) fn get(&self, name: &[u8]) -> Option<&Peer> {
-        Some(&self.all[self.all.binary_search_by(|peer| peer.name.as_bytes().cmp(name)).ok()?])
+        match self.position(name) {
+            Ok(at) => Some(&self.ring[at]),
+            Err(_) => self.inactive.get(name).filter(|peer| peer.role != Role::Left),
+        }
     }
 
     pub(super) fn is_live(&self, name: &[u8]) -> bool {
-        self.get(name).is_some_and(|peer| peer.role == Role::Live)
+        self.position(name).is_ok()
     }
 
-    /// The live members except this one.
-    pub(super) fn others(&self) -> impl Iterator<Item = &Peer> {
-        (0..self.ring.len()).filter(|at| Some(*at) != self.own).map(|at| &self.all[self.ring[at]])
-    }
-
+    /// Number of live members except this one.
     pub(super) fn count(&self) -> usize {
         self.ring.len() - usize::from(self.own.is_some())
     }
@@ -107,13 +140,20 @@ impl Peers {
     /// The next live member by name, or the first one.
     pub(super) fn neighbour(&self) -> Option<&Peer> {
         let next = self.own.map_or(0, |own| own + 1);
-        (self.count() > 0).then(|| &self.all[self.ring[next % self.ring.len()]])
+        (self.count() > 0).then(|| &self.ring[next % self.ring.len()])
     }
 
-    /// Up to so many different others.
+    /// Up to so many different others. The count must be small.
     pub(super) fn sample(&self, count: usize, rng: &mut Rng) -> Vec<SocketAddr> {
-        let mut others: Vec<SocketAddr> = self.others().map(|peer| peer.addr).collect();
-        (0..count.min(others.len())).map(|_| others.swap_remove(rng.below(others.len()))).collect()
+        let mut taken: Vec<usize> = self.own.into_iter().collect();
+        let draw = |_| {
+            // The draw numbers the free positions, so it skips each taken one, in ascending order.
+            let free = rng.below(self.ring.len() - taken.len());
+            let at = taken.iter().fold(free, |at, taken| at + usize::from(*taken <= at));
+            taken.insert(at - free, at);
+            self.ring[at].addr
+        };
+        (0..count.min(self.count())).map(draw).collect()
     }
 
     /// The successors of this member in a de Bruijn graph, as in `swim/graph.rs`. The node's own graph also has older
@@ -121,6 +161,33 @@ impl Peers {
     pub(super) fn successors(&self) -> impl Iterator<Item = &Peer> {
         let (own, count) = (self.own.unwrap_or(0), self.ring.len());
         let places = (0..DEGREE.min(count)).map(move |step| (own * DEGREE + step) % count);
-        places.filter(|at| Some(*at) != self.own).map(|at| &self.all[self.ring[at]])
+        places.filter(|at| Some(*at) != self.own).map(|at| &self.ring[at])
+    }
+
+    fn position(&self, name: &[u8]) -> Result<usize, usize> {
+        self.ring.binary_search_by(|peer| peer.name.as_bytes().cmp(name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sample_of_all_has_each_other_live_member_once() {
+        let mut peers = Peers::default();
+        for port in [4, 1, 5, 3, 2] {
+            let name = Text::from(port.to_string());
+            let role = if port == 4 { Role::Failed } else { Role::Live };
+            let peer = Peer { name: name.clone(), addr: ([127, 0, 0, 1], port).into(), role };
+            peers.set(&name, Some(peer), &"2".into());
+        }
+
+        for seed in 0..20 {
+            let mut ports: Vec<u16> =
+                peers.sample(9, &mut Rng::new([seed; 32])).iter().map(SocketAddr::port).collect();
+            ports.sort_unstable();
+            assert_eq!(ports, [1, 3, 5]);
+        }
     }
 }

@@ -70,7 +70,9 @@ impl Repair {
     }
 
     pub(super) fn finish_sync(&mut self) {
-        (self.is_synced, self.give_up, self.witnesses) = (true, None, SortedSet::new());
+        self.is_synced = true;
+self.give_up = None;
+self.witnesses.clear();
     }
 }
 
@@ -210,6 +212,9 @@ impl Catalog {
     }
 
     pub(super) fn fetch_wanted(&mut self, out: &mut Vec<Action>) {
+        if self.repair.open.len() >= CATALOG_FETCHES {
+            return;
+        }
         self.repair.wanted.retain(|owner, (stamp, _)| *stamp > self.lists.stamp(owner));
         while self.repair.open.len() < CATALOG_FETCHES {
             let is_open = |owner: &Text| {

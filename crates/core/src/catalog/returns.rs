@@ -6,7 +6,7 @@
 
 use super::list::Hash;
 use super::message::{Delta, Message, Stamp};
-use super::peers::{Peer, Role};
+use super::peers::Role;
 use super::{Action, Catalog};
 use crate::limits::{CATALOG_CONFIRM, CATALOG_CONFIRM_PAUSE, CATALOG_PAUSE};
 use crate::text::Text;
@@ -26,8 +26,37 @@ pub(super) struct Returns {
     inquiries: SortedMap<Text, Inquiry>,
     /// Those that have not answered a datagram, as release 0.4 never does. Their lists are fetched from them.
     pub(super) to_fetch: SortedSet<Text>,
-    /// No inquiry is due before this time.
-    pub(super) due: Option<Instant>,
+    /// The inquiries, by the time of their next steps.
+    schedule: SortedSet<(Instant, Text)>,
+}
+
+impl Returns {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.schedule.first().map(|(due, _)| *due)
+    }
+
+    fn put(&mut self, owner: &Text, inquiry: Inquiry) {
+        self.take(owner);
+        self.schedule.insert((inquiry.due, owner.clone()));
+        self.inquiries.insert(owner.clone(), inquiry);
+    }
+
+    fn take(&mut self, owner: &Text) -> Option<Inquiry> {
+        let inquiry = self.inquiries.remove(owner)?;
+        self.schedule.remove(&(inquiry.due, owner.clone()));
+        Some(inquiry)
+    }
+
+    fn take_due(&mut self, now: Instant) -> Option<(Text, Inquiry)> {
+        let (_, owner) = self.schedule.first().filter(|(due, _)| *due <= now)?.clone();
+        let inquiry = self.take(&owner).expect("only inquiries are scheduled");
+        Some((owner, inquiry))
+    }
+
+    fn cancel(&mut self, owner: &Text) {
+        self.take(owner);
+        self.to_fetch.remove(owner);
+    }
 }
 
 #[derive(Debug)]
@@ -60,17 +89,16 @@ impl Catalog {
         if *owner == self.own || self.peers.get(owner).is_none_or(|peer| peer.role == Role::Failed) {
             return;
         }
-        self.lists.withhold_too(owner);
+        self.lists.withhold(owner);
         if self.peers.is_live(owner) {
-            self.returns.inquiries.insert(owner.clone(), Inquiry::new(now, Stamp::default()));
-            self.returns.due = Some(now);
+            self.returns.put(owner, Inquiry::new(now, Stamp::default()));
         }
     }
 
-    /// The members that have failed, and whose instances are still known. If one returns, the catalog must get
-    /// [`Input::Members`](super::Input::Members) before anyone reads its lists.
-    pub fn failed_owners(&self) -> impl Iterator<Item = &Text> {
-        self.returns.gone.keys().filter(|name| self.lists.get(name).is_some())
+    /// Whether a member has failed, and its instances are still known. If it returns, the catalog must get
+    /// [`Input::MembersChanged`](super::Input::MembersChanged) before anyone reads its lists.
+    pub fn is_failed_owner(&self, name: &Text) -> bool {
+        self.returns.gone.contains_key(name) && self.lists.get(name).is_some()
     }
 
     /// Whether the list that this catalog has of a member may be from an earlier boot.
@@ -87,47 +115,43 @@ impl Catalog {
         }
     }
 
-    /// Withholds the lists of those who have returned.
-    pub(super) fn follow_returns(&mut self, peers: &[Peer]) {
-        let mut before = std::mem::take(&mut self.returns);
-        let mut withheld = SortedSet::new();
-        for Peer { name, role, .. } in peers.iter().filter(|peer| peer.name != self.own) {
-            let former = before.gone.get(name).copied();
-            if matches!(role, Role::Failed | Role::Left) {
-                self.returns
-                    .gone
-                    .insert(name.clone(), self.lists.stamp(name).max(former.unwrap_or_default()));
-            } else if former.is_some() || self.lists.is_withheld(name) {
-                withheld.insert(name.clone());
-                if *role == Role::Live {
-                    let inquiry = before
-                        .inquiries
-                        .remove(name)
-                        .unwrap_or(Inquiry::new(self.now, former.unwrap_or_default()));
-                    self.returns.inquiries.insert(name.clone(), inquiry);
-                    self.returns.to_fetch.extend(before.to_fetch.take(name));
-                    self.returns.due = Some(self.now);
+    /// Follows the role of another member, and withholds its list if it has returned.
+    pub(super) fn follow_return(&mut self, name: &Text, role: Option<Role>) {
+        let former = self.returns.gone.remove(name);
+        match role {
+            None => self.release(name),
+            Some(Role::Failed | Role::Left) => {
+                self.returns.gone.insert(name.clone(), self.lists.stamp(name).max(former.unwrap_or_default()));
+                self.release(name);
+            }
+            Some(_) if former.is_none() && !self.lists.is_withheld(name) => {}
+            Some(Role::Live) => {
+                self.lists.withhold(name);
+                if !self.returns.inquiries.contains_key(name) {
+                    self.returns.put(name, Inquiry::new(self.now, former.unwrap_or_default()));
                 }
             }
+            Some(Role::Restarting | Role::Silent) => {
+                self.lists.withhold(name);
+                self.returns.cancel(name);
+            }
         }
-        self.lists.withhold(withheld);
     }
 
     /// Asks at once about a list that has just arrived, if it is withheld.
     pub(super) fn inquire_now(&mut self, owner: &Text) {
-        if let Some(inquiry) = self.returns.inquiries.get_mut(owner) {
-            (inquiry.due, inquiry.pause, self.returns.due) = (self.now, CATALOG_PAUSE, Some(self.now));
+        if let Some(inquiry) = self.returns.take(owner) {
+            self.returns.put(owner, Inquiry { due: self.now, pause: CATALOG_PAUSE, ..inquiry });
         }
     }
 
     pub(super) fn on_returns_tick(&mut self, out: &mut Vec<Action>) {
         let now = self.now;
-        if self.returns.due.is_none_or(|due| due > now) {
+        if self.returns.deadline().is_none_or(|due| due > now) {
             return;
         }
         let patience = (CATALOG_PAUSE * (self.peers.count() / INQUIRERS) as u32).min(CATALOG_CONFIRM / 3);
-        let due = self.returns.inquiries.take_if(|_, inquiry| inquiry.due <= now);
-        for (owner, mut inquiry) in due {
+        while let Some((owner, mut inquiry)) = self.returns.take_due(now) {
             if inquiry.give_up <= now {
                 self.release(&owner);
                 continue;
@@ -143,9 +167,8 @@ impl Catalog {
                 inquiry.due = inquiry.give_up.min(now + inquiry.pause);
                 inquiry.pause = (inquiry.pause * 2).min(CATALOG_CONFIRM_PAUSE);
             }
-            self.returns.inquiries.insert(owner, inquiry);
-        }
-        self.returns.due = self.returns.inquiries.values().map(|inquiry| inquiry.due).min();
+            self.returns.put(&owner, inquiry);
+}
         self.fetch_wanted(out);
     }
 
@@ -171,8 +194,7 @@ impl Catalog {
     }
 
     fn release(&mut self, owner: &Text) {
-        self.returns.inquiries.remove(owner);
-        self.returns.to_fetch.remove(owner);
+        self.returns.cancel(owner);
         self.lists.release(owner);
     }
 }

@@ -130,6 +130,10 @@ impl Members {
     /// Counts a change of the member that had this identity and this status, or that is new.
     fn count_change(&mut self, identity: &Identity, before: Option<Status>) {
         self.changes += 1;
+        self.collect(identity, before);
+    }
+
+    fn collect(&mut self, identity: &Identity, before: Option<Status>) {
         if let Some(changed) = &mut self.changed {
             let before = before.map(|status| MemberSnapshot { identity: identity.clone(), status });
             changed.entry(identity.name().into()).or_insert(before);
@@ -238,7 +242,12 @@ impl Members {
         entry.show();
         let after = entry.clone();
         self.sum ^= before.fingerprint(name, false) ^ after.fingerprint(name, false);
-        self.awaited -= usize::from(before.memory != Memory::Found && after.memory == Memory::Found);
+        if before.memory != Memory::Found && after.memory == Memory::Found {
+            self.awaited -= 1;
+            // No operator sees this, but the application's views depend on whether a member is awaited.
+            let identity = self.get(name).expect("the member has just been changed").0.clone();
+            self.collect(&identity, Some(before.status));
+        }
         if (before.status, before.phase) == (after.status, after.phase) {
             return;
         }

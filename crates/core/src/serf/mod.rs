@@ -494,6 +494,16 @@ impl Serf {
         self.members.entries().map(|(identity, entry)| (identity, entry.status))
     }
 
+    /// The member with this name, without its tags.
+    pub(crate) fn identity(&self, name: &[u8]) -> Option<(&crate::identity::Identity, Status)> {
+        self.members.get(name)
+    }
+
+    /// The versions that this node announces.
+    pub(crate) fn versions(&self) -> crate::member::Versions {
+        self.home.versions
+    }
+
     /// Replaces the versions of the configuration, before the start.
     pub(crate) fn set_versions(&mut self, versions: crate::member::Versions) {
         self.home.versions = versions;
