@@ -3,12 +3,14 @@
 use crate::Node;
 use crate::config::Config;
 use crate::crypto::{Key, Keyring};
-use crate::member::{Member, MemberEventKind, Versions};
+use crate::identity::Identity;
+use crate::member::{Member, MemberEventKind, Status, Versions};
 pub use crate::snapshot::owner::Owner;
 pub use crate::snapshot::standing::Standing;
 pub use crate::snapshot::whole::Snapshot;
 use crate::text::Text;
 use crate::time::{Instant, earlier};
+use std::net::SocketAddr;
 
 /// First date that can be true, in seconds since 1970 (2020-01-01). An earlier one is of a clock that was never set.
 pub const FIRST_DATE: u64 = 1_577_836_800;
@@ -100,10 +102,50 @@ pub fn new_embedded_node(config: Config, seed: [u8; 32], snapshot: Snapshot, now
 }
 
 /// The names of such members at this address.
-pub fn embedded_at(node: &Node, addr: std::net::SocketAddr) -> impl Iterator<Item = &[u8]> {
-    let all = node.swim.table().iter().map(|(_, entry)| &entry.identity);
-    all.filter(move |one| one.versions() == one.versions().embedded() && one.socket_addr() == addr)
-        .map(crate::identity::Identity::name)
+pub fn embedded_at(node: &Node, addr: SocketAddr) -> impl Iterator<Item = &[u8]> {
+    let all = node.serf.identities_at(addr).into_iter().map(|(identity, _)| identity);
+    all.filter(|one| one.versions() == one.versions().embedded())
+        .map(Identity::name)
+        .filter(|name| node.swim.table().find(name).is_some())
+}
+
+/// The members at this gossip address, sorted by name.
+pub fn members_at(node: &Node, addr: SocketAddr) -> impl Iterator<Item = Member> {
+    node.serf.identities_at(addr).into_iter().map(|(identity, status)| identity.member(status))
+}
+
+/// A member without its tags. Decoding those is most of the cost of a [`Member`].
+#[derive(Clone, Copy, Debug)]
+pub struct MemberHead<'a> {
+    /// Its name.
+    pub name: &'a [u8],
+    /// Its gossip address.
+    pub addr: SocketAddr,
+    /// Its status.
+    pub status: Status,
+    /// The protocol versions that it announces.
+    pub versions: Versions,
+}
+
+impl<'a> MemberHead<'a> {
+    /// All members of a node, sorted by name.
+    pub fn all(node: &'a Node) -> impl Iterator<Item = MemberHead<'a>> {
+        node.serf.identities().map(|(identity, status)| MemberHead::new(identity, status))
+    }
+
+    /// The member with this name.
+    pub fn named(node: &'a Node, name: &[u8]) -> Option<MemberHead<'a>> {
+        node.serf.identity(name).map(|(identity, status)| MemberHead::new(identity, status))
+    }
+
+    fn new(identity: &'a Identity, status: Status) -> MemberHead<'a> {
+        MemberHead {
+            name: identity.name(),
+            addr: identity.socket_addr(),
+            status,
+            versions: identity.versions(),
+        }
+    }
 }
 
 /// Whether a member with these versions sees the instances that only the catalog carries.

@@ -64,8 +64,7 @@ impl Agent {
     /// Says who noticed a failure, and by what. Serf's line about it has no room for that.
     fn log_failure(&mut self, name: &Text, out: &mut Outbox) {
         with_cx!(self, out, |cx| {
-            let member = cx.node.members().find(|member| member.name == *name);
-            let Some(member) = member else { return };
+            let Some(member) = cx.node.member(name) else { return };
             let why = match (cx.stale, cx.node.absence(name)) {
                 (Some(stale), _) => format!("the cause is unknown, because {stale}"),
                 (None, Some(absence)) => format!("it {}", absence::describe(absence).1),

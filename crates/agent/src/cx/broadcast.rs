@@ -5,6 +5,7 @@ use crate::cx::effect::ReplyTo;
 use crate::limits::{SPREAD_AT_ONCE, SPREAD_PAUSE};
 use std::net::SocketAddr;
 use villein_core::command::Command;
+use villein_core::internal::MemberHead;
 use villein_core::member::{Status, Versions};
 use villein_core::time::Instant;
 
@@ -20,10 +21,10 @@ impl Broadcast {
     /// Begins to tell all other members that understand it. An earlier message goes no further.
     pub(crate) fn begin(&mut self, body: Box<[u8]>, understands: fn(Versions) -> bool, cx: &mut Cx<'_>) {
         let own = cx.node.name();
-        let others = cx.node.members().filter(|member| {
+        let others = MemberHead::all(cx.node).filter(|member| {
             understands(member.versions) && member.status != Status::Left && *member.name != *own
         });
-        self.left = others.map(|member| member.socket_addr()).collect();
+        self.left = others.map(|member| member.addr).collect();
         (self.body, self.next) = (body, cx.clock.now);
         self.on_tick(cx);
     }

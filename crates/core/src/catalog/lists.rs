@@ -202,8 +202,8 @@ impl Lists {
     pub(super) fn retry_dropped(&mut self) {
         if self.total.fits(Lists::LIMIT) {
             while let Some(owner) = self.dropped.pop_first() {
-self.set(&owner, None);
-}
+                self.set(&owner, None);
+            }
         }
     }
 

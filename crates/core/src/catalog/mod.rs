@@ -151,7 +151,7 @@ impl Catalog {
         match input {
             Input::Tick => {}
             Input::Members(peers) => self.on_members(self.peers.changes_to(peers), out),
-Input::MembersChanged(changes) => self.on_members(changes, out),
+            Input::MembersChanged(changes) => self.on_members(changes, out),
             Input::MembersComplete if self.peers.count() == 0 => self.repair.finish_sync(),
             Input::MembersComplete => {}
             Input::Publish { list, unix_seconds } => {

@@ -71,8 +71,8 @@ impl Repair {
 
     pub(super) fn finish_sync(&mut self) {
         self.is_synced = true;
-self.give_up = None;
-self.witnesses.clear();
+        self.give_up = None;
+        self.witnesses.clear();
     }
 }
 

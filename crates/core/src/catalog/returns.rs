@@ -121,7 +121,9 @@ impl Catalog {
         match role {
             None => self.release(name),
             Some(Role::Failed | Role::Left) => {
-                self.returns.gone.insert(name.clone(), self.lists.stamp(name).max(former.unwrap_or_default()));
+                self.returns
+                    .gone
+                    .insert(name.clone(), self.lists.stamp(name).max(former.unwrap_or_default()));
                 self.release(name);
             }
             Some(_) if former.is_none() && !self.lists.is_withheld(name) => {}
@@ -168,7 +170,7 @@ impl Catalog {
                 inquiry.pause = (inquiry.pause * 2).min(CATALOG_CONFIRM_PAUSE);
             }
             self.returns.put(&owner, inquiry);
-}
+        }
         self.fetch_wanted(out);
     }
 

@@ -94,13 +94,9 @@ impl MemberChanges {
     /// Whether a member that the application does not know yet has the address of another one that is still here.
     pub(super) fn has_heir(&self, members: &Members) -> bool {
         let new = self.known.iter().filter(|(_, known)| !known.status.is_here());
-        let mut seen: SortedMap<SocketAddr, bool> =
-            new.map(|(identity, _)| (identity.socket_addr(), false)).collect();
-        let mut here = members.entries().filter(|(_, entry)| entry.status.is_here());
-        !seen.is_empty()
-            && here.any(|(identity, _)| {
-                seen.get_mut(&identity.socket_addr()).is_some_and(|was| std::mem::replace(was, true))
-            })
+        let mut unseen: SortedSet<SocketAddr> = new.map(|(identity, _)| identity.socket_addr()).collect();
+        let mut here = members.at(&unseen).into_iter().filter(|(_, status)| status.is_here());
+        here.any(|(identity, _)| !unseen.remove(&identity.socket_addr()))
     }
 
     /// Reports all differences to the application.
@@ -190,18 +186,13 @@ impl PendingEvents {
     /// Reports a member again if it shares its address with a member that went later. Lists of addresses lack it now.
     /// This happens when a member crashes and another one takes its place.
     fn repeat(&mut self, members: &Members) {
-        if self.left.is_empty() {
-            return;
-        }
         let is_told = |turn: Turn, identity: &Identity| {
             self.turns.get(&turn).is_some_and(|members| members.contains_key(identity))
         };
-        let here = members.entries().filter(|(_, entry)| entry.status.is_here());
-        let heirs = here.map(|(identity, _)| identity).filter(|identity| {
-            self.left.contains(&identity.socket_addr())
-                && !is_told(Turn::Follow, identity)
-                && !is_told(Turn::Change, identity)
-        });
+        let here = members.at(&self.left).into_iter().filter(|(_, status)| status.is_here());
+        let heirs = here
+            .map(|(identity, _)| identity)
+            .filter(|identity| !is_told(Turn::Follow, identity) && !is_told(Turn::Change, identity));
         for identity in heirs.cloned().collect::<Vec<Identity>>() {
             self.put(Turn::Change, identity, Status::Alive);
         }

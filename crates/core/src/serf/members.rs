@@ -4,11 +4,13 @@
 //! This file applies both; the caller tells others and the application. The invariant: a member that is gone is in the
 //! list of its status, and no other member is in a list.
 
+use super::address_index::AddressIndex;
 use super::clock::Clock;
 use super::departed::Gone;
 use super::entry::{Entry, Memory, Phase};
 use super::intents::{By, IntentTime, Intents, Kind, Upsert};
 use crate::identity::Identity;
+use crate::internal::VERIFIED_MEMBERS;
 use crate::limits;
 use crate::member::{Member, Status};
 use crate::note::Note;
@@ -16,7 +18,8 @@ use crate::text::Text;
 use crate::time::{Duration, Instant, Moment};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use villein_sorted::internal::SortedMap;
+use std::net::SocketAddr;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Result of applying an intent.
 #[derive(Clone, Debug, PartialEq)]
@@ -63,6 +66,8 @@ pub(crate) struct Members {
     changes: u64,
     /// The members that have changed, each as it was before; `None` unless the application follows them.
     changed: Option<SortedMap<Text, Option<MemberSnapshot>>>,
+    /// Exists together with `changed`. A simulation of ten thousand bare nodes has no memory for it.
+    by_address: Option<AddressIndex>,
     /// Number of members that are not [found](Memory::Found).
     awaited: usize,
     intents: Intents,
@@ -80,6 +85,7 @@ impl Members {
             sum: 0,
             changes: 0,
             changed: None,
+            by_address: None,
             awaited: 0,
             intents: Intents::default(),
             failed: Gone::default(),
@@ -121,6 +127,11 @@ impl Members {
     /// Begins to collect the members that change. Those that are there count as new.
     pub(super) fn collect_changed(&mut self) {
         self.changed = Some(self.table.keys().map(|identity| (identity.name().into(), None)).collect());
+
+        let index = self.by_address.insert(AddressIndex::default());
+        for identity in self.table.keys() {
+            index.insert(identity);
+        }
     }
 
     pub(super) fn take_changed(&mut self) -> Option<(Text, Option<MemberSnapshot>)> {
@@ -138,6 +149,40 @@ impl Members {
             let before = before.map(|status| MemberSnapshot { identity: identity.clone(), status });
             changed.entry(identity.name().into()).or_insert(before);
         }
+    }
+
+    fn insert(&mut self, identity: Identity, entry: Entry) {
+        if let Some(index) = &mut self.by_address {
+            index.insert(&identity);
+        }
+        self.table.insert(identity, entry);
+    }
+
+    fn remove(&mut self, name: &[u8]) -> Option<(Identity, Entry)> {
+        let (identity, entry) = self.table.remove_entry(name)?;
+        if let Some(index) = &mut self.by_address {
+            index.remove(&identity);
+        }
+        Some((identity, entry))
+    }
+
+    /// The members at any of these addresses, with their statuses.
+    pub(super) fn at(&self, addrs: &SortedSet<SocketAddr>) -> Vec<(&Identity, Status)> {
+        if addrs.is_empty() {
+            return Vec::new();
+        }
+        let scan = self.table.iter().filter(|(identity, _)| addrs.contains(&identity.socket_addr()));
+        let Some(index) = &self.by_address else {
+            return scan.map(|(identity, entry)| (identity, entry.status)).collect();
+        };
+
+        let found = addrs.iter().flat_map(|addr| index.at(*addr));
+        let found: Vec<_> = found.map(|identity| (identity, self.status(identity.name()))).collect();
+        debug_assert!(
+            self.len() > VERIFIED_MEMBERS || found.len() == scan.count(),
+            "the index follows the table"
+        );
+        found
     }
 
     /// The member with this name, and its status.
@@ -208,7 +253,7 @@ impl Members {
         if let Some(list) = self.list(&entry) {
             list.insert(identity.clone(), since);
         }
-        self.table.insert(identity, entry);
+        self.insert(identity, entry);
         true
     }
 
@@ -404,7 +449,7 @@ impl Members {
         let entry = Entry::new(plain, Memory::Found, kind, intent_time);
         self.count_change(&identity, None);
         self.sum ^= entry.fingerprint(identity.name(), false);
-        self.table.insert(identity, entry);
+        self.insert(identity, entry);
         true
     }
 
@@ -430,15 +475,15 @@ impl Members {
 
     /// Replaces the identity of a node that has changed; its status stays the same.
     pub(super) fn change(&mut self, identity: Identity) {
-        if let Some((before, entry)) = self.table.remove_entry(&identity) {
+        if let Some((before, entry)) = self.remove(identity.name()) {
             self.count_change(&before, Some(entry.status));
-            self.table.insert(identity, entry);
+            self.insert(identity, entry);
         }
     }
 
     /// Forgets a member.
     pub(super) fn erase(&mut self, name: &[u8]) -> Option<MemberSnapshot> {
-        let (identity, entry) = self.table.remove_entry(name)?;
+        let (identity, entry) = self.remove(name)?;
         self.count_change(&identity, Some(entry.status));
         self.awaited -= usize::from(entry.memory != Memory::Found);
         self.sum ^= entry.fingerprint(name, false);

@@ -5,6 +5,7 @@
 //! a file of its own. The invariant: no function waits. Whatever takes time is in the state, with a deadline.
 
 mod absence;
+mod address_index;
 mod clock;
 mod coalesce;
 mod commands;
@@ -497,6 +498,14 @@ impl Serf {
     /// The member with this name, without its tags.
     pub(crate) fn identity(&self, name: &[u8]) -> Option<(&crate::identity::Identity, Status)> {
         self.members.get(name)
+    }
+
+    /// The members at this gossip address, without their tags.
+    pub(crate) fn identities_at(
+        &self,
+        addr: std::net::SocketAddr,
+    ) -> Vec<(&crate::identity::Identity, Status)> {
+        self.members.at(&[addr].into_iter().collect())
     }
 
     /// The versions that this node announces.

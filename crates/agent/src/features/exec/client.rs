@@ -51,7 +51,7 @@ impl Requests {
         if length > EXEC_INPUT / 8 || input.len() > EXEC_INPUT {
             return refuse("the command line exceeds 128 KiB, or its input exceeds 1 MiB", cx);
         }
-        let Some(member) = cx.node.members().find(|member| member.name == asked.node) else {
+        let Some(member) = cx.node.member(&asked.node) else {
             return refuse("no such member", cx);
         };
         if member.status != Status::Alive {

@@ -181,7 +181,7 @@ impl Instances {
         if !is_name(service) {
             return Err(invalid(format!("no service can have the name {}", quote(service))));
         }
-        if let Some(one) = cx.services.all().find(|one| one.service().is(service)) {
+        if let Some(one) = cx.services.named(service).next() {
             let remedy = if one.health == Health::Failed {
                 "remove that host with 'villein force-leave'"
             } else {

@@ -65,7 +65,7 @@ impl Provider {
         (one.is_routable() && self.health != Health::Gone).then_some(one)
     }
 
-    fn entries(&self) -> impl Iterator<Item = Instance<'_>> {
+    pub(super) fn entries(&self) -> impl Iterator<Item = Instance<'_>> {
         let listed = self.list.iter().flat_map(|list| list.instances());
         self.tagged.iter().chain(listed).filter_map(|entry| Instance::new(self, entry))
     }

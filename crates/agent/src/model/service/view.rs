@@ -1,20 +1,27 @@
 //! The instances of the whole cluster. Files, DNS, HTTP, the Consul API, `status` and events all read them here.
 //!
-//! It holds one [`Provider`] for each host that has an instance, and nothing for each instance of the catalog.
+//! It holds one [`Provider`] for each host that has an instance, and the names of the hosts of each service.
+//!
+//! Invariant: a change of one host, or a lookup of one service, visits no other.
 
-use super::{Instance, Provider};
+use super::{Instance, Provider, ServiceName};
 use crate::model::records;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use villein_core::internal::VERIFIED_MEMBERS;
 use villein_core::internal::catalog::Lists;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_rpc::response;
-use villein_sorted::internal::StableSort;
+use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 
 /// All hosts with instances.
 #[derive(Clone, Debug, Default)]
-pub struct Services(BTreeMap<Text, Arc<Provider>>);
+pub struct Services {
+    providers: BTreeMap<Text, Arc<Provider>>,
+    /// The hosts that have announced each service, by its name in lower case. No set is empty.
+    hosts: SortedMap<Vec<u8>, SortedSet<Text>>,
+}
 
 impl Services {
     /// The view of these members.
@@ -37,20 +44,60 @@ impl Services {
 
     /// Sets the state of a host, and returns the previous one.
     pub(crate) fn replace(&mut self, name: &Text, now: Option<&Arc<Provider>>) -> Option<Arc<Provider>> {
-        match now.filter(|now| !now.is_empty()) {
-            Some(now) => self.0.insert(name.clone(), now.clone()),
-            None => self.0.remove(name),
+        let before = match now.filter(|now| !now.is_empty()) {
+            Some(now) => self.providers.insert(name.clone(), now.clone()),
+            None => self.providers.remove(name),
+        };
+
+        let old = service_names(before.as_deref());
+        let new = service_names(now.map(|now| &**now));
+        for service in old.difference(&new) {
+            let key = service.0.as_bytes().to_ascii_lowercase();
+            let hosts = self.hosts.get_mut(&key).expect("every announced service is indexed");
+            hosts.remove(name);
+            if hosts.is_empty() {
+                self.hosts.remove(&key);
+            }
         }
+        for service in new.difference(&old) {
+            self.hosts.entry(service.0.as_bytes().to_ascii_lowercase()).or_default().insert(name.clone());
+        }
+
+        drop(old);
+        before
+    }
+
+    /// The hosts that have announced this service, sorted by name. They may have left, or their instances may have no port.
+    pub(crate) fn providers_of<'a>(
+        &'a self,
+        service: &[u8],
+    ) -> impl Iterator<Item = &'a Arc<Provider>> + use<'a> {
+        let hosts = self.hosts.get(&service.to_ascii_lowercase());
+        debug_assert!(
+            self.providers.len() > VERIFIED_MEMBERS || {
+                let has_it = |host: &&Arc<Provider>| host.entries().any(|one| one.service().is(service));
+                self.providers().filter(has_it).map(|host| &host.member.name).eq(hosts.into_iter().flatten())
+            },
+            "the index follows the providers"
+        );
+        hosts.into_iter().flatten().map(|host| &self.providers[host])
+    }
+
+    /// The routable instances of one service, sorted by host.
+    pub(crate) fn named<'a>(&'a self, service: &[u8]) -> impl Iterator<Item = Instance<'a>> {
+        self.providers_of(service)
+            .flat_map(|host| host.instances())
+            .filter(move |one| one.service().is(service))
     }
 
     /// The host with this name, if it has announced an instance.
     pub fn provider(&self, name: &[u8]) -> Option<&Arc<Provider>> {
-        self.0.get(name)
+        self.providers.get(name)
     }
 
     /// All such hosts, sorted by name.
     pub(crate) fn providers(&self) -> impl Iterator<Item = &Arc<Provider>> {
-        self.0.values()
+        self.providers.values()
     }
 
     /// The routable instances of one host.
@@ -65,10 +112,16 @@ impl Services {
 
     /// The instances of these services, or of all if none is named, sorted by service and host.
     pub fn of(&self, names: &[Text]) -> Vec<Instance<'_>> {
-        let is_named =
-            |one: &Instance<'_>| names.is_empty() || names.iter().any(|name| one.service().is(name));
-        let mut all: Vec<_> = self.all().filter(is_named).collect();
+        if !names.is_empty() {
+            let names: SortedSet<_> = names.iter().map(|name| ServiceName(name.as_bytes())).collect();
+            return names.iter().flat_map(|name| self.named(name.0)).collect();
+        }
+        let mut all: Vec<_> = self.all().collect();
         all.stable_sort_by_key(|one| one.service());
         all
     }
+}
+
+fn service_names(host: Option<&Provider>) -> SortedSet<ServiceName<&str>> {
+    host.into_iter().flat_map(Provider::entries).map(Instance::service).collect()
 }

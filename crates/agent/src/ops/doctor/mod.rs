@@ -206,7 +206,7 @@ impl Doctor {
             }
             Requester::Log(name) => {
                 if self.watch.on_tested(&name, &findings, cx)
-                    && let Some(member) = cx.node.members().find(|member| member.name == name)
+                    && let Some(member) = cx.node.member(&name)
                 {
                     self.test_for_log(&member, cx);
                 }
@@ -320,7 +320,7 @@ impl Doctor {
             call.inspect(|call| cx.hang_up(*call));
             return;
         }
-        let asker = cx.node.members().find(|member| *member.name == *question.from);
+        let asker = cx.node.member(&question.from);
         match asker.filter(|_| question.node == cx.node.name() && self.visits.len() < EXAMS) {
             Some(asker) => {
                 drop(self.visits.insert(question.test, Visit::begin(call, question.test, &asker, cx)));
@@ -385,7 +385,7 @@ impl Doctor {
 
 /// Passes a question on to another member.
 fn pass_on(asking: StreamId, node: &[u8], question: Examine<'_>, cx: &mut Cx<'_>) {
-    let member = cx.node.members().find(|member| *member.name == *node && member.versions.take_calls());
+    let member = cx.node.member(node).filter(|member| member.versions.take_calls());
     match member {
         Some(member) => {
             let to = SocketAddr::new(member.addr.ip(), member.port);

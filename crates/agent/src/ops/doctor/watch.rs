@@ -11,6 +11,7 @@ use crate::limits::{WATCH_CONNECTION, WATCH_PAUSE, WATCH_REMINDER, WATCH_TESTS};
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::exchange_error::ExchangeError;
+use villein_core::internal::members_at;
 use villein_core::io::StreamId;
 use villein_core::member::{Member, Status};
 use villein_core::note::{Level, Note};
@@ -44,12 +45,12 @@ impl Watch {
         use ExchangeError::{Connect, ConnectTimedOut, TimedOut};
         match note {
             Note::ProbeRelayed { node } | Note::ProbeOnlyTcp { node } => {
-                self.choose(|member| member.name == *node, cx)
+                self.choose(cx.node.member(node)?, cx)
             }
             Note::LetterLost { to, why } | Note::PushPullFailed { with: to, why }
                 if matches!(why, Connect(_) | ConnectTimedOut | TimedOut) =>
             {
-                self.choose(|member| addr_of(member) == *to, cx)
+                self.choose(members_at(cx.node, *to).next()?, cx)
             }
             _ => None,
         }
@@ -60,7 +61,7 @@ impl Watch {
         let is_late =
             |_: &StreamId, (_, at): &mut (SocketAddr, Instant)| cx.clock.now.since(*at) >= WATCH_CONNECTION;
         let late: Vec<_> = self.dialed.take_if(is_late).into_iter().map(|(_, (to, _))| to).collect();
-        late.into_iter().find_map(|to| self.choose(|member| addr_of(member) == to, cx))
+        late.into_iter().find_map(|to| self.choose(members_at(cx.node, to).next()?, cx))
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -71,14 +72,13 @@ impl Watch {
         self.dialed.is_empty()
     }
 
-    /// Finds the live member that is to be tested, unless it was tested lately.
-    fn choose(&mut self, is_it: impl Fn(&Member) -> bool, cx: &Cx<'_>) -> Option<Member> {
+    /// Returns the member if it is to be tested: it is live, and was not tested lately.
+    fn choose(&mut self, member: Member, cx: &Cx<'_>) -> Option<Member> {
         let now = cx.clock.now;
         self.tested.retain(|_, (at, _)| now.since(*at) < WATCH_PAUSE);
         if cx.stale.is_some() || self.tested.len() >= WATCH_TESTS {
             return None;
         }
-        let member = cx.node.members().find(is_it)?;
         let can_answer = member.status == Status::Alive
             && member.versions.take_calls()
             && cx.node.absence(&member.name).is_none();
@@ -114,8 +114,4 @@ impl Watch {
         }
         false
     }
-}
-
-fn addr_of(member: &Member) -> SocketAddr {
-    SocketAddr::new(member.addr.ip(), member.port)
 }

@@ -138,7 +138,7 @@ impl Question {
                 self.take(answer, cx.clock.now);
             }
         }
-        let member = cx.node.members().find(|member| member.name == self.node);
+        let member = cx.node.member(&self.node);
         let record = |ago: Duration, by: Text, (kind, what): (&str, &str)| TraceRecord {
             at: cx.clock.unix_seconds.saturating_sub_unsigned(((ago.as_millis() + 500) / 1000) as u64),
             offset: cx.clock.offset_seconds,
@@ -189,7 +189,7 @@ impl Question {
 
 /// Address that a member announces.
 fn addr_of(node: &[u8], cx: &Cx<'_>) -> Option<SocketAddr> {
-    let member = cx.node.members().find(|member| *member.name == *node)?;
+    let member = cx.node.member(node)?;
     Some(SocketAddr::new(member.addr.ip(), member.port))
 }
 

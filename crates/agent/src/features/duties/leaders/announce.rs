@@ -8,6 +8,7 @@ use crate::limits::{LEADER_ANNOUNCEMENTS, SPREAD_AT_ONCE, SPREAD_PAUSE};
 use crate::model::leaders::{Table, Term, TermId};
 use crate::model::peer::PeerMessage;
 use std::net::SocketAddr;
+use villein_core::internal::MemberHead;
 use villein_core::limits::LEASE_PACKET;
 use villein_core::time::Instant;
 use villein_sorted::internal::SortedMap;
@@ -36,8 +37,8 @@ impl Announcer {
             return;
         }
         if self.sent.values().any(|sent| *sent == 0) {
-            let peers = cx.node.members().filter(|member| is_peer(member, cx));
-            self.peers = peers.map(|member| member.socket_addr()).collect();
+            let peers = MemberHead::all(cx.node).filter(|member| is_peer(member, cx));
+            self.peers = peers.map(|member| member.addr).collect();
         }
         let messages = messages(self.sent.keys().filter_map(|id| table.get(id)));
         let batch = self.peers.len().min(SPREAD_AT_ONCE);

@@ -27,8 +27,8 @@ use crate::model::peer::PeerMessage;
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::Command;
-use villein_core::internal::{earliest, tracks_leaders};
-use villein_core::member::{Member, Status};
+use villein_core::internal::{MemberHead, earliest, tracks_leaders};
+use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
@@ -227,7 +227,7 @@ impl Replica {
 }
 
 /// Whether a member is another agent that replicates terms now.
-fn is_peer(member: &Member, cx: &Cx<'_>) -> bool {
+fn is_peer(member: &MemberHead<'_>, cx: &Cx<'_>) -> bool {
     member.status == Status::Alive && tracks_leaders(member.versions) && *member.name != *cx.node.name()
 }
 

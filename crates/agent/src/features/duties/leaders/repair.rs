@@ -8,6 +8,7 @@ use crate::cx::ids::FanOutOwner;
 use crate::limits::{LEADER_COMPARISON, LEADER_EXCHANGE_PAUSE, LEADER_LINGER, LEADER_PARTNERS};
 use crate::model::leaders::Table;
 use crate::model::peer::PeerMessage;
+use villein_core::internal::MemberHead;
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::Instant;
@@ -79,9 +80,9 @@ impl Repair {
 
     fn next_partner(&mut self, cx: &Cx<'_>) -> Option<Text> {
         if self.partners.is_empty() {
-            let peers =
-                cx.node.members().filter(|one| is_peer(one, cx) && cx.node.absence(&one.name).is_none());
-            self.partners = peers.map(|member| member.name).collect();
+            let peers = MemberHead::all(cx.node)
+                .filter(|one| is_peer(one, cx) && cx.node.absence(one.name).is_none());
+            self.partners = peers.map(|member| member.name.into()).collect();
             self.rng.shuffle(&mut self.partners);
             self.partners.truncate(LEADER_PARTNERS);
             self.partners.shrink_to_fit();
@@ -91,7 +92,7 @@ impl Repair {
 
     /// Sends a member all terms, and asks for its own.
     pub(super) fn exchange(&mut self, name: &[u8], table: &Table, cx: &mut Cx<'_>) {
-        let Some(member) = cx.node.member(name).filter(|member| is_peer(member, cx)) else { return };
+        let Some(member) = peer_named(name, cx).and_then(|peer| cx.node.member(peer.name)) else { return };
         self.exchange = match self.exchange {
             // Consumers that already answer must not stop again.
             Exchange::NotYet(_) if table.terms().is_empty() && !cx.knows_instances => Exchange::Loading,
@@ -112,8 +113,12 @@ impl Repair {
 }
 
 pub(super) fn send_digest(name: &[u8], table: &Table, cx: &mut Cx<'_>) {
-    if let Some(member) = cx.node.member(name).filter(|member| is_peer(member, cx)) {
+    if let Some(member) = peer_named(name, cx) {
         let message = PeerMessage::TermsDigest { from: cx.node.name(), digest: table.digest() }.encode();
-        send(member.socket_addr(), &message, cx);
+        send(member.addr, &message, cx);
     }
+}
+
+fn peer_named<'a>(name: &[u8], cx: &Cx<'a>) -> Option<MemberHead<'a>> {
+    MemberHead::named(cx.node, name).filter(|member| is_peer(member, cx))
 }
