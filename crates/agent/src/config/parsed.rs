@@ -45,10 +45,12 @@ pub(crate) struct Settings {
     /// Room for the instances of this host in the catalog.
     pub(crate) catalog_room: Size,
     pub(crate) port_query: PortQuery,
-    /// These three are off only in the replay of an earlier release.
+    /// These are off only in the replay of an earlier release.
     pub(crate) announces_standbys: bool,
     pub(crate) splits_alerts: bool,
     pub(crate) stores_heartbeats: bool,
+    pub(crate) spares_disk: bool,
+    pub(crate) skips_unaffected_files: bool,
     pub(crate) machine: Machine,
     pub(crate) host_name: String,
     pub(crate) process_env: ProcessEnv,
@@ -183,6 +185,8 @@ impl Settings {
             announces_standbys: true,
             splits_alerts: true,
             stores_heartbeats: true,
+            spares_disk: true,
+            skips_unaffected_files: true,
             machine: facts.machine,
             host_name: facts.host_name,
             process_env: ProcessEnv::default(),

@@ -11,6 +11,7 @@ pub(crate) mod counters;
 pub(crate) mod effect;
 pub(crate) mod fanout;
 pub(crate) mod faults;
+pub(crate) mod host_records;
 pub(crate) mod ids;
 pub(crate) mod log;
 pub(crate) mod member_cache;

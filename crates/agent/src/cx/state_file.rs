@@ -7,12 +7,13 @@
 use super::Cx;
 use super::ids::FileOwner;
 use crate::config::Settings;
+use crate::io::inner::Tail;
 use crate::io::{Contents, FileContents, FileId, FileOp};
-use crate::limits::WRITABLE_RETRY;
+use crate::limits::{APPENDED_BYTES, RECORDS_WRITE_RATE, WRITABLE_RETRY};
 use crate::text::escape;
 use std::path::PathBuf;
 use villein_core::note::Level;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_sorted::internal::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
@@ -21,6 +22,7 @@ use xxhash_rust::xxh64::xxh64;
 pub(crate) enum StateFile {
     Alerts,
     Catalog,
+    Deadlines,
     Drains,
     Departures,
     Files,
@@ -78,11 +80,21 @@ struct Slot {
     /// Whether the owner waits for [`Outcome::Read`].
     is_opening: bool,
     failure: Option<Failure>,
+    /// Set while this run has written all of the file. An earlier run, or a failure, may have left a torn end.
+    extent: Option<Extent>,
+}
+
+/// The bytes of a file's last complete write, and those that were appended since.
+#[derive(Clone, Copy, Debug)]
+struct Extent {
+    written: usize,
+    appended: usize,
 }
 
 #[derive(Debug)]
 enum Change {
     Write(Vec<u8>),
+    Append(Tail),
     Remove,
 }
 
@@ -108,6 +120,7 @@ impl StateFile {
         match self {
             StateFile::Alerts => ("alerts", FileOwner::Alerts),
             StateFile::Catalog => ("catalog", FileOwner::Catalog),
+            StateFile::Deadlines => ("deadlines", FileOwner::Instances),
             StateFile::Drains => ("drains", FileOwner::Drains),
             StateFile::Departures => ("departures", FileOwner::Departures),
             StateFile::Files => ("files", FileOwner::Files),
@@ -127,11 +140,14 @@ impl StateFile {
     /// `None` if the agent has no place for the file. Then all operations do nothing.
     pub(crate) fn path(self, settings: &Settings) -> Option<PathBuf> {
         let (extension, run_files) = (self.row().0, &settings.process_env.run_files);
-        // Registrations end with the boot, so the run directory is enough for them.
-        let fits_run_dir = self == StateFile::Instances && !run_files.is_empty();
-        settings
-            .state_file(extension)
-            .or_else(|| fits_run_dir.then(|| format!("{run_files}.{extension}").into()))
+        let in_run_dir = || (!run_files.is_empty()).then(|| format!("{run_files}.{extension}").into());
+        match self {
+            StateFile::Deadlines if settings.spares_disk && settings.snapshot_path.is_some() => in_run_dir(),
+            StateFile::Deadlines => None,
+            // Registrations end with the boot, so the run directory is enough for them.
+            StateFile::Instances => settings.state_file(extension).or_else(in_run_dir),
+            _ => settings.state_file(extension),
+        }
     }
 
     /// Begins to read the file if it is wanted, and returns whether an [`Outcome::Read`] follows. Call it before any write.
@@ -160,6 +176,35 @@ impl StateFile {
     /// Replaces the contents, unless they are the same.
     pub(crate) fn write(self, contents: Vec<u8>, cx: &mut Cx<'_>) {
         self.change(Change::Write(contents), cx);
+    }
+
+    /// Whether the next change may be [appended](StateFile::append). If not, the owner writes the file whole, which compacts it.
+    pub(crate) fn can_append(self, cx: &Cx<'_>) -> bool {
+        let extent = cx.state_files.slots.get(&self).and_then(|slot| slot.extent);
+        let has_room = extent.is_some_and(|extent| extent.appended < extent.written.max(APPENDED_BYTES));
+        has_room && self.is_at_rest(cx) && cx.settings.spares_disk
+    }
+
+    /// Adds bytes to the file. If that fails, it is not repeated, and the owner must write the file whole.
+    pub(crate) fn append(self, bytes: Vec<u8>, is_durable: bool, cx: &mut Cx<'_>) {
+        debug_assert!(self.can_append(cx), "bytes are appended only to known contents");
+        let slot = cx.state_files.slots.entry(self).or_default();
+        let extent = slot.extent.as_mut().expect("this run has written the file");
+
+        let offset = (extent.written + extent.appended) as u64;
+        extent.appended += bytes.len();
+        slot.change(Change::Append(Tail { offset, bytes: FileContents(bytes), is_durable }));
+        self.submit(cx);
+    }
+
+    /// Whether no operation is under way, or waits for a retry.
+    pub(crate) fn is_at_rest(self, cx: &Cx<'_>) -> bool {
+        !self.is_busy(cx) && !self.is_behind(cx)
+    }
+
+    /// Whether the last write has failed.
+    pub(crate) fn has_failed(self, cx: &Cx<'_>) -> bool {
+        cx.state_files.slots.get(&self).is_some_and(|slot| slot.failure.is_some())
     }
 
     pub(crate) fn remove(self, cx: &mut Cx<'_>) {
@@ -202,6 +247,12 @@ impl StateFile {
         let (was_opening, is_newest) = (std::mem::take(&mut slot.is_opening), version == slot.version);
         slot.hash.get_or_insert_with(|| hash(contents));
         slot.unsaved.take_if(|_| is_newest && result.is_ok());
+        // The complete write that follows may well succeed, as after the file was deleted. So nothing is logged yet.
+        if slot.unsaved.take_if(|change| matches!(change, Change::Append(_))).is_some() {
+            slot.extent = None;
+            return Some(Outcome::Written(version, result));
+        }
+
         // Only a plain read precedes the first change.
         if version != Version::default() {
             self.record(&result, cx);
@@ -229,12 +280,13 @@ impl StateFile {
             && let Some(path) = self.path(cx.settings)
         {
             let id = cx.ids.new_file(self.row().1);
-            cx.out.file(
-                id,
-                path,
-                change.contents().map_or(FileOp::Remove, |bytes| FileOp::Keep(Contents(bytes))),
-            );
-            (*busy, *busy_since) = (Some((id, *version)), cx.clock.now);
+            match change {
+                Change::Write(bytes) => cx.out.file(id, path, FileOp::Keep(Contents(bytes))),
+                Change::Append(tail) => cx.out.append_file(id, path, tail.clone()),
+                Change::Remove => cx.out.file(id, path, FileOp::Remove),
+            }
+            *busy = Some((id, *version));
+            *busy_since = cx.clock.now;
         }
     }
 
@@ -307,22 +359,30 @@ impl StateFiles {
 impl Slot {
     /// Returns whether the contents differ from the newest ones.
     fn change(&mut self, change: Change) -> bool {
-        let hash = hash(change.contents());
+        let hash = match &change {
+            Change::Write(bytes) => {
+                self.extent = Some(Extent { written: bytes.len(), appended: 0 });
+                hash(Some(bytes))
+            }
+            Change::Append(tail) => xxh64(&tail.bytes.0, self.hash.unwrap_or_default()),
+            Change::Remove => {
+                self.extent = None;
+                hash(None)
+            }
+        };
+
         let differs = self.hash.replace(hash) != Some(hash);
         if differs {
-            (self.version, self.unsaved) = (Version(self.version.0 + 1), Some(change));
+            self.version.0 += 1;
+            self.unsaved = Some(change);
         }
         differs
     }
 }
 
-impl Change {
-    fn contents(&self) -> Option<&[u8]> {
-        match self {
-            Change::Write(bytes) => Some(bytes),
-            Change::Remove => None,
-        }
-    }
+/// The pause after a write of a file that only has records for people. A large one is written less often.
+pub(crate) fn pause_after(contents: &[u8], shortest: Duration) -> Duration {
+    Duration::from_secs((contents.len() / RECORDS_WRITE_RATE) as u64).max(shortest)
 }
 
 /// Stands in for contents that are on the disk, because a copy of the catalog would take megabytes.
@@ -334,7 +394,8 @@ fn hash(contents: Option<&[u8]>) -> u64 {
 mod tests {
     use super::*;
     use crate::cx::testing::{TestCx, config};
-    use crate::io::Action;
+    use crate::io::inner::Action;
+    use crate::io::outbox::all_actions;
 
     const FILE: StateFile = StateFile::Members;
     const OK: &Result<Option<FileContents>, &str> = &Ok(None);
@@ -353,9 +414,10 @@ mod tests {
                 Some(String::from_utf8_lossy(contents.0).into_owned())
             }
             Action::File { op, .. } => Some(format!("{op:?}")),
+            Action::AppendFile { tail, .. } => Some(format!("at {}", tail.offset)),
             _ => None,
         };
-        test.out.actions().filter_map(shown).collect()
+        all_actions(&test.out).filter_map(shown).collect()
     }
 
     fn finish<'a>(result: &'a Result<Option<FileContents>, &str>, test: &mut TestCx) -> Outcome<'a> {
@@ -381,6 +443,23 @@ mod tests {
         assert_eq!(finish(OK, &mut test), Outcome::Written(third, Ok(())));
         assert_eq!(FILE.sync(&mut test.cx()), None);
         assert_eq!(operations(&test), ["a", "c"]);
+    }
+
+    #[test]
+    fn appending_needs_a_complete_write_at_first_after_a_failure_and_after_growth() {
+        let mut test = with_snapshot();
+        for (bytes, result) in [(1, FULL), (APPENDED_BYTES, OK)] {
+            assert!(!FILE.can_append(&test.cx()));
+            FILE.write("ab".into(), &mut test.cx());
+            assert!(!FILE.can_append(&test.cx()));
+            finish(OK, &mut test);
+            FILE.append("c".into(), false, &mut test.cx());
+            finish(OK, &mut test);
+            FILE.append(vec![0; bytes], false, &mut test.cx());
+            finish(result, &mut test);
+        }
+        assert!(!FILE.can_append(&test.cx()));
+        assert_eq!(operations(&test), ["ab", "at 2", "at 3", "ab", "at 2", "at 3"]);
     }
 
     #[test]

@@ -394,7 +394,28 @@ enum_table! {
             /// The ownership.
             ownership: &'a Ownership,
         },
+        /// Add bytes to the end of a file, in order with the operations of `File`. The answer is the same.
+        AppendFile {
+            /// Identifies the request in the answer.
+            id: FileId,
+            /// Path of the file.
+            #[serde(serialize_with = "raw_path")]
+            path: &'a Path,
+            /// What to add.
+            tail: &'a Tail,
+        },
     }
+}
+
+/// Bytes for the end of a file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Tail {
+    /// The length that the file must have. Otherwise nothing is written, and the operation fails.
+    pub offset: u64,
+    /// The bytes.
+    pub bytes: FileContents,
+    /// Whether the whole file must outlast a power loss before the answer. A sync costs the disk a page, however few the bytes.
+    pub is_durable: bool,
 }
 
 /// Serializes a path as bytes, because it need not be UTF-8.

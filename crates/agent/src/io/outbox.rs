@@ -1,6 +1,6 @@
 //! Actions that one input causes, in order. Their bytes are in one buffer, which is reused.
 
-use super::inner::Action;
+use super::inner::{Action, Tail};
 use super::ownership::Ownership;
 use super::{
     ChildId, Conn, ConnOp, Contents, FileId, FileOp, KeepOp, Kill, Lookup, OwnedFileOp, Probe, Process,
@@ -50,6 +50,7 @@ enum Entry {
     UnixRequest(u64, Vec<u8>, String),
     StartReplica(PathBuf),
     ListDirectory(PathBuf),
+    AppendFile(FileId, PathBuf, Box<Tail>),
     FileAs(FileId, PathBuf, Box<(OwnedFileOp, Ownership)>),
     WriteReplica(Vec<u8>),
     ProbeUrl(ChildId, Box<super::UrlProbe>),
@@ -96,6 +97,7 @@ impl Outbox {
             Entry::CheckWritable(paths) => Action::CheckWritable(paths),
             Entry::UnixRequest(id, socket, request) => Action::UnixRequest { id: *id, socket, request },
             Entry::StartReplica(directory) => Action::StartReplica(directory),
+            Entry::AppendFile(id, path, tail) => Action::AppendFile { id: *id, path, tail },
             Entry::FileAs(id, path, job) => {
                 Action::FileAs { id: *id, path, op: job.0.op(), ownership: &job.1 }
             }
@@ -254,6 +256,10 @@ impl Outbox {
 
     pub(crate) fn file_as(&mut self, id: FileId, path: PathBuf, op: FileOp<'_>, ownership: Ownership) {
         self.entries.push(Entry::FileAs(id, path, (OwnedFileOp::of(op), ownership).into()));
+    }
+
+    pub(crate) fn append_file(&mut self, id: FileId, path: PathBuf, tail: Tail) {
+        self.entries.push(Entry::AppendFile(id, path, tail.into()));
     }
 
     pub(crate) fn list_directory(&mut self, directory: PathBuf) {

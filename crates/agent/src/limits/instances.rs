@@ -88,10 +88,13 @@ pub(crate) const CATALOG_GLANCE: Duration = Duration::from_millis(100);
 /// Instances that are reported to listeners in one turn, so that a start among 100,000 does not stall the agent.
 pub(crate) const CATALOG_REPORTED: usize = 500;
 
-/// Bytes a second that the catalog's file may cost the disk.
-pub(crate) const CATALOG_WRITE_RATE: usize = 256 << 10;
+/// Bytes that may be appended to a small state file before it is compacted. A larger one may double.
+pub(crate) const APPENDED_BYTES: usize = 64 << 10;
 
-/// Time before that file is written, so that a change is passed on first and several share a write.
+/// Bytes a second that the files of the history and of departures may each cost the disk: 35 MB a day.
+pub(crate) const RECORDS_WRITE_RATE: usize = 400;
+
+/// Time before the catalog's file is written, so that a change is passed on first and several share a write.
 pub(crate) const CATALOG_WRITE_DELAY: Duration = Duration::from_secs(1);
 
 /// Time in which the changes of one host's instances share an entry of the history.

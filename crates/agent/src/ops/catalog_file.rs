@@ -2,21 +2,24 @@
 //!
 //! The next agent starts its catalog from it, so the instances of failed and restarting hosts are not lost when all agents
 //! restart together. It also tells that agent which instances listeners must hear are gone.
+//!
+//! Invariant: a power loss undoes neither a drain, nor the arrival of an instance that a handler knows, once they are written.
 
 use super::Input;
 use super::service_events::{Audience, ServiceEvents};
-use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
+use crate::cx::{Cx, host_records};
 use crate::io::{FileContents, FileId};
-use crate::limits::{CATALOG_WRITE_DELAY, CATALOG_WRITE_RATE};
+use crate::limits::CATALOG_WRITE_DELAY;
 use crate::model::records;
 use crate::model::service::Provider;
+use std::borrow::Cow;
 use std::sync::Arc;
 use villein_core::internal::catalog::{List, Size};
 use villein_core::text::Text;
-use villein_core::time::{Duration, Instant};
-use villein_core::wire::native;
+use villein_core::time::Instant;
 use villein_rpc::response::Member;
+use villein_sorted::internal::SortedSet;
 
 /// First bytes of the file. For each host, its name, its address, and the version and instances of its list follow in postcard.
 const MAGIC: &[u8] = b"villein catalog 1\n";
@@ -27,39 +30,38 @@ pub(crate) const WITHHELD: u64 = 0;
 #[derive(Debug, Default)]
 pub(crate) struct CatalogFile {
     is_reading: bool,
-    /// When the file should be written, if it lacks a change, and the earliest time that its size allows.
+    /// When the file should be written, if it lacks a change.
     due: Option<Instant>,
-    next_write: Instant,
-    /// Whether the next change is a drain that this agent confirms.
+    /// Whether that write waits for the previous one.
+    is_blocked: bool,
+    /// Whether the next write is for a drain that this agent confirms.
     is_urgent: bool,
+    /// Whether a power loss could drop what was appended.
+    has_volatile_tail: bool,
 }
 
 impl CatalogFile {
     #[inline]
     pub(crate) fn handle(&mut self, input: Input, events: &mut ServiceEvents, cx: &mut Cx<'_>) {
-        if std::mem::take(&mut events.unsaved.lists) {
-            // After a crash, a stream begins anew, but a handler must hear that an instance has gone.
-            let has_handler =
-                cx.settings.dynamic.handlers.iter().any(|handler| handler.filter.names_services());
-            self.due.get_or_insert(if has_handler || self.is_urgent {
-                cx.clock.now
-            } else {
-                cx.clock.now + CATALOG_WRITE_DELAY
-            });
+        let now = cx.clock.now;
+        if !events.unsaved.lists.is_empty() {
+            let is_prompt = self.is_urgent || events.unsaved.lists.has_drain || has_handler(cx);
+            self.due = if is_prompt { Some(now) } else { self.due.or(Some(now + CATALOG_WRITE_DELAY)) };
         }
+
         match input {
             Input::Restore => {
                 self.is_reading = StateFile::Catalog.open(cx.settings.catalog_room != Size::default(), cx);
             }
-            Input::Tick if self.deadline().is_some_and(|at| at <= cx.clock.now) && !events.has_backlog() => {
-                self.write(events, cx);
-            }
-            Input::Exit => {
-                // Versions change, and lists are withheld, without any event.
-                if events.is_ready() && StateFile::Catalog.exists(cx) {
-                    self.due = Some(cx.clock.now);
+            Input::Tick if self.due.is_some_and(|at| at <= now) && !events.has_backlog() => {
+                self.is_blocked = !StateFile::Catalog.is_at_rest(cx);
+                if !self.is_blocked {
+                    self.save(events, cx);
                 }
-                self.write(events, cx);
+            }
+            // Versions change, and lists are withheld, without any event. An earlier release reads no amendments.
+            Input::Exit if self.is_outdated() || events.is_ready() && StateFile::Catalog.exists(cx) => {
+                write_whole(events, cx);
             }
             _ => {}
         }
@@ -68,11 +70,17 @@ impl CatalogFile {
     /// Stores a confirmed drain without the usual delay. After a crash, no other member may be left that knows of it.
     pub(crate) fn hurry(&mut self, now: Instant) {
         self.is_urgent = true;
-        self.due = self.due.map(|due| due.min(now));
+        if self.is_outdated() || self.has_volatile_tail {
+            self.due = Some(now);
+        }
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.due.map(|due| due.max(self.next_write))
+        if self.is_blocked { None } else { self.due }
+    }
+
+    pub(super) fn is_outdated(&self) -> bool {
+        self.due.is_some()
     }
 
     pub(crate) fn is_read(&self) -> bool {
@@ -87,7 +95,12 @@ impl CatalogFile {
         events: &mut ServiceEvents,
         cx: &mut Cx<'_>,
     ) -> Vec<(Text, u64, List)> {
-        let Some(Outcome::Read(file)) = StateFile::Catalog.on_file(id, result, cx) else { return Vec::new() };
+        let outcome = StateFile::Catalog.on_file(id, result, cx);
+        if let Some(Outcome::Written(_, Err(_))) = outcome {
+            self.due = Some(cx.clock.now);
+        }
+
+        let Some(Outcome::Read(file)) = outcome else { return Vec::new() };
         self.is_reading = false;
         let inherit = |(name, addr, version, list): (Text, Vec<u8>, u64, List)| {
             let member = records::to_member(&Member { name: name.clone(), addr, ..Member::default() });
@@ -97,34 +110,69 @@ impl CatalogFile {
         decode(file.unwrap_or_default()).into_iter().map(inherit).collect()
     }
 
-    /// Writes the file if it lacks a change.
-    fn write(&mut self, events: &ServiceEvents, cx: &mut Cx<'_>) {
-        if self.due.take().is_none() || StateFile::Catalog.path(cx.settings).is_none() {
-            return;
-        }
+    fn save(&mut self, events: &mut ServiceEvents, cx: &mut Cx<'_>) {
+        let unsaved = std::mem::take(&mut events.unsaved.lists);
+        let is_durable = self.is_urgent || unsaved.has_drain || unsaved.has_arrival && has_handler(cx);
+        self.due = None;
         self.is_urgent = false;
-        let hosts = events.known().filter_map(|host| {
-            let (name, list) = (&host.member.name, host.list()?);
-            // The version must be that of these very instances.
-            let version = if cx.lists.get(name) == Some(list) { cx.lists.version(name) } else { 1 };
-            Some((name, records::octets(host.member.addr.ip()), version, &**list))
-        });
-        // Without these, the next agent would accept an outdated list from a member that has been absent.
-        let (own, empty) = (&cx.settings.node.name, List::default());
-        let versions = cx.lists.emptied().filter(|name| *name != own).chain([own]);
-        let versions =
-            versions.map(|name| (name, cx.lists.version(name))).filter(|(_, version)| *version > 0);
-        let marks = versions.chain(cx.lists.withheld().map(|name| (name, WITHHELD)));
-        let marks = marks.map(|(name, version)| (name, Vec::new(), version, &empty));
-        let mut file = MAGIC.to_vec();
-        native::append(&hosts.chain(marks).collect::<Vec<_>>(), &mut file);
-        self.next_write =
-            cx.clock.now + Duration::from_millis(250) * (file.len() * 4 / CATALOG_WRITE_RATE) as u32;
-        StateFile::Catalog.write(file, cx);
+
+        if StateFile::Catalog.can_append(cx) {
+            let bytes = host_records::amendment(&unsaved.names, &entries(&unsaved.names, events, cx));
+            StateFile::Catalog.append(bytes, is_durable, cx);
+            self.has_volatile_tail = !is_durable;
+        } else {
+            write_whole(events, cx);
+            self.has_volatile_tail = false;
+        }
     }
+}
+
+/// After a crash, a stream begins anew, but a handler must hear that an instance has gone.
+fn has_handler(cx: &Cx<'_>) -> bool {
+    cx.settings.dynamic.handlers.iter().any(|handler| handler.filter.names_services())
+}
+
+fn write_whole(events: &ServiceEvents, cx: &mut Cx<'_>) {
+    if StateFile::Catalog.path(cx.settings).is_none() {
+        return;
+    }
+    let hosts = events.hosts().chain(cx.lists.emptied()).chain(cx.lists.withheld());
+    let hosts = hosts.chain([&cx.settings.node.name]).cloned().collect();
+    StateFile::Catalog.write(host_records::whole(MAGIC, &entries(&hosts, events, cx)), cx);
+}
+
+/// The entries of these hosts.
+fn entries<'a>(
+    hosts: &'a SortedSet<Text>,
+    events: &'a ServiceEvents,
+    cx: &Cx<'_>,
+) -> Vec<(&'a Text, Vec<u8>, u64, Cow<'a, List>)> {
+    let mut lists = Vec::new();
+    let mut marks = Vec::new();
+    for name in hosts {
+        let current = cx.lists.get(name);
+        let version = cx.lists.version(name);
+        for host in events.known(name) {
+            let Some(list) = host.list() else { continue };
+            // The version must be that of these very instances.
+            let version = if current == Some(list) { version } else { 1 };
+            lists.push((name, records::octets(host.member.addr.ip()), version, Cow::Borrowed(&**list)));
+        }
+
+        // Without these, the next agent would accept an outdated list from a member that has been absent.
+        let is_emptied = current.is_some_and(|list| list.instances().is_empty());
+        if version > 0 && (is_emptied || *name == cx.settings.node.name) {
+            marks.push((name, Vec::new(), version, Cow::default()));
+        }
+        if cx.lists.is_withheld(name) {
+            marks.push((name, Vec::new(), WITHHELD, Cow::default()));
+        }
+    }
+    lists.extend(marks);
+    lists
 }
 
 /// The hosts in a file; none if it is damaged.
 pub fn decode(file: &[u8]) -> Vec<(Text, Vec<u8>, u64, List)> {
-    file.strip_prefix(MAGIC).and_then(|rest| postcard::from_bytes(rest).ok()).unwrap_or_default()
+    host_records::decode(MAGIC, file, |(name, ..)| name)
 }

@@ -7,18 +7,17 @@
 //! Invariant: applying the events of all runs in order yields the present members.
 
 use super::service_events::{Audience, ServiceEvents};
-use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
+use crate::cx::{Cx, host_records};
 use crate::io::{FileContents, FileId};
 use crate::model::service::{Provider, SERVICES};
 use crate::ops::Input;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use villein_core::Node;
-use villein_core::internal::holds_member_events;
+use villein_core::internal::{MemberHead, holds_member_events};
 use villein_core::member::{Event, Member, MemberEventKind, Status, Tags, Versions, WireAddr};
 use villein_core::text::Text;
-use villein_core::wire::native;
 use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// First bytes of the file. The members follow in postcard.
@@ -29,6 +28,11 @@ pub(crate) struct CatchUp {
     is_reading: bool,
     /// Whether handlers know of a change that the file lacks.
     is_outdated: bool,
+    /// The members whose entries in the file may be outdated.
+    changed: SortedSet<Text>,
+    /// Whether one of them has joined. If a power loss undid that, handlers would miss its departure.
+    has_arrival: bool,
+    written: Written,
     /// Members as listeners knew them before the start, until they are compared.
     inherited: SortedMap<Text, (Member, Audience)>,
     /// Members that this agent has reported, while any are inherited.
@@ -38,6 +42,18 @@ pub(crate) struct CatchUp {
     unreported: SortedMap<Text, Member>,
     /// State of the node at the last comparison.
     compared: Option<(u64, usize, usize, bool)>,
+}
+
+/// What this run has done to the file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Written {
+    /// It has not kept the file up to date, so the next write must be complete.
+    #[default]
+    Nothing,
+    /// The file lacks at most the `changed` members.
+    Maintained,
+    /// A write has failed.
+    Lost,
 }
 
 /// A member in the file.
@@ -55,7 +71,7 @@ impl CatchUp {
     pub(crate) fn handle(&mut self, input: Input, events: &mut ServiceEvents, cx: &mut Cx<'_>) {
         match input {
             Input::Restore => self.start(events, cx),
-            Input::Tick if self.is_outdated || events.unsaved.tags => self.save(events, cx),
+            Input::Tick if self.is_outdated || !events.unsaved.tags.is_empty() => self.save(events, cx),
             Input::Exit => self.close(events, cx),
             _ => {}
         }
@@ -77,6 +93,11 @@ impl CatchUp {
         !self.is_reading
     }
 
+    /// Whether changes that were handed to the disk must be written again.
+    pub(super) fn has_lost_changes(&self) -> bool {
+        self.written == Written::Lost
+    }
+
     pub(crate) fn on_file(
         &mut self,
         id: FileId,
@@ -84,7 +105,13 @@ impl CatchUp {
         events: &mut ServiceEvents,
         cx: &mut Cx<'_>,
     ) {
-        if let Some(Outcome::Read(file)) = StateFile::Members.on_file(id, result, cx) {
+        let outcome = StateFile::Members.on_file(id, result, cx);
+        if let Some(Outcome::Written(_, Err(_))) = outcome {
+            self.written = Written::Lost;
+            self.is_outdated = true;
+        }
+
+        if let Some(Outcome::Read(file)) = outcome {
             self.is_reading = false;
             for member in decode(file.unwrap_or_default()) {
                 self.inherit(member, Audience::All, events);
@@ -99,14 +126,26 @@ impl CatchUp {
 
     /// Takes note of a change whose member event is still being coalesced.
     pub(crate) fn on_changed(&mut self, member: Member) {
+        self.touch(&member.name);
         self.unreported.insert(member.name.clone(), Member { status: Status::Alive, ..member });
     }
 
     /// Takes note of a member event that listeners have got.
     pub(crate) fn on_reported(&mut self, kind: MemberEventKind, members: &[Member]) {
         self.is_outdated |= kind != MemberEventKind::Update;
+        self.has_arrival |= kind == MemberEventKind::Join;
+        for member in members {
+            self.touch(&member.name);
+        }
+
         if self.is_reading || !self.inherited.is_empty() {
             self.reported.extend(members.iter().map(|member| member.name.clone()));
+        }
+    }
+
+    fn touch(&mut self, name: &Text) {
+        if self.written == Written::Maintained {
+            self.changed.insert(name.clone());
         }
     }
 
@@ -115,7 +154,9 @@ impl CatchUp {
         if self.is_reading || holds_member_events(node) {
             return Vec::new();
         }
-        self.unreported.clear();
+        while let Some((name, _)) = self.unreported.pop_last() {
+            self.touch(&name);
+        }
         if self.inherited.is_empty() {
             self.reported.clear();
             return Vec::new();
@@ -128,11 +169,14 @@ impl CatchUp {
         // An agent that has met nobody cannot tell who is gone. A member that is alive will be reported.
         let is_decided = |name: &Text, _: &mut (Member, Audience)| {
             self.reported.contains(name)
-                || node.others_live() && !node.member(name).is_some_and(|member| member.status.is_here())
+                || node.others_live()
+                    && !MemberHead::named(node, name).is_some_and(|member| member.status.is_here())
         };
         let mut missed: Vec<((MemberEventKind, Audience), Vec<Member>)> = Vec::new();
         for (name, (before, audience)) in self.inherited.take_if(is_decided) {
             self.is_outdated = true;
+            self.touch(&name);
+
             // A member that is there and was not reported has failed.
             let (kind, member) =
                 match (before.status, node.member(&name).filter(|now| now.status != Status::Left)) {
@@ -155,12 +199,25 @@ impl CatchUp {
 
     /// Brings the file up to date. A change of services does not wait for member events.
     fn save(&mut self, events: &mut ServiceEvents, cx: &mut Cx<'_>) {
-        if (events.unsaved.tags || !holds_member_events(cx.node)) && !StateFile::Members.is_busy(cx) {
-            (events.unsaved.tags, self.is_outdated) = (false, false);
-            // Without handlers, the write at the exit is enough: after a crash, clients of `/v1/events` start anew.
-            if handlers_keep_lists(cx) {
-                self.write(events, cx);
-            }
+        let can_wait = events.unsaved.tags.is_empty() && !self.has_lost_changes();
+        if can_wait && holds_member_events(cx.node) || !StateFile::Members.is_at_rest(cx) {
+            return;
+        }
+
+        let mut unsaved = std::mem::take(&mut events.unsaved.tags);
+        unsaved.names.extend(std::mem::take(&mut self.changed));
+        unsaved.has_arrival |= std::mem::take(&mut self.has_arrival);
+        self.is_outdated = false;
+
+        if !handlers_keep_lists(cx) {
+            // The write at the exit is enough: after a crash, clients of `/v1/events` start anew.
+            self.written = Written::Nothing;
+        } else if self.written == Written::Maintained && StateFile::Members.can_append(cx) {
+            let bytes = host_records::amendment(&unsaved.names, &self.entries(&unsaved.names, events, cx));
+            StateFile::Members.append(bytes, unsaved.has_arrival, cx);
+        } else {
+            self.write(events, cx);
+            self.written = Written::Maintained;
         }
     }
 
@@ -169,7 +226,9 @@ impl CatchUp {
         if !holds_member_events(cx.node) {
             self.unreported.clear();
         }
-        let is_outdated = self.is_outdated || events.unsaved.tags;
+        // An earlier release reads no amendments.
+        let is_outdated =
+            self.is_outdated || !events.unsaved.tags.is_empty() || self.written == Written::Maintained;
         if !self.is_reading && (cx.settings.answers_http || is_outdated && handlers_keep_lists(cx)) {
             self.write(events, cx);
         }
@@ -179,18 +238,28 @@ impl CatchUp {
         if StateFile::Members.path(cx.settings).is_none() {
             return;
         }
-        let is_reported = |member: &Member| member.status != Status::Left && !cx.node.awaits(&member.name);
-        let pending = self.unreported.values().chain(self.inherited.values().map(|(member, _)| member));
-        let mut known = SortedMap::new();
-        for mut member in cx.node.members().filter(is_reported).chain(pending.cloned()) {
-            member.tags.remove(SERVICES.as_bytes());
-            known.insert(member.name.clone(), member);
+        let others = self.unreported.keys().chain(self.inherited.keys()).chain(events.hosts()).cloned();
+        let hosts = MemberHead::all(cx.node).map(|member| member.name.into()).chain(others).collect();
+        StateFile::Members.write(host_records::whole(MAGIC, &self.entries(&hosts, events, cx)), cx);
+    }
+
+    fn entries(&self, hosts: &SortedSet<Text>, events: &ServiceEvents, cx: &Cx<'_>) -> Vec<Stored> {
+        hosts.iter().filter_map(|name| self.as_reported(name, events, cx)).map(Stored::from).collect()
+    }
+
+    /// A member as listeners know it.
+    fn as_reported(&self, name: &Text, events: &ServiceEvents, cx: &Cx<'_>) -> Option<Member> {
+        let is_reported = |member: &Member| member.status != Status::Left && !cx.node.awaits(name);
+        let pending = self.inherited.get(name).map(|(member, _)| member).or(self.unreported.get(name));
+        let known = pending.cloned().or_else(|| cx.node.member(name).filter(is_reported));
+
+        // Its services are reported apart from its status.
+        if let Some(Provider { member, .. }) = events.known(name).filter(|host| host.tag().is_some()).last() {
+            return Some(Member { status: known.as_ref().unwrap_or(member).status, ..member.clone() });
         }
-        for Provider { member, .. } in events.known().filter(|host| host.tag().is_some()) {
-            let status = known.get(&member.name).unwrap_or(member).status;
-            known.insert(member.name.clone(), Member { status, ..member.clone() });
-        }
-        StateFile::Members.write(encode(known.into_values()), cx);
+        let mut member = known?;
+        member.tags.remove(SERVICES.as_bytes());
+        Some(member)
     }
 }
 
@@ -202,22 +271,20 @@ fn handlers_keep_lists(cx: &Cx<'_>) -> bool {
     filters.any(|filter| filter.names_services() || departures.iter().any(|event| filter.matches(event)))
 }
 
-fn encode(members: impl Iterator<Item = Member>) -> Vec<u8> {
-    let stored = |member: Member| Stored {
-        addr: member.socket_addr(),
-        has_failed: member.status == Status::Failed,
-        name: member.name,
-        tags: member.tags,
-        versions: member.versions.0,
-    };
-    let mut file = MAGIC.to_vec();
-    native::append(&members.map(stored).collect::<Vec<_>>(), &mut file);
-    file
+impl From<Member> for Stored {
+    fn from(member: Member) -> Stored {
+        Stored {
+            addr: member.socket_addr(),
+            has_failed: member.status == Status::Failed,
+            name: member.name,
+            tags: member.tags,
+            versions: member.versions.0,
+        }
+    }
 }
 
 /// The members in a file; none if it is damaged.
 pub fn decode(file: &[u8]) -> Vec<Member> {
-    let stored = file.strip_prefix(MAGIC).and_then(|rest| postcard::from_bytes::<Vec<Stored>>(rest).ok());
     let member = |Stored { name, addr, has_failed, tags, versions }| Member {
         name,
         addr: WireAddr::from_ip(addr.ip()),
@@ -226,7 +293,7 @@ pub fn decode(file: &[u8]) -> Vec<Member> {
         status: if has_failed { Status::Failed } else { Status::Alive },
         versions: Versions(versions),
     };
-    stored.unwrap_or_default().into_iter().map(member).collect()
+    host_records::decode(MAGIC, file, |stored: &Stored| &stored.name).into_iter().map(member).collect()
 }
 
 #[cfg(test)]
@@ -256,7 +323,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_file_is_read_whole_or_not_at_all(members in prop::collection::vec(member(), 0..4), cut in 1..200_usize) {
-            let file = encode(members.iter().cloned());
+            let file = host_records::whole(MAGIC, &members.iter().cloned().map(Stored::from).collect::<Vec<_>>());
             prop_assert_eq!(decode(&file), members);
             prop_assert_eq!(decode(&file[..file.len().saturating_sub(cut)]), []);
         }

@@ -7,7 +7,7 @@
 use super::status::history::{ChangeKind, History};
 use super::why::journal::{Journal, SavedRecord};
 use crate::cx::Cx;
-use crate::cx::state_file::{Outcome, StateFile};
+use crate::cx::state_file::{Outcome, StateFile, pause_after};
 use crate::io::{FileContents, FileId};
 use crate::limits::HISTORY_WRITE_PAUSE;
 use crate::model::moment::Moment;
@@ -79,8 +79,11 @@ impl HistoryFile {
             return;
         }
         let file = Saved::new(history, journal, (cx.clock.now, cx.clock.unix_seconds)).encode();
+        let pause = pause_after(&file, HISTORY_WRITE_PAUSE);
         StateFile::History.write(file, cx);
-        (self.saved_revision, self.next_write) = (history.revision(), cx.clock.now + HISTORY_WRITE_PAUSE);
+
+        self.saved_revision = history.revision();
+        self.next_write = cx.clock.now + pause;
     }
 }
 

@@ -179,9 +179,10 @@ impl Ops {
     /// Whether the state files have every instance of which listeners have been told.
     pub(crate) fn has_saved_services(&self, cx: &Cx<'_>) -> bool {
         let unsaved = &self.service_events.unsaved;
-        !unsaved.tags
-            && !unsaved.lists
-            && self.catalog_file.deadline().is_none()
+        unsaved.tags.is_empty()
+            && unsaved.lists.is_empty()
+            && !self.catalog_file.is_outdated()
+            && !self.catch_up.has_lost_changes()
             && !StateFile::Members.is_behind(cx)
             && !StateFile::Catalog.is_behind(cx)
     }

@@ -8,7 +8,7 @@
 use crate::cx::Cx;
 use crate::limits::CATALOG_REPORTED;
 use crate::model::service::changes::Change;
-use crate::model::service::{Instance, Provider, Services};
+use crate::model::service::{Instance, Provider, Services, State};
 use std::sync::Arc;
 use villein_core::text::Text;
 use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
@@ -16,7 +16,7 @@ use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 #[derive(Debug, Default)]
 pub(crate) struct ServiceEvents {
     /// The hosts as this run has last reported them. At rest, these are the view's own.
-    reported: Services,
+    reported: SortedMap<Text, Arc<Provider>>,
     /// What earlier runs have reported of each host, by the files that store it.
     inherited: SortedMap<Text, Vec<(Provider, Audience)>>,
     /// The hosts that may differ from that.
@@ -29,8 +29,30 @@ pub(crate) struct ServiceEvents {
 /// Which parts of [`ServiceEvents::known`] have changed since their files last asked.
 #[derive(Debug, Default)]
 pub(super) struct Unsaved {
-    pub(super) tags: bool,
-    pub(super) lists: bool,
+    pub(super) tags: UnsavedHosts,
+    pub(super) lists: UnsavedHosts,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct UnsavedHosts {
+    pub(super) names: SortedSet<Text>,
+    /// Whether an instance is new. If a power loss dropped it from the file, a handler would never hear that it is gone.
+    pub(super) has_arrival: bool,
+    pub(super) has_drain: bool,
+}
+
+impl UnsavedHosts {
+    pub(super) fn is_empty(&self) -> bool {
+        self.names.is_empty()
+    }
+
+    fn add(&mut self, update: &Update) {
+        self.names.insert(update.name.clone());
+        for (old, new) in Change::new(&update.name, update.before.as_deref(), update.now.as_deref()).changed {
+            self.has_arrival |= old.is_none();
+            self.has_drain |= new.state() == State::Drained;
+        }
+    }
 }
 
 /// The listeners that an event is for.
@@ -84,10 +106,16 @@ impl ServiceEvents {
         !self.backlog.is_empty()
     }
 
-    /// The hosts as listeners know them. Of each host, at most one has a list.
-    pub(super) fn known(&self) -> impl Iterator<Item = &Provider> {
-        let inherited = self.inherited.values().flatten().filter(|(_, audience)| *audience == Audience::All);
-        inherited.map(|(host, _)| host).chain(self.reported.providers().map(|host| &**host))
+    /// The hosts of which listeners may know instances. A name can be repeated.
+    pub(super) fn hosts(&self) -> impl Iterator<Item = &Text> {
+        self.inherited.keys().chain(self.reported.keys())
+    }
+
+    /// The states of a host that listeners know, the newest last. At most one has a list.
+    pub(super) fn known<'a>(&'a self, name: &Text) -> impl Iterator<Item = &'a Provider> + use<'a> {
+        let inherited = self.inherited.get(name).into_iter().flatten();
+        let inherited = inherited.filter(|(_, audience)| *audience == Audience::All).map(|(host, _)| host);
+        inherited.chain(self.reported.get(name).map(|host| &**host))
     }
 
     /// Takes as much of the backlog as one turn may report.
@@ -99,8 +127,12 @@ impl ServiceEvents {
             if self.is_ready || self.has_responded(&name, cx) {
                 let update = self.update(name, cx);
                 work += 1 + update.old().chain(update.now.as_deref()).map(Provider::len).sum::<usize>();
-                self.unsaved.tags |= update.changes(Provider::tag);
-                self.unsaved.lists |= update.changes(Provider::list);
+                if update.changes(Provider::tag) {
+                    self.unsaved.tags.add(&update);
+                }
+                if update.changes(Provider::list) {
+                    self.unsaved.lists.add(&update);
+                }
                 updates.push(update);
             }
         }
@@ -109,7 +141,7 @@ impl ServiceEvents {
 
     /// Whether this run knows more of a member than the snapshot does.
     fn has_responded(&self, name: &Text, cx: &Cx<'_>) -> bool {
-        self.reported.provider(name).is_some()
+        self.reported.contains_key(name)
             || !cx.node.awaits(name) && cx.node.member(name).is_some_and(|member| member.status.is_here())
     }
 
@@ -121,7 +153,12 @@ impl ServiceEvents {
             self.inherited
                 .insert(name.clone(), inherited.extract_if(.., |(host, _)| host.list().is_some()).collect());
         }
-        Update { before: self.reported.replace(&name, now.as_ref()), name, inherited, now }
+
+        let before = match now.clone().filter(|host| !host.is_empty()) {
+            Some(host) => self.reported.insert(name.clone(), host),
+            None => self.reported.remove(&name),
+        };
+        Update { before, name, inherited, now }
     }
 }
 

@@ -112,7 +112,8 @@ impl Lists {
         self.entries.get(owner)?.list.as_ref()
     }
 
-    pub(super) fn is_withheld(&self, owner: &Text) -> bool {
+    /// Whether this host is one of the [withheld](Lists::withheld) ones.
+    pub fn is_withheld(&self, owner: &Text) -> bool {
         self.withheld.contains(owner)
     }
 

@@ -119,6 +119,7 @@ impl Machine {
             Action::Kill { id, how } => self.children.kill(id, how),
             Action::Save { id, path, bytes } => self.answers.extend(self.writers.save(id, path, bytes.0)),
             Action::File { id, path, op } => self.answers.extend(self.writers.work_on(id, path, op)),
+            Action::AppendFile { id, path, tail } => self.answers.extend(self.writers.append(id, path, tail)),
             Action::FileAs { id, path, op, ownership } => {
                 self.answers.extend(self.writers.work_as(id, path, op, ownership));
             }

@@ -21,7 +21,7 @@ use crate::os::notify;
 use crate::os::worker::{Ending, Worker, thread_named};
 use crate::preflight::lints;
 use std::collections::BTreeMap;
-use villein_agent::internal::io::Ownership;
+use villein_agent::internal::io::{Ownership, Tail};
 
 use std::io;
 
@@ -71,6 +71,7 @@ enum FileJob {
     ReadConfig(Vec<PathBuf>, Arc<RawConfig>),
     Shared(FileId, PathBuf, OwnedFileOp),
     Owned(FileId, PathBuf, OwnedFileOp, Ownership),
+    Append(FileId, PathBuf, Tail),
 }
 
 impl FileJob {
@@ -100,6 +101,9 @@ impl FileJob {
                 id,
                 result: owner::work_on(&path, op.op(), &ownership).map(|bytes| bytes.map(FileContents)),
             },
+            FileJob::Append(id, path, tail) => {
+                Arrival::File { id, result: file_ops::append(&path, &tail).map(|()| None) }
+            }
             FileJob::Shared(id, path, op) => Arrival::File {
                 id,
                 result: file_ops::work_on(&path, op.op()).map(|bytes| bytes.map(FileContents)),
@@ -113,7 +117,7 @@ impl FileJob {
             FileJob::Save(id, path, _) => {
                 Arrival::Saved { id, result: Err(format!("open {}: {why}", path.display())) }
             }
-            FileJob::Shared(id, path, _) | FileJob::Owned(id, path, ..) => {
+            FileJob::Shared(id, path, _) | FileJob::Owned(id, path, ..) | FileJob::Append(id, path, _) => {
                 Arrival::File { id, result: Err(format!("open {}: {why}", path.display())) }
             }
             FileJob::ReadConfig(..) => {
@@ -162,6 +166,10 @@ impl Writers {
     /// returned.
     pub fn work_on(&mut self, id: FileId, path: &Path, op: FileOp<'_>) -> Option<Arrival> {
         submit(&mut self.shared, FileJob::Shared(id, path.to_owned(), OwnedFileOp::of(op)), &self.inbox)
+    }
+
+    pub(crate) fn append(&mut self, id: FileId, path: &Path, tail: &Tail) -> Option<Arrival> {
+        submit(&mut self.shared, FileJob::Append(id, path.to_owned(), tail.clone()), &self.inbox)
     }
 
     pub(crate) fn work_as(

@@ -3,12 +3,16 @@
 use super::files::{
     check_distinct, exchange, open_regular, path_error, read_opened, read_whole, remove, save,
 };
+use super::path::Entry;
 use super::sidecar;
 use crate::limits;
+use rustix::fs::OFlags;
 use std::fs::TryLockError;
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use villein_agent::internal::features::files::round::is_sidecar;
+use villein_agent::internal::io::Tail;
 use villein_agent::io::FileOp;
 
 /// Does something with a file that other programs read. Returns the contents of a file that was read, if it exists, or
@@ -37,6 +41,21 @@ pub fn work_on(path: &Path, op: FileOp<'_>) -> Result<Option<Vec<u8>>, String> {
     Ok(None)
 }
 
+/// Adds bytes to a file that the agent has written, unless somebody has changed its length or linked it since.
+pub(crate) fn append(path: &Path, tail: &Tail) -> Result<(), String> {
+    let write = |entry: Entry| {
+        let file = entry.open(OFlags::WRONLY)?;
+        let found = file.metadata()?;
+        if found.len() != tail.offset || !entry.is_only_name(&found)? {
+            return Err(io::Error::other("another program has changed it"));
+        }
+
+        file.write_all_at(&tail.bytes.0, tail.offset)?;
+        if tail.is_durable { file.sync_data() } else { Ok(()) }
+    };
+    Entry::target(path).and_then(write).map_err(|error| path_error("write", path, &error))
+}
+
 /// Reads a file if a process has a lock on it; `None` if nobody has, or there is no file.
 fn read_locked(path: &Path) -> Result<Option<Vec<u8>>, String> {
     match open_regular(path) {
@@ -56,6 +75,23 @@ mod tests {
     use crate::fs::files::tests::TempDir;
     use crate::os::alone::alone;
     use std::fs::{self, File};
+    use villein_agent::io::FileContents;
+
+    #[test]
+    fn append_refuses_a_file_that_is_missing_changed_or_linked() {
+        let dir = TempDir::new();
+        let path = dir.at("f");
+        let add = |offset| append(&path, &Tail { offset, bytes: FileContents("b".into()), is_durable: true });
+        assert!(add(0).is_err());
+
+        fs::write(&path, "a").expect("the directory can be written");
+        assert_eq!(add(1), Ok(()));
+        assert!(add(1).is_err());
+
+        fs::hard_link(&path, dir.at("backup")).expect("the directory can be written");
+        assert!(add(2).is_err());
+        assert_eq!(work_on(&path, FileOp::Read), Ok(Some("ab".into())));
+    }
 
     #[test]
     fn file_lock_is_exclusive_and_shows_live_owner() {

@@ -180,10 +180,18 @@ impl Snapshot {
 
     /// Replaces the whole content with a few bytes, which a crash may lose.
     pub(crate) fn restart(&mut self, bytes: &[u8]) -> Result<(), String> {
+        let mut kept = 0;
         if let Hold::Fit(file) = &self.hold {
-            file.set_len(0).map_err(|error| path_error("write", &self.shown, &error))?;
+            // An empty file gives its page back, so each event would cost the disk a new one.
+            let mut beginning = vec![0; bytes.len()];
+            if std::os::unix::fs::FileExt::read_exact_at(file, &mut beginning, 0).is_ok()
+                && beginning == bytes
+            {
+                kept = bytes.len();
+            }
+            file.set_len(kept as u64).map_err(|error| path_error("write", &self.shown, &error))?;
         }
-        self.append(bytes)
+        self.append(&bytes[kept..])
     }
 
     /// Lets the next agent use the file, even while a child that is just being started has a copy of the descriptor.

@@ -237,6 +237,11 @@ impl IsolatedAgent {
                 };
                 Some(Answer::File(id, found))
             }
+            Action::AppendFile { id, path, tail } => {
+                let file = stored.entry(path.display().to_string()).or_default();
+                *file = [&file[..], &tail.bytes.0].concat().into();
+                Some(Answer::File(id, None))
+            }
             Action::Probe { id, probe } => {
                 if let Probe::Connect { host, port, request, .. } = probe {
                     self.check_probe(SocketAddr::new(

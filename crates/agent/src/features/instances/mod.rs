@@ -63,6 +63,9 @@ pub(crate) struct Instances {
     /// The next tick while a time limit runs, on the agent's clock and as an uptime. A late one reveals a stall.
     next_tick: Option<(Instant, Duration)>,
     stops_for_good: bool,
+    is_exiting: bool,
+    /// What the previous agent has left in the run directory, until the state file has been read.
+    inherited_deadlines: Deadlines,
     /// Clients that wait for a version of the state file.
     waiting: Vec<(Version, RequestId)>,
 }
@@ -150,7 +153,8 @@ impl Instances {
             }
             Input::ContainerStops => self.docker.ping_before_exit(cx),
             Input::Close => {
-                if self.is_renewed {
+                self.is_exiting = true;
+                if self.is_renewed || StateFile::Deadlines.exists(cx) {
                     self.write(cx);
                 }
             }
@@ -209,6 +213,9 @@ impl Instances {
         // After a restart, the instances of the previous run still serve. After a boot, and on a clone, they are gone.
         let are_gone = cx.settings.may_have_booted || cx.settings.is_state_copied;
         self.phase = Phase::Reading(are_gone.then(|| cx.clock.now + INSTANCES_UNREAD));
+
+        // Files are read in order.
+        StateFile::Deadlines.open(true, cx);
         if !StateFile::Instances.open(true, cx) {
             self.restore(None, cx);
         }
@@ -217,9 +224,9 @@ impl Instances {
     /// Takes over what the previous agent has stored.
     fn restore(&mut self, file: Option<&[u8]>, cx: &mut Cx<'_>) {
         // Others may not have noticed the boot, and Docker may take seconds to answer.
-        if cx.settings.dynamic.docker.is_some()
-            && file.is_some_and(|file| Saved::is_of_another_boot(file, &cx.settings.process_env.boot))
-        {
+        let has_booted =
+            file.is_some_and(|file| Saved::is_of_another_boot(file, &cx.settings.process_env.boot));
+        if cx.settings.dynamic.docker.is_some() && has_booted {
             cx.emit(Effect::WithdrawInstances);
         }
         let saved = file.and_then(|file| {
@@ -250,6 +257,9 @@ impl Instances {
             .into_iter()
             .filter_map(|spec| TimedCheck::new(spec, None, Origin::Accepted, cx).ok())
             .collect();
+
+        let inherited = std::mem::take(&mut self.inherited_deadlines);
+        let deadlines = if deadlines.is_empty() && !has_booted { inherited } else { deadlines };
         let grace = if has_left { Duration::ZERO } else { TTL_RESTART_GRACE };
         let restore = |countdown: &mut Option<Countdown>, due: Option<&Duration>| {
             if let Some(countdown) = countdown {
@@ -414,7 +424,12 @@ impl Instances {
         if !self.is_read() {
             return;
         }
-        (self.is_unsaved, self.is_renewed, self.next_write) = (false, false, cx.clock.now + TTL_STORE_PAUSE);
+        self.is_unsaved = false;
+        self.is_renewed = false;
+        self.next_write = cx.clock.now + TTL_STORE_PAUSE;
+
+        let mut saved = self.saved(cx);
+        self.move_to_run_dir(&mut saved.deadlines, cx);
         if self.registrations.is_empty()
             && self.host_checks.is_empty()
             && self.retired.all.is_empty()
@@ -422,7 +437,19 @@ impl Instances {
         {
             return StateFile::Instances.remove(cx);
         }
-        StateFile::Instances.write(self.saved(cx).encode(&cx.settings.process_env.boot), cx);
+        StateFile::Instances.write(saved.encode(&cx.settings.process_env.boot), cx);
+    }
+
+    /// Takes the deadlines out of the state file, so that a heartbeat does not change it. If the run directory is lost in a
+    /// crash, each TTL begins anew; outdated deadlines would end healthy instances.
+    fn move_to_run_dir(&self, deadlines: &mut Deadlines, cx: &mut Cx<'_>) {
+        if deadlines.is_empty() || self.is_exiting || self.stops_for_good {
+            return StateFile::Deadlines.remove(cx);
+        }
+        StateFile::Deadlines.write(serde_json::to_vec(deadlines).expect("keys are strings"), cx);
+        if StateFile::Deadlines.exists(cx) && !StateFile::Deadlines.has_failed(cx) {
+            *deadlines = Deadlines::default();
+        }
     }
 
     fn saved(&self, cx: &Cx<'_>) -> Saved {
@@ -458,6 +485,10 @@ impl Instances {
     }
 
     fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
+        if let Some(Outcome::Read(Some(file))) = StateFile::Deadlines.on_file(id, result, cx) {
+            self.inherited_deadlines = serde_json::from_slice(file).unwrap_or_default();
+        }
+
         match StateFile::Instances.on_file(id, result, cx) {
             Some(Outcome::Read(file)) if matches!(self.phase, Phase::Reading(_)) => self.restore(file, cx),
             Some(Outcome::Written(written, result)) => {

@@ -18,6 +18,7 @@ pub(super) struct Host {
     pub(super) feature: Instances,
     pub(super) test: TestCx,
     pub(super) file: Option<Vec<u8>>,
+    run_file: Option<Vec<u8>>,
     is_disk_full: bool,
     writes: usize,
     /// What the health feature was last told.
@@ -30,13 +31,26 @@ impl Host {
     }
 
     fn start_at(uptime: Option<Duration>, json: &str, boot: &str, file: Option<Vec<u8>>) -> Host {
+        let mut host = Host::new(uptime, json, boot, file);
+        host.give(Input::ProcessStarted);
+        host
+    }
+
+    fn new(uptime: Option<Duration>, json: &str, boot: &str, file: Option<Vec<u8>>) -> Host {
         let mut settings = Settings::of_json(json);
         settings.uptime_ahead = uptime;
         settings.snapshot_path = Some("snapshot".into());
         settings.node.addr = settings.node.addr.with_ip([10, 0, 0, 1].into());
         boot.clone_into(&mut settings.process_env.boot);
         let (feature, test) = (Instances::default(), TestCx::of(settings));
-        let mut host = Host { feature, test, file, is_disk_full: false, writes: 0, discovered: None };
+        Host { feature, test, file, run_file: None, is_disk_full: false, writes: 0, discovered: None }
+    }
+
+    /// The next agent, which has a run directory.
+    fn next_with_run_dir(&mut self, run_file: Option<Vec<u8>>) -> Host {
+        let mut host =
+            Host { run_file, ..Host::new(Some(self.test.cx().uptime()), "{}", "1", self.file.clone()) };
+        host.test.settings.process_env.run_files = "/run/a".into();
         host.give(Input::ProcessStarted);
         host
     }
@@ -49,8 +63,14 @@ impl Host {
         StateFiles::on_tick(&mut self.test.cx());
         let mut results = Vec::new();
         for action in self.test.out.actions().skip(done) {
-            let Action::File { id, op, .. } = action else { continue };
+            let Action::File { id, op, path } = action else { continue };
             let result = match op {
+                FileOp::Read if path.starts_with("/run") => Ok(self.run_file.clone().map(FileContents)),
+                op if path.starts_with("/run") => {
+                    self.run_file =
+                        if let FileOp::Keep(contents) = op { Some(contents.0.to_vec()) } else { None };
+                    Ok(None)
+                }
                 FileOp::Read => Ok(self.file.clone().map(FileContents)),
                 _ if self.is_disk_full => Err("no space left on device"),
                 op => {
@@ -360,4 +380,23 @@ fn ttl_renewals_on_a_full_disk_succeed() {
         host.renew();
     }
     assert_eq!(host.lifetimes(), [20; 2]);
+}
+
+#[test]
+fn heartbeats_write_only_to_the_run_dir_and_its_loss_ends_no_instance() {
+    let mut host = Host::with_ttls().next_with_run_dir(None);
+    let writes = host.writes;
+    for _ in 0..5 {
+        host.renew();
+        host.run(15);
+    }
+    assert_eq!(host.writes, writes);
+
+    // Five seconds are left, and a restart adds ten.
+    assert_eq!(host.next_with_run_dir(host.run_file.clone()).lifetimes(), [15; 2]);
+    assert_eq!(host.next_with_run_dir(None).lifetimes(), [20; 2]);
+
+    host.give(Input::Close);
+    assert_eq!(host.run_file, None);
+    assert_eq!(host.next(0).lifetimes(), [15; 2]);
 }

@@ -4,7 +4,7 @@
 
 use crate::cx::Cx;
 use crate::cx::faults::Fault;
-use crate::cx::state_file::{Outcome, StateFile};
+use crate::cx::state_file::{Outcome, StateFile, pause_after};
 use crate::io::{FileContents, FileId};
 use crate::limits::{CONTACT_GAP, DEPARTURES_WRITE_PAUSE, OUTAGE_HOSTS, SERVICE_MISSED, SERVICES_MISSED};
 use crate::model::moment::Moment;
@@ -161,13 +161,15 @@ impl Departures {
     }
 
     fn save(&mut self, cx: &mut Cx<'_>) {
-        (self.is_unsaved, self.next_write) = (false, cx.clock.now + DEPARTURES_WRITE_PAUSE);
+        self.is_unsaved = false;
         let (outages, is_established) = (self.current(cx), self.is_established(cx));
         if outages == Outages::default() && !is_established {
+            self.next_write = cx.clock.now + DEPARTURES_WRITE_PAUSE;
             StateFile::Departures.remove(cx);
         } else {
-            StateFile::Departures
-                .write(encode(&Saved { unix_seconds: cx.clock.unix_seconds, is_established, outages }), cx);
+            let file = encode(&Saved { unix_seconds: cx.clock.unix_seconds, is_established, outages });
+            self.next_write = cx.clock.now + pause_after(&file, DEPARTURES_WRITE_PAUSE);
+            StateFile::Departures.write(file, cx);
         }
     }
 }

@@ -124,6 +124,7 @@ impl Environment for Script {
             Action::Conn { .. }
             | Action::File { .. }
             | Action::FileAs { .. }
+            | Action::AppendFile { .. }
             | Action::Store(_)
             | Action::Keep(_)
             | Action::StartReplica(_)

@@ -250,6 +250,7 @@ impl SiteWorld<'_> {
         let before = std::mem::take(&mut self.hosts[id.index()].handled);
         self.on_agent_gone(id, End::Crash, true);
         let host = &mut self.hosts[id.index()];
+        host.lose_page_cache(self.now);
         host.snapshot.lose_power(self.rng.below(host.snapshot.unsynced() + 1));
         let kept = self.rng.below(host.events.len() + 1);
         if kept < host.events.len() {

@@ -108,6 +108,7 @@ pub struct Host<L> {
     pub files: SortedMap<String, Text>,
     /// Those of them on which a process has a lock.
     pub locked: SortedSet<String>,
+    unsynced: SortedMap<String, storage::Unsynced>,
     pub(super) id: HostId,
     /// Whether it is on. If so, it refuses packets while no agent runs.
     pub has_power: bool,
@@ -250,6 +251,7 @@ impl<E: Environment> World<E> {
             events: Vec::new(),
             files: SortedMap::new(),
             locked: SortedSet::new(),
+            unsynced: SortedMap::new(),
             id,
             has_power: true,
             log_delay: Duration::ZERO,
@@ -451,6 +453,9 @@ impl<E: Environment> World<E> {
             Action::Store(op) => self.store(host, op),
             Action::Keep(op) => self.keep(host, op),
             Action::Save { id, path, bytes } => self.begin_disk_job(host, DiskJob::save(id, path, bytes)),
+            Action::AppendFile { id, path, tail } => {
+                self.begin_disk_job(host, DiskJob::append(id, path, tail))
+            }
             Action::File { id, path, op } | Action::FileAs { id, path, op, .. } => {
                 self.begin_disk_job(host, DiskJob::file(id, path, op));
             }

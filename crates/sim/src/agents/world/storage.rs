@@ -1,12 +1,12 @@
 //! The files of a host: the snapshot, the events file, and all others.
 //!
 //! As on a real host, other files are replaced atomically and durably, one after the other. An agent that exits waits for
-//! its writes, and one that is killed does not.
+//! its writes, and one that is killed does not. A power loss tears what was appended lately without a sync.
 
 use super::{Environment, Host, Message, World};
 use crate::network::HostId;
 use std::path::Path;
-use villein_agent::internal::io::Input;
+use villein_agent::internal::io::{Input, Tail};
 use villein_agent::io::{Contents, FileContents, FileId, FileOp, KeepOp, OwnedFileOp, SaveId, StoreOp};
 use villein_core::time::{Duration, Instant};
 
@@ -20,16 +20,39 @@ const RUN_DIR: &str = "/run/";
 pub(super) struct DiskJob {
     id: Result<FileId, SaveId>,
     path: String,
-    op: OwnedFileOp,
+    op: Operation,
+}
+
+enum Operation {
+    Whole(OwnedFileOp),
+    Append(Tail),
+}
+
+/// Time after which Linux writes a dirty page to the disk.
+const WRITEBACK: Duration = Duration::from_secs(30);
+
+/// The end of a file that is only in the page cache.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Unsynced {
+    offset: usize,
+    until: Instant,
 }
 
 impl DiskJob {
     pub(super) fn file(id: FileId, path: &Path, op: FileOp<'_>) -> DiskJob {
-        DiskJob { id: Ok(id), path: path.display().to_string(), op: OwnedFileOp::of(op) }
+        DiskJob { id: Ok(id), path: path.display().to_string(), op: Operation::Whole(OwnedFileOp::of(op)) }
+    }
+
+    pub(super) fn append(id: FileId, path: &Path, tail: &Tail) -> DiskJob {
+        DiskJob { id: Ok(id), path: path.display().to_string(), op: Operation::Append(tail.clone()) }
     }
 
     pub(super) fn save(id: SaveId, path: &Path, bytes: Contents<'_>) -> DiskJob {
-        DiskJob { id: Err(id), path: path.display().to_string(), op: OwnedFileOp::of(FileOp::Keep(bytes)) }
+        DiskJob {
+            id: Err(id),
+            path: path.display().to_string(),
+            op: Operation::Whole(OwnedFileOp::of(FileOp::Keep(bytes))),
+        }
     }
 }
 
@@ -57,11 +80,44 @@ impl<L> Host<L> {
         self.locked.clear();
     }
 
+    /// Tears the ends of files that have not reached the disk.
+    pub(in crate::agents) fn lose_page_cache(&mut self, now: Instant) {
+        for (path, unsynced) in std::mem::take(&mut self.unsynced) {
+            if let Some(file) = self.files.get_mut(&path)
+                && now < unsynced.until
+            {
+                *file = file[..file.len().min(unsynced.offset + 1)].into();
+            }
+        }
+    }
+
+    fn append(&mut self, path: &str, tail: &Tail, now: Instant) -> Result<(), &'static str> {
+        if now < self.full_until {
+            return Err(DISK_FULL);
+        }
+        let offset = tail.offset as usize;
+        let file = self.files.get_mut(path).filter(|file| file.len() == offset);
+        let file = file.ok_or("another program has changed it")?;
+        *file = [&file[..], &tail.bytes.0].concat().into();
+
+        let earlier = self.unsynced.remove(path).filter(|unsynced| now < unsynced.until);
+        if !tail.is_durable {
+            self.unsynced
+                .insert(path.to_owned(), earlier.unwrap_or(Unsynced { offset, until: now + WRITEBACK }));
+        }
+        Ok(())
+    }
+
     fn perform(&mut self, job: &DiskJob, now: Instant) -> Result<Option<FileContents>, &'static str> {
         let path = &job.path;
+        let op = match &job.op {
+            Operation::Whole(op) => op.op(),
+            Operation::Append(tail) => return self.append(path, tail, now).map(|()| None),
+        };
+
         let present = self.files.get(path).cloned();
         let is_full = now < self.full_until && !path.starts_with(RUN_DIR);
-        let answer = match job.op.op() {
+        let answer = match op {
             FileOp::Read | FileOp::ReadTemplate { .. } => present,
             FileOp::ReadLocked => present.filter(|_| self.locked.contains(path)),
             FileOp::Replace { old, .. } if present.as_deref() != old.map(|old| old.0) => {
@@ -73,6 +129,7 @@ impl<L> Host<L> {
                 return Err("permission denied");
             }
             FileOp::Keep(new) | FileOp::Replace { new, .. } => {
+                self.unsynced.remove(path);
                 self.files.insert(path.clone(), new.0.into()).and(None)
             }
             FileOp::Remove => {
