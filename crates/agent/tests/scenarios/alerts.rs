@@ -328,6 +328,9 @@ fn power_loss_of_both_hosts_is_reported_with_its_length() {
 #[test]
 fn moves_in_one_message_are_in_order() {
     let cluster = &mut pair_with_duty();
+    // The duty had no leader until the first guard started.
+    take(cluster);
+
     for leader in [0, 1, 0, 1, 0] {
         cluster.request(leader, GUARD, 3, &Request::Stop(Stop { stop: LOCK }));
         cluster.pass(seconds(1) / 10);

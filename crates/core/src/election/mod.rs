@@ -392,7 +392,7 @@ impl Election {
             // The others count from the last advert, so each renewal needs one.
             self.advert_at = now;
             debug_assert!(
-                lease.until + self.interval() <= self.advert_at + self.lease_time + bid.ends_in,
+                self.advert_at + self.lease_time + bid.ends_in >= lease.until + self.interval(),
                 "a lease ends before a standby takes over, even if one advert is lost"
             );
         }
