@@ -141,8 +141,8 @@ impl Trial<'_> {
             Episode::DeathDuringReboot => self.die_during_reboot(any),
             Episode::ShutDownInTurn => self.shut_down_in_turn(any),
             Episode::BackendRecoversAlone => self.recover_backend_alone(any),
-            Episode::SwitchQuorum if self.has_voters => self.switch_quorum(),
-            Episode::Withdrawal | Episode::SwitchQuorum => self.withdraw(any),
+            Episode::SwitchQuorum => self.switch_quorum(),
+            Episode::Withdrawal => self.withdraw(any),
         }
     }
 

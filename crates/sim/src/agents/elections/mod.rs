@@ -188,7 +188,12 @@ impl<'a> Trial<'a> {
     fn run(&mut self) -> Verdict {
         self.pass(self.lease_time * 2)?;
         for _ in 0..EPISODES {
-            let (leader, episode) = (self.settle()?, self.pick(Episode::ALL));
+            let leader = self.settle()?;
+            let episode = match self.pick(Episode::ALL) {
+                Episode::SwitchQuorum if !self.has_voters => Episode::Withdrawal,
+                episode => episode,
+            };
+
             self.world.trace(leader, format_args!("leads at the EPISODE {episode:?}"));
             self.world.count(episode.counter());
             self.play(episode, leader).map_err(|(rule, what)| (rule, format!("{what} ({episode:?})")))?;
