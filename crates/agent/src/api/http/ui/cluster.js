@@ -173,6 +173,7 @@ function dutyLook({ name, holders, stuck }) {
   if (!holders.length) return has("nobody") ? look("critical", "No leader") : look("neutral", "Electing");
   if (has("conflict")) return look("critical", "Address conflict");
   if (has("moves")) return look("warning", "Flapping");
+  if (own.some(({ code }) => code === "duty-addresses-differ")) return look("warning", "Addresses differ");
   if (has("standby")) return look("warning", "No standby");
   return own.length ? look("warning", "Degraded") : HOST_LOOKS.alive;
 }
