@@ -14,7 +14,7 @@ const GUARD: u64 = 2;
 
 /// Every host has `web`, and only `n2` has `db`.
 const TEMPLATE: &str = "web:{% for host in services.web %} {{ host.name }}{% endfor %}, \
-                        db:{% for host in services.db %} {{ host.name }}{% endfor %}";
+                        db:{% for host in services.db %} {{ host.name[:2] }}{% endfor %}";
 
 /// Hosts of which `n1` is the one that remains.
 struct Site {
@@ -32,14 +32,14 @@ impl Site {
     fn with_seeds(hosts: u8, seeds: Value) -> Site {
         let mut site = Site { cluster: Cluster::default(), seeds, last: 0 };
         for number in 1..=hosts {
-            site.start(number, None, 0);
+            site.start(number, None);
         }
         site.pass(15);
         assert_has(&site.file(), &format!("n{hosts}, db: n2"));
         site
     }
 
-    fn start(&mut self, number: u8, predecessor: Option<usize>, side: u8) -> usize {
+    fn start(&mut self, number: u8, predecessor: Option<usize>) -> usize {
         let mut services = vec![json!({"name": "web", "port": 80, "check": "check-web", "every": "1s"})];
         if number == 2 {
             // With an ID, it travels in the catalog and not in the tag.
@@ -54,7 +54,6 @@ impl Site {
 
         let at = self.cluster.add_configured(number, &config, predecessor);
         self.cluster.hosts[at].files.insert("/lb.j2".to_owned(), TEMPLATE.into());
-        self.cluster.hosts[at].side = side;
         self.cluster.begin(at);
         self.cluster.client(at, CLIENT);
         at
@@ -67,7 +66,8 @@ impl Site {
     /// Starts the next agent of `n1`, which reaches nobody.
     fn restart(&mut self) {
         kill(&mut self.cluster, self.last);
-        self.last = self.start(1, Some(self.last), 1);
+        self.cluster.hosts.iter_mut().for_each(|host| host.side = 1);
+        self.last = self.start(1, Some(self.last));
     }
 
     /// The same, with a file that lacks the host's own instance, as after a shutdown.
@@ -169,7 +169,7 @@ fn presumed_peer_can_return_or_be_removed() {
         site.pass(12);
 
         if returns {
-            site.cluster.hosts[site.last].side = 0;
+            site.cluster.hosts[1].side = 0;
             site.pass(35);
             assert_eq!(site.file(), "web: n1 n2, db: n2");
             site.restart();
@@ -287,7 +287,7 @@ fn host_in_a_minority_follows_its_own_instances() {
 #[test]
 fn leader_without_state_writes_nothing() {
     let mut site = Site { cluster: Cluster::default(), seeds: json!(["127.0.0.1", "127.0.0.2"]), last: 0 };
-    site.start(1, None, 0);
+    site.start(1, None);
     for _ in 0..2 {
         site.lead();
         site.pass(60);

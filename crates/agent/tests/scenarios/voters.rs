@@ -291,10 +291,10 @@ fn doctor_takes_a_late_answer_for_no_firewall() {
 fn last_host_stops_looking_for_its_cluster_once_the_others_are_removed() {
     let keys = json!({"rejoin_after_leave": true, "retry_join": ["127.0.0.2"]});
     let cluster = &mut cluster(&[keys.clone(), json!({}), json!({})]);
-    for at in [1, 2] {
-        kill(cluster, at);
-        cluster.pass(seconds(30));
-    }
+    // Failures that come one by one would be believed.
+    kill(cluster, 1);
+    kill(cluster, 2);
+    cluster.pass(seconds(60));
     kill(cluster, 0);
     let at = start(cluster, 1, &keys, Some(0));
     for (seq, name) in [(1, "unknown"), (2, "n2"), (3, "n3")] {
