@@ -505,6 +505,12 @@ impl Node {
     }
 
     fn on_command(&mut self, id: CommandId, command: Command, out: &mut Outbox) {
+        if let (Command::ForceLeave { name, .. }, Some(heard)) = (&command, self.heard) {
+            let (swim, mut cx) = self.lend_swim(out);
+            swim.fail_if_isolated(name, heard, &mut cx);
+            self.carry_notices(out);
+        }
+
         let (swim, serf, mut cx) = self.lend(self.now, out);
         serf.on_command(id, command, swim, &mut cx);
         self.carry_notices(out);

@@ -199,7 +199,7 @@ fn restart_keeps_the_failure_that_a_running_agent_has_believed() {
 }
 
 #[test]
-fn last_of_three_keeps_the_others_and_says_that_they_are_down() {
+fn last_of_three_keeps_the_others_and_reports_that_they_are_down() {
     let mut site = Site::new(3);
     site.boot_alone();
     site.lead();
@@ -269,6 +269,19 @@ fn restart_in_a_partition_keeps_out_only_the_host_that_had_failed_before() {
     site.boot_alone();
     site.pass(6);
     assert_eq!(site.file(), "web: n1 n2 n3, db: n2");
+}
+
+#[test]
+fn force_leave_removes_silent_hosts_that_are_not_marked_as_failed_yet() {
+    let mut site = Site::new(3);
+    site.cluster.hosts[0].side = 1;
+    site.pass(5);
+
+    site.force_leave("n2", true);
+    site.force_leave("n3", false);
+    site.pass(6);
+    assert_eq!(site.file(), "web: n1, db:");
+    assert!(site.resolves());
 }
 
 #[test]

@@ -21,6 +21,9 @@ use crate::wire::message::PushPull;
 use crate::wire::message::{Accusation, Alive, Message, PushNode};
 use std::net::SocketAddr;
 
+/// Probe intervals without a packet from anybody after which no member is known to be alive.
+const ISOLATED_PROBES: u32 = 3;
+
 /// Source of the claim that a node is alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
@@ -150,6 +153,17 @@ impl Swim {
             }
             Verdict::Raise => self.table.set_incarnation(idx, claim.incarnation),
             Verdict::Ignore | Verdict::Confirm | Verdict::Conflict => {}
+        }
+    }
+
+    /// Marks a member that an operator removes as failed, if this node has heard nobody for a while. Without confirmations,
+    /// its probes would take a minute or more to get there.
+    pub(crate) fn fail_if_isolated(&mut self, name: &[u8], heard: Instant, cx: &mut Cx<'_>) {
+        let is_isolated = cx.now.since(heard) >= self.profile.probe_interval.saturating_mul(ISOLATED_PROBES);
+        let from = self.name.clone();
+        if let Some(idx) = self.table.find(name).filter(|_| is_isolated && *name != *from) {
+            let incarnation = self.table.get(idx).incarnation;
+            self.dead(&Accusation { incarnation, node: name, from: &from }, None, cx);
         }
     }
 
