@@ -39,6 +39,11 @@ impl Callgrind {
         valgrind
     }
 
+    /// Turns the counting on or off. Without it, the process runs several times as fast.
+    pub(crate) fn instrument(&self, is_on: bool) -> Result<(), String> {
+        self.send(if is_on { "instrumentation on" } else { "instrumentation off" })
+    }
+
     /// Begins a period.
     pub(crate) fn zero(&self) -> Result<(), String> {
         self.send("zero")

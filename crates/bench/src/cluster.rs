@@ -8,13 +8,13 @@ use crate::process::{Memory, Usage};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::env;
+use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use villein_rpc::Request;
 use villein_rpc::request::{Join, Monitor, Stream};
-use villein_rpc::response::{FromReply, Stats};
 
 /// Longest time until members know each other. In a cluster of a hundred, each agent does a push/pull once a minute.
 const PATIENCE: Duration = Duration::from_mins(3);
@@ -67,6 +67,15 @@ impl Program {
         command
     }
 
+    /// Its name as one component of a path.
+    pub(crate) fn file_name(&self) -> String {
+        self.name.trim_start_matches(['.', '/']).replace('/', "-")
+    }
+
+    pub(crate) fn is_serf(&self) -> bool {
+        self.name == "serf"
+    }
+
     /// Whether its help lists this command.
     pub(crate) fn has_command(&self, name: &str) -> Result<bool, String> {
         let help = Command::new(&self.path).arg("-help").output().map_err(|error| error.to_string())?;
@@ -93,9 +102,18 @@ pub(crate) fn rpc_addr(number: usize) -> SocketAddr {
 impl Agent {
     /// Starts an agent that is killed when this program ends, for whatever reason.
     pub(crate) fn start(command: &Command) -> Result<Agent, String> {
+        Agent::start_with_log(command, Path::new("/dev/null"))
+    }
+
+    /// Does the same, and appends its output to a file.
+    pub(crate) fn start_with_log(command: &Command, log: &Path) -> Result<Agent, String> {
+        let open = || {
+            let file = File::options().create(true).append(true).open(log);
+            file.map_err(|error| format!("open {}: {error}", log.display()))
+        };
         let mut guarded = Command::new("setpriv");
         guarded.args(["--pdeathsig", "KILL", "--"]).arg(command.get_program()).args(command.get_args());
-        guarded.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        guarded.stdin(Stdio::null()).stdout(open()?).stderr(open()?);
         Agent::start_bare(&mut guarded)
     }
 
@@ -252,13 +270,7 @@ impl Cluster {
 
     /// Number of members that an agent counts as alive.
     pub(crate) fn alive(&mut self, number: usize) -> Result<usize, String> {
-        let body = self.lines.call(number, &Request::Stats)?;
-        let stats = Stats::from_reply(&body).map_err(|error| error.to_string())?;
-        let count = |name: &str| {
-            let text = stats.get(&b"serf"[..]).and_then(|section| section.get(name.as_bytes()));
-            text.and_then(|text| text.to_string().parse().ok()).unwrap_or(0_usize)
-        };
-        Ok(count("members").saturating_sub(count("failed") + count("left")))
+        self.lines.alive(number)
     }
 
     /// Subscribes to these events on every agent.

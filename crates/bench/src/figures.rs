@@ -65,6 +65,12 @@ impl Figures {
         &mut self.figures.last_mut().expect("a target belongs to a figure").2
     }
 
+    /// Adds the figures and notes of another thread.
+    pub(crate) fn append(&mut self, other: Figures) {
+        self.figures.extend(other.figures);
+        self.notes.extend(other.notes);
+    }
+
     /// Removes all targets, because they do not apply to small clusters.
     pub(crate) fn forget_targets(&mut self) {
         self.figures.iter_mut().for_each(|figure| figure.2.clear());

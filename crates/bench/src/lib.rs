@@ -11,6 +11,7 @@ mod cluster;
 mod crowd;
 mod datacenter;
 mod delay;
+mod emulator;
 mod figures;
 mod grpc;
 mod hosts;
@@ -21,6 +22,7 @@ mod process;
 mod quorum;
 mod resolver;
 mod scenarios;
+mod site;
 mod timeline;
 
 pub use delay::Delay;
@@ -63,6 +65,8 @@ struct Arguments {
     alone: bool,
     #[arg(long, default_value = "target/bench")]
     out: PathBuf,
+    #[command(flatten)]
+    scale: scenarios::scale::Options,
     #[arg(long, short)]
     help: bool,
 }
@@ -86,6 +90,9 @@ Usage: cargo xtask bench [SCENARIO ...] [OPTIONS]
   --baseline PATH  An earlier release of Villein, for comparison in convergence, rpc and watches
   --alone          Skip all comparisons with other programs
   --out DIR        Output directory for HTML reports, plots, JSON and profiles [default: target/bench]
+  --part LIST      Run only these parts of scale: plain, bursts, balancer, writes
+  --hosts N        Size of the larger emulated cluster in scale and instructions [default: 5000]
+  --seconds N      Time for which scale counts writes [default: 180]
 
 Scenarios (default: all):
 ";
@@ -135,8 +142,10 @@ fn run(arguments: &Arguments) -> Result<(), String> {
     let own_nice = getpriority_process(None).unwrap_or_default();
     let mut failures = Vec::new();
     for scenario in chosen {
-        // Children inherit the level. If this process may not raise its priority, neither may Villein.
-        let _ = setpriority_process(None, if scenario.references.is_empty() { own_nice } else { AGENT_NICE });
+        // Children inherit the level. If this process may not raise its priority, neither may Villein. At a positive
+        // level, Villein does not try.
+        let keeps_level = scenario.references.is_empty() || own_nice > 0;
+        let _ = setpriority_process(None, if keeps_level { own_nice } else { AGENT_NICE });
         let (mut programs, mut skipped) = (villeins.clone(), Vec::new());
         for name in scenario.references.iter().filter(|_| !arguments.alone) {
             match reference(name, arguments) {
@@ -176,7 +185,7 @@ fn measure(
         for (place, program) in programs.iter().enumerate() {
             eprintln!("{}: {}, run {number} of {runs}", scenario.name, program.name);
             let mut figures = Figures::default();
-            let run = Run { program, quick: arguments.quick, out: &arguments.out };
+            let run = Run { program, quick: arguments.quick, out: &arguments.out, scale: &arguments.scale };
             if let Err(error) = (scenario.run)(&run, &mut figures) {
                 eprintln!("{error}");
                 figures.note(format!("run {number} ended early: {error}"));

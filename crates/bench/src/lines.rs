@@ -11,6 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 use villein_rpc::internal::{AnyRequest, ask};
 use villein_rpc::request::{Handshake, VERSION};
+use villein_rpc::response::{FromReply, Stats};
 use villein_rpc::{Record, Request, Response, Session, Text};
 
 /// Longest time to wait for an answer. A leave or a join with many losses takes some seconds.
@@ -129,6 +130,17 @@ impl Lines {
         self.answer(line, seq).map_err(|error| format!("agent {line}, request {request:?}: {error}"))
     }
 
+    /// Number of members that an agent counts as alive.
+    pub(crate) fn alive(&mut self, line: usize) -> Result<usize, String> {
+        let body = self.call(line, &Request::Stats)?;
+        let stats = Stats::from_reply(&body).map_err(|error| error.to_string())?;
+        let count = |name: &str| {
+            let text = stats.get(&b"serf"[..]).and_then(|section| section.get(name.as_bytes()));
+            text.and_then(|text| text.to_string().parse().ok()).unwrap_or(0_usize)
+        };
+        Ok(count("members").saturating_sub(count("failed") + count("left")))
+    }
+
     fn answer(&mut self, line: usize, seq: u64) -> Result<Vec<u8>, String> {
         let deadline = Instant::now() + PATIENCE;
         let mut kept = VecDeque::new();
@@ -216,7 +228,7 @@ mod tests {
     use std::net::TcpListener;
     use villein_rpc::Decoder;
     use villein_rpc::request::Stream;
-    use villein_rpc::response::{Reply, ResponseHeader, Stats, UserEvent};
+    use villein_rpc::response::{Reply, ResponseHeader, UserEvent};
 
     fn event(name: &str) -> Record {
         Record::User(UserEvent { ltime: 1, name: name.into(), payload: None, coalesce: false })

@@ -158,6 +158,18 @@ fn received(statistics: &str) -> f64 {
         .sum()
 }
 
+/// Number of datagrams for which a socket in this thread's network had no room.
+pub(crate) fn dropped_datagrams(ip: IpAddr, port: u16) -> Result<u64, String> {
+    let IpAddr::V4(ip) = ip else { return Err(format!("{ip} is not an IPv4 address")) };
+    let local = format!(": {:08X}:{port:04X} ", u32::from_ne_bytes(ip.octets()));
+
+    let table = fs::read_to_string("/proc/thread-self/net/udp")
+        .map_err(|error| format!("read the table of UDP sockets: {error}"))?;
+    let socket = table.lines().find(|line| line.contains(&local));
+    let drops = socket.and_then(|line| line.split_whitespace().next_back()?.parse().ok());
+    drops.ok_or_else(|| format!("no UDP socket is bound to {ip}:{port}"))
+}
+
 /// Runs a program and returns what it prints. `Err` says why it failed.
 pub(crate) fn run(program: &str, arguments: &[&str], input: &str) -> Result<String, String> {
     let failed = |why: String| format!("{program} {}: {why}", arguments.join(" "));

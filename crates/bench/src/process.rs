@@ -19,16 +19,14 @@ pub(crate) struct Usage {
 impl Usage {
     /// Reads the usage until now.
     pub(crate) fn of(process: u32) -> Result<Usage, String> {
-        let time = clock_getcpuclockid(Pid::from_raw(process as i32))
-            .and_then(clock_gettime)
-            .map_err(|error| format!("clock of process {process}: {error}"))?;
+        let cpu = cpu_time(process)?;
         let wakeups = threads(process)?.into_iter().map(|thread| {
             // The thread may have ended since the list was read.
             let status =
                 fs::read_to_string(format!("/proc/{process}/task/{thread}/status")).unwrap_or_default();
             field(&status, "voluntary_ctxt_switches:")
         });
-        Ok(Usage { cpu: time.tv_sec() as f64 + time.tv_nsec() as f64 / 1e9, wakeups: wakeups.sum() })
+        Ok(Usage { cpu, wakeups: wakeups.sum() })
     }
 }
 
@@ -68,17 +66,32 @@ pub(crate) struct Memory {
 impl Memory {
     /// Reads the present values.
     pub(crate) fn of(process: u32) -> Result<Memory, String> {
-        let read = |name: &str| {
-            let path = format!("/proc/{process}/{name}");
-            fs::read_to_string(&path).map_err(|error| format!("read {path}: {error}"))
-        };
-        let (rollup, status) = (read("smaps_rollup")?, read("status")?);
+        let (rollup, status) = (read(process, "smaps_rollup")?, read(process, "status")?);
         Ok(Memory {
             resident: field(&rollup, "Rss:") * 1024.0,
             private: (field(&rollup, "Private_Clean:") + field(&rollup, "Private_Dirty:")) * 1024.0,
             peak: field(&status, "VmHWM:") * 1024.0,
         })
     }
+}
+
+/// Processor time of all threads so far, in seconds.
+pub(crate) fn cpu_time(process: u32) -> Result<f64, String> {
+    let time = clock_getcpuclockid(Pid::from_raw(process as i32))
+        .and_then(clock_gettime)
+        .map_err(|error| format!("clock of process {process}: {error}"))?;
+    Ok(time.tv_sec() as f64 + time.tv_nsec() as f64 / 1e9)
+}
+
+/// The peak of the resident memory in bytes, less the pages of files that are resident now.
+pub(crate) fn peak_anonymous_memory(process: u32) -> Result<f64, String> {
+    let status = read(process, "status")?;
+    Ok((field(&status, "VmHWM:") - field(&status, "RssFile:")) * 1024.0)
+}
+
+/// Bytes of the pages on disks that a process has made dirty so far. A page counts again after each sync.
+pub(crate) fn written_bytes(process: u32) -> Result<f64, String> {
+    Ok(field(&read(process, "io")?, "write_bytes:"))
 }
 
 /// Lets this process, and those that it starts from now on, open as many files as the system allows.
@@ -115,6 +128,11 @@ pub(crate) fn threads(process: u32) -> Result<Vec<String>, String> {
     let path = format!("/proc/{process}/task");
     let entries = fs::read_dir(&path).map_err(|error| format!("read {path}: {error}"))?;
     Ok(entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect())
+}
+
+fn read(process: u32, name: &str) -> Result<String, String> {
+    let path = format!("/proc/{process}/{name}");
+    fs::read_to_string(&path).map_err(|error| format!("read {path}: {error}"))
 }
 
 /// Number after `name` at the start of a line; 0 if there is no such line.

@@ -20,6 +20,7 @@ mod overload;
 mod pair;
 mod query;
 mod rpc;
+pub(crate) mod scale;
 mod store;
 mod voters;
 mod watches;
@@ -38,6 +39,7 @@ pub(crate) struct Run<'a> {
     pub(crate) quick: bool,
     /// Directory for files that are kept.
     pub(crate) out: &'a Path,
+    pub(crate) scale: &'a scale::Options,
 }
 
 impl Run<'_> {
@@ -83,6 +85,7 @@ scenarios! {
         handlers, "handler throughput, and whether a slow handler blocks anything";
         overload, "maximum event rate that reaches all agents, and behaviour above it";
         loss, "false positives and missed events under packet loss";
+        scale, "CPU time, stalls, memory and disk writes of one agent among 500 and 5,000 emulated members";
     }
     ["baseline"] {
         watches, "CPU time of the voters while every host watches a key, compared with an earlier release";
@@ -106,6 +109,6 @@ scenarios! {
         duties, "failover time and mutual exclusion of duties while hosts fail";
         failover, "failover time of a floating address with the tutorial's settings, compared with keepalived";
         busy, "moves and losses of floating addresses in ten minutes of overload, compared with keepalived";
-        instructions, "instructions per datagram, DNS query, members call and service change, with budgets";
+        instructions, "instructions per datagram, DNS query, members call and change, with budgets";
     }
 }

@@ -3,6 +3,8 @@
 //! The counts must not depend on the machine's load, so every operation finds the agent asleep, and has all its input ready
 //! when the agent wakes. Probes, push/pulls and repairs only add instructions, so the cheapest of several rounds counts.
 
+mod scaling;
+
 use super::Run;
 use crate::callgrind::{Callgrind, Profile};
 use crate::cluster::{Cluster, Program, host};
@@ -60,8 +62,7 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
         figures.note("This binary has no catalog.");
         return Ok(());
     }
-    let directory =
-        run.out.join("callgrind").join(run.program.name.trim_start_matches(['.', '/']).replace('/', "-"));
+    let directory = run.out.join("callgrind").join(run.program.file_name());
     fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
     let mut subject = Subject::start(run.program)?;
     for operation @ Operation { name, budget, repeats, .. } in &OPERATIONS {
@@ -73,7 +74,9 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
         fs::write(&file, &cheapest.text).map_err(|error| format!("write {}: {error}", file.display()))?;
     }
     figures.note(format!("The profiles for callgrind_annotate are in {}.", directory.display()));
-    Ok(())
+
+    drop(subject);
+    scaling::measure(run, &directory, figures).map_err(|error| error.to_string())
 }
 
 /// The agent under callgrind, with its cluster.
