@@ -80,7 +80,7 @@ impl Drop for Directories {
 }
 
 pub(crate) struct Site {
-    agent: Agent,
+    pub(crate) agent: Agent,
     pub(crate) lines: Lines,
     pub(crate) emulator: Emulator,
     pub(crate) directories: Directories,
@@ -143,10 +143,21 @@ impl Site {
             self.emulator.lock().offers_lists = false;
         }
 
-        // An agent passes on all that it has learned. Serf takes many minutes for that, so it counts as its idle cost.
-        self.settle()?;
+        self.drain_gossip()?;
+        self.settle()
+    }
+
+    /// An agent passes on all members that it has learned of, which can take minutes. Acks carry that gossip off sooner.
+    fn drain_gossip(&self) -> Outcome {
         wait_until("the gossip ends", || {
-            Ok(self.is_serf || self.emulator.lock().last_gossip.elapsed() > DEFERRAL)
+            let begin = Instant::now();
+            for _ in 0..20 {
+                for _ in 0..50 {
+                    self.emulator.lock().probe();
+                }
+                self.wait_until_asleep()?;
+            }
+            Ok(self.emulator.lock().last_gossip < begin)
         })
     }
 

@@ -12,13 +12,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use villein_core::text::Text;
 use villein_core::wire::message::{
-    Accusation, Ack, Difference, JoinIntent, Message, Ping, SerfMessage, SerfState, StreamMessage, Words,
+    Accusation, Ack, Alive, Difference, JoinIntent, Message, Ping, SerfMessage, SerfState, StreamMessage,
+    Words,
 };
 use villein_core::wire::serf::{self, Side, StreamReader};
 use villein_core::wire::{Dialect, native};
 
 /// The member that passes all gossip on to the agent. It never changes.
 const RELAY: usize = 0;
+
+/// An agent gets each message from this many neighbours. With fewer copies, it assumes loss and retransmits (native.md 6).
+const COPIES: usize = 3;
 
 /// In a real cluster, each member is probed once in this interval.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -116,7 +120,7 @@ impl Server {
         Ok(number)
     }
 
-    /// Changes a member, and sends the agent one copy of the gossip about it.
+    /// Changes a member, and sends the agent the gossip about it.
     pub(crate) fn change(&mut self, number: usize, change: Change) {
         let member = &mut self.members[number];
         match change {
@@ -128,9 +132,9 @@ impl Server {
 
                 let member = member.clone();
                 let intent = JoinIntent { ltime: self.lamport_time, node: member.name.as_bytes() };
-                self.send(RELAY, &[Message::Alive(member.alive()), Message::Serf(SerfMessage::Join(intent))]);
+                self.gossip(&[Message::Alive(member.alive()), Message::Serf(SerfMessage::Join(intent))]);
                 if !member.containers.is_empty() {
-                    self.tell(RELAY, &member.whole_list());
+                    self.gossip_delta(&member.whole_list());
                 }
             }
             Change::Failure => {
@@ -139,7 +143,7 @@ impl Server {
                 let incarnation = member.incarnation;
                 let node = member.name.clone().into_bytes();
                 let from = self.members[RELAY].name.clone().into_bytes();
-                self.send(RELAY, &[Message::Dead(Accusation { incarnation, node: &node, from: &from })]);
+                self.gossip(&[Message::Dead(Accusation { incarnation, node: &node, from: &from })]);
             }
             Change::Tags => {
                 member.set_tag("release", member.incarnation.to_string());
@@ -147,7 +151,7 @@ impl Server {
             }
             Change::Container => {
                 let delta = member.change_container();
-                self.tell(RELAY, &delta);
+                self.gossip_delta(&delta);
             }
         }
     }
@@ -170,29 +174,42 @@ impl Server {
         }
 
         if !self.members.is_empty() && self.last_probe.elapsed() >= PROBE_INTERVAL {
-            self.last_probe = Instant::now();
-            // A native ping would need a view.
-            let node = name(0).into_bytes();
-            self.send_in(
-                Dialect::Serf,
-                RELAY,
-                &[Message::Ping(Ping { seq: 1, node: &node, ..Ping::default() })],
-            );
+            self.probe();
         }
+    }
+
+    /// Pings the agent, which fills its ack with waiting gossip.
+    pub(crate) fn probe(&mut self) {
+        self.last_probe = Instant::now();
+        // A native ping would need a view.
+        let node = name(0).into_bytes();
+        self.send_in(Dialect::Serf, RELAY, &[Message::Ping(Ping { seq: 1, node: &node, ..Ping::default() })]);
+    }
+
+    fn gossip(&mut self, messages: &[Message<'_>]) {
+        let datagram = self.packets.seal(self.dialect, messages);
+        for _ in 0..COPIES {
+            let _ = self.sockets[RELAY].send_to(&datagram, (host(0), PORT));
+        }
+    }
+
+    fn gossip_delta(&mut self, delta: &Datagram) {
+        let body = delta.encode(&self.members[RELAY].name);
+        self.gossip(&[Message::Tell(&body)]);
     }
 
     fn announce_alive(&mut self, number: usize) {
         self.members[number].incarnation += 1;
         let member = self.members[number].clone();
-        self.send(RELAY, &[Message::Alive(member.alive())]);
+        self.gossip(&[Message::Alive(member.alive())]);
     }
 
     fn send_digest(&mut self, from: usize, agent_sum: [u8; 8]) {
         let sum = if self.offers_lists { *b"differs!" } else { agent_sum };
-        self.tell(from, &Datagram::Digest { sum, is_synced: true, reply: WantsReply::Never });
+        self.send_catalog(from, &Datagram::Digest { sum, is_synced: true, reply: WantsReply::Never });
     }
 
-    fn tell(&mut self, from: usize, datagram: &Datagram) {
+    fn send_catalog(&mut self, from: usize, datagram: &Datagram) {
         let body = datagram.encode(&self.members[from].name);
         self.send(from, &[Message::Tell(&body)]);
     }
@@ -220,6 +237,13 @@ impl Server {
     fn on_message(&mut self, number: usize, message: &Message<'_>) {
         match message {
             Message::Ping(ping) => self.send(number, &[Message::Ack(ack(ping))]),
+            // What the agent says about itself comes back to it too, once for each member that it has told.
+            Message::Alive(Alive { node, .. })
+            | Message::Serf(SerfMessage::Join(JoinIntent { node, .. }))
+                if *node == name(0).as_bytes() =>
+            {
+                self.send(number, std::slice::from_ref(message));
+            }
             Message::Alive(_) => self.last_gossip = Instant::now(),
             Message::Suspect(claim) | Message::Dead(claim) => {
                 if let Some(&suspect) = self.numbers.get(claim.node)
@@ -233,7 +257,7 @@ impl Server {
                 Some(Datagram::Digest { sum, reply: WantsReply::Always, .. }) => {
                     self.send_digest(number, sum)
                 }
-                Some(Datagram::Inquiry(_)) => self.tell(number, &self.members[number].whole_list()),
+                Some(Datagram::Inquiry(_)) => self.send_catalog(number, &self.members[number].whole_list()),
                 _ => {}
             },
             _ => {}

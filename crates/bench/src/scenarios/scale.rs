@@ -2,8 +2,8 @@
 //!
 //! Both sizes run at the same time, each in its own thread and network, so that other load affects them alike.
 
-mod balancer;
 mod costs;
+mod load_balancer;
 mod waits;
 mod writes;
 
@@ -54,7 +54,8 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     }
 
     // The writes need minutes but little CPU time, so they are counted beside the other parts.
-    let jobs: [fn(&Run<'_>, &mut Figures) -> Outcome; 2] = [timed_parts, writes::measure];
+    type Job = fn(&Run<'_>, &mut Figures) -> Outcome;
+    let jobs: [Job; 2] = [timed_parts, writes::measure];
     let jobs = if has(run, Part::Writes) { &jobs[..] } else { &jobs[..1] };
     together(jobs, figures, |job, figures| job(run, figures)).map(drop).map_err(|error| error.to_string())
 }
@@ -89,7 +90,7 @@ fn timed_parts(run: &Run<'_>, figures: &mut Figures) -> Outcome {
     }
 
     if has(run, Part::Balancer) {
-        let costs = together(&sizes, figures, |hosts, figures| balancer::measure(run, *hosts, figures))?;
+        let costs = together(&sizes, figures, |hosts, figures| load_balancer::measure(run, *hosts, figures))?;
         if let Some(base) = plain_container {
             put_ratio(&format!("balancer-{large}: container-change against plain"), costs[1], base, figures);
         }

@@ -80,7 +80,11 @@ fn cheapest_round(
         callgrind.zero()?;
         for repeat in 0..REPEATS {
             if let Some(change) = change {
+                // The agent is suspended meanwhile, so that it always reads all copies at once.
+                site.agent.freeze()?;
+                site.wait_until_asleep()?;
                 site.emulator.lock().change(members[round * REPEATS + repeat], change);
+                site.agent.thaw()?;
             }
             site.wait_until_asleep()?;
             thread::sleep(INTERVAL);
