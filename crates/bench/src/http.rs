@@ -13,7 +13,7 @@ pub(crate) struct Client {
     token: &'static str,
 }
 
-/// A response with status 200. Any other status is an error.
+/// A response with status 200. Any other status is an error, whose kind is `ResourceBusy` for 503.
 #[derive(Debug, Default)]
 pub(crate) struct Response {
     /// Value of `X-Consul-Index`; 0 without one.
@@ -41,7 +41,7 @@ impl Client {
     pub(crate) fn call(&mut self, method: &str, path: &str, body: &str) -> io::Result<Response> {
         self.send(method, path, body)
             .and_then(|()| self.receive())
-            .map_err(|error| io::Error::other(format!("{method} {path}: {error}")))
+            .map_err(|error| io::Error::new(error.kind(), format!("{method} {path}: {error}")))
     }
 
     pub(crate) fn send(&mut self, method: &str, path: &str, body: &str) -> io::Result<()> {
@@ -94,11 +94,12 @@ fn read_response(from: &mut impl BufRead) -> io::Result<Response> {
         read_line(from)?;
         is_chunked = length > 0;
     }
-    if status.split(' ').nth(1) == Some("200") {
-        Ok(response)
-    } else {
-        Err(io::Error::other(format!("{status}: {}", String::from_utf8_lossy(&response.body))))
-    }
+    let kind = match status.split(' ').nth(1) {
+        Some("200") => return Ok(response),
+        Some("503") => io::ErrorKind::ResourceBusy,
+        _ => io::ErrorKind::Other,
+    };
+    Err(io::Error::new(kind, format!("{status}: {}", String::from_utf8_lossy(&response.body))))
 }
 
 /// Reads a line, and returns it without its end.

@@ -35,6 +35,8 @@ pub(crate) const PATIENCE: Duration = Duration::from_mins(3);
 /// Time after a change in which the agent starts the work that it defers. Files and digests wait for up to a second.
 const DEFERRAL: Duration = Duration::from_millis(1200);
 
+const POLL: Duration = Duration::from_millis(200);
+
 const HTTP_PORT: u16 = 7380;
 
 /// Most hosts that one request names.
@@ -279,9 +281,18 @@ impl Drop for Site {
 
 /// The body of a response from the HTTP API of the agent in this thread's network.
 pub(crate) fn get(path: &str) -> Outcome<String> {
-    let mut client = Client::connect((host(0), HTTP_PORT).into(), "")?;
-    client.set_timeout(PATIENCE)?;
-    Ok(String::from_utf8(client.get(path)?.body)?)
+    let begin = Instant::now();
+    loop {
+        let mut client = Client::connect((host(0), HTTP_PORT).into(), "")?;
+        client.set_timeout(PATIENCE)?;
+        match client.get(path) {
+            // An agent that has stalled may believe that it was partitioned, and lists no services until it has rejoined.
+            Err(error) if error.kind() == io::ErrorKind::ResourceBusy && begin.elapsed() < PATIENCE => {
+                thread::sleep(POLL)
+            }
+            response => return Ok(String::from_utf8(response?.body)?),
+        }
+    }
 }
 
 pub(crate) fn wait_until(what: &str, mut is_so: impl FnMut() -> Outcome<bool>) -> Outcome {
@@ -290,7 +301,7 @@ pub(crate) fn wait_until(what: &str, mut is_so: impl FnMut() -> Outcome<bool>) -
         if begin.elapsed() > PATIENCE {
             return Err(format!("timed out waiting until {what}").into());
         }
-        thread::sleep(Duration::from_millis(200));
+        thread::sleep(POLL);
     }
     Ok(())
 }
