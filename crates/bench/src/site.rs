@@ -7,7 +7,7 @@ use crate::cluster::{Agent, host, rpc_addr};
 use crate::emulator::{Change, DATABASES, Emulator, KEY, Member, PORT};
 use crate::http::Client;
 use crate::lines::Lines;
-use crate::network::Network;
+use crate::network::{Network, dropped_datagrams};
 use crate::process::{cpu_time, descendants, is_busy};
 use crate::scenarios::Run;
 use nix::sys::signal::{Signal, kill};
@@ -170,6 +170,19 @@ impl Site {
     /// The agent's CPU time so far, in seconds.
     pub(crate) fn cpu(&self) -> Outcome<f64> {
         Ok(cpu_time(self.process())?)
+    }
+
+    /// Gossip packets that the kernel or the agent has dropped so far. Serf has no counter of its own.
+    pub(crate) fn dropped_packets(&self) -> Outcome<u64> {
+        let by_kernel = dropped_datagrams(host(0), PORT)?;
+        if self.is_serf {
+            return Ok(by_kernel);
+        }
+
+        let info: Value = serde_json::from_str(&get("/v1/info")?)?;
+        let by_agent: u64 =
+            info["dropped"]["packets"].as_str().ok_or("info has no dropped packets")?.parse()?;
+        Ok(by_kernel + by_agent)
     }
 
     pub(crate) fn member(&self, number: usize) -> Member {

@@ -1,10 +1,8 @@
 //! The CPU time of single changes and of bursts, less what the agent would have used while idle.
 
 use super::{Run, period, row};
-use crate::cluster::host;
-use crate::emulator::{Change, PORT};
+use crate::emulator::Change;
 use crate::figures::{Figures, Target, Unit};
-use crate::network::dropped_datagrams;
 use crate::site::{Outcome, Site, wait_until};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -27,7 +25,7 @@ impl Burst {
     pub(super) fn new(site: &mut Site, change: Change) -> Outcome<Burst> {
         let members = site.choose(change, site.hosts / 5)?;
         let name = format!("{} {}s", members.len(), change.name());
-        Ok(Burst { name, change, members, dropped_before: dropped_datagrams(host(0), PORT)? })
+        Ok(Burst { name, change, members, dropped_before: site.dropped_packets()? })
     }
 
     pub(super) fn send(&self, site: &Site) -> Outcome {
@@ -37,7 +35,7 @@ impl Burst {
 
     /// Reports what was lost, and repeats it until the agent has every change.
     pub(super) fn finish(self, site: &mut Site, figures: &mut Figures) -> Outcome {
-        let dropped = dropped_datagrams(host(0), PORT)? - self.dropped_before;
+        let dropped = site.dropped_packets()? - self.dropped_before;
         let mut outdated = site.outdated(&self.members)?;
         for (what, count) in
             [("dropped packets", dropped as f64), ("hosts left outdated", outdated.len() as f64)]
