@@ -284,7 +284,10 @@ pub(crate) const LONELY_FILES: Duration = Duration::from_secs(3);
 /// Longest time that changes may delay a file, in units of `settle`.
 pub const SETTLE_MAX: u32 = 10;
 
-/// Interval between scans of a changing member table. Each one passes over all members.
+/// Renders in which a template may ask for further services. After that it gets all of them.
+pub(crate) const FILE_PARTIAL_RENDERS: usize = 4;
+
+/// Interval at which files are scheduled while members change. Each time visits all files.
 pub const FILE_GLANCE: Duration = Duration::from_millis(20);
 
 /// Time for which a member stays in a hosts file after a leave that may be a restart. It covers a restart or an upgrade of
@@ -354,12 +357,8 @@ pub const DNS_WINDOW_BYTES: usize = 64 << 10;
 /// records are bounded only by the size of a message, because load balancers use all of them.
 pub const DNS_RECORDS: usize = 512;
 
-/// Shortest time between two rebuilds of a large DNS index. Indexing thousands of members takes some milliseconds, and when a
-/// cluster falls apart they change all the time. Resolvers keep an answer for longer than this.
+/// Longest time for which DNS answers lagged behind a change before release 0.7. They no longer lag.
 pub const DNS_INDEX_PAUSE: Duration = Duration::from_millis(100);
-
-/// The same for a smaller index, per member and instance. It is about ten times what indexing one takes.
-pub(crate) const DNS_INDEX_PAUSE_EACH: Duration = Duration::from_micros(50);
 
 /// Time after which the members are sorted by distance again, although none has changed. Estimates of round trips move
 /// slowly.
@@ -500,10 +499,22 @@ pub const EXAM_TIME: Duration = Duration::from_secs(5);
 /// Time for which packets of a test are remembered whose question has not come.
 pub const EXAM_MEMORY: Duration = Duration::from_secs(10);
 
-/// Time that each member has to answer in a fan-out. A call to a host that is gone would take longer to fail.
+/// Time that a nearby member has to answer in a fan-out. A call to a host that is gone would take longer to fail.
 pub const FAN_OUT_TIME: Duration = Duration::from_secs(2);
 #[doc(hidden)] // Their names in release 0.2.0.
 pub use self::{FAN_OUT_TIME as LISTING, FAN_OUT_TIME as WHY_TIME, FAN_OUTS as LISTINGS};
+
+/// Round trips that a distant member has for its answer, beside half of [`FAN_OUT_TIME`]. A call needs three, and a long
+/// answer one more.
+pub(crate) const FAN_OUT_ROUND_TRIPS: u32 = 4;
+
+/// Reports of other agents that `status` decodes in one input.
+pub(crate) const REPORTS_AT_ONCE: usize = 64;
+
+/// Shortest time between two passes over the hosts of duties, so that a burst of changes shares one. A small cluster needs none.
+pub(crate) fn review_pause(members: usize) -> Duration {
+    Duration::from_millis(10 * (members as u64 / 50))
+}
 
 /// Calls of one fan-out that are open at once: half of those that a node may have.
 pub const FAN_OUT_CALLS: usize = villein_core::limits::CALLS / 2;

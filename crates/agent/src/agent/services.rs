@@ -4,7 +4,7 @@
 
 use super::Agent;
 use crate::api::http::records;
-use crate::features::{cluster, duties, files, handlers};
+use crate::features::{cluster, dns, duties, files, handlers, store};
 use crate::io::Outbox;
 use crate::model::service::changes::Change;
 use crate::model::service::{Health, Provider};
@@ -19,6 +19,9 @@ impl Agent {
     pub(super) fn follow_members(&mut self, out: &mut Outbox) {
         while let Some((name, before)) = take_changed_member(&mut self.node) {
             self.follow_host(&name, before, out);
+            if self.features.store.report().follows_members {
+                self.send(store::Input::MemberChanged(&name), out);
+            }
             self.queue_for_catalog(name);
         }
         if take_readmission(&mut self.node) {
@@ -57,6 +60,10 @@ impl Agent {
             .replace(name, now.as_ref())
             .or_else(|| Some(Arc::new(Provider::new(before?, None))));
         let change = Change::new(name, before.as_deref(), now.as_deref());
+        self.send(files::Input::Host { before: before.as_deref(), now: now.as_deref() }, out);
+        if self.settings.dns_zone.is_some() {
+            self.send(dns::Input::HostChanged(name), out);
+        }
         if change.is_bad_news() {
             self.send(files::Input::BadNews, out);
         }

@@ -8,3 +8,9 @@ pub(crate) const DNS_NEAR: Duration = Duration::from_millis(5);
 
 /// Bytes of an answer to a client on this host that offers as much: the most that a UDP datagram holds over IPv4.
 pub(crate) const DNS_LOCAL_DATAGRAM: u16 = 65_507;
+
+/// Changed members that are indexed between two inputs, which takes a few milliseconds.
+pub(crate) const DNS_CHANGES_SLICE: usize = 64;
+
+/// Members whose distances are updated at once. An answer may wait for that.
+pub(crate) const DNS_DISTANCES_SLICE: usize = 512;

@@ -43,7 +43,7 @@ pub(crate) const VALUE_OUTAGE: Duration = Duration::from_secs(15);
 /// Requests of clients that wait for the store.
 pub(crate) const STORE_REQUESTS: usize = 64;
 
-/// Pause between two member lists for the leading replica, for each member and at most. In a large cluster, members change all the
+/// Pause between two updates of members for the leading replica, for each member and at most. In a large cluster, members change all the
 /// time. In a small one, a host that has just joined may be the only one that can take a vote.
 pub(crate) const STORE_HOSTS_PAUSE: [Duration; 2] = [Duration::from_micros(250), Duration::from_millis(250)];
 

@@ -3,6 +3,7 @@
 //! An expression must match the whole text: `a|b` means "a" or "b", not "begins with a or ends with b".
 
 use crate::limits::FILTER_EXPRESSIONS_TEXT;
+use villein_core::Node;
 use villein_core::expression::{Allowance, Expression, Extent};
 use villein_core::limits::EXPRESSIONS;
 use villein_core::member::{Member, Status};
@@ -13,6 +14,8 @@ use villein_rpc::request::MemberFilter;
 #[derive(Clone, Debug)]
 pub(crate) struct Filter {
     name: Option<Expression>,
+    /// The expression for the name, if it can match only itself.
+    literal_name: Option<Text>,
     status: Option<Expression>,
     tags: Vec<(Text, Expression)>,
 }
@@ -38,8 +41,10 @@ impl Filter {
             })
         };
         let mut optional = |expr: &[u8]| if expr.is_empty() { Ok(None) } else { compile(expr).map(Some) };
+        let is_literal = request.name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(byte));
         Ok(Filter {
             name: optional(&request.name)?,
+            literal_name: (is_literal && !request.name.is_empty()).then(|| request.name.clone()),
             status: optional(&request.status)?,
             tags: request
                 .tags
@@ -49,6 +54,13 @@ impl Filter {
                 .into_iter()
                 .collect(),
         })
+    }
+
+    /// The matching members of a node, sorted by name. A literal name is looked up.
+    pub(crate) fn members(&self, node: &Node) -> impl Iterator<Item = Member> {
+        let named = self.literal_name.as_ref().and_then(|name| node.member(name));
+        let all = self.literal_name.is_none().then(|| node.members());
+        all.into_iter().flatten().chain(named).filter(|member| self.matches(member))
     }
 
     /// Whether all expressions match a member; a missing tag counts as empty.

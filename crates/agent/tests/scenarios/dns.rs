@@ -87,7 +87,7 @@ fn equally_near_hosts_take_turns_however_rarely_a_client_asks() {
     let (from, bytes) = (SocketAddr::from(([127, 0, 0, 1], 5353)), question("web.role.cluster.internal"));
     let mut firsts = BTreeSet::new();
     for _ in 0..20 {
-        // Each question finds a new index.
+        // Each question finds new distances.
         cluster.pass(DNS_INDEX_AGE);
         cluster.give(0, Input::Datagram { socket: Socket::Dns, from, bytes: &bytes });
         let answer = cluster.hosts[0].answers.pop().expect("each question is answered");

@@ -27,7 +27,7 @@ pub use message::{
     Request, StaticList, Step,
 };
 pub use observation::{Leadership, Observation, Replication};
-pub use pipe::{Frames, Host, Open, Position, Status, ToAgent, ToReplica, UnownedLog, frame};
+pub use pipe::{Frames, Host, HostChange, Open, Position, Status, ToAgent, ToReplica, UnownedLog, frame};
 pub use stored::{Divergence, Stored};
 pub use version::LogVersion;
 

@@ -38,6 +38,15 @@ pub struct Host {
     pub is_alive: bool,
 }
 
+/// The new state of one member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostChange {
+    pub name: Text,
+    /// `None` if it is not among the hosts.
+    pub host: Option<Host>,
+    pub in_maintenance: bool,
+}
+
 /// From an agent to its replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToReplica {
@@ -68,6 +77,8 @@ pub enum ToReplica {
     },
     /// The members that are drained, shutting down, away or gone. There are none until this says so.
     Maintenance(Vec<Text>),
+    /// Updates both `Hosts` and `Maintenance`.
+    HostChanges(Vec<HostChange>),
 }
 
 /// From a replica to its agent.

@@ -43,7 +43,7 @@ use raft::eraftpb::{ConfChange, Message, MessageType};
 use raft::{RawNode, StateRole};
 use villein_core::internal::store::kv::limits;
 use villein_core::internal::store::{
-    Host, ListVersion, Open, ReplicaId, Status, ToAgent, ToReplica, VoterList, encode,
+    Host, HostChange, ListVersion, Open, ReplicaId, Status, ToAgent, ToReplica, VoterList, encode,
 };
 use villein_core::rng::Rng;
 use villein_core::text::Text;
@@ -390,6 +390,11 @@ impl Replica {
             ToReplica::Discard => {}
             ToReplica::Found(list) => self.found(list, now),
             ToReplica::Hosts(hosts) => self.on_hosts(hosts),
+            ToReplica::HostChanges(changes) => {
+                for change in changes {
+                    self.on_host_change(change);
+                }
+            }
             ToReplica::Maintenance(names) => {
                 let before = std::mem::replace(&mut self.maintenance, names.into_iter().collect());
                 if let Some(reconfiguration) = &mut self.reconfiguration {
@@ -417,6 +422,24 @@ impl Replica {
             |host: &&Host| host.is_alive && !before.get(&host.name).is_some_and(|old| old.is_alive);
         if let Some(reconfiguration) = self.reconfiguration.as_mut().filter(|_| !before.is_empty()) {
             self.hosts.values().filter(has_returned).for_each(|host| reconfiguration.on_return(&host.name));
+        }
+    }
+
+    fn on_host_change(&mut self, HostChange { name, host, in_maintenance }: HostChange) {
+        let is_alive = host.as_ref().is_some_and(|host| host.is_alive);
+        let before = match host {
+            Some(host) => self.hosts.insert(name.clone(), host),
+            None => self.hosts.remove(&name),
+        };
+
+        let mut has_returned = is_alive && !before.is_some_and(|old| old.is_alive);
+        if in_maintenance {
+            self.maintenance.insert(name.clone());
+        } else {
+            has_returned |= self.maintenance.remove(&name);
+        }
+        if let Some(reconfiguration) = self.reconfiguration.as_mut().filter(|_| has_returned) {
+            reconfiguration.on_return(&name);
         }
     }
 

@@ -408,6 +408,10 @@ fn useful_hosts<'a>(candidates: &[Candidate<'_>], view: &View<'a>) -> Vec<&'a Te
     let voters: Vec<&[u8]> = candidates.iter().filter(stays).map(|one| view.zone(one.name)).collect();
     let in_zone = |zone: &[u8]| voters.iter().filter(|other| **other == zone).count();
     let most = voters.iter().map(|zone| in_zone(zone)).max().unwrap_or(0);
+    // Each tick comes here, and no host can improve on a full list with one voter in each zone.
+    if view.list.pins.is_empty() && voters.len() >= usize::from(view.list.size) && most <= 1 {
+        return Vec::new();
+    }
     let is_useful = |host: &&Host| match &view.list.pins[..] {
         [] => voters.len() < usize::from(view.list.size) || in_zone(&host.zone) + 1 < most,
         pins => pins.contains(&host.name),

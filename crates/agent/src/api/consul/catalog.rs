@@ -4,13 +4,14 @@ use super::json::{Array, Context, Entry, encode};
 use super::tags;
 use crate::cx::Cx;
 use crate::model::service::check_state::Status;
-use crate::model::service::endpoint::Endpoint;
+use crate::model::service::endpoint::{Endpoint, is_port_tag};
 use crate::model::service::{Health, Instance, Provider, ServiceName};
 use crate::ops::discovery::index::{Index, Topic};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use villein_core::Node;
-use villein_core::internal::barred;
+use villein_core::internal::catalog::Definition;
+use villein_core::internal::{MemberHead, barred};
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -118,20 +119,25 @@ pub(super) fn render(read: &Read, index: &Index, cx: &Cx<'_>) -> Vec<u8> {
     let Read { resource, filter, is_pretty } = read;
     let (context, mut array) = (Context::new(&index.entries, cx), Array::new(*is_pretty));
     // Consul's nodes include the hosts without an instance.
-    let host = |member: Member| {
-        cx.services.provider(&member.name).cloned().unwrap_or_else(|| Arc::new(Provider::new(member, None)))
+    let host = |name: &[u8]| {
+        cx.services
+            .provider(name)
+            .cloned()
+            .or_else(|| Some(Arc::new(Provider::new(cx.node.member(name)?, None))))
     };
     let (hosts, service) = match resource {
         Resource::Service(name) | Resource::ServiceHealth(name) | Resource::ServiceChecks(name) => {
-            let hosts = index.hosts_of(name).filter_map(|host| cx.services.provider(host));
-            (filter.hosts(hosts.cloned(), cx.node), &*name.0)
+            (filter.hosts(cx.services.providers_of(name.0.as_bytes()).cloned(), cx.node), &*name.0)
         }
         Resource::Services => (filter.hosts(cx.services.providers().cloned(), cx.node), ""),
         Resource::Node(name) | Resource::NodeServices(name) | Resource::NodeChecks(name) => {
-            let in_any_case = || cx.node.members().find(|member| member.name.eq_ignore_ascii_case(name));
-            (filter.hosts(cx.node.member(name).or_else(in_any_case).map(host), cx.node), "")
+            let in_any_case =
+                || host(&name.to_ascii_lowercase()).or_else(|| host(index.with_capitals(name)?));
+            (filter.hosts(host(name).or_else(in_any_case), cx.node), "")
         }
-        Resource::Nodes | Resource::Checks(_) => (filter.hosts(cx.node.members().map(host), cx.node), ""),
+        Resource::Nodes | Resource::Checks(_) => {
+            (filter.hosts(MemberHead::all(cx.node).filter_map(|member| host(member.name)), cx.node), "")
+        }
     };
     let instances =
         hosts.iter().flat_map(|host| host.all_instances()).filter(|one| one.service().is(service));
@@ -186,8 +192,14 @@ fn node(host: &Provider, is_list: bool, context: Context<'_>) -> Value {
 /// Each service with the tags of all its instances.
 fn services(hosts: &[Arc<Provider>]) -> SortedMap<&str, SortedSet<String>> {
     let mut services = SortedMap::<_, SortedSet<_>>::new();
+    // Replicas share a definition, whose tags are decoded once. Only a tag for Traefik's port can differ among them.
+    let mut has_port_tag = SortedMap::<&Definition, bool>::new();
     for one in hosts.iter().flat_map(|host| host.all_instances()) {
-        one.service().entry(&mut services).extend(tags::list(&one.endpoint().service.tags));
+        if has_port_tag.get(&one.definition()) != Some(&false) {
+            let own = one.endpoint().service.tags;
+            has_port_tag.insert(one.definition(), own.keys().any(|name| is_port_tag(name)));
+            one.service().entry(&mut services).extend(tags::list(&own));
+        }
     }
     services.into_iter().map(|(name, tags)| (name.0, tags)).collect()
 }

@@ -163,7 +163,7 @@ fn agent(own: &Member, context: Context<'_>, cx: &Cx<'_>) -> Value {
     let stats = json!({
         "build": {"version": VERSION, "villein": env!("CARGO_PKG_VERSION")},
         "consul": {"acl": "disabled", "server": "false", "leader_addr": cx.settings.advertised()},
-        "serf_lan": {"members": cx.node.members().count().to_string()},
+        "serf_lan": {"members": cx.node.stats().members.to_string()},
     });
     json!({
         "Config": {

@@ -8,12 +8,12 @@ use crate::cx::Cx;
 use crate::features::duties::{Cause, LeaseState};
 use crate::features::handlers::HandlerCounts;
 use crate::model::problem::kind;
-use crate::model::service::Health;
+use crate::model::service::{Health, Instance, ServiceName};
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::model::voters::may_work;
 use crate::ops::View;
 use crate::ops::status::services::Services;
-use crate::ops::status::{flapping, local};
+use crate::ops::status::{flapping_members, local};
 use crate::text::escape;
 use std::fmt::Write as _;
 use villein_core::internal::store::{Leadership, Link, VoterList};
@@ -186,7 +186,7 @@ fn of_faults(page: &mut Page, services: &Services<'_>, view: View<'_>, cx: &Cx<'
         (
             "members_flapping",
             "Members that have failed three times within an hour.",
-            cx.node.members().filter(|member| flapping(member, view, cx).is_some()).count() as f64,
+            flapping_members(view, cx) as f64,
         ),
         ("queue_limit_messages", "Capacity of each gossip queue.", SERF_QUEUE as f64),
         (
@@ -208,9 +208,9 @@ fn of_faults(page: &mut Page, services: &Services<'_>, view: View<'_>, cx: &Cx<'
 /// Counts the instances of the services that this host offers or routes to, and of those that are down. With all services on
 /// all agents, a large cluster would have millions of series.
 fn of_services(page: &mut Page, services: &Services<'_>, cx: &Cx<'_>) {
-    let shown = services.0.iter().filter(|(_, service)| {
-        let is_own = !service.wanted_by.is_empty()
-            || service.instances.iter().any(|one| *one.host().name == *cx.node.name());
+    let offered: SortedSet<_> = cx.services.on(cx.node.name()).map(Instance::service).collect();
+    let shown = services.0.iter().filter(|(name, service)| {
+        let is_own = !service.wanted_by.is_empty() || offered.contains(&ServiceName(name.0.as_str()));
         is_own || !service.is_available()
     });
     // Host tags become labels of targets, and `service` and `state` are common tags.

@@ -271,7 +271,7 @@ fn members(request: &Request, node: &Node) -> Result<Vec<u8>, String> {
         Some(name) => name,
         None => node.name(),
     };
-    let chosen = node.members().filter(|member| filter.matches(member));
+    let chosen = filter.members(node);
     let mut members: Vec<Value> = chosen.map(|member| records::member(&member, node, from)).collect();
     if near.is_some() {
         let distance = |member: &Value| member["rtt_ms"].as_f64().unwrap_or(f64::INFINITY);

@@ -8,7 +8,7 @@ use super::response::refuse;
 use super::transfer::{List, Transfer};
 use crate::cx::Cx;
 use crate::limits::HTTP_PIECE_BYTES;
-use crate::model::service::{Health, Instance, Provider};
+use crate::model::service::{Health, Instance, Provider, Services};
 use crate::ops::View;
 use crate::render::instances::{self, Reasons};
 use crate::text::gojson::text;
@@ -62,8 +62,7 @@ impl Selection {
         }
         let (now, unix_seconds) = (cx.clock.now, cx.clock.unix_seconds);
         let (changes, mut by_service) = (view.history.instance_changes(now), SortedMap::<_, Vec<Row>>::new());
-        let hosts = cx.services.providers();
-        for host in hosts.filter(|host| self.hosts.is_empty() || self.hosts.contains(&host.member.name)) {
+        for host in self.providers(cx.services) {
             for (position, one) in host.positions().filter(|(_, one)| self.includes(*one)) {
                 let age_seconds =
                     changes.last(&host.member.name, &one.label()).map(|at| at.age(now).as_secs() as u32);
@@ -74,6 +73,17 @@ impl Selection {
         let rows = by_service.into_values().flatten().collect();
         List::Instances(InstanceList { rows, encoded: 0, status, is_brief: self.is_brief, unix_seconds })
             .into()
+    }
+
+    /// The hosts that may have a selected instance, sorted by name.
+    fn providers<'a>(&self, services: &'a Services) -> Vec<&'a Arc<Provider>> {
+        match &self.name {
+            _ if !self.hosts.is_empty() => {
+                self.hosts.iter().filter_map(|host| services.provider(host)).collect()
+            }
+            Some(name) => services.providers_of(name).collect(),
+            None => services.providers().collect(),
+        }
     }
 
     fn includes(&self, one: Instance<'_>) -> bool {

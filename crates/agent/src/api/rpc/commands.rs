@@ -202,7 +202,7 @@ impl Session {
     fn members_filtered(&mut self, seq: u64, body: &request::MemberFilter, cx: &mut Cx<'_>) -> Outcome {
         match Filter::new(body) {
             Ok(filter) => {
-                let wanted = cx.node.members().filter(|member| filter.matches(member));
+                let wanted = filter.members(cx.node);
                 let members = wanted.map(|member| records::of_member(&member)).collect();
                 let listing = Listing { members, incomplete: why_incomplete(cx).into() };
                 self.accept(seq, Some(&Body::Listing(listing).into()), cx)

@@ -6,6 +6,7 @@ use crate::features::handlers::HandlerCounts;
 use crate::ops::View;
 use crate::ops::status::details;
 use crate::text::escape;
+use villein_core::internal::MemberHead;
 use villein_core::member::Status;
 use villein_rpc::Text;
 use villein_rpc::response::{Stats, TextMap};
@@ -158,8 +159,8 @@ fn key_mismatches(cx: &Cx<'_>) -> TextMap {
 /// Number of live members with which this agent speaks each dialect.
 fn dialects(cx: &Cx<'_>) -> TextMap {
     let local = cx.node.local_member();
-    let others =
-        cx.node.members().filter(|member| member.status == Status::Alive && member.name != local.name);
+    let others = MemberHead::all(cx.node)
+        .filter(|member| member.status == Status::Alive && *member.name != *local.name);
     let (native, serf): (Vec<_>, Vec<_>) =
         others.partition(|other| local.versions.are_native() && other.versions.are_native());
     section([("native", native.len().to_string().into()), ("serf", serf.len().to_string().into())])

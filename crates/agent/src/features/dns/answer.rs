@@ -12,7 +12,7 @@ use super::rotation::Turn;
 use crate::limits::DNS_RECORDS;
 use crate::model::domain::{Domain, is_label};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use villein_core::member::Tags;
+use villein_core::text::Text;
 
 /// Seconds for which resolvers may keep an answer. Members come and go, and the agent answers from memory.
 const TTL: u32 = 1;
@@ -60,7 +60,7 @@ impl Zone {
     pub(super) fn answer(
         &self,
         question: &Question<'_>,
-        index: Option<&Index>,
+        index: Option<&mut Index>,
         (transport, turn): (Transport, Turn),
         bytes: &mut Vec<u8>,
     ) -> bool {
@@ -79,7 +79,7 @@ impl Zone {
     fn fill(
         &self,
         question: &Question<'_>,
-        index: Option<&Index>,
+        index: Option<&mut Index>,
         turn: Turn,
         answer: &mut Answer<'_>,
     ) -> Outcome {
@@ -97,18 +97,19 @@ impl Zone {
         let exists = match subject {
             Subject::Below(name) => match self.find(name, index) {
                 Found::Entry(entry) => {
-                    add_entry(question.kind, entry, index, turn, answer);
+                    add_entry(question.kind, &entry, index, turn, answer);
                     true
                 }
+                Found::Empty => true,
                 Found::Nothing => false,
                 Found::Unknown => return Outcome::Unsure,
             },
             Subject::Address(ip) => {
-                let mut hosts = index.at(ip).peekable();
-                if hosts.peek().is_none() {
+                let mut labels = index.at(ip).peekable();
+                if labels.peek().is_none() {
                     return Outcome::Refused;
                 }
-                add_names(question.kind, hosts, answer);
+                add_names(question.kind, labels, answer);
                 true
             }
             Subject::Domain | Subject::Foreign => false,
@@ -130,7 +131,7 @@ impl Zone {
     }
 
     /// Looks up a name below the domain, whatever the case of its letters.
-    fn find<'a>(&self, name: &[u8], index: &'a Index) -> Found<'a> {
+    fn find(&self, name: &[u8], index: &mut Index) -> Found {
         let lower = &mut [0; name::LONGEST][..name.len()];
         lower.copy_from_slice(name);
         lower.make_ascii_lowercase();
@@ -138,7 +139,7 @@ impl Zone {
     }
 
     /// Answers a question about the domain itself.
-    fn add_domain(&self, asked: u16, index: Option<&Index>, answer: &mut Answer<'_>) {
+    fn add_domain(&self, asked: u16, index: Option<&mut Index>, answer: &mut Answer<'_>) {
         match asked {
             kind::SOA | kind::ANY => self.add_soa(Section::Answer, Name::Domain, answer),
             kind::NS => {
@@ -148,7 +149,7 @@ impl Zone {
                 if let (Some(index), Some(own)) = (index, self.own.as_deref().and_then(|own| name::of([own])))
                     && let Found::Entry(entry) = self.find(&own, index)
                 {
-                    for host in addresses(kind::ANY, entry, index, Turn::default()) {
+                    for host in addresses(kind::ANY, &entry, Turn::default()) {
                         add_address(Section::Additional, self.server(), host, answer);
                     }
                 }
@@ -179,11 +180,13 @@ impl Zone {
 fn add_entry(asked: u16, entry: &Entry, index: &Index, turn: Turn, answer: &mut Answer<'_>) {
     let fits = match asked {
         kind::SRV => add_services(entry, index, turn, answer),
-        _ if !entry.external.is_empty() => index.hosts(entry.external, turn).take(1).all(|host| {
-            answer.record(Section::Answer, (Name::Asked, kind::CNAME, TTL), |answer| answer.put(&host.label))
+        _ if !entry.external.is_empty() => entry.hosts(entry.external, turn).take(1).all(|host| {
+            answer.record(Section::Answer, (Name::Asked, kind::CNAME, TTL), |answer| {
+                answer.put(index.label(host, &mut Vec::new()));
+            })
         }),
-        kind::TXT => add_tags(&entry.tags, answer),
-        _ => addresses(asked, entry, index, turn)
+        kind::TXT => add_tags(index.tags(entry), answer),
+        _ => addresses(asked, entry, turn)
             .take(DNS_RECORDS)
             .all(|host| add_address(Section::Answer, Name::Asked, host, answer)),
     };
@@ -192,29 +195,32 @@ fn add_entry(asked: u16, entry: &Entry, index: &Index, turn: Turn, answer: &mut 
 
 /// The hosts whose addresses a question for these records wants. To a question for any records, addresses are enough (RFC
 /// 8482).
-fn addresses<'a>(asked: u16, entry: &Entry, index: &'a Index, turn: Turn) -> impl Iterator<Item = &'a Host> {
+fn addresses(asked: u16, entry: &Entry, turn: Turn) -> impl Iterator<Item = &Host> {
     [(kind::A, entry.v4), (kind::AAAA, entry.v6)]
         .into_iter()
         .filter(move |(kind, _)| asked == *kind || asked == kind::ANY)
-        .flat_map(move |(_, records)| index.hosts(records, turn))
+        .flat_map(move |(_, records)| entry.hosts(records, turn))
 }
 
 /// Adds the SRV records of a name, and the addresses of their targets. Returns whether there was room for the former.
 fn add_services(entry: &Entry, index: &Index, turn: Turn, answer: &mut Answer<'_>) -> bool {
-    let fits = index.hosts(entry.services, turn).all(|host| {
+    let mut buffer = Vec::new();
+    let fits = entry.hosts(entry.services, turn).all(|host| {
+        let label = index.label(host, &mut buffer);
         answer.record(Section::Answer, (Name::Asked, kind::SRV, TTL), |answer| {
             // Priority and weight. They are equal, so that clients share their work between all hosts.
             answer.numbers([1, 1, host.port.expect("only hosts with a port have SRV records")]);
             if host.ip.is_some() {
-                answer.whole_name(Some(&host.label));
+                answer.whole_name(Some(label));
             } else {
-                answer.put(&host.label);
+                answer.put(label);
             }
         })
     });
-    for host in index.hosts(entry.targets, turn) {
+    for host in entry.hosts(entry.targets, turn) {
+        let label = index.label(host, &mut buffer);
         // Resolvers ask for the addresses that are missing.
-        if !fits || !add_address(Section::Additional, Name::Below(&host.label), host, answer) {
+        if !fits || !add_address(Section::Additional, Name::Below(label), host, answer) {
             break;
         }
     }
@@ -236,8 +242,8 @@ fn add_address(section: Section, owner: Name<'_>, host: &Host, answer: &mut Answ
 
 /// Adds the tags of a member, each as one string. A tag that is too long for a string is left out. Returns whether there
 /// was room.
-fn add_tags(tags: &Tags, answer: &mut Answer<'_>) -> bool {
-    let mut tags = tags.iter().filter(|(name, value)| name.len() + value.len() < STRING).peekable();
+fn add_tags<'a>(tags: impl Iterator<Item = (&'a Text, &'a Text)>, answer: &mut Answer<'_>) -> bool {
+    let mut tags = tags.filter(|(name, value)| name.len() + value.len() < STRING).peekable();
     tags.peek().is_none()
         || answer.record(Section::Answer, (Name::Asked, kind::TXT, TTL), |answer| {
             for (name, value) in tags {
@@ -250,13 +256,13 @@ fn add_tags(tags: &Tags, answer: &mut Answer<'_>) -> bool {
 }
 
 /// Adds the names of the members at an address.
-fn add_names<'a>(asked: u16, hosts: impl Iterator<Item = &'a Host>, answer: &mut Answer<'_>) {
+fn add_names<'a>(asked: u16, labels: impl Iterator<Item = &'a [u8]>, answer: &mut Answer<'_>) {
     if !matches!(asked, kind::PTR | kind::ANY) {
         return;
     }
-    for host in hosts.take(DNS_RECORDS) {
+    for label in labels.take(DNS_RECORDS) {
         let owner = (Name::Asked, kind::PTR, TTL);
-        if !answer.record(Section::Answer, owner, |answer| answer.name(Name::Below(&host.label))) {
+        if !answer.record(Section::Answer, owner, |answer| answer.name(Name::Below(label))) {
             answer.is_cut = true;
             return;
         }

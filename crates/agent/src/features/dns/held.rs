@@ -66,8 +66,6 @@ impl Dns {
     /// Answers what can be answered, now that the agent knows more or less than before.
     pub(super) fn on_knowledge(&mut self, is_complete: bool, cx: &mut Cx<'_>) {
         self.held.is_complete = is_complete;
-        // An index from a moment ago may lack the very members that were missing.
-        self.made.take_if(|_| !self.is_frozen);
         if is_complete && cx.stale_services().is_none() { self.release(cx) } else { self.retry(cx) }
     }
 

@@ -1,8 +1,7 @@
 //! A DNS server for the member list (`dns_addr` in the configuration).
 //!
 //! This file holds the index of the members and the connections of resolvers. [`index`] decides what a name means,
-//! [`answer`] picks its records, [`rotation`] orders them, and [`message`] encodes them. The index is rebuilt only when a
-//! question arrives and the members have changed, or the distances to them may have.
+//! [`answer`] picks its records, [`rotation`] orders them, and [`message`] encodes them. [`updates`] keeps the index current.
 //!
 //! Invariant: while the member list is incomplete, no answer says that a member exists or does not exist.
 
@@ -13,6 +12,7 @@ pub(crate) mod message;
 mod name;
 mod rotation;
 mod stream;
+mod updates;
 
 use self::answer::Zone;
 use self::held::Held;
@@ -20,15 +20,18 @@ use self::index::Index;
 use self::message::{Question, Transport};
 use self::rotation::Turns;
 use self::stream::Stream;
+use self::updates::Updates;
 use crate::config::Settings;
 use crate::cx::Cx;
 use crate::io::{ConnEvent, Socket};
-use crate::limits::{DNS_CONNECTIONS, DNS_IDLE, DNS_INDEX_AGE};
+use crate::limits::{DNS_CONNECTIONS, DNS_IDLE};
 use crate::text::escape;
 use std::net::{IpAddr, SocketAddr};
 use villein_sorted::internal::SortedMap;
 
+use villein_core::internal::MemberHead;
 use villein_core::note::Level;
+use villein_core::text::Text;
 use villein_core::time::Instant;
 
 /// Everything that answers questions for names; it does nothing without a domain.
@@ -36,11 +39,10 @@ use villein_core::time::Instant;
 pub(crate) struct Dns {
     zone: Option<Zone>,
     index: Index,
-    /// Number of changes of the members, and the time, when the index was made.
-    made: Option<(u64, Instant)>,
+    updates: Updates,
     /// Whether the agent is about to restart. Its leave must not take the instances of this host out of the index.
     is_frozen: bool,
-    /// Address of this member when the index was made.
+    /// Address of this member.
     own_ip: Option<IpAddr>,
     turns: Turns,
     /// The last answer. Its memory serves the next one.
@@ -67,7 +69,9 @@ pub(crate) enum Input<'a> {
         is_complete: bool,
     },
     SendFailed(SocketAddr, &'a str),
-    /// Answer from the current member list from now on, however new the index is.
+    /// This member or its instances have changed.
+    HostChanged(&'a Text),
+    /// Answer from the current member list from now on, even during a restart.
     Refresh,
     /// Whether the members or the instances are known has changed.
     Knowledge {
@@ -93,7 +97,7 @@ impl Dns {
                 .as_ref()
                 .map(|domain| Zone::new(domain, &settings.consul_datacenter, name)),
             index: Index::default(),
-            made: None,
+            updates: Updates::default(),
             is_frozen: false,
             own_ip: None,
             turns: Turns::new(name),
@@ -109,15 +113,17 @@ impl Dns {
             Input::Stop => self.release(cx),
             Input::Knowledge { is_complete } => self.on_knowledge(is_complete, cx),
             Input::Restart if self.zone.is_some() => {
-                self.rebuild(cx);
+                self.updates.finish(&mut self.index, cx);
+                self.updates.deadline = None;
                 self.is_frozen = true;
             }
-            Input::Restart => {}
+            Input::Refresh if self.is_frozen => self.updates.finish(&mut self.index, cx),
+            Input::Restart | Input::Refresh => {}
             Input::Tick => self.on_tick(cx),
             Input::Datagram { from, bytes, is_complete } => self.on_datagram(from, bytes, is_complete, cx),
             Input::Conn { conn, event, is_complete } => self.on_conn(conn, event, is_complete, cx),
             Input::SendFailed(to, why) => Dns::on_send_failed(to, why, cx),
-            Input::Refresh => self.renew(cx),
+            Input::HostChanged(name) => self.on_host_changed(name, cx),
         }
     }
 
@@ -128,7 +134,7 @@ impl Dns {
 
     fn on_datagram(&mut self, from: SocketAddr, bytes: &[u8], is_complete: bool, cx: &mut Cx<'_>) {
         self.refresh(cx);
-        let index = is_complete.then_some(&self.index);
+        let index = is_complete.then_some(&mut self.index);
         let Some(zone) = &self.zone else { return };
         if let Some(question) = Question::read(bytes) {
             let ip = from.ip().to_canonical();
@@ -176,11 +182,11 @@ impl Dns {
 
     fn serve(&mut self, conn: u64, is_complete: bool, cx: &mut Cx<'_>) {
         self.refresh(cx);
-        let index = is_complete.then_some(&self.index);
         let (Some(zone), Some(stream)) = (&self.zone, self.streams.get_mut(&conn)) else { return };
         let mut too_large = None;
         let answer = |bytes: &[u8], buffer: &mut Vec<u8>| {
             let Some(question) = Question::read(bytes) else { return false };
+            let index = is_complete.then_some(&mut self.index);
             if !zone.answer(&question, index, (Transport::Stream, self.turns.draw()), buffer) {
                 too_large = Some(name::labels(question.name).collect::<Vec<_>>().join(&b'.'));
             }
@@ -219,8 +225,11 @@ impl Dns {
         }
     }
 
-    /// Closes connections that nobody uses.
+    /// Updates the index, and closes connections that nobody uses.
     fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        if !self.is_frozen {
+            self.updates.on_tick(&mut self.index, cx);
+        }
         self.expire_held(cx);
         let now = cx.clock.now;
         while let Some((&conn, _)) =
@@ -230,35 +239,28 @@ impl Dns {
         }
     }
 
-    /// Time at which the next connection is closed, or held queries are answered.
+    /// Time at which the next connection is closed, held queries are answered, or the index is updated.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.streams.values().map(|stream| stream.active_at + DNS_IDLE).chain(self.held.deadline()).min()
+        self.streams
+            .values()
+            .map(|stream| stream.active_at + DNS_IDLE)
+            .chain(self.held.deadline())
+            .chain(self.updates.deadline)
+            .min()
     }
 
-    /// Answers by the members of now from here on.
-    fn renew(&mut self, cx: &Cx<'_>) {
-        // Before the first question there is nothing to renew.
-        if self.made.is_some() {
-            self.rebuild(cx);
+    fn on_host_changed(&mut self, name: &Text, cx: &Cx<'_>) {
+        self.updates.on_change(name);
+        if **name == *cx.node.name() {
+            self.own_ip = MemberHead::named(cx.node, name).map(|own| own.addr.ip().to_canonical());
         }
     }
 
     fn refresh(&mut self, cx: &Cx<'_>) {
-        let is_fresh = |(then, at): (u64, Instant)| {
-            let lasts = if then == cx.changes() { DNS_INDEX_AGE } else { self.index.pause };
-            self.is_frozen || cx.clock.now < at + lasts
-        };
-        if !self.made.is_some_and(is_fresh) || self.index.lacks_instances && cx.stale_services().is_none() {
-            self.rebuild(cx);
+        let has_loaded = || self.index.lacks_instances && cx.stale_services().is_none();
+        if self.zone.is_some() && (!self.is_frozen || has_loaded()) {
+            self.updates.finish(&mut self.index, cx);
         }
-    }
-
-    fn rebuild(&mut self, cx: &Cx<'_>) {
-        // The old index goes first, because it may be large.
-        self.index = Index::default();
-        self.index = Index::of(cx.node, cx.services, cx.leaders, cx.stale_services().is_none());
-        self.own_ip = Some(cx.node.local_member().addr.ip().to_canonical());
-        self.made = Some((cx.changes(), cx.clock.now));
     }
 }
 

@@ -3,7 +3,7 @@
 //! Most clients use the first address. The host in front follows from a hash of the number of the answer, and not from
 //! the number itself: clients ask in patterns (A and then AAAA, or two names in a loop), and a pattern whose length shares
 //! a factor with the number of hosts would never see some of them. A counter for each name would not help, because it
-//! would start again with each index.
+//! would start again with each change.
 
 use crate::limits::DNS_NEAR;
 use villein_core::time::Duration;

@@ -44,12 +44,12 @@ fn asked(name: &str, kind: u16, edns: Option<u16>) -> Vec<u8> {
     message
 }
 
-fn answer_to(message: &[u8], index: Option<&Index>) -> Vec<u8> {
+fn answer_to(message: &[u8], index: Option<&mut Index>) -> Vec<u8> {
     answer_by(Transport::Datagram, message, index).0
 }
 
 /// The answer, and whether all its records fit.
-fn answer_by(transport: Transport, message: &[u8], index: Option<&Index>) -> (Vec<u8>, bool) {
+fn answer_by(transport: Transport, message: &[u8], index: Option<&mut Index>) -> (Vec<u8>, bool) {
     let (question, mut bytes) = (Question::read(message).expect("it is a question"), b"stale".to_vec());
     let is_whole = zone().answer(&question, index, (transport, Turn::default()), &mut bytes);
     (bytes, is_whole)
@@ -77,7 +77,7 @@ fn shown(record: &ResourceRecord<'_>) -> String {
 }
 
 /// Outcome of a question and the records of each section.
-fn resolved(name: &str, kind: u16, index: Option<&Index>) -> String {
+fn resolved(name: &str, kind: u16, index: Option<&mut Index>) -> String {
     let bytes = answer_to(&asked(name, kind, None), index);
     let packet = Packet::parse(&bytes).expect("an answer can be read");
     assert!(packet.has_flags(PacketFlag::RESPONSE | PacketFlag::RECURSION_DESIRED) && packet.id() == 0x1234);
@@ -91,7 +91,7 @@ const SOA: &str = "cluster.internal SOA db1.cluster.internal 1";
 
 #[test]
 fn each_name_and_record_type_gets_its_answer() {
-    let index = cluster();
+    let mut index = cluster();
     let empty = format!("NoError:  | {SOA} | ");
     let unknown = format!("NameError:  | {SOA} | ");
     let cases = [
@@ -159,11 +159,11 @@ fn each_name_and_record_type_gets_its_answer() {
         ),
     ];
     for (name, kind, wanted) in cases {
-        assert_eq!(resolved(name, kind, Some(&index)), wanted, "{name} {kind}");
+        assert_eq!(resolved(name, kind, Some(&mut index)), wanted, "{name} {kind}");
     }
     let v6 = format!("7{}.0.0.d.f.ip6.arpa", ".0".repeat(27));
     assert_eq!(
-        resolved(&v6, kind::PTR, Some(&index)),
+        resolved(&v6, kind::PTR, Some(&mut index)),
         format!("NoError: {v6} PTR db1.cluster.internal |  | ")
     );
 }
@@ -191,11 +191,11 @@ fn servers(count: u16) -> Index {
 
 #[test]
 fn oversized_answer_is_truncated_to_the_nearest_hosts() {
-    let index = servers(600);
+    let mut index = servers(600);
     for (edns, most) in [(None, 512), (Some(100), 512), (Some(900), 900), (Some(4096), usize::from(DATAGRAM))]
     {
         for kind in [kind::A, kind::SRV] {
-            let bytes = answer_to(&asked("web.role.cluster.internal", kind, edns), Some(&index));
+            let bytes = answer_to(&asked("web.role.cluster.internal", kind, edns), Some(&mut index));
             let packet = Packet::parse(&bytes).expect("an answer can be read");
             assert!(bytes.len() <= most && bytes.len() + 64 > most, "{} of {most}", bytes.len());
             assert!(packet.has_flags(PacketFlag::TRUNCATION));
@@ -220,7 +220,7 @@ fn srv_answer_fills_the_transport_limit() {
         (2000, Transport::LocalDatagram, Some(u16::MAX), 65_507, false),
     ] {
         let question = asked("web.role.cluster.internal", kind::SRV, edns);
-        let (bytes, is_whole) = answer_by(transport, &question, Some(&servers(count)));
+        let (bytes, is_whole) = answer_by(transport, &question, Some(&mut servers(count)));
         let packet = Packet::parse(&bytes).expect("an answer can be read");
         assert!(is_whole == fits && bytes.len() <= most, "{count} {transport:?}");
         assert_eq!(packet.has_flags(PacketFlag::TRUNCATION), !fits && transport != Transport::Stream);
@@ -234,10 +234,10 @@ fn srv_answer_fills_the_transport_limit() {
 
 #[test]
 fn malformed_query_gets_an_error_code_or_no_answer() {
-    let index = cluster();
-    let outcome = |message: &[u8]| {
+    let mut index = cluster();
+    let mut outcome = |message: &[u8]| {
         Question::read(message)?;
-        let bytes = answer_to(message, Some(&index));
+        let bytes = answer_to(message, Some(&mut index));
         Some(u16::from_be_bytes([bytes[2], bytes[3]]) & 0xf)
     };
     let good = asked("web1.cluster.internal", kind::A, Some(1232));
@@ -258,12 +258,12 @@ fn malformed_query_gets_an_error_code_or_no_answer() {
     assert_eq!(outcome(&class), Some(5));
     // The upper bits of "unknown version" are in the OPT record.
     let version = good.len() - 5;
-    let resolved = answer_to(&changed(version, 1), Some(&index));
+    let resolved = answer_to(&changed(version, 1), Some(&mut index));
     assert_eq!(
         (resolved[3] & 0xf, &resolved[resolved.len() - 11..]),
         (0, &b"\0\0\x29\x04\xd0\x01\0\x80\0\0\0"[..])
     );
-    let resolved = answer_to(&changed(version + 1, 0xff), Some(&index));
+    let resolved = answer_to(&changed(version + 1, 0xff), Some(&mut index));
     assert_eq!(resolved[resolved.len() - 4..], [0x80, 0, 0, 0], "of the flags only DNSSEC OK comes back");
 }
 
@@ -271,7 +271,7 @@ fn malformed_query_gets_an_error_code_or_no_answer() {
 #[test]
 fn absent_record_type_is_not_an_error() {
     const SSHFP: u16 = 44;
-    let bytes = answer_to(&asked("web1.cluster.internal", SSHFP, None), Some(&cluster()));
+    let bytes = answer_to(&asked("web1.cluster.internal", SSHFP, None), Some(&mut cluster()));
     assert_eq!((bytes[3] & 0xf, bytes[7], bytes[9]), (0, 0, 1), "no answer, and the start of the domain");
 }
 
@@ -300,10 +300,10 @@ proptest! {
         name in "([a-c]|role|port|[ -~]{1,9})(\\.(role|port|node|service|dc1|[a-c])){0,3}",
         edns in proptest::option::of(any::<u16>()),
     ) {
-        let index = index(members);
+        let mut index = index(members);
         for kind in [kind::A, kind::AAAA, kind::TXT, kind::SRV, kind::PTR, kind::ANY] {
             let message = asked(&format!("{name}.cluster.internal"), kind, edns);
-            let bytes = answer_to(&message, Some(&index));
+            let bytes = answer_to(&message, Some(&mut index));
             let packet = Packet::parse(&bytes).expect("an answer can be read");
             prop_assert!(bytes.len() <= usize::from(DATAGRAM));
             prop_assert!(matches!(packet.rcode(), RCODE::NoError | RCODE::NameError));
@@ -326,7 +326,7 @@ proptest! {
         let good = asked("web.role.cluster.internal", kind::SRV, Some(1232));
         let message = [&good[..start.min(good.len())], &bytes].concat();
         if let Some(question) = Question::read(&message) {
-            let answer = answer_by(transport, &message, Some(&cluster())).0;
+            let answer = answer_by(transport, &message, Some(&mut cluster())).0;
             prop_assert!(answer.len() <= question.limit(transport) && answer[..2] == message[..2]);
             prop_assert!(Question::read(&answer).is_none(), "nobody answers an answer");
         }

@@ -6,9 +6,8 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::limits::{CATALOG_SEARCH, RETIRED};
 use crate::model::service::retirement::Retirement;
-use crate::model::service::{Instance, ServiceName};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::internal::SortedMap;
 
 /// By the name in lower case, each with the uptime at which it began.
 pub(super) type Declarations = SortedMap<String, (Retirement, Duration)>;
@@ -54,12 +53,13 @@ impl Retired {
             return false;
         }
         self.next_search = next_search(cx);
-        let known = cx.services.all().take_while(|_| cx.stale_services().is_none());
-        let (offered, before) = (known.map(Instance::service).collect::<SortedSet<_>>(), self.all.len());
+        let is_offered =
+            |name: &str| cx.stale_services().is_none() && cx.services.counts().get(name).is_some();
+        let before = self.all.len();
         self.all.retain(|name, (_, since)| match cx.uptime().saturating_sub(*since) {
             // The view may still have the instance that has just been stopped.
             age if age < CATALOG_SEARCH.0 => true,
-            age => age < RETIRED.1 && !offered.contains(&ServiceName(name.as_str())),
+            age => age < RETIRED.1 && !is_offered(name),
         });
         if self.all.len() < before {
             self.announce(cx);

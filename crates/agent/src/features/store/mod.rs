@@ -1,6 +1,6 @@
 //! Managed voters, keys and sessions: this host's part in the replicated log (store.md).
 //!
-//! [`Link`] decides. This feature gives it its file, its replica's process and the members. `transport` carries its messages,
+//! [`Link`] decides. This feature gives it its file, its replica's process and the `hosts`. `transport` carries its messages,
 //! `feed` those for the replica, `requests` serves operators, `margin` a host that is to go, and `describe` makes their sentences.
 //! `keys` serves clients, within their `allowances` and the `reserve`; `audit` logs their changes, and `reach` notes their failures.
 //! `bootstrap` creates the store from the configuration. Others read `cx.voters`.
@@ -14,6 +14,7 @@ mod channels;
 mod describe;
 mod expelled;
 mod feed;
+mod hosts;
 mod kept_logs;
 mod keys;
 mod mailbox;
@@ -26,6 +27,7 @@ mod transport;
 
 use self::bootstrap::Bootstrap;
 use self::feed::Feed;
+use self::hosts::{SentHosts, hosts};
 use self::kept_logs::KeptLogs;
 use self::keys::Clients;
 pub(crate) use self::margin::warning as margin_warning;
@@ -40,24 +42,25 @@ use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::ids::FileOwner;
 use crate::cx::request::{KvAsk, KvClient, RequestId};
 use crate::io::{Conn, Contents, FileContents, FileId, FileOp};
-use crate::limits::{STORE_HOSTS_PAUSE, STORE_SEARCH};
+use crate::limits::STORE_SEARCH;
 use crate::model::shutdown::{Departure, Ending};
-use crate::model::voters::{Voters, is_in_maintenance, is_present, zone};
+use crate::model::voters::Voters;
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::Reply;
 use villein_core::internal::store::{
-    self, Action, Body, Config, DepartureKind, Envelope, Frames, Host, Leadership, LeaseStatus, Link, Local,
-    Note, frame,
+    self, Action, Body, Config, DepartureKind, Envelope, Frames, Leadership, LeaseStatus, Link, Local, Note,
+    frame,
 };
-use villein_core::internal::{earliest, is_expelled, knows_store};
+use villein_core::internal::{earliest, is_expelled};
 use villein_core::io::StreamId;
-use villein_core::member::{CallNews, Member, Status};
+use villein_core::member::CallNews;
 use villein_core::note::Level;
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::internal::{ChangeVoters, MarginFor};
+use villein_sorted::internal::SortedSet;
 
 /// Inputs of [`Store`].
 pub(crate) enum Input<'a> {
@@ -82,6 +85,8 @@ pub(crate) enum Input<'a> {
     OtherList(&'a [u8], SocketAddr),
     /// A member has joined or restarted.
     Joined(&'a Text),
+    /// Only needed while the store [follows members](Report::follows_members).
+    MemberChanged(&'a Text),
     SeedsResolved(&'a [(Text, Vec<SocketAddr>)]),
     ReplicaData(&'a [u8]),
     ReplicaExited(&'a str),
@@ -121,9 +126,8 @@ pub(crate) struct Store {
     kept_logs: KeptLogs,
     /// Set while the replica leads.
     hosts: Option<SentHosts>,
-    hosts_due: Option<Instant>,
     /// The members in maintenance, as the replica knows them.
-    maintenance: Vec<Text>,
+    maintenance: SortedSet<Text>,
     /// When a leading replica is asked again to remove the seat of an expelled host.
     unseat_at: Option<Instant>,
     has_log: bool,
@@ -138,15 +142,6 @@ struct FailedRead {
     /// [`Instant::NEVER`] while another attempt is under way.
     retry_at: Instant,
     reason: String,
-}
-
-/// The members that the leading replica has.
-#[derive(Clone, Copy, Debug)]
-struct SentHosts {
-    /// The node's count of changes at that time.
-    changes: u64,
-    /// The earliest time for an update.
-    next_at: Instant,
 }
 
 /// When a host that lacks its first list asks a member for it, and the pause after that.
@@ -168,6 +163,8 @@ pub(crate) struct Report<'a> {
     pub(crate) awaited: Option<&'a str>,
     /// Whether a shutdown waits for a successor.
     pub(crate) delays_exit: bool,
+    /// Whether its replica leads, and needs each change of a member.
+    pub(crate) follows_members: bool,
     reach: &'a Reach,
 }
 
@@ -204,8 +201,7 @@ impl Store {
             reach: Reach::default(),
             kept_logs: KeptLogs::default(),
             hosts: None,
-            hosts_due: None,
-            maintenance: Vec::new(),
+            maintenance: SortedSet::new(),
             unseat_at: None,
             has_log: false,
             search: None,
@@ -247,6 +243,7 @@ impl Store {
                 self.drive(store::Input::Meet(name), cx);
             }
             Input::Joined(name) => self.drive(store::Input::Joined(name), cx),
+            Input::MemberChanged(name) => self.on_member_changed(name),
             Input::ReplicaData(bytes) => self.on_replica_data(bytes, cx),
             Input::ReplicaExited(why) => {
                 self.drive(store::Input::ReplicaExited(&escape::line(why.as_bytes())), cx);
@@ -284,7 +281,7 @@ impl Store {
             self.feed.deadline(),
             self.clients.deadline(),
             self.kept_logs.look_at,
-            self.hosts_due,
+            self.hosts.as_ref().and_then(SentHosts::deadline),
             self.unseat_at,
             self.bootstrap.as_ref().and_then(|bootstrap| bootstrap.look_at),
             self.search.map(|search| search.due),
@@ -299,6 +296,7 @@ impl Store {
             kept_logs: &self.kept_logs.paths,
             reach: &self.reach,
             awaited: self.bootstrap.as_ref().map(|bootstrap| bootstrap.obstacle.as_str()),
+            follows_members: self.hosts.is_some(),
             delays_exit: self.is_departing && !link.is_some_and(Link::may_exit),
         }
     }
@@ -403,32 +401,6 @@ impl Store {
         self.transport.on_tick(cx);
         if let Some(frames) = self.feed.take_due(now) {
             cx.out.write_replica(frames);
-        }
-    }
-
-    /// Keeps a leading replica informed of the members.
-    fn send_hosts(&mut self, cx: &mut Cx<'_>) {
-        let now = cx.clock.now;
-        let changes = cx.node.changes();
-        let leads = self.link.as_deref().is_some_and(Link::leads);
-        self.hosts = self.hosts.filter(|_| leads);
-        self.hosts_due = match self.hosts {
-            _ if !leads => None,
-            Some(sent) => (sent.changes != changes).then_some(sent.next_at),
-            None => Some(now),
-        };
-        if self.hosts_due.take_if(|due| *due <= now).is_some() {
-            let [for_each_member, longest] = STORE_HOSTS_PAUSE;
-            let pause = (for_each_member * cx.node.live_nodes() as u32).min(longest);
-            self.hosts = Some(SentHosts { changes, next_at: now + pause });
-            let gets_no_vote =
-                |member: &Member| is_in_maintenance(member) || is_expelled(cx.node, &member.name);
-            let names: Vec<Text> = cx.node.members().filter(gets_no_vote).map(|member| member.name).collect();
-            if names != self.maintenance {
-                self.maintenance.clone_from(&names);
-                self.drive(store::Input::Maintenance(names), cx);
-            }
-            self.drive(store::Input::Hosts(hosts(cx)), cx);
         }
     }
 
@@ -537,18 +509,4 @@ fn accepts_plaintext(cx: &Cx<'_>) -> bool {
 
 fn is_ephemeral(cx: &Cx<'_>) -> bool {
     cx.settings.dynamic.away_time.is_zero()
-}
-
-/// The members that know of stores, and the voters, unless they have left for good.
-fn hosts(cx: &Cx<'_>) -> Vec<Host> {
-    let counts = |member: &Member| {
-        knows_store(member.versions) && member.status != Status::Left || cx.voters.includes(&member.name)
-    };
-    let host = |member: Member| Host {
-        addr: member.socket_addr(),
-        zone: zone(&member),
-        is_alive: is_present(&member, cx.node) && !is_expelled(cx.node, &member.name),
-        name: member.name,
-    };
-    cx.node.members().filter(counts).map(host).collect()
 }

@@ -96,7 +96,7 @@ fn target(tags: &Tags) -> Option<(Option<String>, u16)> {
 
 /// Whether this is Traefik's tag for a port. It travels empty if it names the instance's own, so that replicas on random ports
 /// share one definition.
-fn is_port_tag(name: &[u8]) -> bool {
+pub(crate) fn is_port_tag(name: &[u8]) -> bool {
     name.starts_with(b"traefik.") && name.ends_with(b".loadbalancer.server.port")
 }
 

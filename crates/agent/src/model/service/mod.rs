@@ -6,6 +6,7 @@
 pub(crate) mod changes;
 pub(crate) mod check_state;
 pub(crate) mod consul_check;
+pub(crate) mod counts;
 pub(crate) mod endpoint;
 mod health;
 mod instance;

@@ -1,10 +1,11 @@
 //! The instances of the whole cluster. Files, DNS, HTTP, the Consul API, `status` and events all read them here.
 //!
-//! It holds one [`Provider`] for each host that has an instance, and the names of the hosts of each service.
+//! It holds one [`Provider`] for each host that has an instance, and the hosts and the [`Counts`] of each service.
 //!
 //! Invariant: a change of one host, or a lookup of one service, visits no other.
 
-use super::{Instance, Provider, ServiceName};
+use super::counts::Counts;
+use super::{Health, Instance, Provider, ServiceName};
 use crate::model::records;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ pub struct Services {
     providers: BTreeMap<Text, Arc<Provider>>,
     /// The hosts that have announced each service, by its name in lower case. No set is empty.
     hosts: SortedMap<Vec<u8>, SortedSet<Text>>,
+    counts: Counts,
 }
 
 impl Services {
@@ -64,7 +66,21 @@ impl Services {
         }
 
         drop(old);
+        self.counts.replace(before.as_deref(), now.map(|now| &**now));
         before
+    }
+
+    /// The number of routable instances of each service.
+    pub(crate) fn counts(&self) -> &Counts {
+        debug_assert!(
+            self.providers.len() > VERIFIED_MEMBERS || {
+                let mut rebuilt = Counts::default();
+                self.providers().for_each(|host| rebuilt.replace(None, Some(host)));
+                rebuilt == self.counts
+            },
+            "the counts follow the providers"
+        );
+        &self.counts
     }
 
     /// The hosts that have announced this service, sorted by name. They may have left, or their instances may have no port.
@@ -81,6 +97,18 @@ impl Services {
             "the index follows the providers"
         );
         hosts.into_iter().flatten().map(|host| &self.providers[host])
+    }
+
+    /// The names of all announced services in lower case, each with the number of its hosts that have not left.
+    pub(crate) fn host_counts(&self) -> SortedMap<&[u8], usize> {
+        let mut counts: SortedMap<_, _> =
+            self.hosts.iter().map(|(name, hosts)| (&name[..], hosts.len())).collect();
+        let left = self.providers().filter(|host| host.health == Health::Gone);
+        for service in left.flat_map(|host| service_names(Some(&**host))) {
+            let key = service.0.as_bytes().to_ascii_lowercase();
+            *counts.get_mut(&key[..]).expect("every announced service is indexed") -= 1;
+        }
+        counts
     }
 
     /// The routable instances of one service, sorted by host.

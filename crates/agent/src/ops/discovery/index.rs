@@ -9,11 +9,14 @@ use crate::cx::Cx;
 use crate::limits::{INDEX_EMPTY_SERVICES, INDEX_PAUSE_PER_MEMBER};
 use crate::model::service::changes::Change;
 use crate::model::service::check_state::CheckState;
-use crate::model::service::{Instance, Provider, ServiceName};
+use crate::model::service::{Instance, Provider};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use villein_core::internal::{MemberHead, verifies_views};
+use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Indexes per second, and the last second that counts. They stay below 10^14, because Lua prints only 14 digits.
 const PER_SECOND: u64 = 10_000;
@@ -47,8 +50,10 @@ pub(crate) struct Index {
     /// The index of every topic that is not in `indexes`.
     floor: u64,
     indexes: BTreeMap<Topic, u64>,
-    /// The hosts of each service, so that a response does not read the whole cluster.
-    hosts: BTreeMap<Topic, BTreeSet<Text>>,
+    /// The number of hosts of each service that has any.
+    hosts: SortedMap<Topic, usize>,
+    /// The names of members that have capitals, each after its lower case. Consul finds a node in any case.
+    capitalised: SortedSet<(Text, Text)>,
     /// The earliest time at which watchers are woken again.
     next_wake: Instant,
     changed: Changed,
@@ -70,7 +75,8 @@ impl Index {
                 % (PER_SECOND * 9 / 10),
             floor: 0,
             indexes: BTreeMap::new(),
-            hosts: BTreeMap::new(),
+            hosts: SortedMap::new(),
+            capitalised: SortedSet::new(),
             next_wake: Instant::ORIGIN,
             changed: Changed::default(),
             entries: Entries::default(),
@@ -97,31 +103,48 @@ impl Index {
         std::mem::take(&mut self.changed)
     }
 
-    /// The names of the members that have an instance of this service.
-    pub(crate) fn hosts_of(&self, service: &ServiceName) -> impl Iterator<Item = &Text> {
-        self.hosts.get(&Topic::service(&service.0)).into_iter().flatten()
+    /// A member whose name has capitals, and differs from this one only in case.
+    pub(crate) fn with_capitals(&self, name: &[u8]) -> Option<&Text> {
+        let mut following =
+            self.capitalised.range((Text::from(name.to_ascii_lowercase()), Text::default())..);
+        following.next().map(|(_, found)| found).filter(|found| found.eq_ignore_ascii_case(name))
     }
 
     /// Begins to follow changes. An agent without clients does not pay for that.
     pub(crate) fn activate(&mut self, cx: &Cx<'_>) {
         if self.last == 0 {
-            for one in cx.services.providers().flat_map(|host| host.all_instances()) {
-                self.hosts
-                    .entry(Topic::service(one.service().0))
-                    .or_default()
-                    .insert(one.host().name.clone());
-            }
+            self.hosts = host_counts(cx);
+            self.capitalised = capitalised(cx);
             self.advance_all(cx.clock.unix_seconds);
             self.entries.first = self.last;
         }
+        debug_assert!(
+            !verifies_views(cx.node) || self.hosts == host_counts(cx),
+            "the services of the index follow the hosts"
+        );
     }
 
     pub(crate) fn on_change(&mut self, change: &Change<'_>, unix_seconds: i64) {
         if self.last == 0 {
             return;
         }
-        let offered: BTreeSet<_> =
-            change.now.into_iter().flat_map(Provider::all_instances).map(Instance::service).collect();
+        if let Some(key) = capitalised_key(change.name) {
+            if change.now.is_some() {
+                self.capitalised.insert(key);
+            } else {
+                self.capitalised.remove(&key);
+            }
+        }
+
+        let [was_offered, offered]: [BTreeSet<_>; 2] = [change.before, change.now]
+            .map(|host| host.into_iter().flat_map(Provider::all_instances).map(Instance::service).collect());
+        for service in was_offered.symmetric_difference(&offered) {
+            let topic = Topic::service(service.0);
+            let before = self.hosts.remove(&topic).unwrap_or(0);
+            let now = if offered.contains(service) { before + 1 } else { before.saturating_sub(1) };
+            self.hosts.extend((now > 0).then_some((topic, now)));
+        }
+
         let differing = change.removed.iter().chain(change.changed.iter().map(|(_, new)| new));
         let mut services: BTreeSet<_> = differing.map(|one| one.service()).collect();
         let mut topics = BTreeSet::new();
@@ -133,19 +156,7 @@ impl Index {
         {
             topics.insert(Topic::Catalog);
         }
-        for service in services {
-            let topic = Topic::service(service.0);
-            let hosts = self.hosts.entry(topic.clone()).or_default();
-            if offered.contains(&service) {
-                hosts.insert(change.name.clone());
-            } else {
-                hosts.remove(change.name);
-            }
-            if hosts.is_empty() {
-                self.hosts.remove(&topic);
-            }
-            topics.insert(topic);
-        }
+        topics.extend(services.iter().map(|service| Topic::service(service.0)));
         if !topics.is_empty() {
             topics.insert(Topic::All);
             self.advance(topics, unix_seconds);
@@ -186,5 +197,41 @@ impl Index {
         } else {
             self.changed.topics.extend(topics);
         }
+    }
+}
+
+fn host_counts(cx: &Cx<'_>) -> SortedMap<Topic, usize> {
+    let offered = cx.services.host_counts().into_iter().filter(|(_, hosts)| *hosts > 0);
+    offered.map(|(name, hosts)| (Topic::service(&String::from_utf8_lossy(name)), hosts)).collect()
+}
+
+fn capitalised(cx: &Cx<'_>) -> SortedSet<(Text, Text)> {
+    let listed = MemberHead::all(cx.node).filter(|member| member.status != Status::Left);
+    listed.filter_map(|member| capitalised_key(member.name)).collect()
+}
+
+fn capitalised_key(name: &[u8]) -> Option<(Text, Text)> {
+    name.iter().any(u8::is_ascii_uppercase).then(|| (name.to_ascii_lowercase().into(), name.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cx::testing::{TestCx, config};
+    use crate::model::service::provider::tests::provider;
+
+    #[test]
+    fn index_has_the_name_and_the_services_of_a_host_until_it_is_gone() {
+        let mut index = Index::new([0; 32]);
+        index.activate(&TestCx::new(config()).cx());
+        let name = Text::from("Web1");
+        let host = provider("+web:80", "+WEB:a:81");
+
+        index.on_change(&Change::new(&name, None, Some(&host)), 0);
+        assert_eq!([index.with_capitals(b"wEB1"), index.with_capitals(b"web")], [Some(&name), None]);
+        assert_eq!(index.hosts, SortedMap::from([(Topic::service("web"), 1)]));
+
+        index.on_change(&Change::new(&name, Some(&host), None), 0);
+        assert!(index.with_capitals(b"web1").is_none() && index.hosts.is_empty());
     }
 }

@@ -27,9 +27,9 @@ use self::parts::Parts;
 use self::supervisor::Supervisor;
 use self::unowned::Unowned;
 use super::{
-    Body, Envelope, Host, HostDetails, HostReport, Leadership, LeaseStatus, ListVersion, LogVersion, Open,
-    Poll, ReplicaId, Seat, StaticList, Status, Stored, ToAgent, ToReplica, VoterList, are_related, encode,
-    kv,
+    Body, Envelope, Host, HostChange, HostDetails, HostReport, Leadership, LeaseStatus, ListVersion,
+    LogVersion, Open, Poll, ReplicaId, Seat, StaticList, Status, Stored, ToAgent, ToReplica, VoterList,
+    are_related, encode, kv,
 };
 use crate::rng::Rng;
 use crate::text::Text;
@@ -79,8 +79,10 @@ pub enum Input<'a> {
     Meet(&'a [u8]),
     /// This member has joined or restarted.
     Joined(&'a [u8]),
-    /// All members, including this one. The link needs them when it [leads](Link::leads), and after each change while it does.
+    /// All members, including this one. The link needs them when it [leads](Link::leads).
     Hosts(Vec<Host>),
+    /// Those that have changed since, for as long as it leads.
+    HostChanges(Vec<HostChange>),
     /// Those that are drained, shutting down, away or gone. It precedes them.
     Maintenance(Vec<Text>),
     /// The replica's directory has a log. It comes first.
@@ -239,6 +241,7 @@ impl Link {
             Input::Joined(_) if self.seat().is_none() => {}
             Input::Meet(name) | Input::Joined(name) => self.send(&name.into(), self.introduction(cx.now), cx),
             Input::Hosts(hosts) => self.send_to_replica(ToReplica::Hosts(hosts), cx),
+            Input::HostChanges(changes) => self.send_to_replica(ToReplica::HostChanges(changes), cx),
             Input::Maintenance(names) => self.send_to_replica(ToReplica::Maintenance(names), cx),
             // Only a replica can tell whose log it is. With an ID, one starts anyway.
             Input::LogFound if self.state.id.is_none() => self.supervisor.invite(now),

@@ -1,22 +1,28 @@
 //! Every name below the domain with its records, and the members at each address.
 //!
-//! Holds what [`builder`] has decided, in a form in which a question costs one lookup and no allocation.
-//! Invariant: every name above one that exists also exists, with no records (RFC 8020). Resolvers that minimise their
-//! questions walk down a name label by label, and give up at the first NXDOMAIN.
+//! [`claims`] decides which names a member wants, [`names`] who gets each, and [`entry`] in which order its records are.
+//! [`members`] applies changes. This file looks names up.
+//!
+//! Invariant: a change of one member touches only its own names, and a question only the hosts of the name that it asks for.
 
-mod builder;
+mod claims;
+mod entry;
+mod members;
+mod names;
 
-use self::builder::Builder;
+pub(super) use self::claims::Source;
+pub(super) use self::entry::Entry;
+
+use self::claims::Rank;
+use self::names::{Meaning, Name};
 use super::name;
-use super::rotation::{self, Turn, UNKNOWN};
-use crate::limits::{DNS_INDEX_PAUSE, DNS_INDEX_PAUSE_EACH};
-use crate::model::leaders::Leaders;
-use crate::model::service::Services;
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
-use villein_core::Node;
-use villein_core::member::{Absence, Tags};
+use crate::model::service::SERVICES;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 
 /// Label below which services have their names, as if it were a tag.
 const SERVICE: &[u8] = b"service";
@@ -25,103 +31,81 @@ const SERVICE: &[u8] = b"service";
 const NODE: &[u8] = b"node";
 
 /// Label below which the leaders of duties have their names.
-const DUTY: &[u8] = b"duty";
+pub(super) const DUTY: &[u8] = b"duty";
 
 /// Beginning of the label of an address.
-const ADDRESS: &str = "addr-";
+const ADDRESS: &[u8] = b"addr-";
 
-/// Place of the entry without records.
-const EMPTY: usize = 0;
-
-/// A live member, or an instance on one.
-#[derive(Debug)]
+/// A member, or an instance on one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Host {
-    /// Name below the domain. Every host that an SRV or PTR record points to has one. For an external host, it is the
-    /// whole name, encoded with the root.
-    pub(super) label: Box<[u8]>,
+    /// Place of its member in [`Index::slots`].
+    slot: u32,
+    /// 0 for the member itself. Its instances count from 1.
+    position: u32,
     /// `None` for an external host.
     pub(super) ip: Option<IpAddr>,
     /// Port of its service, if it names one.
     pub(super) port: Option<u16>,
-    distance: Duration,
-}
-
-/// The hosts of one kind of records, as a range of [`Index::places`]. The first `near` of them take turns.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Records {
-    start: u32,
-    end: u32,
-    near: u32,
-}
-
-/// The records of a name.
-#[derive(Debug, Default)]
-pub(super) struct Entry {
-    pub(super) v4: Records,
-    pub(super) v6: Records,
-    /// The external hosts, unless there are addresses: a CNAME must be alone (RFC 2181 10.1).
-    pub(super) external: Records,
-    pub(super) services: Records,
-    /// The hosts that `services` point to, each once.
-    pub(super) targets: Records,
-    /// Tags of the member, if the name is one's own.
-    pub(super) tags: Tags,
+    /// Whether it has the address of its member.
+    is_at_member: bool,
 }
 
 /// Result of a lookup.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Found<'a> {
-    Entry(&'a Entry),
+#[derive(Clone, Debug)]
+pub(super) enum Found {
+    Entry(Arc<Entry>),
+    /// The name has no records, but there are names below it.
+    Empty,
     Nothing,
     /// The answer depends on instances that are still being loaded.
     Unknown,
 }
 
 /// All names.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Index {
-    hosts: Vec<Host>,
-    /// Places in `hosts`.
-    places: Vec<u32>,
-    entries: Vec<Entry>,
-    /// Places in `entries`, by the name below the domain in lower case.
-    names: BTreeMap<Vec<u8>, usize>,
-    /// Places in `hosts` of the members that have a name.
-    by_ip: BTreeMap<IpAddr, Vec<u32>>,
+    /// By the name below the domain, in lower case. The names of addresses are not among them.
+    names: BTreeMap<Box<[u8]>, Name>,
+    slots: Vec<Slot>,
+    /// The slots of forgotten members.
+    free: Vec<u32>,
+    by_name: SortedMap<Text, u32>,
+    by_ip: SortedSet<(IpAddr, u32)>,
+    /// The ports of the instances that have addresses of their own, by address, slot and position.
+    elsewhere: BTreeMap<(IpAddr, u32, u32), u16>,
+    /// The names of external hosts, by slot and position.
+    externals: SortedMap<(u32, u32), Vec<u8>>,
+    /// The labels of members that look like those of addresses.
+    taken_labels: SortedSet<Vec<u8>>,
+    /// An [`Entry`] of an earlier generation is out of date.
+    generation: u64,
     /// Whether the catalog is still being loaded.
     pub(super) lacks_instances: bool,
-    /// Time for which it is used in spite of changes, so that rebuilding takes a small share of the agent's time.
-    pub(super) pause: Duration,
+}
+
+/// One member.
+#[derive(Debug, Default)]
+struct Slot {
+    name: Text,
+    /// Length of the first label of its name, or 0 if it does not own that.
+    label_length: usize,
+    distance: Duration,
+    source: Option<Source>,
 }
 
 impl Index {
-    /// Makes the index of the members that a node knows.
-    pub(super) fn of(node: &Node, services: &Services, leaders: &Leaders, knows_instances: bool) -> Index {
-        let own = node.coordinate(node.name());
-        let distance = |name: &[u8]| match (own, node.coordinate(name)) {
-            _ if name == node.name() => Duration::ZERO,
-            (Some(own), Some(other)) => own.distance(other),
-            _ => UNKNOWN,
-        };
-        let members: Vec<_> = node.members().map(|member| (distance(&member.name), member)).collect();
-        let size = members.len() + services.all().count();
-        let index = Builder::new(services, knows_instances)
-            .with_leaders(leaders.live(node))
-            .build(members, |name| node.absence(name) == Some(Absence::Away));
-        Index { pause: DNS_INDEX_PAUSE.min(DNS_INDEX_PAUSE_EACH * size as u32), ..index }
-    }
-
     /// Looks up a name below the domain. Consul's forms may end with `datacenter`. Both are names in lower case.
-    pub(super) fn find(&self, name: &[u8], datacenter: &[u8]) -> Found<'_> {
+    pub(super) fn find(&mut self, name: &[u8], datacenter: &[u8]) -> Found {
         let found = self.get(name);
         if let Found::Nothing = found
             && let Some(inner) = name::strip(name, datacenter)
         {
             let is_consuls = |top: &[u8]| top == SERVICE || top == NODE || top.starts_with(b"_");
             return match name::labels(inner).enumerate().last() {
-                None => Found::Entry(&self.entries[EMPTY]),
+                None => Found::Empty,
                 // A member can have such a name, but not below the datacenter.
-                Some((0, top)) if is_consuls(top) => Found::Entry(&self.entries[EMPTY]),
+                Some((0, top)) if is_consuls(top) => Found::Empty,
                 Some((_, top)) if is_consuls(top) => self.get(inner),
                 Some(_) => Found::Nothing,
             };
@@ -129,92 +113,134 @@ impl Index {
         found
     }
 
-    fn get(&self, name: &[u8]) -> Found<'_> {
-        let entry = self.names.get(name).map(|place| &self.entries[*place]);
+    /// The name below the domain that an SRV or PTR record for this host points to. For an external host, it is the whole
+    /// name, encoded with the root.
+    pub(super) fn label<'a>(&'a self, host: &Host, buffer: &'a mut Vec<u8>) -> &'a [u8] {
+        let slot = &self.slots[host.slot as usize];
+        match host.ip {
+            None => &self.externals[&(host.slot, host.position)],
+            Some(_) if slot.names(host) => &slot.name[..slot.label_length],
+            Some(ip) => self.address_label(ip, buffer),
+        }
+    }
+
+    /// The tags of the member, if the entry is that of one's own name.
+    pub(super) fn tags(&self, entry: &Entry) -> impl Iterator<Item = (&Text, &Text)> {
+        let owner = entry.owner.and_then(|slot| self.slots[slot as usize].source.as_ref());
+        owner.into_iter().flat_map(|owner| &owner.provider.member.tags).filter(|(name, _)| **name != SERVICES)
+    }
+
+    /// The labels of the members that have this address, nearest first.
+    pub(super) fn at(&self, ip: IpAddr) -> impl Iterator<Item = &[u8]> {
+        let slots = self.members_at(ip).map(|(slot, _)| &self.slots[slot as usize]);
+        let mut named: Vec<&Slot> = slots.filter(|slot| slot.label_length > 0).collect();
+        named.stable_sort_by(|one, other| one.order().cmp(&other.order()));
+        named.into_iter().map(|slot| &slot.name[..slot.label_length])
+    }
+
+    fn get(&mut self, name: &[u8]) -> Found {
+        let found = match (self.get_claimed(name), name::split(name)) {
+            // Resolvers may remember that nothing is below a name that does not exist.
+            (Found::Nothing, Some((SERVICE | NODE, []))) => Found::Empty,
+            (found @ (Found::Nothing | Found::Empty), Some((label, []))) => {
+                self.get_address(label).map_or(found, |entry| Found::Entry(entry.into()))
+            }
+            (found, _) => found,
+        };
         if self.lacks_instances
             && let Some((depth, top)) = name::labels(name).enumerate().last()
         {
-            let may_come = top == DUTY || top.starts_with(b"_") || top.starts_with(ADDRESS.as_bytes());
-            if top == SERVICE && depth > 0 || entry.is_none() && may_come {
+            let may_come = top == DUTY || top.starts_with(b"_") || top.starts_with(ADDRESS);
+            if top == SERVICE && depth > 0 || matches!(found, Found::Nothing) && may_come {
                 return Found::Unknown;
             }
         }
-        entry.map_or(Found::Nothing, Found::Entry)
+        found
     }
 
-    /// The hosts of some records, in the order of this turn.
-    pub(super) fn hosts(&self, records: Records, turn: Turn) -> impl Iterator<Item = &Host> {
-        let places = &self.places[records.start as usize..records.end as usize];
-        turn.order(places, records.near as usize).map(|place| &self.hosts[*place as usize])
-    }
-
-    /// Members with a name that have this address.
-    pub(super) fn at(&self, ip: IpAddr) -> impl Iterator<Item = &Host> {
-        self.by_ip.get(&ip).into_iter().flatten().map(|place| &self.hosts[*place as usize])
-    }
-
-    /// Adds an entry for the hosts at these places, which are sorted by distance. Returns its place.
-    fn add_entry(&mut self, group: &[u32], tags: Tags) -> usize {
-        // Instances can share an address, and a record must not be repeated (RFC 2181 5).
-        let (mut ips, mut labels) = (BTreeSet::new(), BTreeSet::new());
-        let (hosts, places, is_single) = (&self.hosts, &mut self.places, group.len() == 1);
-        let host = |place: &u32| &hosts[*place as usize];
-        let all = || group.iter().copied();
-        let mut addresses = |is_v4: bool| {
-            let family = all().filter(|place| host(place).ip.is_some_and(|ip| ip.is_ipv4() == is_v4));
-            Records::add(family.filter(|place| is_single || ips.insert(host(place).ip)), places, hosts)
+    fn get_claimed(&mut self, name: &[u8]) -> Found {
+        let Some(name) = self.names.get_mut(name) else { return Found::Nothing };
+        if let Some(entry) = name.entry.as_ref().filter(|entry| entry.generation == self.generation) {
+            return Found::Entry(entry.clone());
+        }
+        let owner = match name.meaning() {
+            Meaning::Nothing if name.descendants > 0 => return Found::Empty,
+            Meaning::Nothing => return Found::Nothing,
+            Meaning::Member(slot) => Some(slot),
+            Meaning::Shared | Meaning::Alias | Meaning::Duty => None,
         };
-        let (v4, v6) = (addresses(true), addresses(false));
-        let external = Records::add(all().take_while(|_| v4.start == v6.end), places, hosts);
-        let with_port = || all().filter(|place| host(place).port.is_some());
-        let services = Records::add(with_port(), places, hosts);
-        let targets = with_port().filter(|place| is_single || labels.insert(&host(place).label));
-        let targets = Records::add(targets, places, hosts);
-        self.entries.push(Entry { v4, v6, external, services, targets, tags });
-        self.entries.len() - 1
+        if let Rank::Alias(target) = name.groups[0].rank.clone() {
+            return self.get(&target);
+        }
+
+        let mut entry = Entry::new(&name.groups[0].hosts, &self.slots);
+        entry.owner = owner;
+        entry.generation = self.generation;
+        Found::Entry(name.entry.insert(entry.into()).clone())
     }
 
-    /// Gives an entry a name, unless that name has records already.
-    fn add_name(&mut self, name: Vec<u8>, entry: usize) {
-        let mut below = &name[..];
-        while let Some((_, parent)) = name::split(below)
-            && !parent.is_empty()
-            && !self.names.contains_key(parent)
-        {
-            self.names.insert(parent.to_vec(), EMPTY);
-            below = parent;
+    /// An address has a name while an SRV record needs it as its target.
+    fn get_address(&self, label: &[u8]) -> Option<Entry> {
+        let digits = str::from_utf8(label.strip_prefix(ADDRESS)?).ok()?.split('-').next()?;
+        let ip: IpAddr = match digits.len() {
+            8 => Ipv4Addr::from_bits(u32::from_str_radix(digits, 16).ok()?).into(),
+            _ => Ipv6Addr::from_bits(u128::from_str_radix(digits, 16).ok()?).into(),
+        };
+        if self.address_label(ip, &mut Vec::new()) != label {
+            return None;
         }
-        let place = self.names.entry(name).or_insert(EMPTY);
-        if *place == EMPTY {
-            *place = entry;
+
+        let unnamed = self.members_at(ip).filter(|(slot, _)| self.slots[*slot as usize].label_length == 0);
+        let on_unnamed = unnamed
+            .flat_map(|(slot, source)| {
+                source.offers(slot).into_iter().map(|one| one.host).chain([source.host(slot)])
+            })
+            .flatten()
+            .filter(|host| host.is_at_member && host.port.is_some());
+        let elsewhere = self.elsewhere.range((ip, 0, 0)..=(ip, u32::MAX, u32::MAX)).map(
+            |(&(_, slot, position), &port)| Host {
+                slot,
+                position,
+                ip: Some(ip),
+                port: Some(port),
+                is_at_member: false,
+            },
+        );
+        let all = on_unnamed.chain(elsewhere);
+        let nearest = all.min_by_key(|host| (self.slots[host.slot as usize].order(), host.position))?;
+        Some(Entry::new(&[nearest], &self.slots))
+    }
+
+    /// Writes the label of an address. It gets a number if a member is called so.
+    fn address_label<'a>(&self, ip: IpAddr, label: &'a mut Vec<u8>) -> &'a [u8] {
+        let octets: &[u8] = match ip {
+            IpAddr::V4(ip) => &ip.octets(),
+            IpAddr::V6(ip) => &ip.octets(),
+        };
+        label.clear();
+        label.extend_from_slice(ADDRESS);
+        let digits = octets.iter().flat_map(|octet| [octet >> 4, octet & 0xf]);
+        label.extend(digits.map(|digit| b"0123456789abcdef"[usize::from(digit)]));
+
+        let plain = label.len();
+        let mut number = 0;
+        while self.taken_labels.contains(&label[..]) {
+            number += 1;
+            label.truncate(plain);
+            label.extend(format!("-{number}").bytes());
         }
+        label
     }
 }
 
-impl Default for Index {
-    fn default() -> Index {
-        Index {
-            hosts: Vec::new(),
-            places: Vec::new(),
-            entries: vec![Entry::default()],
-            names: BTreeMap::new(),
-            by_ip: BTreeMap::new(),
-            lacks_instances: false,
-            pause: Duration::ZERO,
-        }
-    }
-}
-
-impl Records {
-    pub(super) fn is_empty(self) -> bool {
-        self.start == self.end
+impl Slot {
+    /// Whether the label of this member leads to one of its hosts.
+    fn names(&self, host: &Host) -> bool {
+        host.is_at_member && self.label_length > 0
     }
 
-    fn add(group: impl Iterator<Item = u32>, places: &mut Vec<u32>, hosts: &[Host]) -> Records {
-        let start = places.len();
-        places.extend(group);
-        let near = rotation::gather(&mut places[start..], |place| hosts[*place as usize].distance);
-        Records { start: start as u32, end: places.len() as u32, near: near as u32 }
+    fn order(&self) -> (Duration, &Text) {
+        (self.distance, &self.name)
     }
 }
 

@@ -1,0 +1,132 @@
+//! Keeps a leading replica informed of the members. It gets all of them once, and then those that change.
+//!
+//! Invariant: after each update, the replica has what a whole list would give it.
+
+use super::Store;
+use crate::cx::Cx;
+use crate::limits::STORE_HOSTS_PAUSE;
+use crate::model::voters::{is_in_maintenance, is_present, zone};
+use villein_core::internal::store::{self, Host, HostChange, Link};
+use villein_core::internal::{is_expelled, knows_store, verifies_views};
+use villein_core::member::{Member, Status};
+use villein_core::text::Text;
+use villein_core::time::Instant;
+use villein_sorted::internal::{SortedMap, SortedSet};
+
+/// The members as the leading replica has them.
+#[derive(Debug)]
+pub(super) struct SentHosts {
+    hosts: SortedMap<Text, Host>,
+    /// The voters at the last update. A voter is listed even if it has left.
+    voters: Vec<Text>,
+    /// The members that have changed since then.
+    changed: SortedSet<Text>,
+    /// The earliest time for an update.
+    next_at: Instant,
+}
+
+impl SentHosts {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        (!self.changed.is_empty()).then_some(self.next_at)
+    }
+
+    /// What differs for the replica. Most changes of tags do not concern it.
+    fn take_changes(&mut self, maintenance: &mut SortedSet<Text>, cx: &Cx<'_>) -> Vec<HostChange> {
+        let mut names = std::mem::take(&mut self.changed);
+        names.extend(std::mem::replace(&mut self.voters, cx.voters.all().cloned().collect()));
+        names.extend(self.voters.iter().cloned());
+
+        let mut changes = Vec::new();
+        for name in names {
+            let member = cx.node.member(&name);
+            let in_maintenance = member.as_ref().is_some_and(|member| gets_no_vote(member, cx));
+            let maintenance_differs =
+                if in_maintenance { maintenance.insert(name.clone()) } else { maintenance.remove(&name) };
+
+            let host = member.and_then(|member| host(member, cx));
+            let before = match &host {
+                Some(host) => self.hosts.insert(name.clone(), host.clone()),
+                None => self.hosts.remove(&name),
+            };
+            if maintenance_differs || host != before {
+                changes.push(HostChange { name, host, in_maintenance });
+            }
+        }
+
+        debug_assert!(
+            !verifies_views(cx.node)
+                || self.hosts.values().eq(&hosts(cx)) && maintenance.iter().eq(&without_vote(cx)),
+            "the replica's hosts follow the members"
+        );
+        changes
+    }
+}
+
+impl Store {
+    pub(super) fn on_member_changed(&mut self, name: &Text) {
+        if let Some(sent) = &mut self.hosts {
+            sent.changed.insert(name.clone());
+        }
+    }
+
+    pub(super) fn send_hosts(&mut self, cx: &mut Cx<'_>) {
+        if !self.link.as_deref().is_some_and(Link::leads) {
+            self.hosts = None;
+            return;
+        }
+        let Some(sent) = &mut self.hosts else { return self.send_all_hosts(cx) };
+        if sent.deadline().is_some_and(|due| due <= cx.clock.now) {
+            sent.next_at = next_update(cx);
+            let changes = sent.take_changes(&mut self.maintenance, cx);
+            if !changes.is_empty() {
+                self.drive(store::Input::HostChanges(changes), cx);
+            }
+        }
+    }
+
+    fn send_all_hosts(&mut self, cx: &mut Cx<'_>) {
+        let hosts = hosts(cx);
+        self.hosts = Some(SentHosts {
+            hosts: hosts.iter().map(|host| (host.name.clone(), host.clone())).collect(),
+            voters: cx.voters.all().cloned().collect(),
+            changed: SortedSet::new(),
+            next_at: next_update(cx),
+        });
+
+        let names = without_vote(cx);
+        if self.maintenance.iter().ne(&names) {
+            self.maintenance = names.iter().cloned().collect();
+            self.drive(store::Input::Maintenance(names), cx);
+        }
+        self.drive(store::Input::Hosts(hosts), cx);
+    }
+}
+
+/// The members that know of stores, and the voters, unless they have left for good.
+pub(super) fn hosts(cx: &Cx<'_>) -> Vec<Host> {
+    cx.node.members().filter_map(|member| host(member, cx)).collect()
+}
+
+fn host(member: Member, cx: &Cx<'_>) -> Option<Host> {
+    let counts =
+        knows_store(member.versions) && member.status != Status::Left || cx.voters.includes(&member.name);
+    counts.then(|| Host {
+        addr: member.socket_addr(),
+        zone: zone(&member),
+        is_alive: is_present(&member, cx.node) && !is_expelled(cx.node, &member.name),
+        name: member.name,
+    })
+}
+
+fn without_vote(cx: &Cx<'_>) -> Vec<Text> {
+    cx.node.members().filter(|member| gets_no_vote(member, cx)).map(|member| member.name).collect()
+}
+
+fn gets_no_vote(member: &Member, cx: &Cx<'_>) -> bool {
+    is_in_maintenance(member) || is_expelled(cx.node, &member.name)
+}
+
+fn next_update(cx: &Cx<'_>) -> Instant {
+    let [for_each_member, longest] = STORE_HOSTS_PAUSE;
+    cx.clock.now + (for_each_member * cx.node.live_nodes() as u32).min(longest)
+}
