@@ -109,7 +109,16 @@ impl<T: Ord> SortedSet<T> {
 
     /// The items of both sets, in order.
     pub fn union<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a T> {
-        other.iter().chain(self).collect::<SortedSet<_>>().into_iter()
+        let mut left = self.iter().peekable();
+        let mut right = other.iter().peekable();
+
+        std::iter::from_fn(move || {
+            let Some(&next) = left.peek() else { return right.next() };
+            right.next_if(|item| *item < next).or_else(|| {
+                right.next_if_eq(&next);
+                left.next()
+            })
+        })
     }
 
     /// Whether `other` has all of these items.
