@@ -109,6 +109,9 @@ pub struct Driver {
     next_overflow: Virtual,
     /// Whether the last turn took longer than [`limits::TURN`].
     was_long: bool,
+    /// The end of the last turn's time, if the agent had more to do at once. The event loop polls no socket between such turns,
+    /// so they share their time.
+    unfinished_turn: Option<Virtual>,
     /// Time at which free memory goes back to the system.
     trim: Option<Virtual>,
     #[cfg(any(test, feature = "conformance"))]
@@ -163,6 +166,7 @@ impl Driver {
             deadline: None,
             next_overflow: Virtual::ORIGIN,
             was_long: false,
+            unfinished_turn: None,
             trim: None,
             #[cfg(any(test, feature = "conformance"))]
             turns: Arc::default(),
@@ -212,7 +216,8 @@ impl Driver {
     pub fn turn(&mut self, net: &mut impl Net) -> Turn {
         #[cfg(any(test, feature = "conformance"))]
         self.turns.fetch_add(1, Ordering::Relaxed);
-        let (mut ended, end) = (None, self.clock.now() + limits::TURN);
+        let end = self.unfinished_turn.unwrap_or_else(|| self.clock.now() + limits::TURN);
+        let mut ended = None;
         if !self.started {
             self.started = true;
             self.listen(net);
@@ -263,7 +268,10 @@ impl Driver {
         }
         // Any input may release queries that were held.
         self.machine.flush_answers(net);
-        self.was_long = self.clock.now() >= end;
+        let finished = self.clock.now();
+        let is_due = self.deadline.is_some_and(|deadline| deadline <= finished);
+        self.was_long = finished >= end;
+        self.unfinished_turn = (is_due && !self.was_long).then_some(end);
         self.trim_memory(now, ended.is_some());
         ended.map_or(Turn::Continue, Turn::Exit)
     }
