@@ -169,7 +169,10 @@ impl Agent {
         self.ops.doctor.on_dialed(id);
         let event = match event {
             ConnEvent::Accepted { from } => StreamEvent::Accepted { from },
-            ConnEvent::Connected => StreamEvent::Connected,
+            ConnEvent::Connected => {
+                self.fan_outs.on_connected(id, self.clock.now);
+                StreamEvent::Connected
+            }
             ConnEvent::Data(bytes) => StreamEvent::Data(bytes),
             ConnEvent::End => StreamEvent::End,
             ConnEvent::Failed(why) => StreamEvent::Failed(why),

@@ -1,13 +1,13 @@
 //! Fan-outs: a question to several agents, each in a call of its own, with all answers delivered together.
 //!
 //! The owner chooses the members, keeps its own state under the number of the fan-out, and decodes the answers.
-//! Invariants: each member has [`FAN_OUT_TIME`] from its own call. A fan-out ends once, with an entry for every member, and has
-//! no call open then.
+//! Invariants: each member has [`FAN_OUT_TIME`] from its own call, or more if it is distant. A fan-out ends once, with an entry
+//! for every member, and has no call open then.
 
 use super::Cx;
 use super::effect::{Effect, ReplyTo};
 use super::ids::FanOutOwner;
-use crate::limits::{FAN_OUT_CALLS, FAN_OUT_PAUSE, FAN_OUT_TIME, FAN_OUTS};
+use crate::limits::{FAN_OUT_CALLS, FAN_OUT_PAUSE, FAN_OUT_ROUND_TRIPS, FAN_OUT_TIME, FAN_OUTS};
 use crate::model::peer::PeerMessage;
 use std::collections::VecDeque;
 use std::fmt;
@@ -18,7 +18,7 @@ use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// The answer of each member by its name.
 pub(crate) type Answers = SortedMap<Text, Result<Box<[u8]>, NoAnswer>>;
@@ -55,11 +55,20 @@ pub(crate) struct FanOut {
     pub(crate) answers: Answers,
     /// Members that have not been called yet.
     waiting: VecDeque<(Text, Question)>,
-    /// Those whose calls have no stream yet, and the others, each with the end of its time.
+    /// Those whose calls have no stream yet, and the others.
     dialling: SortedMap<Text, Question>,
-    calls: SortedMap<StreamId, (Text, Instant)>,
+    calls: SortedMap<StreamId, Call>,
+    /// The same calls, in the order in which their time ends.
+    timeouts: SortedSet<(Instant, StreamId)>,
     /// Set while the node has no room for calls.
     refusals: Option<Refusals>,
+}
+
+#[derive(Debug)]
+struct Call {
+    member: Text,
+    began: Instant,
+    until: Instant,
 }
 
 #[derive(Clone, Debug)]
@@ -105,6 +114,7 @@ impl Cx<'_> {
             waiting,
             dialling: SortedMap::new(),
             calls: SortedMap::new(),
+            timeouts: SortedSet::new(),
             refusals: None,
         })));
         number
@@ -131,7 +141,7 @@ impl FanOuts {
             self.0.get_mut(&number).and_then(|fan_out| Some((fan_out.dialling.remove(&name)?, fan_out)));
         match (dialled, reply) {
             (Some((_, fan_out)), Reply::Calling { call }) => {
-                fan_out.calls.insert(*call, (name, now + FAN_OUT_TIME));
+                fan_out.add_call(*call, Call { member: name, began: now, until: now + FAN_OUT_TIME });
                 fan_out.refusals = None;
             }
             (Some((question, fan_out)), _) => {
@@ -144,9 +154,22 @@ impl FanOuts {
         }
     }
 
+    /// Gives a distant member more time. Opening its connection has taken one round trip, which is the only measurement that
+    /// every member has: probes take over an hour to reach all of a large cluster.
+    pub(crate) fn on_connected(&mut self, id: StreamId, now: Instant) {
+        let Some((call, fan_out)) = self.take_call(id) else { return };
+
+        let time = FAN_OUT_TIME / 2 + now.since(call.began).min(FAN_OUT_TIME) * FAN_OUT_ROUND_TRIPS;
+        let until = call.until.max(call.began + time);
+        fan_out.add_call(id, Call { until, ..call });
+    }
+
+    fn take_call(&mut self, id: StreamId) -> Option<(Call, &mut FanOut)> {
+        self.0.values_mut().find_map(|fan_out| Some((fan_out.take_call(id)?, fan_out)))
+    }
+
     pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
-        let owner = self.0.values_mut().find_map(|fan_out| Some((fan_out.calls.remove(&call)?, fan_out)));
-        let Some(((name, _), fan_out)) = owner else { return };
+        let Some((Call { member, .. }, fan_out)) = self.take_call(call) else { return };
         let answer = match news {
             CallNews::Heard { body, .. } => {
                 cx.hang_up(call);
@@ -154,7 +177,7 @@ impl FanOuts {
             }
             CallNews::Lost(why) => Err(NoAnswer::Lost(why.clone())),
         };
-        fan_out.answers.insert(name, answer);
+        fan_out.answers.insert(member, answer);
         self.advance(cx);
     }
 
@@ -175,14 +198,24 @@ impl FanOuts {
 }
 
 impl FanOut {
+    fn add_call(&mut self, id: StreamId, call: Call) {
+        self.timeouts.insert((call.until, id));
+        self.calls.insert(id, call);
+    }
+
+    fn take_call(&mut self, id: StreamId) -> Option<Call> {
+        let call = self.calls.remove(&id)?;
+        self.timeouts.remove(&(call.until, id));
+        Some(call)
+    }
+
     /// Returns whether it is over.
     fn advance(&mut self, cx: &mut Cx<'_>) -> bool {
         let now = cx.clock.now;
-        // Streams are numbered in the order of their calls.
-        while let Some(oldest) = self.calls.first_entry().filter(|oldest| oldest.get().1 <= now) {
-            let (call, (name, _)) = oldest.remove_entry();
-            cx.hang_up(call);
-            self.answers.insert(name, Err(NoAnswer::TimedOut));
+        while let Some(&(_, id)) = self.timeouts.first().filter(|(until, _)| *until <= now) {
+            let call = self.take_call(id).expect("only open calls have a timeout");
+            cx.hang_up(id);
+            self.answers.insert(call.member, Err(NoAnswer::TimedOut));
         }
         let is_stuck =
             self.refusals.is_some_and(|refusals| refusals.since + FAN_OUT_TIME <= refusals.retry_at);
@@ -209,15 +242,15 @@ impl FanOut {
             .refusals
             .filter(|_| self.has_room() && !self.waiting.is_empty())
             .map(|refusals| refusals.retry_at);
-        self.calls.first_key_value().map(|(_, (_, until))| *until).into_iter().chain(retry_at).min()
+        self.timeouts.first().map(|(until, _)| *until).into_iter().chain(retry_at).min()
     }
 }
 
 /// Members whose calls are cut short are not to blame either.
 fn end(mut fan_out: FanOut, cx: &mut Cx<'_>) {
-    for (call, (name, _)) in std::mem::take(&mut fan_out.calls) {
-        cx.hang_up(call);
-        fan_out.answers.insert(name, Err(NoAnswer::NotAsked));
+    for (id, call) in std::mem::take(&mut fan_out.calls) {
+        cx.hang_up(id);
+        fan_out.answers.insert(call.member, Err(NoAnswer::NotAsked));
     }
     let unasked =
         std::mem::take(&mut fan_out.waiting).into_iter().chain(std::mem::take(&mut fan_out.dialling));
