@@ -133,6 +133,11 @@ impl<'a> MemberHead<'a> {
         node.serf.identities().map(|(identity, status)| MemberHead::new(identity, status))
     }
 
+    /// The failed members, in no particular order. It visits no others.
+    pub fn failed(node: &'a Node) -> impl Iterator<Item = MemberHead<'a>> {
+        node.serf.failed_identities().map(|identity| MemberHead::new(identity, Status::Failed))
+    }
+
     /// The member with this name.
     pub fn named(node: &'a Node, name: &[u8]) -> Option<MemberHead<'a>> {
         node.serf.identity(name).map(|(identity, status)| MemberHead::new(identity, status))
@@ -144,6 +149,17 @@ impl<'a> MemberHead<'a> {
             addr: identity.socket_addr(),
             status,
             versions: identity.versions(),
+        }
+    }
+}
+
+impl<'a> From<&'a Member> for MemberHead<'a> {
+    fn from(member: &'a Member) -> MemberHead<'a> {
+        MemberHead {
+            name: &member.name,
+            addr: member.socket_addr(),
+            status: member.status,
+            versions: member.versions,
         }
     }
 }

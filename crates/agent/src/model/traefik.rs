@@ -4,6 +4,7 @@
 //! only the names of options leave this file.
 
 use super::service::Instance;
+use std::sync::Arc;
 use villein_core::member::Tags;
 use villein_core::text::Text;
 use villein_sorted::internal::{SortedMap, SortedSet};
@@ -30,7 +31,10 @@ pub struct Objects(SortedMap<String, Options>);
 
 /// The objects of many instances: each variant of each, with the hosts that define it so.
 #[derive(Debug, Default)]
-pub struct Routing(SortedMap<String, SortedMap<Options, SortedSet<Text>>>);
+pub struct Routing(SortedMap<String, SortedMap<Options, Vec<Replicas>>>);
+
+/// The hosts of one definition. All its objects share them.
+type Replicas = Arc<[Text]>;
 
 /// An object that has more than one definition.
 #[derive(Debug, PartialEq, Eq)]
@@ -165,13 +169,9 @@ impl Routing {
     }
 
     fn add(&mut self, objects: Objects, hosts: &[&Text]) {
+        let hosts: Replicas = hosts.iter().copied().cloned().collect();
         for (object, options) in objects.0 {
-            self.0
-                .entry(object)
-                .or_default()
-                .entry(options)
-                .or_default()
-                .extend(hosts.iter().copied().cloned());
+            self.0.entry(object).or_default().entry(options).or_default().push(hosts.clone());
         }
     }
 
@@ -189,7 +189,7 @@ impl Routing {
         let variants = self.0.get(object)?;
         let other = variants.keys().find(|other| *other != one)?;
         let option = one.keys().chain(other.keys()).find(|name| one.get(*name) != other.get(*name))?.clone();
-        let sides = variants.values().map(|hosts| hosts.iter().cloned().collect()).collect();
+        let sides = variants.values().map(|replicas| distinct_hosts(replicas.iter())).collect();
         Some(Conflict { object: format!("traefik.{object}"), option, sides })
     }
 
@@ -214,10 +214,13 @@ impl Routing {
 
     /// The hosts that define an object.
     pub(crate) fn hosts(&self, object: &str) -> Vec<Text> {
-        let all: SortedSet<_> =
-            self.0.get(object).into_iter().flat_map(SortedMap::values).flatten().collect();
-        all.into_iter().cloned().collect()
+        distinct_hosts(self.0.get(object).into_iter().flat_map(SortedMap::values).flatten())
     }
+}
+
+fn distinct_hosts<'a>(replicas: impl Iterator<Item = &'a Replicas>) -> Vec<Text> {
+    let all: SortedSet<&Text> = replicas.flat_map(|hosts| hosts.iter()).collect();
+    all.into_iter().cloned().collect()
 }
 
 #[cfg(test)]

@@ -5,8 +5,8 @@ use super::tags::UNAVAILABLE_TAG;
 use crate::text::time::span;
 use std::net::SocketAddr;
 use villein_core::Node;
-use villein_core::internal::knows_store;
 use villein_core::internal::store::{Leadership, Link, Phase, ReplicaId, Seat, UnownedLog, VoterList};
+use villein_core::internal::{MemberHead, knows_store};
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -172,7 +172,7 @@ pub(crate) fn may_work(seat: &Seat, node: &Node) -> bool {
 }
 
 pub(crate) fn is_alive(name: &[u8], node: &Node) -> bool {
-    node.member(name).is_some_and(|member| member.status == Status::Alive)
+    MemberHead::named(node, name).is_some_and(|member| member.status == Status::Alive)
 }
 
 /// Whether a member is drained, shutting down, away or gone.
@@ -188,8 +188,9 @@ pub(crate) fn is_available(name: &[u8], node: &Node) -> bool {
 }
 
 /// Whether a member's agent is known to run, and not just expected back.
-pub(crate) fn is_present(member: &Member, node: &Node) -> bool {
-    member.status == Status::Alive && node.absence(&member.name).is_none() && !node.awaits(&member.name)
+pub(crate) fn is_present<'a>(member: impl Into<MemberHead<'a>>, node: &Node) -> bool {
+    let MemberHead { name, status, .. } = member.into();
+    status == Status::Alive && node.absence(name).is_none() && !node.awaits(name)
 }
 
 /// Why a member that takes no calls cannot vote. The snapshot does not say which agent a member runs.
@@ -202,8 +203,9 @@ pub(crate) fn why_no_calls(member: &Member, node: &Node) -> &'static str {
 }
 
 /// Whether a member's release has leases, but no managed voters.
-pub(crate) fn lacks_store(member: &Member) -> bool {
-    member.versions.take_calls() && !knows_store(member.versions)
+pub(crate) fn lacks_store<'a>(member: impl Into<MemberHead<'a>>) -> bool {
+    let versions = member.into().versions;
+    versions.take_calls() && !knows_store(versions)
 }
 
 pub(crate) fn zone(member: &Member) -> Text {

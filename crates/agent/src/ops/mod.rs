@@ -73,8 +73,8 @@ pub(crate) struct Ops {
     pub(crate) drain: DrainBarrier,
     pub(crate) departures: Departures,
 
-    // These only answer requests, or record what they are given.
     pub(crate) status: StatusCollector,
+    // These only answer requests, or record what they are given.
     pub(crate) why: Why,
     pub(crate) service_events: ServiceEvents,
     pub(crate) history: History,
@@ -146,6 +146,7 @@ impl Ops {
         self.discovery.handle(input, cx);
         self.local.handle(input, cx);
         self.departures.handle(input, cx);
+        self.status.handle(input, &mut self.doctor, view_of!(self, features), cx);
         self.alerts.handle(input, &mut self.status, view_of!(self, features), cx);
         let mut parts =
             Parts { features, discovery: &mut self.discovery, catalog_file: &mut self.catalog_file };
@@ -155,6 +156,8 @@ impl Ops {
     /// Gives a change of the view of services to the operations that follow it.
     pub(crate) fn on_change(&mut self, change: &Change<'_>, is_own: bool, clock: Clock) {
         self.service_events.on_change(change);
+        self.alerts.candidates.on_change(change);
+        self.drain.on_host_changed(change.name);
         self.discovery.index.on_change(change, clock.unix_seconds);
         // What an agent loads at its start has not changed then.
         if self.service_events.is_ready() {
@@ -197,6 +200,7 @@ impl Ops {
             self.history_file.deadline(&self.history),
             self.local.deadline(),
             self.departures.deadline(),
+            self.status.deadline(),
             self.alerts.deadline(),
             self.drain.deadline(),
         ])

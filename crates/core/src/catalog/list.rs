@@ -50,6 +50,22 @@ impl Definition {
         postcard::from_bytes(&self.0).unwrap_or_default()
     }
 
+    /// Whether it has a tag with this name. Unlike [`tags`](Definition::tags), it allocates nothing.
+    pub fn has_tag(&self, name: &[u8]) -> bool {
+        let Ok(((_, count), mut rest)) = postcard::take_from_bytes::<(&[u8], usize)>(&self.0) else {
+            return false;
+        };
+
+        for _ in 0..count {
+            match postcard::take_from_bytes::<(&[u8], &[u8])>(rest) {
+                Ok(((found, _), _)) if found == name => return true,
+                Ok((_, after)) => rest = after,
+                Err(_) => break,
+            }
+        }
+        false
+    }
+
     /// The tags; none if a peer has sent garbage.
     pub fn tags(&self) -> Tags {
         postcard::from_bytes::<(&[u8], Tags)>(&self.0).map(|(_, tags)| tags).unwrap_or_default()

@@ -318,6 +318,13 @@ fn any_list() -> impl Strategy<Value = List> {
 
 proptest! {
     #[test]
+    fn has_tag_agrees_with_the_tags(pairs in prop::collection::vec(("[ab]{0,2}", "[ab]{0,2}"), 0..5), name in "[ab]{0,2}") {
+        let tags = pairs.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
+        let definition = Definition::new(b"a", &tags);
+        prop_assert_eq!(definition.has_tag(name.as_bytes()), tags.contains_key(name.as_bytes()));
+    }
+
+    #[test]
     fn a_diff_leads_to_the_new_list(old in any_list(), new in any_list()) {
         prop_assert_eq!(old.apply(&old.diff(&new)), Some(new));
     }

@@ -95,8 +95,9 @@ impl Absences {
 impl Serf {
     /// State of the member with this name, if it has said that it comes back and is not back yet.
     pub(crate) fn absence(&self, name: &[u8]) -> Option<Absence> {
+        let cause = self.absences.words.get(name)?.cause;
         let (_, entry) = self.members.entry(name)?;
-        match (entry.phase, entry.status, self.absences.words.get(name)?.cause) {
+        match (entry.phase, entry.status, cause) {
             (Phase::Restarting, ..) => Some(Absence::Restarting),
             (Phase::Going, ..) | (Phase::Away, Status::Left, _) => Some(Absence::Away),
             (Phase::Overdue, Status::Failed, Cause::Restart) => Some(Absence::NotRestarted),

@@ -495,6 +495,10 @@ impl Serf {
         self.members.entries().map(|(identity, entry)| (identity, entry.status))
     }
 
+    pub(crate) fn failed_identities(&self) -> impl Iterator<Item = &crate::identity::Identity> {
+        self.members.failed()
+    }
+
     /// The member with this name, without its tags.
     pub(crate) fn identity(&self, name: &[u8]) -> Option<(&crate::identity::Identity, Status)> {
         self.members.get(name)

@@ -18,6 +18,7 @@ use std::iter::Peekable;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::exchange_error::ExchangeError;
+use villein_core::internal::members_at;
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -233,15 +234,13 @@ impl Join {
     /// Removes the addresses of live members and of this node. Keeps at most as many as one round of healing contacts,
     /// which is enough to find the members behind them.
     fn leave_members_alone(&mut self, draw: u64, cx: &Cx<'_>) {
-        let mut known: SortedSet<SocketAddr> = cx
-            .node
-            .members()
-            .filter(|member| member.status == Status::Alive && !cx.node.awaits(&member.name))
-            .map(|member| member.socket_addr())
-            .collect();
-        known.insert(cx.settings.advertised());
+        let is_live = |addr| {
+            members_at(cx.node, addr)
+                .any(|member| member.status == Status::Alive && !cx.node.awaits(&member.name))
+        };
+        let mut known = SortedSet::from_iter([cx.settings.advertised()]);
         for found in self.targets.iter_mut().filter_map(|target| target.found.as_mut().ok()) {
-            found.retain(|addr| known.insert(*addr));
+            found.retain(|addr| known.insert(*addr) && !is_live(*addr));
         }
         let lists = || self.targets.iter().filter_map(|target| target.found.as_ref().ok());
         let total: usize = lists().map(Vec::len).sum();
@@ -274,10 +273,7 @@ impl Join {
             answered.remove(addr);
         }
         if !answered.is_empty() {
-            for member in cx.node.members() {
-                answered.remove(&member.socket_addr());
-            }
-            *found = answered.pop_first();
+            *found = answered.into_iter().find(|addr| members_at(cx.node, *addr).next().is_none());
         }
     }
 

@@ -13,7 +13,7 @@ use crate::cx::state_file::{Outcome, StateFile};
 use crate::io::{FileContents, FileId};
 use crate::limits::{
     OUTAGE_HOST_NAME, PROBLEM_NAMES, REMOVAL_ANNOUNCED, REMOVAL_REFUTED, REMOVALS, STANDBY_LIST_AWAITED,
-    STANDBYS_REMEMBERED,
+    STANDBYS_REMEMBERED, review_pause,
 };
 use crate::model::drain::Drain;
 use crate::model::standbys::{loss_marker, lost, removal_marker, removed};
@@ -21,7 +21,7 @@ use crate::model::tags::UNAVAILABLE_TAG;
 use crate::model::voters::{is_alive, is_present};
 use serde::{Deserialize, Serialize};
 use villein_core::internal::catalog::{Instance, Lists};
-use villein_core::internal::{membership, tracks_leaders};
+use villein_core::internal::{MemberHead, membership, tracks_leaders};
 use villein_core::member::{Absence, Member, Status};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -47,6 +47,8 @@ pub(super) struct Standbys {
     /// The state of the member list at the last review; `None` if something else has changed since.
     reviewed: Option<(u64, usize, u64)>,
     review_at: Option<Instant>,
+    /// The changes before this time share one review.
+    paused_until: Instant,
     /// Whether the file of the previous run has been read. Nothing is written before that.
     is_read: bool,
 }
@@ -134,8 +136,20 @@ impl Standbys {
     }
 
     pub(super) fn on_tick(&mut self, offers: &OfferTable, cx: &mut Cx<'_>) {
-        if self.reviewed != Some(membership(cx.node)) || self.review_at.is_some_and(|at| at <= cx.clock.now) {
-            self.review(offers, cx);
+        let now = cx.clock.now;
+        if self.reviewed == Some(membership(cx.node)) && self.review_at.is_none_or(|at| now < at) {
+            return;
+        }
+
+        if now < self.paused_until {
+            self.review_at = Some(self.paused_until);
+            return;
+        }
+
+        self.review(offers, cx);
+        // A host without duties has nothing to review, and must not wake up for it.
+        if !self.peers.is_empty() {
+            self.paused_until = now + review_pause(cx.node.stats().members);
         }
     }
 
@@ -297,12 +311,14 @@ pub(super) fn lost_hosts(duty: &Duty, cx: &Cx<'_>) -> SortedSet<Text> {
 
 /// Whether a host has failed, has left or is unknown, and is not expected back.
 fn is_gone(host: &[u8], cx: &Cx<'_>) -> bool {
-    cx.node.member(host).is_none_or(|member| matches!(member.status, Status::Failed | Status::Left))
+    MemberHead::named(cx.node, host)
+        .is_none_or(|member| matches!(member.status, Status::Failed | Status::Left))
         && cx.node.absence(host) != Some(Absence::Away)
 }
 
 fn present(host: &[u8], cx: &Cx<'_>) -> Option<Member> {
-    cx.node.member(host).filter(|member| is_present(member, cx.node))
+    MemberHead::named(cx.node, host).filter(|member| is_present(*member, cx.node))?;
+    cx.node.member(host)
 }
 
 fn decode(file: &[u8]) -> Option<Saved> {

@@ -67,11 +67,6 @@ impl<'a> Instance<'a> {
         self.entry.address.is_none() && super::of(&self.host().tags).iter().any(is_same)
     }
 
-    /// Whether releases before 0.5 skip it.
-    pub(crate) fn needs_release_0_5(self) -> bool {
-        !self.is_routable() || self.service.contains(['_', '.'])
-    }
-
     /// Whether both are announced alike, apart from their health.
     pub(crate) fn is_defined_as(self, other: Instance<'_>) -> bool {
         let defined = |one: Instance<'_>| {

@@ -48,6 +48,17 @@ impl Provider {
         self.entries().take_while(|_| self.health != Health::Gone)
     }
 
+    /// Those of [`all_instances`](Provider::all_instances) whose entries pass a test. It saves validating the others.
+    pub(crate) fn instances_where(
+        &self,
+        test: impl Fn(&catalog::Instance) -> bool,
+    ) -> impl Iterator<Item = Instance<'_>> {
+        let listed = self.list.iter().flat_map(|list| list.instances());
+        let entries =
+            self.tagged.iter().chain(listed).filter(move |entry| self.health != Health::Gone && test(entry));
+        entries.filter_map(|entry| Instance::new(self, entry))
+    }
+
     /// The routable instances that it has announced last, even if it has left since.
     pub(crate) fn announced(&self) -> impl Iterator<Item = Instance<'_>> {
         self.entries().filter(|one| one.is_routable())
@@ -68,6 +79,11 @@ impl Provider {
     pub(super) fn entries(&self) -> impl Iterator<Item = Instance<'_>> {
         let listed = self.list.iter().flat_map(|list| list.instances());
         self.tagged.iter().chain(listed).filter_map(|entry| Instance::new(self, entry))
+    }
+
+    /// What it has announced last of the services whose names `is_wanted` accepts.
+    pub(crate) fn entries_of(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<&catalog::Instance> {
+        self.entries().filter(|one| is_wanted(one.service().0)).map(|one| one.entry).collect()
     }
 
     /// The number of its entries, valid or not.

@@ -37,4 +37,10 @@ impl Retirement {
             .find(|kind| *kind as u8 == entry.state)?;
         Some((str::from_utf8(&entry.id).ok()?.strip_prefix(MARK)?, kind))
     }
+
+    /// All markers of a list. Their IDs sort after those of its instances.
+    pub(crate) fn all_in(list: &catalog::List) -> impl Iterator<Item = (&str, Retirement)> {
+        let markers = list.instances().iter().rev().take_while(|entry| *entry.id >= *MARK.as_bytes());
+        markers.filter_map(Retirement::read)
+    }
 }

@@ -39,10 +39,10 @@ use crate::model::alerts::{Exchange, Group, Ledger, News};
 use crate::model::contact::StaleReason;
 use crate::ops::status::departures::is_member;
 use crate::ops::status::history::ChangeKind;
-use crate::ops::status::{StatusCollector, may_be_partitioned, notifiers};
+use crate::ops::status::{Candidates, StatusCollector, may_be_partitioned};
 use crate::ops::{Input, View};
 use villein_core::command::Command;
-use villein_core::internal::earliest;
+use villein_core::internal::{earliest, verifies_views};
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
@@ -55,6 +55,7 @@ pub(crate) struct Alerts {
     group: Option<Group>,
     ledger: Ledger,
     has_opened_file: bool,
+    pub(super) candidates: Candidates,
     /// The notifying hosts, the state of the cluster for which they were chosen, and the earliest time to do that again.
     hosts: Vec<Text>,
     chosen_for: Option<(u64, Option<StaleReason>)>,
@@ -125,6 +126,7 @@ impl Alerts {
             return;
         }
 
+        self.candidates = Candidates::new(cx);
         self.chosen_for = None;
         self.hosts.clear();
         self.released_hosts.clear();
@@ -186,7 +188,12 @@ impl Alerts {
         self.choose_at = now + ALERT_POLL;
 
         let place = self.place(cx);
-        let before = std::mem::replace(&mut self.hosts, notifiers(cx));
+        let before = std::mem::replace(&mut self.hosts, self.candidates.notifiers(cx));
+        debug_assert!(
+            !verifies_views(cx.node) || self.hosts == Candidates::new(cx).notifiers(cx),
+            "the candidates follow the lists"
+        );
+
         if self.hosts != before
             && let Some(watch) = &mut self.watch
         {

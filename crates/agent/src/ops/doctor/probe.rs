@@ -13,6 +13,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::exchange_error::ExchangeError;
+use villein_core::internal::MemberHead;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, Status};
 use villein_core::rng::Rng;
@@ -141,20 +142,17 @@ impl Test {
 
     /// Has other members pass the question on.
     fn take_detour(&self, rng: &mut Rng, cx: &mut Cx<'_>) {
-        let mut others: Vec<Member> = cx
-            .node
-            .members()
+        let mut others: Vec<MemberHead<'_>> = MemberHead::all(cx.node)
             .filter(|member| member.status == Status::Alive && member.versions.take_calls())
-            .filter(|member| cx.node.absence(&member.name).is_none())
-            .filter(|member| member.name != self.name && *member.name != *cx.node.name())
+            .filter(|member| cx.node.absence(member.name).is_none())
+            .filter(|member| *member.name != *self.name && *member.name != *cx.node.name())
             .collect();
         rng.shuffle(&mut others);
         let question = Examine { node: &self.name, from: cx.node.name(), test: self.number };
         self.packets.send_datagram(&PeerMessage::Examine(question), cx);
         let body = PeerMessage::PassOn { node: &self.name, question }.encode();
         for other in others.iter().take(2) {
-            let to = SocketAddr::new(other.addr.ip(), other.port);
-            let call = Command::Call { to, body: body.clone() };
+            let call = Command::Call { to: other.addr, body: body.clone() };
             cx.command(ReplyTo::Doctor(DoctorCall::Test(self.number)), call);
         }
     }

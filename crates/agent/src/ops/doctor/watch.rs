@@ -58,6 +58,10 @@ impl Watch {
 
     /// Member to which a connection takes too long.
     pub(super) fn on_tick(&mut self, cx: &Cx<'_>) -> Option<Member> {
+        if cx.clock.now < self.deadline()? {
+            return None;
+        }
+
         let is_late =
             |_: &StreamId, (_, at): &mut (SocketAddr, Instant)| cx.clock.now.since(*at) >= WATCH_CONNECTION;
         let late: Vec<_> = self.dialed.take_if(is_late).into_iter().map(|(_, (to, _))| to).collect();
@@ -65,7 +69,8 @@ impl Watch {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.dialed.values().map(|(_, at)| *at + WATCH_CONNECTION).min()
+        // Streams are numbered in the order in which they are dialled.
+        self.dialed.values().next().map(|(_, at)| *at + WATCH_CONNECTION)
     }
 
     pub(super) fn is_idle(&self) -> bool {

@@ -105,6 +105,12 @@ impl Barrier {
         self.clients.retain(|client, _| client.conn != conn);
     }
 
+    pub(crate) fn on_host_changed(&mut self, name: &Text) {
+        for inquiry in self.inquiries.values_mut() {
+            inquiry.roster.on_host_changed(name);
+        }
+    }
+
     pub(crate) fn on_calling(&mut self, service: &Text, name: &Text, reply: &Reply, cx: &mut Cx<'_>) {
         let inquiry = self.inquiries.get_mut(service);
         let is_wanted = inquiry.is_some_and(|inquiry| inquiry.roster.on_calling(name, reply, cx));

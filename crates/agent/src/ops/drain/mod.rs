@@ -83,6 +83,10 @@ impl DrainBarrier {
         self.barrier.forget(conn);
     }
 
+    pub(crate) fn on_host_changed(&mut self, name: &Text) {
+        self.barrier.on_host_changed(name);
+    }
+
     /// Handles the node's reply to the command that opens a call to this member.
     pub(crate) fn on_calling(&mut self, service: &Text, member: &Text, reply: &Reply, cx: &mut Cx<'_>) {
         self.barrier.on_calling(service, member, reply, cx);

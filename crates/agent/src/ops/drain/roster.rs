@@ -9,16 +9,17 @@ use crate::limits::{DRAIN_CALLS, DRAIN_RETRY, DRAIN_TURNS, DRAIN_UNCONFIRMED};
 use crate::model::peer::{PeerMessage, trailer};
 use std::net::SocketAddr;
 use villein_core::command::Reply;
+use villein_core::internal::{MemberHead, verifies_views};
 use villein_core::io::StreamId;
-use villein_core::member::{CallNews, Member, Status};
+use villein_core::member::{CallNews, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_sorted::internal::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Roster {
-    /// State of the member table when it was last looked at.
-    changes: Option<u64>,
+    /// The members that have changed since they were last followed; `None` before the first time.
+    changed: Option<SortedSet<Text>>,
     others: SortedMap<Text, Other>,
     /// Those that have not applied the change.
     behind: SortedSet<Text>,
@@ -91,16 +92,31 @@ impl Roster {
         }
     }
 
+    pub(super) fn on_host_changed(&mut self, name: &Text) {
+        if let Some(changed) = &mut self.changed {
+            changed.insert(name.clone());
+        }
+    }
+
     /// Adds the members that have come, and drops those that are gone: they get the state of all members when they return.
     pub(super) fn follow_members(&mut self, cx: &mut Cx<'_>) {
         let (node, now) = (cx.node, cx.clock.now);
-        if self.changes.replace(node.changes()) != Some(node.changes()) {
-            let is_other = |member: &Member| member.status == Status::Alive && *member.name != *node.name();
-            let live = node.members().filter(is_other).map(|member| (member.socket_addr(), member.name));
-            self.replace_members(live.map(|(to, name)| (name, to)).collect(), cx);
+        let is_other = |member: &MemberHead<'_>| member.status == Status::Alive && member.name != node.name();
+        let live = || MemberHead::all(node).filter(is_other).map(|member| Text::from(member.name));
+
+        for name in self.changed.replace(SortedSet::new()).unwrap_or_else(|| live().collect()) {
+            match MemberHead::named(node, &name).filter(is_other) {
+                Some(member) => self.add(name, member.addr),
+                None => self.remove(&name, cx),
+            }
         }
+        debug_assert!(
+            !verifies_views(node) || live().eq(self.others.keys().cloned()),
+            "the roster follows the members"
+        );
+
         for name in self.unknown.clone() {
-            if node.member(&name).is_some_and(|member| member.versions.can_heed()) {
+            if MemberHead::named(node, &name).is_some_and(|member| member.versions.can_heed()) {
                 self.set_step(&name, Step::Waiting(now), cx);
             } else if !node.awaits(&name) && node.absence(&name).is_none() {
                 self.set_step(&name, Step::Unsupported(now + DRAIN_UNCONFIRMED), cx);
@@ -113,23 +129,22 @@ impl Roster {
         }
     }
 
-    fn replace_members(&mut self, live: SortedMap<Text, SocketAddr>, cx: &mut Cx<'_>) {
-        let gone: Vec<Text> = self.others.keys().filter(|name| !live.contains_key(*name)).cloned().collect();
-        for name in gone {
-            self.leave_step(&name, cx);
-            self.behind.remove(&name);
-            self.others.remove(&name);
+    fn add(&mut self, name: Text, to: SocketAddr) {
+        if let Some(other) = self.others.get_mut(&name) {
+            other.to = to;
+            return;
         }
-        for (name, to) in live {
-            if let Some(other) = self.others.get_mut(&name) {
-                other.to = to;
-                continue;
-            }
-            self.behind.insert(name.clone());
-            self.unknown.insert(name.clone());
-            let why = Blocker::Agent("has not responded yet".to_owned());
-            self.others.insert(name, Other { to, step: Step::Unknown, was_called: false, why });
-        }
+
+        self.behind.insert(name.clone());
+        self.unknown.insert(name.clone());
+        let why = Blocker::Agent("has not responded yet".to_owned());
+        self.others.insert(name, Other { to, step: Step::Unknown, was_called: false, why });
+    }
+
+    fn remove(&mut self, name: &Text, cx: &mut Cx<'_>) {
+        self.leave_step(name, cx);
+        self.behind.remove(name);
+        self.others.remove(name);
     }
 
     /// The next member to call, if one is due and there is room. [`on_calling`](Roster::on_calling) must follow.
@@ -246,8 +261,8 @@ mod tests {
         let (mut test, mut roster) = (TestCx::new(config()), Roster::default());
         let names: Vec<Text> = (0..3 * DRAIN_CALLS).map(|number| format!("{number:03}").into()).collect();
         let to = SocketAddr::from(([10, 0, 0, 2], 7946));
-        roster.replace_members(names.iter().map(|name| (name.clone(), to)).collect(), &mut test.cx());
         for name in &names {
+            roster.add(name.clone(), to);
             roster.set_step(name, Step::Waiting(Instant::ORIGIN), &mut test.cx());
         }
         let mut asked = Vec::new();

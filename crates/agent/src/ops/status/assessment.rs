@@ -89,7 +89,7 @@ fn findings(mut problems: Vec<Placed>, services: &Services<'_>, view: View<'_>, 
         host: owner(&host, &problem).into(),
         // A host that is left alone first sees the quorum go, and then itself as partitioned. That is one incident.
         cause: if problem.kind() == kind::CONTACT { unreachable_quorum } else { cause },
-        is_explained: maintenance.explains(&host, &problem, services) || services.hold_back(&problem),
+        is_explained: maintenance.explains(&host, &problem, services, cx) || services.hold_back(&problem),
         problem,
     };
     problems.into_iter().zip(causes).map(finding).collect()

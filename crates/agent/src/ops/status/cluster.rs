@@ -14,7 +14,8 @@ use crate::model::remedy;
 use crate::ops::View;
 use crate::ops::why::absence;
 use crate::text::time::span;
-use villein_core::member::{Member, Status};
+use villein_core::internal::MemberHead;
+use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_sorted::internal::SortedSet;
@@ -34,7 +35,7 @@ pub(super) fn assess<'a>(
         services.add_outages(&gathered.outages, cx);
     }
     services.take_reported(&mut problems);
-    problems.retain(|placed| !services.is_of_drained(placed));
+    problems.retain(|placed| !services.is_of_drained(placed, cx));
 
     let of_cluster = services
         .problems()
@@ -67,9 +68,9 @@ fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Pla
     let (Some(gathered), None) = (gathered, cx.stale) else { return found };
 
     let report_age = cx.clock.now.since(gathered.at);
-    for member in cx.node.members() {
-        let reported = match gathered.reports.get(&member.name) {
-            _ if !is_there(&member, cx) => Vec::new(),
+    for member in MemberHead::all(cx.node) {
+        let reported = match gathered.reports.get(member.name) {
+            _ if !is_there(member, cx) => Vec::new(),
             Some(Ok(report)) => {
                 report.problems.iter().map(|problem| problem.clone().later(report_age)).collect()
             }
@@ -78,8 +79,8 @@ fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Pla
         };
         let is_hidden =
             |seen: &Problem| reported.iter().any(|problem| seen.row().hidden_by.contains(&problem.code));
-        let seen = of_member(&member, view, cx).filter(|seen| !is_hidden(seen));
-        found.extend(reported.into_iter().chain(seen).map(|problem| (member.name.clone(), problem)));
+        let seen = of_member(member, view, cx).filter(|seen| !is_hidden(seen));
+        found.extend(reported.into_iter().chain(seen).map(|problem| (member.name.into(), problem)));
     }
     found.extend(gathered.outages.problems(cx));
     found.extend(of_clocks(gathered, &own));
@@ -118,8 +119,8 @@ fn remove_repetitions(found: &mut Vec<Placed>, of_duties: &[Placed], own: &Text)
 }
 
 /// The problem that this agent sees with a member: it has failed, or is flapping.
-pub(super) fn of_member(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
-    let name = &member.name;
+pub(super) fn of_member(member: MemberHead<'_>, view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
+    let name = member.name;
     if member.status == Status::Failed {
         let why = cx.node.absence(name).map_or_else(
             || view.journal.evidence(name),
@@ -135,14 +136,21 @@ pub(super) fn of_member(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<
 }
 
 /// The problem of a failed host.
-pub(super) fn failed(host: &Text, why: &str, age: Age) -> Problem {
+pub(super) fn failed(host: &[u8], why: &str, age: Age) -> Problem {
     let remedy = remedy::failed_host(remedy::argument(host));
     Problem::new(Code::HostFailed, "failed", remedy).because(why).aged(age)
 }
 
+/// The number of members that are flapping.
+pub(crate) fn flapping_members(view: View<'_>, cx: &Cx<'_>) -> usize {
+    let (times, _) = FLAPPING;
+    let candidates = view.journal.failed_at_least(times).filter_map(|name| MemberHead::named(cx.node, name));
+    candidates.filter_map(|member| flapping(member, view, cx)).count()
+}
+
 /// The problem of a member that is alive, but fails again and again.
-pub(crate) fn flapping(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
-    let (name, (times, within)) = (&member.name, FLAPPING);
+fn flapping(member: MemberHead<'_>, view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
+    let (name, (times, within)) = (member.name, FLAPPING);
     let recent: Vec<Duration> =
         view.journal.failure_times(name, cx.clock.now).filter(|ago| *ago < within).collect();
     let last = recent.last().filter(|_| recent.len() >= times && member.status == Status::Alive)?;

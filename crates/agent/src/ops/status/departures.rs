@@ -12,6 +12,7 @@ use crate::model::outages::{Outages, Removal};
 use crate::model::service::ServiceName;
 use crate::ops::Input;
 use serde::{Deserialize, Serialize};
+use villein_core::internal::MemberHead;
 use villein_core::internal::catalog::Size;
 use villein_core::member::{Event, MemberEventKind, Status};
 use villein_core::text::Text;
@@ -176,8 +177,7 @@ impl Departures {
 
 /// Whether a host belongs to the cluster as this agent sees it. One that has shut down and is expected back does.
 pub(crate) fn is_member(name: &[u8], cx: &Cx<'_>) -> bool {
-    cx.node
-        .member(name)
+    MemberHead::named(cx.node, name)
         .is_some_and(|member| member.status != Status::Left || cx.node.absence(name).is_some())
 }
 

@@ -7,11 +7,11 @@ use crate::features::instances::Report;
 use crate::limits::{DROPPED_MEMORY, READER_MISSING};
 use crate::model::problem::{Age, Code, Problem, listed};
 use crate::model::remedy::{self, Remedy};
+use crate::model::service::ServiceName;
 use crate::model::service::endpoint::cluster_limit;
-use crate::model::service::{Instance, ServiceName};
 use crate::text::escape;
-use villein_core::internal::{has_catalog, tracks_leaders};
-use villein_core::member::{Member, Status, Versions};
+use villein_core::internal::{MemberHead, catalog, has_catalog, tracks_leaders};
+use villein_core::member::{Status, Versions};
 use villein_core::text::Text;
 use villein_sorted::internal::{SortedMap, SortedSet};
 
@@ -97,35 +97,51 @@ fn lacking(ability: fn(Versions) -> bool, cx: &Cx<'_>) -> Vec<Text> {
     let (node, is_shared) = (cx.node, ability(cx.node.local_member().versions));
     // The snapshot does not say which agent a member runs.
     let is_met = |name: &[u8]| name != node.name() && !node.awaits(name) && node.absence(name).is_none();
-    let is_unaware = |member: &Member| !(is_shared && ability(member.versions));
-    let members = node
-        .members()
-        .filter(|member| member.status == Status::Alive && is_unaware(member) && is_met(&member.name));
-    members.map(|member| member.name).collect()
+    let is_unaware = |member: &MemberHead<'_>| !(is_shared && ability(member.versions));
+    let members = MemberHead::all(node)
+        .filter(|member| member.status == Status::Alive && is_unaware(member) && is_met(member.name));
+    members.map(|member| member.name.into()).collect()
 }
 
 /// Notes about the members that miss instances. Many of them use no service, so they are not warnings.
 pub(super) fn of_unaware(cx: &Cx<'_>) -> Vec<Problem> {
-    let note = |release, ability, is_missed: fn(&Instance<'_>) -> bool| {
+    let note = |release, ability, needs_0_5: bool| {
         let hosts = Some(lacking(ability, cx)).filter(|hosts| !hosts.is_empty())?;
-        let missed = cx.services.providers().flat_map(|host| host.all_instances()).filter(is_missed);
-        let services: SortedSet<&str> = missed.map(|one| one.service().0).collect();
-        let services: Vec<Text> = services.into_iter().map(Text::from).collect();
+        let services = unseen_services(needs_0_5, cx);
         let what = format!("cannot see all instances of {}", listed(&services));
         let problem =
             Problem::new(Code::InstancesUnseen, &what, remedy::unseen_instances(remedy::argument(&hosts[0])));
         let why = format!("that needs Villein {release} or later, without -dialect=serf");
         (!services.is_empty()).then(|| problem.because(&why).of(listed(&hosts)))
     };
-    let old = note("0.4", has_catalog as fn(_) -> _, |one| !one.needs_release_0_5() && !one.is_in_tag());
+    let old = note("0.4", has_catalog as fn(_) -> _, false);
     // Release 0.5 has brought both.
-    old.into_iter().chain(note("0.5", tracks_leaders, |one| one.needs_release_0_5())).collect()
+    old.into_iter().chain(note("0.5", tracks_leaders, true)).collect()
+}
+
+/// The services with an instance that members see only from release 0.5 on, or else from 0.4 on.
+fn unseen_services(needs_0_5: bool, cx: &Cx<'_>) -> Vec<Text> {
+    let mut services = SortedSet::<Text>::new();
+    for host in cx.services.providers() {
+        let new = host.instances_where(|entry| {
+            needs_release_0_5(entry) == needs_0_5 && !services.contains(entry.definition.service())
+        });
+        let unseen: Vec<Text> =
+            new.filter(|one| needs_0_5 || !one.is_in_tag()).map(|one| one.service().0.into()).collect();
+        services.extend(unseen);
+    }
+    services.into_iter().collect()
+}
+
+fn needs_release_0_5(entry: &catalog::Instance) -> bool {
+    entry.port == 0 || entry.definition.service().iter().any(|byte| matches!(byte, b'_' | b'.'))
 }
 
 /// A note for each service that hosts spell differently. Releases before 0.5, and scripts, may take them for two.
 pub(super) fn of_spellings(cx: &Cx<'_>) -> Vec<Problem> {
     let mut services = SortedMap::<_, SortedMap<&str, &Text>>::new();
-    for one in cx.services.all() {
+    let ambiguous = cx.services.counts().iter().filter(|count| count.has_several_spellings());
+    for one in ambiguous.flat_map(|count| cx.services.named(count.name().0.as_bytes())) {
         one.service().entry(&mut services).entry(one.service().0).or_insert(&one.host().name);
     }
     let note = |(name, spellings): (ServiceName<&str>, SortedMap<&str, &Text>)| {
@@ -138,5 +154,5 @@ pub(super) fn of_spellings(cx: &Cx<'_>) -> Vec<Problem> {
             Problem::new(Code::ServiceSpellings, "has several spellings, which count as one service", remedy);
         problem.of(name.0).because(&listed(&all))
     };
-    services.into_iter().filter(|(_, spellings)| spellings.len() > 1).map(note).collect()
+    services.into_iter().map(note).collect()
 }

@@ -99,14 +99,13 @@ fn translated(record: StatusFault) -> Line {
 }
 
 /// Lines for the failed hosts. A tag that they share comes before their names, because it points to the cause.
-pub(super) fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<Line> {
+pub(super) fn of_failed(failed: Vec<Placed>, hosts: impl Iterator<Item = Member>) -> Vec<Line> {
     let mut failed: SortedMap<Text, Problem> = failed.into_iter().collect();
+    let hosts: Vec<Member> = if failed.len() >= FAILED_TOGETHER { hosts.collect() } else { Vec::new() };
     let mut tagged: SortedMap<(&Text, &Text), Vec<&Text>> = SortedMap::new();
-    if failed.len() >= FAILED_TOGETHER {
-        for host in hosts {
-            for tag in host.tags.iter().filter(|(name, _)| !is_reserved(name)) {
-                tagged.entry(tag).or_default().push(&host.name);
-            }
+    for host in &hosts {
+        for tag in host.tags.iter().filter(|(name, _)| !is_reserved(name)) {
+            tagged.entry(tag).or_default().push(&host.name);
         }
     }
 
@@ -114,13 +113,13 @@ pub(super) fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<Line> {
     let failed_among = |names: &[&Text], failed: &SortedMap<Text, Problem>| {
         names.iter().filter(|name| failed.contains_key(**name)).count()
     };
-    let mut tags: Vec<_> = tagged.into_iter().collect();
-    tags.stable_sort_by_key(|(_, names)| {
-        Reverse((failed_among(names, &failed) * 100 / names.len(), names.len()))
-    });
+    let shared = tagged.into_iter().filter(|(_, names)| names.len() >= FAILED_TOGETHER);
+    let mut tags: Vec<_> =
+        shared.map(|(tag, names)| (failed_among(&names, &failed) * 100 / names.len(), tag, names)).collect();
+    tags.stable_sort_by_key(|(percent, _, names)| Reverse((*percent, names.len())));
 
     let mut lines = Vec::new();
-    for ((name, value), names) in tags {
+    for (_, (name, value), names) in tags {
         let count = failed_among(&names, &failed);
         if count >= FAILED_TOGETHER && 2 * count > names.len() {
             let share = if count == names.len() {

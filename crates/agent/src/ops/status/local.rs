@@ -14,11 +14,11 @@ use crate::model::voters::is_present;
 use crate::ops::{Input, View};
 use crate::text::escape;
 use std::net::IpAddr;
-use villein_core::internal::expelled;
+use villein_core::internal::{MemberHead, expelled};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 
 const OLD_KEY: &str =
     "the configured encrypt_key is not the cluster's primary key, so a new host could not join with it";
@@ -191,13 +191,15 @@ fn slow_handler(view: View<'_>, now: Instant) -> Option<Problem> {
 /// Hosts without a common key. That is critical only if it keeps a member out, or this agent. Any other sender was removed,
 /// or never belonged here, and must not be able to raise an alert.
 fn of_key_mismatches(cx: &Cx<'_>) -> Vec<Problem> {
-    if cx.node.strangers().next().is_none() {
+    let strangers: SortedSet<IpAddr> = cx.node.strangers().collect();
+    if strangers.is_empty() {
         return Vec::new();
     }
-    let missed =
-        cx.node.members().filter(|member| is_member(&member.name, cx) && !is_present(member, cx.node));
+    let missed = MemberHead::all(cx.node)
+        .filter(|member| strangers.contains(&member.addr.ip().to_canonical()))
+        .filter(|member| is_member(member.name, cx) && !is_present(*member, cx.node));
     let missed: SortedMap<IpAddr, Text> =
-        missed.map(|member| (member.addr.ip().to_canonical(), member.name)).collect();
+        missed.map(|member| (member.addr.ip().to_canonical(), member.name.into())).collect();
     let (members, others): (Vec<IpAddr>, Vec<IpAddr>) =
         cx.node.strangers().partition(|ip| cx.stale.is_some() || missed.contains_key(ip));
     let critical = members.first().map(|first| {
@@ -246,9 +248,9 @@ fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
     if cx.settings.dynamic.exec.is_on() && cx.settings.dynamic.exec.keys.is_empty() {
         // Agents of Serf, and of Villein before 0.2, give keys to every user. The snapshot does not say which agent a
         // member runs.
-        let open =
-            cx.node.members().filter(|member| is_present(member, cx.node) && !member.versions.take_calls());
-        let names: Vec<Text> = open.map(|member| member.name).collect();
+        let open = MemberHead::all(cx.node)
+            .filter(|member| !member.versions.take_calls() && is_present(*member, cx.node));
+        let names: Vec<Text> = open.map(|member| member.name.into()).collect();
         if !names.is_empty() {
             let what = format!(
                 "any local user on {} may be able to change the cluster's keys, and so run the commands that 'exec' allows on this host",

@@ -9,8 +9,10 @@ use crate::limits::ALERT_RECOVERY;
 use crate::model::problem::Problem;
 use crate::model::problem::row::Maintenance as Rule;
 use crate::model::service::{Health, Instance, ServiceName, endpoint};
+use crate::model::tags::UNAVAILABLE_TAG;
 use crate::model::voters::is_in_maintenance;
 use crate::ops::why::absence::is_expected;
+use villein_core::internal::MemberHead;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::Instant;
@@ -35,41 +37,49 @@ impl<'a> Maintenance<'a> {
         let mut hosts: SortedSet<Text> = returned.map(|change| change.name.clone()).collect();
         let mut has_absence = !hosts.is_empty();
 
-        for member in cx.node.members() {
-            let is_absent = is_expected(cx.node.absence(&member.name));
-            let is_drained =
-                matches!(member.status, Status::Alive | Status::Leaving) && is_in_maintenance(&member);
+        for member in MemberHead::all(cx.node) {
+            let is_absent = is_expected(cx.node.absence(member.name));
             has_absence |= is_absent;
-            if is_absent || is_drained {
-                hosts.insert(member.name);
+            if is_absent || member.status == Status::Leaving {
+                hosts.insert(member.name.into());
             }
         }
+
+        let out = cx.node.tagged(UNAVAILABLE_TAG.as_bytes());
+        let drained = out.filter(|member| member.status == Status::Alive && is_in_maintenance(member));
+        hosts.extend(drained.map(|member| member.name));
+
         Maintenance { hosts, has_absence, history, now }
     }
 
-    pub(super) fn explains(&self, host: &Text, problem: &Problem, services: &Services<'_>) -> bool {
+    pub(super) fn explains(
+        &self,
+        host: &Text,
+        problem: &Problem,
+        services: &Services<'_>,
+        cx: &Cx<'_>,
+    ) -> bool {
         match problem.row().maintenance {
             Rule::Never => false,
             Rule::OfHost => self.hosts.contains(host),
             Rule::OfAnyHost => !self.hosts.is_empty(),
-            Rule::OfInstances => self.explains_outage(&problem.name, services),
+            Rule::OfInstances => self.explains_outage(&problem.name, services, cx),
         }
     }
 
-    fn explains_outage(&self, name: &str, services: &Services<'_>) -> bool {
+    fn explains_outage(&self, name: &str, services: &Services<'_>, cx: &Cx<'_>) -> bool {
         let Some(service) = services.get(name).filter(|service| service.total() > 0) else {
             // A host that is away takes its instances along.
             return self.has_absence;
         };
 
+        let instances: Vec<_> = cx.services.named(name.as_bytes()).collect();
         let is_planned =
             |one: &Instance<'_>| one.health == Health::Drained || self.hosts.contains(&one.host().name);
         let has_failure = service.count(Health::Failed) > 0
-            || service.instances.iter().any(|one| !is_planned(one) && one.health != Health::Starting);
+            || instances.iter().any(|one| !is_planned(one) && one.health != Health::Starting);
 
-        service.instances.iter().any(is_planned)
-            && !has_failure
-            && !self.has_lost_instance(name, &service.instances)
+        instances.iter().any(is_planned) && !has_failure && !self.has_lost_instance(name, &instances)
     }
 
     /// Whether an instance has gone from a host in service, after the `remaining` ones were drained. A container that crashes is
@@ -99,6 +109,7 @@ impl<'a> Maintenance<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cx::testing::{TestCx, config};
     use crate::model::problem::tests::{examples, reworded};
     use villein_sorted::internal::SortedMap;
 
@@ -108,8 +119,11 @@ mod tests {
         let hosts = std::iter::once(Text::from("a")).collect();
         let maintenance = Maintenance { hosts, has_absence: true, history: &history, now: Instant::ORIGIN };
         let services = Services(SortedMap::new());
-        let decisions =
-            |problem: &Problem| ["a", "b"].map(|host| maintenance.explains(&host.into(), problem, &services));
+        let mut test = TestCx::new(config());
+        let cx = test.cx();
+        let decisions = |problem: &Problem| {
+            ["a", "b"].map(|host| maintenance.explains(&host.into(), problem, &services, &cx))
+        };
 
         let before: Vec<_> = examples().iter().map(decisions).collect();
         let after: Vec<_> = examples().iter().map(|problem| decisions(&reworded(problem))).collect();

@@ -30,7 +30,7 @@ pub(super) fn describe(
     cx: &Cx<'_>,
 ) -> Status {
     let (name, known) = (&member.name, report.and_then(|report| report.as_ref().ok()));
-    let mut findings: Vec<Problem> = of_member(member, view, cx).into_iter().collect();
+    let mut findings: Vec<Problem> = of_member(member.into(), view, cx).into_iter().collect();
     findings.extend(report.into_iter().flat_map(|report| {
         report.as_ref().map_or_else(|why| vec![unresponsive(why)], |report| report.problems.clone())
     }));

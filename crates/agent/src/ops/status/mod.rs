@@ -39,17 +39,17 @@ mod store;
 mod voters;
 
 pub(crate) use self::assessment::{Assessment, Finding};
-pub(crate) use self::cluster::flapping;
+pub(crate) use self::cluster::flapping_members;
 pub(crate) use self::connectivity::may_be_partitioned;
 pub use self::details::is_failure;
 pub use self::json::json;
 pub use self::lines::with_codes;
 pub(crate) use self::local::LocalState;
-pub(crate) use self::notifiers::notifiers;
+pub(crate) use self::notifiers::Candidates;
 pub use self::overview::service_counts;
 
 use self::outages::{ReportedOutages, Witnesses};
-use self::report::{Gathered, can_report, is_there};
+use self::report::{Decoder, Gathered, can_report, is_there};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::fanout::Answers;
@@ -59,9 +59,10 @@ use crate::features::duties::Listing;
 use crate::features::files::departed::may_return;
 use crate::limits::STATUS_PAUSE;
 use crate::model::peer::{HostReport, PeerMessage};
-use crate::ops::View;
+use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::doctor::{Doctor, Examination};
 use crate::ops::why::{Question, Why};
+use crate::ops::{Input, View};
 use std::sync::Arc;
 use villein_core::command::Command;
 use villein_core::io::StreamId;
@@ -120,6 +121,8 @@ struct Round {
 enum Stage {
     /// All agents were asked for their reports, at this time of day.
     Reports(i64, Listing),
+    /// Their answers are being decoded.
+    Decoding(Box<Decoder>),
     /// Some were then asked for the outages that they know.
     Outages(Box<Gathered>, Witnesses),
     /// Only the store is still awaited.
@@ -133,6 +136,23 @@ enum Waiting {
 }
 
 impl StatusCollector {
+    #[inline]
+    pub(crate) fn handle(&mut self, input: Input, doctor: &mut Doctor, view: View<'_>, cx: &mut Cx<'_>) {
+        if input == Input::Tick
+            && self.deadline().is_some()
+            && let Some(round) = self.round.take()
+        {
+            let stage = round.stage.decode(view, cx);
+            self.round = Some(Round { stage, ..round });
+            self.finish(doctor, view, cx);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        matches!(self.round, Some(Round { stage: Stage::Decoding(_), .. })).then_some(Instant::ORIGIN)
+    }
+
     /// Serves `status`.
     pub(crate) fn on_status(
         &mut self,
@@ -227,31 +247,20 @@ impl StatusCollector {
             return self.respond_about_member(client, question, answers, view, cx);
         }
         let Some(round) = self.round.take() else { return };
-        let gathered = match round.stage {
+        let stage = match round.stage {
             Stage::Reports(began, listing) => {
-                let gathered = Gathered::new(began, listing, answers, cx);
-                let witnesses = Witnesses::among(answers, outages::digest(view, cx));
-                if !witnesses.all.is_empty() {
-                    let members: Vec<_> =
-                        witnesses.all.iter().filter_map(|name| cx.node.member(name)).collect();
-                    cx.fan_out(
-                        FanOutOwner::Status,
-                        members.into_iter().map(|member| (member, PeerMessage::ListOutages)),
-                    );
-                    self.round = Some(Round { stage: Stage::Outages(gathered.into(), witnesses), ..round });
-                    return;
-                }
-                gathered
+                Stage::Decoding(Decoder::new(began, listing, answers, cx).into()).decode(view, cx)
             }
             Stage::Outages(mut gathered, witnesses) => {
                 // Otherwise a witness that falls silent now would hide its outages without a trace.
                 let silent = answers.iter().filter_map(|(name, answer)| Some((name, answer.as_ref().err()?)));
                 gathered.reports.extend(silent.map(|(name, why)| (name.clone(), Err(why.clone()))));
-                Gathered { outages: ReportedOutages::merge(&witnesses, answers, view, cx), ..*gathered }
+                gathered.outages = ReportedOutages::merge(&witnesses, answers, view, cx);
+                Stage::Store(gathered)
             }
-            Stage::Store(gathered) => *gathered,
+            stage @ (Stage::Decoding(_) | Stage::Store(_)) => stage,
         };
-        self.round = Some(Round { stage: Stage::Store(gathered.into()), ..round });
+        self.round = Some(Round { stage, ..round });
         self.finish(doctor, view, cx);
     }
 
@@ -313,7 +322,7 @@ impl StatusCollector {
             problem.accept(&cx.settings.dynamic.accepted_warnings, cx.node.name());
             problems.push((cx.node.name().into(), problem));
         }
-        for member in cx.node.members().filter(|member| is_there(member, cx)) {
+        for member in cx.node.tagged(UNAVAILABLE_TAG.as_bytes()).filter(|member| is_there(member, cx)) {
             problems.extend(
                 overview::out_of_service_note(&member, gathered, view, cx).map(|note| (member.name, note)),
             );
@@ -366,6 +375,25 @@ impl StatusCollector {
             Some(PeerMessage::ListOutages) => cx.send(call, &PeerMessage::Outages(outages::own(view, cx))),
             _ => {}
         }
+    }
+}
+
+impl Stage {
+    /// Decodes a slice of the reports. After the last one, it asks the witnesses of outages, if there are any.
+    fn decode(self, view: View<'_>, cx: &mut Cx<'_>) -> Stage {
+        let Stage::Decoding(mut decoder) = self else { return self };
+        if !decoder.advance(cx) {
+            return Stage::Decoding(decoder);
+        }
+
+        let witnesses = Witnesses::among(&decoder.digests, outages::digest(view, cx));
+        if witnesses.all.is_empty() {
+            return Stage::Store(decoder.gathered.into());
+        }
+
+        let members: Vec<_> = witnesses.all.iter().filter_map(|name| cx.node.member(name)).collect();
+        cx.fan_out(FanOutOwner::Status, members.into_iter().map(|member| (member, PeerMessage::ListOutages)));
+        Stage::Outages(decoder.gathered.into(), witnesses)
     }
 }
 

@@ -3,21 +3,59 @@
 use super::report::is_there;
 use crate::cx::Cx;
 use crate::limits::ALERT_HOSTS;
+use crate::model::service::Provider;
+use crate::model::service::changes::Change;
+use villein_core::internal::MemberHead;
+use villein_core::internal::catalog::List;
 use villein_core::text::Text;
-use villein_sorted::internal::StableSort;
+use villein_sorted::internal::{SortedSet, StableSort};
 
-/// The first live hosts by name that have this host's handlers; none if it has none.
-pub(crate) fn notifiers(cx: &Cx<'_>) -> Vec<Text> {
-    let Some(group) = cx.settings.dynamic.alert_group() else { return Vec::new() };
-    let (own, marker) = (cx.node.name(), group.marker());
-    let is_up =
-        |name: &Text| **name != *own && cx.node.member(name).is_some_and(|member| is_there(&member, cx));
-    let others = cx.lists.iter().filter(|(name, list)| {
-        list.instances().binary_search_by(|entry| entry.id.cmp(&marker.id)).is_ok() && is_up(name)
-    });
-    let mut names: Vec<Text> =
-        others.take(ALERT_HOSTS).map(|(name, _)| name.clone()).chain([own.into()]).collect();
-    names.stable_sort();
-    names.truncate(ALERT_HOSTS);
-    names
+/// The hosts that have the same handlers as this one, whatever their status.
+#[derive(Debug, Default)]
+pub(crate) struct Candidates {
+    /// The ID of the marker in their lists; `None` if this host has no handler.
+    marker: Option<Text>,
+    hosts: SortedSet<Text>,
+}
+
+impl Candidates {
+    /// Searches all lists.
+    pub(crate) fn new(cx: &Cx<'_>) -> Candidates {
+        let Some(group) = cx.settings.dynamic.alert_group() else { return Candidates::default() };
+
+        let marker = group.marker().id;
+        let marked = cx.lists.iter().filter(|(_, list)| has_entry(list, &marker));
+        Candidates { hosts: marked.map(|(name, _)| name.clone()).collect(), marker: Some(marker) }
+    }
+
+    pub(crate) fn on_change(&mut self, change: &Change<'_>) {
+        let Some(marker) = &self.marker else { return };
+
+        if change.now.and_then(Provider::list).is_some_and(|list| has_entry(list, marker)) {
+            self.hosts.insert(change.name.clone());
+        } else {
+            self.hosts.remove(change.name);
+        }
+    }
+
+    /// The first live ones by name, counting this host; none if it has no handler.
+    pub(crate) fn notifiers(&self, cx: &Cx<'_>) -> Vec<Text> {
+        if self.marker.is_none() {
+            return Vec::new();
+        }
+
+        let own = cx.node.name();
+        let others = self.hosts.iter().filter_map(|name| MemberHead::named(cx.node, name));
+        let live = others.filter(|member| member.name != own && is_there(*member, cx));
+
+        let mut names: Vec<Text> =
+            live.take(ALERT_HOSTS).map(|member| member.name).chain([own]).map(Text::from).collect();
+        names.stable_sort();
+        names.truncate(ALERT_HOSTS);
+        names
+    }
+}
+
+fn has_entry(list: &List, id: &Text) -> bool {
+    list.instances().binary_search_by(|entry| entry.id.cmp(id)).is_ok()
 }

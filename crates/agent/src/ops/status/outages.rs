@@ -10,12 +10,11 @@ use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::limits::{OUTAGE_WITNESSES, SERVICE_MISSED};
 use crate::model::outages::{FailedHost, ListDigest, OutageDigest, Outages, Removal};
-use crate::model::peer::{PeerMessage, trailer};
+use crate::model::peer::PeerMessage;
 use crate::model::problem::{Age, Placed};
 use crate::ops::View;
 use crate::text::escape;
-use villein_core::internal::has_catalog;
-use villein_core::member::Status;
+use villein_core::internal::{MemberHead, has_catalog};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
@@ -41,12 +40,12 @@ pub(super) struct ReportedOutages {
 /// The lists of this agent. While it cannot know its members, it blames none.
 pub(super) fn own(view: View<'_>, cx: &Cx<'_>) -> Outages {
     let mut outages = view.departures.current(cx);
-    if cx.stale.is_none() && cx.node.stats().failed > 0 {
-        let failed = cx.node.members().filter(|member| member.status == Status::Failed);
-        outages.failed.extend(failed.map(|member| FailedHost {
-            age: cx.node.gone_for(&member.name).map_or(0, seconds),
-            services: cx.services.on(&member.name).map(|one| one.service().to_string()).collect(),
-            name: member.name,
+    if cx.stale.is_none() {
+        let failed: SortedSet<&[u8]> = MemberHead::failed(cx.node).map(|member| member.name).collect();
+        outages.failed.extend(failed.into_iter().map(|name| FailedHost {
+            name: name.into(),
+            age: cx.node.gone_for(name).map_or(0, seconds),
+            services: cx.services.on(name).map(|one| one.service().0.to_owned()).collect(),
         }));
     }
     outages.bounded()
@@ -57,19 +56,15 @@ pub(super) fn digest(view: View<'_>, cx: &Cx<'_>) -> OutageDigest {
 }
 
 impl Witnesses {
-    /// Chooses by the digests in these reports. Older releases send none, so they are never asked.
-    pub(super) fn among(reports: &Answers, own: OutageDigest) -> Witnesses {
-        let digests: Vec<(&Text, OutageDigest)> = reports
-            .iter()
-            .filter_map(|(name, answer)| Some((name, trailer::outage_digest(answer.as_ref().ok()?)?)))
-            .collect();
+    /// Chooses by the digests in the reports. Older releases send none, so they are never asked.
+    pub(super) fn among(digests: &[(Text, OutageDigest)], own: OutageDigest) -> Witnesses {
         // A departure that no established agent has seen is an old one, which somebody has only just noticed.
         let has_established = own.is_established || digests.iter().any(|(_, digest)| digest.is_established);
         let credible = digests.iter().filter(|(_, digest)| digest.is_established || !has_established);
-        let of_departures = longest(credible.map(|(name, digest)| (digest.departed, *name)), own.departed);
-        let mut all = longest(digests.iter().map(|(name, digest)| (digest.failed, *name)), own.failed);
+        let of_departures = longest(credible.map(|(name, digest)| (digest.departed, name)), own.departed);
+        let mut all = longest(digests.iter().map(|(name, digest)| (digest.failed, name)), own.failed);
         if !all.is_empty() {
-            all.extend(longest(digests.iter().map(|(name, digest)| (digest.removals, *name)), own.removals));
+            all.extend(longest(digests.iter().map(|(name, digest)| (digest.removals, name)), own.removals));
         }
         all.extend(of_departures.iter().cloned());
         Witnesses { all, of_departures }
@@ -155,7 +150,7 @@ impl ReportedOutages {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::peer::HostReport;
+    use crate::model::peer::{HostReport, trailer};
     use villein_core::wire::native;
 
     fn with_failed(count: usize) -> OutageDigest {
@@ -172,9 +167,9 @@ mod tests {
                 native::append(&with_failed(count), &mut body);
             }
             assert!(HostReport::read(&Ok(body.clone().into())).is_ok(), "the report reads as before");
-            (number.to_string().into(), Ok(body.into()))
+            Some((Text::from(number.to_string()), trailer::outage_digest(&body)?))
         };
-        Witnesses::among(&(0..5000).map(report).collect(), with_failed(1)).all.len()
+        Witnesses::among(&(0..5000).filter_map(report).collect::<Vec<_>>(), with_failed(1)).all.len()
     }
 
     #[test]

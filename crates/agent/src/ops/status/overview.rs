@@ -15,6 +15,7 @@ use crate::model::remedy::{self, Remedy};
 use crate::model::service::{self, Health, ServiceName, endpoint};
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::View;
+use villein_core::internal::MemberHead;
 use villein_core::member::{Absence, Member, Status as State};
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -32,17 +33,15 @@ pub(super) fn of_cluster(
     view: View<'_>,
     cx: &Cx<'_>,
 ) -> Status {
-    let is_away = |member: &Member| cx.node.absence(&member.name) == Some(Absence::Away);
-    let hosts: Vec<Member> = cx
-        .node
-        .members()
+    let is_away = |member: &MemberHead<'_>| cx.node.absence(member.name) == Some(Absence::Away);
+    let hosts: Vec<MemberHead<'_>> = MemberHead::all(cx.node)
         .filter(|member| matches!(member.status, State::Alive | State::Failed) || is_away(member))
         .collect();
     let gathered = gathered.filter(|_| cx.stale.is_none());
     let total = hosts.len() + gathered.map_or(0, |gathered| gathered.outages.failed(cx).count());
     let alive = hosts.iter().filter(|host| host.status == State::Alive).count();
 
-    let (faults, notes) = problem_lines(findings, &hosts);
+    let (faults, notes) = problem_lines(findings, hosts.iter().filter_map(|host| cx.node.member(host.name)));
     let severity = |fault: &StatusFault| {
         if fault.weight == Severity::Critical.word() { Severity::Critical } else { Severity::Warning }
     };
@@ -61,11 +60,20 @@ pub(super) fn of_cluster(
         history.event.iter().map(|(at, name)| timed(cx.clock.now.since(*at), "event", name.to_string(), cx)),
     );
     last.stable_sort_by_key(|item| -item.at);
-    let out = |host| {
-        out_of_service(host, gathered, view, cx).into_iter().chain(drained_services(host, gathered, view, cx))
-    };
+
+    let mut tagged: SortedMap<Text, Member> =
+        cx.node.tagged(UNAVAILABLE_TAG.as_bytes()).map(|member| (member.name.clone(), member)).collect();
+    let mut out = Vec::new();
+    for host in &hosts {
+        let member = if is_away(host) { cx.node.member(host.name) } else { tagged.remove(host.name) };
+        out.extend(member.and_then(|member| out_of_service(&member, gathered, view, cx)));
+        if host.status == State::Alive {
+            out.extend(drained_services(host.name, gathered, view, cx));
+        }
+    }
+
     let lists = [
-        (title::OUT_OF_SERVICE, hosts.iter().flat_map(out).collect()),
+        (title::OUT_OF_SERVICE, out),
         (title::SERVICES, services.0.iter().map(service_item).collect()),
         (title::DUTIES, gathered.map_or_else(|| held_here(view, cx), held)),
         ("Voters", Vec::from_iter(store::summary(gathered, view, cx))),
@@ -81,7 +89,10 @@ pub(super) fn of_cluster(
 }
 
 /// The lines of the critical problems and warnings, and the notes.
-fn problem_lines(problems: Vec<Placed>, hosts: &[Member]) -> (Vec<StatusFault>, Vec<StatusItem>) {
+fn problem_lines(
+    problems: Vec<Placed>,
+    hosts: impl Iterator<Item = Member>,
+) -> (Vec<StatusFault>, Vec<StatusItem>) {
     let (failed, others): (Vec<Placed>, Vec<Placed>) =
         problems.into_iter().partition(|(_, problem)| problem.code == Code::HostFailed);
     let mut all = lines::of_failed(failed, hosts);
@@ -101,7 +112,7 @@ fn problem_lines(problems: Vec<Placed>, hosts: &[Member]) -> (Vec<StatusFault>, 
 
 /// The hosts that run the handlers of `problem` which this one has.
 fn notifying(cx: &Cx<'_>) -> Option<StatusItem> {
-    let hosts = super::notifiers(cx);
+    let hosts = super::Candidates::new(cx).notifiers(cx);
     let (first, others) = hosts.split_first()?;
     let others = if others.is_empty() { "no other host".to_owned() } else { listed(others) };
     Some(item(first.clone(), format!("(then {others})")))
@@ -183,17 +194,17 @@ pub(super) fn out_of_service(
 }
 
 fn drained_services(
-    host: &Member,
+    host: &[u8],
     gathered: Option<&Gathered>,
     view: View<'_>,
     cx: &Cx<'_>,
 ) -> Vec<StatusItem> {
-    let reported: SortedMap<String, u64> = if *host.name == *cx.node.name() {
+    let reported: SortedMap<String, u64> = if host == cx.node.name() {
         super::report::drained_services(view, cx).into_iter().collect()
     } else {
         let of_report = |gathered: &Gathered| {
             let (report, later) =
-                (gathered.reports.get(&host.name)?.as_ref().ok()?, cx.clock.now.since(gathered.at).as_secs());
+                (gathered.reports.get(host)?.as_ref().ok()?, cx.clock.now.since(gathered.at).as_secs());
             Some(
                 report
                     .drained_services
@@ -205,9 +216,11 @@ fn drained_services(
         gathered.and_then(of_report).unwrap_or_default()
     };
     // A drained service is one line, however many instances it has, and also while it has none.
-    let all = cx.services.on(&host.name).collect::<Vec<_>>();
-    let drained = all.iter().filter(|one| one.state() == service::State::Drained);
+    let drained = cx.services.provider(host).into_iter().flat_map(|host| {
+        host.instances_where(|entry| service::State::of_sign(entry.state) == service::State::Drained)
+    });
     let mut names: SortedSet<String> = drained
+        .filter(|one| one.is_routable())
         .map(|one| {
             reported.keys().find(|name| one.service().is(name)).cloned().unwrap_or_else(|| one.label())
         })
@@ -215,14 +228,14 @@ fn drained_services(
     names.extend(
         reported
             .keys()
-            .filter(|name| !all.iter().any(|one| one.service().is(endpoint::service_of(name))))
+            .filter(|name| !cx.services.on(host).any(|one| one.service().is(endpoint::service_of(name))))
             .cloned(),
     );
     let line = |name: &String| {
         let text = format!("service {name} {}", with_age(DRAINED, reported.get(name).copied()));
-        item(host.name.clone(), super::drain_reasons::of(&host.name, name, gathered, view, cx).after(&text))
+        item(host, super::drain_reasons::of(&host.into(), name, gathered, view, cx).after(&text))
     };
-    names.iter().filter(|_| host.status == State::Alive).map(line).collect()
+    names.iter().map(line).collect()
 }
 
 /// The healthy instances and all instances of an item of the cluster's services. Items carry only text, so its form is part
@@ -265,15 +278,18 @@ fn duty_item(name: &Text, hosts: &str, is_elected: bool) -> StatusItem {
 }
 
 /// Live hosts whose agents cannot say what is wrong there.
-fn not_asked(hosts: &[Member], gathered: &Gathered, cx: &Cx<'_>) -> Vec<StatusItem> {
+fn not_asked(hosts: &[MemberHead<'_>], gathered: &Gathered, cx: &Cx<'_>) -> Vec<StatusItem> {
     let unasked = hosts.iter().filter(|host| {
-        is_there(host, cx) && *host.name != *cx.node.name() && !gathered.reports.contains_key(&host.name)
+        is_there(**host, cx) && *host.name != *cx.node.name() && !gathered.reports.contains_key(host.name)
     });
-    let (late, old): (Vec<&Member>, Vec<&Member>) = unasked.partition(|host| host.versions.can_heed());
+    let (late, old): (Vec<&MemberHead<'_>>, Vec<&MemberHead<'_>>) =
+        unasked.partition(|host| host.versions.can_heed());
     let groups = [(old, "Serf or an older release"), (late, "not reached in time")]
         .into_iter()
         .filter(|(hosts, _)| !hosts.is_empty());
-    let names = |hosts: Vec<&Member>| listed(&hosts.iter().map(|host| host.name.clone()).collect::<Vec<_>>());
+    let names = |hosts: Vec<&MemberHead<'_>>| {
+        listed(&hosts.iter().map(|host| Text::from(host.name)).collect::<Vec<_>>())
+    };
     groups.map(|(hosts, why)| item(names(hosts), format!("({why})"))).collect()
 }
 

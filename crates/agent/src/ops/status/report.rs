@@ -8,12 +8,14 @@ use super::{details, local, title};
 use crate::cx::Cx;
 use crate::cx::fanout::{Answers, NoAnswer};
 use crate::features::duties::{Listing, Summary};
-use crate::limits::{PROBLEM_TEXT, REPORT_PROBLEMS};
-use crate::model::peer::HostReport;
+use crate::limits::{PROBLEM_TEXT, REPORT_PROBLEMS, REPORTS_AT_ONCE};
+use crate::model::outages::OutageDigest;
+use crate::model::peer::{HostReport, trailer};
 use crate::model::problem::row::Scope;
 use crate::model::problem::{Problem, kind};
 use crate::model::service::endpoint::is_id;
 use crate::ops::View;
+use villein_core::internal::MemberHead;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
@@ -105,8 +107,9 @@ pub(super) fn can_report(member: &Member, cx: &Cx<'_>) -> bool {
 }
 
 /// Whether the agent of a member runs.
-pub(super) fn is_there(member: &Member, cx: &Cx<'_>) -> bool {
-    member.status == Status::Alive && cx.node.absence(&member.name).is_none()
+pub(super) fn is_there<'a>(member: impl Into<MemberHead<'a>>, cx: &Cx<'_>) -> bool {
+    let MemberHead { name, status, .. } = member.into();
+    status == Status::Alive && cx.node.absence(name).is_none()
 }
 
 /// The answers of all other agents.
@@ -123,23 +126,42 @@ pub(crate) struct Gathered {
     pub(super) voters: Option<Box<Voters>>,
 }
 
-impl Gathered {
-    pub(super) fn new(began: i64, listing: Listing, answers: &Answers, cx: &Cx<'_>) -> Gathered {
-        // Older voters were only asked about leases.
-        let reports = answers
-            .iter()
-            .filter(|(name, _)| cx.node.member(name).is_some_and(|member| member.versions.can_heed()));
-        let brief =
-            |report: HostReport| HostReport { details: super::drain_reasons::kept(&report), ..report };
-        Gathered {
+/// Decodes the answers in slices, so that those of a large cluster delay no other input.
+#[derive(Debug)]
+pub(super) struct Decoder {
+    remaining: Answers,
+    pub(super) gathered: Gathered,
+    pub(super) digests: Vec<(Text, OutageDigest)>,
+}
+
+impl Decoder {
+    pub(super) fn new(began: i64, listing: Listing, answers: &Answers, cx: &Cx<'_>) -> Decoder {
+        let gathered = Gathered {
             at: cx.clock.now,
             window: (began, cx.clock.unix_seconds),
-            reports: reports
-                .map(|(name, answer)| (name.clone(), HostReport::read(answer).map(brief)))
-                .collect(),
+            reports: SortedMap::new(),
             summary: listing.merged(answers, cx),
             outages: ReportedOutages::default(),
             voters: None,
+        };
+        Decoder { remaining: answers.clone(), gathered, digests: Vec::new() }
+    }
+
+    /// Decodes the next slice. Returns whether that was the last one.
+    pub(super) fn advance(&mut self, cx: &Cx<'_>) -> bool {
+        let brief =
+            |report: HostReport| HostReport { details: super::drain_reasons::kept(&report), ..report };
+
+        for (name, answer) in std::iter::from_fn(|| self.remaining.pop_first()).take(REPORTS_AT_ONCE) {
+            if let Some(digest) = answer.as_deref().ok().and_then(trailer::outage_digest) {
+                self.digests.push((name.clone(), digest));
+            }
+
+            // Older voters were only asked about leases.
+            if MemberHead::named(cx.node, &name).is_some_and(|member| member.versions.can_heed()) {
+                self.gathered.reports.insert(name, HostReport::read(&answer).map(brief));
+            }
         }
+        self.remaining.is_empty()
     }
 }

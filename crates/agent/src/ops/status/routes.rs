@@ -3,15 +3,22 @@
 use crate::cx::Cx;
 use crate::model::problem::{Code, Problem, listed};
 use crate::model::remedy;
-use crate::model::traefik::{Conflict, Routing};
+use crate::model::traefik::{Conflict, ENABLE, Routing};
 use crate::text::escape;
 
 pub(super) fn problems(cx: &Cx<'_>) -> Vec<Problem> {
     if cx.stale_services().is_some() {
         return Vec::new();
     }
-    let [healthy, others] = [true, false]
-        .map(|wanted| Routing::new(cx.services.all().filter(|one| one.health.gets_traffic() == wanted)));
+
+    let enabled = cx
+        .services
+        .providers()
+        .flat_map(|host| host.instances_where(|entry| entry.definition.has_tag(ENABLE.as_bytes())));
+    let (healthy, others): (Vec<_>, Vec<_>) =
+        enabled.filter(|one| one.is_routable()).partition(|one| one.health.gets_traffic());
+    let [healthy, others] = [healthy, others].map(|instances| Routing::new(instances.into_iter()));
+
     let problem = |code, object: &str, what, why: String, remedy| {
         Problem::new(code, what, remedy)
             .of(escape::line(object.as_bytes()))

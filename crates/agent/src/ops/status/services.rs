@@ -10,8 +10,9 @@ use crate::cx::Cx;
 use crate::model::problem::row::Subject;
 use crate::model::problem::{Age, Code, Placed, Problem, listed};
 use crate::model::remedy;
+use crate::model::service::counts::ServiceCount;
 use crate::model::service::retirement::Retirement;
-use crate::model::service::{Health, Instance, ServiceName, endpoint};
+use crate::model::service::{Health, ServiceName, endpoint};
 use crate::ops::View;
 use crate::text::suggest::nearest;
 use villein_core::text::Text;
@@ -23,7 +24,8 @@ pub(crate) struct Services<'a>(pub(crate) SortedMap<ServiceName, Service<'a>>);
 
 #[derive(Default)]
 pub(crate) struct Service<'a> {
-    pub(crate) instances: Vec<Instance<'a>>,
+    /// `None` without an instance.
+    instances: Option<&'a ServiceCount>,
     /// Further instances, on failed hosts that only other agents know of.
     reported_failed: usize,
     /// Seconds since an instance has last gone, if that was recently.
@@ -35,11 +37,11 @@ pub(crate) struct Service<'a> {
 impl Service<'_> {
     pub(crate) fn count(&self, health: Health) -> usize {
         let reported = if health == Health::Failed { self.reported_failed } else { 0 };
-        self.instances.iter().filter(|one| one.health == health).count() + reported
+        self.instances.map_or(0, |instances| instances.count(health)) + reported
     }
 
     pub(super) fn total(&self) -> usize {
-        self.instances.len() + self.reported_failed
+        self.instances.map_or(0, ServiceCount::total) + self.reported_failed
     }
 
     pub(crate) fn is_available(&self) -> bool {
@@ -54,17 +56,26 @@ impl<'a> Services<'a> {
         if cx.stale_services().is_some() {
             return Services(all);
         }
-        for one in cx.services.all() {
-            ServiceName(one.service().0.to_owned()).entry(&mut all).instances.push(one);
+
+        for count in cx.services.counts().iter() {
+            all.entry(ServiceName(count.name().0.to_owned())).or_default().instances = Some(count);
         }
         for name in cx.settings.dynamic.files.iter().filter_map(|rule| rule.choice.service()) {
             all.entry(ServiceName(name.to_string())).or_default().wanted_by = vec![cx.node.name().into()];
         }
-        let (mut services, retired) = (Services(all), retired(cx));
+
+        let mut services = Services(all);
+        let mut retirements = None;
         for (name, age) in view.departures.services(cx.clock.now) {
-            match retired.get(&ServiceName(name)) {
+            // Most departures leave other instances, and then no list has to be searched.
+            let is_in_file = view.features.files.report().names_service(name);
+            if !is_in_file && services.get(name).is_some_and(|service| service.total() > 0) {
+                continue;
+            }
+
+            match retirements.get_or_insert_with(|| retired(cx)).get(&ServiceName(name)) {
                 None => services.add_departed(name, age),
-                Some(Retirement::Stopped) if view.features.files.report().names_service(name) => {
+                Some(Retirement::Stopped) if is_in_file => {
                     services.entry(name).wanted_by = vec![cx.node.name().into()];
                 }
                 Some(_) => {}
@@ -118,11 +129,9 @@ impl<'a> Services<'a> {
     }
 
     /// Whether this is the problem of an instance that is drained. Releases before 0.4 report those.
-    pub(super) fn is_of_drained(&self, (host, problem): &Placed) -> bool {
-        let mut instances = self.service_of(problem).into_iter().flat_map(|service| &service.instances);
-        instances.any(|one| {
-            one.host().name == *host && one.health == Health::Drained && problem.name == one.label()
-        })
+    pub(super) fn is_of_drained(&self, (host, problem): &Placed, cx: &Cx<'_>) -> bool {
+        self.service_of(problem).is_some_and(|service| service.count(Health::Drained) > 0)
+            && cx.services.on(host).any(|one| one.health == Health::Drained && problem.name == one.label())
     }
 
     /// Whether this problem of a host is only a part of a service's outage, which has an alert of its own.
@@ -169,12 +178,8 @@ impl<'a> Services<'a> {
             return problem(Code::ServiceVanished, "no instance", remedy)
                 .because(&format!("the last one disappeared{}", age.describe()));
         }
-        let offered: Vec<&str> = self
-            .0
-            .iter()
-            .filter(|(_, other)| !other.instances.is_empty())
-            .map(|(name, _)| &*name.0)
-            .collect();
+        let offered: Vec<&str> =
+            self.0.iter().filter(|(_, other)| other.instances.is_some()).map(|(name, _)| &*name.0).collect();
         let meant =
             nearest(name, &offered).map(|other| format!("; did you mean '{other}'?")).unwrap_or_default();
         problem(Code::ServiceMissing, "no instance", remedy::unknown_service())
@@ -185,7 +190,7 @@ impl<'a> Services<'a> {
 /// The services that some host has declared as removed on purpose.
 fn retired<'a>(cx: &Cx<'a>) -> SortedMap<ServiceName<&'a str>, Retirement> {
     let mut all = SortedMap::new();
-    for (name, kind) in cx.lists.iter().flat_map(|(_, list)| list.instances()).filter_map(Retirement::read) {
+    for (name, kind) in cx.lists.iter().flat_map(|(_, list)| Retirement::all_in(list)) {
         all.entry(ServiceName(name)).and_modify(|known| *known = kind.max(*known)).or_insert(kind);
     }
     all

@@ -9,6 +9,7 @@ use crate::model::remedy::{self, Remedy};
 use crate::model::voters::{describe_unowned, is_present, lacks_store};
 use crate::ops::View;
 use villein_core::gotext::duration;
+use villein_core::internal::MemberHead;
 use villein_core::internal::store::{Divergence, Link, Phase, are_related};
 use villein_core::text::Text;
 use villein_rpc::response::VoterState;
@@ -197,7 +198,8 @@ pub(super) fn complete(found: &mut Vec<Placed>, voters: &[VoterState], cx: &Cx<'
     if cx.voters.managed().is_some() {
         let what = "gets no lease, because its release is older than the cluster's managed voters";
         let problem = Problem::new(Code::ReleaseTooOld, what, remedy::old_release());
-        let old = cx.node.members().filter(|member| lacks_store(member) && is_present(member, cx.node));
-        found.extend(old.map(|member| (member.name, problem.clone())));
+        let old =
+            MemberHead::all(cx.node).filter(|member| lacks_store(*member) && is_present(*member, cx.node));
+        found.extend(old.map(|member| (member.name.into(), problem.clone())));
     }
 }

@@ -278,6 +278,11 @@ impl Journal {
         self.failure_times(node, now).count()
     }
 
+    /// The members with at least so many recorded failures, of any age.
+    pub(crate) fn failed_at_least(&self, times: usize) -> impl Iterator<Item = &Text> {
+        self.members.iter().filter(move |(_, record)| record.failures.len() >= times).map(|(name, _)| name)
+    }
+
     /// Time since each of these failures, the first one first.
     pub(crate) fn failure_times(
         &self,

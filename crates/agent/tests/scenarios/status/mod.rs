@@ -2,6 +2,7 @@
 
 mod outages;
 mod states;
+mod survey;
 
 use self::states::*;
 use crate::lab::cluster::{Cluster, config_of};

@@ -15,6 +15,7 @@ use crate::cx::effect::ReplyTo;
 use crate::limits::{LEASES_LISTED, OFFER_REASON, OFFERS_AT_ONCE, PROBLEM_NAMES};
 use crate::model::peer::{Offer, PeerMessage};
 use villein_core::command::Command;
+use villein_core::internal::MemberHead;
 use villein_core::limits::LEASE_NAME;
 use villein_core::member::Status;
 use villein_core::text::Text;
@@ -76,7 +77,7 @@ impl Offers {
         let mut reports = self.table.reports(cx);
         reports.stable_sort_by_key(|(host, _)| *host);
         for (host, offer) in reports {
-            let offer = match cx.node.member(host).map(|member| member.status) {
+            let offer = match MemberHead::named(cx.node, host).map(|member| member.status) {
                 Some(Status::Alive) => offer.clone(),
                 Some(Status::Failed) => {
                     Offer { name: offer.name.clone(), why: "the agent has failed".into(), is_stuck: false }

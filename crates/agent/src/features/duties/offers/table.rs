@@ -6,13 +6,13 @@
 //! Invariant: an offer that has expired or was superseded never counts again.
 
 use crate::cx::Cx;
-use crate::limits::{ELECTION_HOSTS, OFFER_SILENCE, OFFERS, QUORUM_OFFER_SILENCE};
+use crate::limits::{ELECTION_HOSTS, OFFER_SILENCE, OFFERS, QUORUM_OFFER_SILENCE, review_pause};
 use crate::model::duty_addresses::{self, AddressSet};
 use crate::model::elections;
 use crate::model::peer::Offer;
 use crate::model::standbys::{offer_marker, offered_with_quorum};
 use villein_core::internal::catalog::{List, Lists, Size};
-use villein_core::internal::{earliest, membership};
+use villein_core::internal::{MemberHead, earliest, membership};
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::Instant;
@@ -27,6 +27,8 @@ pub(crate) struct OfferTable {
     expire_at: Option<Instant>,
     /// While a message stays only because its sender has failed: the state of the member list that says so.
     retained_for: Option<(u64, usize, u64)>,
+    /// No message is removed before this time. Readers check the validity themselves.
+    paused_until: Instant,
 }
 
 /// The hosts of one duty, by the way in which they have offered it.
@@ -145,6 +147,12 @@ impl OfferTable {
         if !may_have_returned && self.expire_at.is_none_or(|at| now < at) {
             return;
         }
+
+        if now < self.paused_until {
+            self.expire_at = Some(self.paused_until);
+            return;
+        }
+        self.paused_until = now + review_pause(self.duties.values().map(|hosts| hosts.reports.len()).sum());
 
         let mut ends = Vec::new();
         self.update(|_, hosts| {
@@ -277,7 +285,7 @@ impl Hosts {
 impl Validity {
     /// A message does not expire while its sender counts as failed.
     fn is_current(self, sender: &Text, cx: &Cx<'_>) -> bool {
-        match cx.node.member(sender).map(|member| member.status) {
+        match MemberHead::named(cx.node, sender).map(|member| member.status) {
             Some(Status::Left) => false,
             Some(Status::Failed) => true,
             _ => cx.clock.now < self.until,
