@@ -25,6 +25,7 @@ mod limits;
 mod lists;
 mod methods;
 mod operators;
+mod reads;
 mod rewrite;
 mod run;
 #[doc(hidden)]
@@ -33,6 +34,8 @@ mod values;
 /// What the other crates of this workspace use. It is outside the compatibility promise.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::lists::recorded_lists;
+    pub use crate::reads::{Names, Reads};
     pub use crate::values::{FUNCTIONS, Lookup, Values, cleaned, reads_values};
 }
 

@@ -49,3 +49,7 @@ pub(crate) const COPY: usize = 64;
 
 /// Work of looking into one value, or of one call of a filter.
 pub(crate) const VISIT: usize = 256;
+
+/// Names of lists that are recorded as read, and the length of each. A template that exceeds either counts as reading all lists.
+pub(crate) const READ_NAMES: usize = 1000;
+pub(crate) const READ_NAME_LENGTH: usize = 256;

@@ -1,5 +1,6 @@
 //! A dictionary of lists in which no name is missing.
 
+use crate::reads::Reads;
 use minijinja::value::{Enumerator, Object};
 use minijinja::{Error, ErrorKind, State, Value};
 use std::collections::BTreeMap;
@@ -8,9 +9,14 @@ use std::sync::Arc;
 /// Makes a dictionary of these lists, which has the list `other` for every other name. The operator `in` finds
 /// another name only if `other` has items. Looking up a name ignores ASCII case, unless there is an exact match.
 pub fn lists(known: BTreeMap<String, Vec<Value>>, other: Vec<Value>) -> Value {
+    recorded_lists(known, other, Arc::default())
+}
+
+/// The same, and `reads` records which of them a template reads.
+pub fn recorded_lists(known: BTreeMap<String, Vec<Value>>, other: Vec<Value>, reads: Arc<Reads>) -> Value {
     let spellings = known.keys().map(|name| (name.to_ascii_lowercase(), name.clone())).collect();
     let known = known.into_iter().map(|(name, list)| (name, Value::from(list))).collect();
-    Value::from_object(Lists { known, spellings, other: other.into() })
+    Value::from_object(Lists { known, spellings, other: other.into(), reads })
 }
 
 /// Whether a dictionary of [`lists`] has this name; `None` if it is another value. The engine would find every name.
@@ -25,10 +31,12 @@ struct Lists {
     /// The keys of `known`, by their lower case.
     spellings: BTreeMap<String, String>,
     other: Value,
+    reads: Arc<Reads>,
 }
 
 impl Lists {
     fn find(&self, name: &str) -> Option<&Value> {
+        self.reads.record(name);
         self.known.get(name).or_else(|| self.known.get(self.spellings.get(&name.to_ascii_lowercase())?))
     }
 }
@@ -39,10 +47,12 @@ impl Object for Lists {
     }
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {
+        self.reads.record_all();
         Enumerator::Values(self.known.keys().map(Value::from).collect())
     }
 
     fn enumerator_len(self: &Arc<Self>) -> Option<usize> {
+        self.reads.record_all();
         Some(self.known.len())
     }
 

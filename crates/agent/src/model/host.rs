@@ -42,12 +42,12 @@ impl Host {
 
     /// Whether the member is in service: it is not drained, and its checks pass.
     pub fn takes_work(&self) -> bool {
-        !self.member.tags.contains_key(&Text::from(UNAVAILABLE_TAG))
+        !self.member.tags.contains_key(UNAVAILABLE_TAG.as_bytes())
     }
 
     /// Whether the name or a tag has a control character, which could end a line or begin another one.
     pub fn has_control_characters(&self) -> bool {
-        let is_plain = |text: &Text| !text.to_string().chars().any(char::is_control);
+        let is_plain = |text: &Text| !String::from_utf8_lossy(text).chars().any(char::is_control);
         let tags = &self.member.tags;
         !(is_plain(&self.member.name) && tags.iter().all(|(name, value)| is_plain(name) && is_plain(value)))
     }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_rpc::response::Member;
 pub use villein_template::internal::{Lookup, Values};
+use villein_template::internal::{Names, Reads};
 
 /// The sources of the variables `leaders` and `all_instances`.
 #[derive(Debug, Default)]
@@ -19,6 +20,8 @@ pub struct Extras {
     pub values: Option<Arc<Values>>,
     /// Whether its messages go to people who may not read them.
     pub(crate) hides_values: bool,
+    /// The services that the template has read.
+    pub(crate) reads: Arc<Reads>,
 }
 
 /// An instance in any state. Its port is 0 if it has none.
@@ -40,11 +43,24 @@ impl Extras {
         members: &[Member],
         services: &Services,
     ) -> Extras {
+        Extras::of_services(&Names::all(), leaders, choice, form, members, services)
+    }
+
+    /// The same, for a template that reads only the services with these names.
+    pub(crate) fn of_services(
+        names: &Names,
+        leaders: Vec<(String, Host)>,
+        choice: &Choice,
+        form: &Form,
+        members: &[Member],
+        services: &Services,
+    ) -> Extras {
         let is_wanted =
             matches!(form, Form::Template(template) if template.text.contains(template::ALL_INSTANCES));
         let mut instances = Vec::new();
         for member in members.iter().take_while(|_| is_wanted) {
-            for one in services.provider(&member.name).into_iter().flat_map(|host| host.all_instances()) {
+            let all = services.provider(&member.name).into_iter().flat_map(|host| host.all_instances());
+            for one in all.filter(|one| names.contains(one.service().0)) {
                 let endpoint = one.endpoint();
                 let host = Host { member: record::of(&endpoint, member), rtt_ms: None };
                 if choice.matches_when_alive(&host.member) {

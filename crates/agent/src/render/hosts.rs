@@ -86,7 +86,7 @@ fn line(
 
 /// Warns if a line outside the block gives a name of this member to another address.
 fn hidden(host: &Host, domain: Option<&str>, elsewhere: &Entries) -> Option<String> {
-    let ip = host.ip()?;
+    let ip = host.ip().filter(|_| !elsewhere.is_empty())?;
     // Installers give the machine's own name a loopback address.
     let competes =
         |other: &&IpAddr| other.is_ipv4() == ip.is_ipv4() && (ip.is_loopback() || !other.is_loopback());

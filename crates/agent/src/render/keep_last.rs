@@ -5,8 +5,8 @@
 //!
 //! Invariant: an instance that is drained, or whose host has left or shuts down, is never kept.
 
-use super::record;
 use super::selector::{Choice, Chosen};
+use super::{Form, record};
 use crate::model::host::Host;
 use crate::model::records::status;
 use crate::model::service::{Instance, ServiceName, Services, State};
@@ -14,10 +14,13 @@ use crate::model::tags::UNAVAILABLE_TAG;
 use villein_core::member::Status;
 use villein_rpc::response::Member;
 use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_template::internal::Names;
 
-/// The instances to keep, by service. They look as if they were in service.
+/// The instances to keep, of the file's own service and those with these names. They look as if they were in service.
 pub(crate) fn instances(
+    names: &Names,
     choice: &Choice,
+    form: &Form,
     chosen: &Chosen,
     members: &[Member],
     services: &Services,
@@ -27,6 +30,18 @@ pub(crate) fn instances(
     if chosen.members.iter().any(Host::takes_work) {
         served.extend(choice.service().map(|name| ServiceName(&**name)));
     }
+
+    // Without that word, `chosen` has no services, so all would seem to be down.
+    let has_lists = matches!(form, Form::Template(template) if template.text.contains("services"));
+    let is_down = |name: &str| {
+        (choice.is_for(name) || has_lists && names.contains(name))
+            && !served.contains(&ServiceName(name.as_bytes()))
+    };
+    let is_own_down = choice.service().is_some_and(|own| is_down(&own.to_string()));
+    if !is_own_down && names.listed().is_some_and(|mut names| !names.any(is_down)) {
+        return SortedMap::new();
+    }
+
     let is_alive = |member: &Member| status(member) == Status::Alive;
     let taken: SortedSet<_> = members.iter().filter(|member| is_alive(member)).map(Member::ip).collect();
     let mut kept = SortedMap::<ServiceName, Vec<Host>>::new();
@@ -35,9 +50,7 @@ pub(crate) fn instances(
         if !(is_alive(member) || has_failed) || !is_out_only_for_checks(member) {
             continue;
         }
-        let unserved = services
-            .on(&member.name)
-            .filter(|one| !served.contains(&ServiceName(one.service().0.as_bytes())));
+        let unserved = services.on(&member.name).filter(|one| is_down(one.service().0));
         for mut one in unserved.map(Instance::endpoint) {
             if matches!(one.service.state, State::Well | State::Ill) {
                 one.service.state = State::Well;
@@ -80,7 +93,6 @@ pub(crate) fn add(choice: &Choice, chosen: &mut Chosen, kept: &SortedMap<Service
 mod tests {
     use super::*;
     use crate::model::service::SERVICES;
-    use crate::render::Form;
     use crate::render::template::Template;
     use crate::render::tests::host;
     use villein_core::internal::catalog::Lists;
@@ -100,7 +112,9 @@ mod tests {
         let choice = Choice::new(&filter, service.map(Into::into).as_ref()).expect("it is valid");
         let form = Form::Template(Template { name: "t".to_owned(), text: text.to_owned() });
         let mut chosen = choice.of(&form, &members, |_| None);
-        let kept = instances(&choice, &chosen, &members, &Services::of_records(&members, &Lists::default()));
+        let services = Services::of_records(&members, &Lists::default());
+        let kept = instances(&Names::all(), &choice, &form, &chosen, &members, &services);
+        assert!(service.is_none() || kept.keys().all(|name| name.is("web")), "{kept:?}");
         add(&choice, &mut chosen, &kept);
         let contents = form.render_chosen(&chosen, &Host::default(), None).expect("it works");
         String::from_utf8(contents.bytes).expect("it is text")

@@ -11,6 +11,7 @@ use villein_core::text::Text;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::Member;
 use villein_sorted::internal::SortedSet;
+use villein_template::internal::Names;
 
 /// Expressions that choose members, and the service that these must have.
 #[derive(Clone, Debug)]
@@ -120,6 +121,18 @@ pub fn choose(
     form: &Form,
     members: &[Member],
     services: &Services,
+    rtt_ms: impl FnMut(&Text) -> Option<f64>,
+) -> Chosen {
+    choose_services(&Names::all(), choice, form, members, services, rtt_ms)
+}
+
+/// The same, for a template that reads only the services with these names.
+pub(crate) fn choose_services(
+    names: &Names,
+    choice: &Choice,
+    form: &Form,
+    members: &[Member],
+    services: &Services,
     mut rtt_ms: impl FnMut(&Text) -> Option<f64>,
 ) -> Chosen {
     let mentions = |word| matches!(form, Form::Template(template) if template.text.contains(word));
@@ -141,7 +154,12 @@ pub fn choose(
         } else {
             chosen.members.extend(choice.host(member, services).map(&mut host));
         }
-        for one in announced(member, services).take_while(|_| wants_services).map(Instance::endpoint) {
+        if !wants_services {
+            continue;
+        }
+
+        let read = announced(member, services).filter(|one| names.contains(one.service().0));
+        for one in read.map(Instance::endpoint) {
             let (mut member, service) = (record::of(&one, member), one.service);
             if choice.filter.matches_record(&member) {
                 chosen.services.push((service.name, host(member)));

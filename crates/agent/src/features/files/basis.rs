@@ -5,6 +5,7 @@
 //!
 //! Invariant: while the member list is stale, no other host enters or leaves that view.
 
+use crate::config::entry::file::FileRule;
 use crate::cx::Cx;
 use crate::limits::LONELY_FILES;
 use crate::model::contact::StaleReason;
@@ -12,15 +13,16 @@ use crate::model::host::Host;
 use crate::model::records::of_member;
 use crate::model::service::{Provider, ServiceName, Services};
 use crate::render::Form;
-use crate::render::selector::{Choice, Chosen, choose};
+use crate::render::selector::{Choice, Chosen, choose_services};
 use std::borrow::Cow;
 use std::sync::Arc;
-use villein_core::internal::Snapshot;
+use villein_core::internal::{MemberHead, Snapshot};
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::response;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::internal::{SortedSet, StableSort};
+use villein_template::internal::Names;
 
 /// What a file is made from.
 #[derive(Clone, Debug, Default)]
@@ -39,8 +41,8 @@ pub(super) enum Basis {
 pub(super) struct View<'a> {
     pub(super) members: Arc<[response::Member]>,
     pub(super) services: Cow<'a, Services>,
-    /// By duty.
-    leaders: SortedMap<Text, response::Member>,
+    /// Each with its duty, which may have several.
+    leaders: Vec<(Text, response::Member)>,
 }
 
 /// What this agent can say about the other hosts without asking them.
@@ -99,9 +101,11 @@ impl Basis {
         std::mem::discriminant(self) == std::mem::discriminant(other) && self.stale() == other.stale()
     }
 
-    pub(super) fn view<'a>(&self, cx: &mut Cx<'a>) -> View<'a> {
+    /// A view with at least the members that matter to a file whose template reads the services with these names.
+    pub(super) fn view<'a>(&self, rule: &FileRule, form: &Form, names: &Names, cx: &mut Cx<'a>) -> View<'a> {
         let Basis::LastKnown(_, known) = self else {
-            let members = cx.member_cache.records(cx.node);
+            let members =
+                providers(rule, form, names, cx).unwrap_or_else(|| cx.member_cache.records(cx.node));
             return View { members, services: Cow::Borrowed(cx.services), leaders: leaders(cx) };
         };
 
@@ -109,8 +113,9 @@ impl Basis {
         let mut view = View::clone(known);
         view.set_member(&own);
         view.services.to_mut().replace(&own.name, cx.services.provider(&own.name));
-        view.leaders.retain(|_, leader| leader.name != own.name);
+        view.leaders.retain(|(_, leader)| leader.name != own.name);
         view.leaders.extend(leaders(cx).into_iter().filter(|(_, leader)| leader.name == own.name));
+        view.leaders.stable_sort_by_key(|(duty, leader)| (duty.clone(), leader.name.clone()));
         view
     }
 }
@@ -146,10 +151,34 @@ impl View<'_> {
     }
 }
 
+/// The members that matter to a file of one service, sorted by name; `None` if all may.
+fn providers(rule: &FileRule, form: &Form, names: &Names, cx: &Cx<'_>) -> Option<Arc<[response::Member]>> {
+    // Targets depend on the addresses of all live members.
+    let own = rule.choice.service().filter(|_| !matches!(form, Form::Prometheus { .. }))?;
+    let services = names.listed()?.map(str::as_bytes).chain([own.as_bytes()]);
+
+    let mut hosts = SortedSet::new();
+    let mut failed = SortedSet::new();
+    for host in services.flat_map(|service| cx.services.providers_of(service)) {
+        hosts.insert(host.member.name.as_bytes());
+        if rule.keep_last && host.member.status == Status::Failed {
+            failed.insert(host.member.addr.ip().to_canonical());
+        }
+    }
+    // A failed host is not kept if another member has its address.
+    if !failed.is_empty() {
+        let heirs =
+            MemberHead::all(cx.node).filter(|member| failed.contains(&member.addr.ip().to_canonical()));
+        hosts.extend(heirs.map(|member| member.name));
+    }
+
+    Some(hosts.into_iter().filter_map(|name| Some(of_member(&cx.node.member(name)?))).collect())
+}
+
 /// Adds the instances of a peer that is presumed to have failed, for the services that have no other one.
-pub(super) fn keep_presumed(chosen: &mut Chosen, choice: &Choice, form: &Form, cx: &Cx<'_>) {
+pub(super) fn keep_presumed(chosen: &mut Chosen, names: &Names, choice: &Choice, form: &Form, cx: &Cx<'_>) {
     let Some(peer) = revived(cx).next() else { return };
-    let mut kept = choose(choice, form, &[of_member(&peer)], cx.services, |_| None);
+    let mut kept = choose_services(names, choice, form, &[of_member(&peer)], cx.services, |_| None);
     let is_other = |host: &Host| host.member.name != peer.name;
     let serves = |host: &Host| is_other(host) && host.takes_work();
 
@@ -172,6 +201,6 @@ fn revived<'a>(cx: &Cx<'a>) -> impl Iterator<Item = Member> + use<'a> {
     failed.map(|member| Member { status: Status::Alive, ..member })
 }
 
-fn leaders(cx: &Cx<'_>) -> SortedMap<Text, response::Member> {
+pub(super) fn leaders(cx: &Cx<'_>) -> Vec<(Text, response::Member)> {
     cx.leaders.live(cx.node).map(|(duty, member)| (duty.clone(), of_member(&member))).collect()
 }

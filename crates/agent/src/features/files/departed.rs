@@ -6,6 +6,7 @@
 use crate::cx::Cx;
 use crate::limits::LEAVE_GRACE;
 use villein_core::Node;
+use villein_core::internal::MemberHead;
 use villein_core::member::{Absence, Status};
 use villein_core::time::{Duration, Instant};
 
@@ -19,7 +20,8 @@ pub(super) fn next_expiry(cx: &Cx<'_>) -> Option<Instant> {
     if cx.node.stats().left == 0 {
         return None;
     }
-    let first = cx.node.members().filter_map(|member| grace_left(&member.name, cx.node)).min()?;
+    let left = MemberHead::all(cx.node).filter(|member| member.status == Status::Left);
+    let first = left.filter_map(|member| grace_left(member.name, cx.node)).min()?;
     // The node's clock stands still between its inputs, so a tiny remainder could wake the agent again and again.
     Some(cx.clock.now + first.max(Duration::from_secs(1)))
 }
@@ -27,8 +29,9 @@ pub(super) fn next_expiry(cx: &Cx<'_>) -> Option<Instant> {
 /// Remaining grace period of a member whose leave may be a restart.
 fn grace_left(name: &[u8], node: &Node) -> Option<Duration> {
     let left = LEAVE_GRACE.checked_sub(node.gone_for(name)?).filter(|left| !left.is_zero())?;
-    let member = node.member(name).filter(|member| member.status == Status::Left)?;
+    let member = MemberHead::named(node, name).filter(|member| member.status == Status::Left)?;
     // With `-dialect=serf` this agent does not hear announcements either.
-    let is_final = member.versions.know_absences() && node.local_member().versions.know_absences();
+    let is_final = member.versions.know_absences()
+        && MemberHead::named(node, node.name()).is_some_and(|own| own.versions.know_absences());
     (!is_final).then_some(left)
 }

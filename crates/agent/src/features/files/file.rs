@@ -1,6 +1,7 @@
 //! One generated file: its contents, its state, and what is logged about it.
 
 use super::basis::{Basis, View, keep_presumed};
+use super::dependencies::Dependencies;
 use super::loaded::{Loaded, mentions};
 use super::lookups::{Lack, Lookups};
 use super::report::{Blocker, FileReport, FileState, HoldReason, summary};
@@ -9,24 +10,25 @@ use super::{Lost, departed};
 use crate::config::entry::file::{FileRule, Source};
 use crate::cx::Cx;
 use crate::io::Clock;
-use crate::limits::LEFT_OUT_NAMED;
+use crate::limits::{FILE_PARTIAL_RENDERS, LEFT_OUT_NAMED};
 use crate::model::contact::StaleReason;
 use crate::model::host::{Distances, Host};
 use crate::model::records::of_member;
-use crate::model::service::{ServiceName, Services};
+use crate::model::service::{Provider, ServiceName, Services};
 use crate::render::extras::{Extras, reads_values};
-use crate::render::selector::{Chosen, choose, omit_expelled};
+use crate::render::selector::{Chosen, choose_services, omit_expelled};
 use crate::render::template::Template;
 use crate::render::{Contents, Form, hosts, keep_last, prometheus};
 use crate::text::escape;
 use std::path::Path;
 use std::sync::Arc;
 use villein_core::gotext;
-use villein_core::internal::barred;
+use villein_core::internal::{MemberHead, barred};
 use villein_core::member::{Member, Status};
 use villein_core::note::Level;
 use villein_core::time::Duration;
 use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_template::internal::Names;
 
 /// A file of the configuration.
 #[derive(Debug)]
@@ -62,8 +64,34 @@ pub(super) struct GeneratedFile {
     written: Option<Clock>,
     /// Used only for templates, because the formats route no traffic.
     loaded: Loaded,
+    /// The services that its template has read last. The next render begins with those.
+    names: Names,
+    /// What the last render has depended on; `None` if any change may matter.
+    dependencies: Option<Dependencies>,
+    progress: Progress,
+    /// Whether a change has affected it for which no round is scheduled yet.
+    has_news: bool,
     pub(super) report: FileReport,
 }
+
+/// How far a file has followed the last change of its inputs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Progress {
+    Outdated,
+    Rendered,
+    /// Its reader has the result.
+    Loaded,
+}
+
+/// The result of a render, and what has gone into it.
+struct Rendered {
+    contents: Result<Contents, String>,
+    chosen: Chosen,
+    extras: Extras,
+}
+
+/// The services for which `keep_last` has added instances, with their number.
+type Kept = Vec<(String, usize)>;
 
 impl GeneratedFile {
     pub(super) fn new(rule: FileRule, lost: Arc<Lost>) -> GeneratedFile {
@@ -87,7 +115,65 @@ impl GeneratedFile {
             made_stale: None,
             written: None,
             loaded: Loaded::default(),
+            names: Names::default(),
+            dependencies: None,
+            progress: Progress::Outdated,
+            has_news: false,
             report: FileReport::default(),
+        }
+    }
+
+    /// Takes the change of a host from the first of these states to the second.
+    pub(super) fn on_host(&mut self, states: [Option<&Provider>; 2], cx: &Cx<'_>) {
+        if self.dependencies.as_ref().is_some_and(|known| known.is_affected_by(&self.rule, states, cx)) {
+            self.has_news = true;
+            self.outdate();
+        }
+    }
+
+    /// Has the next round render it.
+    pub(super) fn outdate(&mut self) {
+        self.progress = Progress::Outdated;
+    }
+
+    /// Whether the changes since the last call need a round.
+    pub(super) fn take_news(&mut self, cx: &Cx<'_>) -> bool {
+        let has_news = std::mem::take(&mut self.has_news);
+        let is_affected = match &self.dependencies {
+            Some(known) => has_news || known.has_other_leaders(cx),
+            None => !(matches!(self.rule.source, Source::Key(_)) && cx.settings.skips_unaffected_files),
+        };
+
+        if is_affected {
+            self.outdate();
+        } else if let Some(known) = self.dependencies.as_ref().filter(|_| self.progress != Progress::Outdated)
+        {
+            known.verify(&self.rule, cx);
+        }
+        is_affected
+    }
+
+    /// Whether its reader has what a render would yield now.
+    fn is_settled(&self, cx: &Cx<'_>) -> bool {
+        self.progress == Progress::Loaded
+            && self.is_current()
+            && matches!(self.basis, Basis::Present)
+            && cx.stale_services().is_none()
+            && self.dependencies.as_ref().is_some_and(|known| !known.has_other_leaders(cx))
+    }
+
+    /// Whether a round need not render it, given that it holds these contents.
+    pub(super) fn is_unaffected(&self, now: Option<&[u8]>, cx: &Cx<'_>) -> bool {
+        self.is_settled(cx) && self.made == now.map(fingerprint)
+    }
+
+    /// Declares it right for the present if no change has affected it. A drain waits for that.
+    pub(super) fn confirm(&mut self, cx: &Cx<'_>) {
+        if self.is_settled(cx) {
+            self.right_for = Some(cx.changes());
+        } else if matches!(self.rule.source, Source::Template(_)) && self.made_of < cx.changes() {
+            // Any later change may make it route to the drained host, and a round must follow then.
+            self.dependencies = None;
         }
     }
 
@@ -126,6 +212,8 @@ impl GeneratedFile {
     /// Makes the new contents, and logs which members they cannot hold.
     pub(super) fn make(&mut self, now: Option<&[u8]>, cx: &mut Cx<'_>) -> Result<Vec<u8>, String> {
         self.lack = None;
+        self.dependencies = None;
+        self.progress = Progress::Rendered;
         self.made_stale = self.basis.stale();
         if let Some(reason) = self.made_stale.filter(|_| !self.follows_own_host(cx)) {
             self.lack = Some(Lack::Lasting(HoldReason::Stale(reason)));
@@ -140,13 +228,7 @@ impl GeneratedFile {
             (Source::Template(_), template) => Form::Template(template.clone().unwrap_or_default()),
         };
         let node = cx.node;
-        let view = self.basis.view(cx);
-        let mut chosen = self.choose(&form, &view, cx);
-        let mut extras =
-            Extras::new(view.leading_hosts(), &self.rule.choice, &form, &view.members, &view.services);
-        (extras.values, extras.hides_values) =
-            (self.lookups.as_ref().map(Lookups::table), self.lookups.is_some());
-        let contents = self.render(&form, &view, &mut chosen, &extras, now, cx);
+        let Rendered { contents, chosen, extras } = self.render_what_it_reads(&form, now, cx);
         if let Some((lookups, table)) = self.lookups.as_mut().zip(extras.values.as_deref()) {
             let verdict = lookups.on_rendered(table, contents.is_ok());
             (self.lack, self.report.lacks_values) = (verdict.err(), verdict == Ok(false));
@@ -156,8 +238,9 @@ impl GeneratedFile {
         self.report.invalid_keys = extras.invalid_keys();
         if matches!(form, Form::Prometheus { .. }) && cx.clock.now < self.lost.until {
             let mut lost = self.lost.names.clone();
-            let back = cx.node.members().filter(|member| member.status != Status::Failed);
-            back.for_each(|member| _ = lost.remove(&member.name.to_string()));
+            lost.retain(|name| {
+                MemberHead::named(node, name.as_bytes()).is_none_or(|member| member.status == Status::Failed)
+            });
             barred(node).for_each(|name| _ = lost.remove(&name.to_string()));
             prometheus::keep(&mut contents, now.unwrap_or_default(), &lost);
         }
@@ -171,7 +254,12 @@ impl GeneratedFile {
             return Err(self.too_few().to_string());
         }
         self.made = Some(fingerprint(&contents.bytes));
-        if matches!(form, Form::Template(_)) {
+        if let Form::Template(template) = &form {
+            // No timer refreshes the distances in whole members that a template prints, so any change does.
+            if !template.text.contains("rtt_ms") && mentions(&contents.bytes, b"rtt_ms") {
+                self.dependencies = None;
+            }
+
             let hosts = chosen.members.iter().chain(chosen.services.iter().map(|(_, host)| host));
             let hosts = hosts.chain(extras.instances.iter().map(|one| &one.host));
             self.loaded.on_made(hosts.map(|host| host.member.name.clone()).collect());
@@ -179,12 +267,52 @@ impl GeneratedFile {
         Ok(contents.bytes)
     }
 
+    /// Gives a template only the services that it has read before, and renders it again if it asks for others.
+    fn render_what_it_reads(&mut self, form: &Form, now: Option<&[u8]>, cx: &mut Cx<'_>) -> Rendered {
+        let mut renders = 0;
+        loop {
+            let view = self.basis.view(&self.rule, form, &self.names, cx);
+            let mut chosen = self.choose(form, &view, cx);
+            let leaders = view.leading_hosts();
+            let mut extras = Extras::of_services(
+                &self.names,
+                leaders,
+                &self.rule.choice,
+                form,
+                &view.members,
+                &view.services,
+            );
+            extras.values = self.lookups.as_ref().map(Lookups::table);
+            extras.hides_values = self.lookups.is_some();
+            let result = self.render(form, &view, &mut chosen, &extras, now, cx);
+            renders += 1;
+
+            let read = extras.reads.names();
+            if !self.names.covers(&read) {
+                self.names.extend(&if renders < FILE_PARTIAL_RENDERS { read } else { Names::all() });
+                continue;
+            }
+
+            if matches!(self.basis, Basis::Present) && cx.settings.skips_unaffected_files {
+                self.dependencies =
+                    Some(Dependencies::new(&self.rule, form.clone(), read.clone(), &view, cx));
+            }
+            self.names = read;
+            let contents = result.map(|(contents, kept)| {
+                self.report_kept(kept, cx);
+                contents
+            });
+            return Rendered { contents, chosen, extras };
+        }
+    }
+
     fn choose(&self, form: &Form, view: &View<'_>, cx: &Cx<'_>) -> Chosen {
         let choice = &self.rule.choice;
-        let mut chosen =
-            choose(choice, form, &view.members, &view.services, |name| Host::distance(name, cx.node));
+        let mut chosen = choose_services(&self.names, choice, form, &view.members, &view.services, |name| {
+            Host::distance(name, cx.node)
+        });
         if matches!(self.basis, Basis::Presumed) {
-            keep_presumed(&mut chosen, choice, form, cx);
+            keep_presumed(&mut chosen, &self.names, choice, form, cx);
         }
 
         omit_expelled(&mut chosen, form, barred(cx.node));
@@ -223,13 +351,13 @@ impl GeneratedFile {
         chosen: &mut Chosen,
         extras: &Extras,
         now: Option<&[u8]>,
-        cx: &mut Cx<'_>,
-    ) -> Result<Contents, String> {
+        cx: &Cx<'_>,
+    ) -> Result<(Contents, Kept), String> {
         let (node, choice) = (cx.node, &self.rule.choice);
         let me = Host::of(&node.local_member(), node);
         let mut kept = SortedMap::new();
         if self.rule.keep_last {
-            kept = keep_last::instances(choice, chosen, &view.members, &view.services);
+            kept = keep_last::instances(&self.names, choice, form, chosen, &view.members, &view.services);
         }
         kept.values_mut().flatten().for_each(|host| host.rtt_ms = Host::distance(&host.member.name, node));
         let services = chosen.services.iter_mut().map(|(_, host)| host);
@@ -248,11 +376,10 @@ impl GeneratedFile {
         if kept.keys().any(is_named) {
             kept.retain(|name, _| is_named(name));
         }
-        self.report_kept(kept.into_iter().map(|(name, hosts)| (name.0, hosts.len())).collect(), cx);
-        Ok(contents)
+        Ok((contents, kept.into_iter().map(|(name, hosts)| (name.0, hosts.len())).collect()))
     }
 
-    fn report_kept(&mut self, kept: Vec<(String, usize)>, cx: &mut Cx<'_>) {
+    fn report_kept(&mut self, kept: Kept, cx: &mut Cx<'_>) {
         let is_new = |name: &String| !self.report.kept.iter().any(|(known, _)| known == name);
         for (service, _) in kept.iter().filter(|(name, _)| is_new(name)) {
             let text =
@@ -357,6 +484,9 @@ impl GeneratedFile {
                 }
                 self.held_for = None;
                 self.right_for = Some(self.made_of);
+                if self.progress == Progress::Rendered {
+                    self.progress = Progress::Loaded;
+                }
                 self.report.state = Some(FileState::Current { members, written: self.written });
             }
             Err(_) if self.lack.is_some() => {
@@ -368,6 +498,7 @@ impl GeneratedFile {
             Err(why) => {
                 // The error may be in the template, so it is read again for the next attempt.
                 self.is_stale = true;
+                self.dependencies = None;
                 let why = escape::line(why.as_bytes()).into_owned();
                 let again = gotext::duration(pause);
                 let text = format!("cannot update file {name}: {why}; retrying in {again}");

@@ -68,7 +68,7 @@ struct OpenRound {
 /// Reason for a round, which decides the files that are made anew.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
-    /// All files, because members or settings have changed.
+    /// Files whose inputs or settings have changed.
     Follow,
     /// Files that have failed or are gone.
     Retry,
@@ -77,9 +77,14 @@ enum Purpose {
 }
 
 impl Purpose {
-    /// Whether this file stays as it is, also if somebody has edited it.
-    fn spares(self, file: &GeneratedFile, now: Option<&[u8]>) -> bool {
-        (self == Purpose::Look || self == Purpose::Retry && file.is_current()) && !file.needs_care(now)
+    /// Whether this file stays as it is. Only a change overwrites what somebody has edited.
+    fn spares(self, file: &GeneratedFile, now: Option<&[u8]>, cx: &Cx<'_>) -> bool {
+        let may_stay = match self {
+            Purpose::Follow => file.is_unaffected(now, cx),
+            Purpose::Retry => file.is_current(),
+            Purpose::Look => true,
+        };
+        may_stay && !file.needs_care(now)
     }
 }
 
@@ -128,7 +133,21 @@ impl Group {
         self.running.iter().flat_map(|running| running.round.paths()).filter(move |path| !own.contains(path))
     }
 
+    /// Schedules a round for the files that changes of the cluster have affected, if there are any.
+    pub(super) fn follow(&mut self, urgency: Urgency, cx: &Cx<'_>) {
+        let mut has_news = false;
+        for file in &mut self.files {
+            has_news |= file.take_news(cx);
+        }
+        if has_news {
+            self.schedule.change(urgency, cx.clock.now);
+            self.is_held = false;
+        }
+    }
+
+    /// Schedules a round for all files.
     pub(super) fn change(&mut self, urgency: Urgency, now: Instant) {
+        self.files.iter_mut().for_each(GeneratedFile::outdate);
         self.schedule.change(urgency, now);
         self.is_held = false;
     }
@@ -281,7 +300,7 @@ impl Group {
                 }
                 let made = match file {
                     None => Err(FORGOTTEN.to_owned()),
-                    Some(file) if running.purpose.spares(file, now) => {
+                    Some(file) if running.purpose.spares(file, now, cx) => {
                         running.spared.insert(path.to_owned());
                         Ok(now.unwrap_or_default().to_vec())
                     }

@@ -31,6 +31,10 @@ impl Groups {
         self.all.iter().flat_map(|group| &group.files)
     }
 
+    pub(super) fn files_mut(&mut self) -> impl Iterator<Item = &mut GeneratedFile> {
+        self.all.iter_mut().flat_map(|group| &mut group.files)
+    }
+
     /// The groups whose round is under way.
     pub(super) fn busy(&self) -> impl Iterator<Item = &Group> {
         self.busy.iter().map(|at| &self.all[*at])

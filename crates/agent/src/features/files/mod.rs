@@ -1,14 +1,15 @@
 //! Generated files (`files` in the configuration): when each is written.
 //!
-//! The contents of a file come from the whole member list, never from single events. [`render`](crate::render) makes them,
+//! The contents of a file come from the state of the cluster, never from single events. [`render`](crate::render) makes them,
 //! and a [`round`] replaces the file together with the others that the same service reads. Nothing is written while the
 //! agent leaves, or with fewer members than `at_least`. The last good file stays then. Before the agent has joined and while it
 //! is partitioned, files follow only this host ([`basis`]).
 //!
-//! Invariant: the last change of the members, and each failure, is followed by another round.
+//! Invariant: the last change of a file's [`dependencies`], and each failure, is followed by another round.
 
 mod basis;
 pub(crate) mod departed;
+mod dependencies;
 mod file;
 mod group;
 mod groups;
@@ -31,12 +32,13 @@ use crate::cx::Cx;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId};
 use crate::limits::FILE_GLANCE;
 use crate::model::contact::StaleReason;
+use crate::model::service::Provider;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use villein_core::internal::Snapshot;
 use villein_core::internal::store::kv;
-use villein_core::member::Member;
+use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_sorted::internal::{SortedMap, SortedSet};
@@ -76,6 +78,11 @@ pub(crate) enum Input<'a> {
     KnowsOwnInstances(bool),
     /// Whether the only peer is merely presumed to have failed.
     PresumesFailure(bool),
+    /// A host or its instances have changed.
+    Host {
+        before: Option<&'a Provider>,
+        now: Option<&'a Provider>,
+    },
     /// A host or an instance must no longer get traffic.
     BadNews,
     /// A host was expelled, or has come back.
@@ -96,6 +103,8 @@ struct Seen {
     changes: u64,
     /// Whether there was bad news since, which is not worth delaying for other changes.
     has_bad_news: bool,
+    /// Whether no member has left or come back since, so that the next expiry is still known.
+    knows_expiry: bool,
 }
 
 /// Members that had failed before the restart, and whose tags the snapshot of an earlier release does not tell.
@@ -127,6 +136,7 @@ impl Files {
             Input::Stale(stale) => self.stale = stale,
             Input::KnowsOwnInstances(knows) => self.knows_own_instances = knows,
             Input::PresumesFailure(presumes) => self.presumes_failure = presumes,
+            Input::Host { before, now } => self.on_host([before, now], cx),
             Input::BadNews => self.seen.has_bad_news = true,
             Input::BarredChanged => self.groups.change(|group| group.change(Urgency::Bad, cx.clock.now)),
             Input::Hurry(member) => self.hurry(member, cx),
@@ -162,6 +172,7 @@ impl Files {
             let mut file = same.unwrap_or_else(|| GeneratedFile::new(rule.clone(), self.lost.clone()));
             file.report = FileReport { failure, ..FileReport::default() };
             file.is_stale = true;
+            file.outdate();
             file.basis = self.basis.clone();
             files.push(file);
         }
@@ -229,7 +240,12 @@ impl Files {
         });
     }
 
-    /// Looks for changes of the members.
+    fn on_host(&mut self, states: [Option<&Provider>; 2], cx: &Cx<'_>) {
+        self.seen.knows_expiry &= states.iter().flatten().all(|host| host.member.status != Status::Left);
+        self.groups.files_mut().for_each(|file| file.on_host(states, cx));
+    }
+
+    /// Schedules the files that changes have affected.
     fn poll(&mut self, cx: &mut Cx<'_>) {
         let (now, changes) = (cx.clock.now, cx.changes());
         if self.seen.changes == changes || !self.has_files() {
@@ -241,13 +257,24 @@ impl Files {
             return;
         }
         let urgency = if self.seen.has_bad_news { Urgency::Bad } else { Urgency::Usual };
-        (self.seen, self.glance) = (Seen { at: now, changes, has_bad_news: false }, None);
-        self.expiry = departed::next_expiry(cx);
-        self.groups.change(|group| group.change(urgency, now));
+        if !self.seen.knows_expiry {
+            self.expiry = departed::next_expiry(cx);
+        }
+        self.seen = Seen { at: now, changes, has_bad_news: false, knows_expiry: true };
+        self.glance = None;
+
+        // While the member list is stale, every file must report that it is held.
+        if self.stale.is_some() {
+            self.groups.change(|group| group.change(urgency, now));
+        } else {
+            self.groups.change(|group| group.follow(urgency, cx));
+        }
     }
 
     /// Expedites the files that route to this member, because another host is waiting for them.
     fn hurry(&mut self, member: &Member, cx: &Cx<'_>) {
+        self.groups.files_mut().for_each(|file| file.confirm(cx));
+
         let is_behind =
             |file: &GeneratedFile| file.routes_to(member, cx.services) && !file.is_right_for(cx.changes());
         self.groups.change(|group| {

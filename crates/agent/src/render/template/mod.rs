@@ -18,8 +18,9 @@ use crate::text::suggest::nearest;
 use crate::text::{encoding, escape};
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use villein_sorted::internal::{SortedMap, SortedSet};
-use villein_template::internal::{FUNCTIONS, Values};
+use villein_template::internal::{FUNCTIONS, Reads, Values, recorded_lists};
 use villein_template::{Cause, Fault, Value, context};
 
 /// Variables of a template.
@@ -68,6 +69,11 @@ impl Template {
     /// Whether it may list any service.
     pub(crate) fn may_list_services(&self) -> bool {
         self.text.contains("services") || self.text.contains(ALL_INSTANCES)
+    }
+
+    /// Whether it may read `members`.
+    pub(crate) fn may_list_members(&self) -> bool {
+        self.text.contains("members")
     }
 
     /// Whether it looks this service up by its name.
@@ -197,6 +203,27 @@ struct Scope<'a> {
     unknown: Vec<Value>,
     /// `kv` and `kv_tree`.
     functions: [Value; 2],
+    reads: Arc<Reads>,
+}
+
+impl<'a> Scope<'a> {
+    fn new(me: &Host, offered: SortedSet<&'a str>, extras: &Extras) -> Scope<'a> {
+        let mut leaders = BTreeMap::<String, Vec<Value>>::new();
+        for (duty, host) in &extras.leaders {
+            if !host.has_control_characters() && host.ip().is_some() {
+                leaders.entry(escape::line(duty.as_bytes()).into_owned()).or_default().push(seen(host));
+            }
+        }
+
+        Scope {
+            me: seen(me),
+            offered,
+            leaders,
+            unknown: Vec::new(),
+            functions: extras.values.as_ref().map(Values::functions).unwrap_or_default(),
+            reads: extras.reads.clone(),
+        }
+    }
 }
 
 /// The variables of a template.
@@ -211,14 +238,16 @@ fn values(hosts: Vec<Seen<'_>>, scope: &Scope<'_>) -> Value {
         }
     }
     let unknown = scope.unknown.iter().zip([Health::Healthy, Health::Drained]);
-    let all_instances = villein_template::lists(
+    let all_instances = recorded_lists(
         instances,
         unknown.map(|(one, health)| with_health(one, "192.0.2.1", 80, health)).collect(),
+        scope.reads.clone(),
     );
     let mut all: BTreeMap<_, _> = scope.offered.iter().map(|&name| (name.to_owned(), Vec::new())).collect();
     all.extend(services.clone());
-    let [services, all_services, leaders] = [services, all, scope.leaders.clone()]
-        .map(|known| villein_template::lists(known, scope.unknown.clone()));
+    let [services, all_services] =
+        [services, all].map(|known| recorded_lists(known, scope.unknown.clone(), scope.reads.clone()));
+    let leaders = villein_template::lists(scope.leaders.clone(), scope.unknown.clone());
     let [kv, kv_tree] = scope.functions.clone();
     context! { members => Value::from(members), services, all_services, all_instances, leaders, kv, kv_tree, self => scope.me, ansible_managed => "Ansible managed" }
 }
@@ -239,14 +268,18 @@ pub(super) fn render_with(
     for (name, host) in services {
         ServiceName(name.as_str()).entry(&mut lists).push(host);
     }
-    let mut scope =
-        Scope { me: seen(me), offered: lists.keys().map(|name| name.0).collect(), ..Scope::default() };
-    scope.functions = extras.values.as_ref().map(Values::functions).unwrap_or_default();
-    for (duty, host) in
-        extras.leaders.iter().filter(|(_, host)| !host.has_control_characters() && host.ip().is_some())
-    {
-        scope.leaders.entry(escape::line(duty.as_bytes()).into_owned()).or_default().push(seen(host));
+    let scope = Scope::new(me, lists.keys().map(|name| name.0).collect(), extras);
+    // The warning about an underscore depends on the services with either spelling.
+    for (name, _) in SERVICE_LISTS.into_iter().flat_map(|variable| compiled.keys_of(variable)) {
+        extras.reads.record(name);
+        extras.reads.record(&name.replace('_', "-"));
     }
+
+    // Members that the template does not read are only counted.
+    let lists_members = template.may_list_members();
+    let value = |list: List<'_>, host: &Host| {
+        if list == List::Members && !lists_members { Value::UNDEFINED } else { seen(host) }
+    };
     let services =
         lists.iter().flat_map(|(name, hosts)| hosts.iter().map(|host| (List::Service(name.0), *host)));
     let in_service = members
@@ -254,7 +287,7 @@ pub(super) fn render_with(
         .map(|host| (List::Members, host))
         .chain(services)
         .filter(|(_, host)| host.takes_work());
-    let (odd, kept): (Vec<_>, Vec<_>) = (in_service.map(|(list, host)| ((list, host), seen(host))))
+    let (odd, kept): (Vec<_>, Vec<_>) = (in_service.map(|(list, host)| ((list, host), value(list, host))))
         .chain(all_instances(&extras.instances))
         .partition(|((_, host), _)| host.has_control_characters() || host.ip().is_none());
     let (kept, all): (Vec<_>, Vec<Seen<'_>>) =

@@ -1,0 +1,172 @@
+//! What the contents of a file depend on, so that other changes cost it nothing.
+//!
+//! A change is judged by the two states of its host alone. Invariant: while no change [affects](Dependencies::is_affected_by)
+//! a file, a selection from the whole cluster yields what it was rendered from. Debug builds check that in small clusters.
+
+use super::basis::{View, leaders};
+use crate::config::entry::file::FileRule;
+use crate::cx::Cx;
+use crate::model::host::Host;
+use crate::model::records::{of_member, status};
+use crate::model::service::{Provider, SERVICES};
+use crate::model::tags::UNAVAILABLE_TAG;
+use crate::render::extras::Extras;
+use crate::render::selector::choose_services;
+use crate::render::{Form, keep_last};
+use std::net::IpAddr;
+use villein_core::internal::verifies_views;
+use villein_core::member::{Member, Status};
+use villein_core::text::Text;
+use villein_rpc::response;
+use villein_sorted::internal::SortedSet;
+use villein_template::internal::Names;
+
+/// The inputs of one render.
+#[derive(Debug)]
+pub(super) struct Dependencies {
+    form: Form,
+    /// Whether it may show the tags of the members that it lists.
+    shows_tags: bool,
+    /// The services that its template has read.
+    names: Names,
+    /// Set if its template may read them.
+    leaders: Option<Vec<(Text, response::Member)>>,
+    /// Addresses of failed hosts. `keep_last` drops such a host when any live member has its address.
+    failed: SortedSet<IpAddr>,
+    /// The selection, if it is to be verified.
+    selected: Option<Vec<Visible>>,
+}
+
+/// As much of a member or an instance as can change a file.
+#[derive(Debug, PartialEq)]
+struct Visible {
+    record: response::Member,
+    has_control_characters: bool,
+}
+
+impl Dependencies {
+    /// Those of a file that was rendered from this view of the present.
+    pub(super) fn new(
+        rule: &FileRule,
+        form: Form,
+        names: Names,
+        view: &View<'_>,
+        cx: &Cx<'_>,
+    ) -> Dependencies {
+        let shows_tags = match &form {
+            Form::Hosts { .. } => false,
+            Form::Template(template) => template.may_list_members(),
+            Form::Prometheus { .. } | Form::Ansible | Form::Json => true,
+        };
+        let reads_leaders = matches!(&form, Form::Template(template) if template.text.contains("leaders"));
+        let failed = view.members.iter().filter(|member| rule.keep_last && status(member) == Status::Failed);
+        let mut new = Dependencies {
+            form,
+            shows_tags,
+            names,
+            leaders: reads_leaders.then(|| leaders(cx)),
+            failed: failed.filter_map(|member| Some(member.ip()?.to_canonical())).collect(),
+            selected: None,
+        };
+
+        new.selected = verifies_views(cx.node).then(|| new.select(rule, &view.members, cx));
+        if rule.choice.service().is_some() {
+            new.verify(rule, cx);
+        }
+        new
+    }
+
+    /// Whether the file may differ after a host has gone from the first of these states to the second.
+    pub(super) fn is_affected_by(
+        &self,
+        rule: &FileRule,
+        states: [Option<&Provider>; 2],
+        cx: &Cx<'_>,
+    ) -> bool {
+        let members = states.map(|host| host.map(|host| &host.member));
+        let any =
+            |test: fn(&Member, &Cx<'_>) -> bool| members.iter().flatten().any(|member| test(member, cx));
+        // Whether a host that has left is expected back is no part of these states.
+        if rule.omits_departed() && any(|member, _| member.status == Status::Left) {
+            return true;
+        }
+
+        let is_same_host = is_same_host(states);
+        let is_read = |name: &str| rule.choice.is_for(name) || self.names.contains(name);
+        let [old, new] = states.map(|host| host.map(|host| host.entries_of(is_read)).unwrap_or_default());
+        if old != new || !is_same_host && !new.is_empty() {
+            return true;
+        }
+        if members[0] == members[1] {
+            return false;
+        }
+
+        let is_template = matches!(self.form, Form::Template(_));
+        let is_self = is_template && !is_same_host && any(|member, cx| *member.name == *cx.node.name());
+        is_self || self.contests_address(members) || self.changes_member_list(rule, members)
+    }
+
+    /// Whether the host may take the address of a failed one, or give it up.
+    fn contests_address(&self, members: [Option<&Member>; 2]) -> bool {
+        let places =
+            members.map(|member| member.map(|member| (member.addr.ip().to_canonical(), member.status)));
+        let has_targets = matches!(self.form, Form::Prometheus { .. });
+        places[0] != places[1]
+            && (has_targets || places.iter().flatten().any(|(ip, _)| self.failed.contains(ip)))
+    }
+
+    fn changes_member_list(&self, rule: &FileRule, [before, now]: [Option<&Member>; 2]) -> bool {
+        let listed = |member: Option<&Member>| {
+            let member = rule.choice.member(&of_member(member?))?;
+            Some(self.visible(Host { member, rtt_ms: None }, self.shows_tags))
+        };
+        rule.choice.service().is_none() && listed(before) != listed(now)
+    }
+
+    pub(super) fn has_other_leaders(&self, cx: &Cx<'_>) -> bool {
+        self.leaders.as_ref().is_some_and(|known| *known != leaders(cx))
+    }
+
+    /// Checks the invariant of this module.
+    pub(super) fn verify(&self, rule: &FileRule, cx: &Cx<'_>) {
+        if let Some(selected) = self.selected.as_ref().filter(|_| verifies_views(cx.node)) {
+            let members: Vec<_> = cx.node.members().map(|member| of_member(&member)).collect();
+            debug_assert_eq!(*selected, self.select(rule, &members, cx), "a file follows all of its inputs");
+        }
+    }
+
+    fn select(&self, rule: &FileRule, members: &[response::Member], cx: &Cx<'_>) -> Vec<Visible> {
+        let Dependencies { form, names, .. } = self;
+        let mut chosen = choose_services(names, &rule.choice, form, members, cx.services, |_| None);
+        if rule.keep_last {
+            let kept = keep_last::instances(names, &rule.choice, form, &chosen, members, cx.services);
+            keep_last::add(&rule.choice, &mut chosen, &kept);
+        }
+        let extras = Extras::of_services(names, Vec::new(), &rule.choice, form, members, cx.services);
+
+        let instances = chosen.services.into_iter().map(|(_, host)| host);
+        let instances = instances.chain(extras.instances.into_iter().map(|one| one.host));
+        let members = chosen.members.into_iter().map(|host| self.visible(host, self.shows_tags));
+        members.chain(instances.map(|host| self.visible(host, true))).collect()
+    }
+
+    fn visible(&self, host: Host, shows_tags: bool) -> Visible {
+        let has_control_characters = host.has_control_characters();
+        let mut record = host.member;
+        if !matches!(self.form, Form::Json) {
+            record.tags.retain(|name, _| *name == UNAVAILABLE_TAG || shows_tags && *name != SERVICES);
+        }
+        Visible { record, has_control_characters }
+    }
+}
+
+/// Whether two states of a host differ in nothing but their instances.
+fn is_same_host(states: [Option<&Provider>; 2]) -> bool {
+    let [Some(before), Some(now)] = states else { return false };
+    let head = |Provider { member, health, .. }: &Provider| {
+        (member.addr.ip(), member.port, member.status, member.versions.0, *health)
+    };
+    let [old_tags, new_tags] =
+        [before, now].map(|host| host.member.tags.iter().filter(|(name, _)| **name != SERVICES));
+    head(before) == head(now) && old_tags.eq(new_tags)
+}

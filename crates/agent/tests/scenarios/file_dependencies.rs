@@ -1,0 +1,114 @@
+//! A file is rendered only for changes of what it reads. A manual edit shows that, because any render overwrites it.
+
+use crate::lab::cluster::Cluster;
+use serde_json::{Value, json};
+use villein_core::time::Duration;
+use villein_rpc::Request;
+use villein_rpc::request::{Drain, DrainService, Heed};
+
+const SECOND: Duration = Duration::from_secs(1);
+const CONN: u64 = 7;
+
+/// The services of each host. The first host writes `/out`.
+const SERVICES: [&[&str]; 4] = [&[], &["web", "api"], &["Web"], &["db"]];
+
+const COMPUTED: &str = "{% for name in ['web'] %}{{ services[name] | length }}{% endfor %}";
+
+fn site(mut file: Value, template: &str) -> Cluster {
+    file["path"] = "/out".into();
+    let mut cluster = Cluster::default();
+    for (number, names) in (1..).zip(SERVICES) {
+        let services: Vec<_> = names.iter().map(|name| json!({"name": name, "port": 80})).collect();
+        let mut config = json!({"node_name": format!("h{number}"), "services": services});
+        if number == 1 {
+            config["files"] = json!([file]);
+        }
+
+        let at = cluster.add_configured(number, &config, None);
+        cluster.hosts[at].ports = [(80, "0.0.0.0")].into();
+        cluster.hosts[at].files.insert("/t".to_owned(), template.into());
+        cluster.begin(at);
+        cluster.client(at, CONN);
+        if at > 0 {
+            cluster.join(at, 0);
+        }
+    }
+    cluster.pass(SECOND * 15);
+    cluster
+}
+
+fn drain(cluster: &mut Cluster, at: usize, service: &str, off: bool) {
+    let request = Request::DrainService(DrainService { name: service.into(), off, seconds: 0 });
+    cluster.request(at, CONN, 1, &request);
+    cluster.pass(SECOND * 5);
+}
+
+fn edit(cluster: &mut Cluster) {
+    let text = cluster.hosts[0].file("/out").replacen('2', "edited", 1);
+    cluster.hosts[0].files.insert("/out".to_owned(), text.into());
+}
+
+fn is_edited(cluster: &Cluster) -> bool {
+    cluster.hosts[0].file("/out").contains("edited")
+}
+
+#[test]
+fn only_a_service_that_a_file_reads_causes_a_render() {
+    for (file, template, reads_web) in [
+        (json!({"template": "/t", "service": "web", "keep_last": true}), "{{ members | length }}", true),
+        (json!({"template": "/t", "keep_last": true}), COMPUTED, true),
+        (json!({"template": "/t"}), "{{ all_instances.web | length }}", true),
+        (json!({"format": "hosts"}), "", false),
+    ] {
+        let mut cluster = site(file, template);
+        edit(&mut cluster);
+        drain(&mut cluster, 1, "api", false);
+        drain(&mut cluster, 3, "db", false);
+        assert!(is_edited(&cluster), "{template}");
+
+        drain(&mut cluster, 2, "Web", false);
+        assert_eq!(is_edited(&cluster), !reads_web, "{template}");
+    }
+}
+
+#[test]
+fn an_unaffected_file_confirms_a_drain_without_a_render() {
+    let mut cluster = site(json!({"template": "/t", "service": "web"}), COMPUTED);
+    edit(&mut cluster);
+    cluster.request(3, CONN, 1, &Request::Drain(Drain::default()));
+    cluster.pass(SECOND);
+    cluster.take(3, CONN);
+
+    cluster.request(3, CONN, 2, &Request::Heed(Heed { timeout: 60_000_000_000, ..Heed::default() }));
+    cluster.pass(SECOND * 3);
+    let answer = String::from_utf8_lossy(&cluster.take(3, CONN)).into_owned();
+    assert!(!answer.is_empty() && !answer.contains("/out"), "{answer}");
+    assert!(is_edited(&cluster));
+}
+
+#[test]
+fn a_template_whose_lookups_depend_on_each_other_follows_random_drains() {
+    // The missing services make the chain longer than the agent follows step by step.
+    let template = "{% set s = services %}{{ (s.api or s.a or s.b or s.c or s.d or s.db or s.web) \
+                    | map(attribute='name') | join }}";
+    let mut cluster = site(json!({"template": "/t", "keep_last": true}), template);
+    let instances = [(1, "api"), (3, "db"), (1, "web"), (2, "Web")];
+    let mut serves = [true; 4];
+    let mut random = 1_u32;
+
+    for step in 0..40 {
+        random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+        let place = (random >> 30) as usize;
+        serves[place] = !serves[place];
+        drain(&mut cluster, instances[place].0, instances[place].1, serves[place]);
+
+        let expected = match serves {
+            [true, ..] | [_, false, true, false] => "h2",
+            [_, true, ..] => "h4",
+            [_, _, true, true] => "h2h3",
+            [_, _, false, true] => "h3",
+            [_, _, false, false] => "",
+        };
+        assert_eq!(cluster.hosts[0].file("/out"), expected, "step {step}: {serves:?}");
+    }
+}
