@@ -26,6 +26,8 @@ pub(super) struct Memory {
     dropped: SortedMap<Instance, Instant>,
     /// The last time at which `at_least` has held the file of each service.
     held: SortedMap<&'static str, Instant>,
+    /// The last time at which the files have lacked news about each instance.
+    unwritten: SortedMap<Instance, Instant>,
     /// The lists of the previous step.
     lists: Vec<(Consumer, Vec<Instance>)>,
 }
@@ -43,6 +45,9 @@ impl Oracle {
             let lists = host.consumers();
             if world.working(host.id).is_some() {
                 self.readiness(host, &lists, &memory, world.now)?;
+            }
+            if host.role.is_proxy {
+                memory.note_unwritten(world, host, &lists);
             }
             if host.answers.http.is_some() {
                 for (consumer, listed) in &lists {
@@ -64,12 +69,18 @@ impl Oracle {
     ) -> Verdict {
         let answers = &host.answers;
         let ready @ [dns, http, consul] = [answers.dns.is_some(), answers.http.is_some(), answers.has_consul];
-        // A host always knows its own instances.
-        let others = |lists: &[(Consumer, Vec<Instance>)]| -> Vec<Instance> {
-            list_of(lists, Consumer::Files).iter().filter(|(owner, _)| *owner != host.id).copied().collect()
+
+        // A host always knows its own instances, and its files have the others as it has last known them.
+        let may_change = |instance: &Instance| {
+            let unwritten = memory.unwritten.get(instance);
+            instance.0 == host.id || unwritten.is_some_and(|at| *at + SLACK * 2 >= answers.answered_at)
         };
+        let fixed = |lists: &[(Consumer, Vec<Instance>)]| -> Vec<Instance> {
+            list_of(lists, Consumer::Files).iter().filter(|instance| !may_change(instance)).copied().collect()
+        };
+
         // An update that has begun is completed.
-        let has_written = others(lists) != others(&memory.lists)
+        let has_written = fixed(lists) != fixed(&memory.lists)
             && now > answers.answered_at.max(able_since(host, Consumer::Files)) + SLACK * 2;
         self.require(Rule::ReadyTogether, dns == http && http == consul && !has_written, || {
             let files = if has_written { ", but a file has changed" } else { "" };
@@ -123,6 +134,30 @@ impl Oracle {
 }
 
 impl Memory {
+    /// Notes what the host may know ahead of its files. Silence is no news once it has stopped trusting its member list.
+    fn note_unwritten(
+        &mut self,
+        world: &SiteWorld<'_>,
+        host: &SiteHost,
+        lists: &[(Consumer, Vec<Instance>)],
+    ) {
+        let believes_silence = world.now <= host.answers.answered_at + SPREAD;
+        for (instance, causes) in &world.env.truth.excluded {
+            let is_written = list_of(lists, Consumer::Files).contains(instance);
+            let is_wrong = if is_written {
+                causes.iter().any(|one| believes_silence || one.cause != Cause::HostAbsent)
+            } else {
+                causes.is_empty()
+            };
+            let lags = host.answers.http.is_some()
+                && is_written != list_of(lists, Consumer::Http).contains(instance);
+
+            if is_wrong || lags {
+                self.unwritten.insert(*instance, world.now);
+            }
+        }
+    }
+
     /// Notes the instances that the host lacks, once no older news about them can be under way.
     fn note_dropped(&mut self, world: &SiteWorld<'_>, host: &SiteHost, listed: &[Instance]) {
         for (instance, causes) in &world.env.truth.excluded {

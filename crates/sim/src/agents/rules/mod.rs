@@ -47,7 +47,8 @@ pub enum Rule {
     OutInTime,
     /// It does not return while that lasts.
     StaysOut,
-    /// Files, DNS, HTTP and the Consul API of a host refuse only while all of them do. Files still follow its own instances.
+    /// Files, DNS, HTTP and the Consul API of a host refuse only while all of them do. Files still follow its own instances,
+    /// and catch up with what it has known of others, but never fall behind that.
     ReadyTogether,
     /// A drain that succeeds names each member that it has not asked.
     DrainNamesUnasked,

@@ -146,8 +146,11 @@ impl<L> Host<L> {
 impl<E: Environment> World<E> {
     pub(super) fn store(&mut self, id: HostId, op: StoreOp<'_>) {
         let host = &mut self.hosts[id.index()];
-        host.snapshot.set_full(self.now < host.full_until);
-        if !host.snapshot.perform(op) {
+        let is_full = self.now < host.full_until;
+        host.snapshot.set_full(is_full);
+
+        // The real driver takes back the part of an append that has fitted.
+        if is_full && matches!(op, StoreOp::Append(_)) || !host.snapshot.perform(op) {
             let delay = self.quick();
             self.post(id, delay, Input::StoreFailed { why: DISK_FULL });
         }
