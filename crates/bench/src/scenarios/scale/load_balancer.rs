@@ -15,7 +15,7 @@ use crate::site::{CONTAINERS, Directories, Outcome, Site, get, wait_until};
 use serde_json::json;
 use std::convert::identity;
 use std::net::IpAddr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use std::{fs, thread};
 use villein_sim::statistics::median;
 
@@ -29,6 +29,9 @@ const SCRAPE_TARGET_SECONDS: f64 = 0.01;
 
 const DATABASE: &str = "db.service.cluster.internal";
 
+/// For up to this time after the join, the store asks the emulated members to become voters. That is no cost of a change.
+const VOTER_SEARCH: Duration = Duration::from_secs(25);
+
 /// Number of changes after which a first answer is timed.
 const SAMPLES: usize = 5;
 
@@ -38,6 +41,7 @@ const STARTS: &str = "duty-starts";
 /// Returns the CPU time for the change of a container that no file reads.
 pub(super) fn measure(run: &Run<'_>, hosts: usize, figures: &mut Figures) -> Outcome<f64> {
     let mut site = start(run, hosts)?;
+    let joined = Instant::now();
     let starts = duty_starts(&site)?;
     figures.put(row(&site, "losses of the duty while joining"), Unit::Count, (starts - 1) as f64);
     let joining_peak = peak_anonymous_memory(site.process())?;
@@ -46,6 +50,7 @@ pub(super) fn measure(run: &Run<'_>, hosts: usize, figures: &mut Figures) -> Out
     // This comes first, so that a view which the agent builds on demand exists when the changes are measured.
     first_answers(&mut site, figures)?;
     confirm_consumers(&site)?;
+    thread::sleep(VOTER_SEARCH.saturating_sub(joined.elapsed()));
     let costs = costs::single(run, &mut site, &[Change::Container], figures)?;
 
     waits::during_changes(&mut site, "container-change", &[Change::Container], figures)?;
