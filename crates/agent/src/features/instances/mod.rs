@@ -243,6 +243,7 @@ impl Instances {
             containers,
             images,
             deadlines,
+            has_moved_deadlines,
             has_left,
         } = saved.unwrap_or_default();
         for (request, checks) in registrations {
@@ -259,7 +260,7 @@ impl Instances {
             .collect();
 
         let inherited = std::mem::take(&mut self.inherited_deadlines);
-        let deadlines = if deadlines.is_empty() && !has_booted { inherited } else { deadlines };
+        let deadlines = if has_moved_deadlines { inherited } else { deadlines };
         let grace = if has_left { Duration::ZERO } else { TTL_RESTART_GRACE };
         let restore = |countdown: &mut Option<Countdown>, due: Option<&Duration>| {
             if let Some(countdown) = countdown {
@@ -429,7 +430,7 @@ impl Instances {
         self.next_write = cx.clock.now + TTL_STORE_PAUSE;
 
         let mut saved = self.saved(cx);
-        self.move_to_run_dir(&mut saved.deadlines, cx);
+        self.move_to_run_dir(&mut saved, cx);
         if self.registrations.is_empty()
             && self.host_checks.is_empty()
             && self.retired.all.is_empty()
@@ -442,13 +443,17 @@ impl Instances {
 
     /// Takes the deadlines out of the state file, so that a heartbeat does not change it. If the run directory is lost in a
     /// crash, each TTL begins anew; outdated deadlines would end healthy instances.
-    fn move_to_run_dir(&self, deadlines: &mut Deadlines, cx: &mut Cx<'_>) {
-        if deadlines.is_empty() || self.is_exiting || self.stops_for_good {
+    fn move_to_run_dir(&self, saved: &mut Saved, cx: &mut Cx<'_>) {
+        if saved.deadlines.is_empty() {
             return StateFile::Deadlines.remove(cx);
         }
-        StateFile::Deadlines.write(serde_json::to_vec(deadlines).expect("keys are strings"), cx);
-        if StateFile::Deadlines.exists(cx) && !StateFile::Deadlines.has_failed(cx) {
-            *deadlines = Deadlines::default();
+        StateFile::Deadlines.write(serde_json::to_vec(&saved.deadlines).expect("keys are strings"), cx);
+
+        // At the exit, both files get them, because the run directory may be removed and the disk may be full.
+        let is_ending = self.is_exiting || self.stops_for_good;
+        if !is_ending && StateFile::Deadlines.exists(cx) && !StateFile::Deadlines.has_failed(cx) {
+            saved.deadlines = Deadlines::default();
+            saved.has_moved_deadlines = true;
         }
     }
 
@@ -481,6 +486,7 @@ impl Instances {
             images: self.docker.saved_images(),
             has_left: self.stops_for_good && !deadlines.is_empty(),
             deadlines,
+            has_moved_deadlines: false,
         }
     }
 

@@ -35,6 +35,8 @@ pub(super) struct Saved {
     pub(super) images: SavedImages,
     /// Release 0.4 stores none.
     pub(super) deadlines: Deadlines,
+    /// Whether they are in the run directory instead. An earlier release drops this, and leaves that file outdated.
+    pub(super) has_moved_deadlines: bool,
     /// Whether the agent has ended, and not for a restart.
     pub(super) has_left: bool,
 }
@@ -66,6 +68,8 @@ struct File {
     terms: SortedMap<String, Terms>,
     #[serde(default, skip_serializing_if = "Deadlines::is_empty")]
     deadlines: Deadlines,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_moved_deadlines: bool,
     /// The registrations with checks from the Consul API. They override their copies for release 0.4 above.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     checked: Vec<(Value, Vec<ConsulCheck>)>,
@@ -104,6 +108,7 @@ impl Saved {
             containers: self.containers,
             images: self.images,
             deadlines: self.deadlines,
+            has_moved_deadlines: self.has_moved_deadlines,
             has_left: self.has_left,
             terms,
             sent: self.sent,
@@ -161,6 +166,7 @@ impl Saved {
             containers: file.containers,
             images: file.images,
             deadlines: file.deadlines,
+            has_moved_deadlines: file.has_moved_deadlines,
             has_left: file.has_left,
         };
         Some(if file.boot == boot { saved } else { saved.after_reboot(keeps_registrations) })

@@ -397,6 +397,5 @@ fn heartbeats_write_only_to_the_run_dir_and_its_loss_ends_no_instance() {
     assert_eq!(host.next_with_run_dir(None).lifetimes(), [20; 2]);
 
     host.give(Input::Close);
-    assert_eq!(host.run_file, None);
     assert_eq!(host.next(0).lifetimes(), [15; 2]);
 }
