@@ -52,6 +52,7 @@ impl Agent {
                 Effect::WithdrawInstances => {
                     self.drive_catalog(catalog::Input::Withdraw { unix_seconds }, out);
                 }
+                Effect::HurryCatalog => self.ops.catalog_file.hurry(self.clock.now),
                 Effect::HurrySnapshot => hurry_snapshot(&mut self.node, self.clock.now),
                 Effect::DialSeeds => self.send(cluster::Input::DialSeeds, out),
                 Effect::Voters(voters) => self.on_voters(*voters, out),

@@ -62,6 +62,8 @@ pub(crate) enum Effect {
     WithdrawInstances,
     /// What the node knows of its members must outlast a power failure.
     HurrySnapshot,
+    /// The same for the instances in the catalog.
+    HurryCatalog,
     /// Contact the seeds now, because this host is about to take a duty without having heard its leader.
     DialSeeds,
     /// These are the voters now.

@@ -34,7 +34,7 @@ pub(crate) struct CatalogFile {
     due: Option<Instant>,
     /// Whether that write waits for the previous one.
     is_blocked: bool,
-    /// Whether the next write is for a drain that this agent confirms.
+    /// Whether the next write is for a drain that this agent confirms, or for what a generated file shows.
     is_urgent: bool,
     /// Whether a power loss could drop what was appended.
     has_volatile_tail: bool,
@@ -67,7 +67,7 @@ impl CatalogFile {
         }
     }
 
-    /// Stores a confirmed drain without the usual delay. After a crash, no other member may be left that knows of it.
+    /// Stores and syncs all changes without the usual delay. After a crash, no other member may be left that knows of them.
     pub(crate) fn hurry(&mut self, now: Instant) {
         self.is_urgent = true;
         if self.is_outdated() || self.has_volatile_tail {

@@ -9,6 +9,7 @@ use super::round::{Change, End, fingerprint};
 use super::{Lost, departed};
 use crate::config::entry::file::{FileRule, Source};
 use crate::cx::Cx;
+use crate::cx::effect::Effect;
 use crate::io::Clock;
 use crate::limits::{FILE_PARTIAL_RENDERS, LEFT_OUT_NAMED};
 use crate::model::contact::StaleReason;
@@ -254,6 +255,14 @@ impl GeneratedFile {
             return Err(self.too_few().to_string());
         }
         self.made = Some(fingerprint(&contents.bytes));
+
+        // After a power loss, a host that finds no other makes this file from its stored state, which must not be older.
+        let may_list_instances = matches!(form, Form::Template(_)) || self.rule.choice.service().is_some();
+        if may_list_instances && now != Some(&contents.bytes) && cx.settings.spares_disk {
+            cx.emit(Effect::HurrySnapshot);
+            cx.emit(Effect::HurryCatalog);
+        }
+
         if let Form::Template(template) = &form {
             // No timer refreshes the distances in whole members that a template prints, so any change does.
             if !template.text.contains("rtt_ms") && mentions(&contents.bytes, b"rtt_ms") {
