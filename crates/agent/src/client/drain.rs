@@ -302,8 +302,8 @@ impl AddressLoss {
     pub fn describe(&self) -> String {
         let AddressLoss { duty, successor, ips } = self;
         format!(
-            "the duty {duty} would move to {successor}, which lacks {}. Correct its addresses, or choose the next \
-             leader with 'villein duties -move={} -to=HOST'.",
+            "the duty {duty} would move to {successor}, which lacks {}. Correct its addresses, or choose a leader \
+             that has them with 'villein duties -move={} -to=HOST'.",
             listed(ips),
             remedy::argument(duty)
         )

@@ -181,7 +181,7 @@ remedies! {
     locked_duty() = "on that host, stop the lock command or the program that holds a lease with the duty's name, and give its lock another name; 'ss -xtp' shows the agent's clients";
     unhealthy_leader() = "run the duty's check by hand on the hosts that 'villein duties' lists; the duty moves to the first one that passes";
     flapping_duty(duty) = "run 'villein why {duty}' for the reasons; if a check is too strict, raise its 'failures' or 'timeout'; after a drill, run 'villein duties -dismiss={duty}'";
-    unreachable_address(duty) = "check the switch port and VLAN of that address's interface on both hosts; if clients cannot reach the address either, run 'villein duties -move={duty}'";
+    unreachable_address(duty) = "check the switch port and VLAN of that address's interface on both hosts; if clients cannot reach the address either, run 'villein duties -move={duty}', and repair the former leader's port even if the warning ends";
     overlapped_duty(duty) = "check that the duty works, and run its start command on the leader if it does not; then run 'villein duties -dismiss={duty}'; if that command is safe to repeat, set start_after_overlap";
     move_history(duty) = "'villein why {duty}' shows the reasons";
     stuck_duty(duty) = "on that host, read the stop command's output with 'journalctl -u villein', or stop the job by hand and run 'villein duties -ended={duty}'";

@@ -161,6 +161,17 @@ fn leader_of_a_pair_believes_the_failure_and_keeps_sole_instances_for_five_minut
 }
 
 #[test]
+fn drained_last_host_reports_that_the_other_is_down() {
+    let mut site = Site::new(2);
+    site.perform(&Request::Drain(Drain { off: false, seconds: 0 }));
+    site.restart();
+    site.pass(90);
+
+    let alerts = &site.cluster.hosts[site.last].alerts;
+    assert!(alerts.iter().any(|alert| alert.1.contains("n2 is down or unreachable")), "{alerts:?}");
+}
+
+#[test]
 fn presumed_peer_can_return_or_be_removed() {
     for returns in [false, true] {
         let mut site = Site::new(2);

@@ -31,6 +31,7 @@ fn entry(code: Code) -> String {
     let maintenance = match row.maintenance {
         Maintenance::OfHost => None,
         Maintenance::Never => Some("it is sent during maintenance too"),
+        Maintenance::OfRestart => Some("it is also sent for a drained host"),
         Maintenance::OfAnyHost => Some("it waits while any host is in maintenance"),
         Maintenance::OfInstances => {
             Some("it waits while an instance is in maintenance, unless another instance has failed")

@@ -125,6 +125,8 @@ pub(crate) enum Cause {
 pub(crate) enum Maintenance {
     Never,
     OfHost,
+    /// A restart or reboot of its host. A drain alone does not cause it.
+    OfRestart,
     OfAnyHost,
     /// Maintenance of the service's instances, if no other instance has failed.
     OfInstances,

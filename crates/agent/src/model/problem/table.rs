@@ -6,7 +6,7 @@
 //! Invariant: a released row keeps its code, kind and subject.
 
 use super::row::Cause::{Anywhere, SameHost};
-use super::row::Maintenance::{Never, OfAnyHost, OfInstances};
+use super::row::Maintenance::{Never, OfAnyHost, OfInstances, OfRestart};
 use super::row::Scope::{Cluster, Remote};
 use super::row::{Cause, Repair, Row, Subject};
 use super::{Severity, kind};
@@ -90,9 +90,9 @@ problems! {
         HostIsolated = "host-isolated": Critical, CONTACT, Host, [
             partitioned, rejoining, no_seed, unanswered_join, rejected_join, unresolved_seed, refusing_seed, unrouted_seed,
             silent_seed, seed_behind_nat, missing_members, silent_members
-        ], repair: Repair::MemberReached;
+        ], maintenance: OfRestart, repair: Repair::MemberReached;
         /// All other hosts have become unreachable, one by one. This host may be the partitioned one, so it blames none.
-        HostAlone = "host-alone": Critical, CONTACT, Host, [minority], repair: Repair::MemberReached;
+        HostAlone = "host-alone": Critical, CONTACT, Host, [minority], maintenance: OfRestart, repair: Repair::MemberReached;
         /// A host reaches at most half of the members, so it may be the partitioned one. This is critical if the host cannot
         /// deliver its notifications either.
         HostInMinority = "host-in-minority": Warning | Critical, CONTACT, Host, [minority], repair: Repair::MajorityReached;

@@ -314,12 +314,12 @@ impl Inquiry {
         let features = &*parts.features;
         self.call(cx);
         let mut behind: Vec<(Text, String)> = self.roster.blockers().take(DRAIN_NAMED).collect();
-        behind.extend(
-            own.iter()
-                .map(|own| own.text().to_owned())
-                .chain(agent_blocker(features, cx))
-                .map(|why| (self.announcement.node.clone(), why)),
-        );
+
+        // The files of an isolated host count as held even when they have its own change, so only the cause is named.
+        let is_isolated = cx.stale.is_some_and(|reason| reason != StaleReason::AwaitingMembers);
+        let of_consumers = if is_isolated { None } else { own.map(|own| own.text().to_owned()) };
+        let reasons = of_consumers.into_iter().chain(agent_blocker(features, cx));
+        behind.extend(reasons.map(|why| (self.announcement.node.clone(), why)));
         if !behind.is_empty() {
             self.applied_at = None;
             return behind;

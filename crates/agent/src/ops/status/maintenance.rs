@@ -21,7 +21,9 @@ use villein_sorted::internal::SortedSet;
 pub(super) struct Maintenance<'a> {
     /// The hosts that are drained, restarting or rebooting, or have only just returned.
     hosts: SortedSet<Text>,
-    /// Whether any of them is not just drained.
+    /// Those that are not just drained.
+    restarting: SortedSet<Text>,
+    /// Whether any of them is away, or has just been.
     has_absence: bool,
     history: &'a History,
     now: Instant,
@@ -45,11 +47,12 @@ impl<'a> Maintenance<'a> {
             }
         }
 
+        let restarting = hosts.clone();
         let out = cx.node.tagged(UNAVAILABLE_TAG.as_bytes());
         let drained = out.filter(|member| member.status == Status::Alive && is_in_maintenance(member));
         hosts.extend(drained.map(|member| member.name));
 
-        Maintenance { hosts, has_absence, history, now }
+        Maintenance { hosts, restarting, has_absence, history, now }
     }
 
     pub(super) fn explains(
@@ -62,6 +65,7 @@ impl<'a> Maintenance<'a> {
         match problem.row().maintenance {
             Rule::Never => false,
             Rule::OfHost => self.hosts.contains(host),
+            Rule::OfRestart => self.restarting.contains(host),
             Rule::OfAnyHost => !self.hosts.is_empty(),
             Rule::OfInstances => self.explains_outage(&problem.name, services, cx),
         }
@@ -117,7 +121,13 @@ mod tests {
     fn rewording_changes_no_suppression() {
         let history = History::default();
         let hosts = std::iter::once(Text::from("a")).collect();
-        let maintenance = Maintenance { hosts, has_absence: true, history: &history, now: Instant::ORIGIN };
+        let maintenance = Maintenance {
+            hosts,
+            restarting: SortedSet::new(),
+            has_absence: true,
+            history: &history,
+            now: Instant::ORIGIN,
+        };
         let services = Services(SortedMap::new());
         let mut test = TestCx::new(config());
         let cx = test.cx();

@@ -139,7 +139,12 @@ fn add(summary: &mut Summary, name: &Text, hosts: &SortedSet<&Text>, views: &Vie
 
     let offer_of = |host: &&Text| {
         let has_failed = cx.node.member(host).is_some_and(|member| member.status == Status::Failed);
-        let guessed = || offer(name, if has_failed { "the agent has failed" } else { "" });
+        let why = match () {
+            () if has_failed => "the agent has failed",
+            () if cx.node.awaits(host) && !cx.node.others_live() => "the agent has not answered",
+            () => "",
+        };
+        let guessed = || offer(name, why);
         ((*host).clone(), views.get(*host).map_or_else(guessed, |view| view.offer.clone()))
     };
     let is_vacant = duty.holders.is_empty();
