@@ -305,6 +305,10 @@ pub mod render {
 }
 
 pub mod text {
+    pub mod compose {
+        pub use crate::text::compose::*;
+    }
+
     pub mod encoding {
         pub use crate::text::encoding::utf8;
     }

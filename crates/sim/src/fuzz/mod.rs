@@ -6,6 +6,7 @@
 //! that the test that replays the corpus reproduces every finding.
 
 mod catalog;
+mod compose;
 mod config;
 mod datagrams;
 mod docker;
@@ -31,6 +32,7 @@ mod twins;
 
 pub use self::config::{config, handlers};
 pub use catalog::catalog;
+pub use compose::compose;
 pub use datagrams::datagrams;
 pub use docker::docker;
 pub use events::events;
@@ -61,7 +63,8 @@ pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets but the canary.
 pub fn targets() -> impl Iterator<Item = Target> {
-    let added: [Target; 3] = [("catalog", catalog), ("docker", docker), ("signatures", signatures)];
+    let added: [Target; 4] =
+        [("catalog", catalog), ("compose", compose), ("docker", docker), ("signatures", signatures)];
     #[cfg(feature = "netlink")]
     let added = added.into_iter().chain(std::iter::once::<Target>(("netlink", netlink)));
     #[cfg(feature = "store")]

@@ -1,6 +1,7 @@
 //! Answer to `stats`: facts and counters of the agent, all as text (rpc.md 6.19).
 
 use crate::config::entry::handler::Handler;
+use crate::config::entry::service::Source;
 use crate::cx::Cx;
 use crate::features::handlers::HandlerCounts;
 use crate::ops::View;
@@ -10,6 +11,7 @@ use villein_core::internal::MemberHead;
 use villein_core::member::Status;
 use villein_rpc::Text;
 use villein_rpc::response::{Stats, TextMap};
+use villein_sorted::internal::SortedMap;
 
 /// Names of the node's notes about refused input and failed sending, grouped by what was lost.
 const REFUSALS: [(&str, &[&str]); 4] = [
@@ -85,6 +87,8 @@ pub(crate) fn of_agent(with_commands: bool, view: View<'_>, cx: &Cx<'_>) -> Stat
     }
     let lists = [
         ("checks", details::checks(view)),
+        ("containers", containers(view)),
+        ("drain_reasons", drain_reasons(view)),
         (
             "drains",
             view.features
@@ -105,6 +109,23 @@ pub(crate) fn of_agent(with_commands: bool, view: View<'_>, cx: &Cx<'_>) -> Stat
         }
     }
     stats
+}
+
+/// The name of the container that each instance comes from, by the instance's ID.
+fn containers(view: View<'_>) -> SortedMap<String, String> {
+    let names = view.features.instances.report().docker.names();
+    let instances = view.features.health.report().instances().into_iter().flatten();
+    let lines = instances.filter_map(|(endpoint, source)| {
+        let Source::Container { identity: (container, _), .. } = source else { return None };
+        Some((endpoint.id, (*names.get(container)?).to_owned()))
+    });
+    lines.collect()
+}
+
+/// The reasons for drains, by the name of the service or the label of the instance.
+fn drain_reasons(view: View<'_>) -> SortedMap<String, String> {
+    let named = view.features.health.report().drain_reasons().filter(|(name, _)| !name.is_empty());
+    named.filter_map(|(name, reason)| Some((name, reason.text()?.to_owned()))).collect()
 }
 
 fn catalog(view: View<'_>, cx: &Cx<'_>) -> TextMap {

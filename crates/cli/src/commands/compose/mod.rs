@@ -7,7 +7,6 @@ mod agent;
 mod container;
 mod definition;
 mod docker;
-mod dry_run;
 mod files;
 mod plan;
 mod planner;

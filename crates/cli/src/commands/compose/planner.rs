@@ -9,6 +9,7 @@ use villein_agent::internal::features::docker::{Preview, RECREATE};
 use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::model::service::Instance;
 use villein_agent::internal::model::traefik::{Conflict, Routing};
+use villein_sorted::internal::SortedSet;
 
 use super::agent::Agent;
 use super::container::Container;
@@ -46,7 +47,7 @@ pub(super) struct Step<'a> {
     pub(super) refusals: Vec<String>,
     is_outdated: bool,
     /// Its networks and volumes that Compose would recreate.
-    changed: BTreeSet<String>,
+    changed: SortedSet<String>,
     preview: Preview,
 }
 

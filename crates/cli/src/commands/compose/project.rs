@@ -10,13 +10,13 @@ use std::{env, io, thread};
 
 use rustix::io::{FdFlags, fcntl_setfd};
 use serde_json::{Value, json};
+use villein_agent::internal::text::compose::DryRun;
 use villein_host::internal::fs::path::Dir;
 use villein_rpc::Text;
 use villein_rpc::system::os_words;
 
 use super::definition::Definition;
 use super::docker::{self, decode};
-use super::dry_run::DryRun;
 use super::failure;
 use super::files::{Files, MAIN, OVERRIDES, Selection, first_in};
 use crate::args::ComposeArgs;

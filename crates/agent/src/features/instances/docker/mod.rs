@@ -24,7 +24,7 @@ use super::admission::Candidate;
 use super::retired::next_search;
 use crate::config::entry::docker::DockerRule;
 use crate::cx::Cx;
-use crate::model::drain::Removal;
+use crate::model::drain::{Removal, fingerprint};
 use crate::model::service::Instance;
 use std::net::IpAddr;
 use villein_core::time::Instant;
@@ -171,6 +171,11 @@ impl Docker {
     pub(crate) fn notes(&self, cx: &Cx<'_>) -> impl Iterator<Item = (&str, Note)> {
         self.containers()
             .flat_map(|(_, one)| one.notes(&self.resolved, cx).into_iter().map(|note| (&*one.name, note)))
+    }
+
+    /// The names of the containers, by the fingerprints of their IDs.
+    pub(crate) fn names(&self) -> SortedMap<u64, &str> {
+        self.containers().map(|(id, one)| (fingerprint(id), one.name.as_str())).collect()
     }
 
     fn containers(&self) -> impl Iterator<Item = (&String, &Container)> {
