@@ -112,11 +112,12 @@ of yours, it writes compose.villein.yaml.
 
 rollout replaces the containers whose definition or image has changed, without
 losing a request. If the new ones do not become healthy, it returns to the old
-ones and exits with 1. After an interruption, run it again.
+ones and exits with 1. It restarts dependents that have 'restart: true', and
+says if that causes a gap. After an interruption, run it again.
 
 Examples:
   villein compose publish && docker compose up -d
-  docker compose pull && villein compose rollout
+  docker compose pull && villein compose rollout -strict
   villein compose -f compose.yaml -f compose.prod.yaml rollout -recreate";
 
 /// Text of `init -help` below its flags.

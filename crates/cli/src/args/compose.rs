@@ -24,6 +24,9 @@ pub(crate) struct ComposeArgs {
     /// Name of the project, as for docker compose
     #[arg(long = "p", alias = "project-name", text = "NAME")]
     pub(crate) name: Option<Text>,
+    /// Base of the relative paths in the Compose files, as for docker compose
+    #[arg(long = "project-directory", text = "PATH")]
+    pub(crate) project_directory: Option<Text>,
     /// Profile to enable, as for docker compose. May be repeated
     #[arg(long = "profile", text = "NAME")]
     pub(crate) profiles: Vec<Text>,
@@ -42,6 +45,18 @@ pub(crate) struct ComposeArgs {
     /// For rollout: let old and new containers write to the same volumes
     #[arg(long, switch = false)]
     pub(crate) shared_volumes: bool,
+    /// For rollout: replace containers even if their definition and image are unchanged
+    #[arg(long, switch = false)]
+    pub(crate) force_recreate: bool,
+    /// For rollout: drain and remove the containers of services that the project no longer has
+    #[arg(long, switch = false)]
+    pub(crate) remove_orphans: bool,
+    /// For rollout: build the images first
+    #[arg(long, switch = false)]
+    pub(crate) build: bool,
+    /// For rollout: change nothing if Compose prints a warning, as for an unset variable
+    #[arg(long, switch = false)]
+    pub(crate) strict: bool,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
     #[arg(words = "publish | rollout [SERVICE...]")]

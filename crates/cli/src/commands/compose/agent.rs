@@ -6,9 +6,12 @@ use std::time::{Duration, Instant};
 
 use villein_agent::internal::client::drain::{Order, Target};
 use villein_agent::internal::model::drain::DrainReason;
-use villein_agent::internal::model::service::Health;
+use villein_agent::internal::model::service::{Health, Instance};
+use villein_rpc::internal::{is_at_least, perform_any};
 use villein_rpc::{Client, Text};
+use villein_sorted::internal::SortedSet;
 
+use super::instance::{LocalInstance, Origin};
 use super::{POLL, failure};
 use crate::args::ComposeArgs;
 use crate::commands::catalog::Catalog;
@@ -20,6 +23,9 @@ const CONFIRMATION_NS: u64 = 60_000_000_000;
 /// Time in which an agent that has started lists its containers, if it has any.
 const DISCOVERY: Duration = Duration::from_secs(6);
 
+/// The reason of each drain that a rollout begins. Later releases must recognise it.
+const MARK: &str = "villein compose rollout";
+
 pub(super) struct Agent<'a> {
     args: &'a ComposeArgs,
     /// `None` once the agent has been given up.
@@ -27,6 +33,10 @@ pub(super) struct Agent<'a> {
     pub(super) name: Text,
     pub(super) address: IpAddr,
     pub(super) has_docker: bool,
+    /// Empty for an agent of release 0.4, which takes none.
+    reason: DrainReason,
+    /// The IDs of the instances with a marked drain, for an agent whose statistics do not say.
+    marked: SortedSet<String>,
 }
 
 impl Agent<'_> {
@@ -41,23 +51,73 @@ impl Agent<'_> {
             return Err(failure("The running agent is too old for this command: upgrade and restart it."));
         };
         let has_docker = catalog.stat("catalog", "docker").is_some_and(|state| *state == "connected");
-        Ok(Agent { args, client: Some(client), name, address, has_docker })
+        let mark = if is_at_least(&catalog.stats, [0, 5]) { MARK } else { "" };
+        let reason = DrainReason::new(mark.as_bytes());
+        let marked = marked_in_status(&mut client, &catalog, &name)?;
+        Ok(Agent { args, client: Some(client), name, address, has_docker, reason, marked })
     }
 
     pub(super) fn catalog(&mut self) -> Result<Catalog, Failure> {
         self.request(|client| Catalog::fetch(client, &[]).map_err(failed("Error retrieving instances")))
     }
 
-    /// The instances on this host, by their IDs.
-    pub(super) fn instances(&mut self) -> Result<Vec<(String, Health)>, Failure> {
-        Ok(self.catalog()?.services.on(&self.name).map(|one| (one.id().to_owned(), one.health)).collect())
+    /// The instances on this host.
+    pub(super) fn instances(&mut self) -> Result<Vec<LocalInstance>, Failure> {
+        let catalog = self.catalog()?;
+        Ok(catalog.services.on(&self.name).map(|one| self.local(one, &catalog)).collect())
+    }
+
+    /// Adds what only the host of an instance knows.
+    pub(super) fn local(&self, instance: Instance<'_>, catalog: &Catalog) -> LocalInstance {
+        let origin = Origin::of(instance, catalog, self.address);
+        let is_marked = match origin {
+            Origin::Unknown(_) => self.marked.contains(instance.id()),
+            _ => catalog.stat("drain_reasons", &instance.label()).is_some_and(|reason| *reason == MARK),
+        };
+        LocalInstance {
+            id: instance.id().to_owned(),
+            service: instance.service().0.to_owned(),
+            health: instance.health,
+            origin,
+            is_marked,
+            last_check: catalog.stat("services", &instance.label()).cloned(),
+        }
     }
 
     /// Drains an instance, or ends its drain, and waits for all load balancers.
     pub(super) fn drain(&mut self, id: &str, off: bool) -> Outcome {
-        let (target, reason) = (Target::Instance(id.into()), DrainReason::default());
-        let order = Order { target, off, seconds: 0, reason, timeout_ns: CONFIRMATION_NS };
+        let order = self.order(id, off);
         self.request(|client| drain::quietly(client, &order))
+    }
+
+    /// Drains instances unless `drain -safe` would refuse. Returns whether it has.
+    pub(super) fn drain_safely(&mut self, ids: &[String]) -> Result<bool, Failure> {
+        let orders: Vec<_> = ids.iter().map(|id| self.order(id, false)).collect();
+        let is_drained = self.request(|client| drain::quietly_if_safe(client, &orders))?;
+        if !is_drained {
+            let serving = self.instances()?.into_iter().filter(|one| one.health != Health::Drained);
+            for one in serving {
+                self.marked.remove(&one.id);
+            }
+        }
+        Ok(is_drained)
+    }
+
+    /// Ends a drain, and waits neither for the instance's check nor for load balancers.
+    pub(super) fn end_drain_unconfirmed(&mut self, id: &str) -> Outcome {
+        let request = self.order(id, true).target.request(true, 0, &self.reason);
+        self.request(|client| perform_any(client, &request).map_err(failed("Error ending the drain")))
+    }
+
+    /// Also notes the mark, because an order that fails may still be in force.
+    fn order(&mut self, id: &str, off: bool) -> Order {
+        if off {
+            self.marked.remove(id);
+        } else {
+            self.marked.insert(id.to_owned());
+        }
+        let target = Target::Instance(id.into());
+        Order { target, off, seconds: 0, reason: self.reason.clone(), timeout_ns: CONFIRMATION_NS }
     }
 
     /// What `status` says of an instance.
@@ -99,4 +159,26 @@ impl Agent<'_> {
         }
         None
     }
+}
+
+/// The instances with a marked drain, if the agent is of release 0.5 or 0.6. Those show reasons only in `status`.
+fn marked_in_status(
+    client: &mut Client,
+    catalog: &Catalog,
+    host: &Text,
+) -> Result<SortedSet<String>, Failure> {
+    if catalog.stats.contains_key(&b"containers"[..]) || !catalog.stats.contains_key(&b"drains"[..]) {
+        return Ok(SortedSet::new());
+    }
+
+    let status = status::fetch(client, Text::default()).map_err(failed("Error querying the agent"))?;
+    let ending = format!("(reason: {MARK})");
+    let items = status.lists.iter().flat_map(|list| &list.items);
+    let marked: Vec<_> =
+        items.filter(|item| item.name == *host && item.text.ends_with(ending.as_bytes())).collect();
+
+    let is_marked = |one: &Instance<'_>| {
+        marked.iter().any(|item| item.text.starts_with(format!("service {} ", one.label()).as_bytes()))
+    };
+    Ok(catalog.services.on(host).filter(is_marked).map(|one| one.id().to_owned()).collect())
 }

@@ -1,7 +1,13 @@
 //! A container as `docker inspect` prints it.
 
+use std::net::IpAddr;
+
+use jiff::Timestamp;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
+use villein_agent::internal::features::docker::preview;
+
+use super::definition::Setting;
 
 /// A new container that Docker has restarted so often is given up. Fewer failures may be due to a slow dependency.
 const RESTARTS: u64 = 5;
@@ -11,6 +17,10 @@ const RESTARTS: u64 = 5;
 pub(super) struct Container {
     pub(super) id: String,
     name: String,
+    created: String,
+    /// Whether an interrupted `-force-recreate` was replacing it.
+    #[serde(skip)]
+    pub(super) is_superseded: bool,
     pub(super) image: String,
     pub(super) restart_count: u64,
     state: Value,
@@ -53,6 +63,14 @@ impl Container {
         self.state["StartedAt"].as_str()
     }
 
+    pub(super) fn created(&self) -> Option<Timestamp> {
+        self.created.parse().ok()
+    }
+
+    pub(super) fn started(&self) -> Option<Timestamp> {
+        self.started_at()?.parse().ok()
+    }
+
     pub(super) fn has_completed(&self) -> bool {
         self.status() == "exited" && self.state["ExitCode"] == 0
     }
@@ -88,12 +106,27 @@ impl Container {
         others.iter().any(|other| other.id == self.id)
     }
 
-    /// Whether the instance with this ID is its own, and not that of another container.
-    pub(super) fn owns(&self, instance: &str, all: &[Container]) -> bool {
-        let fits = |one: &Container| {
-            instance.strip_prefix(one.name()).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
-        };
-        fits(self) && !all.iter().any(|other| other.name().len() > self.name().len() && fits(other))
+    /// The IDs that an agent with this address gives its instances.
+    pub(super) fn instance_ids(&self, address: IpAddr) -> Vec<String> {
+        let inspection = json!({
+            "Name": self.name, "Config": self.config, "HostConfig": self.host_config, "NetworkSettings": self.network_settings,
+        });
+        let found = preview(&inspection, &Value::Null, address);
+        // The obstacle may be a label of its image, which the agent ignores.
+        if found.obstacle.is_some() { vec![self.name().to_owned()] } else { found.ids }
+    }
+
+    /// Empty if it lacks the setting.
+    pub(super) fn value(&self, setting: Setting<'_>) -> String {
+        let list = |key: &str| self.config[key].as_array().into_iter().flatten().filter_map(Value::as_str);
+        match setting {
+            Setting::Variable(name) => list("Env")
+                .find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
+                .unwrap_or_default()
+                .to_owned(),
+            Setting::Label(name) => self.config["Labels"][name].as_str().unwrap_or_default().to_owned(),
+            Setting::Command => list("Cmd").collect::<Vec<_>>().join(" "),
+        }
     }
 }
 
@@ -106,11 +139,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_instance_belongs_to_the_container_with_the_longest_matching_name() {
-        let all =
-            ["/p-a-1", "/p-a-1-1"].map(|name| Container { name: name.to_owned(), ..Container::default() });
-        let owned =
-            ["p-a-1", "p-a-1-443", "p-a-10", "p-a-1-1", "p-a-1-1-443"].map(|id| all[0].owns(id, &all));
-        assert_eq!(owned, [true, true, false, false, false]);
+    fn instance_ids_follow_from_the_labels() {
+        let ids = |labels: Value| {
+            let all = json!({"Name": "/wiki", "Config": {"Labels": labels}, "HostConfig": {}, "NetworkSettings": {}});
+            Container::deserialize(all).expect("it is valid").instance_ids([10, 0, 0, 1].into())
+        };
+        let labels =
+            json!({"villein.service": "a", "villein.port": "80", "villein.services.admin.port": "81"});
+        assert_eq!(ids(labels), ["wiki", "wiki-admin"]);
+        assert_eq!(ids(json!({})), [""; 0]);
     }
 }

@@ -1,6 +1,7 @@
 //! A project as `docker compose config` prints it, and what the agent would make of its services.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::net::IpAddr;
 use villein_sorted::internal::StableSort;
 
@@ -16,6 +17,9 @@ const SERVICE: &str = "com.docker.compose.service";
 #[serde(default)]
 pub(super) struct Definition {
     pub(super) name: String,
+    /// Whether Compose could load the services of all profiles.
+    #[serde(skip)]
+    pub(super) is_complete: bool,
     pub(super) services: BTreeMap<String, Service>,
     networks: BTreeMap<String, Value>,
 }
@@ -40,7 +44,8 @@ pub(super) struct Service {
     networks: BTreeMap<String, Value>,
     volumes: Vec<Value>,
     volumes_from: Vec<String>,
-    depends_on: BTreeMap<String, Dependency>,
+    command: Option<Vec<String>>,
+    pub(super) depends_on: BTreeMap<String, Dependency>,
     deploy: Value,
     scale: Option<u64>,
 }
@@ -59,7 +64,7 @@ pub(super) struct Port {
 #[serde(default)]
 pub(super) struct Dependency {
     pub(super) condition: String,
-    restart: bool,
+    pub(super) restart: bool,
     required: Option<bool>,
 }
 
@@ -71,6 +76,24 @@ pub(super) struct Hook {
     pub(super) privileged: bool,
     pub(super) working_dir: Option<String>,
     pub(super) environment: BTreeMap<String, Option<String>>,
+}
+
+/// A part of a service's definition that its containers show unchanged.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Setting<'a> {
+    Variable(&'a str),
+    Label(&'a str),
+    Command,
+}
+
+impl fmt::Display for Setting<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Setting::Variable(name) => write!(f, "variable {name}"),
+            Setting::Label(name) => write!(f, "label {name}"),
+            Setting::Command => f.write_str("command"),
+        }
+    }
 }
 
 impl Dependency {
@@ -98,6 +121,23 @@ impl Port {
 impl Definition {
     pub(super) fn image_of(&self, name: &str) -> String {
         self.services[name].image.clone().unwrap_or_else(|| format!("{}-{name}", self.name))
+    }
+
+    /// The service that builds the image of this one, or else this one.
+    pub(super) fn source_of_image<'a>(&'a self, name: &'a str) -> &'a str {
+        let image = |name: &str| self.image_of(name).trim_end_matches(":latest").to_owned();
+        let active =
+            self.services.iter().filter(|(_, service)| service.is_active).map(|(other, _)| other.as_str());
+        let builds_it = |other: &&str| self.services[*other].build.is_some() && image(other) == image(name);
+        [name].into_iter().chain(active).find(builds_it).unwrap_or(name)
+    }
+
+    /// Whether a service needs new containers when the other one gets them. After a job, they stand in for a restart.
+    pub(super) fn follows(&self, name: &str, other: &str) -> bool {
+        let service = &self.services[name];
+        let has_job = self.is_job(name) || self.is_job(other);
+        has_job && service.depends_on.get(other).is_some_and(|how| how.restart)
+            || service.volumes_from.iter().any(|from| from.split(':').next() == Some(other))
     }
 
     /// Adds the services of further profiles.
@@ -180,10 +220,24 @@ impl Service {
         self.labels.get(RECREATE).is_some_and(|value| value.eq_ignore_ascii_case("true") || value == "1")
     }
 
-    /// Whether Compose restarts or recreates it when it recreates the other service.
-    pub(super) fn follows(&self, other: &str) -> bool {
-        self.depends_on.get(other).is_some_and(|how| how.restart)
-            || self.volumes_from.iter().any(|from| from.split(':').next() == Some(other))
+    pub(super) fn stops_first(&self) -> bool {
+        self.deploy["update_config"]["order"] == "stop-first"
+    }
+
+    pub(super) fn settings(&self) -> impl Iterator<Item = Setting<'_>> {
+        let variables = self.environment.keys().map(|name| Setting::Variable(name));
+        let labels = self.labels.keys().map(|name| Setting::Label(name));
+        variables.chain(labels).chain(self.command.is_some().then_some(Setting::Command))
+    }
+
+    /// Empty if it lacks the setting.
+    pub(super) fn value(&self, setting: Setting<'_>) -> String {
+        let value = match setting {
+            Setting::Variable(name) => self.environment.get(name).cloned().flatten(),
+            Setting::Label(name) => self.labels.get(name).cloned(),
+            Setting::Command => self.command.as_ref().map(|words| words.join(" ")),
+        };
+        value.unwrap_or_default()
     }
 
     pub(super) fn replicas(&self) -> Option<usize> {

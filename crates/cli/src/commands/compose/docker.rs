@@ -107,7 +107,7 @@ pub(super) fn post(path: &str, body: &Value) -> Outcome {
     Err(failure(format!("Docker has refused {path}: {}", response.trim().lines().last().unwrap_or_default())))
 }
 
-fn docker(args: &[&str]) -> Result<(String, String), Failure> {
+pub(super) fn docker(args: &[&str]) -> Result<(String, String), Failure> {
     run(Command::new("docker").args(args), "")
 }
 

@@ -1,19 +1,26 @@
 //! `compose`: publishes the ports of a Compose project, and replaces its containers.
 //!
 //! [`project`] runs the user's own `docker compose`, which alone reads the user's files and says what is outdated. [`planner`]
-//! turns that into steps or refuses, and [`rollout`] takes them.
+//! turns that into steps or refuses, and [`rollout`] takes them. [`dependents`] says which other services they affect, and
+//! [`bystanders`] keeps those serving.
 
 mod agent;
+mod bystanders;
 mod container;
 mod definition;
+mod dependents;
 mod docker;
 mod files;
+mod forced;
+mod instance;
+mod orphans;
 mod plan;
 mod planner;
 mod project;
 mod publish;
 mod restore;
 mod rollout;
+mod warnings;
 
 use std::io::Write;
 use std::time::Duration;
@@ -34,6 +41,9 @@ pub(crate) fn run(args: &ComposeArgs, out: &mut impl Write) -> Outcome {
     let misuse = match words.split_first().map(|(action, services)| (action.as_str(), services)) {
         Some(("rollout", _)) if args.timeout_ns <= 0 => "-timeout must be greater than 0",
         Some(("publish", _)) if args.recreate => "-recreate applies only to compose rollout",
+        Some(("publish", _)) if args.force_recreate || args.remove_orphans || args.build || args.strict => {
+            "-build, -force-recreate, -remove-orphans and -strict apply only to compose rollout"
+        }
         Some(("publish", [])) => return publish::run(args, out),
         Some(("publish", _)) => "compose publish takes no services: it covers the whole project",
         Some(("rollout", _)) if args.force => "-force applies only to compose publish",

@@ -31,8 +31,10 @@ impl Plan {
         let (running, mut stopped): (Vec<_>, Vec<_>) =
             containers.into_iter().partition(Container::is_running);
         // Keeps a number that was set with `--scale`. During a rollout, one version is always complete.
-        let alike =
-            running.iter().map(|one| running.iter().filter(|other| other.version() == one.version()).count());
+        let are_alike = |one: &Container, other: &Container| {
+            one.version() == other.version() && one.is_superseded == other.is_superseded
+        };
+        let alike = running.iter().map(|one| running.iter().filter(|other| are_alike(one, other)).count());
         let replicas = replicas.or_else(|| alike.max()).unwrap_or(1);
         let (mut current, mut old): (Vec<_>, Vec<_>) = running.into_iter().partition(&is_current);
         let is_resumed = !current.is_empty() && !old.is_empty();

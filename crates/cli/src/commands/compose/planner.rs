@@ -9,15 +9,16 @@ use villein_agent::internal::features::docker::{Preview, RECREATE};
 use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::model::service::Instance;
 use villein_agent::internal::model::traefik::{Conflict, Routing};
+use villein_agent::internal::text::compose::DryRun;
 use villein_sorted::internal::SortedSet;
 
 use super::agent::Agent;
 use super::container::Container;
 use super::definition::Definition;
-use super::docker;
 use super::files::{Files, SEPARATE};
 use super::plan::Plan;
 use super::project::Project;
+use super::{dependents, docker};
 use crate::args::ComposeArgs;
 use crate::commands::catalog::Catalog;
 use crate::commands::{Failure, Outcome, drain};
@@ -45,10 +46,14 @@ pub(super) struct Step<'a> {
     /// What the user should know beforehand.
     pub(super) notes: Vec<String>,
     pub(super) refusals: Vec<String>,
+    /// Whether its containers are replaced whatever Compose says of them.
+    pub(super) is_forced: bool,
+    /// Whether it only starts an unchanged service again that has exited, and that nothing depends on.
+    pub(super) may_fail: bool,
     is_outdated: bool,
     /// Its networks and volumes that Compose would recreate.
     changed: SortedSet<String>,
-    preview: Preview,
+    pub(super) preview: Preview,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +74,13 @@ impl Step<'_> {
         !matches!(self.action, Action::Skip | Action::Keep)
     }
 
-    fn is_running(&self) -> bool {
+    /// Whether none of the service's original containers runs afterwards.
+    pub(super) fn renews(&self) -> bool {
+        let is_new = !self.is_running() && !self.may_fail;
+        matches!(self.action, Action::Replace | Action::Recreate) && (self.is_outdated || is_new)
+    }
+
+    pub(super) fn is_running(&self) -> bool {
         !self.plan.current.is_empty() || !self.plan.old.is_empty()
     }
 }
@@ -79,10 +90,19 @@ impl<'a> Planner<'a, '_> {
     pub(super) fn steps(&self) -> Result<Vec<Step<'a>>, Failure> {
         let (definition, mut steps) = (self.definition, Vec::new());
         let scope = definition.with_dependencies(self.named.iter().map(String::as_str).collect());
-        for name in definition.in_order().into_iter().filter(|name| scope.is_empty() || scope.contains(name))
-        {
-            steps.push(self.survey(name, &steps)?);
+        let mut names = definition.in_order();
+        names.retain(|name| scope.is_empty() || scope.contains(name));
+        let wanted: Vec<_> = names.iter().copied().filter(|name| self.is_wanted(name)).collect();
+
+        // Services may share an image, so all images are fetched before any container is compared.
+        let mut fetched = SortedSet::new();
+        for name in &wanted {
+            self.fetch_image(name, &mut fetched)?;
         }
+        for name in names {
+            steps.push(self.survey(name, wanted.contains(&name), &steps)?);
+        }
+
         let needed =
             definition.with_dependencies(steps.iter().filter(|one| one.acts()).map(|one| one.name).collect());
         for step in &mut steps {
@@ -91,9 +111,9 @@ impl<'a> Planner<'a, '_> {
                 && !step.acts()
                 && (is_job || !step.is_running() && step.plan.missing > 0)
             {
-                self.fetch_image(step.name)?;
+                self.fetch_image(step.name, &mut fetched)?;
                 step.action = if is_job { Action::Run } else { Action::Recreate };
-                step.changed = self.project.dry_run(step.name, self.own(step.name).len())?.changed;
+                step.changed = self.dry_run(step.name)?.changed;
             }
             if step.acts() {
                 self.check(step);
@@ -104,16 +124,15 @@ impl<'a> Planner<'a, '_> {
         Ok(steps)
     }
 
-    fn own(&self, name: &str) -> Vec<Container> {
+    pub(super) fn own(&self, name: &str) -> Vec<Container> {
         self.containers.iter().filter(|one| one.service() == name).cloned().collect()
     }
 
     fn is_of(&self, instance: Instance<'_>, containers: &[Container]) -> bool {
-        instance.host().name == self.agent.name
-            && containers.iter().any(|one| one.owns(instance.id(), &self.containers))
+        instance.host().name == self.agent.name && self.agent.local(instance, &self.catalog).is_of(containers)
     }
 
-    fn instances(&self, of: &[Container]) -> Vec<Instance<'_>> {
+    pub(super) fn instances(&self, of: &[Container]) -> Vec<Instance<'_>> {
         self.catalog.services.on(&self.agent.name).filter(|one| self.is_of(*one, of)).collect()
     }
 
@@ -125,28 +144,64 @@ impl<'a> Planner<'a, '_> {
         self.definition.preview(name, &docker::image(&self.definition.image_of(name)), self.agent.address)
     }
 
-    /// Finds out what is outdated, and whether the user has asked for that service.
-    fn survey(&self, name: &'a str, earlier: &[Step<'a>]) -> Result<Step<'a>, Failure> {
-        let (service, own) = (&self.definition.services[name], self.own(name));
-        let (has_instances, mut preview) = (!self.instances(&own).is_empty(), self.preview(name));
-        let is_serving = has_instances || is_reachable(&preview) && own.iter().any(Container::is_running);
-        let is_wanted = match self.named {
-            // One that serves may have been started with a flag for its profile.
-            [] if !service.is_active => is_serving && self.args.profiles.is_empty(),
-            [] => is_serving || self.may_recreate(name),
-            named => named.iter().any(|one| one == name),
-        };
-        // With the wrong files, even a build could replace an image that is in use.
-        if is_wanted && own.iter().all(|one| self.files.lacking_for(one).is_none()) {
-            self.fetch_image(name)?;
-            preview = self.preview(name);
+    /// Whether the user has asked for a service.
+    fn is_wanted(&self, name: &str) -> bool {
+        if !self.named.is_empty() {
+            return self.named.iter().any(|one| one == name);
         }
-        let dry_run = (is_wanted || !own.is_empty()).then(|| self.project.dry_run(name, own.len()));
-        let dry_run = dry_run.transpose()?.unwrap_or_default();
-        let follows = earlier.iter().any(|one| one.acts() && one.is_outdated && service.follows(one.name));
+
+        let service = &self.definition.services[name];
+        let own = self.own(name);
+        // An interrupted run leaves a service that stops first without a running container.
+        let has_started =
+            own.iter().any(|one| one.is_running() || service.is_active && service.stops_first());
+        let is_serving = !self.instances(&own).is_empty() || has_started && is_reachable(&self.preview(name));
+        if !service.is_active {
+            // One that serves may have been started with a flag for its profile.
+            return is_serving && self.args.profiles.is_empty();
+        }
+
+        let may_be_renamed = self.args.remove_orphans
+            && own.is_empty()
+            && self.containers.iter().any(|one| !self.definition.services.contains_key(one.service()))
+            && !self.preview(name).services.is_empty();
+        is_serving || may_be_renamed || self.may_recreate(name)
+    }
+
+    /// Compose may fail without the image. No container has that image, so all are outdated.
+    fn dry_run(&self, name: &str) -> Result<DryRun, Failure> {
+        let own = self.own(name);
+        if docker::image(&self.definition.image_of(name)).is_null() {
+            let recreated = own.iter().map(|one| one.name().to_owned()).collect();
+            return Ok(DryRun { recreated, ..DryRun::default() });
+        }
+        self.project.dry_run(name, own.len())
+    }
+
+    /// Finds out what is outdated.
+    fn survey(&self, name: &'a str, is_wanted: bool, earlier: &[Step<'a>]) -> Result<Step<'a>, Failure> {
+        let (service, own) = (&self.definition.services[name], self.own(name));
+        let preview = self.preview(name);
+        // The agent may trust the labels of its image.
+        let is_announced = !self.instances(&own).is_empty() || is_reachable(&preview);
+        let dry_run = if is_wanted || !own.is_empty() { self.dry_run(name)? } else { DryRun::default() };
+
+        let may_fail = self.named.is_empty()
+            && !is_announced
+            && !own.is_empty()
+            && own.iter().all(|one| one.status() == "exited" && !dry_run.recreated.contains(one.name()))
+            && self.definition.dependents(name).is_empty();
+        let is_forced = self.args.force_recreate
+            && (is_wanted || self.named.is_empty())
+            && !own.iter().any(|one| one.is_superseded);
+        let follows = earlier
+            .iter()
+            .any(|one| one.acts() && one.is_outdated && self.definition.follows(name, one.name));
+        let are_all_outdated = is_forced || follows || !dry_run.changed.is_empty();
+
         let is_current = |one: &Container| {
             let is_kept = one.status() != "running" || dry_run.kept.contains(one.name());
-            is_kept && !follows && dry_run.changed.is_empty() && !dry_run.recreated.contains(one.name())
+            is_kept && !are_all_outdated && !one.is_superseded && !dry_run.recreated.contains(one.name())
         };
         let is_outdated = !own.iter().all(is_current);
         let is_complete = !is_outdated && !own.is_empty() && own.iter().all(Container::has_completed);
@@ -161,8 +216,9 @@ impl<'a> Planner<'a, '_> {
             name,
             action,
             plan,
-            // The agent may trust the labels of its image.
-            is_announced: has_instances || is_reachable(&preview),
+            is_announced,
+            is_forced,
+            may_fail,
             notes: Vec::new(),
             refusals: Vec::new(),
             is_outdated,
@@ -171,11 +227,18 @@ impl<'a> Planner<'a, '_> {
         })
     }
 
-    /// Pulls or builds the image of a service where `up` would.
-    fn fetch_image(&self, name: &str) -> Outcome {
+    /// Pulls or builds the image of a service where `up` would, unless it is among the `fetched` ones.
+    fn fetch_image(&self, user: &'a str, fetched: &mut SortedSet<&'a str>) -> Outcome {
+        let name = self.definition.source_of_image(user);
+        // With the wrong files, even a build could replace an image that is in use.
+        if self.own(user).iter().any(|one| self.files.lacking_for(one).is_some()) || !fetched.insert(name) {
+            return Ok(());
+        }
+
         let service = &self.definition.services[name];
         let is_missing = || docker::image(&self.definition.image_of(name)).is_null();
         let pulls = match &*service.pull_policy {
+            _ if self.args.build && service.build.is_some() => false,
             "never" | "build" => false,
             "" | "missing" | "if_not_present" => is_missing(),
             _ => true,
@@ -186,7 +249,7 @@ impl<'a> Planner<'a, '_> {
                 pulled?;
             }
         }
-        if service.build.is_some() && (service.pull_policy == "build" || is_missing()) {
+        if service.build.is_some() && (self.args.build || service.pull_policy == "build" || is_missing()) {
             self.project.compose(&["build", "--", name])?;
         }
         Ok(())
@@ -243,7 +306,7 @@ impl<'a> Planner<'a, '_> {
         } else {
             vec!["it is not announced".to_owned()]
         };
-        if !exclusive.is_empty() && self.may_recreate(step.name) {
+        if service.stops_first() || !exclusive.is_empty() && self.may_recreate(step.name) {
             step.action = Action::Recreate;
             step.notes.extend(self.gap(step));
         } else if !exclusive.is_empty() {
@@ -311,13 +374,19 @@ impl<'a> Planner<'a, '_> {
             .or_else(|| (!preview.missing.is_empty()).then(|| format!("its port is not published: {remedy}")))
     }
 
+    /// The announced services of these containers that have no other healthy instance.
+    pub(super) fn uncovered(&self, containers: &[Container]) -> Vec<String> {
+        let is_covered = |one: &Instance<'_>| {
+            self.healthy().any(|other| other.service() == one.service() && !self.is_of(other, containers))
+        };
+        let last = self.instances(containers).into_iter().filter(|one| !is_covered(one));
+        last.map(|one| one.service().0.to_owned()).collect()
+    }
+
     fn gap(&self, step: &Step<'_>) -> Option<String> {
         let old = &step.plan.old;
-        let is_covered = |one: &Instance<'_>| {
-            self.healthy().any(|other| other.service() == one.service() && !self.is_of(other, old))
-        };
-        if let Some(last) = self.instances(old).into_iter().find(|one| !is_covered(one)) {
-            return Some(format!("there will be a gap: {} has no other healthy instance", last.service().0));
+        if let Some(service) = self.uncovered(old).first() {
+            return Some(dependents::gap(service));
         }
         (!step.is_announced && !old.is_empty())
             .then(|| "there will be a gap while it is recreated".to_owned())

@@ -1,5 +1,6 @@
 //! Runs `docker compose` for one project, with the user's options. Only Compose reads the user's files.
 
+use std::cell::RefCell;
 use std::ffi::OsStr;
 use std::fs::{File, TryLockError};
 use std::os::unix::ffi::OsStrExt;
@@ -10,10 +11,11 @@ use std::{env, io, thread};
 
 use rustix::io::{FdFlags, fcntl_setfd};
 use serde_json::{Value, json};
-use villein_agent::internal::text::compose::DryRun;
+use villein_agent::internal::text::compose::{DryRun, warnings};
 use villein_host::internal::fs::path::Dir;
 use villein_rpc::Text;
 use villein_rpc::system::os_words;
+use villein_sorted::internal::SortedSet;
 
 use super::definition::Definition;
 use super::docker::{self, decode};
@@ -26,8 +28,12 @@ use crate::commands::{Failure, Outcome, warn};
 const LOCK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Project<'a> {
-    /// Where Compose runs.
+    /// Where Compose finds its files.
     pub(super) dir: PathBuf,
+    /// Where Compose runs. It differs only with `-project-directory`.
+    current_dir: PathBuf,
+    /// What Compose has warned of while it read the project, and in dry runs.
+    warnings: RefCell<SortedSet<String>>,
     args: &'a ComposeArgs,
     program: &'static [&'static str],
     _lock: File,
@@ -39,7 +45,13 @@ impl Project<'_> {
         if args.files.iter().any(|file| *file == "-") {
             return Err(failure("-f needs a file, because Compose reads it several times."));
         }
-        let start = logical(path(&args.dir)).map_err(|error| unusable(path(&args.dir), &error))?;
+        let find = |dir: &Path| logical(dir).map_err(|error| unusable(dir, &error));
+        let given = find(path(&args.dir))?;
+        let start = match &args.project_directory {
+            Some(dir) if args.files.is_empty() => find(&given.join(path(dir)))?,
+            _ => given.clone(),
+        };
+
         let has_flags = !args.files.is_empty() || !args.env_files.is_empty();
         let may_name_files =
             has_flags || env::var_os("COMPOSE_FILE").is_some() || start.join(".env").exists();
@@ -51,7 +63,14 @@ impl Project<'_> {
         };
         let first = args.files.first().map(|file| dir.join(path(file)));
         let lock = lock(first.as_deref().and_then(Path::parent).unwrap_or(dir), args.timeout())?;
-        let mut project = Project { dir: dir.to_owned(), args, program: &["docker", "compose"], _lock: lock };
+        let mut project = Project {
+            dir: dir.to_owned(),
+            current_dir: if args.project_directory.is_some() { given } else { dir.to_owned() },
+            warnings: RefCell::default(),
+            args,
+            program: &["docker", "compose"],
+            _lock: lock,
+        };
         let version = |project: &Project<'_>| docker::run(project.plain().args(["version", "--short"]), "");
         if version(&project).is_err() {
             project.program = &["docker-compose"];
@@ -64,25 +83,29 @@ impl Project<'_> {
 
     /// All services, with those of inactive profiles as far as Compose can load them on this host.
     pub(super) fn definition(&self) -> Result<Definition, Failure> {
-        let mut definition = self.resolve(&[])?;
+        let (mut definition, stderr) = resolve(&mut self.command())?;
+        self.warnings.borrow_mut().extend(warnings(&stderr));
         definition.services.values_mut().for_each(|service| service.is_active = true);
-        if let Ok(all) = self.resolve(&["--profile=*"]) {
+        if let Ok((all, _)) = resolve(self.command().arg("--profile=*")) {
+            definition.is_complete = true;
             definition.add(all);
             return Ok(definition);
         }
         for profile in self.compose(&["config", "--no-consistency", "--profiles"])?.lines() {
-            if let Ok(more) = self.resolve(&["--profile", profile]) {
+            if let Ok((more, _)) = resolve(self.command().args(["--profile", profile])) {
                 definition.add(more);
             }
         }
         Ok(definition)
     }
 
-    /// The file of `publish` may still name a service that was deleted.
-    fn resolve(&self, options: &[&str]) -> Result<Definition, Failure> {
-        let json = self.compose(&[options, &["config", "--no-consistency", "--format=json"]].concat())?;
-        // Compose doubles each `$`, so that it can read its own output.
-        decode(&json.replace("$$", "$"))
+    /// The active services as they would be if this variable were set. A number is valid in most places.
+    pub(super) fn definition_with(&self, variable: &str) -> Result<Definition, Failure> {
+        Ok(resolve(self.command().env(variable, "1"))?.0)
+    }
+
+    pub(super) fn warnings(&self) -> SortedSet<String> {
+        self.warnings.borrow().clone()
     }
 
     /// The variables that name files may be in `.env`, so Compose expands them, in a project that has nothing else.
@@ -91,6 +114,7 @@ impl Project<'_> {
         let probe = json!({"name": "probe", "services": {"probe": {"image": "probe", "labels": labels}}});
         let mut command = self.plain();
         add_option(&mut command, "--env-file", &self.args.env_files);
+        add_option(&mut command, "--project-directory", self.args.project_directory.as_slice());
         let (json, _) =
             docker::run(command.args(["--file=-", "config", "--format=json"]), &probe.to_string())?;
         let found: Value = decode(&json)?;
@@ -108,7 +132,9 @@ impl Project<'_> {
 
     /// Whether `docker compose` can load the project in a new shell, without any option.
     pub(super) fn loads_without_options(&self) -> bool {
-        docker::run(self.plain().env_remove("COMPOSE_FILE").args(["config", "--quiet"]), "").is_ok()
+        let mut command = self.plain();
+        command.current_dir(&self.dir).env("PWD", &self.dir).env_remove("COMPOSE_FILE");
+        docker::run(command.args(["config", "--quiet"]), "").is_ok()
     }
 
     /// What `up` would do to a service that has so many containers.
@@ -126,6 +152,7 @@ impl Project<'_> {
             service,
         ]);
         let (stdout, stderr) = docker::run(&mut command, "")?;
+        self.warnings.borrow_mut().extend(warnings(&stderr));
         Ok(DryRun::parse(&format!("{stdout}\n{stderr}")))
     }
 
@@ -151,6 +178,7 @@ impl Project<'_> {
         let (mut command, args) = (self.plain(), self.args);
         add_option(&mut command, "--file", &args.files);
         add_option(&mut command, "--env-file", &args.env_files);
+        add_option(&mut command, "--project-directory", args.project_directory.as_slice());
         add_option(&mut command, "--project-name", args.name.as_slice());
         add_option(&mut command, "--profile", &args.profiles);
         command
@@ -158,10 +186,18 @@ impl Project<'_> {
 
     fn plain(&self) -> Command {
         let mut command = Command::new(self.program[0]);
-        command.args(&self.program[1..]).current_dir(&self.dir).env("PWD", &self.dir);
+        command.args(&self.program[1..]).current_dir(&self.current_dir).env("PWD", &self.current_dir);
         command.env("COMPOSE_PROGRESS", "plain").env("COMPOSE_ANSI", "never");
         command
     }
+}
+
+/// Returns the project, and Compose's standard error.
+fn resolve(compose: &mut Command) -> Result<(Definition, String), Failure> {
+    // The file of `publish` may still name a service that was deleted.
+    let (json, stderr) = docker::run(compose.args(["config", "--no-consistency", "--format=json"]), "")?;
+    // Compose doubles each `$`, so that it can read its own output.
+    Ok((decode(&json.replace("$$", "$"))?, stderr))
 }
 
 fn add_option(command: &mut Command, option: &str, values: &[Text]) {

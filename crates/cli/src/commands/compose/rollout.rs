@@ -5,7 +5,7 @@
 use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
-use villein_sorted::internal::StableSort;
+use villein_sorted::internal::{SortedSet, StableSort};
 
 use villein_agent::internal::model::service::Health;
 use villein_agent::internal::text::suggest::nearest;
@@ -14,26 +14,38 @@ use villein_core::gotext::duration;
 use super::agent::Agent;
 use super::container::{Container, listed};
 use super::definition::Definition;
+use super::instance::LocalInstance;
+use super::orphans::Orphans;
 use super::planner::{Action, Planner, Step};
 use super::project::Project;
-use super::{NO_DOCKER, POLL, docker, failure, report, restore};
+use super::warnings::Warnings;
+use super::{NO_DOCKER, POLL, docker, failure, forced, report, restore};
 use crate::args::ComposeArgs;
 use crate::commands::{Failure, Outcome, warn};
 use crate::interrupt::end_on_interrupt;
 
-struct Rollout<'a, W> {
-    args: &'a ComposeArgs,
-    project: Project<'a>,
-    definition: &'a Definition,
-    agent: Agent<'a>,
+pub(super) struct Rollout<'a, W> {
+    pub(super) args: &'a ComposeArgs,
+    pub(super) project: Project<'a>,
+    pub(super) definition: &'a Definition,
+    pub(super) agent: Agent<'a>,
+    pub(super) steps: &'a [Step<'a>],
     /// All containers of the project, as last read.
-    containers: Vec<Container>,
-    out: W,
+    pub(super) containers: Vec<Container>,
+    /// The host's containers that ran before the first step.
+    pub(super) running_before: Vec<Container>,
+    /// The host's instances that were healthy then, or drained by an interrupted run.
+    pub(super) serving_before: Vec<LocalInstance>,
+    /// The IDs of the dependents' instances whose drains this run has confirmed.
+    pub(super) drained: SortedSet<String>,
+    /// The notes that have been printed.
+    notes: SortedSet<String>,
+    pub(super) out: W,
 }
 
 /// What containers are waited for.
 #[derive(Clone, Copy)]
-enum Goal {
+pub(super) enum Goal {
     /// They have instances, all in one of these states.
     Announced(&'static [Health]),
     /// They run, and pass their `HEALTHCHECK`.
@@ -44,8 +56,10 @@ enum Goal {
     Started,
 }
 
+const FORCE: &str = "--force-recreate";
+
 /// An interrupted rollback leaves drained containers.
-const CHECKED: Goal = Goal::Announced(&[Health::Healthy, Health::Drained]);
+pub(super) const CHECKED: Goal = Goal::Announced(&[Health::Healthy, Health::Drained]);
 
 pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) -> Outcome {
     let (project, mut agent) = (Project::open(args)?, Agent::connect(args)?);
@@ -53,15 +67,9 @@ pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) ->
         return Err(failure(NO_DOCKER));
     }
     let definition = &project.definition()?;
-    if let Some(unknown) = named.iter().find(|name| !definition.services.contains_key(*name)) {
-        let names = definition.in_order();
-        let hint = nearest(unknown, &names).map_or_else(
-            || format!("It has {}.", names.join(", ")),
-            |meant| format!("Did you mean '{meant}'?"),
-        );
-        return Err(failure(format!("The project has no service '{unknown}'. {hint}")));
-    }
-    let (containers, running) = (docker::containers(&definition.name)?, docker::running()?);
+    check_names(named, definition)?;
+
+    let (mut containers, running) = (docker::containers(&definition.name)?, docker::running()?);
     if let Some(other) =
         running.iter().find(|one| project.dir.as_os_str() == one.label("project.working_dir"))
         && containers.is_empty()
@@ -72,6 +80,12 @@ pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) ->
             "The project runs under another name: pass -p {name}. Nothing was changed."
         )));
     }
+    forced::recall(&definition.name, &mut containers)?;
+
+    // An unset variable may also spoil a build, or be the reason why the planner fails.
+    let mut warnings = Warnings { args, definition, printed: SortedSet::new() };
+    warnings.print(&project, &containers)?;
+
     let (files, catalog) = (project.files()?, agent.catalog()?);
     let planner = Planner {
         args,
@@ -84,36 +98,119 @@ pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) ->
         containers,
         running,
     };
-    let (steps, containers) = (planner.steps()?, planner.containers);
-    announce(&steps, out)?;
+    let steps = &planner.steps()?;
+    let orphans = planner.orphans(steps);
+    let notes = planner.dependent_notes(steps);
+    let Planner { containers, running, .. } = planner;
+    warnings.print(&project, &containers)?;
+
+    let mut serving_before = agent.instances()?;
+    serving_before.retain(|one| one.health.gets_traffic() && !one.has_failed_last_check() || one.is_marked);
+    let mut rollout = Rollout {
+        args,
+        project,
+        definition,
+        agent,
+        steps,
+        containers,
+        running_before: running,
+        serving_before,
+        drained: SortedSet::new(),
+        notes: SortedSet::new(),
+        out,
+    };
+    rollout.announce(&orphans, &notes)?;
+
     end_on_interrupt(130, b"\nInterrupted. Run the command again to finish the rollout.\n")?;
-    let mut rollout = Rollout { args, project, definition, agent, containers, out };
-    let mut rest = steps.iter();
-    rest.try_for_each(|step| rollout.take(step)).or_else(|failure| {
-        rest.filter(|step| step.acts())
-            .try_for_each(|step| report(&mut rollout.out, step.name, "left as it was"))?;
-        Err(failure)
-    })
+    let outcome = rollout.perform(&orphans);
+    outcome.and(forced::clean_up(&definition.name))
 }
 
-/// Prints what the user should know before anything changes, and fails if nothing may.
-fn announce(steps: &[Step<'_>], out: &mut impl Write) -> Outcome {
-    if steps.iter().any(|step| !step.refusals.is_empty()) {
-        for step in steps {
-            step.refusals.iter().try_for_each(|why| report(out, step.name, format!("refused: {why}")))?;
-        }
-        return Err(failure("Nothing was changed."));
-    }
-    for step in steps {
-        step.notes.iter().try_for_each(|note| report(out, step.name, note))?;
-    }
-    if steps.iter().all(|step| step.action == Action::Skip) {
-        return Err(failure("The project has no running service that is announced. Nothing was changed."));
+fn check_names(named: &[String], definition: &Definition) -> Outcome {
+    if let Some(unknown) = named.iter().find(|name| !definition.services.contains_key(*name)) {
+        let names = definition.in_order();
+        let hint = nearest(unknown, &names).map_or_else(
+            || format!("It has {}.", names.join(", ")),
+            |meant| format!("Did you mean '{meant}'?"),
+        );
+        return Err(failure(format!("The project has no service '{unknown}'. {hint}")));
     }
     Ok(())
 }
 
 impl<W: Write> Rollout<'_, W> {
+    /// Prints what the user should know before anything changes, and fails if nothing may.
+    fn announce(&mut self, orphans: &Orphans, of_dependents: &[(String, String)]) -> Outcome {
+        let of_steps = self.steps.iter().flat_map(|step| step.refusals.iter().map(|why| (step.name, why)));
+        let refusals: Vec<_> =
+            of_steps.chain(orphans.refusals.iter().map(|(name, why)| (name.as_str(), why))).collect();
+        if !refusals.is_empty() {
+            for (name, why) in refusals {
+                report(&mut self.out, name, format!("refused: {why}"))?;
+            }
+            return Err(failure("Nothing was changed."));
+        }
+
+        for step in self.steps {
+            step.notes.iter().try_for_each(|note| self.note(step.name, note))?;
+        }
+        for (name, note) in of_dependents.iter().chain(&orphans.notes) {
+            self.note(name, note)?;
+        }
+
+        if self.steps.iter().all(|step| step.action == Action::Skip) && orphans.removed.is_empty() {
+            return Err(failure(
+                "The project has no running service that is announced. Nothing was changed.",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Prints a note once.
+    pub(super) fn note(&mut self, name: &str, note: &str) -> Outcome {
+        if self.notes.insert(format!("{name}: {note}")) {
+            report(&mut self.out, name, note)?;
+        }
+        Ok(())
+    }
+
+    fn perform(&mut self, orphans: &Orphans) -> Outcome {
+        if orphans.go_first {
+            self.remove_orphans(&orphans.removed)?;
+        }
+
+        let mut rest = self.steps;
+        while let [step, later @ ..] = rest {
+            rest = later;
+            let mut outcome = self.take(step);
+            if outcome.is_ok() && step.acts() {
+                outcome = self.resume_dependents(step, rest);
+            }
+            if outcome.is_err() {
+                self.resume_all().or_else(|error| self.report_error(step.name, "warning", error))?;
+                for step in rest.iter().filter(|step| step.acts()) {
+                    report(&mut self.out, step.name, "left as it was")?;
+                }
+                return outcome;
+            }
+        }
+        self.resume_all()?;
+
+        if !orphans.go_first {
+            self.remove_orphans(&orphans.removed)?;
+        }
+        self.verify()
+    }
+
+    fn remove_orphans(&mut self, orphans: &[Container]) -> Outcome {
+        for one in orphans {
+            report(&mut self.out, one.service(), format!("removing {}", one.name()))?;
+        }
+        self.drain(orphans, false)?;
+        docker::apply("stop", orphans)?;
+        docker::apply("rm", orphans)
+    }
+
     fn take(&mut self, step: &Step<'_>) -> Outcome {
         let act = match step.action {
             Action::Skip => return Ok(()),
@@ -126,6 +223,10 @@ impl<W: Write> Rollout<'_, W> {
             return report(&mut self.out, step.name, "done");
         };
         self.report_error(step.name, "failed", error)?;
+        if step.may_fail {
+            return report(&mut self.out, step.name, "ignored: it is unchanged, and nothing depends on it");
+        }
+
         let state = |one: &Container| {
             let age =
                 if step.plan.old.iter().any(|old| old.version() == one.version()) { " (old)" } else { "" };
@@ -135,7 +236,7 @@ impl<W: Write> Rollout<'_, W> {
         Err(failure(format!("The rollout of {} has failed.{states}", step.name)))
     }
 
-    fn await_dependencies(&mut self, name: &str) -> Outcome {
+    pub(super) fn await_dependencies(&mut self, name: &str) -> Outcome {
         for (other, how) in self.definition.dependencies(name) {
             if how.condition == "service_healthy" && how.is_required() {
                 let containers = self.look(other)?;
@@ -148,7 +249,7 @@ impl<W: Write> Rollout<'_, W> {
     /// A job that takes too long goes on, because half a migration may be worse than none. The next rollout waits for it again.
     fn run_job(&mut self, step: &Step<'_>) -> Outcome {
         report(&mut self.out, step.name, "running")?;
-        self.project.up(step.name, step.plan.replicas(), &[])?;
+        self.project.up(step.name, step.plan.replicas(), step.is_forced.then_some(FORCE).as_slice())?;
         let containers = self.look(step.name)?;
         self.wait(&containers, Goal::Completed, self.args.timeout()).or_else(|error| {
             self.explain(step, error)?;
@@ -159,6 +260,10 @@ impl<W: Write> Rollout<'_, W> {
     fn replace(&mut self, step: &Step<'_>) -> Outcome {
         let Step { name, plan, .. } = step;
         docker::apply("rm", &plan.stopped)?;
+        if step.is_forced {
+            forced::mark(&self.definition.name, &plan.old)?;
+        }
+
         let replicas = plan.replicas() + plan.old.len();
         let new = match self.start(step, replicas, &["--no-recreate"]) {
             Ok(new) => new,
@@ -167,6 +272,10 @@ impl<W: Write> Rollout<'_, W> {
         if plan.old.is_empty() {
             return Ok(());
         }
+        if let Some(one) = self.instances(&new)?.iter().find(|one| one.is_drained_by_operator()) {
+            return Err(failure(format!("{} is drained: end that drain, and run the command again", one.id)));
+        }
+
         self.drain_old(step).inspect_err(|_| warn("Run the command again to finish."))?;
         if let Err(error) = self.wait(&new, Goal::Announced(&[Health::Healthy]), Duration::ZERO) {
             return self.roll_back(step, true, error);
@@ -185,7 +294,7 @@ impl<W: Write> Rollout<'_, W> {
                 report(&mut self.out, name, format!("stopping {}", listed(&plan.old)))?;
                 self.stop(name, &plan.old)?;
             }
-            self.start(step, plan.replicas(), &[]).map(drop)
+            self.start(step, plan.replicas(), step.is_forced.then_some(FORCE).as_slice()).map(drop)
         };
         attempt().or_else(|error| self.roll_back(step, true, error))
     }
@@ -219,7 +328,7 @@ impl<W: Write> Rollout<'_, W> {
     }
 
     /// Most workers have no check, so they must also stay up for the grace period.
-    fn await_workers(&mut self, workers: &[Container], goal: Goal) -> Outcome {
+    pub(super) fn await_workers(&mut self, workers: &[Container], goal: Goal) -> Outcome {
         let (began, mut last) = (Instant::now(), None);
         loop {
             self.wait(workers, goal, self.args.timeout())?;
@@ -235,7 +344,7 @@ impl<W: Write> Rollout<'_, W> {
         }
     }
 
-    fn wait(&mut self, containers: &[Container], goal: Goal, timeout: Duration) -> Outcome {
+    pub(super) fn wait(&mut self, containers: &[Container], goal: Goal, timeout: Duration) -> Outcome {
         let began = Instant::now();
         while let Some((id, state)) = self.pending(containers, goal)? {
             if began.elapsed() >= timeout {
@@ -257,7 +366,7 @@ impl<W: Write> Rollout<'_, W> {
         for known in containers {
             let found = self.containers.iter().find(|one| one.id == known.id);
             let one = found.ok_or_else(|| failure(format!("{} was removed", known.name())))?;
-            let mut own = instances.iter().filter(|(id, _)| one.owns(id, &self.containers)).peekable();
+            let mut own = instances.iter().filter(|instance| instance.comes_from(one)).peekable();
             pending = pending.or(match (goal, one.failure()) {
                 (Goal::Completed | Goal::Started, _) if one.has_completed() => None,
                 (_, Some(why)) => return Err(failure(why)),
@@ -265,8 +374,8 @@ impl<W: Write> Rollout<'_, W> {
                 (Goal::Ready | Goal::Started, _) => one.unready().map(|state| (one.name(), state)),
                 (Goal::Announced(_), _) if own.peek().is_none() => Some((one.name(), "not announced")),
                 (Goal::Announced(accepted), _) => own
-                    .find(|(_, health)| !accepted.contains(health))
-                    .map(|(id, health)| (id.as_str(), health.word())),
+                    .find(|instance| !accepted.contains(&instance.health))
+                    .map(|instance| (instance.id.as_str(), instance.health.word())),
             });
         }
         Ok(pending.map(|(id, state)| (id.to_owned(), state.to_owned())))
@@ -281,12 +390,15 @@ impl<W: Write> Rollout<'_, W> {
         self.report_error(name, "failed", error)?;
         let mut new = self.look(name)?;
         new.retain(|one| !one.is_among(&plan.old) && (plan.is_resumed || !one.is_among(&plan.current)));
-        if let Some(container) = new.iter().find(|one| one.failure().is_some()).or(new.first()) {
-            docker::logs(container)
-                .lines()
-                .try_for_each(|line| report(&mut self.out, container.name(), line))?;
-        }
+        self.print_log(&new)?;
         Ok(new)
+    }
+
+    /// Prints the log of one container, preferably of one that has failed.
+    pub(super) fn print_log(&mut self, containers: &[Container]) -> Outcome {
+        let failed = containers.iter().find(|one| one.failure().is_some());
+        let Some(container) = failed.or(containers.first()) else { return Ok(()) };
+        docker::logs(container).lines().try_for_each(|line| report(&mut self.out, container.name(), line))
     }
 
     /// Puts the old containers back, and always fails. `has_drained` says whether a rollout may have drained them.
@@ -334,6 +446,7 @@ impl<W: Write> Rollout<'_, W> {
     }
 
     fn drain_old(&mut self, step: &Step<'_>) -> Outcome {
+        self.drain_dependents(&self.definition.interrupted_by(step))?;
         if !step.is_announced {
             return Ok(());
         }
@@ -341,13 +454,22 @@ impl<W: Write> Rollout<'_, W> {
         self.drain(&step.plan.old, false)
     }
 
-    /// Drains containers and lets them finish their requests, or ends their drains.
-    fn drain(&mut self, containers: &[Container], off: bool) -> Outcome {
+    /// The instances of these containers.
+    pub(super) fn instances(&mut self, containers: &[Container]) -> Result<Vec<LocalInstance>, Failure> {
         let mut instances = self.agent.instances()?;
-        instances.retain(|(id, _)| containers.iter().any(|one| one.owns(id, &self.containers)));
+        instances.retain(|one| one.is_of(containers));
         // The drain of a container's first instance covers its further ports, so it has to end first.
-        instances.stable_sort();
-        instances.iter().try_for_each(|(id, _)| self.agent.drain(id, off))?;
+        instances.stable_sort_by(|one, other| one.id.cmp(&other.id));
+        Ok(instances)
+    }
+
+    /// Drains containers and lets them finish their requests, or ends their drains. An operator's drain stays as it is.
+    fn drain(&mut self, containers: &[Container], off: bool) -> Outcome {
+        let instances = self.instances(containers)?;
+        for one in instances.iter().filter(|one| !one.is_drained_by_operator()) {
+            self.drained.remove(&one.id);
+            self.agent.drain(&one.id, off)?;
+        }
         if !off && !instances.is_empty() {
             thread::sleep(self.args.grace());
         }
@@ -366,12 +488,12 @@ impl<W: Write> Rollout<'_, W> {
     }
 
     /// The containers that a service has now.
-    fn look(&mut self, name: &str) -> Result<Vec<Container>, Failure> {
+    pub(super) fn look(&mut self, name: &str) -> Result<Vec<Container>, Failure> {
         self.containers = docker::containers(&self.definition.name)?;
         Ok(self.containers.iter().filter(|one| one.service() == name).cloned().collect())
     }
 
-    fn report_error(&mut self, name: &str, prefix: &str, error: Failure) -> Outcome {
+    pub(super) fn report_error(&mut self, name: &str, prefix: &str, error: Failure) -> Outcome {
         match error {
             Failure::Message(why) => format!("{prefix}: {}", String::from_utf8_lossy(&why))
                 .lines()

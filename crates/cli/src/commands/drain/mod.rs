@@ -255,6 +255,27 @@ pub(super) fn quietly(client: &mut Client, order: &Order) -> Outcome {
         .map_or(Ok(()), |why| Err(Failure::Message(why.into())))
 }
 
+/// The same for several drains, with the check of `-safe`. Returns whether that has passed.
+pub(super) fn quietly_if_safe(client: &mut Client, orders: &[Order]) -> Result<bool, Failure> {
+    // A broken connection is no refusal.
+    let refused =
+        |client: &mut Client| client.stats().map(|_| false).map_err(failed("Error querying the agent"));
+    let targets: Vec<Target> = orders.iter().map(|order| order.target.clone()).collect();
+    let Ok(reservation) = safe::check(client, &targets) else { return refused(client) };
+
+    let agent = Agent::unknown(true);
+    let first_error = orders.iter().find_map(|order| {
+        drain_one(client, order, &agent, Some(&reservation), &mut std::io::sink()).transpose()
+    });
+    safe::release(client, Some(&reservation));
+
+    match first_error {
+        None => Ok(true),
+        Some(Ok(unconfirmed)) => Err(Failure::Message(unconfirmed.into())),
+        Some(Err(_)) => refused(client),
+    }
+}
+
 /// Performs one order on the agent's host. Returns the error message if the change was made but not confirmed.
 fn drain_one(
     client: &mut Client,

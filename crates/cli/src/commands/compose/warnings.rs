@@ -1,0 +1,61 @@
+//! Prints Compose's warnings, and what an unset variable would do to the running containers.
+//!
+//! Invariant: it prints no value of a variable, because that may be a secret.
+
+use villein_agent::internal::text::compose::unset_variable;
+use villein_agent::internal::text::escape;
+use villein_sorted::internal::SortedSet;
+
+use super::container::Container;
+use super::definition::Definition;
+use super::project::Project;
+use super::{failure, orphans};
+use crate::args::ComposeArgs;
+use crate::commands::{Outcome, warn};
+
+pub(super) struct Warnings<'a> {
+    pub(super) args: &'a ComposeArgs,
+    pub(super) definition: &'a Definition,
+    pub(super) printed: SortedSet<String>,
+}
+
+impl Warnings<'_> {
+    /// Prints the warnings that are new. With `-strict`, it fails if there is one.
+    pub(super) fn print(&mut self, project: &Project<'_>, containers: &[Container]) -> Outcome {
+        for warning in project.warnings() {
+            let is_remedied = self.args.remove_orphans && warning.starts_with(orphans::WARNING);
+            if is_remedied || !self.printed.insert(warning.clone()) {
+                continue;
+            }
+
+            warn(&format!("Warning from Compose: {}", escape::line(warning.as_bytes())));
+            if let Some(variable) = unset_variable(&warning) {
+                self.print_losses(variable, project, containers);
+            }
+        }
+
+        if self.args.strict && !self.printed.is_empty() {
+            return Err(failure("Compose has printed a warning, and -strict is set. Nothing was changed."));
+        }
+        Ok(())
+    }
+
+    /// Only Compose knows where a variable is used, so it resolves the project again with a value for it.
+    fn print_losses(&self, variable: &str, project: &Project<'_>, containers: &[Container]) {
+        let with_value = project.definition_with(variable).unwrap_or_default();
+
+        for container in containers.iter().filter(|one| one.is_running()) {
+            let Some(service) = self.definition.services.get(container.service()) else { continue };
+            let probed = with_value.services.get(container.service());
+            for setting in service.settings() {
+                let new = service.value(setting);
+                let uses_variable = probed.map_or(new.is_empty(), |probed| probed.value(setting) != new);
+                let old = container.value(setting);
+                if uses_variable && !old.is_empty() && old != new {
+                    let line = format!("Replacing {} empties that value in its {setting}.", container.name());
+                    warn(&format!("  {}", escape::line(line.as_bytes())));
+                }
+            }
+        }
+    }
+}
