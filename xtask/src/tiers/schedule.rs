@@ -39,6 +39,7 @@ const LONG: &[&str] = &[
     "packaging::distribution::package_works_on_minimal_debian",
     "consul::linearizability",
     "docker::compose::daemon",
+    "docker::compose::serving",
     "runtimes::rpc_clients::smol::subscriptions_may_close_during_events",
     "runtimes::rpc_clients::glommio::subscriptions_may_close_during_events",
     "ui::alerts",

@@ -91,6 +91,11 @@ impl Images {
         image
     }
 
+    /// Has these images, which the test builds, removed with the others.
+    pub(super) fn adopt(&mut self, images: impl IntoIterator<Item = String>) {
+        self.all.extend(images);
+    }
+
     /// The directory with the files of the plain image.
     pub(super) fn root(&self) -> PathBuf {
         self.dir.path("root")

@@ -21,10 +21,16 @@ pub(crate) struct Relay {
 
 impl Relay {
     pub(crate) fn new(path: PathBuf, label: &str) -> Relay {
-        let filter = format!("filters=%7B%22label%22:%5B%22{}%22%5D%7D&", label.replace('=', "%3D"));
-        let mut relay = Relay { path, filter, streams: Streams::default() };
+        let mut relay = Relay { path, filter: filter(label), streams: Streams::default() };
         relay.open();
         relay
+    }
+
+    /// Lists the containers with this label from now on.
+    pub(super) fn select(&mut self, label: &str) {
+        self.close();
+        self.filter = filter(label);
+        self.open();
     }
 
     pub(super) fn open(&mut self) {
@@ -60,6 +66,10 @@ impl Drop for Relay {
     fn drop(&mut self) {
         self.close();
     }
+}
+
+fn filter(label: &str) -> String {
+    format!("filters=%7B%22label%22:%5B%22{}%22%5D%7D&", label.replace('=', "%3D"))
 }
 
 fn shut(streams: impl IntoIterator<Item = UnixStream>) {

@@ -71,7 +71,9 @@ pub(super) fn write_project(host: &Host, images: &Images, mut project: Value) {
         json!({"villein.service": "web", "villein.check": "/health", "villein.check.every": "1s"});
     services["web"]["ports"] = json!([format!("{}::80", host.ip)]);
     for service in services.as_object_mut().expect("it is a map").values_mut() {
-        service["image"] = images.plain().into();
+        if service["image"].is_null() {
+            service["image"] = images.plain().into();
+        }
         if service["environment"].is_null() {
             service["environment"] = json!({"V": "${V}"});
         }
@@ -118,6 +120,10 @@ fn compare(number: u8, projects: &[(&str, &str, Value)]) {
         host.exits(0, &format!("V=2 docker compose -p {twin} {options} up -d"));
         let printed = host.exits(0, &rollout);
         assert_eq!(state(&host, own), state(&host, twin), "{services}\n{printed}");
+        let web = format!(
+            "docker ps -ql -f label=com.docker.compose.project={own} -f label=com.docker.compose.service=web"
+        );
+        host.awaits(&format!("busybox wget -qO- http://$(docker port $({web}) 80)/health"));
         assert_ne!(state(&host, own), before, "{services}");
         assert_eq!(
             host.dir.path(&format!("srv/shop/{own}/stop-1")).exists(),

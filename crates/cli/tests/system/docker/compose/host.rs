@@ -25,7 +25,7 @@ pub(super) struct Host {
     pub(super) ip: String,
     agent: Option<Agent>,
     pub(super) dir: TempDir,
-    _relay: Relay,
+    relay: Relay,
 }
 
 impl Host {
@@ -40,7 +40,7 @@ impl Host {
         symlink(compose, dir.path("cli-plugins/docker-compose")).expect("the directory is writable");
         symlink(Program::Villein.path(), dir.path("bin/villein")).expect("the directory is writable");
         let relay = Relay::new(dir.path("docker.sock"), &format!("com.docker.compose.project={name}"));
-        let host = Host { name, ip, agent: None, dir, _relay: relay };
+        let host = Host { name, ip, agent: None, dir, relay };
         for (file, text) in FILES {
             assert!(GUIDE.contains(text), "the guide and the example {file} differ");
             host.write(file, &host.localized(text, number, &images.name));
@@ -122,6 +122,7 @@ impl Host {
             .current_dir(self.dir.path("srv/shop"))
             .env("DOCKER_CONFIG", self.dir.root());
         command.env("PATH", format!("{}:{}", self.path("bin"), std::env::var("PATH").unwrap_or_default()));
+        command.env("DOCKER_BUILDKIT", "0");
         command.env("SERF_RPC_ADDR", format!("unix:{}", self.path("run/rpc.sock")));
         command
     }
@@ -155,6 +156,17 @@ impl Host {
         );
         self.agent = Some(Agent::spawn(self.command(&line), &self.name));
         self.awaits_agent();
+    }
+
+    /// Lets the agent see all containers with this label, instead of those of its project.
+    pub(super) fn show_to_agent(&mut self, label: &str) {
+        self.stop_agent();
+        self.relay.select(label);
+        self.start_agent();
+    }
+
+    pub(super) fn agent_log(&self) -> String {
+        self.agent.as_ref().expect("it runs").output()
     }
 
     pub(super) fn awaits_agent(&self) {

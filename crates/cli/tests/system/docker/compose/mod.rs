@@ -4,6 +4,8 @@ mod daemon;
 mod differential;
 mod failures;
 mod host;
+mod nginx;
+mod serving;
 
 use self::host::Host;
 use super::haproxy::Client;
@@ -53,7 +55,7 @@ fn guide_loses_no_request() {
     let client = client(31, &one);
 
     one.set("VERSION=1.5");
-    one.follows_guide("villein compose rollout");
+    one.follows_guide("villein compose rollout -strict");
     serves(&client, &["1.5"]);
 
     one.set("VERSION=broken");
@@ -88,7 +90,7 @@ fn guide_loses_no_request() {
 
     one.set("VERSION=1.6");
     one.follows_guide(
-        "villein exec -service=shop -at-once=1 -stop-after=1 -- villein compose rollout -dir=/srv/shop",
+        "villein exec -service=shop -at-once=1 -stop-after=1 -- villein compose rollout -strict -dir=/srv/shop",
     );
     serves(&client, &["1.6"]);
 
