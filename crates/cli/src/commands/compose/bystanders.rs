@@ -139,12 +139,17 @@ impl<W: Write> Rollout<'_, W> {
         absent.retain(|one| one.is_of(containers) && !marked.iter().any(|other| other.id == one.id));
         absent.retain(|one| self.drained.contains(&one.id));
         marked.retain(|one| one.is_marked);
+        marked.append(&mut absent);
 
-        for one in marked.iter().chain(&absent) {
+        for one in &marked {
             self.agent.end_drain_unconfirmed(&one.id)?;
             self.drained.remove(&one.id);
         }
 
+        // It is no use to wait for a container that has exited.
+        marked.retain(|one| {
+            containers.iter().any(|container| container.is_running() && one.comes_from(container))
+        });
         self.await_healthy(&marked)?;
         let mut back = self.instances(containers)?;
         back.retain(|one| one.health.gets_traffic() && marked.iter().any(|other| other.id == one.id));

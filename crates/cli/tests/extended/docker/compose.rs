@@ -5,8 +5,10 @@ use super::host::Host;
 use super::images::{Images, can_run};
 use super::nginx;
 use crate::harness::{available, has_programs};
+use crate::support::run;
 use serde_json::json;
 use std::path::PathBuf;
+use std::thread;
 
 #[test]
 fn nginx_in_front_of_an_application_loses_no_request() {
@@ -39,6 +41,21 @@ fn nginx_in_front_of_an_application_loses_no_request() {
         assert!(printed.contains("front: drained") && !printed.contains("gap"), "{printed}");
         client.loses_nothing(&["one-1", name]);
     }
+
+    // If both hosts roll out at once, one may have to announce a gap. No drain stays behind.
+    thread::scope(|scope| {
+        for mut command in
+            [&one, &two].map(|host| host.command("NAME=both villein compose rollout -recreate web"))
+        {
+            scope.spawn(move || {
+                let printed = run(&mut command);
+                println!("{}", printed.stdout);
+                assert_eq!(printed.status, Some(0), "{}", printed.stderr);
+            });
+        }
+    });
+    client.served_by(&["both"]);
+    one.exits(1, "villein services | grep drained");
     drop(client);
 
     two.set("NAME=two-5\nRESTART=false");

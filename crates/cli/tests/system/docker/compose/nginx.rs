@@ -6,10 +6,11 @@ use crate::support::run;
 use serde_json::{Value, json};
 use std::process::Command;
 
-const CONFIG: &str = "daemon off; pid /tmp/pid; events {}
+const CONFIG: &str = "daemon off; pid /dev/shm/pid; events {}
 http {
     access_log off;
-    client_body_temp_path /tmp/a; proxy_temp_path /tmp/b; fastcgi_temp_path /tmp/c; uwsgi_temp_path /tmp/d; scgi_temp_path /tmp/e;
+    client_body_temp_path /dev/shm/a; proxy_temp_path /dev/shm/b; fastcgi_temp_path /dev/shm/c;
+    uwsgi_temp_path /dev/shm/d; scgi_temp_path /dev/shm/e;
     server { listen 8080; location / { proxy_connect_timeout 5s; proxy_pass http://web; } }
 }";
 
@@ -23,7 +24,7 @@ pub(super) fn service(host: &Host, image: &str) -> Value {
     host.exits(0, "chmod 644 nginx.conf");
     json!({
         "image": image, "command": ["-e", "stderr", "-c", "/nginx.conf"], "user": "65534", "environment": {},
-        "tmpfs": ["/tmp:mode=1777"], "volumes": ["./nginx.conf:/nginx.conf:ro"], "ports": [format!("{}::8080", host.ip)],
+        "volumes": ["./nginx.conf:/nginx.conf:ro"], "ports": [format!("{}::8080", host.ip)],
         "depends_on": {"web": {"condition": "service_started", "restart": true}},
     })
 }

@@ -13,6 +13,11 @@ fn answers(host: &Host, project: &str, version: u8) {
     host.awaits(&format!("busybox wget -qO- http://{address}/cgi-bin/name | grep -x {version}"));
 }
 
+/// Waits until the first container of a service is announced and healthy.
+fn await_in_service(host: &Host, service: &str) {
+    host.awaits(&format!("villein drain -off -instance={}-{service}-1", host.name));
+}
+
 /// Kills a rollout during the grace period that follows these words.
 fn interrupt(host: &Host, flags: &str, words: &str) {
     let mut rollout =
@@ -40,7 +45,8 @@ fn site_answers_as_after_compose_up_and_its_twin_is_left_alone() {
 
     // The name of `wiki` is a prefix of all its twin's names. No release is on the host before it is deployed.
     let image = "${COMPOSE_PROJECT_NAME}:${V}";
-    let build = json!({"dockerfile_inline": format!("FROM {}\nENV NAME=${{V}} OF=${{COMPOSE_PROJECT_NAME}}", images.plain())});
+    let build = json!({"context": ".", "args": ["V=${V}"]});
+    host.write("srv/shop/Dockerfile", &format!("FROM {}\nARG V\nENV NAME=$V", images.plain()));
     let services = json!({
         "job": {"image": image, "pull_policy": "never", "command": ["test", "1"], "volumes": ["./nginx.conf:/settings:ro"]},
         "web": {"image": image, "pull_policy": "build", "build": build, "depends_on": {"job": {"condition": "service_completed_successfully"}}},
@@ -84,7 +90,7 @@ fn dependent_is_back_after_an_interruption_or_a_failure() {
     host.set("V=1");
     host.exits(0, "docker compose up -d");
     for name in ["web", "front", "spare"] {
-        host.awaits(&format!("villein drain -off -instance={}-{name}-1", host.name));
+        await_in_service(&host, name);
     }
 
     // Compose then does what the rollout would have done next, up to the restart.
@@ -107,7 +113,7 @@ fn dependent_is_back_after_an_interruption_or_a_failure() {
         &["front: drained", "web: restoring", "shop-front-1 is back in service"],
     );
     answers(&host, &host.name, 2);
-    host.exits(1, "villein info | grep drained");
+    host.awaits("! villein info | grep drained");
 
     host.set("V=3");
     host.exits(0, &format!("villein drain -instance={}-front-1 -reason=kept", host.name));
@@ -127,7 +133,7 @@ fn warnings_and_the_options_of_compose_up_take_effect() {
     write_project(&host, &images, json!({"services": services}));
     host.set("V=1");
     host.exits(0, &format!("PASSWORD=secret docker compose up -d && docker wait {}-once-1", host.name));
-    host.awaits("villein services -state=healthy old | grep old");
+    await_in_service(&host, "old");
     let running = || host.exits(0, "docker compose ps --format={{.Name}}");
 
     let printed =
