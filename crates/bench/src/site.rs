@@ -301,7 +301,7 @@ pub(crate) fn get(path: &str) -> Outcome<String> {
         match client.get(path) {
             // An agent that has stalled may believe that it was partitioned, and lists no services until it has rejoined.
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy && begin.elapsed() < PATIENCE => {
-                thread::sleep(POLL)
+                thread::sleep(POLL);
             }
             response => return Ok(String::from_utf8(response?.body)?),
         }

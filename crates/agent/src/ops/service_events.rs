@@ -158,7 +158,7 @@ impl ServiceEvents {
             Some(host) => self.reported.insert(name.clone(), host),
             None => self.reported.remove(&name),
         };
-        Update { before, name, inherited, now }
+        Update { name, inherited, before, now }
     }
 }
 

@@ -255,7 +255,7 @@ impl Server {
             }
             Message::Tell(body) => match Datagram::decode(body) {
                 Some(Datagram::Digest { sum, reply: WantsReply::Always, .. }) => {
-                    self.send_digest(number, sum)
+                    self.send_digest(number, sum);
                 }
                 Some(Datagram::Inquiry(_)) => self.send_catalog(number, &self.members[number].whole_list()),
                 _ => {}

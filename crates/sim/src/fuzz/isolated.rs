@@ -239,7 +239,7 @@ impl IsolatedAgent {
             }
             Action::AppendFile { id, path, tail } => {
                 let file = stored.entry(path.display().to_string()).or_default();
-                *file = [&file[..], &tail.bytes.0].concat().into();
+                *file = [&file[..], &tail.bytes.0].concat();
                 Some(Answer::File(id, None))
             }
             Action::Probe { id, probe } => {

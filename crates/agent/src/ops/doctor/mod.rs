@@ -320,7 +320,7 @@ impl Doctor {
             call.inspect(|call| cx.hang_up(*call));
             return;
         }
-        let asker = cx.node.member(&question.from);
+        let asker = cx.node.member(question.from);
         match asker.filter(|_| question.node == cx.node.name() && self.visits.len() < EXAMS) {
             Some(asker) => {
                 drop(self.visits.insert(question.test, Visit::begin(call, question.test, &asker, cx)));

@@ -454,7 +454,7 @@ impl<E: Environment> World<E> {
             Action::Keep(op) => self.keep(host, op),
             Action::Save { id, path, bytes } => self.begin_disk_job(host, DiskJob::save(id, path, bytes)),
             Action::AppendFile { id, path, tail } => {
-                self.begin_disk_job(host, DiskJob::append(id, path, tail))
+                self.begin_disk_job(host, DiskJob::append(id, path, tail));
             }
             Action::File { id, path, op } | Action::FileAs { id, path, op, .. } => {
                 self.begin_disk_job(host, DiskJob::file(id, path, op));
