@@ -105,6 +105,32 @@ impl Planner<'_, '_> {
         }
         notes
     }
+
+    /// The note about services that keep running, and may call a renewed one without declaring that.
+    pub(super) fn undeclared_callers(&self, steps: &[Step<'_>]) -> Option<String> {
+        let definition = self.definition;
+        let moved: Vec<&str> =
+            steps.iter().filter(|step| step.renews() && step.is_running()).map(|step| step.name).collect();
+
+        // A service does not call what depends on it.
+        let is_unrelated = |name: &str, other: &str| {
+            !definition.with_dependencies(vec![other]).contains(name)
+                && !definition.with_dependencies(vec![name]).contains(other)
+        };
+        let mut callers = definition.in_order();
+        callers.retain(|name| {
+            let moved_later = moved.rsplit(|other| other == name).next().unwrap_or_default();
+            self.own(name).iter().any(Container::is_running)
+                && moved_later.iter().any(|other| is_unrelated(name, other))
+        });
+
+        (!callers.is_empty()).then(|| {
+            format!(
+                "Note: new containers have new addresses. A caller without depends_on may keep an old one: {}",
+                callers.join(", ")
+            )
+        })
+    }
 }
 
 /// The note for an announced service whose last healthy instance is about to stop serving.

@@ -57,6 +57,11 @@ impl Planner<'_, '_> {
                 self.uncovered(&all).into_iter().find(|service| is_own(service) && !has_successor(service));
             let gap = lost.map(|service| format!(", and {service} has no other healthy instance"));
             orphans.notes.push(line(&format!("will be removed{}", gap.unwrap_or_default())));
+            if orphans.go_first {
+                orphans
+                    .notes
+                    .push(line("goes before its successor starts, and a failure does not restore it"));
+            }
             orphans.removed.push(one.clone());
         }
         orphans

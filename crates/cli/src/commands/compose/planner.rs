@@ -163,8 +163,7 @@ impl<'a> Planner<'a, '_> {
 
         let may_be_renamed = self.args.remove_orphans
             && own.is_empty()
-            && self.containers.iter().any(|one| !self.definition.services.contains_key(one.service()))
-            && !self.preview(name).services.is_empty();
+            && self.containers.iter().any(|one| !self.definition.services.contains_key(one.service()));
         is_serving || may_be_renamed || self.may_recreate(name)
     }
 

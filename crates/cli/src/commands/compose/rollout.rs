@@ -101,6 +101,7 @@ pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) ->
     let steps = &planner.steps()?;
     let orphans = planner.orphans(steps);
     let notes = planner.dependent_notes(steps);
+    let undeclared_callers = planner.undeclared_callers(steps);
     let Planner { containers, running, .. } = planner;
     warnings.print(&project, &containers)?;
 
@@ -120,6 +121,9 @@ pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) ->
         out,
     };
     rollout.announce(&orphans, &notes)?;
+    if let Some(note) = undeclared_callers {
+        warn(&note);
+    }
 
     end_on_interrupt(130, b"\nInterrupted. Run the command again to finish the rollout.\n")?;
     let outcome = rollout.perform(&orphans);

@@ -117,7 +117,7 @@ fn dependent_is_back_after_an_interruption_or_a_failure() {
 
     host.set("V=3");
     host.exits(0, &format!("villein drain -instance={}-front-1 -reason=kept", host.name));
-    rollout(&host, 0, "-recreate web", &["front: restarting"]);
+    rollout(&host, 0, "-recreate web", &["front: restarting", "may keep an old one: spare\n"]);
     answers(&host, &host.name, 3);
     host.awaits("villein info | grep 'front-1 = kept'");
 }
@@ -155,4 +155,11 @@ fn warnings_and_the_options_of_compose_up_take_effect() {
         host.exits(0, &format!("docker volume ls -q --filter=label=villein.rollout={}", host.name)),
         ""
     );
+
+    // The new name of an orphan would not run, because it is not announced.
+    write_project(&host, &images, json!({"services": {"web": services["web"], "worker": {}}}));
+    host.exits(0, "docker compose up -d --no-deps worker");
+    write_project(&host, &images, json!({"services": {"web": services["web"], "queue": {}}}));
+    rollout(&host, 1, "--remove-orphans", &["queue: refused", "pass -recreate"]);
+    assert_eq!(running(), "shop-web-2\nshop-worker-1\n");
 }
