@@ -73,9 +73,11 @@ impl Memory {
     }
 
     /// Freezes the view if it is time for that. The member list is stale, and the stored state has been read.
-    pub(super) fn freeze(&mut self, cx: &mut Cx<'_>) {
+    ///
+    /// The failures that no file shows yet are `unwritten`. They are probably the beginning of the same silence.
+    pub(super) fn freeze(&mut self, unwritten: impl Iterator<Item = Text>, cx: &mut Cx<'_>) {
         let view = match self {
-            Memory::Current => View::capture(&SortedSet::new(), cx),
+            Memory::Current => View::capture(&unwritten.collect(), cx),
             Memory::Stored { doubted, due } => {
                 if cx.clock.now < *due.get_or_insert(cx.clock.now + LONELY_FILES) {
                     return;

@@ -57,7 +57,7 @@ pub(super) struct GeneratedFile {
     /// Fingerprint of these contents.
     made: Option<String>,
     /// State of the member table of which they were made, and the last one for which the file is right.
-    made_of: u64,
+    pub(super) made_of: u64,
     right_for: Option<u64>,
     /// Why they have the other hosts only as they were last known.
     made_stale: Option<StaleReason>,

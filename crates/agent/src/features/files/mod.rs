@@ -56,6 +56,8 @@ pub(crate) struct Files {
     knows_own_instances: bool,
     presumes_failure: bool,
     memory: Memory,
+    /// The count of changes at the failure of each member that was seen to fail.
+    failed_at: SortedMap<Text, u64>,
     /// What follows from these four. Each file has a copy.
     basis: Basis,
     seen: Seen,
@@ -204,7 +206,9 @@ impl Files {
         if self.stale.is_none() {
             self.memory = Memory::Current;
         } else if self.knows_own_instances {
-            self.memory.freeze(cx);
+            let written = self.groups.files().map(|file| file.made_of).max().unwrap_or_default();
+            let unwritten = self.failed_at.iter().filter(|(_, changes)| **changes > written);
+            self.memory.freeze(unwritten.map(|(name, _)| name.clone()), cx);
         }
 
         let basis = match (self.stale, &self.memory) {
@@ -243,6 +247,13 @@ impl Files {
     fn on_host(&mut self, states: [Option<&Provider>; 2], cx: &Cx<'_>) {
         self.seen.knows_expiry &= states.iter().flatten().all(|host| host.member.status != Status::Left);
         self.groups.files_mut().for_each(|file| file.on_host(states, cx));
+
+        let [Some(before), now] = states.map(|host| host.map(|host| &host.member)) else { return };
+        if now.is_none_or(|now| now.status != Status::Failed) {
+            self.failed_at.remove(&before.name);
+        } else if before.status == Status::Alive {
+            self.failed_at.insert(before.name.clone(), cx.changes());
+        }
     }
 
     /// Schedules the files that changes have affected.
