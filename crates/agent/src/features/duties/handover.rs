@@ -130,7 +130,11 @@ impl Handovers {
                     let moved = Moved { from: from.cloned().unwrap_or_default(), to: to.clone() };
                     cx.respond(*client, Response::Body(AnyReply::Moved(moved)));
                 }
-                _ if cx.clock.now < *until => return true,
+                None if cx.clock.now < *until => {
+                    start.pause();
+                    return true;
+                }
+                Some(_) if cx.clock.now < *until => return true,
                 Some(_) => {
                     let why = format!("{to} took over {duty}, but has not finished starting it; see its log");
                     fail(*client, &why, cx);

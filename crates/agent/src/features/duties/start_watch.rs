@@ -46,6 +46,13 @@ impl StartWatch {
         }
     }
 
+    /// Stops asking until the next poll, because the table no longer has the term.
+    pub(super) fn pause(&mut self) {
+        if let StartWatch::Answered { .. } = self {
+            *self = StartWatch::NotAsked;
+        }
+    }
+
     /// Takes the answers of a fan-out, if this watch has started it.
     pub(super) fn on_answers(&mut self, number: u64, answers: &Answers, now: Instant) {
         if *self != StartWatch::Asking(number) {
