@@ -38,6 +38,7 @@ impl Agent {
 
     /// Follows an input of the catalog.
     pub(super) fn follow_lists(&mut self, out: &mut Outbox) {
+        self.ops.catalog_file.on_restamped(self.catalog.take_restamped());
         for name in self.catalog.take_changed() {
             if self.features.duties.report().follows_list(&name, self.catalog.lists()) {
                 self.send(duties::Input::ListChanged(&name), out);

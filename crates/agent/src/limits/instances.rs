@@ -94,6 +94,9 @@ pub(crate) const APPENDED_BYTES: usize = 64 << 10;
 /// Bytes a second that the files of the history and of departures may each cost the disk: 35 MB a day.
 pub(crate) const RECORDS_WRITE_RATE: usize = 400;
 
+/// Hosts whose new versions wait for the next write of the catalog's file. Beyond that, it is written whole.
+pub(crate) const CATALOG_RESTAMPED: usize = 2048;
+
 /// Time before the catalog's file is written, so that a change is passed on first and several share a write.
 pub(crate) const CATALOG_WRITE_DELAY: Duration = Duration::from_secs(1);
 

@@ -10,7 +10,7 @@ use super::service_events::{Audience, ServiceEvents};
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::cx::{Cx, host_records};
 use crate::io::{FileContents, FileId};
-use crate::limits::CATALOG_WRITE_DELAY;
+use crate::limits::{CATALOG_RESTAMPED, CATALOG_WRITE_DELAY};
 use crate::model::records;
 use crate::model::service::Provider;
 use std::borrow::Cow;
@@ -38,6 +38,10 @@ pub(crate) struct CatalogFile {
     is_urgent: bool,
     /// Whether a power loss could drop what was appended.
     has_volatile_tail: bool,
+    /// The hosts whose versions or marks have changed. That causes no event, and waits for the next write.
+    restamped: SortedSet<Text>,
+    /// Whether they have become too many, so that the next write must be complete.
+    has_lost_track: bool,
 }
 
 impl CatalogFile {
@@ -60,8 +64,11 @@ impl CatalogFile {
                 }
             }
             // Versions change, and lists are withheld, without any event. An earlier release reads no amendments.
-            Input::Exit if self.is_outdated() || events.is_ready() && StateFile::Catalog.exists(cx) => {
-                write_whole(events, cx);
+            Input::Exit => {
+                let knows_own_version = events.is_ready() || cx.lists.version(&cx.settings.node.name) > 0;
+                if self.is_outdated() || knows_own_version && StateFile::Catalog.exists(cx) {
+                    write_whole(events, cx);
+                }
             }
             _ => {}
         }
@@ -72,6 +79,14 @@ impl CatalogFile {
         self.is_urgent = true;
         if self.is_outdated() || self.has_volatile_tail {
             self.due = Some(now);
+        }
+    }
+
+    pub(crate) fn on_restamped(&mut self, hosts: SortedSet<Text>) {
+        self.restamped.extend(hosts);
+        if self.restamped.len() > CATALOG_RESTAMPED {
+            self.restamped.clear();
+            self.has_lost_track = true;
         }
     }
 
@@ -111,12 +126,13 @@ impl CatalogFile {
     }
 
     fn save(&mut self, events: &mut ServiceEvents, cx: &mut Cx<'_>) {
-        let unsaved = std::mem::take(&mut events.unsaved.lists);
+        let mut unsaved = std::mem::take(&mut events.unsaved.lists);
+        unsaved.names.extend(std::mem::take(&mut self.restamped));
         let is_durable = self.is_urgent || unsaved.has_drain || unsaved.has_arrival && has_handler(cx);
         self.due = None;
         self.is_urgent = false;
 
-        if StateFile::Catalog.can_append(cx) {
+        if !std::mem::take(&mut self.has_lost_track) && StateFile::Catalog.can_append(cx) {
             let bytes = host_records::amendment(&unsaved.names, &entries(&unsaved.names, events, cx));
             StateFile::Catalog.append(bytes, is_durable, cx);
             self.has_volatile_tail = !is_durable;

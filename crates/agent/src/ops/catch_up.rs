@@ -33,6 +33,7 @@ pub(crate) struct CatchUp {
     /// Whether one of them has joined. If a power loss undid that, handlers would miss its departure.
     has_arrival: bool,
     written: Written,
+    has_appended: bool,
     /// Members as listeners knew them before the start, until they are compared.
     inherited: SortedMap<Text, (Member, Audience)>,
     /// Members that this agent has reported, while any are inherited.
@@ -215,6 +216,7 @@ impl CatchUp {
         } else if self.written == Written::Maintained && StateFile::Members.can_append(cx) {
             let bytes = host_records::amendment(&unsaved.names, &self.entries(&unsaved.names, events, cx));
             StateFile::Members.append(bytes, unsaved.has_arrival, cx);
+            self.has_appended = true;
         } else {
             self.write(events, cx);
             self.written = Written::Maintained;
@@ -226,10 +228,12 @@ impl CatchUp {
         if !holds_member_events(cx.node) {
             self.unreported.clear();
         }
+
         // An earlier release reads no amendments.
-        let is_outdated =
-            self.is_outdated || !events.unsaved.tags.is_empty() || self.written == Written::Maintained;
-        if !self.is_reading && (cx.settings.answers_http || is_outdated && handlers_keep_lists(cx)) {
+        let is_outdated = self.is_outdated || !events.unsaved.tags.is_empty();
+        let is_needed =
+            self.has_appended || cx.settings.answers_http || is_outdated && handlers_keep_lists(cx);
+        if is_needed && !self.is_reading {
             self.write(events, cx);
         }
     }

@@ -30,6 +30,7 @@ pub struct Lists {
     changes: u64,
     /// Owners whose instances have changed since they were last taken.
     pub(super) changed: SortedSet<Text>,
+    pub(super) restamped: SortedSet<Text>,
 }
 
 #[derive(Clone, Debug)]
@@ -158,6 +159,7 @@ impl Lists {
     }
 
     fn set(&mut self, owner: &Text, mut entry: Option<Entry>) {
+        self.restamped.insert(owner.clone());
         if let Some(entry) = &mut entry {
             let withheld = entry.list.as_ref().filter(|_| self.is_withheld(owner));
             entry.substitute = withheld.and_then(|list| list.out_of_service()).map(Arc::new);

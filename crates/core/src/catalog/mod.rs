@@ -225,6 +225,11 @@ impl Catalog {
         std::mem::take(&mut self.lists.changed)
     }
 
+    /// The owners whose lists were stored, dropped, withheld or released since the last call, even with the same instances.
+    pub fn take_restamped(&mut self) -> SortedSet<Text> {
+        std::mem::take(&mut self.lists.restamped)
+    }
+
     /// How the members of this catalog differ from these, for tests of [`Input::MembersChanged`].
     pub fn differences_from(&self, all: Vec<Peer>) -> PeerChanges {
         self.peers.changes_to(all)

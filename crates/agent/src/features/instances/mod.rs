@@ -491,8 +491,13 @@ impl Instances {
     }
 
     fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
-        if let Some(Outcome::Read(Some(file))) = StateFile::Deadlines.on_file(id, result, cx) {
-            self.inherited_deadlines = serde_json::from_slice(file).unwrap_or_default();
+        match StateFile::Deadlines.on_file(id, result, cx) {
+            Some(Outcome::Read(Some(file))) => {
+                self.inherited_deadlines = serde_json::from_slice(file).unwrap_or_default();
+            }
+            // The next write puts them into the state file.
+            Some(Outcome::Written(_, Err(_))) => self.is_renewed = true,
+            _ => {}
         }
 
         match StateFile::Instances.on_file(id, result, cx) {
