@@ -161,14 +161,14 @@ fn leader_of_a_pair_believes_the_failure_and_keeps_sole_instances_for_five_minut
 }
 
 #[test]
-fn drained_last_host_reports_that_the_other_is_down() {
-    let mut site = Site::new(2);
+fn drained_last_host_reports_that_the_others_are_down() {
+    let mut site = Site::new(3);
     site.perform(&Request::Drain(Drain { off: false, seconds: 0 }));
     site.restart();
     site.pass(90);
 
     let alerts = &site.cluster.hosts[site.last].alerts;
-    assert!(alerts.iter().any(|alert| alert.1.contains("n2 is down or unreachable")), "{alerts:?}");
+    assert!(alerts.iter().any(|alert| alert.1.contains("n3 are down or unreachable")), "{alerts:?}");
 }
 
 #[test]
