@@ -28,6 +28,8 @@ pub(super) struct Memory {
     held: SortedMap<&'static str, Instant>,
     /// The last time at which the files have lacked news about each instance.
     unwritten: SortedMap<Instance, Instant>,
+    /// The last time at which the HTTP API has listed the instances.
+    listed_at: Instant,
     /// The lists of the previous step.
     lists: Vec<(Consumer, Vec<Instance>)>,
 }
@@ -53,6 +55,7 @@ impl Oracle {
                 for (consumer, listed) in &lists {
                     self.traffic_of(world, host, (*consumer, listed), &memory)?;
                 }
+                memory.listed_at = world.now;
                 memory.note_dropped(world, host, list_of(&lists, Consumer::Http));
             }
             self.consumers.insert(host.id, Memory { lists, ..memory });
@@ -73,7 +76,7 @@ impl Oracle {
         // A host always knows its own instances, and its files have the others as it has last known them.
         let may_change = |instance: &Instance| {
             let unwritten = memory.unwritten.get(instance);
-            instance.0 == host.id || unwritten.is_some_and(|at| *at + SLACK * 2 >= answers.answered_at)
+            instance.0 == host.id || unwritten.is_some_and(|at| *at + SLACK * 2 >= memory.listed_at)
         };
         let fixed = |lists: &[(Consumer, Vec<Instance>)]| -> Vec<Instance> {
             list_of(lists, Consumer::Files).iter().filter(|instance| !may_change(instance)).copied().collect()
