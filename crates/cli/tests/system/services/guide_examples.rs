@@ -80,6 +80,7 @@ fn reader(host: &Host, page: &str, language: &str, body: &str) -> Option<(String
             nginx(&format!("upstream web {{\n{}}}\n", render(host, page, body)))
         }
         (_, "jinja") => haproxy(&render(host, page, body)),
+        (_, "nginx") => nginx(&format!("server {{\n{body}}}\n")),
         (_, "haproxy") => haproxy(&body.replace("/etc/haproxy/", "")),
         (_, "caddyfile") => {
             (body.to_owned(), "$VILLEIN_CONDA/caddy validate --adapter caddyfile --config example")
