@@ -6,7 +6,9 @@
 //! Invariant: an offer that has expired or was superseded never counts again.
 
 use crate::cx::Cx;
-use crate::limits::{ELECTION_HOSTS, OFFER_SILENCE, OFFERS, QUORUM_OFFER_SILENCE, review_pause};
+use crate::limits::{
+    ELECTION_HOSTS, OFFER_SILENCE, OFFERS, QUORUM_OFFER_INTERVAL, QUORUM_OFFER_SILENCE, review_pause,
+};
 use crate::model::duty_addresses::{self, AddressSet};
 use crate::model::elections;
 use crate::model::peer::Offer;
@@ -117,7 +119,10 @@ impl OfferTable {
         hosts.objections.retain(|other, validity| **other != *host && validity.is_current(other, cx));
 
         if !is_withdrawn && hosts.objections.len() < ELECTION_HOSTS {
-            let until = cx.clock.now + QUORUM_OFFER_SILENCE;
+            // An offer that its sender's list contradicts is either late, or ahead of the next list. Then it is repeated soon.
+            let is_contradicted = hosts.without_quorum.contains(host);
+            let until =
+                cx.clock.now + if is_contradicted { QUORUM_OFFER_INTERVAL * 3 } else { QUORUM_OFFER_SILENCE };
             self.expire_at = earliest([self.expire_at, Some(until)]);
             hosts
                 .objections
