@@ -5,6 +5,7 @@
 //! must follow `=` is a boolean. The arguments of a command are a single list: commands count them.
 
 mod compose;
+mod config;
 mod expel;
 mod hosts;
 mod instances;
@@ -15,6 +16,7 @@ mod lock;
 mod voters;
 
 pub(crate) use self::compose::ComposeArgs;
+pub(crate) use self::config::ConfigArgs;
 pub(crate) use self::expel::ExpelArgs;
 pub use self::hosts::{DrainArgs, ExecArgs};
 pub use self::instances::ServicesArgs;
@@ -113,6 +115,8 @@ commands! {
     pub(crate) enum Added {
         /// Publish or roll out a Docker Compose project
         Compose(ComposeArgs) = "compose",
+        /// Show the settings in effect, and where each comes from
+        Config(ConfigArgs) = "config",
         /// Remove a registered service instance
         Deregister(DeregisterArgs) = "deregister",
         /// Replace a compromised key, and lock a stolen host out

@@ -259,6 +259,7 @@ impl Shell {
             AnyInvocation::Added(added) => {
                 let outcome = match added {
                     Added::Compose(args) => commands::compose::run(&args, out),
+                    Added::Config(args) => commands::config::run(&args, out),
                     Added::Deregister(args) => commands::register::deregister(&args, out),
                     Added::Expel(args) => commands::expel::run(&args, out),
                     Added::NotifyTest(args) => commands::notify_test::run(&args, out),

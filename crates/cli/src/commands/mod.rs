@@ -25,6 +25,7 @@ use crate::terminal::Terminal;
 
 mod catalog;
 pub(crate) mod compose;
+pub(crate) mod config;
 pub(crate) mod doctor;
 pub(crate) mod drain;
 pub(crate) mod duties;

@@ -14,6 +14,7 @@ const UNUSED_ADDRESS: &str = "127.47.255.254:7373";
 const COMMANDS: [&str; 37] = [
     "agent",
     "compose",
+    "config",
     "deregister",
     "doctor",
     "drain",

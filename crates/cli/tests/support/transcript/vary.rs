@@ -66,6 +66,7 @@ pub(super) fn settled(line: &str, reference: &str, ours: &str) -> (String, Strin
 fn command_list(text: &str) -> String {
     const VILLEIN_ONLY: [&str; 22] = [
         "compose",
+        "config",
         "from-consul",
         "init",
         "voters",
