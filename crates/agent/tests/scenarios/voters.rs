@@ -126,6 +126,34 @@ pub(crate) fn assert_has(text: &str, part: &str) {
 }
 
 #[test]
+fn init_without_a_snapshot_names_the_flag() {
+    let mut cluster = Cluster::default();
+    let at = start(&mut cluster, 1, &json!({"snapshot_path": null, "encrypt_key": null}), None);
+    cluster.pass(seconds(1));
+    assert_has(&change(&mut cluster, at, "init", &[]).unwrap_err(), "Start the agent with -snapshot=PATH");
+}
+
+#[test]
+fn bootstrap_of_hosts_that_list_only_each_other_names_retry_join() {
+    let mut cluster = Cluster::default();
+    for (number, other) in [(1, "127.0.0.2"), (2, "127.0.0.1")] {
+        let keys = json!({"bootstrap_expect": 2, "retry_join": [other], "retry_interval": "5s", "reconnect_interval": "5s"});
+        start(&mut cluster, number, &keys, None);
+    }
+    cluster.pass(seconds(15));
+    assert_has(&problems(&mut cluster, 0), "n2 will create it");
+
+    cluster.pass(seconds(30));
+    let overdue = problems(&mut cluster, 0);
+    assert_has(
+        &overdue,
+        "retry_join lacks its own address 127.0.0.1:7946, and the hosts in that list (n2) have not",
+    );
+    assert_has(&overdue, "on a listed host");
+    assert!(!overdue.contains("will create it"), "{overdue}");
+}
+
+#[test]
 fn init_refuses_an_unsafe_cluster_and_stores_nothing() {
     let cases = [
         ([json!({"encrypt_key": null}), json!({"encrypt_key": null})], "not encrypted"),

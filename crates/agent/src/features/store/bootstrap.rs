@@ -78,8 +78,17 @@ impl Store {
             );
         }
         let waited = now.since(*bootstrap.ready_since.get_or_insert(now));
+
+        let Some(rank) = founders.iter().position(|name| **name == *cx.node.name()) else {
+            // The last founder may need one look to become ready, and another to notice that its turn has come.
+            let last_turn = quiet_time(cx).saturating_mul(founders.len() as u32);
+            if waited > last_turn.saturating_add(BOOTSTRAP_PAUSE * 2) {
+                bootstrap.note(overdue(&founders, cx), cx);
+            }
+            return;
+        };
+
         // The others step in if the first cannot vote, or lacks the setting. Attempts that overlap refuse each other.
-        let Some(rank) = founders.iter().position(|name| **name == *cx.node.name()) else { return };
         if waited >= quiet_time(cx).saturating_mul(rank as u32 + 1) && self.link.is_some() {
             bootstrap.ready_since = Some(now);
             self.begin(Waiter::Bootstrap, Command::Bootstrap { hosts, expected }, cx);
@@ -90,6 +99,18 @@ impl Store {
 /// Time in which the members of an earlier cluster dial a failed member, or a join address, twice.
 fn quiet_time(cx: &Cx<'_>) -> Duration {
     cx.settings.retry_interval.max(cx.settings.node.reconnect_interval).saturating_mul(2).max(BOOTSTRAP_PAUSE)
+}
+
+/// The obstacle on a host that is no founder, after all founders have had their turn. It cannot see their settings.
+fn overdue(founders: &SortedSet<Text>, cx: &Cx<'_>) -> String {
+    let names: Vec<Text> = founders.iter().cloned().collect();
+    format!(
+        "this host cannot create it, because retry_join lacks its own address {}, and the hosts in that list ({}) have not. \
+         Give all hosts the same retry_join and bootstrap_expect, and restart their agents. If both are the same already, run \
+         'villein status' on a listed host",
+        cx.settings.advertised(),
+        describe::names(&names)
+    )
 }
 
 fn knows_of_store(cx: &Cx<'_>) -> bool {

@@ -203,6 +203,9 @@ pub(super) fn check_init(cx: &Cx<'_>) -> Result<(), String> {
     match members.len() {
         1 if cx.stale.is_some() => Err("this host has join addresses that it has not reached, and their cluster may have voters already. \
              Wait until it has joined, or remove them from its configuration".to_owned()),
+        1 if !cx.settings.is_embedded && cx.settings.state_file("voter").is_none() => {
+            Err("this agent has nowhere to keep the store. Start the agent with -snapshot=PATH, or set snapshot_path".to_owned())
+        }
         1 if !cx.settings.may_vote => Err(describe::refusal(&Refusal::Ineligible(cx.node.name().into()))),
         2.. if cx.node.keyring().is_none() => {
             Err("the cluster is not encrypted. Give all hosts an encrypt_key from 'villein keygen' first".to_owned())
