@@ -10,6 +10,7 @@ mod delivered;
 pub(crate) mod owner;
 mod record;
 pub(crate) mod standing;
+mod unshared_key;
 pub(crate) mod whole;
 
 pub(crate) use self::delivered::Delivered;
@@ -95,7 +96,7 @@ impl Restored {
 }
 
 /// Beginnings of all kinds of records.
-const KEYS: [&[u8]; 24] = [
+const KEYS: [&[u8]; 25] = [
     b"alive: ",
     b"not-alive: ",
     b"clock: ",
@@ -118,6 +119,7 @@ const KEYS: [&[u8]; 24] = [
     b"# drained: ",
     b"# standing: ",
     b"# owner: ",
+    b"# unshared-key: ",
     b"# delivered: ",
     b"# delivered-before: ",
 ];
@@ -222,6 +224,8 @@ pub(crate) struct Known {
     pub(crate) owner: Option<Owner>,
     pub(crate) delivered: Delivered,
     pub(crate) standing: Standing,
+    /// Fingerprint of the configured key from which the keyring was created, until this node meets a member.
+    pub(crate) unshared_key: Option<u64>,
     /// Why this node takes no work; empty if it does.
     pub(crate) drained: Text,
     /// Tags of this node that were set by command.
@@ -237,6 +241,10 @@ pub(crate) struct Known {
 impl Known {
     /// Applies the next record. If the record changes nothing, the note says why.
     pub(crate) fn apply(&mut self, record: Record) -> Result<(), Note> {
+        if self.unshared_key.is_some() && self.names_other_member(&record) {
+            self.unshared_key = None;
+        }
+
         match record {
             Record::Alive(name, addr) => return self.put(name, Presence::Alive, addr),
             Record::Failed(name, addr) => return self.put(name, Presence::Failed, addr),
@@ -259,11 +267,12 @@ impl Known {
             Record::Owner(owner) => self.owner = Some(owner),
             Record::QueryClock(time) => self.query_clock = plausible("query", time)?,
             Record::Standing(standing) => self.standing = standing,
+            Record::UnsharedKey(fingerprint) => self.unshared_key = Some(fingerprint),
             Record::Drained(why) => self.drained = why,
             // A drain and tags are meant for the host, which may leave and come back.
             Record::Leave => {
-                let Known { owner, drained, own_tags, .. } = std::mem::take(self);
-                *self = Known { owner, drained, own_tags, ..Known::default() };
+                let Known { owner, drained, own_tags, unshared_key, .. } = std::mem::take(self);
+                *self = Known { owner, drained, own_tags, unshared_key, ..Known::default() };
             }
         }
         Ok(())
@@ -310,6 +319,7 @@ impl Known {
             | Record::DeliveredBefore(_)
             | Record::Owner(_)
             | Record::Standing(_)
+            | Record::UnsharedKey(_)
             | Record::Drained(_) => return,
         };
         if time <= limits::CLOCK_LEAP {
@@ -346,6 +356,9 @@ impl Known {
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         if let Some(owner) = &self.owner {
             Record::Owner(owner.clone()).write(out);
+        }
+        if let Some(fingerprint) = self.unshared_key {
+            Record::UnsharedKey(fingerprint).write(out);
         }
         for (name, Place { presence, addr, details }) in &self.members {
             let record = match presence {
@@ -429,7 +442,7 @@ impl Known {
 }
 
 impl From<&Snapshot> for Known {
-    fn from(Snapshot { restored, owner, delivered, standing, .. }: &Snapshot) -> Known {
+    fn from(Snapshot { restored, owner, delivered, standing, unshared_key, .. }: &Snapshot) -> Known {
         let Restored { alive, failed, away, details, .. } = restored;
         let places = [(alive, Presence::Alive), (failed, Presence::Failed), (away, Presence::Away)];
         let members = places.into_iter().flat_map(|(places, presence)| {
@@ -443,6 +456,7 @@ impl From<&Snapshot> for Known {
             owner: owner.clone(),
             delivered: delivered.clone(),
             standing: *standing,
+            unshared_key: *unshared_key,
             seeds: restored.seeds.clone(),
             answered: restored.answered[..].into(),
             drained: restored.drained.clone(),

@@ -290,7 +290,8 @@ pub fn ignored_key(given: Option<&Given>, keyring: &Keyring, path: &Path) -> Opt
     key.map(|_| {
         format!(
             "the configured encryption key is ignored, because it is not in the keyring file {}, which takes precedence: \
-             remove encrypt_key (-encrypt), or add the key with 'villein keys -install'",
+             if this host reaches its cluster, update or remove encrypt_key (-encrypt); to use the configured key instead, stop the \
+             agent, rename the keyring file, and start the agent",
             path.display()
         )
     })
@@ -819,7 +820,8 @@ mod tests {
         }
         let why = ignored(Some(&key(7))).expect("the file does not hold it");
         assert!(
-            why.contains(" not in the keyring file k.json, which takes precedence: remove encrypt_key "),
+            why.contains(" not in the keyring file k.json, which takes precedence: ")
+                && why.contains("rename the keyring file"),
             "{why}"
         );
     }

@@ -87,7 +87,7 @@ remedies! {
 
     // Encryption
     missed_rotation(host) = "if that host has missed a key rotation, copy the keyring file from another member to it, and run 'systemctl restart villein' there; if it was removed or stolen, run 'villein force-leave -prune {host}' on a member";
-    other_key() = "if this host has missed a key rotation, copy the keyring file from a member to it, and run 'systemctl restart villein'";
+    other_key() = "if this host has never joined, correct its encrypt_key or join token; if it has missed a key rotation, or its log says that the configured key is ignored, copy the keyring file from a member to it; then run 'systemctl restart villein'";
     locked_out() = "nothing, if that host was removed on purpose; otherwise run 'villein doctor' on it";
     old_key() = "set encrypt_key to the key that 'villein keys -list' shows, or remove it on hosts with a keyring file; then run 'systemctl reload villein'";
     worn_key() = "run 'villein keys -rotate'";
@@ -106,7 +106,7 @@ remedies! {
     unanswered_join(address) = "start the agent at {address} if it is down; otherwise run 'villein join {address}' to see the error";
     missing_members(address, hosts) = "start the agent at {address} if it is down; otherwise run 'villein join {address}' to see the error; if all other hosts stay down, end the wait by removing each, as with 'villein force-leave {hosts}'";
     silent_members(hosts) = "test the network with 'villein doctor', and run 'villein status' on another host; if all other hosts stay down, end the wait by removing each, as with 'villein force-leave {hosts}'";
-    rejected_join(address) = "run 'villein join {address}' to see the error; this host needs the cluster's label and its current key, from a new join token or a member's keyring file";
+    rejected_join(address) = "run 'villein join {address}' to see the error; this host needs the cluster's label and its current key, from a new join token or a member's keyring file; if it has never joined, you can instead correct encrypt_key and restart the agent";
     no_seed() = "set retry_join to the addresses of members, and run 'systemctl restart villein'";
     unresolved_seed(name) = "correct the name in retry_join, or its DNS record; test it with 'getent hosts {name}'";
     refusing_seed(place) = "start the agent at {place} with 'systemctl start villein'; if it is running, allow TCP and UDP to that port";
@@ -189,7 +189,7 @@ remedies! {
 
     // Voters and the store
     no_voters() = "run 'villein init' once, on any host; or join a cluster that has had it; after a restore from a backup, run 'villein voters recover'";
-    awaited_store() = "wait, or provide what the problem names; 'villein members' shows the hosts so far, and docs/guides/provisioning.md has the conditions";
+    awaited_store() = "provide what the problem names, or wait if a host is about to create the store; 'villein members' shows the hosts so far, and docs/guides/provisioning.md has the conditions";
     missing_named_store() = "start the cluster's other hosts, or test the network to them with 'villein doctor'; if all have lost their state, run 'villein voters recover', and import a backup";
     other_store_id() = "set store_id to the field 'store' of 'villein voters -format=json' on a voter; if that host is in the wrong cluster, run 'villein voters reset' on it";
     missing_voter() = "start its agent, test the network to it with 'villein doctor', or add a host that can take its vote; 'villein voters' shows the progress";

@@ -74,6 +74,7 @@ pub(super) fn run(client: &mut Client, ignores_failed: bool, out: &mut impl Writ
                     rotation.out,
                     "On hosts without a keyring file, put the new key in the configuration before the next restart. \
                      Run 'villein keys -list' to see it.\n\
+                     If you provision hosts with encrypt_key, update it in your inventory, user data or image, or new hosts cannot join.\n\
                      Earlier join tokens are now invalid. Run 'villein token' for a new one."
                 )?;
                 return Ok(());

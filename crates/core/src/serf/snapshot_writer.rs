@@ -332,6 +332,7 @@ impl SnapshotWriter {
         if !self.on || self.left {
             return;
         }
+        let was_key_unshared = self.known.unshared_key.is_some();
         if let Err(note) = self.put(record) {
             return cx.note(note);
         }
@@ -339,6 +340,11 @@ impl SnapshotWriter {
             self.flush_at = Some(cx.now);
         }
         self.await_flush(cx.now);
+
+        // Until the first member is on the disk, a start after a crash could replace the cluster's key.
+        if was_key_unshared && self.known.unshared_key.is_none() {
+            self.hurry(cx.now);
+        }
     }
 
     /// Applies a record, and has its line wait for the next flush.

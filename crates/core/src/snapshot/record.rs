@@ -48,6 +48,8 @@ pub(crate) enum Record {
     Standing(Standing),
     /// The node that writes the file.
     Owner(Owner),
+    /// The keyring file was created from the configured key with this fingerprint.
+    UnsharedKey(u64),
     /// This user event was delivered.
     Delivered(Offer),
     /// All user events before this time count as delivered.
@@ -124,6 +126,7 @@ impl Record {
             b"seed: " => Record::Seed(unescaped(value)),
             b"drained: " => Record::Drained(unescaped(value)),
             b"standing: " => Record::Standing(Standing::parse(value)?),
+            b"unshared-key: " => Record::UnsharedKey(std::str::from_utf8(value).ok()?.parse().ok()?),
             b"owner: " => {
                 let (rest, machine) = value.split_at(value.iter().rposition(|byte| *byte == b' ')?);
                 let machine = u64::from_str_radix(std::str::from_utf8(&machine[1..]).ok()?, 16).ok()?;
@@ -172,6 +175,7 @@ impl Record {
             Record::ShutsDown(name, ltime) => write_time("shuts-down", name, *ltime, out),
             Record::OwnTags(tags) => write_text("own-tags", tags, out),
             Record::Standing(standing) => writeln!(out, "# standing: {standing}"),
+            Record::UnsharedKey(fingerprint) => writeln!(out, "# unshared-key: {fingerprint}"),
             Record::Seed(seed) => write_text("seed", seed, out),
             Record::Drained(why) => write_text("drained", why, out),
             Record::Owner(Owner { name, addr, machine }) => {

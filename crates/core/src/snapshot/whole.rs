@@ -21,6 +21,8 @@ pub struct Snapshot {
     pub(crate) owner: Option<Owner>,
     pub(crate) claimant: Option<Owner>,
     pub(crate) is_copy: bool,
+    /// See [`Snapshot::is_key_unshared`].
+    pub(crate) unshared_key: Option<u64>,
     /// Members that have left since the file was last compacted.
     pub(crate) former: SortedSet<Text>,
 }
@@ -32,12 +34,14 @@ impl Snapshot {
         let mut oddities = Anomalies::default();
         let mut torn = false;
         let mut left = false;
+        let mut has_met_member = false;
         let mut former = SortedSet::new();
         for Line { number, bytes, is_whole, is_clean } in lines(bytes) {
             torn |= !is_whole || !is_clean;
             match Record::read(bytes, number) {
                 Ok(Some(Record::Leave)) if rejoin_after_leave => left = true,
                 Ok(Some(record)) if is_whole => {
+                    has_met_member = has_met_member || known.names_other_member(&record);
                     match &record {
                         Record::NotAlive(name) if former.len() < FORMER_MEMBERS => {
                             _ = former.insert(name.clone());
@@ -60,8 +64,19 @@ impl Snapshot {
         known.event_clock = known.event_clock.max(known.delivered.last());
         let (owner, delivered) = (known.owner.take(), std::mem::take(&mut known.delivered));
         let standing = known.standing;
+        // A damaged file may have lost the record of a member.
+        let unshared_key = known.unshared_key.filter(|_| !has_met_member && !torn);
         let restored = Restored { length: bytes.len() as u64, torn, oddities, ..known.into() };
-        Snapshot { restored, standing, owner, delivered, claimant: None, is_copy: false, former }
+        Snapshot {
+            restored,
+            standing,
+            owner,
+            delivered,
+            claimant: None,
+            is_copy: false,
+            unshared_key,
+            former,
+        }
     }
 
     /// Whether a node that starts with this file takes the user event for delivered.

@@ -4,6 +4,7 @@
 //! Invariant: no port is bound, no lock is taken, and no file is created or changed.
 
 use super::enrollment::{Resolved, stored};
+use super::keyring::Correction;
 use super::plan::{check_events, check_settings, check_snapshot, keyring, prepare};
 use super::{lints, warnings};
 use crate::fs::files;
@@ -258,6 +259,14 @@ impl Diagnostics {
             Err(why) => {
                 self.state_files
                     .push((path.display().to_string(), vec![Diagnostic::of(Severity::Fatal, why.problem)]));
+            }
+            Ok(_) if Correction::find(file).is_some() => {
+                let text = format!(
+                    "the key has changed, and this host has never joined a cluster: restart the agent, which then replaces the \
+                     keyring file {}",
+                    path.display()
+                );
+                self.settings.push(Diagnostic::new(Severity::Info, "encrypt_key", text));
             }
             Ok(keyring) => {
                 let ignored = check::ignored_key(key.as_ref(), &keyring, path);

@@ -26,7 +26,7 @@ use crate::preflight::{lints, warnings};
 use crate::run::address_watch::{self, Announced};
 use crate::run::boot::{self, Boot};
 use crate::run::listen::open;
-use crate::run::{enrollment, process_env, restart};
+use crate::run::{enrollment, keyring, process_env, restart};
 use std::io::{self, Write};
 use std::net::IpAddr;
 use std::path::Path;
@@ -149,13 +149,15 @@ fn start_with<L>(
 ) -> Result<(L, Boot), String> {
     let checked = check_settings(file, |line| console.say(line))?;
     console.say("Starting Serf agent...");
+    let corrected = keyring::correct(file);
     let Prepared { host_name, node, keyring, keyring_is_new, lines } = prepare(file, &checked)?;
     let mut place = checked.place;
     let creating = |why: String| format!("{FAILED}: Error creating Serf: {why}");
-    let (snapshot, known, restored) = snapshot(file).map_err(creating)?;
+    let (mut snapshot, mut known, mut restored) = snapshot(file).map_err(creating)?;
     let (events, not_kept) = events(file, &checked.handlers)?;
     if let Some(keyring) = keyring.as_ref().filter(|_| keyring_is_new) {
-        save_keys(file, keyring)?;
+        save_keys(file, keyring, snapshot.as_mut(), &mut known)?;
+        restored = SnapshotContents::parse(&known, file.rejoin_after_leave == Some(true));
     }
     let sinks = sinks(file);
     let Chosen { event_loop, name: runtime_name, warning: fallback } = choose(checked.runtime);
@@ -194,7 +196,13 @@ fn start_with<L>(
         runtime_name: runtime_name.to_owned(),
         machine: machine::machine(),
         service_manager: sinks.service_manager.as_ref().map(ServiceManager::wishes),
-        start_lines: lines.into_iter().chain(answers).chain(recorded).chain(warnings).collect(),
+        start_lines: corrected
+            .into_iter()
+            .chain(lines)
+            .chain(answers)
+            .chain(recorded)
+            .chain(warnings)
+            .collect(),
     };
     let machine_id = Some(machine::fingerprint());
     let recording = recording.map(|(file, _)| (file, sources.record(found.clone(), machine_id)));
@@ -244,10 +252,15 @@ fn sinks(file: &RawConfig) -> Sinks {
     }
 }
 
-/// Makes the keyring file.
-fn save_keys(file: &RawConfig, keyring: &Keyring) -> Result<(), String> {
+/// Makes the keyring file, which may add a record to the snapshot and to its bytes in `known`.
+fn save_keys(
+    file: &RawConfig,
+    keys: &Keyring,
+    snapshot: Option<&mut Snapshot>,
+    known: &mut Vec<u8>,
+) -> Result<(), String> {
     let Some(path) = &file.keyring_file else { return Ok(()) };
-    let saved = files::save(path, check::keyring_text(keyring).as_bytes());
+    let saved = keyring::create(path, keys.primary(), snapshot, known);
     saved.map_err(|why| format!("{SETUP_FAILED}: Failed to write keyring file: {why}"))
 }
 

@@ -4,6 +4,7 @@
 //! on glommio. So each test is a function of a `Runtime`, listed in `agent_tests!`, and never a plain `#[test]`.
 
 pub(crate) mod bad_input;
+mod corrected_key;
 mod drain;
 pub(crate) mod duties;
 pub(crate) mod event_queue;
