@@ -6,6 +6,7 @@
 
 mod compose;
 mod config;
+mod duties;
 mod expel;
 mod hosts;
 mod instances;
@@ -13,10 +14,12 @@ mod join;
 mod kinds;
 mod kv;
 mod lock;
+mod render;
 mod voters;
 
 pub(crate) use self::compose::ComposeArgs;
 pub(crate) use self::config::ConfigArgs;
+pub use self::duties::DutiesArgs;
 pub(crate) use self::expel::ExpelArgs;
 pub use self::hosts::{DrainArgs, ExecArgs};
 pub use self::instances::ServicesArgs;
@@ -26,6 +29,7 @@ pub(crate) use self::join::TokenArgs;
 use self::kinds::Kinds;
 pub(crate) use self::kv::KvArgs;
 pub use self::lock::LockArgs;
+pub use self::render::RenderArgs;
 pub(crate) use self::voters::{InitArgs, VotersArgs};
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
@@ -233,30 +237,6 @@ pub(crate) struct NotifyTestArgs {
     ignored: Vec<Text>,
 }
 
-/// Flags and arguments of `duties`.
-#[derive(Args, Debug)]
-pub struct DutiesArgs {
-    /// Stop reporting that a duty has failed over repeatedly or has run on two hosts, as after a drill. Later failovers count anew
-    #[arg(long, text = "NAME")]
-    pub(crate) dismiss: Option<Text>,
-    /// Release a stuck duty on this host. Confirms that you have stopped it by hand, so that a standby can take over
-    #[arg(long, text = "NAME")]
-    pub ended: Option<Text>,
-    /// Output format: text or json [default: text]
-    #[arg(long, text = "FORMAT", default_value = "text")]
-    pub format: Text,
-    /// Move a duty to a standby, and wait until that host leads
-    #[arg(long = "move", text = "NAME")]
-    pub(crate) moved: Option<Text>,
-    /// The standby that takes over with -move [default: the first one]
-    #[arg(long, text = "HOST")]
-    pub(crate) to: Option<Text>,
-    #[command(flatten)]
-    pub(crate) rpc: RpcArgs,
-    #[arg(words = "[NAME...]")]
-    pub(crate) words: Vec<Text>,
-}
-
 /// Flags and arguments of `event`.
 #[derive(Args, Debug)]
 #[command(after_help = help::ORDER_NOTES)]
@@ -412,51 +392,6 @@ pub struct ReachabilityArgs {
     pub(crate) rpc: RpcArgs,
     #[arg(words = "")]
     pub(crate) ignored: Vec<Text>,
-}
-
-/// Flags and arguments of `render`.
-#[derive(Args, Debug)]
-pub struct RenderArgs {
-    /// Use a built-in format instead of a template: hosts, prometheus, ansible or json
-    #[arg(long, text = "NAME", default_value = "")]
-    pub format: Text,
-    /// Only instances of this service, with the service's port and tags. May be repeated
-    #[arg(long, text = "NAME")]
-    pub service: Option<Text>,
-    /// All values of `-service`. The released field has only the last one.
-    #[arg(skip)]
-    pub(crate) services: Vec<Text>,
-    /// Port of the scrape targets, for -format=prometheus
-    #[arg(long, number = "NUMBER")]
-    pub port: Option<i64>,
-    /// Domain to append to host names, for -format=hosts
-    #[arg(long, text = "DOMAIN")]
-    pub domain: Option<Text>,
-    /// Only members whose whole name matches REGEX
-    #[arg(long, text = "REGEX", default_value = "")]
-    pub name: Text,
-    /// Only members whose status matches REGEX; 'any' selects all [default: alive; prometheus also includes failed members, and hosts failed and rebooting ones]
-    #[arg(long, text = "REGEX", default_value = "")]
-    pub status: Text,
-    /// Only members whose tag KEY matches REGEX. May be repeated; all must match
-    #[arg(long = "tag", text = "KEY=REGEX")]
-    pub tags: Vec<Text>,
-    /// Write to this file instead of standard output. An up-to-date file is left untouched
-    #[arg(long, path = "PATH")]
-    pub out: Option<PathBuf>,
-    /// Validate the new file with this command before installing it; {} is replaced by its path
-    #[arg(long, text = "COMMAND")]
-    pub check: Option<Text>,
-    /// Run this command after replacing the file. If it fails, the old file is restored
-    #[arg(long, text = "COMMAND")]
-    pub reload: Option<Text>,
-    /// Fail if fewer members than this match [default: 1]
-    #[arg(long, number = "NUMBER", default_value = "1")]
-    pub at_least: i64,
-    #[command(flatten)]
-    pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, path = "TEMPLATE")]
-    pub(crate) templates: Vec<PathBuf>,
 }
 
 /// Flags and arguments of `replay`.
