@@ -107,10 +107,10 @@ replies! {
     Margin(Margin),
     /// Reply to `expel`.
     Expelled(Expelled),
-    /// Reply to `duties` if one of them needs no quorum, or has addresses.
+    /// Reply to `duties` if one of them needs no quorum, has addresses, or is a lock.
     DutyList(DutyList),
-    /// Reply to `why` about a duty that has addresses.
-    DutyAccount(DutyAccount),
+    /// Reply to `why` about a service, or a duty that has addresses.
+    FullAccount(FullAccount),
     /// Reply to `status`.
     Status(problems::Status),
     /// Reply to `doctor`.
@@ -146,6 +146,8 @@ records! {
         pub without_quorum: Vec<Text> = "WithoutQuorum",
         /// The floating addresses. A duty has several entries if its hosts disagree.
         pub addresses: Vec<DutyAddresses> = "Addresses",
+        /// Names of the leases that are locks, and not duties.
+        pub locks: Vec<Text> = "Locks",
     }
 
     /// The floating addresses that some hosts have configured for a duty.
@@ -158,8 +160,8 @@ records! {
         pub ips: Vec<Text> = "IPs",
     }
 
-    /// [`Account`](crate::response::Account), with a field that released clients ignore.
-    pub struct DutyAccount {
+    /// [`Account`](crate::response::Account), with fields that released clients ignore.
+    pub struct FullAccount {
         /// Number of failures or unplanned moves in the last day.
         pub failures: u64 = "Failures",
         /// Name of the member or duty.
@@ -170,6 +172,10 @@ records! {
         pub traces: Vec<Trace> = "Traces",
         /// The floating addresses of the duty with this name.
         pub addresses: Vec<DutyAddresses> = "Addresses",
+        /// Whether a service has this name, or has had it in the last day. Agents before 0.7 do not say.
+        pub is_service: bool = "IsService",
+        /// The latest changes of that service and its hosts, in chronological order.
+        pub service_changes: Vec<Trace> = "ServiceChanges",
     }
 
     /// Body of `state`, and of its reply.

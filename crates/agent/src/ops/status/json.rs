@@ -1,5 +1,6 @@
 //! A status as JSON, the same from `villein status -format=json` and `GET /v1/status`.
 
+use crate::model::problem::Severity;
 use crate::text::gojson::text;
 use crate::text::time::time;
 use serde_json::{Map, Value, json};
@@ -18,10 +19,21 @@ pub fn json(status: &Status) -> String {
         "time": time(status.time),
         "alive": status.alive,
         "hosts": status.hosts,
-        "faults": status.faults.iter().map(|one| fault(one, &status.faults)).collect::<Value>(),
+        "faults": problems_json(&status.faults),
         "lists": lists.collect::<Map<String, Value>>(),
     });
     format!("{all}\n")
+}
+
+/// An array of these problems.
+pub fn problems_json(all: &[StatusFault]) -> Value {
+    all.iter().map(|one| fault(one, all)).collect()
+}
+
+/// The usual word for the `Weight` in a reply. An unknown value counts as a warning.
+pub fn severity_name(weight: &[u8]) -> &'static str {
+    let known = [Severity::Critical, Severity::Info].into_iter().find(|one| one.word().as_bytes() == weight);
+    known.unwrap_or(Severity::Warning).name()
 }
 
 fn fault(fault: &StatusFault, all: &[StatusFault]) -> Value {
@@ -37,6 +49,7 @@ fn fault(fault: &StatusFault, all: &[StatusFault]) -> Value {
         "text": text(&fault.text),
         "remedy": text(remedy),
         "hosts": fault.hosts.iter().map(|host| text(host)).collect::<Value>(),
+        "severity": severity_name(&fault.weight),
     });
     if let Some(at) = cause {
         entry["cause"] = at.into();

@@ -42,7 +42,7 @@ pub(crate) use self::assessment::{Assessment, Finding};
 pub(crate) use self::cluster::flapping_members;
 pub(crate) use self::connectivity::may_be_partitioned;
 pub use self::details::is_failure;
-pub use self::json::json;
+pub use self::json::{json, problems_json, severity_name};
 pub use self::lines::with_codes;
 pub(crate) use self::local::LocalState;
 pub(crate) use self::notifiers::Candidates;
