@@ -4,7 +4,7 @@
 //! in bash, which splits it into three words, and for flags that require `=`. Invariant: a patch that matches nothing
 //! is an error, so that a change in the generators is noticed.
 
-use crate::surface::{self, Help};
+use crate::surface::{self, Help, VERBS};
 use clap::Command;
 use clap_complete::Shell;
 
@@ -67,7 +67,15 @@ fn bash(text: &str) -> Result<String, String> {
             _ => lines.push(line.to_owned()),
         }
     }
-    let text = lines.join("\n") + "\n";
+    let mut text = lines.join("\n") + "\n";
+
+    // The generator would offer the verbs after a verb too.
+    for (_, verbs) in VERBS {
+        let (list, pattern) = (verbs.join(" "), verbs.join("|"));
+        let has_verb = format!(r#"[[ " ${{COMP_WORDS[*]:2:COMP_CWORD-2}} " =~ \ ({pattern})\  ]]"#);
+        let once = format!("\"\n            {has_verb} || opts=\"{list}${{opts}}\"\n");
+        text = replaced(&text, &format!(" {list}\"\n"), &once)?;
+    }
     replaced(&text, "            if [[ ${cur} == -* ||", BASH_DASHES)
 }
 
@@ -116,14 +124,24 @@ fn fish(text: &str) -> Result<String, String> {
             None => line,
         });
     }
+
+    // The generator leaves out positional arguments.
+    for (command, verbs) in VERBS {
+        let verbs = verbs.join(" ");
+        let condition =
+            format!("__fish_villein_using_subcommand {command}; and not __fish_seen_subcommand_from {verbs}");
+        lines.push(format!("complete -c villein -n \"{condition}\" -f -a \"{verbs}\""));
+    }
     let text = replaced(&lines.join("\n"), " -o ", " -o ")?;
     // Only these take paths that belong to no flag.
-    Ok(text + "\ncomplete -c villein -n \"not __fish_villein_using_subcommand replay validate\" -f\n")
+    Ok(text + "\ncomplete -c villein -n \"not __fish_villein_using_subcommand config replay validate\" -f\n")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::Write;
+    use std::process::{self, Stdio};
     use villein_cli::args::program;
 
     #[test]
@@ -135,9 +153,35 @@ mod tests {
                 assert!(!offered.contains("--node") && !offered.contains("--rpc-addr"), "{name}: {line}");
                 assert!(dashes == 0 || !offered.contains("opts="), "{name}: {line}");
             }
-            for word in ["rpc-addr", "log-level", "trace", "force-leave", "config-dir"] {
+            for word in ["rpc-addr", "log-level", "trace", "force-leave", "config-dir", "get put delete"] {
                 assert!(text.contains(word), "{name} does not know {word}");
             }
+        }
+    }
+
+    #[test]
+    fn bash_offers_verbs_until_one_is_typed() {
+        let [(_, script), ..] = all(&program()).expect("the generators write what is expected");
+        let complete = r#"source /dev/stdin; COMP_WORDS=(villein "$@"); COMP_CWORD=$#
+            _villein villein "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"; echo -n "${COMPREPLY[*]}""#;
+        for (line, expected) in [
+            ("kv g", "get"),
+            ("kv -stale g", "get"),
+            ("kv get g", ""),
+            ("kv get --rec", "--recurse"),
+            ("voters re", "recover reset"),
+            ("keys r", "rotate"),
+        ] {
+            let mut bash = process::Command::new("bash");
+            bash.args(["-c", complete, "bash"])
+                .args(line.split(' '))
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped());
+            let mut bash = bash.spawn().expect("bash starts");
+            bash.stdin.take().expect("it is piped").write_all(script.as_bytes()).expect("bash reads");
+
+            let output = bash.wait_with_output().expect("it is our child");
+            assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{line}");
         }
     }
 

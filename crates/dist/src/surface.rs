@@ -36,6 +36,16 @@ const FILES: &[&str] = &[
 /// Flags that take the path of a directory.
 const DIRECTORIES: &[&str] = &["config-dir", "extract"];
 
+/// Commands whose first argument is a verb.
+pub(crate) const VERBS: &[(&str, &[&str])] = &[
+    ("compose", &["publish", "rollout"]),
+    ("duties", &["move"]),
+    ("expel", &["seal", "install", "use", "finish", "cancel"]),
+    ("keys", &["rotate"]),
+    ("kv", &["get", "put", "delete", "list", "watch", "export", "import"]),
+    ("voters", &["set", "auto", "dismiss", "recover", "reset"]),
+];
+
 /// How much of a flag's help to include.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Help {
@@ -79,6 +89,13 @@ fn subcommand(command: &Command, help: Help) -> Command {
         if words.contains("PATH") {
             derived = derived.arg(Arg::new("paths").num_args(0..).value_hint(ValueHint::AnyPath).hide(true));
         }
+    }
+
+    // The man pages describe the verbs in their own text.
+    if help == Help::Short
+        && let Some((_, verbs)) = VERBS.iter().find(|(command, _)| *command == name)
+    {
+        derived = derived.arg(Arg::new("verb").value_parser(verbs.to_vec()));
     }
     derived.override_usage(usage)
 }
@@ -181,6 +198,24 @@ mod tests {
         }
         for name in FILES.iter().chain(DIRECTORIES) {
             assert!(commands().any(|command| flags(command).iter().any(|flag| flag == name)), "-{name}");
+        }
+    }
+
+    #[test]
+    fn verbs_match_help() {
+        let is_verb = |word: &&str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase());
+        for command in program().get_subcommands() {
+            let name = command.get_name();
+            let verbs = VERBS.iter().find(|(known, _)| *known == name).map_or(&[][..], |(_, verbs)| *verbs);
+            let usage = command.get_positionals().filter_map(Arg::get_value_names).flatten();
+            let in_usage: Vec<&str> =
+                usage.flat_map(|text| text.split([' ', '[', ']'])).filter(is_verb).collect();
+            if in_usage.is_empty() {
+                let notes = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+                assert!(verbs.iter().all(|verb| notes.contains(&format!(" {verb}"))), "{name}");
+            } else {
+                assert_eq!(in_usage, verbs, "{name}");
+            }
         }
     }
 
