@@ -79,7 +79,8 @@ impl Program {
     /// Whether its help lists this command.
     pub(crate) fn has_command(&self, name: &str) -> Result<bool, String> {
         let help = Command::new(&self.path).arg("-help").output().map_err(|error| error.to_string())?;
-        Ok(String::from_utf8_lossy(&help.stderr).contains(name))
+        // Serf and releases up to 0.6 print it on standard error.
+        Ok(String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).contains(name))
     }
 }
 

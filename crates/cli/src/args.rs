@@ -277,6 +277,7 @@ pub struct InfoArgs {
 
 /// Flags of `keys`.
 #[derive(Args, Debug)]
+#[command(after_help = help::KEYS_NOTES)]
 pub struct KeysArgs {
     /// List the keys installed on the members
     #[arg(long, switch = false)]
@@ -449,7 +450,7 @@ pub struct ValidateArgs {
     /// Also fail on warnings, such as a command that cannot run
     #[arg(long, switch = false)]
     pub strict: bool,
-    #[arg(hide = true, path = "PATH...")]
+    #[arg(hide = true, path = "[PATH...]")]
     pub(crate) paths: Vec<PathBuf>,
 }
 

@@ -1,6 +1,7 @@
 //! Finds the command for a command line (cli.md 1.1), runs it, and turns its outcome into an exit status.
 //!
-//! Decides which command runs, when help is shown and where (stderr if the user asked for it, stdout after a mistake).
+//! Decides which command runs, and when and where help is shown. Requested help goes to stdout; under the name `serf`
+//! it goes to stderr, and all of it follows each mistake on stdout.
 //! The commands decide everything else. Invariant: at most one help text is printed.
 
 use std::ffi::{OsStr, OsString};
@@ -17,6 +18,7 @@ use crate::args::{self, Added, AnyInvocation, Invocation};
 use crate::commands::{self, Failure, warn};
 use crate::goflags::{self, Fault};
 use crate::mistyped::TypographicFlag;
+use crate::persona::Persona;
 use crate::terminal::Terminal;
 use crate::{agent, extra_args, govalue, habits, help, member_filter, misplaced_token, overview};
 
@@ -63,34 +65,10 @@ pub fn run(line: &[OsString]) -> u8 {
         _ => {}
     }
     let shell = Shell { name: name.to_string_lossy().into_owned() };
-    let words = &habits::commands::expand(words);
-    let ended = match plan(words) {
-        Plan::List(status) if words.is_empty() && !shell.is_serf() => {
-            overview::print(&shell.name, &mut io::stderr()).map(|()| status)
-        }
-        // The list would push the hint off the screen.
-        Plan::Unknown(word) if !shell.is_serf() => {
-            warn(&format!("{}\nRun '{}' to list the commands.", unknown(word), shell.name));
-            Ok(NO_COMMAND)
-        }
-        Plan::Version => {
-            if words.len() > 2 && (words[0] == "event" || words[0] == "query") {
-                warn("Nothing was sent: -v and --version print the version wherever they stand.");
-            }
-            shell.execute("version", &[])
-        }
-        Plan::List(status) => shell.list(&mut io::stderr()).map(|()| status),
-        Plan::Unknown(word) => {
-            warn(&unknown(word));
-            shell.list(&mut io::stderr()).map(|()| NO_COMMAND)
-        }
-        // The reference program has no help for `version`, and prints an empty line.
-        Plan::Help("version") => writeln!(io::stderr()).map(|()| 0),
-        Plan::Help(command) => writeln!(io::stderr(), "{}", shell.help(command)).map(|()| 0),
-        Plan::Misplaced(command) => shell
-            .misplaced(command, &mut io::stderr())
-            .map(|()| if command == "status" { commands::status::UNKNOWN } else { 1 }),
-        Plan::Run(command, words) => shell.execute(command, words),
+    let words = &habits::commands::expand(words, shell.persona());
+    let ended = match shell.persona() {
+        Persona::Villein => shell.run_as_villein(words),
+        Persona::Serf => shell.run_as_serf(words),
     };
     ended.unwrap_or_else(|error| {
         if error.kind() == io::ErrorKind::BrokenPipe {
@@ -102,7 +80,7 @@ pub fn run(line: &[OsString]) -> u8 {
     })
 }
 
-fn plan(words: &[OsString]) -> Plan<'_> {
+fn plan(words: &[OsString], persona: Persona) -> Plan<'_> {
     let is_among = |word: &OsString, among: &[&str]| among.iter().any(|&one| word == one);
     let scanned = words.iter().position(|word| word == "--").unwrap_or(words.len());
     let is_first = |name: &str| words.first().is_some_and(|word| word == name);
@@ -114,24 +92,28 @@ fn plan(words: &[OsString]) -> Plan<'_> {
     };
     let before = &words[..scanned.min(end)];
     let own = if is_first("exec") || is_first("lock") { before } else { words };
-    if own.iter().any(|word| is_among(word, &["-v", "--version"])) {
+    let is_name = |word: &OsString| !word.is_empty() && !word.as_bytes().starts_with(b"-");
+    let name_at = before.iter().position(is_name);
+
+    // Serf prints its version wherever `-v` is. Other commands must fail instead, or `drain -v && reboot` would reboot
+    // under traffic. Only `COMMAND --version` can mean nothing else.
+    let accepts_version = persona == Persona::Serf
+        || name_at.is_none_or(|at| before[at].to_str().is_some_and(habits::is_serfs))
+        || matches!(words, [_, flag] if flag == "--version");
+    if accepts_version && own.iter().any(|word| is_among(word, &["-v", "--version"])) {
         return Plan::Version;
     }
+
     let asks = |word: &OsString| is_among(word, &["-h", "-help", "--help"]);
     let help_wanted = before.iter().any(asks);
-    let is_name = |word: &OsString| !word.is_empty() && !word.as_bytes().starts_with(b"-");
-    let Some(at) = before.iter().position(is_name) else {
+    let Some(at) = name_at else {
         return Plan::List(if help_wanted { 0 } else { NO_COMMAND });
     };
     let has_flags = before[..at].iter().any(|word| !word.is_empty() && !asks(word));
     let Some(command) = args::NAMES.iter().find(|name| before[at] == **name) else {
         // `help` asks for the list, so it is not reported as an unknown command.
         return match &before[at] {
-            word if word == "help" => {
-                let asked =
-                    args::NAMES.iter().find(|name| before.get(at + 1).is_some_and(|next| next == *name));
-                asked.map_or(Plan::List(NO_COMMAND), |name| Plan::Help(name))
-            }
+            word if word == "help" => plan_help(before.get(at + 1), persona),
             word => Plan::Unknown(Some(word).filter(|_| !has_flags)),
         };
     };
@@ -144,9 +126,21 @@ fn plan(words: &[OsString]) -> Plan<'_> {
     Plan::Run(command, &words[at + 1..])
 }
 
+/// What `help TOPIC` asks for.
+fn plan_help(topic: Option<&OsString>, persona: Persona) -> Plan<'_> {
+    if let Some(command) = args::NAMES.iter().find(|name| topic.is_some_and(|topic| topic == *name)) {
+        return Plan::Help(command);
+    }
+    match topic {
+        _ if persona == Persona::Serf => Plan::List(NO_COMMAND),
+        Some(word) if word != "help" && !word.as_bytes().starts_with(b"-") => Plan::Unknown(topic),
+        _ => Plan::List(0),
+    }
+}
+
 /// Message about a command that does not exist. A word that does not look like a command may be the value of a flag, so
 /// it is not repeated.
-fn unknown(word: Option<&OsString>) -> String {
+fn unknown(word: Option<&OsString>, persona: Persona) -> String {
     let Some(word) = word else {
         return "Missing command. Write the command first, then its flags.".to_owned();
     };
@@ -158,7 +152,7 @@ fn unknown(word: Option<&OsString>) -> String {
     let Some(word) = word.to_str().filter(is_name).filter(|word| word.len() <= NAME_MAX) else {
         return "The first argument is not a command.".to_owned();
     };
-    if let Some(hint) = habits::commands::hint(word) {
+    if let Some(hint) = habits::commands::hint(word, persona) {
         return format!("unknown command '{word}'. {hint}");
     }
     match habits::misspelling_of(word, &args::NAMES) {
@@ -173,8 +167,72 @@ struct Shell {
 }
 
 impl Shell {
+    fn persona(&self) -> Persona {
+        Persona::of(&self.name)
+    }
+
     fn is_serf(&self) -> bool {
-        self.name == "serf"
+        self.persona() == Persona::Serf
+    }
+
+    /// No error is followed by a list or a help text, which would push it off the screen.
+    fn run_as_villein(&self, words: &[OsString]) -> io::Result<u8> {
+        let name = &self.name;
+        match plan(words, Persona::Villein) {
+            Plan::Version => self.version(words),
+            Plan::List(0) => {
+                let mut text = Vec::new();
+                overview::print(name, &mut text)?;
+                print_requested(&text)
+            }
+            Plan::List(status) => overview::print(name, &mut io::stderr()).map(|()| status),
+            Plan::Unknown(word) => {
+                warn(&format!(
+                    "{}\nRun '{name} help' to list the commands.",
+                    unknown(word, Persona::Villein)
+                ));
+                Ok(NO_COMMAND)
+            }
+            Plan::Help(command) => print_requested(format!("{}\n", self.help(command)).as_bytes()),
+            Plan::Misplaced(command) => {
+                warn(&format!("Flags must follow the command. {}", self.help_pointer(command)));
+                Ok(status_of_misplaced(command))
+            }
+            Plan::Run(command, words) => self.execute(command, words),
+        }
+    }
+
+    fn run_as_serf(&self, words: &[OsString]) -> io::Result<u8> {
+        match plan(words, Persona::Serf) {
+            Plan::Version => self.version(words),
+            Plan::List(status) => self.list(&mut io::stderr()).map(|()| status),
+            Plan::Unknown(word) => {
+                warn(&unknown(word, Persona::Serf));
+                self.list(&mut io::stderr()).map(|()| NO_COMMAND)
+            }
+            // The reference program has no help for `version`, and prints an empty line.
+            Plan::Help("version") => writeln!(io::stderr()).map(|()| 0),
+            Plan::Help(command) => writeln!(io::stderr(), "{}", self.help(command)).map(|()| 0),
+            Plan::Misplaced(command) => {
+                self.misplaced(command, &mut io::stderr()).map(|()| status_of_misplaced(command))
+            }
+            Plan::Run(command, words) => self.execute(command, words),
+        }
+    }
+
+    /// Prints the version in place of the command in `words`, with a warning if that command was probably meant to run.
+    fn version(&self, words: &[OsString]) -> io::Result<u8> {
+        match words {
+            [command, _, _, ..] if command == "event" || command == "query" => {
+                warn("Nothing was sent: -v and --version print the version wherever they stand.");
+            }
+            [_, flag] if flag == "--version" => {}
+            [command, _, ..] if command != "version" && !self.is_serf() => {
+                warn("The command was not run: -v and --version only print the version, as in Serf.");
+            }
+            _ => {}
+        }
+        self.execute("version", &[])
     }
 
     fn list(&self, out: &mut impl Write) -> io::Result<()> {
@@ -199,12 +257,21 @@ impl Shell {
 
     /// Help text of a command, without a newline at the end.
     fn help(&self, command: &str) -> String {
-        help::of(&args::definition(command), &self.name)
+        let text = help::of(&args::definition(command), &self.name);
+        if self.is_serf() {
+            return text;
+        }
+        format!("{text}\n\nSee 'man villein-{command}', and the manual in {}.", help::MANUAL)
+    }
+
+    /// What follows an error in place of the help text.
+    fn help_pointer(&self, command: &str) -> String {
+        format!("Run '{} {command} -help' to list the flags.", self.name)
     }
 
     fn execute(&self, command: &str, words: &[OsString]) -> io::Result<u8> {
         let mut out = io::stdout();
-        match parse(command, words) {
+        match parse(command, words, self.persona()) {
             Ok((invocation, agent_flags, warnings)) => {
                 for text in &warnings {
                     warn(text);
@@ -213,7 +280,7 @@ impl Shell {
                 let names_format = |word: &OsString| {
                     goflags::parts(word.as_bytes()).is_some_and(|(name, _)| name == b"format")
                 };
-                match Shell::perform(
+                match self.perform(
                     invocation,
                     &agent_flags,
                     self.is_serf() || words.iter().any(names_format),
@@ -221,7 +288,7 @@ impl Shell {
                 ) {
                     Ok(status) => Ok(status),
                     Err(Failure::Status(status)) => Ok(status),
-                    Err(failure) => self.fail(command, failure, &mut out).map(|()| 1),
+                    Err(failure) => self.fail(command, words, failure, &mut out).map(|()| 1),
                 }
             }
             Err(Fault::Refused(why)) => {
@@ -235,8 +302,8 @@ impl Shell {
                     io::stderr().write_all(&[&line[..], b"\n"].concat())?;
                     status = status_of_misuse(command, &line);
                     // The help would push the cause off the screen.
-                    if Terminal::of_output().is_some() {
-                        warn(&format!("Run '{} {command} -help' to list the flags.", self.name));
+                    if !self.is_serf() || Terminal::of_output().is_some() {
+                        warn(&self.help_pointer(command));
                         return Ok(status);
                     }
                 }
@@ -249,6 +316,7 @@ impl Shell {
     }
 
     fn perform(
+        &self,
         invocation: AnyInvocation,
         agent_flags: &RawConfig,
         is_classic: bool,
@@ -277,10 +345,10 @@ impl Shell {
             Invocation::Agent(flags) => return Ok(agent::run(&flags, agent_flags)),
             Invocation::Doctor(args) => commands::doctor::run(&args, Terminal::of_output(), out),
             Invocation::Drain(args) => commands::drain::run(&args, out),
-            Invocation::Duties(args) => commands::duties::run(&args, out),
+            Invocation::Duties(args) => commands::duties::run(&args, self.persona(), out),
             Invocation::Event(args) => commands::event::run(&args, out),
             Invocation::Exec(args) => commands::exec::run(&args, Terminal::of_output(), out),
-            Invocation::ForceLeave(args) => commands::force_leave::run(&args, is_classic),
+            Invocation::ForceLeave(args) => commands::force_leave::run(&args, self.persona()),
             Invocation::Info(args) => commands::info::run(&args, Terminal::of_output(), out),
             Invocation::Join(args) => commands::join::run(&args, out),
             Invocation::Keygen => commands::keygen::run(out),
@@ -308,12 +376,23 @@ impl Shell {
     }
 
     /// Reports why the command failed. If the output itself has failed, its error is returned.
-    fn fail(&self, command: &str, failure: Failure, out: &mut impl Write) -> io::Result<()> {
+    fn fail(
+        &self,
+        command: &str,
+        words: &[OsString],
+        failure: Failure,
+        out: &mut impl Write,
+    ) -> io::Result<()> {
         match failure {
             Failure::Message(text) => out.write_all(&[&without_tokens(text)[..], b"\n"].concat()),
             Failure::AlreadyReported | Failure::Status(_) => Ok(()),
             Failure::Remark(text) => io::stderr().write_all(&[&without_tokens(text)[..], b"\n"].concat()),
             Failure::Misuse(None) => writeln!(out, "{}", self.help(command)),
+            // A user who types only the name of a command wants to learn how it is used, and gets the whole help.
+            Failure::Misuse(Some(mistake)) if !self.is_serf() && !words.is_empty() => {
+                let usage = help::usage(&args::definition(command), &self.name);
+                writeln!(out, "{mistake}\n\n{usage}\n{}", self.help_pointer(command))
+            }
             Failure::Misuse(Some(mistake)) => writeln!(out, "{mistake}\n\n{}", self.help(command)),
             Failure::Io(error) => Err(error),
         }
@@ -321,7 +400,11 @@ impl Shell {
 }
 
 /// Parses the flags of a command and collects warnings. A command without flags ignores its arguments.
-fn parse(command: &str, words: &[OsString]) -> Result<(AnyInvocation, RawConfig, Vec<String>), Fault> {
+fn parse(
+    command: &str,
+    words: &[OsString],
+    persona: Persona,
+) -> Result<(AnyInvocation, RawConfig, Vec<String>), Fault> {
     let definition = args::definition(command);
     let has_arguments = definition.get_arguments().next().is_some();
     if !has_arguments
@@ -330,7 +413,7 @@ fn parse(command: &str, words: &[OsString]) -> Result<(AnyInvocation, RawConfig,
         return Err(Fault::Refused(dashed.message(&definition)));
     }
     let words = if has_arguments { words } else { &[] };
-    let mut rewritten = goflags::rewrite(&definition, words);
+    let mut rewritten = goflags::rewrite(&definition, words, persona);
     misplaced_token::check(&definition, &rewritten).map_err(Fault::Refused)?;
     let mut warnings = std::mem::take(&mut rewritten.warnings);
     let (mut invocation, matches) = definition
@@ -344,8 +427,8 @@ fn parse(command: &str, words: &[OsString]) -> Result<(AnyInvocation, RawConfig,
     if let Some(fault) = rewritten.fault {
         return Err(fault);
     }
-    let of_words =
-        extra_args::lint(command, words, &rewritten, Terminal::is_watched()).map_err(Fault::Refused)?;
+    let of_words = extra_args::lint(command, words, &rewritten, Terminal::is_watched(), persona)
+        .map_err(Fault::Refused)?;
     let of_choice = member_filter::lint(command, &rewritten).map_err(Fault::Refused)?;
     if let AnyInvocation::Released(
         Invocation::Drain(args::DrainArgs { services, .. })
@@ -373,6 +456,16 @@ fn parse(command: &str, words: &[OsString]) -> Result<(AnyInvocation, RawConfig,
 /// An error message without the join tokens that it quotes.
 fn without_tokens(message: Vec<u8>) -> Vec<u8> {
     JoinToken::hide(&message).unwrap_or(message)
+}
+
+/// Prints help in one write, so that a reader that stops early, such as `grep -q`, does not break the pipe.
+fn print_requested(help: &[u8]) -> io::Result<u8> {
+    io::stdout().write_all(help).map(|()| 0)
+}
+
+/// Exit status for flags before the command.
+fn status_of_misplaced(command: &str) -> u8 {
+    if command == "status" { commands::status::UNKNOWN } else { 1 }
 }
 
 /// Exit status after this message about the flags.
@@ -430,11 +523,26 @@ mod tests {
         ];
         for (line, expected) in cases {
             let words = words(line);
-            let planned = match plan(&words) {
+            let planned = match plan(&words, Persona::Serf) {
                 Plan::Run(command, _) => Plan::Run(command, &[]),
                 other => other,
             };
             assert_eq!(planned, expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn dash_v_among_the_flags_of_any_own_command_is_refused() {
+        for &command in args::NAMES.iter().filter(|name| !habits::is_serfs(name)) {
+            let line = words(&format!("{command} -v"));
+            assert_eq!(plan(&line, Persona::Serf), Plan::Version);
+            assert_eq!(plan(&line, Persona::Villein), Plan::Run(command, &line[1..]));
+
+            let parsed = parse(command, &line[1..], Persona::Villein);
+            assert!(
+                matches!(parsed, Err(Fault::Refused(why)) if why.contains("Nothing was done")),
+                "{command}"
+            );
         }
     }
 
@@ -447,14 +555,14 @@ mod tests {
             ("5K9OtfP7", "The first argument is not a command."),
             ("–version", "The flag -version starts with an en dash (U+2013): use a plain hyphen."),
         ] {
-            assert_eq!(unknown(Some(&OsString::from(word))), expected);
+            assert_eq!(unknown(Some(&OsString::from(word)), Persona::Villein), expected);
         }
     }
 
     #[test]
     fn command_gets_the_arguments_after_its_name() {
         let words = words("event deploy -- -h");
-        assert_eq!(plan(&words), Plan::Run("event", &words[1..]));
+        assert_eq!(plan(&words, Persona::Serf), Plan::Run("event", &words[1..]));
     }
 
     #[test]
@@ -468,7 +576,11 @@ mod tests {
                 flags += 1;
                 for value in [&b""[..], b"1", b"-", b"--", b"-x", b"a,b", b"=", b"\xff", b"\n"] {
                     let word = OsStr::from_bytes(&[b"-", flag.as_bytes(), b"=", value].concat()).to_owned();
-                    match parse(name, &[word.clone(), word, OsString::from("-"), OsString::new()]) {
+                    match parse(
+                        name,
+                        &[word.clone(), word, OsString::from("-"), OsString::new()],
+                        Persona::Villein,
+                    ) {
                         Ok(_) => {}
                         Err(Fault::Diagnostic(line)) => assert!(line.starts_with(b"invalid "), "{line:?}"),
                         // The words or the choice of members are judged after clap has taken them.

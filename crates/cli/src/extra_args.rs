@@ -16,6 +16,7 @@ use villein_host::start::command_flaw;
 use crate::args;
 use crate::goflags::{Rewritten, known, parts};
 use crate::mistyped::{self, TypographicFlag, is_key};
+use crate::persona::Persona;
 
 /// Warnings about a command's arguments; `Err` rejects them. `typed` is everything after the command name, and
 /// `is_watched` is true if the output goes to a terminal.
@@ -24,6 +25,7 @@ pub(crate) fn lint(
     typed: &[OsString],
     line: &Rewritten,
     is_watched: bool,
+    persona: Persona,
 ) -> Result<Vec<String>, String> {
     let has =
         |flag: &[u8]| typed.iter().filter_map(|word| parts(word.as_bytes())).any(|(name, _)| name == flag);
@@ -38,12 +40,11 @@ pub(crate) fn lint(
         "query" if is_watched && line.late.iter().any(|flag| flag == "-node" || flag == "-tag") => {
             return Err(misplaced(&line.late));
         }
-        "leave" => {
-            let name = if first.is_empty() { "NAME".to_owned() } else { shown(first) };
-            return Err(format!(
-                "leave takes no name: it is for the host of the agent. For another host, write force-leave {name}."
-            ));
-        }
+        "leave" => return Err(leave(first, persona)),
+        "info" | "monitor" if persona == Persona::Villein => Some(format!(
+            "The argument is ignored: {command} shows only the agent that it connects to. \
+             For another host, run it there, or run 'villein status HOST'."
+        )),
         "init" => {
             return Err(
                 "init takes no arguments. To choose the voters, run 'villein voters set' afterwards."
@@ -89,6 +90,18 @@ pub(crate) fn commands(command: &str, line: &Rewritten) -> Vec<String> {
         .filter(|_| command != "register")
         .filter_map(told)
         .collect()
+}
+
+/// Error for `leave NAME`, which would remove this host instead of the named one.
+fn leave(name: &OsString, persona: Persona) -> String {
+    let name = if name.is_empty() { "NAME".to_owned() } else { shown(name) };
+    let remedy = match persona {
+        Persona::Serf => format!("For another host, write force-leave {name}."),
+        Persona::Villein => format!(
+            "To remove another host, run 'villein leave' there. If it has failed, run: villein force-leave {name}"
+        ),
+    };
+    format!("leave takes no name: it is for the host of the agent. {remedy}")
 }
 
 fn misplaced(flags: &[String]) -> String {

@@ -12,6 +12,7 @@ use clap::{Arg, Command};
 use crate::habits::flags::{Meaning, meaning};
 use crate::habits::is_serfs;
 use crate::mistyped::{self, TypographicFlag};
+use crate::persona::Persona;
 
 /// Command that also accepts flags after its first argument, up to the command that it runs.
 const LEADING: &str = "lock";
@@ -35,14 +36,14 @@ pub(crate) struct Rewritten {
 pub(crate) enum Fault {
     /// `-h` or `-help` among the flags: only the help text is shown.
     HelpWanted,
-    /// One line for stderr, without a newline, followed by the help text.
+    /// One line for stderr, without a newline, followed by the help text or a pointer to it.
     Diagnostic(Vec<u8>),
     /// One line for stderr, without the help text.
     Refused(String),
 }
 
 /// Rewrites the words after the name of a command. `definition` is the definition of that command.
-pub(crate) fn rewrite(definition: &Command, words: &[OsString]) -> Rewritten {
+pub(crate) fn rewrite(definition: &Command, words: &[OsString], persona: Persona) -> Rewritten {
     let mut rewritten = Rewritten::default();
     let mut rest = words.iter();
     let mut early = Vec::new();
@@ -72,7 +73,7 @@ pub(crate) fn rewrite(definition: &Command, words: &[OsString]) -> Rewritten {
             early.push(OsStr::from_bytes(word).to_owned());
             continue;
         }
-        match read_flag(definition, word, || rest.next(), &mut rewritten.warnings) {
+        match read_flag(definition, word, persona, || rest.next(), &mut rewritten.warnings) {
             Ok(Read::Flag(flag)) => rewritten.words.push(flag),
             Ok(Read::Argument(value)) => early.push(value),
             Err(fault) => break Some(fault),
@@ -161,6 +162,7 @@ enum Read {
 fn read_flag<'a>(
     definition: &Command,
     word: &[u8],
+    persona: Persona,
     next: impl FnOnce() -> Option<&'a OsString>,
     warnings: &mut Vec<String>,
 ) -> Result<Read, Fault> {
@@ -169,7 +171,7 @@ fn read_flag<'a>(
         let end = word.iter().position(|&byte| byte == b'=').map_or(word.len(), |at| at + 1);
         diagnostic(&[b"bad flag syntax: ", &word[..end]])
     })?;
-    let (name, value) = match (meaning(definition.get_name(), name), value) {
+    let (name, value) = match (meaning(definition.get_name(), name, persona), value) {
         (Some(Meaning::Alias(ours)), _) => (ours.as_bytes(), value),
         (Some(Meaning::Switch(ours, value)), None) => (ours.as_bytes(), Some(OsStr::new(value))),
         (Some(Meaning::Argument), _) => {
@@ -284,7 +286,8 @@ mod tests {
             (&[b"--ack=F", b"-addr=\xff", b"\x80"], &[b"--ack=F", b"--addr=\xff", b"--", b"\x80"]),
         ];
         for (line, expected) in cases {
-            let Rewritten { words: rewritten, fault, .. } = rewrite(&definition(), &words(line));
+            let Rewritten { words: rewritten, fault, .. } =
+                rewrite(&definition(), &words(line), Persona::Serf);
             assert_eq!((rewritten, fault), (words(expected), None), "{line:?}");
         }
     }
@@ -303,7 +306,7 @@ mod tests {
             (&[b"-ack"], &[]),
         ];
         for (line, expected) in cases {
-            assert_eq!(rewrite(&definition(), &words(line)).late, expected, "{line:?}");
+            assert_eq!(rewrite(&definition(), &words(line), Persona::Serf).late, expected, "{line:?}");
         }
     }
 
@@ -322,18 +325,18 @@ mod tests {
         for (line, expected) in cases {
             let fault = Some(Fault::Diagnostic(expected.as_bytes().to_vec()));
             let expected = Rewritten { words: words(&[b"--ack=true"]), fault, ..Rewritten::default() };
-            assert_eq!(rewrite(&definition(), &words(line)), expected, "{line:?}");
+            assert_eq!(rewrite(&definition(), &words(line), Persona::Serf), expected, "{line:?}");
         }
-        let unknown = rewrite(&definition(), &words(&[b"-\xff"])).fault;
+        let unknown = rewrite(&definition(), &words(&[b"-\xff"]), Persona::Serf).fault;
         assert_eq!(unknown, Some(Fault::Diagnostic(b"flag provided but not defined: -\xff".to_vec())));
-        assert_eq!(rewrite(&definition(), &words(&[b"-h=3"])).fault, Some(Fault::HelpWanted));
+        assert_eq!(rewrite(&definition(), &words(&[b"-h=3"]), Persona::Serf).fault, Some(Fault::HelpWanted));
     }
 
     #[test]
     fn lookalike_flags_are_refused() {
         let refused = |line: &[&str]| {
             let line: Vec<OsString> = line.iter().map(OsString::from).collect();
-            matches!(rewrite(&definition(), &line).fault, Some(Fault::Refused(_)))
+            matches!(rewrite(&definition(), &line, Persona::Serf).fault, Some(Fault::Refused(_)))
         };
         for line in [
             &["–ack"][..],
@@ -364,7 +367,7 @@ mod tests {
     fn detached_flag_value_gets_a_warning() {
         let warnings = |line: &[&str]| {
             let line: Vec<OsString> = line.iter().map(OsString::from).collect();
-            rewrite(&definition(), &line).warnings
+            rewrite(&definition(), &line, Persona::Serf).warnings
         };
         let expected = "-ack takes its value as -ack=false: false is read as a word.";
         assert_eq!(warnings(&["-ack", "false", "x"]), [expected]);

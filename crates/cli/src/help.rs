@@ -17,6 +17,23 @@ const COLUMN: usize = 26;
 /// Heading for flags without a group.
 const OPTIONS: &str = "Options";
 
+/// Where the packages install the manual.
+pub(crate) const MANUAL: &str = "/usr/share/doc/villein/docs";
+
+/// A configuration file with one entry in each list of objects.
+const CONFIG_EXAMPLE: &str = r#"  {
+    "services": [{"name": "web", "port": 8080, "check": "http://:8080/health"}],
+    "checks": [{"name": "data", "command": "mountpoint -q /srv/data"}],
+    "files": [{"path": "/etc/haproxy/haproxy.cfg",
+               "template": "/etc/villein/haproxy.cfg.j2",
+               "reload": "systemctl reload haproxy"}],
+    "duties": [{"name": "vip", "addresses": ["10.0.0.100"]}],
+    "event_handlers": ["user:deploy=/usr/local/bin/deploy"],
+    "kv_tokens": [{"token": "OUTPUT-OF-KEYGEN", "prefix": "shop/",
+                   "access": "write"}],
+    "exec": {"allow": ["systemctl restart nginx"]}
+  }"#;
+
 /// Text of `agent -help` about event handlers.
 const HANDLER_NOTES: &str = "\
 Event handlers:
@@ -82,7 +99,8 @@ pub(crate) fn agent_notes() -> String {
         "{HANDLER_NOTES}\n\nConfiguration files:\n  \
          A file contains one JSON object. Comments (//, /* */, #) and trailing commas\n  \
          are allowed. Flags override files. Keys are named after their flags, with '_'\n  \
-         for '-', except for these:\n\n{}\n  These keys have no flag:\n\n{}\n{reload}\n{SYNTAX}",
+         for '-', except for these:\n\n{}\n  These keys have no flag:\n\n{}\n{reload}\n\
+         Example of a configuration file:\n{CONFIG_EXAMPLE}\n\n{SYNTAX}",
         otherwise.collect::<String>(),
         only_in_files.collect::<String>(),
     )
@@ -204,7 +222,32 @@ If the lease ends, COMMAND and its children get SIGTERM, then SIGKILL if they do
 not exit in time. -fence, -stop and -check are run by /bin/sh.
 
 Exits with the status of COMMAND, or 128 plus the number of the signal that
-killed it. With -try or -timeout, exits with 75 if the lock is not available.";
+killed it. With -try or -timeout, exits with 75 if the lock is not available.
+
+To run a nightly job on only one host, put this line into /etc/cron.d on each:
+  0 3 * * * root villein lock -try -quiet -at-least=1m backup -- /opt/backup.sh";
+
+/// Text of `duties -help` below its flags.
+pub(crate) const DUTIES_NOTES: &str = "\
+Example, which is the same as -move=vip:
+  villein duties move vip -to=lb2";
+
+/// Text of `keys -help` below its flags.
+pub(crate) const KEYS_NOTES: &str = "'villein keys rotate' is the same as 'villein keys -rotate'.";
+
+/// Text of `render -help` below its flags.
+pub(crate) const RENDER_NOTES: &str = "\
+TEMPLATE is a Jinja2 file. This one lists the healthy instances of the service
+web, with a value from the key/value store and its default:
+
+  {% for s in services.web %}
+  server {{ s.addr | ipwrap }}:{{ s.port }};
+  {% endfor %}
+  keepalive {{ kv('web/keepalive') | as_integer(16) }};
+
+Examples:
+  villein render upstream.conf.j2
+  villein render -format=hosts -out=/etc/hosts";
 
 /// Text of `replay -help` below its flags.
 pub(crate) const REPLAY_NOTES: &str = "\
@@ -221,16 +264,23 @@ in order and checked together, as 'agent -config-file=PATH' would on this host,
 but no port is bound and nothing is changed. Each problem is printed as
 FILE:LINE: 'KEY': REASON. Exits with status 1 if the agent would not start, or
 would not read or write a file as intended. Warnings, such as a command that
-cannot run, do not stop the agent and affect the exit status only with -strict.";
+cannot run, do not stop the agent and affect the exit status only with -strict.
 
-/// Help text of a command, for a program called as `program`; no newline at the end.
-pub(crate) fn of(command: &Command, program: &str) -> String {
+Without a PATH, it checks /etc/villein.";
+
+/// First line of a command's help, for a program called as `program`.
+pub(crate) fn usage(command: &Command, program: &str) -> String {
     let mut usage = vec![program, command.get_name()];
     usage.extend(command.get_opts().next().map(|_| "[flags]"));
     let words = command.get_positionals().filter_map(|words| words.get_value_names()?.first());
     usage.extend(words.map(Str::as_str).filter(|name| !name.is_empty()));
+    format!("Usage: {}", usage.join(" "))
+}
+
+/// Help text of a command, for a program called as `program`; no newline at the end.
+pub(crate) fn of(command: &Command, program: &str) -> String {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-    let mut text = format!("Usage: {}\n\n  {about}\n", usage.join(" "));
+    let mut text = format!("{}\n\n  {about}\n", usage(command, program));
     let mut groups: Vec<&str> = Vec::new();
     for flag in command.get_opts() {
         if !groups.contains(&group(flag)) {
@@ -361,6 +411,22 @@ mod tests {
             hints += 1;
         }
         assert_eq!(hints, 15, "one for each that is named otherwise");
+    }
+
+    #[test]
+    fn config_example_is_valid_and_has_each_list_of_objects() {
+        let decoded = decode(CONFIG_EXAMPLE.as_bytes()).expect("the example is valid");
+        assert!(decoded.mistakes.is_empty() && decoded.warnings.is_empty(), "{:?}", decoded.warnings);
+
+        let file = decoded.file;
+        let entries = [
+            file.services.len(),
+            file.checks.len(),
+            file.files.len(),
+            file.duties.len(),
+            file.kv_tokens.len(),
+        ];
+        assert_eq!(entries, [1; 5]);
     }
 
     #[test]

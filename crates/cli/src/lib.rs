@@ -31,6 +31,7 @@ mod misplaced_token;
 mod mistyped;
 mod output;
 mod overview;
+mod persona;
 mod prompt;
 mod replica;
 mod terminal;

@@ -1,8 +1,9 @@
-//! What the binary prints without arguments: its commands by task, and where to begin.
+//! What the binary prints for `help`, and without arguments: its commands by task, and where to begin.
 
 use std::io::{self, Write};
 
 use crate::args;
+use crate::help::MANUAL;
 
 /// Each command under one heading, the most used first.
 const TASKS: [(&str, &[&str]); 7] = [
@@ -29,7 +30,8 @@ pub(crate) fn print(name: &str, out: &mut impl Write) -> io::Result<()> {
         out,
         "\nBegin with '{name} status'. For a new cluster, start the agent on each host,\n\
          run '{name} init' on one, and '{name} join -token-file=-' on the others.\n\
-         '{name} COMMAND -help' describes a command."
+         '{name} COMMAND -help' describes a command.\n\
+         The manual is in {MANUAL}; see also 'man villein'."
     )
 }
 

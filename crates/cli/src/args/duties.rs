@@ -4,9 +4,11 @@ use clap::Args;
 use villein_core::text::Text;
 
 use super::{Kinds, RpcArgs};
+use crate::help;
 
 /// Flags and arguments of `duties`.
 #[derive(Args, Debug)]
+#[command(after_help = help::DUTIES_NOTES)]
 pub struct DutiesArgs {
     /// Stop reporting that a duty has failed over repeatedly or has run on two hosts, as after a drill. Later failovers count anew
     #[arg(long, text = "NAME")]
@@ -20,11 +22,11 @@ pub struct DutiesArgs {
     /// Move a duty to a standby, and wait until that host leads
     #[arg(long = "move", text = "NAME")]
     pub(crate) moved: Option<Text>,
-    /// The standby that takes over with -move [default: the first one]
+    /// The standby that takes over in a move [default: the first one]
     #[arg(long, text = "HOST")]
     pub(crate) to: Option<Text>,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(words = "[NAME...]")]
+    #[arg(words = "[NAME... | move NAME]")]
     pub(crate) words: Vec<Text>,
 }

@@ -5,9 +5,11 @@ use std::path::PathBuf;
 use villein_core::text::Text;
 
 use super::{Kinds, RpcArgs};
+use crate::help;
 
 /// Flags and arguments of `render`.
 #[derive(Args, Debug)]
+#[command(after_help = help::RENDER_NOTES)]
 pub struct RenderArgs {
     /// Use a built-in format instead of a template: hosts, prometheus, ansible or json
     #[arg(long, text = "NAME", default_value = "")]

@@ -16,12 +16,24 @@ use super::waiting::Reminder;
 use super::{Failure, Format, Outcome, connect_without_secrets, failed, failed_in_0_6, output_format, warn};
 use crate::args::DutiesArgs;
 use crate::output::table;
+use crate::persona::Persona;
 
-pub(crate) fn run(args: &DutiesArgs, out: &mut impl Write) -> Outcome {
+/// First argument that stands for `-move`.
+const MOVE: &str = "move";
+
+pub(crate) fn run(args: &DutiesArgs, persona: Persona, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
-    if args.moved.is_some() || args.to.is_some() {
-        return run_move(args, format, out);
+    if let Some(name) = &args.moved {
+        return run_move(args, name, &args.words, format, out);
     }
+
+    let has_verb = persona == Persona::Villein && args.words.first().is_some_and(|word| *word == MOVE);
+    let after_verb = if has_verb { args.words[1..].split_first() } else { None };
+    if args.to.is_some() {
+        let (name, extra) = after_verb.ok_or(Failure::Misuse(Some("-to needs -move=NAME.")))?;
+        return run_move(args, name, extra, format, out);
+    }
+
     let mut client = connect_without_secrets(&args.rpc)?;
     if let Some(name) = &args.ended {
         return client.ended(name.clone()).map_err(failed("Error releasing the duty"));
@@ -32,6 +44,20 @@ pub(crate) fn run(args: &DutiesArgs, out: &mut impl Write) -> Outcome {
         return Ok(writeln!(out, "Dismissed the failovers of {}.", escape::line(name))?);
     }
     let mut duties = internal::duties(&mut client).map_err(failed("Error querying the agent"))?;
+
+    // A script that lists a duty called "move" must not move another one.
+    let is_verb_a_duty = duties.leases.iter().any(|lease| lease.name == MOVE);
+    match after_verb {
+        Some(_) if is_verb_a_duty => {
+            warn(
+                "Nothing was moved, because a duty or lock is called 'move'. To move a duty, write -move=NAME.",
+            );
+        }
+        Some((name, extra)) => return run_move(args, name, extra, format, out),
+        None if has_verb && !is_verb_a_duty => warn("To move a duty, run 'villein duties move NAME'."),
+        None => {}
+    }
+
     let unknown = |name: &&Text| !duties.leases.iter().any(|lease| lease.name == **name);
     let mut are_held = true;
     for name in args.words.iter().filter(unknown) {
@@ -53,13 +79,13 @@ pub(crate) fn run(args: &DutiesArgs, out: &mut impl Write) -> Outcome {
     if are_held { Ok(()) } else { Err(Failure::AlreadyReported) }
 }
 
-fn run_move(args: &DutiesArgs, format: Format, out: &mut impl Write) -> Outcome {
+/// Moves the duty `name`. `extra` has all other arguments, which are refused.
+fn run_move(args: &DutiesArgs, name: &Text, extra: &[Text], format: Format, out: &mut impl Write) -> Outcome {
     let misuse = |why| Err(Failure::Misuse(Some(why)));
-    let Some(name) = &args.moved else { return misuse("-to needs -move=NAME.") };
     if name.is_empty() || args.to.as_ref().is_some_and(|to| to.is_empty()) {
         return misuse("-move or -to has an empty value; is a variable not set?");
     }
-    if args.ended.is_some() || !args.words.is_empty() {
+    if args.ended.is_some() || !extra.is_empty() {
         return misuse("-move takes neither -ended nor arguments. Name the new leader with -to=HOST.");
     }
     let request = MoveDuty { name: name.clone(), to: args.to.clone().unwrap_or_default() };

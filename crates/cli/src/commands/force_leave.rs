@@ -1,16 +1,18 @@
 //! `force-leave`: marks failed members as left (cli.md 5.7). Prints nothing on success, except a warning for an unknown
-//! name, and what becomes of a vote.
+//! name or a live member, and what becomes of a vote.
 
+use villein_core::gotext::quote;
 use villein_rpc::request::ForceLeave;
-use villein_rpc::{RpcError, Text};
+use villein_rpc::{Client, RpcError, Text};
 
 use super::{Failure, Outcome, connect_as_serf, failed, unknown_member, voters, warn};
 use crate::args::ForceLeaveArgs;
+use crate::persona::Persona;
 
 /// Under Serf's name the command takes one member, as Serf's does.
-pub(crate) fn run(args: &ForceLeaveArgs, is_classic: bool) -> Outcome {
+pub(crate) fn run(args: &ForceLeaveArgs, persona: Persona) -> Outcome {
     let has_misplaced_flag = args.words.iter().skip(1).any(|word| word.starts_with(b"-"));
-    if args.words.is_empty() || has_misplaced_flag || is_classic && args.words.len() > 1 {
+    if args.words.is_empty() || has_misplaced_flag || persona == Persona::Serf && args.words.len() > 1 {
         return Err(Failure::Misuse(Some("A node name must be specified to force leave.")));
     }
     let mut client = connect_as_serf(&args.rpc)?;
@@ -30,13 +32,29 @@ pub(crate) fn run(args: &ForceLeaveArgs, is_classic: bool) -> Outcome {
             warn(&text);
         }
     }
+
+    // A live member refutes its removal.
+    let (alive, removed): (Vec<Text>, Vec<Text>) = args.words.iter().cloned().partition(|name| {
+        members.iter().flatten().any(|member| member.name == *name && member.status == "alive")
+    });
+    if persona == Persona::Villein && !alive.is_empty() {
+        warn_of_live_members(&mut client, &alive);
+    }
     if let Some(before) = before {
-        // A live member refutes its removal.
-        let is_alive = |name: &Text| {
-            members.iter().flatten().any(|member| member.name == *name && member.status == "alive")
-        };
-        let removed: Vec<Text> = args.words.iter().filter(|name| !is_alive(name)).cloned().collect();
         voters::await_removal(&mut client, &before, &removed);
     }
     Ok(())
+}
+
+/// Warns of those among `names` that the command has not removed.
+fn warn_of_live_members(client: &mut Client, names: &[Text]) {
+    // A member that was known only from the snapshot was listed as alive too, but has left by now.
+    for member in client.members().unwrap_or_default() {
+        if names.contains(&member.name) && (member.status == "alive" || member.status == "leaving") {
+            warn(&format!(
+                "{} is alive, and stays a member while its agent runs. To remove it, run 'villein leave' on that host.",
+                quote(&member.name)
+            ));
+        }
+    }
 }

@@ -4,7 +4,9 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
 use super::has;
-use crate::goflags::parts;
+use crate::args;
+use crate::goflags::{count_flags, parts};
+use crate::persona::Persona;
 
 /// Commands that do not exist, and what to run instead.
 const HINTS: &[(&str, &str)] = &[
@@ -50,6 +52,12 @@ const HINTS: &[(&str, &str)] = &[
     ("unlock", "A lock is released when its command exits. 'villein duties' shows the holder."),
 ];
 
+/// Further hints, which do not apply under the name `serf`.
+const VILLEIN_HINTS: &[(&str, &str)] = &[(
+    "leader leaders",
+    "Run 'villein duties' for the leader of each duty, or 'villein voters' for the leader of the store.",
+)];
+
 /// Words after `services` that were meant as an action, if no service has the name.
 const SERVICE_ACTIONS: &[(&str, &str)] = &[
     ("register add create", "To add one, run 'villein register -service=NAME -port=PORT'."),
@@ -57,7 +65,7 @@ const SERVICE_ACTIONS: &[(&str, &str)] = &[
 ];
 
 /// Replaces an alias at the start of a command line.
-pub(crate) fn expand(words: &[OsString]) -> Vec<OsString> {
+pub(crate) fn expand(words: &[OsString], persona: Persona) -> Vec<OsString> {
     let word = |at: usize| words.get(at).and_then(|word| word.to_str()).unwrap_or_default();
     // A service may be called `register`, but `services` has neither of these flags.
     let names_instance =
@@ -67,14 +75,39 @@ pub(crate) fn expand(words: &[OsString]) -> Vec<OsString> {
         ("unregister", _) => (1, &["deregister"]),
         ("catalog", "services") => (1, &[]),
         ("services", "register" | "deregister") if names_instance() => (1, &[]),
+        // `monitor` always follows the log.
+        ("logs", "-f" | "-follow" | "--follow") if persona == Persona::Villein => (2, &["monitor"]),
+        ("logs", _) if persona == Persona::Villein => (1, &["monitor"]),
+        ("keys", _) if persona == Persona::Villein => return expand_rotate(words),
         _ => (0, &[]),
     };
     ours.iter().map(OsString::from).chain(words[replaced..].iter().cloned()).collect()
 }
 
+/// Turns `keys rotate` into `keys -rotate`, if that is the only argument and no flag names an action. Serf ignores
+/// arguments after an action.
+fn expand_rotate(words: &[OsString]) -> Vec<OsString> {
+    let definition = args::definition("keys");
+    let at = 1 + count_flags(&definition, &words[1..]);
+    let has_action = words[..at].iter().any(|word| {
+        matches!(parts(word.as_bytes()), Some((b"list" | b"install" | b"use" | b"remove" | b"rotate", _)))
+    });
+
+    let mut expanded = words.to_vec();
+    if let [verb, rest @ ..] = &words[at..]
+        && verb == "rotate"
+        && !has_action
+        && count_flags(&definition, rest) == rest.len()
+    {
+        expanded[at] = "-rotate".into();
+    }
+    expanded
+}
+
 /// What to run instead of a command that does not exist.
-pub(crate) fn hint(command: &str) -> Option<&'static str> {
-    find(HINTS, command)
+pub(crate) fn hint(command: &str, persona: Persona) -> Option<&'static str> {
+    let further = if persona == Persona::Villein { VILLEIN_HINTS } else { &[] };
+    find(HINTS, command).or_else(|| find(further, command))
 }
 
 /// What to run instead of `services ACTION`.
@@ -91,8 +124,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn verbs_expand_only_under_our_name_and_if_unambiguous() {
+        let words = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
+        for (typed, meant) in [
+            ("logs", "monitor"),
+            ("logs -f -log-level=debug", "monitor -log-level=debug"),
+            ("keys rotate -ignore-failed", "keys -rotate -ignore-failed"),
+            ("keys -rpc-addr a:1 rotate", "keys -rpc-addr a:1 -rotate"),
+            ("keys", "keys"),
+            ("keys -rpc-auth rotate", "keys -rpc-auth rotate"),
+            ("keys -list rotate", "keys -list rotate"),
+            ("keys rotate KEY", "keys rotate KEY"),
+        ] {
+            assert_eq!(expand(&words(typed), Persona::Villein), words(meant));
+            assert_eq!(expand(&words(typed), Persona::Serf), words(typed));
+        }
+    }
+
+    #[test]
     fn hints_name_existing_commands_and_flags() {
-        for (_, hint) in HINTS.iter().chain(SERVICE_ACTIONS) {
+        for (_, hint) in HINTS.iter().chain(VILLEIN_HINTS).chain(SERVICE_ACTIONS) {
             crate::habits::tests::assert_valid("", hint);
         }
     }

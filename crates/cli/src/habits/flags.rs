@@ -1,7 +1,8 @@
 //! Flags of other tools.
 
 use self::Meaning::{Alias, Argument, Hint, Switch};
-use super::has;
+use super::{has, is_serfs};
+use crate::persona::Persona;
 
 /// What a flag that a command does not define stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,8 +19,8 @@ pub(crate) enum Meaning {
 
 /// Commands, flags, and the meaning of those flags there.
 const FLAGS: &[(&str, &str, Meaning)] = &[
-    ("doctor duties exec kv render services status voters why", "json", Switch("format", "json")),
-    ("doctor duties kv services status voters why", "o output", Alias("format")),
+    ("config doctor duties exec kv render services status voters why", "json", Switch("format", "json")),
+    ("config doctor duties kv services status voters why", "o output", Alias("format")),
     ("doctor status why", "node host", Argument),
     ("deregister", "id instance", Argument),
     (
@@ -87,11 +88,27 @@ const FLAGS: &[(&str, &str, Meaning)] = &[
     ("wait", "duty", Hint("Repeat 'villein duties NAME', which exits with 0 once the duty has a leader.")),
 ];
 
+/// Further rows, which do not apply under the name `serf`.
+const VILLEIN_FLAGS: &[(&str, &str, Meaning)] = &[
+    ("info members", "json", Switch("format", "json")),
+    (
+        "join",
+        "token",
+        Hint("Write -token-file=PATH for a join token, or -token-file=- to pass it on standard input."),
+    ),
+];
+
 /// The meaning of a flag that this command does not define.
-pub(crate) fn meaning(command: &str, flag: &[u8]) -> Option<Meaning> {
+pub(crate) fn meaning(command: &str, flag: &[u8], persona: Persona) -> Option<Meaning> {
     let flag = str::from_utf8(flag).ok()?;
+    if matches!(flag, "v" | "version") && persona == Persona::Villein && !is_serfs(command) {
+        return Some(Hint("Nothing was done. For the version, run 'villein version'."));
+    }
+
+    let further = if persona == Persona::Villein { VILLEIN_FLAGS } else { &[] };
     FLAGS
         .iter()
+        .chain(further)
         .find(|(commands, flags, _)| has(commands, command) && has(flags, flag))
         .map(|(.., meaning)| *meaning)
 }
@@ -100,18 +117,19 @@ pub(crate) fn meaning(command: &str, flag: &[u8]) -> Option<Meaning> {
 mod tests {
     use super::*;
     use crate::goflags::{known, takes_words};
-    use crate::habits::{is_serfs, tests::assert_valid};
+    use crate::habits::tests::assert_valid;
 
     #[test]
     fn each_row_leads_from_undefined_flags_to_defined_ones() {
-        for (commands, flags, meaning) in FLAGS {
+        for row @ (commands, flags, meaning) in FLAGS.iter().chain(VILLEIN_FLAGS) {
             for command in commands.split(' ') {
                 let definition = crate::args::definition(command);
                 let is_defined = |flag: &str| known(&definition, flag.as_bytes()).is_some();
                 assert!(!flags.split(' ').any(is_defined), "{command} {flags}");
                 match meaning {
                     Alias(ours) | Switch(ours, _) => {
-                        assert!(is_defined(ours) && !is_serfs(command), "{command} {ours}");
+                        assert!(is_defined(ours), "{command} {ours}");
+                        assert_eq!(is_serfs(command), VILLEIN_FLAGS.contains(row), "{command} {ours}");
                     }
                     Argument => assert!(takes_words(&definition) && !is_serfs(command), "{command}"),
                     Hint(hint) => assert_valid(command, hint),

@@ -1,7 +1,7 @@
 //! What people type because they know Consul, systemctl, Docker or flock.
 //!
 //! A spelling that can mean only one thing is an alias, and runs. Any other gets a hint that names the right form.
-//! Invariant: Serf's commands have no aliases, so they accept exactly what Serf accepts.
+//! Invariant: under the name `serf`, Serf's commands have no aliases. Under ours, an alias replaces only what Serf refuses.
 
 pub(crate) mod commands;
 pub(crate) mod flags;

@@ -11,7 +11,7 @@ const MARK: &str = "MarkMark";
 /// Nobody listens here.
 const UNUSED_ADDRESS: &str = "127.47.255.254:7373";
 
-const COMMANDS: [&str; 37] = [
+const COMMANDS: [&str; 38] = [
     "agent",
     "compose",
     "config",
@@ -58,9 +58,11 @@ fn villein(args: &[&str]) -> Printed {
 
 #[test]
 fn typographic_dashes_are_refused() {
-    let list = villein(&["-help"]).stderr;
-    let commands = list.lines().filter_map(|line| line.strip_prefix("    ")?.split(' ').next());
-    assert_eq!(commands.collect::<Vec<_>>(), COMMANDS);
+    let list = villein(&["-help"]).stdout;
+    let mut commands: Vec<&str> =
+        list.lines().filter_map(|line| line.strip_prefix("    ")?.split(' ').next()).collect();
+    commands.sort_unstable();
+    assert_eq!(commands, COMMANDS);
     for command in COMMANDS {
         for args in [&["–help"][..], &["\u{a0}-help"], &["—rpc-addr", UNUSED_ADDRESS], &["−node=x", "y"]]
         {

@@ -19,6 +19,7 @@ mod agents;
 mod arguments;
 mod command_line;
 mod generated_files;
+mod help;
 mod input_files;
 mod library;
 mod lock;

@@ -32,7 +32,10 @@ fn startup_error_names_the_invalid_value() {
         assert!(stdout.lines().any(|line| line.starts_with("==> ")), "{stdout}");
     }
     let printed = villein(&["agent", "-nosuch"]);
-    assert_eq!(printed.stderr, "flag provided but not defined: -nosuch\n");
+    assert_eq!(
+        printed.stderr,
+        "flag provided but not defined: -nosuch\nRun 'villein agent -help' to list the flags.\n"
+    );
     assert_eq!(printed.status, Some(1));
 }
 

@@ -182,15 +182,27 @@ fn moved_duty_appears_in_why_dns_and_templates(runtime: Runtime) {
         // The eighth byte counts the records.
         (answer[7] == 1).then(|| answer[length - 1])
     };
-    for (flags, from, to, octet) in [(&[][..], "a", "b", 2), (&["-to=a"], "b", "a", 1)] {
+    for (flags, from, to, octet) in
+        [(&["move", "vip"][..], "a", "b", 2), (&["-move=vip", "-to=a"], "b", "a", 1)]
+    {
         shows(&hosts, 2, &["duties"], &format!("waiting: {to}"));
-        let printed = hosts.villein(2, &[&["duties", "-move=vip"], flags].concat());
+        let printed = hosts.villein(2, &[&["duties"], flags].concat());
         assert_eq!(printed.stdout, format!("Moved vip from {from} to {to}.\n"), "{printed:?}");
         shows(&hosts, 2, &["why", "vip"], &format!("vip moved from {from} to {to}: an operator moved it\n"));
         shows(&hosts, 2, &["render", &template], &format!("on {to}"));
         wait_until("DNS names the leader", || last_octet() == Some(octet), || format!("{:?}", last_octet()));
     }
-    let refused = hosts.villein(2, &["duties", "-move=vip", "-to=a"]);
+    let refused = hosts.villein(2, &["duties", "move", "vip", "-to=a"]);
     assert_eq!(refused.status, Some(1));
     assert!(format!("{refused:?}").contains("vip is already on a"), "{refused:?}");
+
+    // The name of a lock wins over the verb.
+    let mut holder = hosts.client(0);
+    holder.lock(lock("move")).expect("it is accepted");
+    held(&mut holder);
+    let listed = hosts.villein(0, &["duties", "move", "vip"]);
+    assert!(
+        listed.stdout.contains("vip   a  for ") && listed.stderr.starts_with("Nothing was moved"),
+        "{listed:?}"
+    );
 }

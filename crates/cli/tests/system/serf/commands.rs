@@ -143,7 +143,8 @@ fn hints_go_to_stderr(agent: &Agent) {
         assert_eq!(ours, Printed { stderr: remark.to_owned(), ..theirs }, "{line}");
     }
     let [ours, theirs] = Program::BOTH.map(|program| ask(program, agent, "query -relay-factor=0x1_ x"));
-    assert_eq!((ours.stderr, ours.status), (theirs.stderr, Some(1)));
+    let expected = format!("{}Run 'villein query -help' to list the flags.\n", theirs.stderr);
+    assert_eq!((ours.stderr, ours.status), (expected, Some(1)));
 }
 
 #[test]

@@ -215,7 +215,7 @@ fn command_lines_print_the_same(agent: &Agent, name: &str, args: &[&str]) {
         }
     }
     let help = |printed: &(Vec<String>, Vec<String>, Option<i32>)| {
-        printed.0.iter().any(|line| line.contains("Options:")).then_some(printed.2)
+        printed.0.iter().any(|line| line.contains("Usage:")).then_some(printed.2)
     };
     if let [Some(ours), Some(theirs)] = [help(&both[0]), help(&both[1])] {
         // The wording of help is free.
