@@ -1,8 +1,9 @@
 //! The table of settings: one row for each key.
 //!
-//! A row has the key, its flag, its kind (type and merge rule), its default as text, whether a reload applies it, the
-//! function that checks it, and its help. Decoding, merging, recordings, the flags of `agent`, completions and the
-//! configuration page are all derived from the rows. Each list of objects, such as `files`, has rows of its own.
+//! A row has the key, its flag, its kind (type and merge rule), its default as text, whether a reload applies it, what it
+//! [needs](super::lint::needs) to have an effect, the function that checks it, and its help. Decoding, merging,
+//! recordings, warnings, the flags of `agent`, completions and the configuration page are all derived from the rows.
+//! Each list of objects, such as `files`, has rows of its own.
 //!
 //! [`raw`](super::raw) makes its types from all rows, and [`compat`](super::compat) makes the frozen ones from the rows
 //! before `since`. So a new row goes under the `since` of the next release; it is listed at the end of its group.
@@ -18,7 +19,7 @@ macro_rules! table {
                     /// Node name; must be unique in the cluster
                     node_name: Text { flag: "-node=NAME", default: "host name" },
                     /// Tag to set on this node; may be repeated
-                    tags: Tags { flag: "-tag=KEY=VALUE", reload: true },
+                    tags: Tags { flag: "-tag=KEY=VALUE", reload: true } needs TAG_PROTOCOL,
                     /// File that persists this node's tags; the agent loads it at startup and saves changes to it
                     tags_file: Path { flag: "-tags-file=PATH" },
                     /// Deprecated: sets the tag "role"
@@ -26,7 +27,7 @@ macro_rules! table {
                     /// Script to run for every event, or for those that match a filter; may be repeated
                     event_handlers: Handlers { flag: "-event-handler=[FILTER=]SCRIPT", reload: true },
                     /// File that persists the handler queue across restarts; /dev/null disables it
-                    events_file: Path { flag: "-events-file=PATH", default: "next to the snapshot" },
+                    events_file: Path { flag: "-events-file=PATH", default: "next to the snapshot" } needs HANDLERS,
                     /// Event loop: smol (epoll), glommio (io_uring; falls back to smol if that is unavailable) or auto (selects smol)
                     runtime: Text { flag: "-runtime=NAME", default: "auto" } checked by values::runtime,
                     /// Gossip dialect: auto (Villein's faster, more compact protocol with peers that support it) or serf (Serf's protocol only)
@@ -50,9 +51,9 @@ macro_rules! table {
                     /// Address to listen on for the HTTP API, web UI and metrics, HOST:PORT or unix:PATH; may be repeated
                     http_addr: Texts { flag: "-http-addr=ADDRESS" },
                     /// Token that grants read-only HTTP access
-                    http_read_token: Secret { reload: true },
+                    http_read_token: Secret { reload: true } needs HTTP,
                     /// Additional host names under which browsers may reach this agent
-                    http_hosts: Texts {},
+                    http_hosts: Texts {} needs HTTP,
                 }
                 "Joining": {
                     /// Node to join at startup, HOST or HOST:PORT (the port defaults to this agent's); startup fails if none can be joined; may be repeated
@@ -64,19 +65,19 @@ macro_rules! table {
                     /// Interval between -retry-join attempts, at least 1s
                     retry_interval_ns: Duration { key: "retry_interval", flag: "-retry-interval=DURATION", default: "30s" },
                     /// Maximum number of -retry-join retries before the agent exits; 0 means unlimited
-                    retry_max_attempts: Number { flag: "-retry-max=NUMBER", default: "0" },
+                    retry_max_attempts: Number { flag: "-retry-max=NUMBER", default: "0" } needs RETRY_JOIN,
                     /// Discover and join the nodes of the named cluster through multicast DNS (mDNS)
                     discover: Text { flag: "-discover=CLUSTER" },
                     /// Network interface for -discover
-                    mdns_interface: Text { key: "mdns.interface", flag: "-mdns-iface=NAME", default: "same as -iface" },
+                    mdns_interface: Text { key: "mdns.interface", flag: "-mdns-iface=NAME", default: "same as -iface" } needs DISCOVERY_TO_START,
                     /// Do not use IPv4 for -discover
-                    mdns_disable_ipv4: Flag { key: "mdns.disable_ipv4", flag: "-mdns-disable-ipv4", default: "false" },
+                    mdns_disable_ipv4: Flag { key: "mdns.disable_ipv4", flag: "-mdns-disable-ipv4", default: "false" } needs DISCOVERY,
                     /// Do not use IPv6 for -discover
-                    mdns_disable_ipv6: Flag { key: "mdns.disable_ipv6", flag: "-mdns-disable-ipv6", default: "false" },
+                    mdns_disable_ipv6: Flag { key: "mdns.disable_ipv6", flag: "-mdns-disable-ipv6", default: "false" } needs DISCOVERY,
                     /// File that stores the known members, so that the agent rejoins its cluster after a restart
                     snapshot_path: Path { flag: "-snapshot=PATH" },
                     /// Rejoin the cluster in the snapshot even after a graceful leave
-                    rejoin_after_leave: Flag { flag: "-rejoin", default: "false" },
+                    rejoin_after_leave: Flag { flag: "-rejoin", default: "false" } needs SNAPSHOT,
                 }
                 "Encryption and isolation": {
                     /// Gossip encryption key in base64; generate one with 'villein keygen'
@@ -84,13 +85,13 @@ macro_rules! table {
                     /// File that persists the gossip encryption keys, including key changes. If it does not exist, it is created from the -encrypt key
                     keyring_file: Path { flag: "-keyring-file=PATH" },
                     /// Reject unencrypted gossip when a key is set
-                    gossip_verify_incoming: Switch { flag: "-gossip-verify-incoming=BOOL", default: "true" },
+                    gossip_verify_incoming: Switch { flag: "-gossip-verify-incoming=BOOL", default: "true" } needs ENCRYPTION,
                     /// Encrypt all outgoing gossip when a key is set
-                    gossip_verify_outgoing: Switch { flag: "-gossip-verify-outgoing=BOOL", default: "true" },
+                    gossip_verify_outgoing: Switch { flag: "-gossip-verify-outgoing=BOOL", default: "true" } needs ENCRYPTION,
                     /// Label that isolates clusters on a shared network; only nodes with the same label communicate
                     label: Text { flag: "-label=NAME" } checked by values::label,
                     /// Accept only unlabelled gossip, for use behind a proxy that checks and strips the label
-                    skip_inbound_label_check: Flag { flag: "-skip-inbound-label-check", default: "false" },
+                    skip_inbound_label_check: Flag { flag: "-skip-inbound-label-check", default: "false" } needs LABEL,
                 }
                 "Gossip": {
                     /// Timing profile: lan, wan or local
@@ -122,7 +123,7 @@ macro_rules! table {
                     /// Maximum size of a user event in bytes, up to 9216
                     user_event_size_limit: Number { default: "512" } checked by values::event_limit,
                     /// Maximum size of a user event in bytes when all members run Villein
-                    long_event_size_limit: Number { default: "65536" } checked by values::long_event_limit,
+                    long_event_size_limit: Number { default: "65536" } needs NATIVE_DIALECT checked by values::long_event_limit,
                     /// Maximum size of a query in bytes
                     query_size_limit: Number { default: "1024" },
                     /// Maximum size of a query response in bytes
@@ -138,7 +139,7 @@ macro_rules! table {
                     /// Address to listen on for DNS queries, HOST:PORT; separate several with commas, or write a list in a file
                     dns_addr: Text { flag: "-dns-addr=HOST:PORT" },
                     /// DNS domain for member and service names
-                    dns_domain: Text { default: "cluster.internal" } checked by values::dns_domain,
+                    dns_domain: Text { default: "cluster.internal" } needs DNS checked by values::dns_domain,
                 }
                 "Failover": {
                     /// Names of the 1, 3, 5 or 7 voters that form the quorum for duties and locks; must be the same on all hosts
@@ -146,7 +147,7 @@ macro_rules! table {
                     /// Lease duration, which bounds the failover time after a host is lost; must be the same on all hosts
                     lease_time_ns: Duration { key: "lease_time", default: "5s" },
                     /// Duties this host can run; a duty is a singleton that fails over between hosts
-                    duties: Duties { reload: true },
+                    duties: Duties { reload: true } needs VOTERS,
                     /// Directory for runtime state that lasts until reboot; it lets the agent restart without a failover
                     run_dir: Path { default: "$RUNTIME_DIRECTORY, or /run/villein" },
                 }
@@ -156,7 +157,7 @@ macro_rules! table {
                     /// User to run remote commands as
                     exec_user: Text { key: "exec.user", default: "the agent's user", reload: true },
                     /// Also accept unencrypted exec requests
-                    exec_plain: Flag { key: "exec.plain", default: "false", reload: true },
+                    exec_plain: Flag { key: "exec.plain", default: "false", reload: true } needs EXEC,
                 }
                 "Shutdown": {
                     /// Leave the cluster on SIGTERM
@@ -172,7 +173,7 @@ macro_rules! table {
                     /// Also send the log to syslog
                     enable_syslog: Flag { flag: "-syslog", default: "false" },
                     /// Syslog facility
-                    syslog_facility: Text { default: "LOCAL0" } checked by values::facility,
+                    syslog_facility: Text { default: "LOCAL0" } needs SYSLOG checked by values::facility,
                     /// Address of a statsd server to send metrics to, HOST:PORT
                     statsd_addr: Text {},
                     /// Address of a statsite server to send metrics to, HOST:PORT
@@ -182,29 +183,29 @@ macro_rules! table {
                     /// Record all of the agent's inputs to this file for 'villein replay'; it will contain keys, tokens and payloads. The previous run's recording is kept as PATH.1
                     record: Path { flag: "-record=PATH" },
                     /// Maximum size of the recording in MiB; at the limit, recording stops and the agent keeps running
-                    record_limit: Positive { flag: "-record-limit=NUMBER", default: "256" },
+                    record_limit: Positive { flag: "-record-limit=NUMBER", default: "256" } needs RECORDING,
                 }
             }
             since "0.4" {
                 "Addresses": {
                     /// Token that allows HTTP clients to register and deregister instances, and to read Consul's catalog API
-                    http_register_token: Secret { reload: true },
+                    http_register_token: Secret { reload: true } needs HTTP,
                     /// Address to listen on for Consul's catalog API, HOST:PORT or unix:PATH; may be repeated
                     consul_addr: Texts { flag: "-consul-addr=ADDRESS" },
                     /// Name of the datacenter in Consul's catalog API and DNS names
-                    consul_datacenter: Text { default: "dc1" } checked by consul::datacenter,
+                    consul_datacenter: Text { default: "dc1" } needs CONSUL_OR_DNS checked by consul::datacenter,
                 }
                 "Service discovery": {
                     /// Announce labelled containers: true, the path of Docker's or Podman's socket, tcp://HOST:PORT, or a list of these
                     docker: Text { default: "false", reload: true } checked by docker::sockets,
                     /// Also count the labels and variables that a container inherits from its image
-                    docker_image_labels: Flag { default: "false", reload: true },
+                    docker_image_labels: Flag { default: "false", reload: true } needs DOCKER,
                 }
             }
             since "0.5" {
                 "Addresses": {
                     /// Let HTTP clients on loopback do without a token what the register token allows, as Consul does by default
-                    http_register_loopback: Flag { default: "false", reload: true },
+                    http_register_loopback: Flag { default: "false", reload: true } needs HTTP_PORT,
                     /// Unix socket on which anyone may read Consul's catalog API, for a proxy in a container; it needs a directory of its own
                     catalog_socket: Path { flag: "-catalog-socket=PATH" } checked by consul::catalog_socket,
                 }
@@ -214,7 +215,7 @@ macro_rules! table {
                 }
                 "Failover": {
                     /// Allow this host to be chosen as a voter after 'villein init'; a voter also needs a snapshot
-                    voter: Switch { default: "true" },
+                    voter: Switch { default: "true" } needs VOTER_STORAGE,
                 }
                 "Keys and sessions": {
                     /// Tokens that allow clients to read or write the keys with a prefix
@@ -226,25 +227,25 @@ macro_rules! table {
             since "0.6" {
                 "Remote execution": {
                     /// Ed25519 public keys, each the line of a .pub file from ssh-keygen; if there are any, this host runs only requests signed with one of them
-                    exec_authorized_keys: Texts { key: "exec.authorized_keys", reload: true },
+                    exec_authorized_keys: Texts { key: "exec.authorized_keys", reload: true } needs EXEC,
                 }
                 "Failover": {
                     /// Accept that no duty fails over when the only voter fails, and stop the warning about it. Set it on every host, because the vote can move
                     accept_single_voter: Flag { default: "false", reload: true },
                     /// Create the store without 'villein init', once so many members can vote, and the hosts at all join addresses have answered that they know none
-                    bootstrap_expect: Positive {},
+                    bootstrap_expect: Positive {} needs KEY_AND_SEEDS,
                     /// ID of the cluster's store, from 'villein voters -format=json'; this host then creates no store, and accepts no other
                     store_id: Text { reload: true } checked by values::store_id,
                 }
                 "Service discovery": {
                     /// Keep registrations across a reboot, as Consul does; they are out of service until their checks pass
-                    keep_registrations: Flag { default: "false", reload: true },
+                    keep_registrations: Flag { default: "false", reload: true } needs STORED_REGISTRATIONS,
                 }
             }
             since "0.7" {
                 "Remote execution": {
                     /// Whether requests must be signed while no key is listed: true admits nobody then, and false admits all members
-                    exec_require_signature: Switch { key: "exec.require_signature", default: "true once this host has had keys", reload: true },
+                    exec_require_signature: Switch { key: "exec.require_signature", default: "true once this host has had keys", reload: true } needs EXEC_IF_TRUE,
                 }
                 "Logging and metrics": {
                     /// Warnings of 'villein status' that count only as information, each as CODE or CODE:SUBJECT; 'villein doctor' shows the codes
@@ -264,18 +265,18 @@ macro_rules! table {
                     /// Path of a Jinja2 template to render
                     template: Path {},
                     /// Include only instances of this service, with the service's port and tags
-                    service: Text {},
+                    service: Text {} needs MEMBER_LIST,
                     /// Include only members whose tags match these regular expressions
-                    tags: Tags {},
+                    tags: Tags {} needs MEMBER_LIST,
                     /// Include only members whose whole name matches this regular expression
-                    name: Text {},
+                    name: Text {} needs MEMBER_LIST,
                     /// Include only members whose status matches this regular expression; "any" includes all. If this is not set,
                     /// the hosts format also keeps failed and rebooting members
-                    status: Text { default: "alive" },
+                    status: Text { default: "alive" } needs MEMBER_LIST,
                     /// Port of the scrape targets, for the prometheus format
-                    port: Positive {},
+                    port: Positive {} needs PROMETHEUS_FORMAT,
                     /// Domain to append to names, for the hosts format
-                    domain: Text {},
+                    domain: Text {} needs HOSTS_FORMAT,
                     /// Permissions of a newly created file, in octal; 0600 by default if its template reads keys
                     mode: Text { default: "0644" },
                     /// Command that validates the new file before it is installed; {} is replaced by its path
@@ -283,7 +284,7 @@ macro_rules! table {
                     /// Command that reloads the service after the file has changed
                     reload: Text {},
                     /// Minimum number of members; with fewer, the file is left unchanged
-                    at_least: Number { default: "1" },
+                    at_least: Number { default: "1" } needs MEMBER_LIST,
                     /// How long to wait for further changes before writing
                     settle_ns: Duration { key: "settle", default: "1s" },
                 }
@@ -291,7 +292,7 @@ macro_rules! table {
             since "0.4" {
                 "Files": {
                     /// If all instances of a service are unhealthy, keep them in `services`, except drained ones
-                    keep_last: Flag { default: "false" },
+                    keep_last: Flag { default: "false" } needs TEMPLATE,
                 }
             }
             since "0.6" {
@@ -315,17 +316,23 @@ macro_rules! table {
                     /// Command that exits with status 0 while the host is healthy
                     command: Text {},
                     /// Interval between checks
-                    every_ns: Duration { key: "every", default: "10s" },
+                    every_ns: Duration { key: "every", default: "10s" } needs CHECK,
                     /// Timeout for each check
-                    timeout_ns: Duration { key: "timeout", default: "10s" },
+                    timeout_ns: Duration { key: "timeout", default: "10s" } needs CHECK,
                     /// Consecutive failures before the host is taken out of service
-                    failures: Positive { default: "3" },
+                    failures: Positive { default: "3" } needs CHECK,
                 }
             }
             since "0.4" {
                 "Checks": {
                     /// Consecutive successes before the host returns to service
-                    successes: Positive { default: "1" },
+                    successes: Positive { default: "1" } needs CHECK,
+                }
+            }
+            since "0.7" {
+                "Checks": {
+                    /// Health check, in the same forms as for a service; it replaces command
+                    check: Text {},
                 }
             }
         }
@@ -340,14 +347,14 @@ macro_rules! table {
                     port: Positive {},
                     /// Tags of the service; they override the host's tags
                     tags: Tags {},
-                    /// Health check: a command, http://HOST:PORT/PATH, the same with https, or tcp://HOST:PORT; an empty HOST means this host. By default the service is healthy while something listens on its port
+                    /// Health check: a command, http://HOST:PORT/PATH, the same with https, tcp://HOST:PORT, tcp, or none; an empty HOST means this host. By default the service is healthy while something listens on its port
                     check: Text {},
                     /// Interval between checks
-                    every_ns: Duration { key: "every", default: "10s" },
+                    every_ns: Duration { key: "every", default: "10s" } needs CHECK,
                     /// Timeout for each check
-                    timeout_ns: Duration { key: "timeout", default: "10s" },
+                    timeout_ns: Duration { key: "timeout", default: "10s" } needs CHECK,
                     /// Consecutive failures before the instance is marked unhealthy
-                    failures: Positive { default: "3" },
+                    failures: Positive { default: "3" } needs CHECK,
                 }
             }
             since "0.4" {
@@ -357,13 +364,13 @@ macro_rules! table {
                     /// IP address of the instance, or the full name of an external host
                     address: Text { default: "that of the host" },
                     /// Consecutive successes before the instance is marked healthy again
-                    successes: Positive { default: "1" },
+                    successes: Positive { default: "1" } needs CHECK,
                     /// Request headers for an HTTP check, such as `Host`
-                    headers: Tags {},
+                    headers: Tags {} needs HTTP_CHECK_TO_START,
                     /// Status codes that an HTTP check accepts, such as "200-399,401"
-                    statuses: Text { default: "200-299" },
+                    statuses: Text { default: "200-299" } needs HTTP_CHECK_TO_START,
                     /// Do not report a failing check as a problem, because it is expected on this host
-                    may_fail: Flag { default: "false" },
+                    may_fail: Flag { default: "false" } needs CHECK,
                 }
             }
             since "0.5" {
@@ -371,9 +378,9 @@ macro_rules! table {
                     /// Further health checks, which must all pass; the keys of the service are their defaults
                     checks: ServiceChecks {},
                     /// Accept any certificate in an HTTPS check
-                    tls_skip_verify: Flag { default: "false" },
+                    tls_skip_verify: Flag { default: "false" } needs HTTPS_CHECK,
                     /// Follow redirects on the same host in an HTTP check
-                    follow_redirects: Flag { default: "false" },
+                    follow_redirects: Flag { default: "false" } needs HTTP_CHECK,
                     /// The instance has no port, as a worker has none
                     portless: Flag { default: "false" },
                 }
@@ -390,23 +397,23 @@ macro_rules! table {
                 /// Identifies the check in Consul's API
                 id: Text { default: "service:ID:NUMBER" },
                 /// Interval between checks
-                every_ns: Duration { key: "every" },
+                every_ns: Duration { key: "every" } needs CHECK,
                 /// Timeout for each check
-                timeout_ns: Duration { key: "timeout" },
+                timeout_ns: Duration { key: "timeout" } needs CHECK,
                 /// Consecutive failures before the check fails
-                failures: Positive {},
+                failures: Positive {} needs CHECK,
                 /// Consecutive successes before it passes again
-                successes: Positive {},
+                successes: Positive {} needs CHECK,
                 /// Request headers for an HTTP check
-                headers: Tags {},
+                headers: Tags {} needs HTTP_CHECK_TO_START,
                 /// Status codes that an HTTP check accepts
-                statuses: Text {},
+                statuses: Text {} needs HTTP_CHECK_TO_START,
                 /// Accept any certificate in an HTTPS check
-                tls_skip_verify: Flag {},
+                tls_skip_verify: Flag {} needs HTTPS_CHECK,
                 /// Name that the certificate must have
-                tls_server_name: Text { default: "the header Host, or the host in the URL" },
+                tls_server_name: Text { default: "the header Host, or the host in the URL" } needs HTTPS_CHECK,
                 /// Follow redirects on the same host
-                follow_redirects: Flag {},
+                follow_redirects: Flag {} needs HTTP_CHECK,
             }
         }
 
@@ -416,7 +423,7 @@ macro_rules! table {
                 /// The secret that clients send; repeat it in further entries for further prefixes
                 token: Secret {},
                 /// Instead of a token: grant the prefix to every client of the Consul API on loopback
-                loopback: Flag { default: "false" },
+                loopback: Flag { default: "false" } needs CONSUL_PORT,
                 /// Beginning of the keys that it covers, such as "app/"; "*" covers all
                 prefix: Text {},
                 /// What it allows: read, or write, which includes reading and sessions
@@ -435,7 +442,7 @@ macro_rules! table {
                     /// Command that keeps running while this host holds the duty
                     run: Text {},
                     /// Command that starts the duty and exits; an alternative to run
-                    start: Text {},
+                    start: Text {} needs STOP,
                     /// Command that stops the duty; it is retried until it succeeds
                     stop: Text {},
                     /// Election priority; the standby with the highest value takes over first
@@ -449,7 +456,7 @@ macro_rules! table {
                     /// Command that fences the previous holder, which may be frozen; it must succeed before this host starts the duty
                     fence: Text {},
                     /// How long the run command may take to stop before it is killed
-                    grace_ns: Duration { key: "grace", default: "10s" },
+                    grace_ns: Duration { key: "grace", default: "10s" } needs DUTY_COMMAND,
                     /// Time the duty needs to stop completely; if this host is partitioned, failover is delayed by this much
                     ends_in_ns: Duration { key: "ends_in", default: "0s" },
                 }
@@ -463,21 +470,21 @@ macro_rules! table {
                     /// Health check that runs only on the leader, once the duty has started; it has the same forms as check
                     leader_check: Text {},
                     /// Interval between checks
-                    every_ns: Duration { key: "every", default: "5s" },
+                    every_ns: Duration { key: "every", default: "5s" } needs DUTY_CHECK_TO_REPEAT,
                     /// Timeout for each check
-                    timeout_ns: Duration { key: "timeout", default: "5s" },
+                    timeout_ns: Duration { key: "timeout", default: "5s" } needs DUTY_CHECK,
                     /// Consecutive failures before this host gives up the duty
-                    failures: Positive { default: "1" },
+                    failures: Positive { default: "1" } needs DUTY_CHECK,
                     /// Consecutive successes before this host is eligible again
-                    successes: Positive { default: "1" },
+                    successes: Positive { default: "1" } needs DUTY_CHECK,
                     /// Request headers for HTTP checks, such as `Host`
-                    headers: Tags {},
+                    headers: Tags {} needs HTTP_CHECK_TO_START,
                     /// Status codes that HTTP checks accept, such as "200-399,401"
-                    statuses: Text { default: "200-299" },
+                    statuses: Text { default: "200-299" } needs HTTP_CHECK_TO_START,
                     /// Treat check as a preference: a host that fails it leads only while no host passes it
                     may_fail: Flag { default: "false" },
                     /// Preempt a holder that has a lower priority once this host has been healthy for this long
-                    take_back_after_ns: Duration { key: "take_back_after" },
+                    take_back_after_ns: Duration { key: "take_back_after" } needs PREEMPTION,
                 }
             }
             since "0.6" {
@@ -487,13 +494,13 @@ macro_rules! table {
                     /// Command that runs whenever this host becomes a standby, also after a boot; it must succeed before this host can lead
                     standby: Text {},
                     /// Accept any certificate in an HTTPS check
-                    tls_skip_verify: Flag { default: "false" },
+                    tls_skip_verify: Flag { default: "false" } needs HTTPS_CHECK,
                 }
             }
             since "0.7" {
                 "Duties": {
                     /// Without a quorum, run start again on the leader once another host that ran the duty at the same time has stopped
-                    start_after_overlap: Flag { default: "false" },
+                    start_after_overlap: Flag { default: "false" } needs START_WITHOUT_QUORUM,
                 }
             }
         }

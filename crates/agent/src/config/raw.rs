@@ -6,6 +6,7 @@
 use super::entry::handler::HandlerSpec;
 use super::entry::{consul, docker};
 use super::keys::table;
+use super::lint::needs::{self, Need};
 use super::values;
 use std::path::PathBuf;
 use villein_core::text::{Secret, Text};
@@ -124,6 +125,9 @@ pub trait Record: Clone + Default {
     /// All keys, in the order of the table.
     const KEYS: &'static [Setting];
 
+    /// For each key, what it needs to have an effect. [`Setting`] is frozen, so it cannot have this column.
+    const NEEDS: &'static [&'static [Need]];
+
     /// All keys, each with the place of its value.
     fn places(&mut self) -> impl Iterator<Item = (&'static Setting, Slot<'_>)>;
 
@@ -162,7 +166,7 @@ macro_rules! record {
     };
     ($(#[doc = $about:literal])+ $record:ident: $($group:literal: { $(
         $(#[doc = $help:literal])+
-        $field:ident: $kind:ident { $($column:ident: $value:literal),* } $(checked by $check:path)?,
+        $field:ident: $kind:ident { $($column:ident: $value:literal),* } $(needs $need:ident)? $(checked by $check:path)?,
     )* })*) => {
         $(#[doc = $about])+
         ///
@@ -181,6 +185,8 @@ macro_rules! record {
                     ..Setting { key: stringify!($field), flag: "", is_opposite: false, default: "", reload: false, help: "", group: "" }
                 },
             )*)*];
+
+            const NEEDS: &'static [&'static [Need]] = &[$($( &[$(needs::$need)?], )*)*];
 
             fn places(&mut self) -> impl Iterator<Item = (&'static Setting, Slot<'_>)> {
                 Self::KEYS.iter().zip([$($( Slot::$kind(&mut self.$field), )*)*])

@@ -10,6 +10,7 @@ use villein_sorted::internal::StableSort;
 
 use villein_agent::internal::config::decoder::{DecodeError, Decoded, decode};
 use villein_agent::internal::config::diagnostic::{Diagnostic, Severity, key_errors};
+use villein_agent::internal::config::lint::effect::{self, Located};
 use villein_agent::internal::config::origins::Origins;
 use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::text::escape;
@@ -141,6 +142,7 @@ fn check_together(sources: &mut Vec<Source>, is_here: bool) {
     let mut warnings = all.split_off(all.partition_point(|found| found.severity <= Severity::Error));
     combine(&mut all, &mut warnings);
     warnings.extend(origins.other_voters().map(|problem| Diagnostic::of(Severity::Warning, problem)));
+    warnings.extend(effect::voter_count(&origins.merged()));
     for found in all.into_iter().chain(warnings) {
         let (at, placed) = origins.place(found.clone().into());
         let found = Diagnostic { line: placed.line, key: placed.key, ..found };
@@ -151,11 +153,25 @@ fn check_together(sources: &mut Vec<Source>, is_here: bool) {
             source.diagnostics.push(found);
         }
     }
+    add_ineffective(sources);
     for source in sources.iter_mut() {
         source.add_overridden();
     }
     let state_files = state_files.into_iter().filter(|(_, diagnostics)| !diagnostics.is_empty());
     sources.extend(state_files.map(|(path, diagnostics)| Source { path, diagnostics, ..Source::default() }));
+}
+
+/// Adds the warnings about settings that have no effect.
+fn add_ineffective(sources: &mut [Source]) {
+    // What a setting needs may be in a part that could not be decoded.
+    if !sources.iter().all(|source| source.is_complete) {
+        return;
+    }
+
+    let files: Vec<_> = sources.iter().map(|source| (source.path.clone(), source.decoded.clone())).collect();
+    for Located { file, diagnostic } in effect::lint(&files, &RawConfig::default()) {
+        sources[file.unwrap_or(files.len() - 1)].diagnostics.push(diagnostic);
+    }
 }
 
 impl Source {

@@ -16,6 +16,7 @@ use villein_agent::internal::config::decoder::{Problem, decode};
 use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
 use villein_agent::internal::config::entry::exec;
 use villein_agent::internal::config::lint::command::Line;
+use villein_agent::internal::config::lint::effect::{self, Located};
 use villein_agent::internal::config::lint::{self, Flaw, Kind, Value};
 use villein_agent::internal::config::origins::Origins;
 use villein_agent::internal::config::raw::{RawConfig, RawFile};
@@ -45,17 +46,27 @@ pub(crate) fn lines(files: &[ConfigFile], flags: &RawConfig) -> Vec<String> {
     let decoded = files.iter().map(|file| Some((file.path.clone(), decode(&file.bytes).ok()?)));
     // A file that cannot be read has a message of its own.
     let Some(decoded) = decoded.collect::<Option<Vec<_>>>() else { return Vec::new() };
+
+    // Serf accepts such settings silently, and its log must stay as it is.
+    let ineffective = if is_called_serf() { Vec::new() } else { effect::lint(&decoded, flags) };
+    let ineffective = ineffective.into_iter().map(|Located { file, diagnostic }| {
+        diagnostic.in_file(file.map_or("command line", |at| files[at].path.as_str()))
+    });
+
     let origins = Origins::new(decoded, flags);
-    let mut warnings =
-        of(&origins.merged(), true).into_iter().map(Problem::from).chain(origins.other_voters());
-    let mut lines: Vec<String> =
-        warnings.by_ref().take(REMARKS).map(|warning| origins.told(warning)).collect();
+    let of_values = of(&origins.merged(), true).into_iter().map(Problem::from).chain(origins.other_voters());
+    let mut warnings = of_values.map(|warning| origins.told(warning)).chain(ineffective);
+    let mut lines: Vec<String> = warnings.by_ref().take(REMARKS).collect();
     lines.extend(
         warnings.next().map(|_| {
             "there are more configuration warnings: run 'villein validate' to see them all".to_owned()
         }),
     );
     lines
+}
+
+fn is_called_serf() -> bool {
+    std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("serf"))
 }
 
 /// Judges a command line for a shell of this machine, by its text and by its programs.

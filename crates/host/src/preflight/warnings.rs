@@ -48,18 +48,6 @@ pub(crate) fn of_node(file: &RawConfig, name: &Text, open_rpc: Option<&str>) -> 
         warn("http_addr", format!("HTTP listens on '{shown}': {why}"));
     }
     let encrypts = file.encrypt_key.is_some() || file.keyring_file.is_some();
-    if let Some(expected) = file.bootstrap_expect {
-        for (setting, is_missing) in
-            [("encrypt_key", !encrypts), ("retry_join", expected > 1 && file.retry_join.is_empty())]
-        {
-            if is_missing {
-                warn(
-                    "bootstrap_expect",
-                    format!("no store is created without {setting}: give all hosts the same"),
-                );
-            }
-        }
-    }
     let verified = [
         ("gossip_verify_outgoing", file.gossip_verify_outgoing, "this agent sends unencrypted gossip"),
         ("gossip_verify_incoming", file.gossip_verify_incoming, "this agent accepts unencrypted gossip"),
@@ -68,6 +56,27 @@ pub(crate) fn of_node(file: &RawConfig, name: &Text, open_rpc: Option<&str>) -> 
         if encrypts && verified == Some(false) {
             warn(setting, format!("{setting} is false: {effect} even though it has encryption keys"));
         }
+    }
+    warnings.extend(of_bootstrap(file, encrypts));
+    warnings
+}
+
+/// Warnings about a `bootstrap_expect` that cannot create a store.
+fn of_bootstrap(file: &RawConfig, encrypts: bool) -> Vec<Diagnostic> {
+    let Some(expected) = file.bootstrap_expect else { return Vec::new() };
+    let lacks = |setting: &str, severity| {
+        let reason = format!("no store is created without {setting}: give all hosts the same");
+        Diagnostic::new(severity, "bootstrap_expect", reason)
+    };
+
+    let mut warnings = Vec::new();
+    // A secret is often missing where the other files are validated, so this must not fail `validate -strict`.
+    if !encrypts {
+        warnings.push(lacks("encrypt_key", Severity::Info));
+    }
+    if expected > 1 && file.retry_join.is_empty() {
+        let has_store = file.store_id.is_some() || file.join_token_file.is_some();
+        warnings.push(lacks("retry_join", if has_store { Severity::Info } else { Severity::Warning }));
     }
     warnings
 }

@@ -109,7 +109,7 @@ macro_rules! frozen {
     };
     ($(#[doc = $about:literal])+ $record:ident, frozen as $frozen:ident { $($group:literal: { $(
         $(#[doc = $help:literal])+
-        $field:ident: $kind:ident { $($columns:tt)* } $(checked by $check:path)?,
+        $field:ident: $kind:ident { $($columns:tt)* } $(needs $need:ident)? $(checked by $check:path)?,
     )* })* } $($later:tt)*) => {
         $(#[doc = $about])+
         ///

@@ -7,9 +7,12 @@
 pub(crate) mod address;
 pub(crate) mod check;
 pub(crate) mod command;
+mod dropped;
+pub mod effect;
 pub(crate) mod expression;
 mod floating;
 pub(crate) mod name;
+pub mod needs;
 pub(crate) mod shebang;
 pub(crate) mod suspicious;
 pub(crate) mod type_hints;

@@ -3,6 +3,7 @@
 //! Invariant: the suggested key is valid in the same object.
 
 use crate::config::lint::general;
+use crate::config::lint::needs::CRON_RECIPE;
 use crate::config::raw::{all_settings, find_setting};
 use crate::text::suggest::{fold, nearest};
 
@@ -54,6 +55,9 @@ const OTHER_WORDS: &[(&str, &str, &[&str], &str)] = &[
     ("exec", "authorized_keys", &["keys", "public_keys", "signers", "allowed_signers"], ""),
 ];
 
+/// Keys with which people ask for a schedule.
+const SCHEDULES: [&str; 6] = ["schedule", "cron", "crontab", "timer", "oncalendar", "on_calendar"];
+
 /// Message about an unknown key in the object `parent`, whose known keys are `names`.
 pub(crate) fn message(parent: &str, key: &str, names: &[&'static str]) -> String {
     let (folded, object) = (fold(key), general(parent));
@@ -61,6 +65,9 @@ pub(crate) fn message(parent: &str, key: &str, names: &[&'static str]) -> String
         folded.split_once('.').filter(|_| parent.is_empty() && find_setting(&folded).is_some())
     {
         return format!("is a nested key: write {{\"{object}\": {{\"{inner}\": ...}}}}");
+    }
+    if object == "duties" && SCHEDULES.contains(&&*folded) {
+        return format!("is unknown, because a duty runs all the time: {CRON_RECIPE}");
     }
     let meant =
         match OTHER_WORDS.iter().find(|(within, _, words, _)| *within == object && words.contains(&&*folded))
