@@ -197,7 +197,7 @@ commands! {
         Version = "version",
         /// Wait until enough members match a filter
         Wait(WaitArgs) = "wait",
-        /// Explain why a member was marked as failed or a duty moved
+        /// Explain why a member or a service failed, or a duty moved
         Why(AskArgs) = "why",
     }
 }
