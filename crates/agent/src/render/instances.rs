@@ -63,10 +63,15 @@ impl<'a> Reasons<'a> {
         )
     }
 
+    /// The output of the failing check of an instance, if its host has reported that.
+    pub fn check_output(&self, one: Instance<'_>) -> Option<String> {
+        self.0.get(&(&one.host().name, one.label().as_bytes())).map(ToString::to_string)
+    }
+
     /// Why an instance gets no traffic; empty if it is healthy.
     pub fn why(&self, one: Instance<'_>) -> String {
         if one.health == Health::Unhealthy
-            && let Some(reason) = self.0.get(&(&one.host().name, one.label().as_bytes()))
+            && let Some(reason) = self.check_output(one)
         {
             return format!("{}: {reason}", one.why());
         }
@@ -76,5 +81,7 @@ impl<'a> Reasons<'a> {
 
 /// The object of one instance.
 pub fn json(one: Instance<'_>, reasons: &Reasons<'_>) -> Value {
-    Row::new(one, reasons).json(one.id())
+    let mut object = Row::new(one, reasons).json(one.id());
+    object["health"] = one.health.word().into();
+    object
 }

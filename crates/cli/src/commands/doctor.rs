@@ -1,12 +1,16 @@
-//! `doctor`: has agents test the network between them, and prints each problem with its remedy.
+//! `doctor`: has agents test the network between them, and prints each problem with its remedy. Given a service, it
+//! explains that service instead.
 
 use std::io::Write;
 use villein_agent::internal::model::problem::CLUSTER_PREFIX;
 
 use serde::Serialize;
+use villein_agent::internal::ops::status::severity_name;
 use villein_agent::internal::text::escape;
 use villein_rpc::internal::problems::{self, Finding};
+use villein_rpc::{Client, RpcError, Text};
 
+use super::why::{self, service::Explanation};
 use super::{Failure, Format, Outcome, connect_without_secrets, failed, output_format, suggest};
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
@@ -14,18 +18,53 @@ use crate::terminal::{Colour, Terminal};
 pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
     let mut client = connect_without_secrets(&args.rpc)?;
-    let findings =
-        problems::doctor(&mut client, args.words.clone()).map_err(failed("Error querying the agent"))?;
-    if !args.words.is_empty() {
-        suggest::propose(&mut client, &args.words);
+    let asking = "Error querying the agent";
+    let (hosts, services) = split_names(&mut client, &args.words).map_err(failed(asking))?;
+
+    // A request without names would test the whole cluster.
+    let findings = if hosts.is_empty() && !services.is_empty() {
+        Vec::new()
+    } else {
+        problems::doctor(&mut client, hosts.clone()).map_err(failed(asking))?
+    };
+    if !hosts.is_empty() {
+        suggest::propose(&mut client, &hosts);
     }
-    let is_well = findings.iter().all(|finding| finding.weight == "note");
+
+    for service in &services {
+        match format {
+            Format::Text => writeln!(out, "{}", service.text(terminal))?,
+            Format::Json => out.write_all(shown(&service.findings(), format, terminal).as_bytes())?,
+        }
+    }
     out.write_all(shown(&findings, format, terminal).as_bytes())?;
+
+    let is_well =
+        findings.iter().all(|finding| finding.weight == "note") && services.iter().all(Explanation::is_well);
     if is_well && matches!(format, Format::Text) {
         let has_remarks = findings.iter().any(|finding| finding.code == "config-warning");
         writeln!(out, "Nothing {}is wrong.", if has_remarks { "else " } else { "" })?;
     }
     if is_well { Ok(()) } else { Err(Failure::AlreadyReported) }
+}
+
+/// Separates the services from the names that are left to the agent. The name of a member always means that member.
+fn split_names(client: &mut Client, names: &[Text]) -> Result<(Vec<Text>, Vec<Explanation>), RpcError> {
+    let members = if names.is_empty() { Vec::new() } else { client.members()? };
+    let mut hosts = Vec::new();
+    let mut services = Vec::new();
+
+    for name in names {
+        if !name.is_empty() && members.iter().all(|member| member.name != *name) {
+            let account = why::fetch(client, name)?;
+            if let Some(service) = Explanation::fetch(client, &account)? {
+                services.push(service);
+                continue;
+            }
+        }
+        hosts.push(name.clone());
+    }
+    Ok((hosts, services))
 }
 
 /// A line for each finding.
@@ -103,12 +142,13 @@ fn json(finding: &Finding) -> String {
         node: String,
         what: String,
         remedy: String,
+        severity: &'static str,
         #[serde(skip_serializing_if = "String::is_empty")]
         code: String,
     }
     let Finding { weight, node, what, remedy, code } = finding;
     let [weight, node, what, remedy, code] = [weight, node, what, remedy, code].map(ToString::to_string);
-    let line = Line { weight, node, what, remedy, code };
+    let line = Line { weight, node, what, remedy, severity: severity_name(&finding.weight), code };
     serde_json::to_string(&line).expect("texts can be written") + "\n"
 }
 
@@ -144,7 +184,7 @@ mod tests {
         assert_eq!(text(&[finding("note", "")], None), "web1: x\\ny\n");
         let of_cluster = Finding { what: "cluster: quorum lost".into(), ..finding("bad", "") };
         assert_eq!(text(&[of_cluster], None), "cluster: quorum lost\n");
-        let line = "{\"weight\":\"odd\",\"node\":\"web1\",\"what\":\"x\\ny\",\"remedy\":\"\"}\n";
+        let line = "{\"weight\":\"odd\",\"node\":\"web1\",\"what\":\"x\\ny\",\"remedy\":\"\",\"severity\":\"warning\"}\n";
         assert_eq!(json(&finding("odd", "")), line);
 
         let coded = Finding { code: "host-failed".into(), ..finding("bad", "do it") };

@@ -56,7 +56,8 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
             terminal.unwrap_or(Terminal::PLAIN).table(&rows(
                 &all,
                 &reasons,
-                !args.words.is_empty() || has_filter(args)
+                !args.words.is_empty() || has_filter(args),
+                terminal
             ))
         )?,
     }
@@ -68,6 +69,10 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
             "No services are registered. Define them under 'services' in a host's configuration, label a container, or run 'villein register'.",
         );
     }
+    if format == Format::Text && states == [Health::Out] {
+        warn_of_other_states(&selected);
+    }
+
     let mut outcome = Ok(());
     let serves = |among: &[Instance<'_>], name: &Text| {
         among.iter().any(|one| one.service().is(name) && one.health.gets_traffic())
@@ -82,6 +87,17 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
         outcome = Err(Failure::AlreadyReported);
     }
     outcome
+}
+
+/// In a pipe, all instances without traffic are marked `out:`, so people expect `-state=out` to select them.
+fn warn_of_other_states(selected: &[Instance<'_>]) {
+    let hidden =
+        selected.iter().filter(|one| !one.health.gets_traffic() && one.health != Health::Out).count();
+    if hidden > 0 {
+        warn(&format!(
+            "-state=out selects only instances whose host is out of service. Use -state=unavailable to see {hidden} more without traffic."
+        ));
+    }
 }
 
 fn dismiss(name: &Text, args: &ServicesArgs, out: &mut impl Write) -> Outcome {
@@ -146,9 +162,28 @@ fn place(one: &Instance<'_>) -> String {
     }
 }
 
+/// The colour of an instance that gets no traffic.
+pub(super) fn colour(health: Health) -> Colour {
+    if matches!(health, Health::Unhealthy | Health::Failed) { Colour::Bad } else { Colour::Odd }
+}
+
+/// People see the word that `-state` takes. Scripts search for `out:`, whatever the state is.
+fn state_text(health: Health, why: &str, terminal: Option<Terminal>) -> String {
+    match terminal {
+        None => format!("out: {why}"),
+        Some(_) if why == health.word() => why.to_owned(),
+        Some(_) => format!("{}: {why}", health.word()),
+    }
+}
+
 /// For each service, one row of healthy instances, then one row for each other instance or a count of many with the same
 /// reason. An instance without traffic never shares a row, because its state would seem to be that of the last one only.
-fn rows(all: &[Instance<'_>], reasons: &Reasons<'_>, is_whole: bool) -> Vec<Vec<(String, Option<Colour>)>> {
+fn rows(
+    all: &[Instance<'_>],
+    reasons: &Reasons<'_>,
+    is_whole: bool,
+    terminal: Option<Terminal>,
+) -> Vec<Vec<(String, Option<Colour>)>> {
     let is_plain = |one: &&Instance<'_>| !one.has_own_id();
     let counted = |all: &[&Instance<'_>]| {
         format!("{} {}", all.len(), if all.iter().all(is_plain) { "hosts" } else { "instances" })
@@ -169,18 +204,13 @@ fn rows(all: &[Instance<'_>], reasons: &Reasons<'_>, is_whole: bool) -> Vec<Vec<
             healthy.chunk_by(|one, other| one.addr().port() == other.addr().port()).map(group).collect();
         out.stable_sort_by_key(|one| reasons.why(**one));
         let out = out.chunk_by(|one, other| reasons.why(**one) == reasons.why(**other)).flat_map(|alike| {
-            let colour = if [Health::Unhealthy, Health::Failed].contains(&alike[0].health) {
-                Colour::Bad
-            } else {
-                Colour::Odd
-            };
+            let health = alike[0].health;
+            let state = state_text(health, &reasons.why(*alike[0]), terminal);
             let places = match alike.len() {
                 count if count > NAMED && !is_whole => vec![counted(alike)],
                 _ => alike.iter().map(|one| place(one)).collect(),
             };
-            places
-                .into_iter()
-                .map(move |place| (format!("{place} out: {}", reasons.why(*alike[0])), Some(colour)))
+            places.into_iter().map(move |place| (format!("{place} {state}"), Some(colour(health))))
         });
         let named = if named.len() > NAMED && !is_whole {
             vec![counted(&named)]
@@ -213,10 +243,15 @@ mod tests {
         };
         let services = Services::of_records(&(1..=120).map(failed).collect::<Vec<_>>(), &Lists::default());
         let (all, none) = (services.of(&[]), Reasons::default());
-        assert_eq!(rows(&all, &none, false).concat()[1].0, "120 hosts out: the host has failed");
+        assert_eq!(rows(&all, &none, false, None).concat()[1].0, "120 hosts out: the host has failed");
+        let on_terminal = rows(&all, &none, false, Some(Terminal::PLAIN));
+        assert_eq!(on_terminal.concat()[1].0, "120 hosts failed: the host has failed");
         let marked =
             |rows: Vec<Vec<(String, _)>>| rows.iter().filter(|row| row[1].0.contains(":80 out: ")).count();
-        assert_eq!([rows(&all, &none, true), rows(&all[..NAMED], &none, false)].map(marked), [120, NAMED]);
+        assert_eq!(
+            [rows(&all, &none, true, None), rows(&all[..NAMED], &none, false, None)].map(marked),
+            [120, NAMED]
+        );
     }
 
     #[test]

@@ -1,4 +1,7 @@
-//! `why`: shows who suspected a member, on what evidence, and when it was marked as failed; or why a duty has moved.
+//! `why`: shows who suspected a member, on what evidence, and when it was marked as failed; why a duty has moved; or why
+//! the instances of a service get no traffic. If they share a name, the member and the duty come first.
+
+pub(super) mod service;
 
 use std::io::Write;
 
@@ -9,11 +12,15 @@ use villein_agent::internal::text::escape;
 use villein_agent::internal::text::time::{iso_time, time_text};
 use villein_agent::io::Clock;
 use villein_core::time::Instant;
-use villein_rpc::internal::{self, AnyRequest, DutyAccount};
+use villein_rpc::internal::{self, AnyRequest, FullAccount};
 use villein_rpc::request::Why;
 use villein_rpc::response::Trace;
+use villein_rpc::{Client, RpcError, Text};
 
-use super::{Failure, Format, Outcome, connect_without_secrets, doctor, failed, output_format, suggest};
+use self::service::Explanation;
+use super::{
+    Failure, Format, Outcome, connect_without_secrets, doctor, failed, output_format, suggest, warn,
+};
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
 
@@ -34,19 +41,33 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
             .iter_mut()
             .filter(|finding| format == Format::Text && finding.remedy.starts_with(HINT.as_bytes()))
         {
-            (finding.remedy, hint) = (villein_rpc::Text::default(), "Run 'villein why NAME' for details.\n");
+            (finding.remedy, hint) = (Text::default(), "Run 'villein why NAME' for details.\n");
         }
         let found: Vec<_> = found.into_iter().map(Into::into).collect();
         return Ok(out.write_all((doctor::shown(&found, format, terminal) + hint).as_bytes())?);
     }
     for node in &args.words {
-        let request = AnyRequest::Why(Why { node: node.clone() });
-        let account: DutyAccount = internal::call(&mut client, &request).map_err(failed(asking))?;
+        let account = fetch(&mut client, node).map_err(failed(asking))?;
+        if account.status.is_empty()
+            && account.traces.is_empty()
+            && let Some(service) = Explanation::fetch(&mut client, &account).map_err(failed(asking))?
+        {
+            let text = if format == Format::Json { service.json() } else { service.text(terminal) };
+            out.write_all(text.as_bytes())?;
+            continue;
+        }
+
+        if account.is_service && format == Format::Text {
+            // `doctor` also prefers a member, but does not take the name of a duty.
+            let is_member = !account.status.is_empty() && account.status != DUTY_STATUS;
+            let command = if is_member { "services" } else { "doctor" };
+            warn(&format!("{0} is also a service: run 'villein {command} {0}'.", escape::line(node)));
+        }
         if account.traces.is_empty() {
             suggest::propose(&mut client, std::slice::from_ref(node));
             let name = escape::line(node);
             let known = if account.status.is_empty() {
-                " knows no member or duty of that name"
+                " knows no member, duty or service of that name"
             } else {
                 " has only just discovered it"
             };
@@ -61,6 +82,11 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
     Ok(())
 }
 
+/// What the agent knows about a name.
+pub(super) fn fetch(client: &mut Client, name: &Text) -> Result<FullAccount, RpcError> {
+    internal::call(client, &AnyRequest::Why(Why { node: name.clone() }))
+}
+
 /// Message for stderr. A script sees the exit status and no output.
 fn unknown(text: &str) -> Failure {
     Failure::Remark(text.as_bytes().to_vec())
@@ -70,8 +96,8 @@ fn clock(trace: &Trace) -> Clock {
     Clock { now: Instant::ORIGIN, unix_seconds: trace.at, offset_seconds: trace.offset }
 }
 
-fn text(account: &DutyAccount, terminal: Option<Terminal>) -> String {
-    let DutyAccount { failures, node, status, traces, addresses } = account;
+fn text(account: &FullAccount, terminal: Option<Terminal>) -> String {
+    let FullAccount { failures, node, status, traces, addresses, .. } = account;
     let colour = (*status == "failed").then_some(Colour::Bad);
     let status = if status.is_empty() { "not a member" } else { &escape::line(status) };
     let status = terminal.map_or_else(|| status.to_owned(), |terminal| terminal.paint(status, colour));
@@ -87,41 +113,38 @@ fn text(account: &DutyAccount, terminal: Option<Terminal>) -> String {
     };
     let mut text = format!("{} is {summary} in the last day.\n", escape::line(node));
     text.push_str(&address_lines(node, addresses));
-    for trace in traces {
-        let [by, what] = [&trace.by, &trace.what].map(|text| escape::line(text));
-        text.push_str(&[&time_text(clock(trace)), "  ", &by, " ", &what, "\n"].concat());
-    }
+    text.extend(traces.iter().map(trace_line));
     text
 }
 
-fn json(account: &DutyAccount) -> String {
+fn trace_line(trace: &Trace) -> String {
+    format!("{}  {} {}\n", time_text(clock(trace)), escape::line(&trace.by), escape::line(&trace.what))
+}
+
+fn trace_json(trace: &Trace) -> serde_json::Value {
+    serde_json::json!({
+        "time": iso_time(clock(trace)),
+        "by": trace.by.to_string(),
+        "kind": trace.kind.to_string(),
+        "what": trace.what.to_string(),
+    })
+}
+
+fn json(account: &FullAccount) -> String {
     #[derive(Serialize)]
     struct Story {
         node: String,
         status: String,
         failures: u64,
-        history: Vec<Line>,
+        history: Vec<serde_json::Value>,
         #[serde(skip_serializing_if = "Vec::is_empty")]
         addresses: Vec<serde_json::Value>,
     }
-    #[derive(Serialize)]
-    struct Line {
-        time: String,
-        by: String,
-        kind: String,
-        what: String,
-    }
-    let line = |trace: &Trace| Line {
-        time: iso_time(clock(trace)),
-        by: trace.by.to_string(),
-        kind: trace.kind.to_string(),
-        what: trace.what.to_string(),
-    };
     let story = Story {
         node: account.node.to_string(),
         status: account.status.to_string(),
         failures: account.failures,
-        history: account.traces.iter().map(line).collect(),
+        history: account.traces.iter().map(trace_json).collect(),
         addresses: addresses_json(&account.node, &account.addresses),
     };
     serde_json::to_string(&story).expect("texts can be written") + "\n"
@@ -140,12 +163,12 @@ mod tests {
             offset: 3600,
             what: "suspected it".into(),
         };
-        let account = DutyAccount {
+        let account = FullAccount {
             failures: 2,
             node: "web3".into(),
             status: "failed".into(),
             traces: vec![trace],
-            addresses: Vec::new(),
+            ..FullAccount::default()
         };
         let expected = "web3 is failed; marked as failed 2 times in the last day.\n\
                         2023/11/14 23:13:20  a\\nb suspected it\n";

@@ -136,6 +136,6 @@ impl InstanceList {
 fn brief(one: Instance<'_>) -> Value {
     json!({
         "service": one.service().0, "host": text(&one.host().name), "address": one.addr().ip(),
-        "port": one.addr().port(), "state": one.health.value(), "id": one.id(),
+        "port": one.addr().port(), "state": one.health.value(), "id": one.id(), "health": one.health.word(),
     })
 }

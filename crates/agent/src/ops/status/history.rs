@@ -70,7 +70,7 @@ pub(crate) enum ChangeKind {
 
 impl ChangeKind {
     /// The predicate of a sentence about one member, or about several.
-    pub(super) fn describe(&self, is_plural: bool) -> String {
+    pub(crate) fn describe(&self, is_plural: bool) -> String {
         let (was, its) = if is_plural { ("were", "their") } else { ("was", "its") };
         match self {
             ChangeKind::Started => "started its agent".to_owned(),

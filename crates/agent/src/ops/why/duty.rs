@@ -4,10 +4,7 @@ use crate::cx::Cx;
 use crate::limits::WHY_DAY;
 use crate::model::leaders::{Move, Table, Term};
 use crate::model::remedy;
-use crate::ops::View;
 use villein_core::text::Text;
-use villein_rpc::Reply;
-use villein_rpc::internal::{AnyReply, DutyAccount};
 use villein_rpc::response::{Account, Finding, Trace};
 use villein_sorted::internal::StableSort;
 
@@ -41,16 +38,6 @@ pub(super) fn account(name: &Text, table: &Table, cx: &Cx<'_>) -> Option<Account
         status: super::DUTY_STATUS.into(),
         traces,
     })
-}
-
-/// The reply about a name, with the floating addresses of the duty that has this name.
-pub(super) fn with_addresses(account: Account, view: View<'_>, cx: &Cx<'_>) -> AnyReply {
-    let addresses = view.features.duties.report().addresses(&account.node, cx.lists);
-    if addresses.is_empty() {
-        return Reply::Account(account).into();
-    }
-    let Account { failures, node, status, traces } = account;
-    AnyReply::DutyAccount(DutyAccount { failures, node, status, traces, addresses })
 }
 
 /// The duties that have had unplanned moves in the last day.

@@ -6,6 +6,9 @@
 pub(crate) mod absence;
 mod duty;
 pub(crate) mod journal;
+mod service;
+
+pub use self::service::service_problems;
 
 use self::journal::{Outlier, Trace};
 use crate::cx::Cx;
@@ -26,6 +29,7 @@ use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Reply as Body;
+use villein_rpc::internal::{AnyReply, FullAccount};
 use villein_rpc::response::{Account, Finding, Trace as TraceRecord};
 use villein_sorted::internal::{SortedMap, StableSort};
 
@@ -65,7 +69,7 @@ impl Why {
     pub(crate) fn begin(&mut self, client: RequestId, node: &Text, view: View<'_>, cx: &mut Cx<'_>) {
         let terms = view.features.duties.report().terms();
         if let Some(account) = duty::account(node, terms, cx) {
-            return cx.respond(client, Response::Body(duty::with_addresses(account, view, cx)));
+            return cx.respond(client, Response::Body(reply(account, view, cx)));
         }
         if node.is_empty() {
             let findings = [suspects(view, cx), duty::outliers(terms, cx)].concat();
@@ -83,7 +87,7 @@ impl Why {
             // A duty may have the name of a member.
             account.traces.extend(duty::traces(&account.node, view.features.duties.report().terms(), cx));
             account.traces.stable_sort_by_key(|trace| trace.at);
-            cx.respond(client, Response::Body(duty::with_addresses(account, view, cx)));
+            cx.respond(client, Response::Body(reply(account, view, cx)));
         }
     }
 
@@ -185,6 +189,27 @@ impl Question {
             node: self.node,
         }
     }
+}
+
+/// The reply about a name, with the floating addresses of a duty and the changes of a service that have this name.
+fn reply(account: Account, view: View<'_>, cx: &Cx<'_>) -> AnyReply {
+    let addresses = view.features.duties.report().addresses(&account.node, cx.lists);
+    let service_changes = service::changes(&account.node, view.history, cx.services, cx.clock);
+    let is_service = !service_changes.is_empty() || cx.services.providers_of(&account.node).next().is_some();
+    if addresses.is_empty() && !is_service {
+        return Body::Account(account).into();
+    }
+
+    let Account { failures, node, status, traces } = account;
+    AnyReply::FullAccount(FullAccount {
+        failures,
+        node,
+        status,
+        traces,
+        addresses,
+        is_service,
+        service_changes,
+    })
 }
 
 /// Address that a member announces.

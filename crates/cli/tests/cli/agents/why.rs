@@ -1,9 +1,12 @@
-//! `villein why` and the log explain the failure of a member.
+//! `villein why` and the log explain the failure of a member or a service.
 
+use crate::support::host::{Host, succeeds, villein};
 use crate::support::{Agent, Printed, Program, Runtime, client, wait_until};
+use serde_json::{Value, json};
 
 agent_tests! {
     failure_is_explained_by_its_witnesses,
+    failing_service_is_explained_on_another_host,
 }
 
 fn failure_is_explained_by_its_witnesses(runtime: Runtime) {
@@ -20,7 +23,7 @@ fn failure_is_explained_by_its_witnesses(runtime: Runtime) {
 
     let Printed { stdout, stderr, status } = why(&["nobody"]);
     assert_eq!((&*stdout, status), ("", Some(1)), "{stderr}");
-    assert!(stderr.contains("knows no member or duty of that name"), "{stderr}");
+    assert!(stderr.contains("knows no member, duty or service of that name"), "{stderr}");
 
     agents[3].signal("KILL");
     let failed = "[WARN] agent: web4 has failed: detected by web";
@@ -36,8 +39,7 @@ fn failure_is_explained_by_its_witnesses(runtime: Runtime) {
     for expected in [" received the last packet from it", " suspected it: ", " marked it as failed"] {
         assert!(lines.iter().any(|line| line.contains(expected)), "{expected}: {told:?}");
     }
-    let json: serde_json::Value =
-        serde_json::from_str(&why(&["-format=json", "web4"]).stdout).expect("it is JSON");
+    let json: Value = serde_json::from_str(&why(&["-format=json", "web4"]).stdout).expect("it is JSON");
     assert_eq!((&json["status"], &json["failures"]), (&"failed".into(), &1.into()), "{json}");
     let kinds: Vec<&str> =
         json["history"].as_array().into_iter().flatten().filter_map(|line| line["kind"].as_str()).collect();
@@ -45,4 +47,43 @@ fn failure_is_explained_by_its_witnesses(runtime: Runtime) {
     let all = why(&[]);
     assert!(all.stdout.starts_with("web4: was marked as failed once, suspected by web"), "{all:?}");
     assert_eq!(all.status, Some(0));
+}
+
+fn failing_service_is_explained_on_another_host(runtime: Runtime) {
+    let lb = Host::new("lb", &runtime.here("127.53.1.11"), runtime, |_| json!({}));
+    let app = Host::new("app", &runtime.here("127.53.1.12"), runtime, |dir| {
+        let check = format!("if test -e {}; then echo no database; exit 1; fi", dir.path("broken").display());
+        json!({"services": [
+            {"name": "app", "port": 1, "check": "true"},
+            {"name": "primary", "port": 2, "check": "echo a replica; exit 1", "may_fail": true},
+            {"name": "web", "port": 3, "check": check, "every": "1s", "failures": 1},
+        ]})
+    });
+    let json_of = |args: &str| -> Value { serde_json::from_str(&succeeds(&lb, args)).expect("it is JSON") };
+    succeeds(&app, &format!("join {}", lb.ip));
+    lb.sees("app=well primary=ill web=well");
+    assert!(succeeds(&lb, "doctor web").ends_with("Nothing is wrong.\n"));
+
+    std::fs::write(app.dir.path("broken"), "").expect("the directory is writable");
+    lb.sees("app=well primary=ill web=ill");
+    for (args, status) in [("why web", 0), ("doctor WEB", 1)] {
+        let printed = villein(&lb, args);
+        for part in ["0/1 healthy", "no database", "[instance-failing]", "app reported service web unhealthy"]
+        {
+            assert!(printed.stdout.contains(part), "{part}: {printed:?}");
+        }
+        assert!(printed.status == Some(status) && !printed.stdout.contains("primary"), "{printed:?}");
+    }
+    assert!(succeeds(&lb, "why primary").contains("a replica"), "a check that may fail is explained too");
+
+    let web = json_of("why -format=json web");
+    assert!(web["instances"][0]["state"] == "ill" && web["instances"][0]["health"] == "unhealthy", "{web}");
+    assert!(web["problems"][0]["weight"] == "bad" && web["problems"][0]["severity"] == "critical", "{web}");
+    let out = villein(&lb, "services -state=out");
+    assert!(out.stdout.is_empty() && out.stderr.contains("-state=unavailable to see 2 more"), "{out:?}");
+
+    // The name of a member keeps its meaning.
+    let member = villein(&lb, "why app");
+    assert!(!member.stdout.contains("service") && member.stderr.contains("also a service"), "{member:?}");
+    assert!(!villein(&lb, "doctor app").stdout.contains("is a service"));
 }

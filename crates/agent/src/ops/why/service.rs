@@ -1,0 +1,160 @@
+//! `villein why SERVICE`: selects the changes and the problems that concern one service.
+//!
+//! The history and the status already cover hosts of every release, so this needs no message between agents.
+
+use crate::io::Clock;
+use crate::limits::HISTORY_SHOWN;
+use crate::model::problem::Code;
+use crate::model::problem::row::Subject;
+use crate::model::service::{Health, Instance, ServiceName, Services, endpoint};
+use crate::ops::status::history::{Change, ChangeKind, History};
+use villein_core::text::Text;
+use villein_rpc::internal::problems::StatusFault;
+use villein_rpc::response::Trace;
+use villein_sorted::internal::SortedSet;
+
+/// The problems of a host that take all its instances out of service, or hide the results of their checks.
+const OF_WHOLE_HOST: [Code; 5] =
+    [Code::HostFailed, Code::HostFlapping, Code::HostUnresponsive, Code::CheckFailing, Code::CheckFlapping];
+
+/// The problems of the service `name`, of its `instances`, and of their containers and hosts.
+pub fn service_problems(name: &[u8], instances: &[Instance<'_>], all: &[StatusFault]) -> Vec<StatusFault> {
+    let hosts: SortedSet<&Text> = instances.iter().map(|one| &one.host().name).collect();
+    let ids: SortedSet<(&Text, &[u8])> =
+        instances.iter().map(|one| (&one.host().name, one.id().as_bytes())).collect();
+
+    let mut found = Vec::new();
+    for problem in all {
+        let Some(code) = Code::parse(&problem.code.to_string()) else { continue };
+        let is_relevant = match code.row().subject {
+            Subject::Service | Subject::Instance => {
+                ServiceName(name).is(endpoint::service_of(&problem.name.to_string()))
+            }
+            Subject::Container => {
+                problem.hosts.iter().any(|host| ids.contains(&(host, problem.name.as_bytes())))
+            }
+            _ => OF_WHOLE_HOST.contains(&code) && problem.hosts.iter().any(|host| hosts.contains(&host)),
+        };
+        if is_relevant {
+            // A cause is a position in the whole list.
+            found.push(StatusFault { cause: 0, ..problem.clone() });
+        }
+    }
+    found
+}
+
+/// The latest changes of the instances of a service and of their hosts, oldest first.
+pub(super) fn changes(service: &[u8], history: &History, services: &Services, clock: Clock) -> Vec<Trace> {
+    let mut hosts: SortedSet<&Text> = services.providers_of(service).map(|host| &host.member.name).collect();
+    let mut traces = Vec::new();
+
+    for Change { at, name: host, what } in history.recent(clock.now) {
+        let trace = |kind: &str, what: &ChangeKind| Trace {
+            at: clock.unix_seconds.saturating_sub_unsigned(at.age(clock.now).as_secs()),
+            offset: clock.offset_seconds,
+            by: host.clone(),
+            kind: kind.into(),
+            what: what.describe(false).into(),
+        };
+
+        if let ChangeKind::Services(states) = what {
+            let own = states.iter().filter(|(label, _)| ServiceName(service).is(endpoint::service_of(label)));
+            for (label, state) in own.rev() {
+                // The walk goes back in time, so a host that has dropped the service counts from here on.
+                hosts.insert(host);
+                let health = state.map_or(Health::Gone, |state| Health::Healthy.with(state));
+                traces.push(trace(health.word(), &ChangeKind::Services(vec![(label.clone(), *state)])));
+            }
+        } else if hosts.contains(&host) {
+            traces.extend(kind_of_host_change(what).map(|kind| trace(kind, what)));
+        }
+
+        if traces.len() >= HISTORY_SHOWN {
+            break;
+        }
+    }
+
+    traces.truncate(HISTORY_SHOWN);
+    traces.reverse();
+    traces
+}
+
+/// The value in JSON; `None` if the change does not affect all instances of the host.
+fn kind_of_host_change(what: &ChangeKind) -> Option<&'static str> {
+    match what {
+        ChangeKind::Joined => Some("host-joined"),
+        ChangeKind::ShutDown | ChangeKind::Left | ChangeKind::Reaped => Some("host-left"),
+        ChangeKind::Failed => Some("host-failed"),
+        ChangeKind::InService => Some("host-in-service"),
+        ChangeKind::OutOfService(_) => Some("host-out-of-service"),
+        ChangeKind::Started | ChangeKind::Restarted | ChangeKind::Tags | ChangeKind::Services(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::service::State;
+    use crate::model::service::provider::tests::provider;
+    use villein_core::time::Instant;
+
+    fn reported(label: &str, state: Option<State>) -> ChangeKind {
+        ChangeKind::Services(vec![("webmail".to_owned(), state), (label.to_owned(), state)])
+    }
+
+    /// The host and the kind of each change of `web`, after these events.
+    fn changes_after(events: Vec<(&str, ChangeKind)>) -> Vec<String> {
+        let clock = Clock { now: Instant::ORIGIN, unix_seconds: 0, offset_seconds: 0 };
+        let mut history = History::default();
+        history.restore(events.into_iter().rev().map(|(host, what)| (clock.now.into(), host.into(), what)));
+
+        let traces = changes(b"web", &history, &Services::default(), clock);
+        traces.iter().map(|trace| format!("{} {}", trace.by, trace.kind)).collect()
+    }
+
+    #[test]
+    fn service_changes_of_a_former_host_end_with_its_instance() {
+        let events = vec![
+            ("a", ChangeKind::Joined),
+            ("a", reported("Web:blue", Some(State::Ill))),
+            ("b", ChangeKind::Failed),
+            ("a", ChangeKind::Tags),
+            ("a", reported("Web:blue", None)),
+            ("a", ChangeKind::Failed),
+        ];
+        assert_eq!(changes_after(events), ["a host-joined", "a unhealthy", "a gone"]);
+    }
+
+    #[test]
+    fn service_changes_beyond_the_limit_keep_the_latest() {
+        let mut events = vec![("old", reported("web", None))];
+        events.extend(vec![("new", reported("web", None)); HISTORY_SHOWN]);
+        assert_eq!(changes_after(events), vec!["new gone"; HISTORY_SHOWN]);
+    }
+
+    #[test]
+    fn service_problems_of_other_services_and_hosts_are_omitted() {
+        let host = provider("+web:80", "");
+        let instances: Vec<_> = host.instances().collect();
+        let own = &host.member.name;
+        let other = &Text::from("other");
+
+        for (code, name, host, expected) in [
+            (Code::ServiceDown, "Web", other, 1),
+            (Code::InstanceFailing, "web:blue", own, 1),
+            (Code::InstanceFailing, "webmail", own, 0),
+            (Code::CheckFailing, "disk", own, 1),
+            (Code::CheckFailing, "web", other, 0),
+            (Code::HostFailed, "", own, 1),
+            (Code::DutyCannotRun, "web", own, 0),
+        ] {
+            let problem = StatusFault {
+                code: code.row().code.into(),
+                name: name.into(),
+                hosts: vec![host.clone()],
+                ..StatusFault::default()
+            };
+            assert_eq!(service_problems(b"web", &instances, &[problem]).len(), expected, "{code:?} {name}");
+        }
+    }
+}

@@ -1,0 +1,272 @@
+//! Explains a service for `why` and `doctor`: the instances that get no traffic, the problems, and the recent changes.
+//!
+//! It sends only requests that earlier releases know. Invariant: the length of the text does not grow with the service.
+
+use serde_json::{Value, json};
+use villein_agent::internal::model::problem::listed;
+use villein_agent::internal::model::service::{Health, Instance, is_name};
+use villein_agent::internal::ops::status::{problems_json, title};
+use villein_agent::internal::ops::why::service_problems;
+use villein_agent::internal::render::instances::{self, Reasons};
+use villein_agent::internal::text::escape;
+use villein_rpc::internal::FullAccount;
+use villein_rpc::internal::problems::{Finding, Status, StatusFault};
+use villein_rpc::response::Trace;
+use villein_rpc::{Client, RpcError, Text};
+use villein_sorted::internal::{SortedMap, SortedSet};
+
+use super::{trace_json, trace_line};
+use crate::commands::catalog::Catalog;
+use crate::commands::{Format, doctor, members, services, status, warn};
+use crate::terminal::Terminal;
+
+/// Hosts that are asked for the results of their checks. Each one costs a request.
+const HOSTS_ASKED: usize = 3;
+
+/// Lines of text about the instances of one state, and about changes.
+const REASONS_SHOWN: usize = 5;
+const CHANGES_SHOWN: usize = 15;
+
+/// What the agent knows of one service.
+#[derive(Default)]
+pub(in crate::commands) struct Explanation {
+    name: Text,
+    instances: Vec<Row>,
+    problems: Vec<StatusFault>,
+    /// `None` if the agent runs a release that does not list them.
+    changes: Option<Vec<Trace>>,
+    /// Whether the agent is partitioned, or has not joined yet.
+    is_stale: bool,
+}
+
+struct Row {
+    /// `web1`, or `web1 (shop-1)`.
+    place: Text,
+    health: Health,
+    why: String,
+    json: Value,
+}
+
+impl Explanation {
+    /// Completes the agent's reply to `why`. `None` if the name is not that of a service.
+    pub(in crate::commands) fn fetch(
+        client: &mut Client,
+        account: &FullAccount,
+    ) -> Result<Option<Explanation>, RpcError> {
+        let name = &account.node;
+        if !is_name(name) {
+            return Ok(None);
+        }
+
+        let catalog = Catalog::fetch(client, std::slice::from_ref(name))?;
+        let hosts = catalog.members.iter().filter_map(|member| catalog.services.provider(&member.name));
+        let all: Vec<Instance<'_>> =
+            hosts.flat_map(|host| host.all_instances()).filter(|one| one.service().is(name)).collect();
+
+        // The oldest agents close the connection at `status`, and the caller still needs it for an unknown name.
+        if all.is_empty() && !account.is_service && !catalog.stats.contains_key(&b"catalog"[..]) {
+            return Ok(None);
+        }
+        let mut problems = service_problems(name, &all, &status::fetch(client, Text::default())?.faults);
+        if all.is_empty() && !account.is_service && problems.is_empty() {
+            return Ok(None);
+        }
+        members::incomplete_warning(&catalog.incomplete).into_iter().for_each(warn);
+
+        let reports = ask_unexplained_hosts(client, &all, &problems);
+        for (host, report) in &reports {
+            for new in service_problems(name, &all, &report.faults) {
+                let is_same = |old: &StatusFault| {
+                    old.code == new.code
+                        && old.name == new.name
+                        && (old.hosts.is_empty() || old.hosts.contains(host))
+                };
+                if !problems.iter().any(is_same) {
+                    problems.push(new);
+                }
+            }
+        }
+
+        let instances = rows(&all, &Reasons::new(&problems), &reports);
+        let changes = (account.is_service || all.is_empty()).then(|| account.service_changes.clone());
+        Ok(Some(Explanation {
+            name: name.clone(),
+            instances,
+            problems,
+            changes,
+            is_stale: !catalog.incomplete.is_empty(),
+        }))
+    }
+
+    /// Whether the service is known to have no problem.
+    pub(in crate::commands) fn is_well(&self) -> bool {
+        self.problems.is_empty() && !self.is_stale
+    }
+
+    /// The problems, for the JSON of `doctor`.
+    pub(in crate::commands) fn findings(&self) -> Vec<Finding> {
+        let on_host = |problem: &StatusFault| Finding {
+            node: problem.hosts.first().cloned().unwrap_or_default(),
+            what: format!("{} {}", problem.subject, problem.text).into(),
+            ..finding(problem)
+        };
+        self.problems.iter().map(on_host).collect()
+    }
+
+    pub(in crate::commands) fn text(&self, terminal: Option<Terminal>) -> String {
+        let total = self.instances.len();
+        let healthy = self.instances.iter().filter(|one| one.health.gets_traffic()).count();
+        let mut sections =
+            vec![format!("{} is a service; {healthy}/{total} healthy.\n", escape::line(&self.name))];
+
+        if healthy < total {
+            sections
+                .push(format!("Out of service\n{}\n", self.unavailable(terminal.unwrap_or(Terminal::PLAIN))));
+        }
+        if !self.problems.is_empty() {
+            let findings: Vec<Finding> = self.problems.iter().map(finding).collect();
+            sections.push(section("Problems", &doctor::shown(&findings, Format::Text, terminal)));
+        }
+        sections.push(match self.changes.as_deref() {
+            None => {
+                "This agent runs an older release. Run 'villein status HOST' for recent changes.\n".to_owned()
+            }
+            Some([]) => "This agent has recorded no change of its instances.\n".to_owned(),
+            Some(all) => {
+                let omitted = all.len().saturating_sub(CHANGES_SHOWN);
+                let heading = if omitted > 0 {
+                    "Recent changes ('villein why -format=json' has more)"
+                } else {
+                    "Recent changes"
+                };
+                section(heading, &all[omitted..].iter().map(trace_line).collect::<String>())
+            }
+        });
+        sections.join("\n")
+    }
+
+    /// A table of the instances that get no traffic. Instances with the same reason share a row.
+    fn unavailable(&self, terminal: Terminal) -> String {
+        let mut states = SortedMap::<Health, SortedMap<&str, Vec<Text>>>::new();
+        for one in self.instances.iter().filter(|one| !one.health.gets_traffic()) {
+            states.entry(one.health).or_default().entry(&one.why).or_default().push(one.place.clone());
+        }
+
+        let mut rows = Vec::new();
+        for (health, reasons) in states {
+            let state = (format!("  {}", health.word()), Some(services::colour(health)));
+            for (why, places) in reasons.iter().take(REASONS_SHOWN) {
+                let why = if *why == health.word() { "" } else { *why };
+                rows.push(vec![state.clone(), (listed(places), None), (why.to_owned(), None)]);
+            }
+
+            let omitted: usize = reasons.values().skip(REASONS_SHOWN).map(Vec::len).sum();
+            if omitted > 0 {
+                let hint = format!("see 'villein services -state={} {}'", health.word(), self.name);
+                rows.push(vec![state, (format!("{omitted} more"), None), (hint, None)]);
+            }
+        }
+        terminal.table(&rows)
+    }
+
+    /// One line. It begins with the keys that the answer about a member has.
+    pub(super) fn json(&self) -> String {
+        let changes = self.changes.as_deref().unwrap_or_default();
+        let object = json!({
+            "node": self.name.to_string(),
+            "status": "service",
+            "failures": changes.iter().filter(|change| change.kind == Health::Unhealthy.word()).count(),
+            "history": changes.iter().map(trace_json).collect::<Value>(),
+            "instances": self.instances.iter().map(|one| &one.json).collect::<Vec<_>>(),
+            "problems": problems_json(&self.problems),
+        });
+        format!("{object}\n")
+    }
+}
+
+/// The status of a few hosts with a check that does not pass, and that no problem explains. The cluster's status can be
+/// some seconds old, and omits the checks that are starting or have `may_fail`.
+fn ask_unexplained_hosts(
+    client: &mut Client,
+    all: &[Instance<'_>],
+    problems: &[StatusFault],
+) -> SortedMap<Text, Status> {
+    let reasons = Reasons::new(problems);
+    let unexplained = all.iter().filter(|one| lacks_reason(**one, &reasons));
+    let hosts: SortedSet<&Text> = unexplained.map(|one| &one.host().name).collect();
+
+    // A host may have been removed meanwhile, and the rest of the answer is still useful.
+    let report = |host: &Text| Some((host.clone(), status::fetch(client, host.clone()).ok()?));
+    hosts.into_iter().take(HOSTS_ASKED).filter_map(report).collect()
+}
+
+fn lacks_reason(one: Instance<'_>, reasons: &Reasons<'_>) -> bool {
+    matches!(one.health, Health::Unhealthy | Health::Starting) && reasons.check_output(one).is_none()
+}
+
+fn rows(all: &[Instance<'_>], reasons: &Reasons<'_>, reports: &SortedMap<Text, Status>) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for &one in all {
+        let host = &one.host().name;
+        let place = if one.has_own_id() { format!("{host} ({})", one.id()).into() } else { host.clone() };
+
+        let mut why = reasons.why(one);
+        if lacks_reason(one, reasons)
+            && let Some(result) = reports.get(host).and_then(|report| last_result(one, report))
+        {
+            why = result;
+        }
+
+        let mut json = instances::json(one, reasons);
+        json["why"] = why.as_str().into();
+        rows.push(Row { place, health: one.health, why, json });
+    }
+    rows
+}
+
+/// What the status of its host says about the check of an instance. In every release, that follows the first semicolon.
+fn last_result(one: Instance<'_>, report: &Status) -> Option<String> {
+    let label = one.label();
+    let list = report.lists.iter().find(|list| list.title == title::SERVICES)?;
+    let line = list.items.iter().find(|item| item.name == *label)?.text.to_string();
+    line.split_once("; ").map(|(_, result)| result.to_owned())
+}
+
+fn finding(problem: &StatusFault) -> Finding {
+    let StatusFault { weight, subject, text, remedy, code, .. } = problem.clone();
+    Finding { weight, node: subject, what: text, remedy, code }
+}
+
+fn section(heading: &str, body: &str) -> String {
+    [heading, "\n"].into_iter().chain(body.lines().flat_map(|line| ["  ", line, "\n"])).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn explanation_of_a_large_service_fits_a_screen() {
+        let row = |at: usize| Row {
+            place: format!("web{at}").into(),
+            health: if at < 900 { Health::Unhealthy } else { Health::Failed },
+            why: format!("error\n\x1b[2J{}", at.min(900)),
+            json: Value::Null,
+        };
+        let change = |at: usize| Trace { what: format!("change {at}").into(), ..Trace::default() };
+        let service = Explanation {
+            name: "web".into(),
+            instances: (0..1000).map(row).collect(),
+            problems: vec![StatusFault { code: "instance-failing".into(), ..StatusFault::default() }; 900],
+            changes: Some((0..100).map(change).collect()),
+            ..Explanation::default()
+        };
+
+        let text = service.text(None);
+        assert!(text.lines().count() <= 35 && !text.contains('\x1b'), "{text}");
+        for part in ["0/1000 healthy", "895 more", "web904 and 95 more", "897 more", "change 99\n"] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+        assert_eq!(service.json().matches("instance-failing").count(), 900);
+    }
+}
