@@ -2,7 +2,7 @@
 //!
 //! Invariant: a registration reads back as it was sent, except for the order of its tags.
 
-use crate::model::service::consul_check::{CHECK_ID_TAG, ID_TAG};
+use crate::model::service::consul_check::{CHECK_ID_TAG, ESCAPED_TAG, ID_TAG};
 use crate::model::service::endpoint::Endpoint;
 use crate::model::tags::is_reserved;
 use serde::de::DeserializeOwned;
@@ -15,8 +15,6 @@ const META: &str = "meta.";
 
 /// Tags that begin with this are not shown.
 const PRIVATE: &str = "consul.";
-/// Precedes a tag of Consul whose name has another meaning here.
-const ESCAPED: &str = "consul.tag.";
 
 /// Tags that hold the JSON of keys which are only echoed.
 pub(super) const ADDRESSES: &str = "consul.addresses";
@@ -47,7 +45,7 @@ pub(super) fn check_id(endpoint: &Endpoint) -> String {
 
 /// Consul's tags: `NAME=VALUE`, or `NAME` if the value is empty.
 pub(super) fn list(tags: &Tags) -> Vec<String> {
-    let shown = |(name, value): (&Text, &Text)| match name.strip_prefix(ESCAPED.as_bytes()) {
+    let shown = |(name, value): (&Text, &Text)| match name.strip_prefix(ESCAPED_TAG.as_bytes()) {
         Some(tag) => Some(String::from_utf8_lossy(tag).into_owned()),
         None if is_special(name) => None,
         None => Some(if value.is_empty() { name.to_string() } else { format!("{name}={value}") }),
@@ -74,7 +72,7 @@ pub(super) fn join(list: &[String], meta: &SortedMap<String, String>) -> Tags {
     let (bare, pairs): (Vec<_>, Vec<_>) = list.iter().partition(|tag| !tag.contains('='));
     for tag in bare.into_iter().chain(pairs) {
         if is_special(tag.as_bytes()) || tag == "port" || is_reserved(tag.as_bytes()) {
-            tags.insert(format!("{ESCAPED}{tag}").into(), Text::default());
+            tags.insert(format!("{ESCAPED_TAG}{tag}").into(), Text::default());
             continue;
         }
         let is_free = |name: &str, value: &str| {

@@ -10,6 +10,9 @@ pub(crate) const ID_TAG: &str = "consul.id";
 /// Tag of an instance with the ID of its only check, if that is not the default.
 pub(crate) const CHECK_ID_TAG: &str = "consul.check";
 
+/// Precedes a tag of Consul whose name has another meaning here, or is taken.
+pub(crate) const ESCAPED_TAG: &str = "consul.tag.";
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ConsulCheck {
     /// Unique on this host.

@@ -5,6 +5,7 @@
 
 use super::api::Config;
 use super::ports::{Obstacle, Port, Ports};
+use super::service_tags;
 use super::traefik::{self, Routes};
 use crate::config::entry::registration_json::{Field, fields};
 use crate::model::domain::LABEL;
@@ -355,10 +356,8 @@ impl<'a> Labels<'a> {
                     *place = value.into();
                 }
             }
-            for tag in get("TAGS").unwrap_or_default().split(',').map(str::trim).filter(|tag| !tag.is_empty())
-            {
-                let (name, value) = tag.split_once('=').unwrap_or((tag, ""));
-                request.tags.entry(name.into()).or_insert_with(|| value.into());
+            for (name, value) in service_tags::parse(get("TAGS").unwrap_or_default()) {
+                request.tags.entry(name).or_insert(value);
             }
             Ok((Port { number, is_udp: false }, request))
         };

@@ -9,6 +9,7 @@ mod engine;
 mod labels;
 mod ports;
 pub(crate) mod preview;
+mod service_tags;
 mod traefik;
 
 #[cfg(test)]
