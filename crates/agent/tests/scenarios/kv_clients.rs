@@ -43,6 +43,25 @@ fn loopback_grant_covers_local_programs_only() {
 }
 
 #[test]
+fn loopback_write_with_an_unknown_host_name_points_to_http_hosts() {
+    let tokens =
+        json!([{"loopback": true, "prefix": "app/", "access": "write"}, {"token": "reader", "prefix": "*"}]);
+    let cluster = &mut initialized(&[json!({"kv_tokens": tokens})]);
+    for (from, token, key, length, setting) in [
+        (NEAR, "", "app/a", 1, "http_hosts"),
+        (NEAR, "", "app/a", 300_000, "http_hosts"),
+        (NEAR, "reader", "app/a", 1, "http_hosts"),
+        (NEAR, "reader", "other", 1, "kv_tokens"),
+        ("10.0.0.9:1", "", "app/a", 1, "kv_tokens"),
+    ] {
+        let client = Client::connect(cluster, 0, from, &format!("Host: consul\r\nX-Consul-Token: {token}"));
+        client.send(cluster, &format!("PUT /v1/kv/{key}"), &"x".repeat(length));
+        let reply = outcome(cluster, &client);
+        assert!(reply.status == 403 && reply.body.contains(setting), "{from} {token} {key}: {reply:?}");
+    }
+}
+
+#[test]
 fn large_write_without_a_write_token_is_denied() {
     let tokens =
         json!([{"token": "writer", "prefix": "*", "access": "write"}, {"token": "reader", "prefix": "*"}]);

@@ -48,14 +48,29 @@ pub(crate) fn grant(request: &Request, peer: SocketAddr, settings: &Settings) ->
 
 /// No page in a local browser gets it, whatever its origin is.
 fn loopback_grant(request: &Request, peer: SocketAddr, settings: &Settings) -> Grant {
-    if !may_be_browser(request)
-        && peer.ip().to_canonical().is_loopback()
-        && check_origin(request, settings).is_ok()
-    {
+    if is_local_program(request, peer) && check_origin(request, settings).is_ok() {
         Grant::of_loopback(settings)
     } else {
         Grant::default()
     }
+}
+
+/// The reason for a refusal, if only its `Host` header keeps a local program from a grant that `suffices`.
+pub(crate) fn loopback_obstacle(
+    request: &Request,
+    peer: SocketAddr,
+    settings: &Settings,
+    suffices: impl FnOnce(&Grant) -> bool,
+) -> Option<String> {
+    if !is_local_program(request, peer) || !suffices(&Grant::of_loopback(settings)) {
+        return None;
+    }
+    let why = check_origin(request, settings).err()?;
+    Some(format!("loopback access does not apply to the {why}"))
+}
+
+fn is_local_program(request: &Request, peer: SocketAddr) -> bool {
+    !may_be_browser(request) && peer.ip().to_canonical().is_loopback()
 }
 
 /// Browsers send `Sec-Fetch-Site` only to `localhost` and plain loopback addresses. Programs also use other names of this host,

@@ -11,6 +11,7 @@ use super::request::Request;
 use super::response::{LAST_CHUNK, Response, piece, refuse};
 use super::services::Selection;
 use super::transfer::Transfer;
+use crate::api::access::Grant;
 use crate::cx::Cx;
 use crate::cx::buffers::trim;
 use crate::io::conn::is_on_socket;
@@ -265,7 +266,11 @@ impl Session {
             return refusal;
         }
         self.count_token(&Request { token: request.any_token().map(<[u8]>::to_vec), ..request.clone() }, cx);
-        refuse(403, "Permission denied: this request needs a token that may write keys: see kv_tokens")
+
+        let obstacle = access::loopback_obstacle(request, self.peer, cx.settings, Grant::writes);
+        let why =
+            obstacle.as_deref().unwrap_or("this request needs a token that may write keys: see kv_tokens");
+        refuse(403, &format!("Permission denied: {why}"))
     }
 
     /// Whether it is still being served on a right that the settings no longer give. Its next request is checked anyway.

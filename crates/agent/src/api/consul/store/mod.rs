@@ -86,7 +86,10 @@ pub(super) fn next(
             let hint = if is_get { ", or set kv_optional to answer that there is no such key" } else { "" };
             return Err(refuse(501, &(describe(Error::NoStore) + hint)));
         }
-        false if grant.is_empty() => return Err(denied(NO_GRANT)),
+        false if grant.is_empty() => {
+            let obstacle = access::loopback_obstacle(request, peer, cx.settings, |local| !local.is_empty());
+            return Err(denied(obstacle.as_deref().unwrap_or(NO_GRANT)));
+        }
         false => {}
     }
     if grant.is_empty() {
@@ -114,7 +117,7 @@ pub(super) fn next(
         if is_get && matches!(read.query.scope(), Scope::Tree(tree) if grant.overlaps(&tree)));
     let is_hidden = !(is_absent || is_filtered || grant.allows(&asked));
     if is_hidden && !is_optional {
-        return Err(denied(if request.token.is_some() { Grant::UNCOVERED } else { UNCOVERED_ON_LOOPBACK }));
+        return Err(uncovered(&asked, request, peer, cx));
     }
     let (is_pretty, blocks) =
         (request.parameter("pretty").is_some(), matches!(asked, kv::Request::Read(_, Some(_))));
@@ -128,6 +131,15 @@ pub(super) fn next(
     let mut ask = KvAsk::new(asked, account, || author(account, peer, cx));
     ask.is_hidden = is_hidden;
     Ok(Next::Store(ask, Call { form, grant, reshape, is_pretty, has_body: request.wants_body(), blocks }))
+}
+
+/// The refusal for a client whose grant does not cover what it has `asked` for.
+fn uncovered(asked: &kv::Request, request: &Request, peer: SocketAddr, cx: &Cx<'_>) -> Response {
+    match access::loopback_obstacle(request, peer, cx.settings, |local| local.allows(asked)) {
+        Some(why) => denied(&why),
+        None if request.token.is_some() => denied(Grant::UNCOVERED),
+        None => denied(UNCOVERED_ON_LOOPBACK),
+    }
 }
 
 fn denied(why: &str) -> Response {
