@@ -49,6 +49,9 @@ fn duty(duty: &Duty, all: &DutyList) -> Value {
     if all.without_quorum.contains(&duty.name) {
         object["quorum"] = false.into();
     }
+    if all.locks.contains(&duty.name) {
+        object["lock"] = true.into();
+    }
     let addresses = addresses_json(&duty.name, &all.addresses);
     if !addresses.is_empty() {
         object["addresses"] = addresses.into();

@@ -413,4 +413,5 @@ fn duties_are_listed_with_their_voters() {
     assert_eq!(listed["voters"], serde_json::json!([{"node": "alpha", "votes": true, "why": ""}]));
     let duty = &listed["duties"][0];
     assert_eq!((&duty["name"], &duty["holders"][0]["node"]), (&"vip".into(), &"alpha".into()));
+    assert_eq!(duty["lock"], true);
 }

@@ -45,7 +45,8 @@ impl Summary {
     pub(super) fn into_reply(self, report: Report<'_>, cx: &Cx<'_>) -> AnyReply {
         let addresses: Vec<_> =
             self.duties.leases.iter().flat_map(|duty| report.addresses(&duty.name, cx.lists)).collect();
-        if self.without_quorum.is_empty() && addresses.is_empty() {
+        let locks = self.locks(report, cx);
+        if self.without_quorum.is_empty() && addresses.is_empty() && locks.is_empty() {
             return Reply::Duties(self.duties).into();
         }
         let Duties { leases, voters } = self.duties;
@@ -54,7 +55,25 @@ impl Summary {
             voters,
             without_quorum: self.without_quorum.into_iter().collect(),
             addresses,
+            locks,
         })
+    }
+
+    /// The leases that are known not to be duties.
+    fn locks(&self, report: Report<'_>, cx: &Cx<'_>) -> Vec<Text> {
+        // Voters that have just started know no offers, and agents before 0.3 make none.
+        let led: SortedSet<&Text> = report.terms().open().map(|term| &term.id.duty).collect();
+        let makes_offers =
+            |host: &Text| cx.node.member(host).is_some_and(|member| member.versions.can_heed());
+
+        let mut locks = Vec::new();
+        for Duty { name, holders, waiting, .. } in &self.duties.leases {
+            let mut hosts = holders.iter().map(|holder| &holder.node).chain(waiting);
+            if !self.offered.contains(name) && !led.contains(&name) && hosts.all(makes_offers) {
+                locks.push(name.clone());
+            }
+        }
+        locks
     }
 
     /// Adds a lease, with what its hosts say. It `is_vacant` if it has no holder although it could be granted.

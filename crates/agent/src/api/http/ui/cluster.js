@@ -166,10 +166,12 @@ function assessHosts(services) {
   }
 }
 
-function dutyLook({ name, holders, stuck }) {
+function dutyLook({ name, holders, stuck, lock }) {
   const own = problemsOf(DUTY_KINDS, name);
   const has = (kind) => own.some((problem) => problem.kind === kind);
   if (stuck?.length) return look("critical", "Stuck");
+  // Nothing checks the job under a lock, so it is never called healthy.
+  if (lock && !own.length) return look("neutral", holders.length ? "Held" : "Waiting");
   if (!holders.length) return has("nobody") ? look("critical", "No leader") : look("neutral", "Electing");
   if (has("conflict")) return look("critical", "Address conflict");
   if (has("moves")) return look("warning", "Flapping");

@@ -106,8 +106,9 @@ function drawDuties() {
   // The hosts are named only if they disagree.
   const addressList = ({ ips, hosts }, _, all) =>
     make("small", "addresses", untrusted(ips.join(", ") || "No address"), all.length > 1 ? make("span", "", " on ", hostLinks(hosts)) : "");
-  const create = ({ name, look: status, holders, waiting, why, stuck = [], quorum = true, addresses = [] }) => row(
-    ["name", untrusted(name), quorum ? "" : make("small", "", "Needs no quorum"), addresses.map(addressList)], ["", badge(status)],
+  const create = ({ name, look: status, holders, waiting, why, stuck = [], quorum = true, lock, addresses = [] }) => row(
+    ["name", untrusted(name), lock ? make("small", "", "Lock") : "", quorum ? "" : make("small", "", "Needs no quorum"), addresses.map(addressList)],
+    ["", badge(status)],
     ["", holders.length ? joined(holders.map(leader), ", ") : make("span", "quiet", "None")],
     ["", waiting.length ? hostLinks(waiting) : make("span", "quiet", "None"),
       [why, ...stuck.map((one) => `stuck on ${one.node}: ${one.why}`)].map((text) => text
