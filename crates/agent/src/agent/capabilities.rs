@@ -3,6 +3,7 @@
 //!
 //! Features and operations never see this value: the agent lowers their limits, and withholds inputs and actions.
 
+use crate::config::entry::check::Method;
 use crate::config::{PortQuery, Settings};
 use crate::io::Outbox;
 use villein_core::internal::catalog::Size;
@@ -47,6 +48,23 @@ impl Capabilities {
         settings.stores_heartbeats = self.further_ids;
         settings.skips_unaffected_files = self.further_ids;
         settings.port_query = if self.all_actions { PortQuery::Shared } else { PortQuery::PerPort };
+        self.configure_checks(settings);
+    }
+
+    /// Keeps the methods and schedules of checks that recordings up to release 0.6 answer. A reload needs it again.
+    pub(super) fn configure_checks(self, settings: &mut Settings) {
+        let is_current = self.further_ids && self.catalog;
+        settings.retries_new_checks = is_current;
+        if is_current {
+            return;
+        }
+
+        let of_services = settings.dynamic.services.iter_mut().flat_map(|service| &mut service.checks);
+        for rule in settings.dynamic.checks.iter_mut().chain(of_services) {
+            if let Some(command) = rule.former_command.take() {
+                rule.method = Method::Command(command);
+            }
+        }
     }
 
     /// Removes the actions that the driver does not know. Nothing waits for the answer to one of them.
@@ -54,5 +72,21 @@ impl Capabilities {
         if !self.all_actions {
             out.retain(|action| action.split().is_ok());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn checks_of_an_old_recording_keep_their_command_and_schedule() {
+        let mut settings = Settings::of_json(r#"{"services": [{"name": "a", "port": 1, "check": "none"}]}"#);
+        Capabilities::ALL.configure(&mut settings);
+        assert_eq!(settings.dynamic.services[0].checks[0].method, Method::Nothing);
+
+        Capabilities { further_ids: false, ..Capabilities::ALL }.configure(&mut settings);
+        assert_eq!(settings.dynamic.services[0].checks[0].method, Method::Command("none".into()));
+        assert!(!settings.retries_new_checks);
     }
 }

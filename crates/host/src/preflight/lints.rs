@@ -107,6 +107,12 @@ fn exposes_values(spec: &RawFile) -> Option<Flaw> {
 
 /// Judges the programs of a command, unless a mistake in its text explains why they are not found.
 fn command(Value { key, kind, text }: &Value) -> Option<Problem> {
+    if lint::check::is_keyword(key, text) {
+        let program = runnable::in_path(text.trim())?;
+        let reason = format!("is a built-in check, so {} does not run", program.display());
+        return Some(Flaw::new(reason, "write its full path to run that program").at(key));
+    }
+
     let why = match kind {
         Kind::Command => runnable::of_line(&Some(Line::read(text)).filter(|line| line.flaw.is_none())?)?,
         Kind::Words if lint::command::without_shell(text).is_none() => {

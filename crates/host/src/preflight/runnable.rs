@@ -53,6 +53,11 @@ pub(super) fn why_not(words: &[&str]) -> Option<String> {
     })
 }
 
+/// The executable file with this name in a directory of PATH.
+pub(super) fn in_path(name: &str) -> Option<PathBuf> {
+    find(Path::new(name)).filter(|path| path.is_absolute() && is_executable(path))
+}
+
 /// The file for a program; `None` if it is looked for in PATH, and is not there.
 fn find(program: &Path) -> Option<PathBuf> {
     match env::var_os("PATH").filter(|_| !program.as_os_str().as_bytes().contains(&b'/')) {

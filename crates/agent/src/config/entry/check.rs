@@ -99,8 +99,36 @@ impl Method {
         Ok(if is_http { Method::Http(url, HttpCheck::default()) } else { Method::Tcp(url) })
     }
 
-    /// Parses a check of a duty, which has no default port.
+    /// The method for the word `none` or `tcp`. Without a port, `tcp` is an ordinary command.
+    pub(crate) fn of_keyword(check: &[u8], port: u16) -> Option<Method> {
+        match check.trim_ascii() {
+            b"none" => Some(Method::Nothing),
+            b"tcp" if port > 0 => Some(Method::Tcp(Url::own(port))),
+            _ => None,
+        }
+    }
+
+    /// Whether this text turns a check off.
+    pub(crate) fn is_none(check: &[u8]) -> bool {
+        Method::of_keyword(check, 0) == Some(Method::Nothing)
+    }
+
+    /// Parses the `command` of a host check. Earlier releases give any text to a shell, so no text is an error, and a URL
+    /// stays a command if a shell could succeed with it.
+    pub(crate) fn of_host_command(command: &[u8]) -> Method {
+        let has_operator = command.iter().any(|byte| b"&;|".contains(byte));
+        match Method::of_duty(command) {
+            Ok(method) if !has_operator => method,
+            _ => Method::Command(command.into()),
+        }
+    }
+
+    /// Parses a check of a duty or of the host, which has no default port.
     pub(crate) fn of_duty(check: &[u8]) -> Result<Method, String> {
+        if Method::is_none(check) {
+            return Ok(Method::Nothing);
+        }
+
         match (Method::of_service(check, 80)?, Method::of_service(check, 0)) {
             (Method::Listens(_), _) => Ok(Method::Command(check.into())),
             (_, Err(_)) => Err("has no port: add one, as in \"tcp://:80\"".to_owned()),
@@ -192,16 +220,43 @@ impl Entry for RawCheck {
 }
 
 pub(crate) fn parse(spec: &RawCheck) -> Result<CheckRule, Diagnostic> {
-    let given = |key, text: &Option<Text>| {
-        text.clone().filter(|text| !text.is_empty()).ok_or_else(|| Diagnostic::missing(key, "is missing"))
+    let given = |text: &Option<Text>| text.clone().filter(|text| !text.is_empty());
+    let name = given(&spec.name).ok_or_else(|| Diagnostic::missing("name", "is missing"))?;
+    let method = match (given(&spec.check), given(&spec.command)) {
+        (Some(check), None) => Method::of_duty(&check).map_err(|why| Diagnostic::fatal("check", why))?,
+        (None, Some(command)) => Method::of_host_command(&command),
+        (None, None) => return Err(Diagnostic::missing("command", "is missing")),
+        (Some(_), Some(_)) => {
+            return Err(Diagnostic::fatal("check", "conflicts with 'command': remove one of them"));
+        }
     };
-    let (name, command) = (given("name", &spec.name)?.to_string(), given("command", &spec.command)?);
-    CheckRule::new(
-        CheckTarget::Host,
-        name,
-        Method::Command(command),
-        [spec.every_ns, spec.timeout_ns, spec.failures, spec.successes],
-    )
+
+    let former_command = if matches!(method, Method::Command(_)) { None } else { given(&spec.command) };
+    let timing = [spec.every_ns, spec.timeout_ns, spec.failures, spec.successes];
+    Ok(CheckRule { former_command, ..CheckRule::new(CheckTarget::Host, name.to_string(), method, timing)? })
+}
+
+/// Whether a command looks like `/health`, which is an HTTP check in a label or a registration.
+pub(crate) fn resembles_http_path(command: &[u8]) -> bool {
+    const SYSTEM: [&str; 7] = ["/bin/", "/etc/", "/home/", "/opt/", "/sbin/", "/srv/", "/usr/"];
+    const PAGES: [&str; 4] = [".html", ".json", ".php", ".txt"];
+
+    let path = PAGES.iter().find_map(|suffix| command.strip_suffix(suffix.as_bytes())).unwrap_or(command);
+    path.starts_with(b"/")
+        && path.iter().all(|byte| byte.is_ascii_alphanumeric() || b"/-_?=".contains(byte))
+        && !SYSTEM.iter().any(|top| path.starts_with(top.as_bytes()))
+}
+
+/// The exit status of a shell that does not find its program.
+pub(crate) const NOT_FOUND_STATUS: u8 = 127;
+
+/// The remedy in `status` if such a path is no program. It does not quote the path: every user may read `status`, and a
+/// command may hold a secret.
+pub(crate) fn http_path_hint(target: CheckTarget) -> &'static str {
+    match target {
+        CheckTarget::Service => "for an HTTP check, write the path as in \"http:///health\"",
+        CheckTarget::Host => "for an HTTP check, write the path as in \"http://:8080/health\"",
+    }
 }
 
 /// What a check takes out of service when it fails.
@@ -229,6 +284,8 @@ pub(crate) struct CheckRule {
     pub(crate) name: String,
     pub(crate) identity: CheckIdentity,
     pub(crate) method: Method,
+    /// The text of a keyword or URL that releases up to 0.6 run as a command.
+    pub(crate) former_command: Option<Text>,
     pub(crate) options: ProbeOptions,
     pub(crate) every: Duration,
     pub(crate) timeout: Duration,
@@ -285,6 +342,7 @@ impl CheckRule {
             timeout,
             failures,
             successes,
+            former_command: None,
             address: None,
             warms_up: false,
             passes_initially: false,
@@ -297,6 +355,55 @@ impl CheckRule {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::decoder::decode;
+    use crate::config::entry::service;
+
+    /// The method of the only check in a file, or its error.
+    fn method(json: &str) -> String {
+        let file = decode(json.as_bytes()).expect("the types are right").file;
+        let rule = match file.checks.first() {
+            Some(spec) => parse(spec),
+            None => service::parse(&file.services[0]).map(|mut rule| rule.checks.remove(0)),
+        };
+        match rule.map(|rule| rule.method) {
+            Ok(Method::Command(line)) => format!("runs {line}"),
+            Ok(Method::Tcp(url)) => format!("connects to {}:{}", url.host, url.port),
+            Ok(Method::Http(url, _)) => format!("gets {}:{}{}", url.host, url.port, url.path),
+            Ok(other) => format!("{other:?}"),
+            Err(error) => format!("{} {}", error.key, error.reason),
+        }
+    }
+
+    #[test]
+    fn service_check_in_a_file_takes_keywords() {
+        for (keys, expected) in [
+            (r#""port": 81, "check": "tcp""#, "connects to :81"),
+            (r#""port": 81, "address": "db.example", "check": "tcp""#, "connects to db.example:81"),
+            (r#""port": 81, "checks": [{"check": "tcp"}]"#, "connects to :81"),
+            (r#""port": 81, "check": "none""#, "Nothing"),
+            (r#""port": 81, "check": "tcp 81""#, "runs tcp 81"),
+            (r#""port": 81, "check": "/health""#, "runs /health"),
+            (r#""portless": true, "check": "tcp""#, "runs tcp"),
+        ] {
+            assert_eq!(method(&format!(r#"{{"services": [{{"name": "web", {keys}}}]}}"#)), expected);
+        }
+    }
+
+    #[test]
+    fn host_check_takes_urls_and_refuses_no_command() {
+        for (keys, expected) in [
+            (r#""check": "http://:81/up?a&b""#, "gets :81/up?a&b"),
+            (r#""check": "true""#, "runs true"),
+            (r#""check": "none""#, "Nothing"),
+            (r#""check": "tcp://db""#, "check has no port: add one, as in \"tcp://:80\""),
+            (r#""check": "a", "command": "b""#, "check conflicts with 'command': remove one of them"),
+            (r#""command": "tcp://db:81""#, "connects to db:81"),
+            (r#""command": "tcp://db""#, "runs tcp://db"),
+            (r#""command": "http://a/||true""#, "runs http://a/||true"),
+        ] {
+            assert_eq!(method(&format!(r#"{{"checks": [{{"name": "c", {keys}}}]}}"#)), expected);
+        }
+    }
 
     #[test]
     fn a_check_is_a_url_or_a_command() {

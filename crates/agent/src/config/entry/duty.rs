@@ -149,6 +149,7 @@ fn checks(spec: &RawDuty) -> Result<[Option<CheckRule>; 2], Diagnostic> {
         let Some(text) = text.as_ref().filter(|text| !text.is_empty()) else { return Ok(None) };
         let method = match Method::of_duty(text) {
             Ok(Method::Http(url, _)) => Method::Http(url, http.clone()),
+            Ok(Method::Nothing) => return Ok(None),
             Ok(method) => method,
             // Earlier releases start with such a duty, so it only gets a warning.
             Err(_) if key == "check" && spec.addresses.is_empty() => Method::Command(text.clone()),
@@ -342,6 +343,12 @@ mod tests {
                 "{keys}: {found}"
             );
         }
+    }
+
+    #[test]
+    fn duty_check_none_means_no_check() {
+        let file = file(r#""run": "x", "check": "none", "leader_check": "none""#);
+        assert_eq!(checks(&file.duties[0]).ok(), Some([None, None]));
     }
 
     #[test]

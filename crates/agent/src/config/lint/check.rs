@@ -3,10 +3,10 @@
 //! A literal `true` or `false` is taken as intended. Invariant: a remedy that begins with `write "` holds the whole value
 //! as JSON, except for credentials, and that value gets no warning.
 
-use super::command::{Line, Token, is_or_fail, quoted};
+use super::command::{Line, Token, is_or_fail};
 use super::name::listed;
 use super::{Flaw, general, has_variable};
-use crate::config::entry::check::{Method, Url};
+use crate::config::entry::check::{Method, Url, resembles_http_path};
 use crate::config::raw::RawConfig;
 use std::net::IpAddr;
 use std::ops::Range;
@@ -33,53 +33,76 @@ struct Mistake {
 pub fn is_check(key: &str) -> bool {
     matches!(
         general(key).as_str(),
-        "services.check" | "checks.command" | "duties.check" | "duties.leader_check"
+        "services.check" | "checks.check" | "checks.command" | "duties.check" | "duties.leader_check"
     )
+}
+
+/// Whether the text of a check is `tcp` or `none`, and so names no program.
+pub fn is_keyword(key: &str, text: &str) -> bool {
+    is_check(key) && Method::of_keyword(text.as_bytes(), 1).is_some()
 }
 
 /// The warnings about all checks, each with its key.
 pub(super) fn lint(file: &RawConfig) -> Vec<(String, Flaw)> {
-    let services = file.services.iter().enumerate().flat_map(|(at, spec)| {
-        let further =
-            spec.checks.iter().enumerate().map(|(at, one)| (format!("checks[{at}].check"), &one.check));
-        [("check".to_owned(), &spec.check)].into_iter().chain(further).filter_map(move |(key, text)| {
-            let (text, port) = (text.as_ref()?, u16::try_from(spec.port?).ok()?);
-            // What cannot be parsed has an error already.
-            Method::of_service(text, port)
-                .is_ok()
-                .then(|| (format!("services[{at}].{key}"), text, Some(port)))
-        })
-    });
-    let checks = file.checks.iter().enumerate();
-    let checks =
-        checks.filter_map(|(at, spec)| Some((format!("checks[{at}].command"), spec.command.as_ref()?, None)));
-    let all =
-        services.chain(checks).filter_map(|(key, text, port)| Some((key, flaw(&text.to_string(), port)?)));
-    let duties = file.duties.iter().enumerate().flat_map(|(at, spec)| {
-        let both = [("check", &spec.check), ("leader_check", &spec.leader_check)].into_iter();
-        both.filter_map(move |(key, text)| Some((format!("duties[{at}].{key}"), of_duty(text.as_ref()?)?)))
-    });
-    all.chain(duties).collect()
+    let mut found = Vec::new();
+    let mut add = |key: String, flaw: Option<Flaw>| found.extend(flaw.map(|flaw| (key, flaw)));
+
+    for (at, spec) in file.services.iter().enumerate() {
+        add(format!("services[{at}].check"), of_service(spec.check.as_deref(), spec.port));
+        for (number, one) in spec.checks.iter().enumerate() {
+            add(
+                format!("services[{at}].checks[{number}].check"),
+                of_service(one.check.as_deref(), spec.port),
+            );
+        }
+    }
+    for (at, spec) in file.checks.iter().enumerate() {
+        // What cannot be parsed has an error already.
+        let check = spec.check.as_deref().filter(|text| Method::of_duty(text).is_ok());
+        add(format!("checks[{at}].check"), check.and_then(without_port));
+        add(format!("checks[{at}].command"), spec.command.as_deref().and_then(of_host_command));
+    }
+    for (at, spec) in file.duties.iter().enumerate() {
+        add(format!("duties[{at}].check"), spec.check.as_deref().and_then(without_port));
+        add(format!("duties[{at}].leader_check"), spec.leader_check.as_deref().and_then(without_port));
+    }
+    found
 }
 
-/// A duty has no port of its own that its URL could contradict.
-fn of_duty(text: &[u8]) -> Option<Flaw> {
-    let port = match Method::of_duty(text) {
-        Err(why) => return Some(Flaw::new(format!("never passes, because it {why}"), "")),
-        Ok(Method::Http(url, _) | Method::Tcp(url)) => url.port,
-        Ok(_) => 80,
+fn of_service(text: Option<&[u8]>, port: Option<i64>) -> Option<Flaw> {
+    let text = text?;
+    let Some(port) = port else {
+        return if text.trim_ascii() == b"tcp" { without_port(text) } else { None };
     };
+
+    // What cannot be parsed has an error already.
+    let port = u16::try_from(port).ok()?;
+    Method::of_service(text, port).ok()?;
     flaw(&String::from_utf8_lossy(text), Some(port))
 }
 
-/// Lints one check. `port` is that of its service, and `None` for a host check, which takes no URL.
+fn of_host_command(text: &[u8]) -> Option<Flaw> {
+    if Method::of_duty(text).is_ok_and(|method| method != Method::of_host_command(text)) {
+        return Some(Flaw::new(
+            "is run by a shell, because its URL has &, ; or |",
+            "rename the key to 'check'",
+        ));
+    }
+    without_port(text)
+}
+
+fn without_port(text: &[u8]) -> Option<Flaw> {
+    flaw(&String::from_utf8_lossy(text), None)
+}
+
+/// Lints one check. `port` is that of its service, and `None` for a check of the host or of a duty.
 pub fn flaw(text: &str, port: Option<u16>) -> Option<Flaw> {
     let Mistake { reason, mut meant } = mistake(text, port)?;
     for _ in 0..ROUNDS {
         let Some(next) = mistake(&meant, port) else {
             let is_valid = match Method::of_service(meant.as_bytes(), port.unwrap_or(1)) {
                 Ok(Method::Command(_)) => Line::read(&meant).flaw.is_none(),
-                Ok(Method::Http(..) | Method::Tcp(_)) => port.is_some(),
+                Ok(Method::Http(..) | Method::Tcp(_)) => true,
                 _ => false,
             };
             return Some(Flaw::new(
@@ -92,14 +115,16 @@ pub fn flaw(text: &str, port: Option<u16>) -> Option<Flaw> {
     Some(Flaw::new(reason, ""))
 }
 
-/// The remedy for a service whose check is a path such as `/health`, and no program on this machine.
+/// The remedy for a check that is a path such as `/health`, and no program on this machine.
 pub fn as_http_path(key: &str, text: &str) -> Option<String> {
-    let is_path = |character: char| character.is_ascii_alphanumeric() || "/-_?=".contains(character);
-    let is_system = ["/bin/", "/etc/", "/home/", "/opt/", "/sbin/", "/srv/", "/usr/"]
-        .iter()
-        .any(|top| text.starts_with(top));
-    (general(key) == "services.check" && text.starts_with('/') && text.chars().all(is_path) && !is_system)
-        .then(|| format!("write \"http://{text}\" for an HTTP check of the service's address and port"))
+    if !is_check(key) || !resembles_http_path(text.as_bytes()) {
+        return None;
+    }
+    Some(if general(key) == "services.check" {
+        format!("write \"http://{text}\" for an HTTP check of the service's address and port")
+    } else {
+        format!("for an HTTP check of this host, write \"http://:PORT{text}\"")
+    })
 }
 
 fn mistake(text: &str, port: Option<u16>) -> Option<Mistake> {
@@ -123,23 +148,20 @@ fn mistake(text: &str, port: Option<u16>) -> Option<Mistake> {
             format!("{scheme}://{text}"),
         );
     }
-    match (Method::of_service(text.as_bytes(), port.unwrap_or(1)), port) {
-        (Ok(Method::Command(_)), _) => of_command(text),
-        (Ok(Method::Http(url, _)), Some(port)) => {
-            of_url(if url.is_tls { "https" } else { "http" }, &url, port)
+
+    let method = match port {
+        Some(port) => Method::of_service(text.as_bytes(), port),
+        // The keyword lacks a port, as this URL does.
+        None if text == "tcp" => Method::of_duty(b"tcp://"),
+        None => Method::of_duty(text.as_bytes()),
+    };
+    match method {
+        Ok(Method::Command(_)) => of_command(text),
+        Ok(Method::Http(url, _)) => {
+            of_url(if url.is_tls { "https" } else { "http" }, &url, port.unwrap_or(url.port))
         }
-        (Ok(Method::Tcp(url)), Some(port)) => of_url("tcp", &url, port),
-        (Ok(Method::Tcp(url)), None) => {
-            let command = format!("nc -z {} {}", quoted(&url.host([127, 0, 0, 1].into())), url.port);
-            found("never passes, because only services and duties support URL checks", command)
-        }
-        (Ok(Method::Http(..)) | Err(_), None) if is_word => {
-            let url = text.replacen("://:", "://127.0.0.1:", 1);
-            found(
-                "never passes, because only services and duties support URL checks",
-                format!("curl -fsS {}", quoted(&url)),
-            )
-        }
+        Ok(Method::Tcp(url)) => of_url("tcp", &url, port.unwrap_or(url.port)),
+        Err(why) if port.is_none() => found(&format!("never passes, because it {why}"), String::new()),
         _ => None,
     }
 }
@@ -315,7 +337,7 @@ mod tests {
     }
 
     const SERVICE: &str = r#"{"services": [{"name": "web", "port": 8080, "check": V}]}"#;
-    const HOST: &str = r#"{"checks": [{"name": "web", "command": V}]}"#;
+    const HOST: &str = r#"{"checks": [{"name": "web", "check": V}]}"#;
 
     /// Checks that a value has one complaint with these words, and that the value that it proposes has none.
     fn assert_remedy(place: &str, value: &str, reason: &str, meant: &str) {
@@ -356,8 +378,8 @@ mod tests {
             (SERVICE, "CMD curl -f http://a/ || exit 1", "Docker", "curl -f http://a/ || exit 1"),
             (SERVICE, "localhost:8080/up", "without a scheme", "http://localhost:8080/up"),
             (SERVICE, "127.0.0.1:8080", "without a scheme", "tcp://127.0.0.1:8080"),
-            (HOST, "http://localhost/?a&b", "only services", "curl -fsS 'http://localhost/?a&b'"),
-            (HOST, "localhost:22", "without a scheme", "nc -z localhost 22"),
+            (HOST, "http://$HOSTNAME:81/up", "variable", "http://:81/up"),
+            (HOST, "localhost:22", "without a scheme", "tcp://localhost:22"),
         ] {
             assert_remedy(place, &listed(&[text]), reason, &listed(&[meant]));
         }

@@ -66,7 +66,7 @@ impl Kind {
     /// Kind of a key such as `checks[2].command`; `None` for a key whose own reader says all about it.
     pub fn of(key: &str) -> Option<Kind> {
         Some(match general(key).as_str() {
-            "event_handlers" | "event_handlers.command" | "checks.command" => Kind::Command,
+            "event_handlers" | "event_handlers.command" | "checks.check" | "checks.command" => Kind::Command,
             "files.check" | "files.reload" | "services.check" | "duties.leader_check" => Kind::Command,
             "duties.run" | "duties.start" | "duties.stop" | "duties.check" | "duties.fence"
             | "duties.standby" => Kind::Command,
@@ -134,8 +134,8 @@ pub fn values(file: &RawConfig) -> Vec<Value> {
         };
         match slot {
             Slot::Text(Some(text))
-                if matches!(&*general(key), "services.check" | "duties.check" | "duties.leader_check")
-                    && !matches!(Method::of_service(text, 1), Ok(Method::Command(_))) => {}
+                if check::is_check(key) && !matches!(Method::of_service(text, 1), Ok(Method::Command(_))) => {
+            }
             Slot::Text(Some(text)) if key == "dns_addr" => {
                 text.split(|byte| *byte == b',').for_each(|one| add(key.to_owned(), one));
             }

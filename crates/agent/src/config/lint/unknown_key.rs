@@ -33,6 +33,7 @@ const OTHER_WORDS: &[(&str, &str, &[&str], &str)] = &[
     ("files", "settle", &["wait"], "consul-template"),
     ("checks", "every", &["interval"], ""),
     ("checks", "command", &["script", "args", "cmd", "run", "test"], ""),
+    ("checks", "check", &["http", "tcp", "url"], ""),
     ("checks", "failures", &["retries", "fall"], ""),
     ("", "services", &["service"], "Consul"),
     ("services", "tags", &["meta"], "Consul"),

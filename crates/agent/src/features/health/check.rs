@@ -2,10 +2,11 @@
 //!
 //! A check fails after several failures in a row, so that a single slow answer does no harm. It recovers after the
 //! configured number of successes in a row. Before its first success one failure is enough: the service has not
-//! started yet. Invariant: one run at a time.
+//! started yet, and [`Retries`] notice soon when it has. Invariant: one run at a time.
 
 use super::listeners::Listeners;
 use super::probe::Run;
+use super::retries::Retries;
 use crate::config::entry::check::{CheckRule, CheckTarget, Method};
 use crate::config::entry::service::ReportedState;
 use crate::cx::Cx;
@@ -19,13 +20,17 @@ use crate::model::service::consul_check::Heartbeat;
 use crate::model::service::endpoint::Endpoint;
 use crate::text::escape;
 use villein_core::note::Level;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 
 #[derive(Debug)]
 pub(super) struct Check {
     pub(super) rule: CheckRule,
+    /// Time of the next regular run.
     next: Instant,
+    retries: Retries,
     running: Option<Run>,
+    /// When the latest run began, if it was an extra one.
+    retried_at: Option<Instant>,
     /// Failures since the last success.
     failures: u32,
     /// Successes since the last failure.
@@ -40,6 +45,8 @@ pub(super) struct Check {
     is_outdated: bool,
     /// Whether its last success is a stored one. The service may have died long ago, so a failure is verified quickly.
     is_inherited: bool,
+    /// Whether that success is only the initial status of a registration.
+    is_presumed: bool,
     /// Until then, failures before the first success only mean that the instance is starting.
     warm_until: Instant,
     /// Whether it does not run, because Docker or the instance itself has reported its result.
@@ -89,7 +96,9 @@ impl Check {
         Check {
             rule,
             next: now,
+            retries: Retries::NEW,
             running: None,
+            retried_at: None,
             failures: 0,
             successes: 0,
             onsets: 0,
@@ -98,6 +107,7 @@ impl Check {
             is_pending: false,
             is_outdated: false,
             is_inherited: false,
+            is_presumed: false,
             warm_until: Instant::ORIGIN,
             is_held: false,
             is_busy: false,
@@ -109,6 +119,7 @@ impl Check {
 
     /// A check of an agent that starts. `was_failing` is the stored result, if that still holds.
     pub(super) fn restored(rule: CheckRule, was_failing: Option<bool>, now: Instant) -> Check {
+        let is_presumed = was_failing.is_none() && rule.passes_initially;
         let was_failing = if rule.method.runs() {
             was_failing.or(rule.passes_initially.then_some(false))
         } else {
@@ -117,7 +128,15 @@ impl Check {
         let (has_succeeded, is_failing) = (was_failing == Some(false), was_failing == Some(true));
         let (is_pending, is_inherited) = (was_failing.is_none(), has_succeeded);
         let warm_until = if rule.warms_up { now + INSTANCE_WARM_UP } else { Instant::ORIGIN };
-        Check { has_succeeded, is_failing, is_pending, is_inherited, warm_until, ..Check::new(rule, now) }
+        Check {
+            has_succeeded,
+            is_failing,
+            is_pending,
+            is_inherited,
+            is_presumed,
+            warm_until,
+            ..Check::new(rule, now)
+        }
     }
 
     /// Begins anew, for an instance of which nothing is known.
@@ -243,6 +262,7 @@ impl Check {
 
     fn forget_runs(&mut self, now: Instant) {
         (self.has_succeeded, self.failures, self.successes, self.onsets, self.next) = (false, 0, 0, 0, now);
+        self.retries = Retries::NEW;
     }
 
     /// Whether the check often begins to fail, even if it never fails long enough to count as failing.
@@ -266,17 +286,33 @@ impl Check {
         if is_awaited && self.running.is_none() && (self.is_pending || self.is_failing) {
             self.next = self.next.min(cx.clock.now + CHECK_AWAITED);
         }
-        if may_run && self.may_start() && !was_running && self.next <= cx.clock.now {
-            let (pause, time) = UNVERIFIED_CHECK;
-            let is_watchful = self.unverified_since.is_some_and(|since| cx.clock.now.since(since) < time);
-            self.next = cx.clock.now + if is_watchful { pause } else { self.rule.every };
-            self.running = Some(Run::start(&self.rule, listeners, cx));
+        if may_run && self.may_start() && !was_running && self.retries.next_run(self.next) <= cx.clock.now {
+            self.start(listeners, cx);
         }
         has_changed
     }
 
+    fn start(&mut self, listeners: &mut Listeners, cx: &mut Cx<'_>) {
+        let now = cx.clock.now;
+        let is_regular = self.next <= now;
+        if is_regular {
+            self.next = now + self.interval(now);
+        }
+
+        self.retried_at = (!is_regular).then_some(now);
+        self.retries.on_start();
+        self.running = Some(Run::start(&self.rule, listeners, cx));
+    }
+
+    fn interval(&self, now: Instant) -> Duration {
+        let (pause, time) = UNVERIFIED_CHECK;
+        let is_watchful = self.unverified_since.is_some_and(|since| now.since(since) < time);
+        if is_watchful { pause } else { self.rule.every }
+    }
+
     pub(super) fn deadline(&self, may_run: bool) -> Option<Instant> {
-        self.running.as_ref().map_or((may_run && self.may_start()).then_some(self.next), Run::deadline)
+        let next = (may_run && self.may_start()).then(|| self.retries.next_run(self.next));
+        self.running.as_ref().map_or(next, Run::deadline)
     }
 
     /// Handles the exit of a child, which may be its run. Returns whether the state has changed.
@@ -290,7 +326,7 @@ impl Check {
         let Some(running) = self.running.as_mut().filter(|running| running.id() == id) else { return false };
         let result = match running.follow_redirect(&self.rule, output, cx) {
             Ok(true) => return false,
-            Ok(false) => running.result(&self.rule.method, status, output, cx.settings.node.addr.ip()),
+            Ok(false) => running.result(&self.rule, status, output, cx.settings.node.addr.ip()),
             Err(why) => Err(why),
         };
         let (was_failing, was_busy) = (self.is_failing, self.is_busy);
@@ -322,14 +358,16 @@ impl Check {
                 (self.has_succeeded, self.is_failing, self.is_pending) = (true, false, false);
             }
         } else {
-            (self.failures, self.successes, self.is_pending) = (self.failures.saturating_add(1), 0, false);
+            // Extra runs must not use up the failures that the operator tolerates.
+            if self.retried_at.is_none() {
+                self.failures = self.failures.saturating_add(1);
+            }
+            self.successes = 0;
+            self.is_pending = false;
             self.is_failing |=
                 !self.has_succeeded || self.unverified_since.is_some() || self.failures >= self.rule.failures;
         }
-        self.is_inherited &= result.is_err() && !self.is_failing;
-        if self.is_inherited {
-            self.next = self.next.min(cx.clock.now + CHECK_AWAITED);
-        }
+        self.reschedule(result.is_ok(), cx);
         if self.is_failing != was_failing {
             self.log(&result, cx);
         }
@@ -337,6 +375,27 @@ impl Check {
         let is_explained = self.is_failing && self.last.is_none();
         self.last = Some(CheckResult { at: cx.clock, outcome: self.outcome(result, cx.clock.now) });
         is_explained || (self.is_failing, self.is_pending) != (was_failing, was_pending)
+    }
+
+    /// Adapts the schedule to a result that has been counted.
+    fn reschedule(&mut self, has_passed: bool, cx: &Cx<'_>) {
+        let now = cx.clock.now;
+        if has_passed {
+            self.retries = Retries::OVER;
+            // Several required successes show that a service is stable only if they are an interval apart.
+            if let Some(started) = self.retried_at {
+                self.next = started + self.interval(now);
+            }
+        } else if cx.settings.retries_new_checks {
+            self.retries.on_failure(self.rule.every, now);
+            // An initial status is no success that needs verifying.
+            self.is_inherited &= !self.is_presumed;
+        }
+
+        self.is_inherited &= !has_passed && !self.is_failing;
+        if self.is_inherited {
+            self.next = self.next.min(now + CHECK_AWAITED);
+        }
     }
 
     /// What the latest result means, after it has been counted.

@@ -15,6 +15,7 @@ mod instance;
 mod listeners;
 mod probe;
 mod report;
+mod retries;
 mod saved;
 mod services;
 mod timer;

@@ -1,7 +1,9 @@
 //! One run of a health check: a command or a probe, with its timeout.
 
 use super::listeners::Listeners;
-use crate::config::entry::check::{CheckRule, Method, ProbeOptions, Url};
+use crate::config::entry::check::{
+    CheckRule, Method, NOT_FOUND_STATUS, ProbeOptions, Url, http_path_hint, resembles_http_path,
+};
 use crate::config::entry::http_check::HttpCheck;
 use crate::cx::Cx;
 use crate::cx::child::Command;
@@ -81,15 +83,17 @@ impl Run {
     /// The result of a run that has ended, on the host that advertises the address `own`.
     pub(super) fn result(
         &self,
-        method: &Method,
+        rule: &CheckRule,
         status: &ChildStatus,
         output: &[u8],
         own: IpAddr,
     ) -> Result<(), String> {
         match (self, status) {
-            (Run::Command(command), _) => command.ended(status, output),
+            (Run::Command(command), _) => {
+                command.ended(status, output).map_err(|why| with_hint(why, rule, status))
+            }
             (_, ChildStatus::NotStarted(why)) => Err(why.clone()),
-            (_, ChildStatus::Exited(0)) => method.judge(output, own),
+            (_, ChildStatus::Exited(0)) => rule.method.judge(output, own),
             _ => Err(escape::line(output).into_owned()),
         }
     }
@@ -114,6 +118,16 @@ impl Run {
             Run::Probe { until, longest, .. } => (*until <= cx.clock.now)
                 .then(|| Err(format!("timed out after {}", gotext::duration(*longest)))),
         }
+    }
+}
+
+/// Adds the remedy to the failure of a command that was probably meant as an HTTP path.
+fn with_hint(why: String, rule: &CheckRule, status: &ChildStatus) -> String {
+    let is_path = matches!(&rule.method, Method::Command(line) if resembles_http_path(line));
+    if is_path && *status == ChildStatus::Exited(NOT_FOUND_STATUS.into()) {
+        format!("{why} ({})", http_path_hint(rule.target))
+    } else {
+        why
     }
 }
 

@@ -26,7 +26,10 @@ fn with_check() -> Config {
 }
 
 fn start(config: Config, stored: &str) -> (Health, TestCx) {
-    let mut settings = Settings::new(config);
+    start_with(Settings::new(config), stored)
+}
+
+fn start_with(mut settings: Settings, stored: &str) -> (Health, TestCx) {
     let restored = Restored { drained: stored.into(), ..Restored::default() };
     settings.process_env.boot = "b1".to_owned();
     let mut health = Health::new(&mut settings, &restored, Instant::ORIGIN);
@@ -161,5 +164,84 @@ fn while_docker_is_away_a_check_only_takes_a_container_out() {
         health.handle(Input::Child(id, &ChildStatus::Exited(status), b""), &mut test.cx());
         assert_eq!(health.services.announced().next().map(|one| one.service.state), Some(expected));
         test.advance(EVERY);
+    }
+}
+
+/// A host check that runs each minute, with these further keys.
+fn slow_check(keys: &str) -> Settings {
+    Settings::of_json(&format!(r#"{{"checks": [{{"name": "disk", "check": "c", "every": "1m"{keys}}}]}}"#))
+}
+
+/// Follows the deadlines for one run per character, which succeeds for `+`. Returns the second of each run.
+fn run_times(health: &mut Health, results: &str, test: &mut TestCx) -> Vec<u64> {
+    let run = |result: char| {
+        test.advance(health.deadline().expect("a run is scheduled").since(test.clock.now));
+        test.out.clear();
+        health.handle(Input::Tick, &mut test.cx());
+        let (id, _) = test.spawned().pop().expect("the check is due");
+        health.handle(Input::Child(id, &ChildStatus::Exited((result != '+').into()), b""), &mut test.cx());
+        test.clock.now.since(Instant::ORIGIN).as_secs()
+    };
+    results.chars().map(run).collect()
+}
+
+#[test]
+fn check_that_never_passed_backs_off_to_its_interval() {
+    for (keys, stored, results, expected) in [
+        ("", "", "---------", &[0, 1, 3, 7, 15, 31, 60, 120, 180][..]),
+        ("", "", "--+----", &[0, 1, 3, 63, 123, 183, 243]),
+        ("", "check disk fails; boot b1", "---", &[0, 1, 3]),
+        ("", "boot b1", "---", &[0, 1, 2]),
+        (r#", "successes": 2"#, "", "-++", &[0, 1, 61]),
+    ] {
+        let (mut health, mut test) = start_with(slow_check(keys), stored);
+        assert_eq!(run_times(&mut health, results, &mut test), expected, "{keys} {stored} {results}");
+    }
+}
+
+#[test]
+fn check_after_a_drain_backs_off_again() {
+    let (mut health, mut test) = start_with(slow_check(""), "");
+    run_times(&mut health, "+", &mut test);
+    for drain in [Some(Drain { until: None }), None] {
+        health.handle(Input::DrainHost(CLIENT, drain), &mut test.cx());
+    }
+    assert_eq!(run_times(&mut health, "--+", &mut test), [0, 1, 3]);
+    assert!(health.report().is_in_service());
+}
+
+#[test]
+fn initially_passing_check_counts_only_regular_failures() {
+    let mut settings = slow_check(r#", "failures": 2"#);
+    settings.dynamic.checks[0].passes_initially = true;
+    let (mut health, mut test) = start_with(settings, "");
+
+    assert_eq!(run_times(&mut health, "------", &mut test), [0, 1, 3, 7, 15, 31]);
+    assert!(matches!(outcome(&health), CheckOutcome::Tolerated { failures: 1, .. }));
+    assert_eq!(run_times(&mut health, "-", &mut test), [60]);
+    assert!(!health.report().is_in_service());
+}
+
+#[test]
+fn check_none_is_in_service_without_a_run() {
+    let (health, _) = start_with(Settings::of_json(r#"{"checks": [{"name": "a", "check": "none"}]}"#), "");
+    assert!(health.report().is_in_service());
+    assert_eq!(health.deadline(), None);
+}
+
+#[test]
+fn missing_bare_path_shows_the_http_form_but_not_the_path() {
+    for (path, status, has_hint) in [
+        ("/SECRET", 127, true),
+        ("/SECRET.php", 127, true),
+        ("/SECRET", 1, false),
+        ("/usr/SECRET", 127, false),
+    ] {
+        let json = format!(r#"{{"checks": [{{"name": "a", "check": "{path}"}}]}}"#);
+        let (mut health, mut test) = start_with(Settings::of_json(&json), "");
+        run_check(&mut health, status, &mut test);
+
+        let CheckOutcome::Failing { why, .. } = outcome(&health) else { panic!("{path} has failed") };
+        assert_eq!((why.contains("http://"), why.contains("SECRET")), (has_hint, false), "{why}");
     }
 }

@@ -5,6 +5,8 @@
 
 use super::protocol::{CheckMethod, GuardSettings};
 use super::{Action, Job, Nanos, SECOND};
+use crate::config::entry::check::{CheckTarget, NOT_FOUND_STATUS, http_path_hint, resembles_http_path};
+use crate::limits::CHECK_FIRST_RETRY;
 use std::fmt;
 
 /// Timeout of `standby`, and the interval at which it is retried.
@@ -50,6 +52,19 @@ struct Check {
     verdict: Option<Result<(), CheckFailure>>,
     /// Consecutive results that contradict the verdict.
     contrary: u32,
+    /// The shortened interval after its next failure; `None` once it has passed.
+    retry: Option<Nanos>,
+}
+
+impl Check {
+    /// Repeats a check that has never passed early, because its service may just be starting.
+    fn back_off(&mut self, started_at: Nanos) {
+        // Extra runs must not use up the failures that a leader is allowed.
+        if let (Some(pause), Some(Err(_))) = (self.retry, &self.verdict) {
+            self.due = self.due.min(started_at.saturating_add(pause));
+            self.retry = Some(pause.saturating_mul(2));
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -77,7 +92,8 @@ impl Checks {
     /// until it has failed often enough.
     pub(super) fn enable(&mut self, kind: CheckKind, due: Nanos, is_working: bool) {
         let verdict = if is_working { Some(Ok(())) } else { None };
-        self.by_kind[kind as usize].get_or_insert(Check { due, verdict, contrary: 0 });
+        let retry = Some(CHECK_FIRST_RETRY.as_nanos() as Nanos);
+        self.by_kind[kind as usize].get_or_insert(Check { due, verdict, contrary: 0, retry });
     }
 
     /// Forgets a check and its verdict.
@@ -90,6 +106,7 @@ impl Checks {
         self.cancel(out);
         for check in self.by_kind.iter_mut().flatten().filter(|check| check.due != Nanos::MAX) {
             check.due = 0;
+            check.retry = check.retry.and(Some(CHECK_FIRST_RETRY.as_nanos() as Nanos));
         }
     }
 
@@ -167,6 +184,21 @@ impl Checks {
             check.verdict = Some(result);
             return Some(kind);
         }
+
+        // `villein lock` takes no URL, and keeps the interval that it was given.
+        let is_duty = settings.fingerprint != 0;
+        let is_path =
+            matches!(kind.method(settings), Some(CheckMethod::Command(line)) if resembles_http_path(line));
+        let result = match result {
+            Err(CheckFailure::Status(NOT_FOUND_STATUS)) if is_duty && is_path => {
+                Err(CheckFailure::MissingPath)
+            }
+            result => result,
+        };
+        if result.is_ok() || !is_duty {
+            check.retry = None;
+        }
+
         check.due = started_at + settings.every;
         let is_contrary = check.verdict.as_ref().is_some_and(|verdict| verdict.is_ok() != result.is_ok());
         check.contrary += 1;
@@ -175,6 +207,7 @@ impl Checks {
             check.verdict = Some(result);
             check.contrary = 0;
         }
+        check.back_off(started_at);
         Some(kind)
     }
 
@@ -202,6 +235,8 @@ impl Checks {
 pub(super) enum CheckFailure {
     TimedOut,
     Status(u8),
+    /// The command is no program, and looks like an HTTP path.
+    MissingPath,
     /// The error of a connection, or the status of a response.
     Probe(String),
 }
@@ -211,6 +246,9 @@ impl fmt::Display for CheckFailure {
         match self {
             CheckFailure::TimedOut => f.write_str("timed out"),
             CheckFailure::Status(status) => write!(f, "fails with status {status}"),
+            CheckFailure::MissingPath => {
+                write!(f, "fails with status {NOT_FOUND_STATUS} ({})", http_path_hint(CheckTarget::Host))
+            }
             CheckFailure::Probe(why) => write!(f, "fails ({why})"),
         }
     }
@@ -223,4 +261,41 @@ pub(super) const CHECK_PREFIX: &str = "its check ";
 /// Whether the reason that a guard has sent is a failure of `check`.
 pub(crate) fn is_check_failure(reason: &[u8]) -> bool {
     reason.starts_with(CHECK_PREFIX.as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs `check` once per character, which succeeds for `+`. Returns the second of each run, and the last failure.
+    fn run(fingerprint: u64, is_working: bool, results: &str) -> (Vec<Nanos>, String) {
+        let check = Some(CheckMethod::Command(b"/health".to_vec()));
+        let settings =
+            GuardSettings { fingerprint, check, every: 10 * SECOND, failures: 2, ..GuardSettings::default() };
+        let mut checks = Checks::default();
+        checks.enable(CheckKind::Host, 0, is_working);
+
+        let mut times = Vec::new();
+        for result in results.chars() {
+            let now = checks.deadline();
+            assert!(checks.poll(now, &settings, &mut Vec::new()));
+            checks.on_result(if result == '+' { Ok(()) } else { Err(CheckFailure::Status(127)) }, &settings);
+            times.push(now / SECOND);
+        }
+        (times, checks.failure(CheckKind::Host).map(ToString::to_string).unwrap_or_default())
+    }
+
+    #[test]
+    fn duty_check_that_never_passed_backs_off_to_its_interval() {
+        assert_eq!(run(1, false, "-------").0, [0, 1, 3, 7, 15, 25, 35]);
+        assert_eq!(run(1, false, "-+---").0, [0, 1, 11, 21, 31]);
+        assert_eq!(run(1, true, "----").0, [0, 10, 11, 13], "a leader gets its two intervals");
+        assert_eq!(run(0, false, "---").0, [0, 10, 20], "a lock keeps its interval");
+    }
+
+    #[test]
+    fn missing_bare_path_shows_the_http_form_only_for_a_duty() {
+        assert!(run(1, false, "-").1.contains("http://"));
+        assert_eq!(run(0, false, "-").1, "fails with status 127");
+    }
 }

@@ -407,7 +407,9 @@ impl GuardState {
         self.candidacy.passes = 0;
         let what = match failure {
             CheckFailure::TimedOut => format!("{} command timed out", self.job_name(Job::Check)),
-            CheckFailure::Status(_) => format!("{} command failed", self.job_name(Job::Check)),
+            CheckFailure::Status(_) | CheckFailure::MissingPath => {
+                format!("{} command failed", self.job_name(Job::Check))
+            }
             CheckFailure::Probe(why) => format!("check failed ({why})"),
         };
         let effect = if self.settings.may_fail {
