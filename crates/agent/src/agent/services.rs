@@ -61,7 +61,10 @@ impl Agent {
             .replace(name, now.as_ref())
             .or_else(|| Some(Arc::new(Provider::new(before?, None))));
         let change = Change::new(name, before.as_deref(), now.as_deref());
-        self.send(files::Input::Host { before: before.as_deref(), now: now.as_deref() }, out);
+        self.send(
+            files::Input::Host { before: before.as_deref(), now: now.as_deref(), change: &change },
+            out,
+        );
         if self.settings.dns_zone.is_some() {
             self.send(dns::Input::HostChanged(name), out);
         }

@@ -36,6 +36,9 @@ pub(crate) const INSTANCE_CHECKS: usize = 64;
 /// First pause before a check that has never passed is repeated. It doubles, so a long interval costs only a few runs.
 pub(crate) const CHECK_FIRST_RETRY: Duration = Duration::from_secs(1);
 
+/// Changed instances and hosts that the log names when a file is written. More would not fit a line.
+pub(crate) const FILE_CAUSES_NAMED: usize = 3;
+
 /// Time in which a new container or registration counts as starting while its check fails, and the pause between its
 /// runs then. Most servers need a moment to open their port.
 pub(crate) const INSTANCE_WARM_UP: Duration = Duration::from_secs(5);

@@ -430,6 +430,32 @@ fn a_host_whose_check_fails_is_out_of_service() {
     assert_eq!(text(&cluster), "alpha beta delta gamma\n");
 }
 
+#[test]
+fn written_file_names_what_has_changed() {
+    let mut cluster =
+        three(&[FileSpec { service: Some("web".into()), at_least: Some(0), ..proxy_file() }, hosts()]);
+    let service = |name: &str, port| villein_agent::config::ServiceSpec {
+        name: Some(name.into()),
+        port: Some(port),
+        check: Some("probe".into()),
+        ..Default::default()
+    };
+    let config = Config { services: vec![service("web", 80), service("db", 81)], ..native("delta", 4) };
+    let at = cluster.start(config, Snapshot::default());
+    cluster.join(at, 0);
+    cluster.pass(SECOND * 5);
+    cluster.env.failing.insert("probe".to_owned());
+    cluster.pass(SECOND * 30);
+
+    let log = cluster.log_since(2, 0);
+    for expected in [
+        "/etc/hosts written with 4 members; changed: delta (healthy)",
+        "/lb.cfg written with 0 members; changed: web on delta (unhealthy)",
+    ] {
+        assert!(log.lines().any(|line| line.ends_with(expected)), "{log}");
+    }
+}
+
 /// Reason why the agent at this place takes no work, as it tells others.
 fn out_of(cluster: &Cluster, at: usize) -> String {
     let tags = cluster.hosts[at].agent.node().local_member().tags;

@@ -1,6 +1,7 @@
 //! One generated file: its contents, its state, and what is logged about it.
 
 use super::basis::{Basis, View, keep_presumed};
+use super::causes::Causes;
 use super::dependencies::Dependencies;
 use super::loaded::{Loaded, mentions};
 use super::lookups::{Lack, Lookups};
@@ -15,7 +16,7 @@ use crate::limits::{FILE_PARTIAL_RENDERS, LEFT_OUT_NAMED};
 use crate::model::contact::StaleReason;
 use crate::model::host::{Distances, Host};
 use crate::model::records::of_member;
-use crate::model::service::{Provider, ServiceName, Services};
+use crate::model::service::{Provider, ServiceName, Services, changes};
 use crate::render::extras::{Extras, reads_values};
 use crate::render::selector::{Chosen, choose_services, omit_expelled};
 use crate::render::template::Template;
@@ -72,6 +73,9 @@ pub(super) struct GeneratedFile {
     progress: Progress,
     /// Whether a change has affected it for which no round is scheduled yet.
     has_news: bool,
+    /// The changes since the last render, and those that are rendered but not written yet.
+    new_causes: Causes,
+    rendered_causes: Causes,
     pub(super) report: FileReport,
 }
 
@@ -120,15 +124,31 @@ impl GeneratedFile {
             dependencies: None,
             progress: Progress::Outdated,
             has_news: false,
+            new_causes: Causes::default(),
+            rendered_causes: Causes::default(),
             report: FileReport::default(),
         }
     }
 
     /// Takes the change of a host from the first of these states to the second.
-    pub(super) fn on_host(&mut self, states: [Option<&Provider>; 2], cx: &Cx<'_>) {
-        if self.dependencies.as_ref().is_some_and(|known| known.is_affected_by(&self.rule, states, cx)) {
-            self.has_news = true;
-            self.outdate();
+    pub(super) fn on_host(
+        &mut self,
+        states: [Option<&Provider>; 2],
+        change: &changes::Change<'_>,
+        cx: &Cx<'_>,
+    ) {
+        let is_read = |name: &str| self.rule.choice.is_for(name) || self.names.contains(name);
+        match &self.dependencies {
+            Some(known) if known.is_affected_by(&self.rule, states, cx) => {
+                if !self.new_causes.add_instances(change, is_read) {
+                    self.new_causes.add_host(change);
+                }
+                self.has_news = true;
+                self.outdate();
+            }
+            // Any change leads to a round now, but only the services that it has read are likely causes.
+            None if self.made.is_some() => _ = self.new_causes.add_instances(change, is_read),
+            _ => {}
         }
     }
 
@@ -219,6 +239,11 @@ impl GeneratedFile {
         if let Some(reason) = self.made_stale.filter(|_| !self.follows_own_host(cx)) {
             self.lack = Some(Lack::Lasting(HoldReason::Stale(reason)));
             return Err(reason.to_string());
+        }
+
+        // Contents from a stale member list lack the changes of other hosts.
+        if self.made_stale.is_none() {
+            self.rendered_causes.append(std::mem::take(&mut self.new_causes));
         }
 
         self.report.warnings.clear();
@@ -480,8 +505,10 @@ impl GeneratedFile {
         self.loaded.on_round_ended(end.change.is_ok());
         match end.change {
             Ok(change) => {
+                let causes = std::mem::take(&mut self.rendered_causes);
                 if change == Change::Written {
-                    cx.log(Level::Info, "agent", &format!("file {name} written with {}", summary(members)));
+                    let text = format!("file {name} written with {}{causes}", summary(members));
+                    cx.log(Level::Info, "agent", &text);
                     self.written = Some(cx.clock);
                 }
                 self.report.failure = None;

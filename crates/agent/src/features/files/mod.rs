@@ -8,6 +8,7 @@
 //! Invariant: the last change of a file's [`dependencies`], and each failure, is followed by another round.
 
 mod basis;
+mod causes;
 pub(crate) mod departed;
 mod dependencies;
 mod file;
@@ -33,6 +34,7 @@ use crate::io::{ChildId, ChildStatus, FileContents, FileId};
 use crate::limits::FILE_GLANCE;
 use crate::model::contact::StaleReason;
 use crate::model::service::Provider;
+use crate::model::service::changes::Change;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -84,6 +86,7 @@ pub(crate) enum Input<'a> {
     Host {
         before: Option<&'a Provider>,
         now: Option<&'a Provider>,
+        change: &'a Change<'a>,
     },
     /// A host or an instance must no longer get traffic.
     BadNews,
@@ -138,7 +141,7 @@ impl Files {
             Input::Stale(stale) => self.stale = stale,
             Input::KnowsOwnInstances(knows) => self.knows_own_instances = knows,
             Input::PresumesFailure(presumes) => self.presumes_failure = presumes,
-            Input::Host { before, now } => self.on_host([before, now], cx),
+            Input::Host { before, now, change } => self.on_host([before, now], change, cx),
             Input::BadNews => self.seen.has_bad_news = true,
             Input::BarredChanged => self.groups.change(|group| group.change(Urgency::Bad, cx.clock.now)),
             Input::Hurry(member) => self.hurry(member, cx),
@@ -244,9 +247,9 @@ impl Files {
         });
     }
 
-    fn on_host(&mut self, states: [Option<&Provider>; 2], cx: &Cx<'_>) {
+    fn on_host(&mut self, states: [Option<&Provider>; 2], change: &Change<'_>, cx: &Cx<'_>) {
         self.seen.knows_expiry &= states.iter().flatten().all(|host| host.member.status != Status::Left);
-        self.groups.files_mut().for_each(|file| file.on_host(states, cx));
+        self.groups.files_mut().for_each(|file| file.on_host(states, change, cx));
 
         let [Some(before), now] = states.map(|host| host.map(|host| &host.member)) else { return };
         if now.is_none_or(|now| now.status != Status::Failed) {
