@@ -102,6 +102,10 @@ pub mod config {
         pub use crate::config::merge::*;
     }
 
+    pub mod listing {
+        pub use crate::config::listing::*;
+    }
+
     pub mod origins {
         pub use crate::config::origins::*;
     }

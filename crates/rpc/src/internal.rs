@@ -3,6 +3,7 @@
 //! [`Request`](crate::Request) and [`Reply`] are frozen. A new request is a row under `extensions` in `request.rs`, and a
 //! new reply is a row of `replies!` below. Their bodies are declared here, with `records!`.
 
+pub mod config;
 mod expel;
 pub mod kv;
 pub mod listener;
@@ -99,6 +100,8 @@ replies! {
     VotersChanged(VotersChanged),
     /// Reply to `token`.
     Token(Token),
+    /// Reply to `config`.
+    Config(config::Configuration),
     /// Reply to `kv`.
     Kv(kv::KvReply),
     /// Reply to `state`.

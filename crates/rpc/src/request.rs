@@ -235,6 +235,8 @@ requests! {
         DismissMoves(crate::internal::DismissMoves) = "dismiss-moves" => Header,
         /// `notify-test`: run this host's handlers of `problem` with a test message.
         NotifyTest = "notify-test" => Header,
+        /// `config`: the settings in effect, with their sources.
+        Config = "config" => Body,
     }
 }
 

@@ -9,6 +9,7 @@ use crate::features::cluster::EnrollmentChange;
 use crate::features::{cluster, duties, exec, health, instances, store};
 use crate::io::{Conn, Outbox};
 use crate::model::drain::{Drain, DrainReason};
+use crate::ops::config;
 use crate::ops::doctor::Examination;
 use villein_rpc::internal::{AnyRequest as Body, AwaitDrain};
 use villein_rpc::request::Lock;
@@ -78,6 +79,7 @@ impl Agent {
                 let reply = with_cx!(self, out, |cx| programs::resolve(&body.services, view!(self), cx));
                 self.respond(id, Response::Body(reply), out);
             }
+            Body::Config => with_cx!(self, out, |cx| config::respond(id, &self.reloader, view!(self), cx)),
             Body::Stats => self.respond_with_stats(id, may_change, out),
             // The protocols forward whatever they do not answer themselves.
             _ => self.respond(id, Response::Done(Err(refusal::UNSUPPORTED_COMMAND.to_owned())), out),

@@ -85,6 +85,8 @@ impl Need {
             | Request::UseKey(_)
             | Request::RemoveKey(_)
             | Request::Kv(_)
+            // Configured commands and URLs can contain credentials.
+            | Request::Config
             | Request::Token
             | Request::JoinToken(_)
             | Request::Encrypt(_)

@@ -16,6 +16,7 @@ mod facts;
 pub mod kept;
 mod keys;
 pub(crate) mod lint;
+pub(crate) mod listing;
 pub(crate) mod merge;
 mod misplaced_token;
 pub(crate) mod origins;

@@ -21,6 +21,8 @@ use villein_sorted::internal::SortedSet;
 #[derive(Debug)]
 pub(crate) struct Reloader {
     sources: RawSources,
+    /// The files of the last accepted reload, if they differ from the files at the start.
+    changed_files: Option<Vec<ConfigFile>>,
     /// As in [`Setup`](crate::config::setup::Setup).
     is_restricted: bool,
     /// Names of the tags that come from the configuration. All other tags were set at run time, and stay.
@@ -56,6 +58,7 @@ impl Reloader {
         let tags = values::tags(&sources.merged).unwrap_or_default();
         Reloader {
             sources,
+            changed_files: None,
             is_restricted,
             mentioned: tags.into_keys().filter(|name| !is_reserved(name)).collect(),
         }
@@ -64,6 +67,15 @@ impl Reloader {
     /// Files and directories to read.
     pub(crate) fn paths(&self) -> &[PathBuf] {
         &self.sources.paths
+    }
+
+    /// What the agent has started with.
+    pub(crate) fn sources(&self) -> &RawSources {
+        &self.sources
+    }
+
+    pub(crate) fn changed_files(&self) -> Option<&[ConfigFile]> {
+        self.changed_files.as_deref()
     }
 
     /// Plans the changes that these files make to an agent with these settings and tags. `Err` is the message for the
@@ -97,6 +109,7 @@ impl Reloader {
             warnings.push(format!("restart the agent to apply these settings: {}", waiting.join(", ")));
         }
         let notices = values::notices(&file).into_iter().map(|(_, text)| text);
+        self.changed_files = (self.sources.is_binary && files != self.sources.files).then(|| files.to_vec());
         Ok(Plan {
             notices: notices.chain(values::log_level(&file).err()).collect(),
             dynamic,

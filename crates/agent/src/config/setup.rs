@@ -54,6 +54,8 @@ pub struct RawSources {
     pub flags: RawConfig,
     /// All settings combined, as they were at the start.
     pub merged: RawConfig,
+    /// The files that the binary has started with. `villein config` decodes them again, because their text is their smallest form.
+    pub files: Vec<ConfigFile>,
     /// As in [`MergedSources`]. It only orders the keys in a recording, and may be empty.
     pub entry_files: SortedMap<String, usize>,
     /// What `init` or a join token adds. It is not part of `merged`, which a reload compares with the files.
@@ -69,6 +71,9 @@ impl RawSources {
     pub fn read(&mut self, files: &[ConfigFile]) -> Result<Vec<String>, String> {
         let MergedSources { file, warnings, entry_files } = merge(files, &self.flags)?;
         (self.merged, self.entry_files) = (file, entry_files);
+        if self.is_binary {
+            self.files = files.to_vec();
+        }
         Ok(warnings)
     }
 }

@@ -34,7 +34,7 @@ use villein_core::wire::serf::encode_meta;
 const TAGS_WITH_FILE: &str = "Tags config not allowed while using tag files";
 
 /// Shortest interval of joins and broadcasts; shorter ones are raised to it.
-const LEAST: Duration = Duration::from_secs(1);
+pub(super) const LEAST: Duration = Duration::from_secs(1);
 const FACILITIES: [(&str, u8); 20] = [
     ("KERN", 0),
     ("USER", 1),
@@ -167,21 +167,24 @@ pub fn notices(file: &RawConfig) -> Vec<(&'static str, String)> {
         );
         notices.push(("http_hosts", text));
     }
-    let times = [
-        ("retry_interval", "RetryInterval", file.retry_interval_ns),
-        ("broadcast_timeout", "BroadcastTimeout", file.broadcast_timeout_ns),
-        ("failure_after", "FailureAfter", file.failure_after_ns),
-    ];
-    for (key, name, nanos) in times {
-        if nanos.is_some_and(|nanos| duration(nanos) < LEAST) {
-            notices.push((key, format!("Warning: '{name}' is too low. Setting to 1s")));
-        }
+    for (key, name) in raised_durations(file) {
+        notices.push((key, format!("Warning: '{name}' is too low. Setting to 1s")));
     }
     if on(file.rejoin_after_leave) && file.snapshot_path.is_none() {
         let text = "Warning: 'RejoinAfterLeave' enabled without snapshot file";
         notices.push(("rejoin_after_leave", text.to_owned()));
     }
     notices
+}
+
+/// The keys whose values are raised to [`LEAST`], each with its name in Serf's messages.
+pub(super) fn raised_durations(file: &RawConfig) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let times = [
+        ("retry_interval", "RetryInterval", file.retry_interval_ns),
+        ("broadcast_timeout", "BroadcastTimeout", file.broadcast_timeout_ns),
+        ("failure_after", "FailureAfter", file.failure_after_ns),
+    ];
+    times.into_iter().filter_map(|(key, name, nanos)| (duration(nanos?) < LEAST).then_some((key, name)))
 }
 
 /// Lowest level of log lines to print; the name may be in any case.

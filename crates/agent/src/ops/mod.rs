@@ -1,6 +1,6 @@
 //! Operations that span features.
 //!
-//! - `status`, `doctor`, `why` and `drain` (its barrier) answer the commands of those names.
+//! - `status`, `doctor`, `why`, `config` and `drain` (its barrier) answer the commands of those names.
 //! - `alerts` tells the handlers of `problem` what `status` finds.
 //! - `discovery` tracks the indexes and readers of the Consul API.
 //! - `service_events` and `catch_up` bring handlers and event streams up to date with services and members.
@@ -13,6 +13,7 @@
 pub(crate) mod alerts;
 pub(crate) mod catalog_file;
 pub(crate) mod catch_up;
+pub(crate) mod config;
 pub(crate) mod discovery;
 pub(crate) mod doctor;
 pub(crate) mod drain;

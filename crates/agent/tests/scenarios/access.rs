@@ -159,6 +159,23 @@ fn empty_token_without_rpc_auth_grants_nothing() {
 }
 
 #[test]
+fn config_needs_full_access() {
+    let mut request = Vec::new();
+    AnyRequest::Config.encode(7, &mut request);
+    for (client, expected) in [
+        ((HOST, Caller::Owner), true),
+        ((HOST, Caller::User(MEMBER)), true),
+        ((HOST, Caller::User(RUNNER)), false),
+        ((HOST, Caller::User(ALICE)), false),
+        ((OTHER_HOST, Caller::Unknown), false),
+    ] {
+        let mut lab = lab(with(Changes::Anybody, ""), client);
+        lab.client_sends(1, &request);
+        assert_eq!(is_allowed(&mut lab), expected, "{client:?}");
+    }
+}
+
+#[test]
 fn awaiting_a_drain_needs_write_permission() {
     let mut request = Vec::new();
     AnyRequest::AwaitDrain(request::Heed::default().into()).encode(7, &mut request);

@@ -18,8 +18,10 @@ use villein_host::internal::fs::config_dir::Listing;
 use villein_host::internal::fs::files;
 use villein_host::internal::preflight::{Diagnostics, diagnose, exposed_secret};
 
+use super::config::CONFIG_DIR;
 use super::{Failure, Outcome};
 use crate::args::ValidateArgs;
+use crate::terminal::Terminal;
 
 /// One file with its diagnostics, or a path that could not be read.
 #[derive(Default)]
@@ -33,6 +35,10 @@ struct Source {
 }
 
 pub(crate) fn run(args: &ValidateArgs, out: &mut impl Write) -> Outcome {
+    // A script relies on the failure of `validate $FILES` if that variable is empty.
+    if args.paths.is_empty() && Terminal::of_output().is_some() {
+        return check(&ValidateArgs { paths: vec![CONFIG_DIR.into()], ..*args }, true, out);
+    }
     check(args, true, out)
 }
 

@@ -11,6 +11,7 @@ use crate::config::enrollment::Enrollment;
 use crate::config::entry::handler::HandlerSpec;
 use crate::config::raw::{RawConfig, Record, Setting, Slot};
 use crate::config::setup::{RawSources, Setup};
+use crate::io::ConfigFile;
 use serde::{Deserialize, Serialize};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -23,6 +24,7 @@ const MACHINE_ID: &str = "machine ID";
 /// The same for these fields of [`RawSources`], which come before it if they are set.
 const IS_BINARY: &str = "is binary";
 const ENROLLMENT: &str = "stored enrollment";
+const FILES: &str = "source files";
 
 /// Sources and found facts of a configuration, in the form in which a recording holds them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -53,6 +55,10 @@ impl RawSources {
         let paths = self.paths.iter().map(|path| path.as_os_str().as_encoded_bytes().into());
         let [mut flags, merged] = [&self.flags, &self.merged]
             .map(|source| [Value::frozen(source), later_values(source, &self.entry_files)].concat());
+        if !self.files.is_empty() {
+            let files = self.files.iter().map(|file| (file.path.as_str().into(), file.bytes.clone().into()));
+            flags.push((FILES.to_owned(), Value::Tags(files.collect())));
+        }
         if self.enrollment != Enrollment::default() {
             flags.push((ENROLLMENT.to_owned(), Value::Text(self.enrollment.encode().into())));
         }
@@ -75,7 +81,15 @@ impl Setup {
                 .ok_or("the recording has a join token that this build cannot read")?,
             _ => Enrollment::default(),
         };
+        let files = match recorded.flags.pop_if(|(key, _)| key == FILES) {
+            Some((_, Value::Tags(files))) => files
+                .into_iter()
+                .map(|(path, text)| ConfigFile { path: path.to_string(), bytes: text.into_bytes() })
+                .collect(),
+            _ => Vec::new(),
+        };
         let sources = RawSources {
+            files,
             is_embedded: false,
             enrollment,
             is_binary,

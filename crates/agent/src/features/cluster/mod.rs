@@ -159,6 +159,7 @@ pub(crate) struct Report<'a> {
     pub(crate) exited: &'a SortedMap<Text, Instant>,
     /// Whether no member is missing from it.
     pub(crate) is_complete: bool,
+    pub(crate) runtime_tags: &'a RuntimeTags,
     /// Whether the only peer counts as failed merely because this host leads without it.
     pub(crate) presumes_failure: bool,
     pub(crate) partitioned_since: Option<Instant>,
@@ -295,6 +296,7 @@ impl Cluster {
             incomplete: self.connectivity.incomplete_reason(),
             exited: &self.connectivity.exited,
             is_complete: self.connectivity.misses_no_member(),
+            runtime_tags: &self.runtime_tags,
             presumes_failure: self.connectivity.solitude.presumes_failure(),
             partitioned_since: self.connectivity.partitioned_since,
             silence_limit: self.connectivity.silence_limit,

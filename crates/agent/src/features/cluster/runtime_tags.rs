@@ -74,6 +74,11 @@ impl RuntimeTags {
         own
     }
 
+    /// Whether a command has set or deleted this tag.
+    pub(crate) fn contains(&self, name: &Text) -> bool {
+        self.commanded.contains(name)
+    }
+
     /// Takes note of the tags that a client is about to change.
     pub(crate) fn on_command(&mut self, change: &TagChange) {
         let names = change.delete.iter().chain(change.set.keys());

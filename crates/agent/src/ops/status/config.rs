@@ -25,6 +25,14 @@ impl ConfigState {
         *self = ConfigState { rejected_at: None, unapplied };
     }
 
+    pub(crate) fn is_rejected(&self) -> bool {
+        self.rejected_at.is_some()
+    }
+
+    pub(crate) fn unapplied(&self) -> &Unapplied {
+        &self.unapplied
+    }
+
     /// An error hides a pending restart, because that restart would fail.
     pub(super) fn problem(&self, cx: &Cx<'_>) -> Option<Problem> {
         if let Some(at) = self.rejected_at {

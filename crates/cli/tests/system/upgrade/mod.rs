@@ -3,6 +3,7 @@
 //! The area `older` runs the same scenarios with the binaries of the other releases.
 
 pub(crate) mod catalog;
+mod config;
 pub(crate) mod drains;
 pub(crate) mod duties;
 mod elections;
