@@ -309,6 +309,10 @@ pub mod render {
 }
 
 pub mod text {
+    pub mod colours {
+        pub use crate::text::colours::Colours;
+    }
+
     pub mod compose {
         pub use crate::text::compose::*;
     }

@@ -1,5 +1,6 @@
 //! Conversions between bytes and text: escaping, encodings, JSON, times, and suggestions for typing errors.
 
+pub(crate) mod colours;
 pub(crate) mod compose;
 pub(crate) mod encoding;
 pub(crate) mod escape;

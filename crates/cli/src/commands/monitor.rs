@@ -14,6 +14,7 @@ use crate::interrupt::end_on_interrupt;
 use crate::terminal::{Colour, Terminal};
 use villein_agent::internal::text::escape;
 use villein_core::gotext::quote;
+use villein_host::internal::handler_colours;
 
 const ENDED: &str =
     "\nRemote side ended the monitor! This usually means that the\nremote side has exited or crashed.";
@@ -23,11 +24,14 @@ pub(crate) fn run(args: &MonitorArgs, terminal: Option<Terminal>, out: &mut impl
     end_on_interrupt(0, b"")?;
     client.stream("*").map_err(failed("Error starting stream"))?;
     client.monitor(args.log_level.clone()).map_err(failed("Error starting monitor"))?;
+
+    let colours = handler_colours();
     loop {
         let (_, record) = client.next_record().map_err(|_| Failure::Message(ENDED.as_bytes().to_vec()))?;
         match (&record, terminal) {
             (Record::Log(line), Some(terminal)) => {
                 let text = escape::block(line);
+                let text = colours.and_then(|colours| colours.apply(&text)).unwrap_or(text);
                 print_line(out, &[terminal.paint(&text, colour(&text)).as_bytes()])?;
             }
             _ => print(&record, out)?,

@@ -11,19 +11,24 @@ use crate::limits;
 use crate::os::worker::{Ending, Jobs, Worker, thread_named};
 use rustix::fs::{FileType, fstat};
 use rustix::io::{Errno, ReadWriteFlags, pwritev2};
-use std::io::{self, IoSlice, Write};
+use std::env;
+use std::io::{self, IoSlice, IsTerminal, Write};
 use std::os::fd::{AsFd, OwnedFd};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Instant;
 use villein_agent::config::LogFormat;
+use villein_agent::internal::text::colours::Colours;
 
 /// Prints pieces of text in order.
 #[derive(Debug)]
 pub struct Console {
     writer: Option<Worker<Vec<u8>>>,
     format: LogFormat,
+    /// Set if the output is a terminal.
+    colours: Option<Colours>,
     dropped: u64,
     /// Bytes that the thread has been given and has not written yet.
     backlog: Arc<AtomicUsize>,
@@ -61,7 +66,14 @@ impl Console {
                 let _ = inbox.put_blocking(Arrival::OutputClosed);
             }
         })?;
-        Ok(Console { writer: Some(writer), format: LogFormat::Text, dropped: 0, backlog, direct: None })
+        Ok(Console {
+            writer: Some(writer),
+            format: LogFormat::Text,
+            colours: None,
+            dropped: 0,
+            backlog,
+            direct: None,
+        })
     }
 
     /// Sets the format of the lines that the host itself prints, which is that of the log.
@@ -72,6 +84,9 @@ impl Console {
 
     /// Prints these bytes.
     pub fn print(&mut self, bytes: &[u8]) {
+        let coloured = self.colours.and_then(|colours| colours.apply(str::from_utf8(bytes).ok()?));
+        let bytes = coloured.as_ref().map_or(bytes, String::as_bytes);
+
         let bytes = &bytes[self.write_directly(bytes)..];
         let Some(writer) = self.writer.as_ref().filter(|_| !bytes.is_empty()) else { return };
         let mut piece = Vec::new();
@@ -127,7 +142,20 @@ impl Console {
 
 /// The console for the standard output of the process.
 pub(crate) fn stdout(inbox: Sender) -> io::Result<Console> {
-    Console::direct(io::stdout(), inbox)
+    Ok(Console { colours: handler_colours(), ..Console::direct(io::stdout(), inbox)? })
+}
+
+/// How standard output shows the colours of handlers. They stay escaped in a pipe or a file, and under the name `serf`,
+/// whose output does not change.
+pub fn handler_colours() -> Option<Colours> {
+    let is_serf = env::args_os().next().is_some_and(|name| Path::new(&name).ends_with("serf"));
+    if is_serf || !io::stdout().is_terminal() {
+        return None;
+    }
+
+    let is_plain = env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
+        || env::var_os("TERM").is_none_or(|term| term == "dumb");
+    Some(if is_plain { Colours::Removed } else { Colours::Shown })
 }
 
 /// Writes all pieces, until the console is closed or the reader is gone.

@@ -7,11 +7,15 @@ use villein_agent::internal::features::handlers::events_file;
 use villein_agent::internal::io::Input;
 use villein_agent::internal::model::{alerts, duty_addresses, leaders, trailer};
 use villein_agent::internal::ops::{catch_up, departures, history_file};
+use villein_agent::internal::text::colours::Colours;
+use villein_agent::internal::text::escape;
 use villein_agent::io::{ChildId, Process};
 use villein_core::time::Duration;
 
 /// Checks that an agent bears the file, comes to the end of all that it asks for, and leaves a file that says nothing.
 pub fn events(bytes: &[u8]) {
+    check_handler_output(bytes);
+
     // The other file that one agent leaves to the handlers of the next.
     let members = catch_up::decode(&[b"villein members 1\n", bytes].concat());
     assert!(members.len() <= bytes.len());
@@ -44,4 +48,14 @@ pub fn events(bytes: &[u8]) {
     }
     let process = Some(Process::default());
     assert!(!events_file::about_child(&agent.events, ChildId(0), process).is_empty());
+}
+
+/// Checks that the bytes, as the output of a handler, send a terminal no sequence but colours.
+fn check_handler_output(bytes: &[u8]) {
+    let line =
+        format!("2026/01/02 03:04:05 [DEBUG] agent: Event 'user' script output: {}", escape::block(bytes));
+    for sequence in Colours::Shown.apply(&line).unwrap_or_default().split('\x1b').skip(1) {
+        let parameters = sequence.strip_prefix('[').expect("it is a control sequence");
+        assert!(parameters.trim_start_matches(|one| matches!(one, '0'..='9' | ';')).starts_with('m'));
+    }
 }

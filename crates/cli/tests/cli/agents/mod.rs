@@ -10,6 +10,7 @@ pub(crate) mod duties;
 pub(crate) mod event_queue;
 pub(crate) mod exec;
 mod expel;
+mod handler_colours;
 mod handlers;
 pub(crate) mod input_files;
 pub(crate) mod instances;
