@@ -266,7 +266,7 @@ FILE:LINE: 'KEY': REASON. Exits with status 1 if the agent would not start, or
 would not read or write a file as intended. Warnings, such as a command that
 cannot run, do not stop the agent and affect the exit status only with -strict.
 
-Without a PATH, it checks /etc/villein.";
+On a terminal, PATH defaults to /etc/villein.";
 
 /// First line of a command's help, for a program called as `program`.
 pub(crate) fn usage(command: &Command, program: &str) -> String {
