@@ -21,7 +21,9 @@ use villein_rpc::{Client, RpcError, Text};
 
 use super::catalog::Catalog;
 use super::waiting::Reminder;
-use super::{Failure, Outcome, OwnerCheck, connect_quietly_with, connect_without_secrets, failed, warn};
+use super::{
+    Failure, Outcome, OwnerCheck, connect_quietly_with, connect_without_secrets, failed, succeed, warn,
+};
 use crate::args::DrainArgs;
 
 /// Time allowed for members to apply the change if the agent has no drain barrier. That happens after an upgrade, while
@@ -65,6 +67,31 @@ impl Agent {
     }
 }
 
+/// Whether an order changes the agent's drains.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Change {
+    /// It begins, renews or ends a drain.
+    Needed,
+    /// The target is in the wanted state. The order only waits for the members, so an earlier drain keeps its reason and expiry.
+    AlreadyMade,
+}
+
+impl Change {
+    /// Compares an order with the drains that are in force.
+    fn of(order: &Order, client: &mut Client) -> Result<Change, Failure> {
+        let stats = client.stats().map_err(failed("Error querying the agent"))?;
+        if !villein_rpc::internal::is_at_least(&stats, [0, 5]) {
+            return Err(Failure::Message(
+                "-detailed-exitcode needs an agent of 0.5 or later. Nothing was changed.".into(),
+            ));
+        }
+
+        let is_drained = drain::in_force(&stats).iter().any(|drained| drained.is(&order.target));
+        let is_needed = if order.off { is_drained } else { !is_drained };
+        Ok(if is_needed { Change::Needed } else { Change::AlreadyMade })
+    }
+}
+
 pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     let seconds = seconds(args)?;
     let Some(timeout) = u64::try_from(args.timeout_ns).ok().filter(|nanos| *nanos > 0) else {
@@ -89,7 +116,9 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
         )
     });
     let reservation = args.safe.then(|| safe::check(&mut client, &targets)).transpose()?;
+
     let mut unconfirmed = Vec::new();
+    let mut has_changed = false;
     for target in targets {
         let order = Order {
             target,
@@ -98,15 +127,22 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
             reason: DrainReason::new(&args.reason),
             timeout_ns: timeout,
         };
+        let change = if args.detailed_exitcode { Change::of(&order, &mut client)? } else { Change::Needed };
+        has_changed |= change == Change::Needed;
+
         let _reminder = agent.takes_looks.then(|| remind(args, &order));
-        let ending = drain_one(&mut client, &order, &agent, reservation.as_ref(), out);
+        let ending = drain_one(&mut client, &order, change, &agent, reservation.as_ref(), out);
         unconfirmed.extend(ending.inspect_err(|_| safe::release(&mut client, reservation.as_ref()))?);
     }
     safe::release(&mut client, reservation.as_ref());
     if is_whole_host && !args.off {
         warn_of_duties(args, &agent);
     }
-    if unconfirmed.is_empty() { Ok(()) } else { Err(Failure::Message(unconfirmed.join("\n").into())) }
+
+    if !unconfirmed.is_empty() {
+        return Err(Failure::Message(unconfirmed.join("\n").into()));
+    }
+    succeed(args.detailed_exitcode && has_changed)
 }
 
 /// Says what a slow drain waits for. A second barrier that ends at once shares the answers of the first.
@@ -251,7 +287,7 @@ fn warn_of_duties(args: &DrainArgs, agent: &Agent) {
 
 /// Performs one order for another command, and prints only warnings.
 pub(super) fn quietly(client: &mut Client, order: &Order) -> Outcome {
-    drain_one(client, order, &Agent::unknown(true), None, &mut std::io::sink())?
+    drain_one(client, order, Change::Needed, &Agent::unknown(true), None, &mut std::io::sink())?
         .map_or(Ok(()), |why| Err(Failure::Message(why.into())))
 }
 
@@ -265,7 +301,7 @@ pub(super) fn quietly_if_safe(client: &mut Client, orders: &[Order]) -> Result<b
 
     let agent = Agent::unknown(true);
     let first_error = orders.iter().find_map(|order| {
-        drain_one(client, order, &agent, Some(&reservation), &mut std::io::sink()).transpose()
+        drain_one(client, order, Change::Needed, &agent, Some(&reservation), &mut std::io::sink()).transpose()
     });
     safe::release(client, Some(&reservation));
 
@@ -280,6 +316,7 @@ pub(super) fn quietly_if_safe(client: &mut Client, orders: &[Order]) -> Result<b
 fn drain_one(
     client: &mut Client,
     order: &Order,
+    change: Change,
     Agent { host, has_notes, remaining, .. }: &Agent,
     reservation: Option<&safe::Reservation>,
     out: &mut impl Write,
@@ -287,17 +324,14 @@ fn drain_one(
     let (subject, context) = subject(&order.target, host);
     let context = if order.off { "Error ending the drain" } else { context };
     let (is_off, timeout, began) = (order.off, Duration::from_nanos(order.timeout_ns), Instant::now());
-    let (done, state) = if is_off {
-        (format!("Ended the drain of {subject}"), "back in service")
-    } else {
-        (format!("Drained {subject}"), "out of the load balancers")
-    };
+    let done = summary(order, change, &subject);
+    let state = if is_off { "back in service" } else { "out of the load balancers" };
     let line = |Finding { node, what, .. }| format!("\n  {}: {}", escape::line(&node), escape::line(&what));
     let remaining: Vec<&Target> =
         remaining.iter().filter(|(of, _)| *of == order.target).map(|(_, other)| other).collect();
     // The barrier may wait for them until its timeout, so the operator hears of them first.
     remaining.iter().copied().for_each(warn_of_remaining);
-    let outcome = perform(client, order.clone(), *has_notes, context)?;
+    let outcome = perform(client, order.clone(), change, *has_notes, context)?;
     if let Some(reservation) = reservation {
         reservation.confirm(client, order, &outcome)?;
     }
@@ -344,6 +378,16 @@ fn drain_one(
     Ok(None)
 }
 
+/// What an order has done on the agent's host, as the beginning of a sentence.
+fn summary(order: &Order, change: Change, subject: &str) -> String {
+    match change {
+        Change::Needed if order.off => format!("Ended the drain of {subject}"),
+        Change::Needed => format!("Drained {subject}"),
+        Change::AlreadyMade if order.off => format!("Found no drain of {subject}"),
+        Change::AlreadyMade => format!("Kept the earlier drain of {subject}, with its reason and expiry"),
+    }
+}
+
 /// What is drained, and the beginning of an error about that.
 fn subject(target: &Target, host: &str) -> (String, &'static str) {
     match target {
@@ -373,6 +417,9 @@ fn seconds(args: &DrainArgs) -> Result<u64, Failure> {
     if args.shutdown && (args.service.is_some() || !args.instances.is_empty()) {
         return Err(Failure::Misuse(Some("-shutdown drains the whole host: omit -service and -instance")));
     }
+    if args.detailed_exitcode && args.shutdown {
+        return Err(Failure::Misuse(Some("-detailed-exitcode cannot be combined with -shutdown")));
+    }
     if args.safe && (args.off || args.shutdown) {
         return Err(Failure::Misuse(Some("-safe cannot be combined with -off or -shutdown")));
     }
@@ -397,12 +444,17 @@ fn seconds(args: &DrainArgs) -> Result<u64, Failure> {
 fn perform(
     client: &mut Client,
     order: Order,
+    change: Change,
     has_notes: bool,
     context: &'static str,
 ) -> Result<drain::Outcome, Failure> {
+    // The end of a drain is always requested, so that the agent refuses a misspelt target.
+    let keeps_drain = change == Change::AlreadyMade && !order.off;
+
     let (mut drain, mut step) = DrainClient::start(order);
     loop {
         let (reply, context) = match step {
+            Step::Change(_) if keeps_drain => (Ok(Answer::Done), context),
             Step::Change(request) => {
                 (villein_rpc::internal::perform_any(client, &request).map(|()| Answer::Done), context)
             }

@@ -7,6 +7,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 
 agent_tests! {
     drain_removes_a_service_from_dns_and_survives_a_restart,
+    detailed_exitcode_reports_changes_and_keeps_an_earlier_drain,
 }
 
 /// The addresses of the service `web` in the answer of a DNS server, sorted.
@@ -65,4 +66,39 @@ fn drain_removes_a_service_from_dns_and_survives_a_restart(runtime: Runtime) {
     succeeds(&web2, "drain -off");
     web1.sees("web=well web=well");
     assert_eq!(lookup(dns), [one, two]);
+}
+
+fn detailed_exitcode_reports_changes_and_keeps_an_earlier_drain(runtime: Runtime) {
+    let services = json!([
+        {"name": "web", "id": "blue", "port": 80, "check": "true"},
+        {"name": "api", "port": 81, "check": "true"},
+    ]);
+    let host = Host::new("web1", "127.56.2.1", runtime, |_| json!({"services": services}));
+    let drain = |flags: &str, expected| {
+        let printed = villein(&host, &format!("drain -detailed-exitcode {flags}"));
+        assert_eq!(printed.status, Some(expected), "{flags}: {printed:?}");
+        printed.stdout
+    };
+
+    for target in ["", " -service=WEB", " -instance=blue"] {
+        drain(&format!("-reason=disk -for=1h{target}"), 2);
+        let repeated = drain(&format!("-reason=reboot{target}"), 0);
+        assert!(repeated.starts_with("Kept the earlier drain of "), "{repeated}");
+
+        let status = villein(&host, "status").stdout;
+        assert!(status.contains("(reason: disk)"), "{target}: {status}");
+        let info = succeeds(&host, "info");
+        assert!(info.contains("drained until "), "{target}: {info}");
+
+        drain(&format!("-off{target}"), 2);
+        drain(&format!("-off{target}"), 0);
+    }
+
+    // One new target among several is a change, and so is a drain of the host beside them.
+    drain("-service=web", 2);
+    drain("-service=api -service=web", 2);
+    drain("-for=1h", 2);
+
+    drain("-off -service=typo", 1);
+    drain("-shutdown", 1);
 }
