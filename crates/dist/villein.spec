@@ -31,6 +31,8 @@ cp -a '%{_sourcedir}/.' '%{buildroot}'
 /usr/bin/villein
 %dir /etc/villein
 %config(noreplace) /etc/villein/agent.json
+%config(noreplace) /etc/ufw/applications.d/villein
+/usr/lib/firewalld/services/villein.xml
 /usr/lib/systemd/system/*
 /usr/lib/villein
 /usr/share/villein

@@ -181,6 +181,8 @@ pub fn archive(contents: &Contents, dir: &Path, file: &Path, epoch: Epoch) -> Re
     tree.put("hold-address", snippet("hold-address")?, 0o755)?;
     tree.put("villein.init", snippet("villein.init")?, 0o755)?;
     tree.put("villein.logrotate", snippet("villein.logrotate")?, 0o644)?;
+    tree.put("firewalld.xml", snippet("firewalld.xml")?, 0o644)?;
+    tree.put("ufw.ini", snippet("ufw.ini")?, 0o644)?;
     tree.put("third-party.txt", &contents.licences, 0o644)?;
     for (name, content) in &contents.documents {
         tree.put(name, content, 0o644)?;

@@ -46,6 +46,8 @@ pub(crate) fn fill(contents: &Contents, tree: &Tree, zsh_dir: &str) -> Result<()
     tree.put("usr/lib/systemd/system/villein.service", &contents.unit, 0o644)?;
     tree.put("usr/lib/systemd/system/villein-drain.service", snippet("villein-drain.service")?, 0o644)?;
     tree.put("usr/lib/villein/hold-address", snippet("hold-address")?, 0o755)?;
+    tree.put("usr/lib/firewalld/services/villein.xml", snippet("firewalld.xml")?, 0o644)?;
+    tree.put("etc/ufw/applications.d/villein", snippet("ufw.ini")?, 0o644)?;
     for (name, text) in &contents.completions {
         let path = match *name {
             "_villein" => &format!("usr/share/zsh/{zsh_dir}/_villein"),

@@ -85,6 +85,8 @@ fn archive_is_complete_and_reproducible() {
         "agent.json",
         "hold-address",
         "villein.logrotate",
+        "firewalld.xml",
+        "ufw.ini",
         "examples/duties/address.json",
         "examples/duties/gateway.json",
         "man/villein-agent.1",
@@ -122,6 +124,8 @@ fn deb_is_complete_and_reproducible() {
         ("-rwxr-xr-x", "usr/lib/villein/hold-address"),
         ("-rwxr-xr-x", "etc/init.d/villein"),
         ("-rw-r--r--", "etc/logrotate.d/villein"),
+        ("-rw-r--r--", "etc/ufw/applications.d/villein"),
+        ("-rw-r--r--", "usr/lib/firewalld/services/villein.xml"),
         ("-rwxr-xr-x", "usr/share/villein/examples/tutorial/deploy"),
         ("-rw-r--r--", "usr/share/villein/examples/hosts.json"),
         ("-rw-r--r--", "usr/share/doc/villein/examples/hosts.json"),
@@ -165,6 +169,8 @@ fn rpm_is_complete_and_reproducible() {
         "villein-1.2.3-1.aarch64",
         "-rwxr-xr-x root  /usr/bin/villein",
         "-rw-r----- root cn /etc/villein/agent.json",
+        "-rw-r--r-- root cn /etc/ufw/applications.d/villein",
+        "-rw-r--r-- root  /usr/lib/firewalld/services/villein.xml",
         "-rw-r--r-- root  /usr/share/zsh/site-functions/_villein",
     ] {
         assert!(list.lines().any(|line| line == wanted), "{wanted}: {list}");
