@@ -4,7 +4,9 @@ use crate::support::transcript::{Case, Shell};
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 use villein_agent::config::{File, Setting};
-use villein_agent::internal::config::raw::all_settings;
+use villein_agent::internal::config::raw::{
+    RawCheck, RawConfig, RawDuty, RawFile, RawKvToken, RawService, RawServiceCheck, Record, all_settings,
+};
 
 /// A file of the repository.
 fn page(path: &str) -> String {
@@ -75,7 +77,47 @@ fn row(setting: &Setting) -> String {
     format!("| `{}` | {} | {default} | {reload}{opposite}{help} |", setting.key, code(setting.flag))
 }
 
-/// `VILLEIN_WRITE_DOCS=1` writes the table down instead.
+/// One row for each thing that keys of this record need.
+fn rows_of_needs<R: Record>(place: &str) -> Vec<String> {
+    let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
+    for (setting, needs) in R::KEYS.iter().zip(R::NEEDS) {
+        for need in *needs {
+            match groups.iter_mut().find(|(what, _)| *what == need.what) {
+                Some((_, keys)) => keys.push(setting.key),
+                None => groups.push((need.what, vec![setting.key])),
+            }
+        }
+    }
+
+    let row = |(what, keys): (&str, Vec<&str>)| {
+        format!("| {place} | `{}` | {} |", keys.join("`, `"), what.replace('\'', "`"))
+    };
+    groups.into_iter().map(row).collect()
+}
+
+fn table_of_needs() -> Vec<String> {
+    [
+        vec!["| In | Key | Needs |".to_owned(), "|---|---|---|".to_owned()],
+        rows_of_needs::<RawConfig>("Top level"),
+        rows_of_needs::<RawService>("`services`"),
+        rows_of_needs::<RawServiceCheck>("`checks` of a service"),
+        rows_of_needs::<RawCheck>("`checks`"),
+        rows_of_needs::<RawFile>("`files`"),
+        rows_of_needs::<RawDuty>("`duties`"),
+        rows_of_needs::<RawKvToken>("`kv_tokens`"),
+    ]
+    .concat()
+}
+
+/// Replaces the first table below a heading.
+fn with_table(page: &str, heading: &str, rows: &[String]) -> String {
+    let (before, rest) = page.split_once(&format!("\n{heading}\n")).expect("the table has its section");
+    let (remarks, rest) = rest.split_once("\n| ").expect("there is a table");
+    let after = rest.split_once("\n\n").map(|(_, after)| format!("\n{after}")).unwrap_or_default();
+    format!("{before}\n{heading}\n{remarks}\n{}\n{after}", rows.join("\n"))
+}
+
+/// `VILLEIN_WRITE_DOCS=1` writes the tables down instead.
 #[test]
 fn configuration_page_lists_all_settings() {
     let mut rows = vec!["| key | flag | default | |".to_owned(), "|---|---|---|---|".to_owned()];
@@ -84,10 +126,8 @@ fn configuration_page_lists_all_settings() {
         rows.extend(settings.iter().copied().map(row));
     }
     let page = page("docs/reference/configuration.md");
-    let (before, rest) = page.split_once("\n## Every key and flag\n").expect("the table has its section");
-    let (remarks, rest) = rest.split_once("\n| ").expect("there is a table");
-    let after = rest.split_once("\n\n").map(|(_, after)| format!("\n{after}")).unwrap_or_default();
-    let wanted = format!("{before}\n## Every key and flag\n{remarks}\n{}\n{after}", rows.join("\n"));
+    let wanted = with_table(&page, "## Every key and flag", &rows);
+    let wanted = with_table(&wanted, "## What settings need", &table_of_needs());
     if env::var_os("VILLEIN_WRITE_DOCS").is_some() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md");
         fs::write(path, &wanted).expect("the sources can be written");

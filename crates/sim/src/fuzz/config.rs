@@ -51,6 +51,12 @@ pub fn config(bytes: &[u8]) {
     {
         check(&Problem { line: decoded.line(&problem.key), ..problem });
     }
+    let twice = ["a", "b"].map(|path| (path.to_owned(), decoded.clone()));
+    for files in [&twice[..1], &twice[..]] {
+        for found in lint::effect::lint(files, &RawConfig::default()) {
+            check(&found.diagnostic.into());
+        }
+    }
     check_value(&String::from_utf8_lossy(bytes));
     let file = ConfigFile { path: "f".to_owned(), bytes: bytes.to_vec() };
     let translated = translate(&[file], &Aliases::default()).config;

@@ -139,7 +139,7 @@ pub(crate) const LABEL: Need = Need::new("a label", "set 'label'", |Context { co
     config.label.is_some() || may_have_store(config)
 });
 
-pub(crate) const NATIVE_DIALECT: Need = Need::new("Villein's dialect", "set 'dialect' to auto", |context| {
+pub(crate) const NATIVE_DIALECT: Need = Need::new("the native dialect", "set 'dialect' to auto", |context| {
     values::native(context.config) != Ok(false)
 });
 

@@ -3,6 +3,7 @@
 mod commands;
 mod config_values;
 mod endless;
+mod ineffective;
 mod secrets;
 
 use nix::sys::signal::{Signal, kill};
