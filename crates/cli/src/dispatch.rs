@@ -350,7 +350,7 @@ impl Shell {
             Invocation::Exec(args) => commands::exec::run(&args, Terminal::of_output(), out),
             Invocation::ForceLeave(args) => commands::force_leave::run(&args, self.persona()),
             Invocation::Info(args) => commands::info::run(&args, Terminal::of_output(), out),
-            Invocation::Join(args) => commands::join::run(&args, out),
+            Invocation::Join(args) => commands::join::run(&args, self.persona(), out),
             Invocation::Keygen => commands::keygen::run(out),
             Invocation::Keys(args) => commands::keys::run(&args, out),
             Invocation::Leave(args) => commands::leave::run(&args, out),

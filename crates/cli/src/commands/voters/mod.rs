@@ -5,6 +5,7 @@
 
 mod listing;
 mod removal;
+mod web_ui;
 
 pub(super) use self::removal::{await_removal, managed};
 
@@ -58,6 +59,9 @@ pub(crate) fn init(args: &InitArgs, out: &mut impl Write) -> Outcome {
     let names: Vec<Text> =
         voters.voters.into_iter().filter(|voter| voter.role != "learner").map(|voter| voter.node).collect();
     warn(&format!("Voters: {}", listing::names(&names)));
+    for url in web_ui::urls(client) {
+        warn(&format!("Web UI: {url}"));
+    }
     warn(
         "To add a host, run 'villein join -token-file=-' on it, and paste this token. It is as secret as the key.",
     );

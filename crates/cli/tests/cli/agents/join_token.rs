@@ -7,9 +7,11 @@ use nix::sys::termios::{LocalFlags, tcgetattr};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 agent_tests! {
+    init_and_a_join_without_the_token_give_hints_on_stderr,
     joined_host_keeps_its_process_and_rejoins_after_a_leave,
     pasted_token_is_hidden_and_the_terminal_is_restored,
     stale_token_is_replaced_by_a_fresh_one,
@@ -50,6 +52,27 @@ fn assert_prints(printed: &Printed, status: i32, text: &str) {
 
 fn wait_for_pair(host: &Host) {
     first("both hosts answer", || villein(host, "keys -list"), |printed| printed.stdout.contains("[2/2]"));
+}
+
+fn init_and_a_join_without_the_token_give_hints_on_stderr(runtime: Runtime) {
+    let [founder, new] = [1, 2].map(|number| host(runtime, 42, number, json!({})));
+    let init = villein(&founder, "init");
+    assert!(init.stderr.contains(&format!("Web UI: http://{}:7380/\n", founder.ip)), "{init:?}");
+    assert_eq!(init.stdout, succeeds(&founder, "token"));
+
+    for (from, to, cause) in
+        [(&new, &founder, "this host has no key"), (&founder, &new, "the other host has no key")]
+    {
+        let ours = villein(from, &format!("join {}", to.ip));
+        assert!(
+            ours.stderr.contains(cause) && ours.stderr.contains("villein join -token-file=-"),
+            "{ours:?}"
+        );
+
+        let mut serf = Command::new(Program::Villein.path());
+        let serfs = run(serf.arg0("serf").args(["join", "-rpc-addr", &from.agent.rpc, &to.ip]));
+        assert_eq!((serfs.status, &*serfs.stdout, &*serfs.stderr), (ours.status, &*ours.stdout, ""));
+    }
 }
 
 fn joined_host_keeps_its_process_and_rejoins_after_a_leave(runtime: Runtime) {

@@ -1,0 +1,46 @@
+//! The addresses of an agent's web UI, for the output of `init`.
+
+use villein_agent::internal::text::escape;
+use villein_rpc::Client;
+use villein_rpc::internal::config::Configuration;
+use villein_rpc::internal::{AnyRequest, call};
+
+/// The URLs for a browser on the agent's host. An agent before 0.7 gives none and hangs up, so this consumes the connection.
+pub(super) fn urls(mut client: Client) -> Vec<String> {
+    let config: Configuration = call(&mut client, &AnyRequest::Config).unwrap_or_default();
+    let addresses = config.settings.iter().filter(|setting| setting.key.starts_with(b"http_addr["));
+    addresses.filter_map(|setting| url(&serde_json::from_slice::<String>(&setting.value).ok()?)).collect()
+}
+
+/// `None` for a Unix socket, and for a port that the kernel has chosen.
+fn url(address: &str) -> Option<String> {
+    let (host, port) = address.rsplit_once(':')?;
+    if address.starts_with("unix:") || port == "0" {
+        return None;
+    }
+
+    let host = match host {
+        "" | "0.0.0.0" => "127.0.0.1",
+        "[::]" => "[::1]",
+        host => host,
+    };
+    Some(escape::line(format!("http://{host}:{port}/").as_bytes()).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn url_of_a_listener_suits_a_local_browser() {
+        for (address, expected) in [
+            ("10.0.0.1:7380", Some("http://10.0.0.1:7380/")),
+            (":7381", Some("http://127.0.0.1:7381/")),
+            ("[::]:7381", Some("http://[::1]:7381/")),
+            ("127.0.0.1:0", None),
+            ("unix:/run/villein/http.sock", None),
+        ] {
+            assert_eq!(url(address).as_deref(), expected);
+        }
+    }
+}
