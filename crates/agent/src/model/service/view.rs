@@ -51,8 +51,20 @@ impl Services {
             None => self.providers.remove(name),
         };
 
-        let old = service_names(before.as_deref());
-        let new = service_names(now.map(|now| &**now));
+        self.reindex(name, before.as_deref(), now.map(|now| &**now));
+        self.counts.replace(before.as_deref(), now.map(|now| &**now));
+        before
+    }
+
+    fn reindex(&mut self, name: &Text, before: Option<&Provider>, now: Option<&Provider>) {
+        // Most changes are of health or tags.
+        let [old, new] = [before, now].map(|host| host.into_iter().flat_map(Provider::entries));
+        if old.map(Instance::service).eq(new.map(Instance::service)) {
+            return;
+        }
+
+        let old = service_names(before);
+        let new = service_names(now);
         for service in old.difference(&new) {
             let key = service.0.as_bytes().to_ascii_lowercase();
             let hosts = self.hosts.get_mut(&key).expect("every announced service is indexed");
@@ -64,10 +76,6 @@ impl Services {
         for service in new.difference(&old) {
             self.hosts.entry(service.0.as_bytes().to_ascii_lowercase()).or_default().insert(name.clone());
         }
-
-        drop(old);
-        self.counts.replace(before.as_deref(), now.map(|now| &**now));
-        before
     }
 
     /// The number of routable instances of each service.
