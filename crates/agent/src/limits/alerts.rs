@@ -62,6 +62,9 @@ pub(crate) const ALERT_RECOVERY: Duration = Duration::from_mins(1);
 pub(crate) const ALERT_SURVEY_MIN: Duration = Duration::from_secs(30);
 pub(crate) const ALERT_SURVEY_PER_HOST: Duration = Duration::from_millis(12);
 
+/// Longest wait of a host with new handlers for the news that other hosts have them too.
+pub(crate) const ALERT_SPREAD_MAX: Duration = Duration::from_secs(10);
+
 /// Pause between two looks at who notifies while members change, and between two questions about a delivery.
 pub(crate) const ALERT_POLL: Duration = Duration::from_secs(1);
 

@@ -34,7 +34,7 @@ use crate::cx::request::{RequestId, Response};
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::features::cluster::LifecycleState;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId};
-use crate::limits::{ALERT_POLL, ALERT_RECOVERY};
+use crate::limits::{ALERT_POLL, ALERT_RECOVERY, ALERT_SPREAD_MAX, ALERT_SURVEY_PER_HOST};
 use crate::model::alerts::{Exchange, Group, Ledger, News};
 use crate::model::contact::StaleReason;
 use crate::ops::status::departures::is_member;
@@ -53,6 +53,8 @@ use villein_sorted::internal::SortedSet;
 pub(crate) struct Alerts {
     /// `None` without a handler.
     group: Option<Group>,
+    /// When this agent got those handlers.
+    configured_at: Instant,
     ledger: Ledger,
     has_opened_file: bool,
     pub(super) candidates: Candidates,
@@ -126,6 +128,7 @@ impl Alerts {
             return;
         }
 
+        self.configured_at = cx.clock.now;
         self.candidates = Candidates::new(cx);
         self.chosen_for = None;
         self.hosts.clear();
@@ -226,6 +229,16 @@ impl Alerts {
         if self.watch.is_none() && cx.stale_services().is_some_and(|reason| !is_lasting(reason, view, cx)) {
             return Some(now + ALERT_POLL);
         }
+
+        // Hosts that get a handler at the same time do not know of each other yet, and each would survey the whole cluster.
+        if self.watch.is_none() && cx.settings.splits_alerts {
+            let spread = (ALERT_SURVEY_PER_HOST * cx.node.live_nodes() as u32).min(ALERT_SPREAD_MAX);
+            let known_at = self.configured_at + ALERT_POLL + spread;
+            if now < known_at {
+                return Some(known_at);
+            }
+        }
+
         self.watch.get_or_insert_with(|| Watch::new(now));
         self.hand_over_at = None;
         None

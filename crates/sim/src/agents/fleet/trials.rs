@@ -69,7 +69,19 @@ impl Fleet<'_> {
         trial("keys -rotate", Goal::Linear, Fleet::rotate);
         trial("loss of the leader's zone", Goal::Linear, Fleet::lose_zone);
         trial("connections per host if all boot", Goal::Logarithmic, Fleet::boot_all);
-        trial("idle traffic that a handler of problems adds", Goal::AtMost(10.0), Fleet::notify);
+
+        self.pass(REST);
+        let without_handlers = self.idle_traffic();
+        report(Measurement {
+            name: "connections per host if all get a handler of problems",
+            goal: Goal::Logarithmic,
+            result: self.add_handlers(),
+        });
+        report(Measurement {
+            name: "idle traffic that this handler adds",
+            goal: Goal::AtMost(10.0),
+            result: Ok((self.idle_traffic() as f64 / without_handlers as f64 - 1.0) * 100.0),
+        });
     }
 
     /// The time from a write until the last file has it, and the longest time of a read meanwhile.
@@ -233,9 +245,9 @@ impl Fleet<'_> {
         Ok((self.world.connections() - before) as f64 / self.world.hosts.len() as f64)
     }
 
-    /// The growth in per cent of what the median host sends, once all hosts have a handler of `problem`.
-    fn notify(&mut self) -> Outcome {
-        let without = self.idle_traffic();
+    /// Counts the connections that follow when all hosts reload at once, with a new handler of `problem`.
+    fn add_handlers(&mut self) -> Outcome {
+        let before = self.world.connections();
         for id in self.ids() {
             self.world.add_problem_handler(id);
         }
@@ -244,9 +256,10 @@ impl Fleet<'_> {
         if !status.lists.iter().any(|list| list.title == "Notifying") {
             return Err("no host notifies".to_owned());
         }
-        Ok((self.idle_traffic() as f64 / without as f64 - 1.0) * 100.0)
+        Ok((self.world.connections() - before) as f64 / self.world.hosts.len() as f64)
     }
 
+    /// The bytes that the median host sends.
     fn idle_traffic(&mut self) -> u64 {
         let before: Vec<u64> = self.world.hosts.iter().map(|host| host.sent_bytes).collect();
         self.pass(IDLE);
