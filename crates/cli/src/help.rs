@@ -186,9 +186,9 @@ $VILLEIN_KV_TOKEN.";
 
 /// Text of `from-consul -help` below its flags.
 pub(crate) const FROM_CONSUL_NOTES: &str = "\
-Reads the services and checks in Consul's JSON files or directories, and prints
-them as a configuration file. It names whatever it leaves out on standard error,
-and then exits with status 1.
+Reads the services, checks and node_meta in Consul's HCL and JSON files, and
+prints them as a configuration file. It names whatever it leaves out on standard
+error, and exits with status 1 if that affects a service or a check.
 
 Example:
   villein from-consul /etc/consul.d > services.json";

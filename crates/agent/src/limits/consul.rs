@@ -60,3 +60,9 @@ pub(crate) const READER_POLL: Duration = Duration::from_millis(500);
 
 /// Longest wait of a drain for readers. Traefik polls every 15 s by default.
 pub(crate) const DRAIN_READERS: Duration = Duration::from_secs(20);
+
+/// Bytes of one HCL file. Its values can take a hundred times as much memory, and real files have a few KiB.
+pub(crate) const HCL_BYTES: usize = 1 << 20;
+
+/// Levels of blocks, labels and lists in HCL, each of which takes room on the stack. Consul's settings need about ten.
+pub(crate) const HCL_DEPTH: usize = 64;

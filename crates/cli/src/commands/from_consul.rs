@@ -1,4 +1,4 @@
-//! `from-consul`: prints the services and checks of Consul's configuration as one of Villein's files.
+//! `from-consul`: prints the services, checks and node metadata of Consul's configuration as one of Villein's files.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -39,14 +39,14 @@ pub(crate) fn run(args: &FromConsulArgs, out: &mut impl Write) -> Outcome {
         }
     }
     if files.is_empty() {
-        return Err(Failure::Remark("There is no *.json file to translate.".into()));
+        return Err(Failure::Remark("There is no *.hcl or *.json file to translate.".into()));
     }
-    let Translation { config, omitted, notes } = translate(&files, &aliases::find());
+    let Translation { config, omitted, warnings, notes } = translate(&files, &aliases::find());
     out.write_all(config.as_bytes())?;
     for line in notes
         .iter()
         .map(|line| format!("Note: {line}"))
-        .chain(omitted.iter().map(|line| format!("Warning: {line}")))
+        .chain(warnings.iter().chain(&omitted).map(|line| format!("Warning: {line}")))
     {
         warn(&line);
     }

@@ -12,6 +12,7 @@ mod datagrams;
 mod docker;
 mod events;
 mod files;
+mod hcl;
 mod http;
 mod isolated;
 mod leases;
@@ -37,6 +38,7 @@ pub use datagrams::datagrams;
 pub use docker::docker;
 pub use events::events;
 pub use files::files;
+pub use hcl::hcl;
 pub use http::http;
 pub use leases::leases;
 pub use mdns::mdns;
@@ -63,8 +65,13 @@ pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets but the canary.
 pub fn targets() -> impl Iterator<Item = Target> {
-    let added: [Target; 4] =
-        [("catalog", catalog), ("compose", compose), ("docker", docker), ("signatures", signatures)];
+    let added: [Target; 5] = [
+        ("catalog", catalog),
+        ("compose", compose),
+        ("docker", docker),
+        ("hcl", hcl),
+        ("signatures", signatures),
+    ];
     #[cfg(feature = "netlink")]
     let added = added.into_iter().chain(std::iter::once::<Target>(("netlink", netlink)));
     #[cfg(feature = "store")]

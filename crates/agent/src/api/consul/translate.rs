@@ -1,4 +1,4 @@
-//! Translates the services and checks in Consul's JSON configuration files.
+//! Translates the services, checks and node metadata in Consul's configuration files.
 //!
 //! Invariants: the result is a valid configuration. Whatever it lacks, or does differently, is named.
 
@@ -9,12 +9,24 @@ use crate::config::entry::registration_json::to_json;
 use crate::config::entry::{check, entries, service};
 use crate::config::lint::command::quoted;
 use crate::io::{Aliases, ConfigFile};
+use crate::model::service::Service;
 use crate::model::service::consul_check::ProbeSpec;
-use crate::text::{encoding, escape};
+use crate::model::tags;
+use crate::text::{encoding, escape, hcl};
 use serde_json::{Map, Value, json};
 use std::net::IpAddr;
 use villein_core::gotext::duration;
-use villein_sorted::internal::SortedMap;
+use villein_core::limits::META;
+use villein_core::member::Tags;
+use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
+
+/// Follows the command of a script check. Exit status 1 is a warning in Consul, which leaves an instance in service.
+///
+/// Other statuses stay visible in `status`. With `||` in place of `;`, `validate` would not look for the program.
+const PASS_WARNING: &str = "; s=$?; [ $s = 1 ] || exit $s";
+
+/// The default version of Serf's protocol, whose encoding decides how many tags fit.
+const PROTOCOL: u8 = 5;
 
 /// The result of [`translate`].
 #[derive(Debug, Default)]
@@ -23,6 +35,9 @@ pub struct Translation {
     pub config: String,
     /// One line for each file, service, check or key that is not carried over.
     pub omitted: Vec<String>,
+    /// One line for each watch or entry of `node_meta` that is not carried over. As settings of the agent, they do not
+    /// make the command fail.
+    pub warnings: Vec<String>,
     /// One line for each difference that leaves nothing out.
     pub notes: Vec<String>,
 }
@@ -33,18 +48,13 @@ pub fn translate(files: &[ConfigFile], own: &Aliases) -> Translation {
     let mut checks = Vec::new();
     for file in files {
         translator.attempt(file.path.clone(), |translator| {
-            let keys = Keys::parse(&encoding::utf8(&file.bytes));
-            let mut keys = keys.map_err(|why| {
-                format!("{}; convert HCL to JSON first", why.replace("the body", "the file"))
-            })?;
-            checks.extend(keys.objects("check", "checks")?.into_iter().map(|keys| (&file.path, keys)));
-            for keys in keys.objects("service", "services")? {
+            let mut keys = parse(file)?;
+            // Unlike in a registration, Consul reads the plural first. That decides the numbers in the IDs of checks.
+            checks.extend(keys.objects("checks", "check")?.into_iter().map(|keys| (&file.path, keys)));
+            for keys in keys.objects("services", "service")? {
                 translator.attempt(file.path.clone(), |translator| translator.service(keys, own));
             }
-            let others: Vec<String> = keys.rest(&[]).map(|(key, _)| key).collect();
-            if !others.is_empty() {
-                translator.note(&format!("settings of the agent are not translated: {}", others.join(", ")));
-            }
+            translator.settings(keys);
             Ok(())
         });
     }
@@ -54,14 +64,39 @@ pub fn translate(files: &[ConfigFile], own: &Aliases) -> Translation {
             translator.check(keys.take::<Option<String>>("ServiceID")?.as_deref(), keys)
         });
     }
+
+    let tags = translator.tags();
     let Translator { services, checks, result, .. } = translator;
-    let lists = [("services", services.into_values().collect()), ("checks", checks)];
-    let config: Map<_, _> = lists
-        .into_iter()
-        .filter(|(_, all)| !all.is_empty())
-        .map(|(key, all)| (key.to_owned(), all.into()))
-        .collect();
+    let mut config = Map::from_iter([
+        ("tags".to_owned(), tags),
+        ("services".to_owned(), services.into_values().collect()),
+        ("checks".to_owned(), checks.into()),
+    ]);
+    config.retain(|_, value| ![json!({}), json!([])].contains(value));
     Translation { config: format!("{:#}\n", Value::from(config)), ..result }
+}
+
+/// Reads JSON or HCL. The content decides too, because a pipe has no extension, and Consul accepts JSON in an HCL file.
+fn parse(file: &ConfigFile) -> Result<Keys, String> {
+    let text = encoding::utf8(&file.bytes);
+    let extension = file.path.rsplit('.').next();
+    let is_json = match text.trim_ascii_start().first() {
+        Some(b'{') => true,
+        Some(_) => extension == Some("json"),
+        None => extension != Some("hcl"),
+    };
+
+    if is_json {
+        Keys::new(serde_json::from_slice(&text).map_err(|error| format!("the file is not JSON: {error}"))?)
+    } else {
+        Keys::new(hcl::parse(&text).map_err(|error| error.to_string())?)
+    }
+}
+
+/// A value of `node_meta`, and the file that sets it.
+struct Metadata {
+    value: String,
+    path: String,
 }
 
 #[derive(Default)]
@@ -69,6 +104,8 @@ struct Translator {
     /// By the ID that Consul knows, in lower case.
     services: SortedMap<String, Value>,
     checks: Vec<Value>,
+    check_names: SortedSet<String>,
+    node_meta: SortedMap<String, Metadata>,
     /// The file, service and check that are being read.
     place: String,
     result: Translation,
@@ -96,6 +133,71 @@ impl Translator {
         self.result.notes.push(self.line(text));
     }
 
+    fn warn(&mut self, text: &str) {
+        self.result.warnings.push(self.line(text));
+    }
+
+    /// Reads what a file has besides services and checks.
+    fn settings(&mut self, mut keys: Keys) {
+        match keys.take::<SortedMap<String, String>>("NodeMeta") {
+            Ok(pairs) => {
+                for (name, value) in pairs {
+                    self.node_meta.insert(name, Metadata { value, path: self.place.clone() });
+                }
+            }
+            Err(_) => self.warn("'node_meta' is left out: write it as one object whose values are strings"),
+        }
+
+        match keys.objects("watch", "watches") {
+            Ok(watches) => {
+                for kind in watches.iter().map(|watch| watch.peek::<String>("Type")) {
+                    self.warn(&format!("a watch of type '{kind}' is left out: {}", watch_alternative(&kind)));
+                }
+            }
+            Err(_) => self.warn(&format!("'watches' is left out: {}", watch_alternative(""))),
+        }
+
+        let others: Vec<String> = keys.rest(&[]).map(|(key, _)| key).collect();
+        if !others.is_empty() {
+            self.note(&format!("settings of the agent are not translated: {}", others.join(", ")));
+        }
+    }
+
+    /// Turns `node_meta` into the host's tags, as far as they leave room for the services and a drain.
+    fn tags(&mut self) -> Value {
+        let services = self.services_in_tag();
+        let mut all: Vec<_> = std::mem::take(&mut self.node_meta).into_iter().collect();
+        // One long description must not displace several short entries, such as the zone.
+        all.stable_sort_by_key(|(name, metadata)| name.len() + metadata.value.len());
+
+        let mut fitted = Tags::new();
+        for (name, Metadata { value, path }) in all {
+            self.place = format!("{path}: node_meta '{name}'");
+            let mut wanted = fitted.clone();
+            wanted.insert(name.as_str().into(), value.into());
+            if name.is_empty() || tags::is_reserved(name.as_bytes()) {
+                self.warn("left out: a tag cannot have this name; rename it");
+            } else if tags::excess(&wanted, &services, PROTOCOL) > 0 {
+                self.warn(&format!(
+                    "left out: a host's tags and services share {META} bytes; shorten it, or store it with 'villein kv put'"
+                ));
+            } else {
+                fitted = wanted;
+            }
+        }
+        fitted.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    }
+
+    /// The services that need room beside the host's tags. If they exceed it anyway, the catalog carries them.
+    fn services_in_tag(&self) -> Vec<Service> {
+        let config = json!({"services": self.services.values().collect::<Vec<_>>()});
+        let Ok(decoded) = decode(config.to_string().as_bytes()) else { return Vec::new() };
+        let rules = entries(&decoded.file.services, service::parse).parsed;
+        let services: Vec<_> =
+            service::for_tag(&rules).into_iter().map(|rule| rule.endpoint.service.clone()).collect();
+        if tags::excess(&Tags::new(), &services, PROTOCOL) == 0 { services } else { Vec::new() }
+    }
+
     fn service(&mut self, mut keys: Keys, own: &Aliases) -> Result<(), String> {
         let (id, mut request) = register::instance(&mut keys)?;
         self.place = format!("{}: service '{id}'", self.place);
@@ -112,7 +214,7 @@ impl Translator {
             request.id = "".into();
         }
         request.check = "".into();
-        let (service, checks) = (to_json(&request), keys.objects("check", "checks")?);
+        let (service, checks) = (to_json(&request), keys.objects("checks", "check")?);
         validate(&json!({"services": [service]}))?;
         if self.services.insert(id.to_ascii_lowercase(), service).is_some() {
             self.omit("replaces an earlier service with the same ID");
@@ -153,6 +255,10 @@ impl Translator {
             }
             (Some(line), Some(_)) => json!({"id": id, "name": name, "check": line}),
             (None, Some(_)) => url_check(&probe, json!({"id": id, "name": name})),
+            (None, None) if probe.url.starts_with("tcp://") => {
+                // Without a host, Consul connects to loopback, and Villein to the advertised address.
+                json!({"name": shown, "check": probe.url.replace("tcp://:", "tcp://localhost:")})
+            }
             (_, None) => {
                 json!({"name": shown, "command": command.clone().unwrap_or_else(|| as_command(&probe))})
             }
@@ -168,7 +274,7 @@ impl Translator {
             .retain(|_, value| ![json!(null), json!(false), json!(""), json!({})].contains(value));
         self.add_check(service, entry)?;
         if command.is_some() {
-            self.note("exit status 1 is a warning in Consul, and a failure here");
+            self.note("exit status 1 is a warning in Consul, and passes here");
         } else if probe.is_head || probe.tcp_uses_tls {
             self.note("it becomes a plain GET request or TCP connection");
         }
@@ -177,8 +283,12 @@ impl Translator {
 
     fn add_check(&mut self, service: Option<&str>, entry: Value) -> Result<(), String> {
         let Some(id) = service else {
-            let all = [&self.checks[..], &[entry]].concat();
-            return validate(&json!({"checks": all})).map(|()| self.checks = all);
+            validate(&json!({"checks": [entry]}))?;
+            if !self.check_names.insert(entry["name"].to_string()) {
+                return Err("an earlier check has the same name: give each its own 'id'".to_owned());
+            }
+            self.checks.push(entry);
+            return Ok(());
         };
         let service = self
             .services
@@ -194,10 +304,29 @@ impl Translator {
 fn command(keys: &mut Keys) -> Result<Option<String>, String> {
     let (mut words, script): (Vec<String>, Option<String>) = (keys.take("Args")?, keys.take("Script")?);
     words.extend(script.into_iter().flat_map(|line| ["sh".to_owned(), "-c".to_owned(), line]));
-    if let Some(container) = keys.take("DockerContainerID")? {
-        words.splice(..0, ["docker".to_owned(), "exec".to_owned(), container]);
+    let container: Option<String> = keys.take("DockerContainerID")?;
+    if words.is_empty() {
+        return Ok(None);
     }
-    Ok((!words.is_empty()).then(|| words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")))
+
+    let line = words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ") + PASS_WARNING;
+    let Some(container) = container.as_deref().map(quoted) else { return Ok(Some(line)) };
+    // `docker exec` itself exits with status 1 if the container is not running, and that is a failure.
+    let state = "docker inspect -f '{{.State.Status}}'";
+    Ok(Some(format!("docker exec {container} {line}; {state} {container} | grep -qx running")))
+}
+
+/// What replaces a watch of this type.
+fn watch_alternative(kind: &str) -> &'static str {
+    match kind {
+        "key" => "add an entry to 'files', with that 'key' and a 'reload' command",
+        "keyprefix" => "add an entry to 'files', with a template that reads the keys and a 'reload' command",
+        "service" | "services" => "add a handler of 'service-change' to 'event_handlers'",
+        "checks" => "add a handler of 'problem' or 'service-change' to 'event_handlers'",
+        "nodes" => "add a handler of 'member-join,member-leave,member-failed' to 'event_handlers'",
+        "event" => "add a handler of 'user:NAME' to 'event_handlers'",
+        _ => "use 'event_handlers', or an entry of 'files' with a 'reload' command",
+    }
 }
 
 fn url_check(probe: &ProbeSpec, mut entry: Value) -> Value {
@@ -213,13 +342,8 @@ fn url_check(probe: &ProbeSpec, mut entry: Value) -> Value {
     entry
 }
 
-/// A check of the host can only be a command.
+/// An HTTP check of the host has no keys for headers, redirects and certificates, so curl sends the request.
 fn as_command(probe: &ProbeSpec) -> String {
-    if let Some((host, port)) = probe.url.strip_prefix("tcp://").and_then(|address| address.rsplit_once(':'))
-    {
-        let host = if host.is_empty() { "localhost" } else { host.trim_matches(['[', ']']) };
-        return format!("nc -z {} {}", quoted(host), quoted(port));
-    }
     let flags = [(probe.follows_redirects, "-L"), (probe.tls_skip_verify, "-k")];
     let flags = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag.to_owned());
     let headers =
@@ -273,19 +397,26 @@ mod tests {
         assert_eq!(config["services"], json!([web, {"name": "worker", "portless": true}]));
         assert_eq!(
             config["checks"],
-            json!([{"name": "disk", "command": "df '/a b'", "every": "1m0s", "timeout": "30s", "failures": 1}])
+            json!([{"name": "disk", "command": "df '/a b'; s=$?; [ $s = 1 ] || exit $s", "every": "1m0s", "timeout": "30s", "failures": 1}])
         );
         assert_eq!(result.omitted, [""; 0]);
-        assert_eq!(
-            result.notes,
-            ["f: check 'disk': exit status 1 is a warning in Consul, and a failure here"]
-        );
+        assert_eq!(result.notes, ["f: check 'disk': exit status 1 is a warning in Consul, and passes here"]);
     }
 
     #[test]
     fn omissions_are_named() {
         for (text, expected) in [
-            ("service { name = \"web\" }", "f: left out: the file is not JSON"),
+            ("{service}", "f: left out: the file is not JSON"),
+            ("", "f: left out: the file is not JSON"),
+            ("service {\n name = web }", "f: left out: line 2: expected a value"),
+            (
+                r#"service { name = "a" meta { k = "1" } meta { k = "2" } }"#,
+                "f: left out: 'Meta': invalid type",
+            ),
+            (
+                r#"checks { id = "c" tcp = ":1" } checks { id = "c" tcp = ":2" }"#,
+                "f: check 'c': left out: an earlier",
+            ),
             (r#"{"service": {"name": "a b"}}"#, "f: service 'a b': left out: 'name' is not a valid"),
             (
                 r#"{"service": {"name": "a", "connect": {"sidecar_service": {}}}}"#,
@@ -304,6 +435,48 @@ mod tests {
             let omitted = run(&[text]).1.omitted;
             assert!(matches!(&omitted[..], [line] if line.starts_with(expected)), "{omitted:?}");
         }
+    }
+
+    #[test]
+    fn host_check_of_a_port_needs_no_program() {
+        let (config, _) = run(&[r#"check { name = "ssh" tcp = ":22" }"#]);
+        assert_eq!(config["checks"][0]["check"], "tcp://localhost:22");
+    }
+
+    #[test]
+    fn node_meta_of_several_files_is_merged_into_tags() {
+        let (config, result) = run(&[
+            r#"node_meta { rack = "r1" Power_Feed = "" }"#,
+            r#"{"node_meta": {"rack": "r2", "villein_out": "yes"}}"#,
+        ]);
+        assert_eq!(config, json!({"tags": {"Power_Feed": "", "rack": "r2"}}));
+        assert_eq!(
+            result.warnings,
+            ["f: node_meta 'villein_out': left out: a tag cannot have this name; rename it"]
+        );
+    }
+
+    #[test]
+    fn node_meta_too_long_leaves_room_for_services() {
+        let meta = json!({"node_meta": {"about": "x".repeat(450), "zone": "a"}}).to_string();
+        assert_eq!(run(&[&meta]).1.warnings, [""; 0]);
+
+        let (config, result) = run(&[&meta, r#"service { name = "a-service-with-a-long-name" port = 80 }"#]);
+        assert_eq!(config["tags"], json!({"zone": "a"}));
+        assert!(matches!(&result.warnings[..], [line] if line.starts_with("f: node_meta 'about': left out")));
+    }
+
+    #[test]
+    fn watches_each_get_their_alternative() {
+        let (_, result) = run(&[r#"watches = [{ type = "key" token = "secret" }, { type = "event" }]"#]);
+        assert_eq!(
+            result.warnings,
+            [
+                "f: a watch of type 'key' is left out: add an entry to 'files', with that 'key' and a 'reload' command",
+                "f: a watch of type 'event' is left out: add a handler of 'user:NAME' to 'event_handlers'",
+            ]
+        );
+        assert!(result.omitted.is_empty() && result.notes.is_empty(), "{result:?}");
     }
 
     proptest! {

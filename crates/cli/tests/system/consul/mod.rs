@@ -12,6 +12,7 @@ mod registrants;
 mod rollout;
 mod template;
 mod traefik;
+mod translation;
 
 use crate::harness::available;
 use crate::harness::namespaces::{can_create_namespaces, ip};

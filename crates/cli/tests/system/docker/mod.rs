@@ -2,6 +2,7 @@
 
 mod agent_image;
 mod compose;
+mod consul_check;
 pub(crate) mod haproxy;
 pub(crate) mod images;
 mod podman;
