@@ -9,6 +9,7 @@ mod tests;
 
 use self::leaves::leaves;
 use super::decoder::{Decoded, decode};
+use super::lint::effect::unmet_needs;
 use super::merge::same_names;
 use super::raw::{RawConfig, Record, Setting, all_settings, find_setting};
 use super::values;
@@ -67,7 +68,17 @@ impl Listing {
         for (key, _) in values::raised_durations(merged) {
             if let Some(row) = self.settings.iter_mut().find(|row| row.key == key) {
                 row.value = leaves::duration(values::LEAST);
-                row.note = "raised to the minimum";
+                row.note = "raised to the minimum".into();
+            }
+        }
+
+        let unmet: SortedMap<String, String> =
+            unmet_needs(merged).into_iter().map(|found| (found.key, found.reason)).collect();
+        for row in &mut self.settings {
+            // The need of a list or a map applies to each of its elements.
+            let whole = row.key.rsplit_once('[').map_or("", |(whole, _)| whole);
+            if let Some(reason) = unmet.get(&row.key).or_else(|| unmet.get(whole)) {
+                row.note.clone_from(reason);
             }
         }
     }
@@ -78,9 +89,9 @@ impl Listing {
     }
 
     /// Moves these rows to the ignored ones, for this reason.
-    pub(crate) fn ignore(&mut self, is_ignored: impl Fn(&Row) -> bool, note: &'static str) {
+    pub(crate) fn ignore(&mut self, is_ignored: impl Fn(&Row) -> bool, note: &str) {
         let rows = self.take(is_ignored);
-        self.ignored.extend(rows.into_iter().map(|row| Row { note, ..row }));
+        self.ignored.extend(rows.into_iter().map(|row| row.noted(note)));
     }
 
     /// Adds a value in effect, unless its key has one.
@@ -108,12 +119,16 @@ pub(crate) struct Row {
     pub(crate) key: String,
     pub(crate) value: Value,
     pub(crate) source: Source,
-    pub(crate) note: &'static str,
+    pub(crate) note: String,
 }
 
 impl Row {
     pub(crate) fn new(key: &str, value: Value, source: Source) -> Row {
-        Row { key: key.to_owned(), value, source, note: "" }
+        Row { key: key.to_owned(), value, source, note: String::new() }
+    }
+
+    pub(crate) fn noted(self, note: &str) -> Row {
+        Row { note: note.to_owned(), ..self }
     }
 
     /// The top-level setting that the value belongs to.

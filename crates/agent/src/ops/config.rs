@@ -61,7 +61,7 @@ fn configuration(reloader: &Reloader, view: View<'_>, cx: &Cx<'_>) -> Result<Con
     apply_environment(&mut listing, cx.settings);
 
     for row in listing.pending.iter_mut().filter(|row| unapplied.invalid.contains(row.setting())) {
-        row.note = INVALID;
+        row.note = INVALID.into();
     }
     Ok(Configuration { reload_failed: view.local.config.is_rejected(), ..listing.into_reply() })
 }
@@ -120,7 +120,14 @@ fn apply_keyring(
     }
 
     if has_file && is_valid {
-        listing.ignored.extend(rows.latest.map(|row| Row { note: "the keyring file overrides it", ..row }));
+        // A host that has never joined takes a corrected key, but only its state files can prove that.
+        let may_be_correction = unapplied.waiting.contains(&KEY) && cx.node.members().nth(1).is_none();
+        let note = if may_be_correction {
+            "the keyring file overrides it; 'villein validate' says whether a restart replaces that file"
+        } else {
+            "the keyring file overrides it"
+        };
+        listing.ignored.extend(rows.latest.map(|row| row.noted(note)));
     } else {
         listing.pending.push(rows.latest.unwrap_or_else(|| removed(KEY)));
     }
@@ -136,13 +143,13 @@ fn apply_tags(listing: &mut Listing, view: View<'_>, cx: &Cx<'_>) {
     for row in listing.take(|row| row.tag().is_some()) {
         let name = row.tag().expect("only tags were taken");
         if commanded.contains(&name) {
-            listing.ignored.push(Row { note: "changed by 'villein tags'", ..row });
+            listing.ignored.push(row.noted("changed by 'villein tags'"));
         } else if announced.get(&name).is_some_and(|value| leaves::text(value) == row.value) {
             announced.remove(&name);
             listing.settings.push(row);
         } else {
             let note = if has_file { "the tags file overrides it" } else { "not announced; see the log" };
-            listing.ignored.push(Row { note, ..row });
+            listing.ignored.push(row.noted(note));
         }
     }
 
@@ -197,7 +204,7 @@ fn apply_store(listing: &mut Listing, cx: &Cx<'_>) {
     }
     for row in listing.pending.iter_mut().filter(|row| matches!(row.setting(), "lease_voters" | "lease_time"))
     {
-        row.note = OVERRIDDEN;
+        row.note = OVERRIDDEN.into();
     }
 }
 
@@ -217,5 +224,5 @@ fn apply_environment(listing: &mut Listing, settings: &Settings) {
 }
 
 fn removed(key: &str) -> Row {
-    Row { note: "no longer set", ..Row::new(key, Value::Null, Source::Default) }
+    Row::new(key, Value::Null, Source::Default).noted("no longer set")
 }

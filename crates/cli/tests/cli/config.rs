@@ -94,6 +94,8 @@ fn rotated_key_overrides_encrypt_key_for_good_only_with_a_keyring_file() {
 
         reload(&host, &json!({"encrypt_key": NEW_KEY}));
         assert_lists(&host, &[&key("2.json:1")]);
+        host.agent.signal("KILL");
+        host.agent.wait();
     }
 }
 

@@ -67,7 +67,7 @@ pub fn voter_count(config: &RawConfig) -> Option<Diagnostic> {
 }
 
 /// Checks the needs of all rows. An entry that cannot be parsed has an error already.
-fn unmet_needs(config: &RawConfig) -> Vec<Diagnostic> {
+pub(crate) fn unmet_needs(config: &RawConfig) -> Vec<Diagnostic> {
     let top = Context { config, checks: &[], duty: None };
     let mut found = of_record(config, "", top);
 

@@ -122,6 +122,14 @@ fn values_that_the_agent_corrects_are_listed_as_it_uses_them() {
 }
 
 #[test]
+fn setting_without_effect_has_a_note() {
+    let bytes = r#"{"duties": [{"name": "job", "run": "true", "every": "24h"}]}"#.into();
+    let rows = list_files(&[ConfigFile { path: "a".into(), bytes }]).expect("the file is valid").settings;
+    let noted = rows.iter().filter(|row| row.note.starts_with(b"has no effect"));
+    assert_eq!(noted.map(|row| row.key.to_string()).collect::<Vec<_>>(), ["duties[0].every"]);
+}
+
+#[test]
 fn recognisable_secrets_in_public_settings_are_hidden() {
     let file = r#"{"keyring_file": "canaryP7efFrNKe5WCQvXg==",
         "event_handlers": [{"command": "curl -H 'Authorization: Bearer canary' x"}],
