@@ -79,7 +79,7 @@ fn rotated_key_overrides_encrypt_key_for_good_only_with_a_keyring_file() {
         (true, "the keyring file", "1.json:1 (ignored: the keyring file overrides it)"),
         (false, "a key change at run time", "1.json:1 (after a restart)"),
     ] {
-        let host = Host::new(
+        let mut host = Host::new(
             "one",
             "127.69.177.3",
             Runtime::Smol,
