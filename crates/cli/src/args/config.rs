@@ -8,10 +8,12 @@ use super::RpcArgs;
 use super::kinds::Kinds;
 
 const NOTES: &str = "\
-Without a PATH, the running agent reports its settings, and the changes that wait for a restart.
-If no agent runs, the files in /etc/villein are shown. With files or directories, no agent is asked.
+Without a PATH, the running agent reports its settings, and the changes that
+wait for a restart. If no agent runs, the files in /etc/villein are shown.
+With files or directories, no agent is asked.
 
-Keys and tokens are hidden. Commands and URLs can still hold secrets, so review the output before you share it.
+Keys and tokens are hidden. Commands and URLs can still hold secrets, so review
+the output before you share it.
 
   villein config | grep dns
   villein config /etc/villein new.json";
