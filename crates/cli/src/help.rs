@@ -100,7 +100,7 @@ pub(crate) fn agent_notes() -> String {
          A file contains one JSON object. Comments (//, /* */, #) and trailing commas\n  \
          are allowed. Flags override files. Keys are named after their flags, with '_'\n  \
          for '-', except for these:\n\n{}\n  These keys have no flag:\n\n{}\n{reload}\n\
-         Example of a configuration file:\n{CONFIG_EXAMPLE}\n\n{SYNTAX}",
+         Example of a configuration file (duties and keys need 'villein init'):\n{CONFIG_EXAMPLE}\n\n{SYNTAX}",
         otherwise.collect::<String>(),
         only_in_files.collect::<String>(),
     )
