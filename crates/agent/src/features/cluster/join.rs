@@ -31,7 +31,7 @@ pub(crate) struct Joins {
     next_join: u64,
     lookups: SortedMap<ResolveId, (u64, usize)>,
     next_lookup: u64,
-    /// Why the last attempt of `retry_join` reached no node.
+    /// Why the last attempt of `retry_join` reached no other node.
     pub(super) last_failure: Option<JoinFailure>,
     /// Address at which a node answered the last join, if no member advertises it.
     pub(super) unadvertised_seed: Option<SocketAddr>,
@@ -171,6 +171,12 @@ impl Joins {
         cx.command(ReplyTo::Join(number), command);
     }
 
+    /// Drops a rejection once a member is live, so that it is not given as the cause of a later partition.
+    pub(super) fn forget_rejection(&mut self, cx: &Cx<'_>) {
+        self.last_failure
+            .take_if(|failure| matches!(failure.kind, JoinFailureKind::Exchange(_)) && cx.node.others_live());
+    }
+
     /// Handles the node's reply.
     pub(crate) fn on_reply(&mut self, number: u64, reply: &Reply, cx: &mut Cx<'_>) {
         let Some(join) = self.running.remove(&number) else { return };
@@ -186,7 +192,14 @@ impl Joins {
                 let met_stranger =
                     failures.iter().any(|(_, error)| matches!(error, ExchangeError::Stranger(_)));
                 if matches!(join.purpose, JoinPurpose::Retry | JoinPurpose::Early) {
-                    self.last_failure = bullets.first().filter(|_| *contacted == 0).cloned();
+                    // A host at a join address always reaches itself, which must not hide that the others reject its key.
+                    let is_rejection =
+                        |failure: &&JoinFailure| matches!(failure.kind, JoinFailureKind::Exchange(_));
+                    self.last_failure = match *contacted {
+                        0 => bullets.first().cloned(),
+                        _ if cx.node.others_live() => None,
+                        _ => bullets.iter().find(is_rejection).cloned(),
+                    };
                 }
                 join.find_unadvertised(failures, &mut self.unadvertised_seed, cx);
                 ended.result = if *contacted > 0 || bullets.is_empty() || met_stranger {

@@ -344,6 +344,7 @@ impl Cluster {
         self.lifecycle.on_tick(cx);
         self.seeds.on_tick(cx);
         self.persistence.on_tick(cx);
+        self.joins.forget_rejection(cx);
         self.connectivity.poll(self.send_failures.cannot_send(), cx);
     }
 

@@ -1,11 +1,12 @@
 //! A changed `encrypt_key` beside the keyring file that was created from it.
 
-use crate::support::Runtime;
 use crate::support::host::{Host, succeeds, villein};
+use crate::support::{Runtime, first};
 use serde_json::json;
 use std::fs;
 
 agent_tests! {
+    doctor_on_a_seed_with_a_wrong_key_names_the_setting,
     corrected_key_counts_only_until_the_first_join,
     keyring_of_a_lone_host_wins_after_a_rotation_or_init,
 }
@@ -70,4 +71,20 @@ fn keyring_of_a_lone_host_wins_after_a_rotation_or_init(runtime: Runtime) {
         succeeds(&lone, command);
         assert_keyring_wins(&mut lone, "KILL");
     }
+}
+
+fn doctor_on_a_seed_with_a_wrong_key_names_the_setting(runtime: Runtime) {
+    let member = host(runtime, 5, RIGHT);
+    let ip = runtime.here("127.68.41.6");
+    let new = Host::new(
+        "corrected6",
+        &ip,
+        runtime,
+        |_| json!({"encrypt_key": WRONG, "retry_join": [ip, member.ip]}),
+    );
+    first(
+        "doctor names the key",
+        || villein(&new, "doctor"),
+        |printed| printed.stdout.contains("instead correct encrypt_key"),
+    );
 }
