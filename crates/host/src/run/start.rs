@@ -18,7 +18,8 @@ use crate::os::machine;
 use crate::os::notify::{self, ServiceManager};
 pub use crate::preflight::lints::command_flaw;
 use crate::preflight::plan::{
-    FAILED, Prepared, SETUP_FAILED, check_events, check_settings, check_snapshot, events_file, prepare,
+    CheckedSettings, FAILED, Prepared, SETUP_FAILED, check_events, check_settings, check_snapshot,
+    events_file, prepare,
 };
 pub use crate::preflight::validate::{FileFindings, Rehearsal, rehearse};
 pub use crate::preflight::warnings::exposed;
@@ -149,8 +150,7 @@ fn start_with<L>(
 ) -> Result<(L, Boot), String> {
     let checked = check_settings(file, |line| console.say(line))?;
     console.say("Starting Serf agent...");
-    let corrected = keyring::correct(file);
-    let Prepared { host_name, node, keyring, keyring_is_new, lines } = prepare(file, &checked)?;
+    let Prepared { host_name, node, keyring, keyring_is_new, lines } = correct_and_prepare(file, &checked)?;
     let mut place = checked.place;
     let creating = |why: String| format!("{FAILED}: Error creating Serf: {why}");
     let (mut snapshot, mut known, mut restored) = snapshot(file).map_err(creating)?;
@@ -196,13 +196,7 @@ fn start_with<L>(
         runtime_name: runtime_name.to_owned(),
         machine: machine::machine(),
         service_manager: sinks.service_manager.as_ref().map(ServiceManager::wishes),
-        start_lines: corrected
-            .into_iter()
-            .chain(lines)
-            .chain(answers)
-            .chain(recorded)
-            .chain(warnings)
-            .collect(),
+        start_lines: lines.into_iter().chain(answers).chain(recorded).chain(warnings).collect(),
     };
     let machine_id = Some(machine::fingerprint());
     let recording = recording.map(|(file, _)| (file, sources.record(found.clone(), machine_id)));
@@ -216,6 +210,14 @@ fn start_with<L>(
     extra.hand_over(&boot.late()).map_err(failed)?;
     follow_address(&boot, &place, (announced.addr.ip(), port));
     Ok((event_loop, boot))
+}
+
+/// Reads the tags and the keys, after a corrected `encrypt_key` has replaced the keyring file.
+fn correct_and_prepare(file: &RawConfig, checked: &CheckedSettings) -> Result<Prepared, String> {
+    let correction = keyring::correct(file);
+    let mut prepared = prepare(file, checked)?;
+    prepared.lines.extend(correction);
+    Ok(prepared)
 }
 
 /// Has the agent follow its host from this address to another one, as far as the settings allow that.
