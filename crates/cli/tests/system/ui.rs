@@ -222,7 +222,7 @@ fn services_and_duties_are_shown_with_a_token() {
     browser.wait_for("1 of 1 voter");
     let duty = "duties.innerText.replace(/web\\d|\\d+ s/g, '_').split(/\\s+/).join(' ')";
     browser.wait_until_equal(duty, "backup Healthy _ for _ _");
-    let lock = ["lock", "nightly", "sleep", "600"];
+    let lock = ["lock", "nightly", "--", "sleep", "600"];
     let _job = Spawned(
         net.command(Program::Villein.path()).args(lock).stdin(Stdio::null()).spawn().expect("it runs"),
     );
