@@ -105,7 +105,7 @@ function drawDuties() {
     Object.assign(make("span", "", hostLink(node), make("span", "quiet small", ` for ${seconds}`)), { title: lease ? `Fencing token ${lease}` : "" });
   // The hosts are named only if they disagree.
   const addressList = ({ ips, hosts }, _, all) =>
-    make("small", "addresses", untrusted(ips.join(", ") || "No address"), all.length > 1 ? make("span", "", " on ", hostLinks(hosts)) : "");
+    make("small", "", untrusted(ips.join(", ") || "No address"), all.length > 1 ? make("span", "", " on ", hostLinks(hosts)) : "");
   const create = ({ name, look: status, holders, waiting, why, stuck = [], quorum = true, lock, addresses = [] }) => row(
     ["name", untrusted(name), lock ? make("small", "", "Lock") : "", quorum ? "" : make("small", "", "Needs no quorum"), addresses.map(addressList)],
     ["", badge(status)],
