@@ -1,6 +1,7 @@
 #cloud-config
 # The same user data for every host. Replace the encryption key, the addresses and the URL of your package.
 # Once the cluster runs, add "store_id" from "villein voters -format=json", so that no later host creates a second store.
+# In an autoscaling group, add "away_time": "0", so that a host that shuts down leaves the cluster and is not reported as failed.
 # Whoever can read a host's user data has the encryption key.
 write_files:
   - path: /etc/villein/cluster.json
@@ -13,6 +14,15 @@ write_files:
         "bootstrap_expect": 3
       }
 
+# This runs only at the first boot, so it must outlast a server that is not up yet, and automatic updates that hold dpkg's lock.
 runcmd:
-  - [curl, --fail, --retry, "10", --output, /root/villein.deb, "https://packages.example.com/villein.deb"]
-  - [dpkg, -i, /root/villein.deb]
+  - |
+    url='https://packages.example.com/villein.deb'
+    attempts=60
+    until curl --fail --location --silent --show-error --connect-timeout 20 --speed-time 60 --output /root/villein.deb "$url" &&
+      DEBIAN_FRONTEND=noninteractive apt-get install --yes -o DPkg::Lock::Timeout=300 /root/villein.deb
+    do
+      attempts=$((attempts - 1))
+      [ "$attempts" -gt 0 ] || { echo "Giving up: Villein is not installed." >&2; exit 1; }
+      sleep 10
+    done

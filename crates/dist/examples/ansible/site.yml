@@ -6,8 +6,15 @@
   force_handlers: true
 
   pre_tasks:
+    # A new host has no package lists, and its automatic updates may hold the lock.
     - name: Install the other software
-      ansible.builtin.package: {name: "{{ site_packages }}"}
+      ansible.builtin.package: {name: "{{ site_packages }}", update_cache: true, lock_timeout: 300}
+      register: site_software
+      until: site_software is succeeded or ansible_check_mode
+      retries: 5
+      delay: 10
+      # Check mode fetches no lists, so a new host does not know the packages.
+      ignore_errors: "{{ ansible_check_mode }}"
       tags: packages
 
   roles: [villein]
@@ -20,7 +27,7 @@
       when: "'web' in group_names"
 
     - name: Configure Prometheus
-      when: "'monitoring' in group_names"
+      when: "'monitoring' in group_names and villein_is_installed"
       block:
         - ansible.builtin.slurp: {src: "{{ site_examples }}/monitoring/prometheus.yml"}
           register: site_prometheus
@@ -35,3 +42,4 @@
   handlers:
     - name: Restart Prometheus
       ansible.builtin.systemd: {name: prometheus, state: restarted}
+      when: not ansible_check_mode

@@ -1,11 +1,14 @@
 //! The example's playbooks on booted hosts, with the real package.
 
-use crate::harness::booted::{BEFORE_BOOT, OWN_USR, can_boot};
+use super::first_boot::{REPOSITORY_PORT, hold_lock, minimal_debian, serve_repository};
+use crate::harness::booted::{OWN_USR, can_boot};
 use crate::harness::clients::{self, Page};
-use crate::harness::site::{Files, Site, enabled, files};
+use crate::harness::site::{Files, Site, enabled, files, has_status};
 use crate::harness::{available, has_distribution, has_programs, target};
 use crate::support::TempDir;
 use serde_json::json;
+use std::net::SocketAddr;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use std::{env, fs};
@@ -20,19 +23,17 @@ const SSH: &str = r#"shift $(($# - 2)); docker exec -i "$CONTAINERS$1" sh -c "$2
 /// What Debian and its packages would have set up outside `/usr`.
 fn debian(name: &str) -> Files {
     let mut all = files([
-        BEFORE_BOOT,
         (
             "etc/passwd",
             "root:x:0:0::/root:/bin/sh\nwww-data:x:33:33::/:\nhaproxy:x:98:98::/:\nprometheus:x:97:97::/:\n",
         ),
         ("etc/group", "root:x:0:\nwww-data:x:33:\nhaproxy:x:98:\nprometheus:x:97:\n"),
-        ("etc/dpkg/dpkg.cfg", "force-depends\nforce-unsafe-io\n"),
         ("etc/haproxy/haproxy.cfg", "global\n    stats socket /run/haproxy.sock\n"),
         ("etc/default/prometheus", "ARGS=--storage.tsdb.path=/tmp/metrics\n"),
         ("etc/prometheus/prometheus.yml", ""),
         ("var/lib/haproxy/dev/log", ""),
-        ("var/lib/dpkg/status", ""),
     ]);
+    all.extend(minimal_debian());
     all.extend(name.starts_with("lb").then(|| enabled("haproxy.service")));
     all
 }
@@ -73,25 +74,45 @@ impl Control<'_> {
             .env("DIST", target().join("dist"));
         let output = shell.output().expect("there is a shell");
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        assert!(output.status.success(), "{script}: {text}");
+        println!("$ {script}\n{text}");
+        assert!(output.status.success(), "{script}");
         text
     }
 
     /// Runs a playbook, and checks which hosts it has changed.
     fn play(&self, arguments: &str, expected: &[&str]) {
-        let text = self.shell(&format!(
-            r#""$VILLEIN_ANSIBLE-playbook" -f 6 -i inventory.yml -e @variables.json --skip-tags=packages '{EXAMPLE}'/{arguments}"#
-        ));
+        let text = self.shell(&playbook(arguments));
         let changed = text.lines().filter(|line| line.contains(" changed=") && !line.contains(" changed=0"));
         assert!(changed.filter_map(|line| line.split(' ').next()).eq(expected.iter().copied()), "{text}");
     }
+
+    /// Runs a playbook that must fail, and print this text.
+    fn fails(&self, arguments: &str, expected: &str) {
+        let text = self.shell(&format!("! {} -e villein_wait_seconds=5", playbook(arguments)));
+        assert!(text.contains(expected), "{arguments}: {expected}");
+    }
+}
+
+fn playbook(arguments: &str) -> String {
+    format!(r#""$VILLEIN_ANSIBLE-playbook" -f 6 -i inventory.yml -e @variables.json '{EXAMPLE}'/{arguments}"#)
+}
+
+fn floating_address(site: &Site) -> SocketAddr {
+    format!("{}100:80", site.subnet()).parse().expect("it is an address")
+}
+
+/// Points a host to the repository on `mon`, without fetching its lists.
+fn add_repository(site: &Site, name: &str) {
+    let source = format!("deb [trusted=yes] http://{}16:{REPOSITORY_PORT}/ ./\n", site.subnet());
+    site.host(name).put("/etc/apt/sources.list", &source);
 }
 
 #[test]
 fn role_builds_the_site_and_rebuilds_its_first_hosts() {
     let has_ansible = available("Ansible in $VILLEIN_ANSIBLE", env::var_os("VILLEIN_ANSIBLE").is_some());
-    if !has_ansible || !can_boot() || !has_distribution() || !has_programs(&["haproxy", "prometheus", "curl"])
-    {
+    let has_apt_module = available("Debian's package `python3-apt`", Path::new("/usr/lib/python3/dist-packages/apt").exists());
+    let programs = ["haproxy", "prometheus", "curl", "busybox"];
+    if !has_ansible || !has_apt_module || !can_boot() || !has_distribution() || !has_programs(&programs) {
         return;
     }
     let site = &Site::boot_bare(
@@ -99,18 +120,43 @@ fn role_builds_the_site_and_rebuilds_its_first_hosts() {
         &[OWN_USR, "--restart=always"],
         HOSTS.map(|name| (name, debian(name))).into(),
     );
-    let control = Control::new(site);
+    let control = &Control::new(site);
+
+    build(site, control);
+    rebuild_first_hosts(site, control);
+    upgrade(site, control);
+    reboot(site, control);
+}
+
+fn build(site: &Site, control: &Control<'_>) {
+    serve_repository(site, "mon");
+    for name in HOSTS {
+        add_repository(site, name);
+    }
+
+    control.play("site.yml --check --limit mon,web1", &["mon", "web1"]);
+    site.on("mon", "test ! -e /usr/bin/villein && test ! -e /etc/villein/cluster.json");
+
+    // One host alone creates no store, and `doctor` says why.
+    hold_lock(site, "web1");
+    control.fails("site.yml --skip-tags=packages --limit web1", "no store yet: waiting for 3 hosts");
+
+    hold_lock(site, "lb1");
     control.play("site.yml --limit '!web3'", &["lb1", "lb2", "mon", "web1", "web2"]);
+    site.on("lb1", "dpkg --status haproxy villein");
     control.play("site.yml", &["web3"]);
     site.until("mon", "villein kv put kept yes && villein status | grep 'web 3/3 healthy' && villein status");
     site.until("mon", r#"curl -s '127.0.0.1:9090/api/v1/query?query=sum(up)' | grep '"6"'"#);
+}
 
-    let address = format!("{}100:80", site.subnet()).parse().expect("it is an address");
+fn rebuild_first_hosts(site: &Site, control: &Control<'_>) {
+    let address = floating_address(site);
     let tally = clients::fetching("rebuilds", Page { address, path: "/health", body: "ok\n" }, || {
         for name in &HOSTS[..3] {
             site.until(name, "villein drain -safe");
             site.host(name).rebuild();
             site.host(name).switch_on();
+            add_repository(site, name);
             control.play(&format!("site.yml --limit {name}"), &[name]);
             site.until(name, "villein kv get kept");
         }
@@ -121,11 +167,45 @@ fn role_builds_the_site_and_rebuilds_its_first_hosts() {
     lost.dedup_by(|later, first| later.duration_since(*first) < Duration::from_secs(1));
     assert!(lost.len() <= 2, "{:?}", tally.lost);
     control.play("site.yml", &[]);
+    control.play("site.yml --check --limit mon", &[]);
+}
 
-    control.shell("dpkg-deb -R villein.deb next; sed -i '/^Version/s/$/.1/' next/DEBIAN/control; dpkg-deb -Znone -b next villein.deb");
+fn upgrade(site: &Site, control: &Control<'_>) {
+    let installation = || site.on("lb1", "dpkg-query -W villein; systemctl show -p InvocationID villein; ls /root");
+    let before = installation();
+    control.shell(
+        r#"dpkg-deb -R villein.deb next; sed -i '/^Version/s/$/.1/' next/DEBIAN/control; dpkg-deb -Znone -b next villein.deb
+        printf '#!/bin/sh\necho "this release refuses to $*"; exit 1\n' >next/usr/bin/villein; dpkg-deb -Znone -b next other.deb"#,
+    );
+
+    control.play("upgrade.yml --check --limit lb1", &["lb1"]);
+    control.fails(r#"upgrade.yml --limit lb -e villein_package="$PWD/other.deb""#, "this release refuses to validate /etc/villein");
+
+    // The cluster does not replace a pinned voter.
+    site.until("lb1", "villein voters set lb1,lb2,web1");
+    site.on("web1", "ip link set eth0 down");
+    site.until("lb1", &has_status("web1", "failed"));
+    control.fails("upgrade.yml --limit lb", "Not all voters are up");
+    assert_eq!(installation(), before);
+
+    site.on("web1", "ip link set eth0 up");
     control.play("upgrade.yml --limit lb", &["lb1", "lb2"]);
+    assert_ne!(installation(), before);
     control.play("upgrade.yml --limit lb", &[]);
-    control.play("reboot.yml --limit lb", &["lb1", "lb2"]);
+    site.until("lb1", "villein voters auto");
+}
+
+fn reboot(site: &Site, control: &Control<'_>) {
+    control.play("reboot.yml --check --limit lb1", &["lb1"]);
+
+    // The first drain is an operator's, and the second is what an interrupted run leaves.
+    site.on("web2", "villein drain -reason='bad disk' -for=24h");
+    site.on("lb1", "villein drain -reason='reboot by Ansible'");
+    control.play("reboot.yml --limit lb,web2", &["lb1", "lb2", "web2"]);
+    site.until("web2", "villein status -format=json web2 | grep ' UTC (reason: bad disk)'");
+    site.on("web2", "villein drain -off");
+
+    let address = floating_address(site);
     site.until(
         "mon",
         &format!("curl -f {address} && villein kv get kept && ! villein members | grep drained"),

@@ -1,3 +1,5 @@
 //! The examples that provision hosts.
 
 mod ansible;
+mod cloud_init;
+mod first_boot;

@@ -12,14 +12,24 @@ villein_reloadable: {}
 # The first run writes this file. Keep it with the inventory: with it, rebuilt hosts never create a second store.
 villein_store_file: "{{ inventory_dir }}/villein-store-id"
 
+# How long to wait for the store, and for its voters during an upgrade.
+villein_wait_seconds: 200
+
+# reboot.yml ends only a drain with this reason.
+villein_reboot_reason: reboot by Ansible
+
 villein_copy: "/root/{{ villein_package | basename }}"
 villein_tool: "{{ villein_tools[villein_package | splitext | last] }}"
 villein_tools:
   .deb:
-    install: dpkg --force-confold -i
+    install: apt-get install --yes --allow-downgrades --allow-change-held-packages --no-remove -o DPkg::Lock::Timeout=60 -o DPkg::Options::=--force-confold
     installed: dpkg-query -W villein
     offered: dpkg-deb -W
+    archive: dpkg-deb --fsys-tarfile
+    extract: tar -x
   .rpm:
     install: rpm -U --oldpackage
     installed: rpm -q villein
     offered: rpm -qp
+    archive: rpm2cpio
+    extract: cpio -id

@@ -5,3 +5,4 @@
 
 - name: Reload Villein
   ansible.builtin.systemd: {name: villein, state: reloaded}
+  when: villein_is_installed

@@ -1,10 +1,21 @@
 # Installs and configures the agent. Run it on all hosts at once, because the first hosts wait for each other.
 
-- name: Copy the package
-  ansible.builtin.copy: {src: "{{ villein_package }}", dest: "{{ villein_copy }}", mode: "0644"}
+- name: Look for an installed release
+  ansible.builtin.stat: {path: /usr/bin/villein, get_checksum: false, get_mime: false, get_attributes: false}
+  register: villein_binary
 
-- name: Install it, unless a release is installed
-  ansible.builtin.command: {cmd: "{{ villein_tool.install }} {{ villein_copy | quote }}", creates: /usr/bin/villein}
+- name: Install Villein on a new host
+  when: not villein_binary.stat.exists
+  block:
+    - name: Copy the package
+      ansible.builtin.copy: {src: "{{ villein_package }}", dest: "{{ villein_copy }}", mode: "0644"}
+
+    - ansible.builtin.import_tasks: install.yml
+      vars: {villein_file: "{{ villein_copy }}"}
+
+- name: Note whether check mode has left the host without the package
+  ansible.builtin.set_fact:
+    villein_is_installed: "{{ villein_binary.stat.exists or not ansible_check_mode }}"
 
 - name: Name the store, before the agent may create one
   ansible.builtin.include_tasks: store.yml
@@ -39,27 +50,41 @@
 
 - name: Start the agent
   ansible.builtin.systemd: {name: villein, state: started, enabled: true}
+  when: villein_is_installed
 
-- name: Wait for the store ("villein status" on a host says why it takes long)
-  ansible.builtin.command: villein voters -format=json
-  register: villein_voters
-  until: villein_voters.rc == 0
-  retries: 40
-  delay: 5
-  changed_when: false
-  check_mode: false
+- name: Require the store
+  when: not ansible_check_mode
+  block:
+    - name: Wait for the store ("villein status" on a host says why it takes long)
+      ansible.builtin.command: villein voters
+      register: villein_quorum
+      until: villein_quorum.rc == 0
+      retries: "{{ villein_wait_seconds | int // 5 }}"
+      delay: 5
+      changed_when: false
+  rescue:
+    - ansible.builtin.import_tasks: diagnose.yml
+      vars: {villein_failure: This host does not reach a store with a quorum. See the diagnosis above.}
 
 - name: Record the store's ID
-  ansible.builtin.copy:
-    content: "{{ (villein_voters.stdout | from_json).store }}\n"
-    dest: "{{ villein_store_file }}"
-    mode: "0644"
-  when: villein_store_file is not file
-  register: villein_record
-  delegate_to: localhost
-  become: false
+  when: villein_store_file is not file and not ansible_check_mode
   run_once: true
+  block:
+    - name: Read the ID
+      ansible.builtin.command: villein voters -format=json
+      register: villein_voters
+      until: villein_voters.rc == 0
+      changed_when: false
+
+    - name: Write it beside the inventory
+      ansible.builtin.copy:
+        content: "{{ (villein_voters.stdout | from_json).store }}\n"
+        dest: "{{ villein_store_file }}"
+        mode: "0644"
+      register: villein_record
+      delegate_to: localhost
+      become: false
 
 - name: Name the new store
   ansible.builtin.include_tasks: store.yml
-  when: villein_record is changed and not ansible_check_mode
+  when: villein_record is changed
