@@ -42,11 +42,8 @@ impl Capabilities {
     /// Sets the settings that depend on the driver.
     pub(super) fn configure(self, settings: &mut Settings) {
         settings.catalog_room = if self.catalog { Size::HOST } else { Size::default() };
-        settings.announces_standbys = self.further_ids;
-        settings.splits_alerts = self.further_ids;
+        settings.allows_further_ids = self.further_ids;
         settings.spares_disk = self.further_ids && self.all_actions;
-        settings.stores_heartbeats = self.further_ids;
-        settings.skips_unaffected_files = self.further_ids;
         settings.port_query = if self.all_actions { PortQuery::Shared } else { PortQuery::PerPort };
         self.configure_checks(settings);
     }

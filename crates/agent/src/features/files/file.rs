@@ -162,7 +162,7 @@ impl GeneratedFile {
         let has_news = std::mem::take(&mut self.has_news);
         let is_affected = match &self.dependencies {
             Some(known) => has_news || known.has_other_leaders(cx),
-            None => !(matches!(self.rule.source, Source::Key(_)) && cx.settings.skips_unaffected_files),
+            None => !(matches!(self.rule.source, Source::Key(_)) && cx.settings.allows_further_ids),
         };
 
         if is_affected {
@@ -327,7 +327,7 @@ impl GeneratedFile {
                 continue;
             }
 
-            if matches!(self.basis, Basis::Present) && cx.settings.skips_unaffected_files {
+            if matches!(self.basis, Basis::Present) && cx.settings.allows_further_ids {
                 self.dependencies =
                     Some(Dependencies::new(&self.rule, form.clone(), read.clone(), &view, cx));
             }

@@ -92,7 +92,7 @@ impl Health {
         let addresses =
             cx.settings.dynamic.duties.iter().map(|duty| duty_addresses::marker(&duty.name, &duty.group));
         let of_standbys = of_standbys.chain(addresses);
-        let of_standbys = cx.settings.announces_standbys.then_some(of_standbys).into_iter().flatten();
+        let of_standbys = cx.settings.allows_further_ids.then_some(of_standbys).into_iter().flatten();
         for marker in duties.chain(group.map(Group::marker)).chain(of_standbys) {
             if (size + Size::of(&marker)).fits(room) {
                 size = size + Size::of(&marker);

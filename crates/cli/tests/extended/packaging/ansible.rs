@@ -110,7 +110,8 @@ fn add_repository(site: &Site, name: &str) {
 #[test]
 fn role_builds_the_site_and_rebuilds_its_first_hosts() {
     let has_ansible = available("Ansible in $VILLEIN_ANSIBLE", env::var_os("VILLEIN_ANSIBLE").is_some());
-    let has_apt_module = available("Debian's package `python3-apt`", Path::new("/usr/lib/python3/dist-packages/apt").exists());
+    let has_apt_module =
+        available("Debian's package `python3-apt`", Path::new("/usr/lib/python3/dist-packages/apt").exists());
     let programs = ["haproxy", "prometheus", "curl", "busybox"];
     if !has_ansible || !has_apt_module || !can_boot() || !has_distribution() || !has_programs(&programs) {
         return;
@@ -171,7 +172,8 @@ fn rebuild_first_hosts(site: &Site, control: &Control<'_>) {
 }
 
 fn upgrade(site: &Site, control: &Control<'_>) {
-    let installation = || site.on("lb1", "dpkg-query -W villein; systemctl show -p InvocationID villein; ls /root");
+    let installation =
+        || site.on("lb1", "dpkg-query -W villein; systemctl show -p InvocationID villein; ls /root");
     let before = installation();
     control.shell(
         r#"dpkg-deb -R villein.deb next; sed -i '/^Version/s/$/.1/' next/DEBIAN/control; dpkg-deb -Znone -b next villein.deb
@@ -179,7 +181,10 @@ fn upgrade(site: &Site, control: &Control<'_>) {
     );
 
     control.play("upgrade.yml --check --limit lb1", &["lb1"]);
-    control.fails(r#"upgrade.yml --limit lb -e villein_package="$PWD/other.deb""#, "this release refuses to validate /etc/villein");
+    control.fails(
+        r#"upgrade.yml --limit lb -e villein_package="$PWD/other.deb""#,
+        "this release refuses to validate /etc/villein",
+    );
 
     // The cluster does not replace a pinned voter.
     site.until("lb1", "villein voters set lb1,lb2,web1");

@@ -21,7 +21,8 @@ fn user_data_after_a_refused_download_and_a_held_lock_starts_the_agent() {
 
     let (_, script) = USER_DATA.split_once("runcmd:\n  - |\n").expect("it has one script");
     assert!(script.contains(EXAMPLE_SERVER), "{script}");
-    site.host("new").put("/runcmd", &script.replace(EXAMPLE_SERVER, &format!("http://127.0.0.1:{REPOSITORY_PORT}")));
+    site.host("new")
+        .put("/runcmd", &script.replace(EXAMPLE_SERVER, &format!("http://127.0.0.1:{REPOSITORY_PORT}")));
     let log = site.on("new", "sh /runcmd 2>&1");
 
     assert!(log.contains("curl: (7)"), "the first download is refused: {log}");

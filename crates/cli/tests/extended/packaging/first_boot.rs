@@ -15,7 +15,8 @@ for name in haproxy busybox prometheus; do
 done"#;
 
 /// Field 15 counts the TCP resets that the host has sent.
-const SERVE_AFTER_REFUSAL: &str = "until busybox awk '/^Tcp: [0-9]/ { exit !$15 }' /proc/net/snmp; do sleep 1; done
+const SERVE_AFTER_REFUSAL: &str =
+    "until busybox awk '/^Tcp: [0-9]/ { exit !$15 }' /proc/net/snmp; do sleep 1; done
 exec busybox httpd -f -p $1 -h /repository";
 
 /// Holds dpkg's lock until `apt-get` has waited for it. A bare `dpkg` never gets it.
