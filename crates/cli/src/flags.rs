@@ -89,6 +89,7 @@ fn flag(setting: &Setting, slot: &Slot<'_>) -> Option<Arg> {
         | Slot::Checks(_)
         | Slot::Services(_)
         | Slot::ServiceChecks(_)
+        | Slot::Tls(_)
         | Slot::KvTokens(_)
         | Slot::Duties(_) => flag.value_parser(text::<Text>()).action(ArgAction::Append),
     };
@@ -165,6 +166,7 @@ fn take(setting: &Setting, name: &str, slot: Slot<'_>, matches: &ArgMatches) -> 
         | Slot::Checks(_)
         | Slot::Services(_)
         | Slot::ServiceChecks(_)
+        | Slot::Tls(_)
         | Slot::KvTokens(_)
         | Slot::Duties(_) => {
             unreachable!("only files have lists of objects")

@@ -357,6 +357,7 @@ impl Decoder {
             (Slot::Checks(place), Json::List(items)) => self.records(name, items, place),
             (Slot::Duties(place), Json::List(items)) => self.records(name, items, place),
             (Slot::KvTokens(place), Json::List(items)) => self.records(name, items, place),
+            (Slot::Tls(place), Json::List(items)) => self.records(name, items, place),
             (Slot::Services(place), Json::List(items)) => self.records(name, items, place),
             (Slot::ServiceChecks(place), Json::List(items)) => self.records(name, items, place),
             (slot, other) => self.reject_type((line, name), &slot, &other),
@@ -416,6 +417,7 @@ impl Decoder {
             | Slot::Files(_)
             | Slot::Checks(_)
             | Slot::Duties(_)
+            | Slot::Tls(_)
             | Slot::KvTokens(_)
             | Slot::Services(_)
             | Slot::ServiceChecks(_) => {

@@ -243,6 +243,10 @@ macro_rules! table {
                 }
             }
             since "0.7" {
+                "Addresses": {
+                    /// Certificates for the HTTP and Consul API addresses that use TLS; adding or removing an address needs a restart
+                    tls: Tls { reload: true },
+                }
                 "Remote execution": {
                     /// Whether requests must be signed while no key is listed: true admits nobody then, and false admits all members
                     exec_require_signature: Switch { key: "exec.require_signature", default: "true once this host has had keys", reload: true } needs EXEC_IF_TRUE,
@@ -430,6 +434,20 @@ macro_rules! table {
                 access: Text { default: "read" },
                 /// What the log calls the token when it changes a key
                 name: Text {},
+            }
+        }
+
+        $generate! {
+            /// TLS for one address, as it is written in the configuration.
+            RawTls: "TLS": {
+                /// The address, exactly as it is written in `http_addr` or `consul_addr`
+                address: Text {},
+                /// PEM file with the certificate, followed by its intermediate certificates
+                cert_file: Path {},
+                /// PEM file with the private key; it may be the same file
+                key_file: Path {},
+                /// PEM file with certificate authorities; every client then needs a certificate from one of them
+                client_ca_file: Path {},
             }
         }
 

@@ -14,8 +14,10 @@ use super::entry::file::{self, FileRule};
 use super::entry::handler::Handler;
 use super::entry::kv_token::{self, KvToken};
 use super::entry::service::{self, ServiceRule};
+use super::entry::tls;
 use super::raw::RawConfig;
 use super::{Changes, Discover, Facility, HostFacts, LogFormat, Machine, ServiceManager, values};
+use crate::io::tls::TlsFiles;
 use crate::io::{Aliases, ProcessEnv, Sink};
 use crate::model::alerts::Group;
 use crate::model::domain::Domain;
@@ -127,6 +129,8 @@ pub(crate) struct Dynamic {
     pub(crate) http_read_token: Secret,
     pub(crate) http_register_token: Secret,
     pub(crate) http_register_loopback: bool,
+    /// The addresses that have TLS in this run. A reload changes only their paths.
+    pub(crate) tls: Vec<TlsFiles>,
     pub(crate) kv_tokens: Vec<KvToken>,
     pub(crate) kv_optional: bool,
     pub(crate) keeps_registrations: bool,
@@ -291,6 +295,7 @@ impl Dynamic {
             http_read_token: file.http_read_token.clone().unwrap_or_default(),
             http_register_token: file.http_register_token.clone().unwrap_or_default(),
             http_register_loopback: values::on(file.http_register_loopback),
+            tls: tls::listeners(file)?,
             kv_tokens: entries(&file.kv_tokens, kv_token::parse).strict()?,
             kv_optional: values::on(file.kv_optional),
             keeps_registrations: values::on(file.keep_registrations),

@@ -88,6 +88,8 @@ pub enum Slot<'a> {
     ServiceChecks(&'a mut Vec<RawServiceCheck>),
     /// List of tokens for keys; later ones are appended.
     KvTokens(&'a mut Vec<RawKvToken>),
+    /// List of addresses with TLS; later ones are appended.
+    Tls(&'a mut Vec<RawTls>),
 }
 
 impl Slot<'_> {
@@ -102,6 +104,7 @@ impl Slot<'_> {
             Slot::Services(list) => Some(list.len()),
             Slot::ServiceChecks(list) => Some(list.len()),
             Slot::KvTokens(list) => Some(list.len()),
+            Slot::Tls(list) => Some(list.len()),
             _ => None,
         }
     }
@@ -154,6 +157,7 @@ macro_rules! field {
     (Services) => { Vec<RawService> };
     (ServiceChecks) => { Vec<RawServiceCheck> };
     (KvTokens) => { Vec<RawKvToken> };
+    (Tls) => { Vec<RawTls> };
 }
 
 pub(super) use field;

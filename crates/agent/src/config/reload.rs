@@ -5,6 +5,7 @@
 //! dynamic setting changes nothing, except that an invalid log level is refused alone.
 
 use crate::config::diagnostic::{Diagnostic, Severity};
+use crate::config::entry::tls;
 use crate::config::merge::{MergedSources, merge};
 use crate::config::parsed::{Dynamic, Settings};
 use crate::config::raw::{RawConfig, Record, find_setting};
@@ -104,6 +105,9 @@ impl Reloader {
                 "{key} was removed, but its last value stays in force until the agent restarts"
             ));
             waiting.push(key);
+        }
+        if tls::keep_addresses(&mut dynamic.tls, &current.dynamic.tls) {
+            waiting.push("tls");
         }
         if !waiting.is_empty() {
             warnings.push(format!("restart the agent to apply these settings: {}", waiting.join(", ")));

@@ -71,6 +71,7 @@ pub fn log_format_of_start(files: &[ConfigFile], flags: &RawConfig) -> LogFormat
 /// Runs the checks that come before all others at a start. `Err` is the message for the operator.
 pub fn check_first(file: &RawConfig) -> Result<(), String> {
     consul::datacenter(file)?;
+    super::entry::tls::listeners(file)?;
     docker::sockets(file).map(drop)
 }
 
@@ -368,7 +369,8 @@ pub fn conflicts(file: &RawConfig) -> Vec<Problem> {
         ("duties", duty::need_voters(file).err().map(|error| error.reason)),
     ];
     let conflicts = conflicts.into_iter().filter_map(|(key, reason)| Some((key.to_owned(), reason?)));
-    conflicts.map(|(key, reason)| Problem { key, reason, ..Problem::default() }).collect()
+    let conflicts = conflicts.map(|(key, reason)| Problem { key, reason, ..Problem::default() });
+    conflicts.chain(super::entry::tls::unmatched(file).map(Problem::from)).collect()
 }
 
 /// Version of the Serf protocol to speak.

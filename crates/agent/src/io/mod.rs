@@ -14,6 +14,7 @@ pub(crate) mod probe;
 mod process_env;
 mod program;
 mod table;
+pub(crate) mod tls;
 
 pub use self::conn::{Caller, Conn, ConnEvent, ConnOp};
 #[doc(hidden)] // Its name in release 0.2.0.

@@ -181,6 +181,7 @@ impl Value {
             Slot::Checks(checks) => Value::records(checks)?,
             Slot::Duties(duties) => Value::records(duties)?,
             Slot::KvTokens(tokens) => Value::records(tokens)?,
+            Slot::Tls(list) => Value::records(list)?,
             Slot::Services(services) => Value::records(services)?,
             Slot::ServiceChecks(checks) => Value::records(checks)?,
         })
@@ -216,6 +217,7 @@ impl Value {
             (Slot::Checks(place), Value::Records(records)) => return put_records(place, records),
             (Slot::Duties(place), Value::Records(records)) => return put_records(place, records),
             (Slot::KvTokens(place), Value::Records(records)) => return put_records(place, records),
+            (Slot::Tls(place), Value::Records(records)) => return put_records(place, records),
             (Slot::Services(place), Value::Records(records)) => return put_records(place, records),
             (Slot::ServiceChecks(place), Value::Records(records)) => return put_records(place, records),
             _ => return false,

@@ -84,6 +84,7 @@ impl Kind {
             "files.tags" => Kind::TagChoice,
             "tags" | "role" | "services.tags" => Kind::Tag,
             "files.path" | "files.template" | "tags_file" | "keyring_file" | "snapshot_path" => Kind::Path,
+            "tls.cert_file" | "tls.key_file" | "tls.client_ca_file" => Kind::Path,
             "events_file" | "rpc_socket" | "catalog_socket" | "run_dir" | "record" | "join_token_file" => {
                 Kind::Path
             }
@@ -292,6 +293,7 @@ pub(super) fn walk(record: &mut impl Record, prefix: &str, visit: &mut impl FnMu
             Slot::Checks(checks) => walk_list(checks, &key, visit),
             Slot::Duties(duties) => walk_list(duties, &key, visit),
             Slot::KvTokens(tokens) => walk_list(tokens, &key, visit),
+            Slot::Tls(list) => walk_list(list, &key, visit),
             Slot::Services(services) => walk_list(services, &key, visit),
             Slot::ServiceChecks(checks) => walk_list(checks, &key, visit),
             slot => visit(&key, slot),

@@ -58,6 +58,7 @@ pub(super) fn leaves(config: &mut RawConfig) -> Vec<(String, Value)> {
             | Slot::Duties(_)
             | Slot::Services(_)
             | Slot::ServiceChecks(_)
+            | Slot::Tls(_)
             | Slot::KvTokens(_) => {
                 unreachable!("the walk visits the keys of entries, and not their lists")
             }
