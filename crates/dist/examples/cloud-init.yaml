@@ -2,7 +2,10 @@
 # The same user data for every host. Replace the encryption key, the addresses and the URL of your package.
 # Once the cluster runs, add "store_id" from "villein voters -format=json", so that no later host creates a second store.
 # In an autoscaling group, add "away_time": "0", so that a host that shuts down leaves the cluster and is not reported as failed.
-# Whoever can read a host's user data has the encryption key.
+#
+# Whoever can read the user data has the encryption key: usually every process on the host, and readers of your cloud account.
+# To avoid that, delete the line with the key. The agent then stays stopped until you deliver the key in
+# /etc/villein/key.json and restart it; see docs/guides/provisioning.md.
 write_files:
   - path: /etc/villein/cluster.json
     permissions: "0600"

@@ -1,4 +1,8 @@
 # The hosts of the tutorial. Pass villein_package, villein_encrypt_key and site_metrics_token in a file of ansible-vault.
+# Put these files beside this one:
+#   tls/HOST.crt, tls/HOST.key  for each host, a certificate that names its IP address, and the private key
+#   tls/ca.crt                  the certificate of their authority, for Prometheus
+#   deploy.pub                  the public Ed25519 key of whoever may deploy
 all:
   vars:
     villein_join: [10.1.0.11, 10.1.0.12, 10.1.0.13]
@@ -6,6 +10,9 @@ all:
       lease_time: 3s
       http_addr: [":7381"]
       http_read_token: "{{ site_metrics_token }}"
+    # With [], you need no certificates, and Prometheus sends its token in clear text.
+    villein_tls_addresses: [":7381"]
+    site_ca: "{{ inventory_dir }}/tls/ca.crt"
     site_examples: /usr/share/villein/examples
 
 lb:
@@ -31,8 +38,13 @@ web:
       services:
         - {name: web, port: 8080, check: "http://:8080/health", every: 2s}
       exec: {allow: ["{{ site_examples }}/tutorial/deploy *"]}
+    # Without keys, every member may run what the allowlist has.
+    villein_authorized_keys:
+      - "{{ lookup('ansible.builtin.file', inventory_dir ~ '/deploy.pub') }}"
 
 monitoring:
   hosts: {mon: }
   vars:
     site_packages: [prometheus]
+    # The other agents need root, to reload HAProxy and to restart the application.
+    villein_hardening: true

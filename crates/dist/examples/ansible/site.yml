@@ -29,7 +29,11 @@
     - name: Configure Prometheus
       when: "'monitoring' in group_names and villein_is_installed"
       block:
-        - ansible.builtin.slurp: {src: "{{ site_examples }}/monitoring/prometheus.yml"}
+        - ansible.builtin.copy: {src: "{{ site_ca }}", dest: /etc/prometheus/villein-ca.crt, mode: "0644"}
+          when: villein_has_tls
+          notify: Restart Prometheus
+        - ansible.builtin.slurp:
+            src: "{{ site_examples }}/monitoring/{{ 'prometheus-tls.yml' if villein_has_tls else 'prometheus.yml' }}"
           register: site_prometheus
         - ansible.builtin.copy:
             content: "{{ site_prometheus.content | b64decode | replace('TOKEN', site_metrics_token) }}"

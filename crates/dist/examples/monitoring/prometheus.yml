@@ -1,5 +1,6 @@
 # A complete Prometheus configuration that scrapes every agent and loads the alerts. The local agent supplies the targets.
 # Every agent needs "http_addr": [":7381"] and an "http_read_token", which goes into both credentials below.
+# The token crosses the network in clear text. Unless you trust everyone on that network, use prometheus-tls.yml.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

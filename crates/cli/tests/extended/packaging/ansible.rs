@@ -1,5 +1,6 @@
 //! The example's playbooks on booted hosts, with the real package.
 
+use super::ansible_security::{check_site, create_credentials};
 use super::first_boot::{REPOSITORY_PORT, hold_lock, minimal_debian, serve_repository};
 use crate::harness::booted::{OWN_USR, can_boot};
 use crate::harness::clients::{self, Page};
@@ -15,13 +16,15 @@ use std::{env, fs};
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../dist/examples/ansible");
 const HOSTS: [&str; 6] = ["lb1", "lb2", "web1", "web2", "web3", "mon"];
+const ENCRYPTION_KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
+pub(super) const TOKEN: &str = "token-for-metrics";
 
 /// Stands in for `ssh`, whose last two arguments are the host and the command.
 const SSH: &str = r#"shift $(($# - 2)); docker exec -i "$CONTAINERS$1" sh -c "$2" && exit
     status=$?; case "$2" in *shutdown*) exit 255 ;; *) exit $status ;; esac"#;
 
 /// What Debian and its packages would have set up outside `/usr`.
-fn debian(name: &str) -> Files {
+pub(super) fn debian(name: &str) -> Files {
     let mut all = files([
         (
             "etc/passwd",
@@ -39,18 +42,18 @@ fn debian(name: &str) -> Files {
 }
 
 /// The control machine.
-struct Control<'a> {
+pub(super) struct Control<'a> {
     site: &'a Site,
     dir: TempDir,
 }
 
 impl Control<'_> {
-    fn new(site: &Site) -> Control<'_> {
+    pub(super) fn new(site: &Site) -> Control<'_> {
         let dir = TempDir::new("ansible");
         let inventory = fs::read_to_string(format!("{EXAMPLE}/inventory.yml")).expect("it is there");
         let variables = json!({
-            "villein_package": dir.path("villein.deb"), "villein_encrypt_key": "MDEyMzQ1Njc4OWFiY2RlZg==",
-            "site_metrics_token": "token-for-metrics", "ansible_ssh_executable": dir.script("ssh", SSH), "ansible_pipelining": true,
+            "villein_package": dir.path("villein.deb"), "villein_encrypt_key": ENCRYPTION_KEY,
+            "site_metrics_token": TOKEN, "ansible_ssh_executable": dir.script("ssh", SSH), "ansible_pipelining": true,
             "ansible_ssh_transfer_method": "piped", "ansible_become": false, "ansible_python_interpreter": "/usr/bin/python3",
         });
         fs::write(dir.path("inventory.yml"), inventory.replace("10.1.0.", &site.subnet()))
@@ -61,8 +64,13 @@ impl Control<'_> {
         control
     }
 
+    /// Copies one of its files to the root directory of a host.
+    pub(super) fn send(&self, file: &str, name: &str) {
+        self.shell(&format!(r#"docker cp {file} "${{CONTAINERS}}{name}:/""#));
+    }
+
     /// Has no time limit, because a playbook takes minutes.
-    fn shell(&self, script: &str) -> String {
+    pub(super) fn shell(&self, script: &str) -> String {
         let mut shell = Command::new("sh");
         shell
             .args(["-ec", script])
@@ -76,25 +84,30 @@ impl Control<'_> {
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         println!("$ {script}\n{text}");
         assert!(output.status.success(), "{script}");
+        for secret in [ENCRYPTION_KEY, TOKEN, "PRIVATE KEY-----"] {
+            assert!(!text.contains(secret), "{script} has printed {secret}");
+        }
         text
     }
 
     /// Runs a playbook, and checks which hosts it has changed.
-    fn play(&self, arguments: &str, expected: &[&str]) {
+    pub(super) fn play(&self, arguments: &str, expected: &[&str]) {
         let text = self.shell(&playbook(arguments));
         let changed = text.lines().filter(|line| line.contains(" changed=") && !line.contains(" changed=0"));
         assert!(changed.filter_map(|line| line.split(' ').next()).eq(expected.iter().copied()), "{text}");
     }
 
     /// Runs a playbook that must fail, and print this text.
-    fn fails(&self, arguments: &str, expected: &str) {
+    pub(super) fn fails(&self, arguments: &str, expected: &str) {
         let text = self.shell(&format!("! {} -e villein_wait_seconds=5", playbook(arguments)));
         assert!(text.contains(expected), "{arguments}: {expected}");
     }
 }
 
 fn playbook(arguments: &str) -> String {
-    format!(r#""$VILLEIN_ANSIBLE-playbook" -f 6 -i inventory.yml -e @variables.json '{EXAMPLE}'/{arguments}"#)
+    format!(
+        r#""$VILLEIN_ANSIBLE-playbook" -f 6 --diff --vault-password-file=password -i inventory.yml -e @variables.json '{EXAMPLE}'/{arguments}"#
+    )
 }
 
 fn floating_address(site: &Site) -> SocketAddr {
@@ -107,13 +120,17 @@ fn add_repository(site: &Site, name: &str) {
     site.host(name).put("/etc/apt/sources.list", &source);
 }
 
-#[test]
-fn role_builds_the_site_and_rebuilds_its_first_hosts() {
+pub(super) fn can_play() -> bool {
     let has_ansible = available("Ansible in $VILLEIN_ANSIBLE", env::var_os("VILLEIN_ANSIBLE").is_some());
     let has_apt_module =
         available("Debian's package `python3-apt`", Path::new("/usr/lib/python3/dist-packages/apt").exists());
-    let programs = ["haproxy", "prometheus", "curl", "busybox"];
-    if !has_ansible || !has_apt_module || !can_boot() || !has_distribution() || !has_programs(&programs) {
+    let programs = ["haproxy", "prometheus", "curl", "busybox", "openssl", "ssh-keygen"];
+    has_ansible && has_apt_module && can_boot() && has_distribution() && has_programs(&programs)
+}
+
+#[test]
+fn role_builds_the_site_and_rebuilds_its_first_hosts() {
+    if !can_play() {
         return;
     }
     let site = &Site::boot_bare(
@@ -122,8 +139,10 @@ fn role_builds_the_site_and_rebuilds_its_first_hosts() {
         HOSTS.map(|name| (name, debian(name))).into(),
     );
     let control = &Control::new(site);
+    create_credentials(site, control, &HOSTS);
 
     build(site, control);
+    check_site(site, control);
     rebuild_first_hosts(site, control);
     upgrade(site, control);
     reboot(site, control);

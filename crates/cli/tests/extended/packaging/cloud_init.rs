@@ -6,6 +6,7 @@ use crate::harness::site::Site;
 use crate::harness::{has_distribution, has_programs, target};
 
 const USER_DATA: &str = include_str!("../../../../dist/examples/cloud-init.yaml");
+const GUIDE: &str = include_str!("../../../../../docs/guides/provisioning.md");
 const EXAMPLE_SERVER: &str = "https://packages.example.com";
 
 #[test]
@@ -27,4 +28,26 @@ fn user_data_after_a_refused_download_and_a_held_lock_starts_the_agent() {
 
     assert!(log.contains("curl: (7)"), "the first download is refused: {log}");
     site.until("new", "villein members -status=alive | grep '^new '");
+}
+
+#[test]
+fn user_data_without_the_key_starts_no_agent_until_the_key_arrives() {
+    if !can_boot() || !has_distribution() {
+        return;
+    }
+    let packages = format!("--volume={}:/dist:ro", target().join("dist").display());
+    let site = &Site::boot_bare("keyless", &[OWN_USR, &packages], vec![("new", minimal_debian())]);
+
+    let (_, content) = USER_DATA.split_once("content: |\n").expect("it has one file");
+    let lines = content.lines().take_while(|line| !line.is_empty());
+    let settings: String = lines.filter(|line| !line.contains("encrypt_key")).collect();
+    site.host("new").put("/etc/villein/cluster.json", &settings.replace("10.0.0.", &site.subnet()));
+    site.on("new", "apt-get install --yes /dist/villein_*.deb");
+    site.host("new").wait_for("ActiveState", "failed");
+
+    let commands = GUIDE.lines().filter_map(|line| line.strip_prefix("$ "));
+    for command in commands.filter(|command| command.contains("key.json")) {
+        site.on("new", &command.replace("ssh web1", "sh -c").replace("sudo ", ""));
+    }
+    site.on("new", "villein info | grep 'encrypted = true'");
 }

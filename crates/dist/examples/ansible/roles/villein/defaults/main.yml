@@ -9,6 +9,24 @@ villein_bootstrap_expect: 3
 villein_settings: {}
 villein_reloadable: {}
 
+# The entries of http_addr and consul_addr that speak TLS. A change restarts the agent.
+villein_tls_addresses: []
+# PEM files on the control machine, which ansible-vault may encrypt. New contents reload the agent.
+villein_tls_cert: "{{ inventory_dir }}/tls/{{ inventory_hostname }}.crt"
+villein_tls_key: "{{ inventory_dir }}/tls/{{ inventory_hostname }}.key"
+# If you name a file, clients need a certificate from one of the authorities in it.
+villein_tls_client_ca: null
+
+# A list of the public keys that may sign requests of "villein exec". An empty list admits nobody.
+villein_authorized_keys: null
+# To turn signatures off again, empty that list and set this to false.
+villein_require_signature: true
+
+# Runs the agent unprivileged and sandboxed, with the package's hardening.conf. A change restarts the agent.
+villein_hardening: false
+# Further lines for its [Service] section, such as ReadWritePaths=/srv/www.
+villein_hardening_grants: []
+
 # The first run writes this file. Keep it with the inventory: with it, rebuilt hosts never create a second store.
 villein_store_file: "{{ inventory_dir }}/villein-store-id"
 

@@ -1,3 +1,6 @@
+- name: Reload systemd
+  ansible.builtin.systemd: {daemon_reload: true}
+
 # A running agent must not be stopped for files that do not fit together. A reload checks that by itself.
 - name: Restart Villein
   ansible.builtin.shell: villein validate /etc/villein && systemctl restart villein

@@ -21,6 +21,9 @@
   ansible.builtin.include_tasks: store.yml
   when: villein_store_file is file
 
+- ansible.builtin.import_tasks: tls.yml
+  when: villein_has_tls
+
 - name: Write the cluster's settings
   vars:
     required:
@@ -28,8 +31,9 @@
       keyring_file: /var/lib/villein/keyring.json
       retry_join: "{{ villein_join }}"
       bootstrap_expect: "{{ villein_bootstrap_expect }}"
+    tls: "{{ villein_tls_settings if villein_has_tls else {} }}"
   ansible.builtin.copy:
-    content: "{{ required | combine(villein_settings) | to_nice_json }}"
+    content: "{{ required | combine(villein_settings) | combine(tls, list_merge='append') | to_nice_json }}"
     dest: /etc/villein/cluster.json
     mode: "0600"
     validate: villein validate /etc/villein/agent.json %s
@@ -37,20 +41,32 @@
   notify: Restart Villein
 
 - name: Write this host's settings
+  vars:
+    signing: "{{ {} if villein_authorized_keys is none else villein_signing_settings }}"
   ansible.builtin.copy:
-    content: "{{ villein_reloadable | to_nice_json }}"
+    content: "{{ villein_reloadable | combine(signing, recursive=true) | to_nice_json }}"
     dest: /etc/villein/host.json
     mode: "0600"
     validate: villein validate /etc/villein/agent.json /etc/villein/cluster.json %s
   diff: false
   notify: Reload Villein
 
-- name: Apply them
+- ansible.builtin.import_tasks: hardening.yml
+
+- name: Apply the changes
   ansible.builtin.meta: flush_handlers
 
 - name: Start the agent
   ansible.builtin.systemd: {name: villein, state: started, enabled: true}
   when: villein_is_installed
+
+- name: Remove the certificate and its key, once nothing uses them
+  ansible.builtin.file: {path: "{{ villein_server_pem }}", state: absent}
+  when: not villein_has_tls
+
+- name: Remove the authorities of client certificates, once nothing uses them
+  ansible.builtin.file: {path: "{{ villein_client_ca_pem }}", state: absent}
+  when: not villein_has_client_ca
 
 - name: Require the store
   when: not ansible_check_mode
