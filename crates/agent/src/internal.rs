@@ -175,6 +175,7 @@ pub mod io {
     pub use crate::io::outbox::all_actions;
     pub use crate::io::ownership::Ownership;
     pub use crate::io::probe::{Aliases, UrlProbe, is_link_local};
+    pub use crate::io::secret_files::{ExposedFiles, SecretFiles};
     pub use crate::io::tls::{TlsFiles, TlsOutcome};
 }
 

@@ -11,6 +11,7 @@ mod join_token;
 mod keys;
 mod leaders;
 mod outages;
+mod security;
 mod store;
 
 pub(crate) use self::alerts::*;
@@ -24,6 +25,7 @@ pub(crate) use self::join_token::*;
 pub(crate) use self::keys::*;
 pub(crate) use self::leaders::*;
 pub(crate) use self::outages::*;
+pub(crate) use self::security::*;
 pub(crate) use self::store::*;
 
 use villein_core::time::Duration;

@@ -33,7 +33,7 @@ pub use self::render::RenderArgs;
 pub(crate) use self::voters::{InitArgs, VotersArgs};
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use clap::{ArgMatches, Args, Command, FromArgMatches};
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use std::path::PathBuf;
 use std::sync::LazyLock;
 use villein_agent::internal::config::lint::command::quoted;
@@ -94,10 +94,14 @@ impl AnyInvocation {
     /// Reads the flags that clap found for this command.
     pub(crate) fn read(name: &str, matches: &ArgMatches) -> Result<AnyInvocation, clap::Error> {
         if Added::NAMES.contains(&name) {
-            Added::read(name, matches).map(AnyInvocation::Added)
-        } else {
-            Invocation::read(name, matches).map(AnyInvocation::Released)
+            return Added::read(name, matches).map(AnyInvocation::Added);
         }
+
+        let mut invocation = Invocation::read(name, matches)?;
+        if let Invocation::Doctor(args) = &mut invocation {
+            args.security = matches.get_one("security") == Some(&true);
+        }
+        Ok(AnyInvocation::Released(invocation))
     }
 }
 
@@ -111,7 +115,14 @@ pub(crate) static NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
 /// Definition of one command; `None` if there is none with this name. Only this definition is made, which saves the time
 /// and memory for those of the other commands.
 pub(crate) fn command(name: &str) -> Option<Command> {
-    Invocation::command(name).or_else(|| Added::command(name))
+    let command = Invocation::command(name).or_else(|| Added::command(name))?;
+    if name != "doctor" {
+        return Some(command);
+    }
+
+    // The frozen `Invocation` gives `status` and `why` the same type of arguments, and they lack this flag.
+    let help = "List what is exposed on each host instead; needs full access";
+    Some(command.arg(Arg::new("security").long("security").help(help).switch(false)))
 }
 
 commands! {
@@ -219,6 +230,8 @@ pub struct RpcArgs {
 /// Flags and arguments of `status`, `doctor` and `why`.
 #[derive(Args, Debug)]
 pub struct AskArgs {
+    #[arg(skip)]
+    pub(crate) security: bool,
     /// Output format: text or json (one object per line) [default: text]
     #[arg(long, text = "FORMAT", default_value = "text")]
     pub format: Text,

@@ -237,6 +237,8 @@ requests! {
         NotifyTest = "notify-test" => Header,
         /// `config`: the settings in effect, with their sources.
         Config = "config" => Body,
+        /// `audit`: what is exposed on these hosts, for `doctor -security`.
+        Audit(Doctor) = "audit" => Body,
     }
 }
 

@@ -78,6 +78,7 @@ impl Agent {
             Input::ReplicaExited(why) => self.send(store::Input::ReplicaExited(&why), out),
             Input::StoreLogFound => self.send(store::Input::LogFound, out),
             Input::DirectoryListed(names) => self.send(store::Input::Listed(&names), out),
+            Input::Exposed(files) => with_cx!(self, out, |cx| self.ops.security.on_files(&files, cx)),
             Input::Unwritable(files) => self.ops.local.on_unwritable(files, self.clock.now),
         }
     }

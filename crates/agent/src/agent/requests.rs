@@ -11,6 +11,7 @@ use crate::io::{Conn, Outbox};
 use crate::model::drain::{Drain, DrainReason};
 use crate::ops::config;
 use crate::ops::doctor::Examination;
+use villein_core::text::Text;
 use villein_rpc::internal::{AnyRequest as Body, AwaitDrain};
 use villein_rpc::request::Lock;
 use villein_rpc::response::refusal;
@@ -74,6 +75,7 @@ impl Agent {
                 let request = Examination { client: id, names: body.nodes, may_change };
                 self.ops.status.on_doctor(request, &mut self.ops.doctor, view!(self), cx);
             }),
+            Body::Audit(body) => self.audit(id, body.nodes, out),
             Body::Why(body) => with_cx!(self, out, |cx| self.ops.why.begin(id, &body.node, view!(self), cx)),
             Body::Resolve(body) => {
                 let reply = with_cx!(self, out, |cx| programs::resolve(&body.services, view!(self), cx));
@@ -84,6 +86,12 @@ impl Agent {
             // The protocols forward whatever they do not answer themselves.
             _ => self.respond(id, Response::Done(Err(refusal::UNSUPPORTED_COMMAND.to_owned())), out),
         }
+    }
+
+    fn audit(&mut self, id: RequestId, names: Vec<Text>, out: &mut Outbox) {
+        with_cx!(self, out, |cx| {
+            self.ops.security.on_request(id, names, self.reloader.sources(), view!(self), cx);
+        });
     }
 
     fn stop_request(&mut self, stopped: RequestId, out: &mut Outbox) {

@@ -113,6 +113,8 @@ impl Agent {
             CallOwner::Drain => self.ops.drain.on_call(call, news, cx),
             CallOwner::Status => StatusCollector::on_call(call, news, view!(self), cx),
             CallOwner::Alerts => self.ops.alerts.on_call(call, news, cx),
+            CallOwner::Security =>
+                self.ops.security.on_call(call, news, self.reloader.sources(), view!(self), cx),
             CallOwner::Why => Why::on_call(call, news, view!(self), cx),
         });
     }
@@ -144,6 +146,7 @@ impl Agent {
             FanOutOwner::Status =>
                 self.ops.status.on_answers(*number, answers, &mut self.ops.doctor, view!(self), cx),
             FanOutOwner::Alerts => self.ops.alerts.on_answers(*number, answers, cx),
+            FanOutOwner::Security => self.ops.security.on_answers(*number, answers, cx),
             FanOutOwner::Why => self.ops.why.on_answers(*number, answers, view!(self), cx),
         });
     }
@@ -208,6 +211,7 @@ fn callee(first_message: &[u8]) -> CallOwner {
         Some(PeerMessage::Store(_)) => CallOwner::Store,
         Some(PeerMessage::AskReplacement) => CallOwner::Expulsion,
         Some(PeerMessage::Alerts(_)) => CallOwner::Alerts,
+        Some(PeerMessage::Audit { .. }) => CallOwner::Security,
         Some(PeerMessage::Recall { .. }) => CallOwner::Why,
         Some(PeerMessage::Report { .. } | PeerMessage::ListOutages) => CallOwner::Status,
         // It hangs up on everything but a command.

@@ -55,6 +55,7 @@ pub(crate) enum CallOwner {
     Catalog,
     Expulsion,
     Alerts,
+    Security,
 }
 
 /// Part that asks several agents at once.
@@ -67,6 +68,7 @@ pub(crate) enum FanOutOwner {
     Catalog,
     Expulsion,
     Alerts,
+    Security,
 }
 
 /// Numbers that were given out, and their owners.

@@ -3,6 +3,7 @@
 //! A new one is a row at the end of `added`: recordings identify variants by their positions, so rows are never reordered.
 
 use super::ownership::Ownership;
+use super::secret_files::{ExposedFiles, SecretFiles};
 use super::table::enum_table;
 use super::{
     Aliases, ChildId, ChildStatus, ConfigFile, Conn, ConnEvent, ConnOp, Contents, FileContents, FileId,
@@ -222,6 +223,8 @@ enum_table! {
         DirectoryListed(Vec<String>),
         /// The store's directory has a log. Comes before `Started`.
         StoreLogFound,
+        /// The answer to `FindExposed`. There is none if the driver has no room for the job.
+        Exposed(Box<ExposedFiles>),
     }
 
     /// Action that the driver performs for the agent.
@@ -404,6 +407,8 @@ enum_table! {
             /// What to add.
             tail: &'a Tail,
         },
+        /// Find out which of these files every user can read.
+        FindExposed(&'a SecretFiles),
     }
 }
 

@@ -13,6 +13,7 @@ pub(crate) mod ownership;
 pub(crate) mod probe;
 mod process_env;
 mod program;
+pub(crate) mod secret_files;
 mod table;
 pub(crate) mod tls;
 

@@ -2,6 +2,7 @@
 
 use super::inner::{Action, Tail};
 use super::ownership::Ownership;
+use super::secret_files::SecretFiles;
 use super::{
     ChildId, Conn, ConnOp, Contents, FileId, FileOp, KeepOp, Kill, Lookup, OwnedFileOp, Probe, Process,
     Program, ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StoreOp,
@@ -50,6 +51,7 @@ enum Entry {
     UnixRequest(u64, Vec<u8>, String),
     StartReplica(PathBuf),
     ListDirectory(PathBuf),
+    FindExposed(Box<SecretFiles>),
     AppendFile(FileId, PathBuf, Box<Tail>),
     FileAs(FileId, PathBuf, Box<(OwnedFileOp, Ownership)>),
     WriteReplica(Vec<u8>),
@@ -102,6 +104,7 @@ impl Outbox {
                 Action::FileAs { id: *id, path, op: job.0.op(), ownership: &job.1 }
             }
             Entry::ListDirectory(directory) => Action::ListDirectory(directory),
+            Entry::FindExposed(files) => Action::FindExposed(files),
             Entry::WriteReplica(frame) => Action::WriteReplica(Contents(frame)),
             Entry::ProbeUrl(id, probe) => Action::ProbeUrl { id: *id, probe },
         }
@@ -260,6 +263,10 @@ impl Outbox {
 
     pub(crate) fn append_file(&mut self, id: FileId, path: PathBuf, tail: Tail) {
         self.entries.push(Entry::AppendFile(id, path, tail.into()));
+    }
+
+    pub(crate) fn find_exposed(&mut self, files: SecretFiles) {
+        self.entries.push(Entry::FindExposed(files.into()));
     }
 
     pub(crate) fn list_directory(&mut self, directory: PathBuf) {

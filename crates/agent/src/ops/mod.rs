@@ -1,6 +1,7 @@
 //! Operations that span features.
 //!
 //! - `status`, `doctor`, `why`, `config` and `drain` (its barrier) answer the commands of those names.
+//! - `security` answers `doctor -security`.
 //! - `alerts` tells the handlers of `problem` what `status` finds.
 //! - `discovery` tracks the indexes and readers of the Consul API.
 //! - `service_events` and `catch_up` bring handlers and event streams up to date with services and members.
@@ -18,6 +19,7 @@ pub(crate) mod discovery;
 pub(crate) mod doctor;
 pub(crate) mod drain;
 pub(crate) mod history_file;
+pub(crate) mod security;
 pub(crate) mod service_events;
 pub(crate) mod status;
 pub(crate) mod why;
@@ -29,6 +31,7 @@ use self::discovery::Discovery;
 use self::doctor::Doctor;
 use self::drain::{DrainBarrier, Parts};
 use self::history_file::HistoryFile;
+use self::security::Security;
 use self::service_events::ServiceEvents;
 use self::status::departures::Departures;
 use self::status::history::History;
@@ -68,6 +71,7 @@ pub(crate) struct Ops {
     pub(crate) catch_up: CatchUp,
     pub(crate) catalog_file: CatalogFile,
     pub(crate) doctor: Doctor,
+    pub(crate) security: Security,
     pub(crate) history_file: HistoryFile,
     pub(crate) discovery: Discovery,
     pub(crate) local: LocalState,
@@ -124,6 +128,7 @@ impl Ops {
             catch_up: CatchUp::default(),
             catalog_file: CatalogFile::default(),
             doctor: Doctor::new(seeds.doctor),
+            security: Security::default(),
             history_file: HistoryFile::default(),
             discovery: Discovery::new(seeds.index),
             local: LocalState::default(),
@@ -143,6 +148,7 @@ impl Ops {
         self.catch_up.handle(input, &mut self.service_events, cx);
         self.catalog_file.handle(input, &mut self.service_events, cx);
         self.doctor.handle(input, view_of!(self, features), cx);
+        self.security.handle(input, cx);
         self.history_file.handle(input, &self.history, &self.journal, cx);
         self.discovery.handle(input, cx);
         self.local.handle(input, cx);
@@ -198,6 +204,7 @@ impl Ops {
             self.has_service_events().then_some(Instant::ORIGIN),
             self.catalog_file.deadline(),
             self.doctor.deadline(),
+            self.security.deadline(),
             self.history_file.deadline(&self.history),
             self.local.deadline(),
             self.departures.deadline(),

@@ -176,6 +176,17 @@ fn config_needs_full_access() {
 }
 
 #[test]
+fn audit_without_full_access_is_denied() {
+    let mut request = Vec::new();
+    AnyRequest::Audit(request::Doctor::default()).encode(7, &mut request);
+    for client in [(HOST, Caller::User(RUNNER)), (HOST, Caller::User(ALICE)), (OTHER_HOST, Caller::Unknown)] {
+        let mut lab = lab(with(Changes::Anybody, ""), client);
+        lab.client_sends(1, &request);
+        assert!(!is_allowed(&mut lab), "{client:?}");
+    }
+}
+
+#[test]
 fn awaiting_a_drain_needs_write_permission() {
     let mut request = Vec::new();
     AnyRequest::AwaitDrain(request::Heed::default().into()).encode(7, &mut request);

@@ -1,6 +1,8 @@
 //! `doctor`: has agents test the network between them, and prints each problem with its remedy. Given a service, it
 //! explains that service instead.
 
+mod security;
+
 use std::io::Write;
 use villein_agent::internal::model::problem::CLUSTER_PREFIX;
 
@@ -16,6 +18,10 @@ use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
 
 pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
+    if args.security {
+        return security::run(args, terminal, out);
+    }
+
     let format = output_format(&args.format)?;
     let mut client = connect_without_secrets(&args.rpc)?;
     let asking = "Error querying the agent";
@@ -116,8 +122,12 @@ fn shortened(findings: &[Finding]) -> Vec<Finding> {
 }
 
 fn text(findings: &[Finding], terminal: Option<Terminal>) -> String {
+    lines(&shortened(findings), terminal)
+}
+
+fn lines(findings: &[Finding], terminal: Option<Terminal>) -> String {
     let mut text = String::new();
-    for Finding { weight, node, what, remedy, code } in &shortened(findings) {
+    for Finding { weight, node, what, remedy, code } in findings {
         let [node, what, remedy] = [node, what, remedy].map(|text| escape::line(text));
         let (node, what) =
             what.strip_prefix(CLUSTER_PREFIX).map_or((&*node, &*what), |what| ("cluster", what));

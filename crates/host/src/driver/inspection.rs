@@ -1,11 +1,12 @@
 //! Looks at files for the agent, without changing them. It runs on a thread, because a disk may hang.
 
+use super::exposure;
 use crate::fs::files;
 use crate::fs::path::Dir;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use villein_agent::internal::io::Input;
+use villein_agent::internal::io::{Input, SecretFiles};
 
 #[derive(Debug)]
 pub(super) enum Inspection {
@@ -13,11 +14,14 @@ pub(super) enum Inspection {
     Writable(Vec<Vec<u8>>),
     /// The names in a directory.
     Directory(PathBuf),
+    /// Which of these files every user can read.
+    Exposure(SecretFiles),
 }
 
 impl Inspection {
     pub(super) fn perform(self) -> Input<'static> {
         match self {
+            Inspection::Exposure(files) => Input::Exposed(exposure::find(&files).into()),
             Inspection::Writable(paths) => {
                 let error = |path: Vec<u8>| {
                     let why = files::check_access(Path::new(OsStr::from_bytes(&path))).err()?;

@@ -114,6 +114,7 @@ impl Machine {
             Action::WriteReplica(frame) => self.replica.iter().for_each(|replica| replica.write(frame.0)),
             Action::StopReplica => self.replica = None,
             Action::CheckWritable(paths) => self.writers.check_writable(paths.to_vec()),
+            Action::FindExposed(files) => self.writers.find_exposed(files),
             Action::ListDirectory(directory) => self.writers.list_directory(directory),
             Action::Keep(ref op) => self.answers.extend(self.writers.keep(op)),
             Action::Kill { id, how } => self.children.kill(id, how),

@@ -7,6 +7,7 @@
 //! Invariant: [`turn`](Driver::turn) never blocks.
 
 pub(crate) mod console;
+mod exposure;
 mod inspection;
 mod machine;
 pub(crate) mod signals;

@@ -21,7 +21,7 @@ use crate::os::notify;
 use crate::os::worker::{Ending, Worker, thread_named};
 use crate::preflight::lints;
 use std::collections::BTreeMap;
-use villein_agent::internal::io::{Ownership, Tail};
+use villein_agent::internal::io::{Ownership, SecretFiles, Tail};
 
 use std::io;
 
@@ -189,6 +189,10 @@ impl Writers {
     /// Tests whether these files could be written.
     pub(crate) fn check_writable(&mut self, paths: Vec<Vec<u8>>) {
         self.inspect(Inspection::Writable(paths));
+    }
+
+    pub(crate) fn find_exposed(&mut self, files: &SecretFiles) {
+        self.inspect(Inspection::Exposure(files.clone()));
     }
 
     pub(crate) fn list_directory(&mut self, directory: &Path) {

@@ -8,6 +8,9 @@ use crate::response::{self, DecodeError, FromReply, StatusList};
 use crate::table::records;
 use crate::text::Text;
 
+/// In the reply to `audit`, the code for a host that could not be examined, or only in part.
+pub const NOT_EXAMINED: &str = "not-examined";
+
 records! {
     derive(Debug, Eq);
 

@@ -7,6 +7,14 @@ use crate::model::ssh::PublicKey;
 use villein_core::character;
 use villein_core::text::Text;
 
+/// Programs that run their standard input if they get no script.
+const INTERPRETERS: [&str; 14] = [
+    "ash", "bash", "csh", "dash", "fish", "ksh", "lua", "node", "perl", "php", "python", "ruby", "sh", "zsh",
+];
+
+/// Programs that start the program in their arguments.
+const WRAPPERS: [&str; 8] = ["busybox", "doas", "env", "nice", "nohup", "runuser", "sudo", "timeout"];
+
 /// Commands that the configuration allows, and how they are run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Allowed {
@@ -57,6 +65,12 @@ impl Allowed {
         !self.patterns.is_empty()
     }
 
+    /// The places of the entries that let the caller choose arguments or code.
+    pub(crate) fn broad_entries(&self) -> impl Iterator<Item = usize> {
+        let entries = self.patterns.iter().enumerate();
+        entries.filter(|(_, pattern)| pattern.allows_more || pattern.runs_its_input()).map(|(at, _)| at)
+    }
+
     pub(crate) fn allows(&self, command: &[&[u8]]) -> bool {
         self.patterns.iter().any(|pattern| pattern.matches(command))
     }
@@ -88,6 +102,23 @@ impl Pattern {
             return Err("is empty".to_owned());
         }
         Ok(Pattern { words: words.into_iter().map(|word| Text::from(word.text)).collect(), allows_more })
+    }
+
+    /// Whether it starts a known interpreter without a script. The caller supplies the standard input.
+    fn runs_its_input(&self) -> bool {
+        let is_among = |word: &Text, names: &[&str]| {
+            let path = word.to_string();
+            let name = path.rsplit('/').next().unwrap_or_default();
+            names.contains(&name.trim_end_matches(|last: char| last.is_ascii_digit() || last == '.'))
+        };
+        let Some(at) = self.words.iter().position(|word| is_among(word, &INTERPRETERS)) else { return false };
+        if at > 0 && !is_among(&self.words[0], &WRAPPERS) {
+            return false;
+        }
+
+        let means_input = |word: &Text| matches!(&**word, b"-" | b"-s" | b"/dev/stdin");
+        let script = self.words[at + 1..].iter().find(|word| means_input(word) || !word.starts_with(b"-"));
+        script.is_none_or(means_input)
     }
 
     fn matches(&self, command: &[&[u8]]) -> bool {

@@ -76,7 +76,7 @@ pub(super) fn authorize<'a>(
 }
 
 /// Whether requests must be signed. `Err` if none can be admitted now, whether it is signed or not.
-fn requires_signature(allowed: &Allowed, history: KeyHistory) -> Result<bool, Refusal> {
+pub(super) fn requires_signature(allowed: &Allowed, history: KeyHistory) -> Result<bool, Refusal> {
     if !allowed.keys.is_empty() {
         return Ok(true);
     }

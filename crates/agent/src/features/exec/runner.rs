@@ -3,7 +3,7 @@
 //! Every command is logged with its requester. It runs to completion even if the requester disconnects. Invariants: a command
 //! that [`authorize`] has not admitted is never started; a nonce is valid for one answer, in the call that it was issued in.
 
-use super::admission::{Evidence, Refusal, UNKNOWN_HISTORY, authorize, command_line};
+use super::admission::{Evidence, Refusal, UNKNOWN_HISTORY, authorize, command_line, requires_signature};
 use super::key_history::KeyHistory;
 use super::output::Output;
 use crate::client::exec::{Nonce, hash};
@@ -170,6 +170,13 @@ impl Runner {
             Some(PeerMessage::Stop) => request.refuse(CANCELLED, cx),
             _ => request.refuse(UNSIGNED, cx),
         }
+    }
+
+    pub(super) fn admits_unsigned(&self, cx: &Cx<'_>) -> bool {
+        matches!(
+            requires_signature(&cx.settings.dynamic.exec, self.history),
+            Ok(false) | Err(Refusal::Undecided)
+        )
     }
 
     /// Starts a request, refuses it, or asks for its signature.

@@ -8,6 +8,7 @@ use crate::model::contact::StaleReason;
 use crate::model::service::Services;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
 use villein_core::internal::store::kv;
 use villein_core::member::Member;
 use villein_core::time::Instant;
@@ -113,6 +114,14 @@ impl<'a> Report<'a> {
     pub(crate) fn source_with_keys(self, path: &str) -> Option<&'a Source> {
         let file = self.0.groups.files().find(|file| file.lookups.is_some() && file.shown() == path)?;
         Some(&file.rule.source)
+    }
+
+    /// The files that get values of the store, unless their `mode` declares those public.
+    pub(crate) fn private_paths(self) -> impl Iterator<Item = &'a PathBuf> {
+        let files = self.0.groups.files();
+        files
+            .filter(|file| file.lookups.is_some() && file.rule.private_mode() & 0o004 == 0)
+            .map(|file| &file.rule.plan.path)
     }
 
     /// The files that have cached values, each with the oldest failure to refresh one.

@@ -6,6 +6,7 @@ pub(crate) mod trailer;
 
 use crate::io::{ChildStatus, raw};
 use crate::model::alerts::Exchange;
+use crate::model::exposure::Exposure;
 use crate::model::expulsion::Progress;
 use crate::model::leaders::Term;
 use crate::model::outages::Outages;
@@ -137,6 +138,10 @@ pub(crate) enum PeerMessage<'a> {
     AskStarted(&'a [u8]),
     /// The answer: the number of the lease under which it has.
     Started(Option<u64>),
+    /// Asks this node what is exposed on its host. Releases before 0.7 hang up.
+    Audit { node: &'a [u8] },
+    /// The answer to that.
+    Audited(Vec<Exposure>),
 }
 
 /// A duty in the configuration of a host, or a lock that is stuck there.

@@ -22,6 +22,7 @@ pub(crate) mod query_responses;
 mod recordings;
 mod revocation;
 mod sd_notify;
+mod security;
 mod startup_transcripts;
 mod voters;
 mod why;
