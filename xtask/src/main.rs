@@ -18,6 +18,7 @@ mod tidy;
 mod tiers;
 mod vocabulary;
 
+use self::release::{checksums, sbom};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -36,7 +37,10 @@ Package it, into target/dist:
 Publish it:
     book                      Render the manual with mdBook, into target/book
     order PATH                Record which functions of this binary an idle agent runs, for the linker
-    release                   Check what a release needs, and collect its files in target/villein-VERSION
+    release [--key PATH]      Check what a release needs, and collect its files in target/villein-VERSION
+    sbom DIR                  One step of `release`: list the binary's dependencies in CycloneDX format
+    checksums DIR [--key PATH]
+                              Its last step: write SHA256SUMS, and sign that file with this SSH key
 
 Check it:
     test                      Run the everyday tests, which need neither root nor other programs
@@ -69,6 +73,8 @@ fn main() -> ExitCode {
         ["arm64", directory] => report(arm64::run(Some(directory))),
         ["bench", ref arguments @ ..] => cargo::run_package(&["--profile=sim"], "villein-bench", arguments),
         ["book"] => report(book::build()),
+        ["checksums", dir] => report(checksums::write(Path::new(dir), None)),
+        ["checksums", dir, "--key", key] => report(checksums::write(Path::new(dir), Some(Path::new(key)))),
         ["ci", ci::IN_BACKGROUND, lane] => ci::run_background(lane),
         ["ci", ref lanes @ ..] => report(ci::run(lanes)),
         ["deb"] => report(dist::deb()),
@@ -82,7 +88,9 @@ fn main() -> ExitCode {
         ["order", binary] => report(order::record(Path::new(binary))),
         ["portability"] => report(portability::run(None)),
         ["portability", directory] => report(portability::run(Some(directory))),
-        ["release"] => report(release::run()),
+        ["release"] => report(release::run(None)),
+        ["release", "--key", key] => report(release::run(Some(Path::new(key)))),
+        ["sbom", dir] => report(sbom::generate().and_then(|list| sbom::write(Path::new(dir), &list))),
         ["sim", ref arguments @ ..] => simulate(arguments),
         ["test"] => report(tiers::everyday(&[], cargo::Skips::Allowed)),
         ["test", "--slow"] => report(tiers::slow(cargo::Skips::Allowed)),

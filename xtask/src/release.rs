@@ -2,6 +2,9 @@
 //!
 //! Invariant: the directory has `SHA256SUMS` only if every step has passed.
 
+pub(crate) mod checksums;
+pub(crate) mod sbom;
+
 use crate::dist::{self, require};
 use crate::{book, cargo, demo, tidy};
 use std::env::consts::ARCH;
@@ -11,8 +14,12 @@ use std::{fs, io};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-pub(crate) fn run() -> Result<(), String> {
+/// Makes the release. `key` is the file of the SSH key that signs its checksums.
+pub(crate) fn run(key: Option<&Path>) -> Result<(), String> {
     require(&[("rpmbuild", "rpm"), ("git", "git")])?;
+    if let Some(key) = key {
+        checksums::check_key(key)?;
+    }
     let read = |name: &str| fs::read_to_string(crate::root().join(name)).unwrap_or_default();
     let mut gaps = gaps(VERSION, read);
     let changes = Command::new("git").args(["status", "--porcelain"]).current_dir(crate::root()).output();
@@ -25,23 +32,29 @@ pub(crate) fn run() -> Result<(), String> {
     if !(tidy::run() && cargo::run_package(&[], "villein-api", &[])) {
         return Err("a check has failed".to_owned());
     }
+    // This comes before the long builds, so that a missing tool costs no time.
+    let dependencies = sbom::generate()?;
     book::build()?;
     dist::dist()?;
     demo::check(&dist::binary())?;
 
     let dir = crate::target_dir().join(format!("villein-{VERSION}"));
-    collect(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+    collect(&dir).map_err(at(&dir))?;
     let manual = format!("villein-{VERSION}-manual.tar.gz");
     dist::run(
         Command::new("tar")
             .args(["-czf", &manual, "--owner=0", "--group=0", "-C", "..", "book"])
             .current_dir(&dir),
     )?;
-    dist::run(
-        Command::new("sh").args(["-c", "sha256sum villein* >SHA256SUMS && cat SHA256SUMS"]).current_dir(&dir),
-    )?;
+    sbom::write(&dir, &dependencies)?;
+    checksums::write(&dir, key)?;
     println!("\nThe release is in {}", dir.display());
     Ok(())
+}
+
+/// Puts the path in front of an error.
+fn at(path: &Path) -> impl Fn(io::Error) -> String {
+    move |error| format!("{}: {error}", path.display())
 }
 
 /// What the files lack, each with its remedy. `read` gives an empty text for a missing one.
