@@ -209,7 +209,8 @@ Identical results are grouped. Ctrl-C stops the commands. Everything after the
 start of COMMAND is passed to it, even without --.
 
 A host that has exec.authorized_keys also needs a signature. The path of the
-private key comes from -signing-key, or else from $VILLEIN_SIGNING_KEY.
+key comes from -signing-key, or else from $VILLEIN_SIGNING_KEY. If that is a
+public key, the ssh-agent at $SSH_AUTH_SOCK signs, once for each host.
 
 Exits with status 0 if the command succeeded on every host, 2 if a host did not
 respond, and 1 otherwise.";

@@ -3,6 +3,8 @@
 //! Nothing here can sign: only the command line reads a private key. Invariant: a value has exactly one encoding, so no byte
 //! of a signature can change without invalidating it.
 
+pub mod agent;
+
 use crate::text::escape;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};

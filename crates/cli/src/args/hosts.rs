@@ -72,7 +72,7 @@ pub struct ExecArgs {
     /// Forward standard input to the command, up to 1 MiB
     #[arg(long, switch = false)]
     pub stdin: bool,
-    /// Private Ed25519 key from ssh-keygen, for hosts that run only signed requests
+    /// Sign the requests with this private Ed25519 key, or through ssh-agent if it is a public key
     #[arg(long, path = "PATH")]
     pub(crate) signing_key: Option<PathBuf>,
     /// Number of hosts to run on concurrently, such as 2 or 10% [default: all]

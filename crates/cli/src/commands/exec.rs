@@ -9,6 +9,7 @@ mod key_file;
 mod pace;
 mod results;
 mod signer;
+mod ssh_agent;
 mod targets;
 
 use std::io::{self, Read, Write};
@@ -86,7 +87,7 @@ fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) ->
         .map_err(|why| Failure::Message(why.into()))?;
     let request = Exec { command: args.words.clone(), input, user: user(), ..Exec::default() };
     let selector = targets::selector(args)?;
-    let signer = key.map(|key| Signer::new(key, selector, &request));
+    let signer = key.map(|key| Signer::new(key, selector, &request)).transpose()?;
     let mut driver = Driver::new(dispatcher, printer, client, request, signer);
     let lost = driver.run(&interrupted, out);
     if driver.printer.is_idle() && lost.is_err() {

@@ -62,6 +62,8 @@ pub enum Input {
     Ended(Text, ExecEnd),
     /// Ctrl-C. The second one ends the run at once.
     Interrupt,
+    /// No more requests can be signed. No further host starts, and running commands finish.
+    SigningFailed,
     /// The connection to the agent has broken.
     Disconnected,
 }
@@ -129,6 +131,7 @@ impl Dispatcher {
                 self.rollout.stop("the run was interrupted");
                 self.stop_older(Duration::ZERO, false, out);
             }
+            Input::SigningFailed => self.rollout.stop("signing failed"),
             Input::Disconnected => {
                 self.rollout.stop("lost the connection to the local agent");
                 self.give_up("lost the connection to the local agent; the command may still be running", out);

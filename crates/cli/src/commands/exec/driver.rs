@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use villein_agent::internal::client::exec::{Action, Dispatcher, HostResult, Input};
 use villein_core::time::Instant;
@@ -13,7 +14,11 @@ use villein_rpc::{Client, Record, Text};
 
 use super::super::{Failure, Outcome, failed, warn};
 use super::results::{Printed, Printer};
-use super::signer::Signer;
+use super::signer::{Event, Signer};
+use super::ssh_agent;
+
+/// Longest wait for a record while ssh-agent signs, because a finished signature does not end that wait.
+const SIGNATURE_POLL: Duration = Duration::from_millis(5);
 
 pub(super) struct Driver {
     pub(super) dispatcher: Dispatcher,
@@ -126,12 +131,29 @@ impl Driver {
         }
     }
 
-    fn sign(&mut self, seq: u64, nonce: &[u8]) -> Outcome {
-        let Some(proof) = self.signer.as_mut().and_then(|signer| signer.sign(seq, nonce)) else {
-            return Ok(());
-        };
-        let request = AnyRequest::ExecProof(ExecProof { exec: seq, proof });
-        call(&mut self.client, &request).map_err(failed("Error sending the signature"))
+    fn on_signer(&mut self, event: Event) -> Result<Input, Failure> {
+        match event {
+            Event::Signed { seq, proof } => {
+                let request = AnyRequest::ExecProof(ExecProof { exec: seq, proof });
+                let () = call(&mut self.client, &request).map_err(failed("Error sending the signature"))?;
+            }
+            Event::Abandoned(seq) => {
+                self.client.end_exec(seq).map_err(failed("Error stopping the command"))?
+            }
+            Event::Slow => {
+                self.printer.clear();
+                warn(&format!(
+                    "Waiting for ssh-agent, which may need your confirmation. Each host waits {} s for its own signature.",
+                    ssh_agent::TIMEOUT.as_secs()
+                ));
+            }
+            Event::Failed(error) => {
+                self.printer.clear();
+                warn(&error.message());
+                return Ok(Input::SigningFailed);
+            }
+        }
+        Ok(Input::Tick)
     }
 
     fn seq_of(&self, node: &Text) -> Option<u64> {
@@ -146,15 +168,22 @@ impl Driver {
         Ok(self.printer.add(node, (end, timed_out), printed, took, out)?)
     }
 
-    /// Waits for the next record, or for the deadline.
+    /// Waits for the next record or signature, or for the deadline.
     fn receive(&mut self, deadline: Instant) -> Result<Input, Failure> {
-        let time = deadline.since(self.now());
+        if let Some(event) = self.signer.as_mut().and_then(Signer::poll) {
+            return self.on_signer(event);
+        }
+
+        let mut time = deadline.since(self.now());
+        if self.signer.as_ref().is_some_and(Signer::is_busy) {
+            time = time.min(SIGNATURE_POLL);
+        }
         if time.is_zero() || !self.client.wait(time).map_err(failed("Error waiting for results"))? {
             return Ok(Input::Tick);
         }
         let (seq, record) = self.client.next_record().map_err(failed("Error waiting for results"))?;
-        if let Record::Log(nonce) = &record {
-            return self.sign(seq, nonce).map(|()| Input::Tick);
+        if let (Record::Log(nonce), Some(signer)) = (&record, &mut self.signer) {
+            signer.on_nonce(seq, nonce);
         }
         let (Record::Exec(record), Some((node, printed))) = (record, self.runs.get_mut(&seq)) else {
             return Ok(Input::Tick);

@@ -1,6 +1,6 @@
-//! Reads the private key that signs requests, from a file in the format of `ssh-keygen`.
+//! Reads the key that signs requests, from a file in the format of `ssh-keygen`. A public key names a key in ssh-agent.
 //!
-//! Invariant: no message contains anything of the file, or of a key that was given in place of its path.
+//! Invariant: no message contains anything of a private key, even if that was given in place of its path.
 
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
@@ -9,13 +9,15 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ed25519_dalek::SigningKey;
-use villein_agent::internal::model::ssh::{KEY_TYPE, Reader};
+use villein_agent::internal::model::ssh::{KEY_TYPE, PublicKey, Reader};
 use villein_agent::internal::text::escape;
 use villein_agent::internal::text::secrets::hide_key_as_path;
 use villein_host::internal::fs::path::open_input;
 use villein_host::internal::os_words;
 
 use super::super::warn;
+use super::signer::Key;
+use super::ssh_agent::SshAgent;
 
 const VARIABLE: &str = "VILLEIN_SIGNING_KEY";
 
@@ -31,7 +33,6 @@ const CREATE: &str = "Create one with: ssh-keygen -t ed25519 -N '' -f PATH";
 /// Why a file cannot sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum KeyError {
-    Public,
     OtherFormat,
     OtherType,
     Encrypted,
@@ -39,7 +40,7 @@ enum KeyError {
 }
 
 /// Loads the key that the flag or else the environment names. `Err` is the message for the user.
-pub(super) fn load(flag: Option<&Path>) -> Result<Option<SigningKey>, String> {
+pub(super) fn load(flag: Option<&Path>) -> Result<Option<Key>, String> {
     let variable = || std::env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
     let Some(path) = flag.map(Path::to_owned).or_else(variable) else { return Ok(None) };
     let name = path.to_string_lossy();
@@ -52,15 +53,18 @@ pub(super) fn load(flag: Option<&Path>) -> Result<Option<SigningKey>, String> {
     let metadata = open_input(&path)
         .and_then(|file| (&file).take(FILE_BYTES).read_to_end(&mut bytes).and_then(|_| file.metadata()))
         .map_err(|error| format!("Cannot read the signing key {name}: {}.", os_words(&error)))?;
-    let key = parse(&String::from_utf8_lossy(&bytes)).map_err(|error| {
+
+    let text = String::from_utf8_lossy(&bytes);
+    if ["ssh-", "ecdsa-", "sk-"].iter().any(|kind| text.trim_start().starts_with(kind)) {
+        return find_in_agent(text.trim(), &name).map(Some);
+    }
+
+    let key = parse(&text).map_err(|error| {
         let why = match error {
-            KeyError::Public => {
-                "is a public key. Name the private key, which is the file without .pub.".to_owned()
-            }
             KeyError::OtherFormat => format!("is not a private key in OpenSSH's format. {CREATE}"),
             KeyError::OtherType => format!("is not a plain Ed25519 key. {CREATE}"),
             KeyError::Encrypted => {
-                format!("has a passphrase, which is not supported. Use a separate key without one. {CREATE}")
+                format!("has a passphrase. Add it to ssh-agent with 'ssh-add', and name its public key: -signing-key={name}.pub")
             }
             KeyError::Damaged => {
                 "is damaged. Restore it, or create another and list that on the hosts.".to_owned()
@@ -71,13 +75,22 @@ pub(super) fn load(flag: Option<&Path>) -> Result<Option<SigningKey>, String> {
     if metadata.is_file() && metadata.mode() & 0o004 != 0 {
         warn(&format!("The signing key {name} is world-readable: run 'chmod o-r' on it."));
     }
-    Ok(Some(key))
+    Ok(Some(Key::File(Box::new(key))))
+}
+
+fn find_in_agent(line: &str, name: &str) -> Result<Key, String> {
+    if line.contains('\n') {
+        return Err(format!("The signing key {name} has several lines. Name a file with one public key."));
+    }
+    let (key, _) =
+        PublicKey::parse_line(line.as_bytes()).map_err(|why| format!("The signing key {name} {why}."))?;
+    SshAgent::connect(key).map(Key::Agent).map_err(|error| {
+        format!("The signing key {name} is a public key, so ssh-agent must sign.\n{}", error.message())
+    })
 }
 
 fn parse(text: &str) -> Result<SigningKey, KeyError> {
-    let Some(rest) = text.trim_start().strip_prefix(BEGIN) else {
-        return Err(if text.starts_with("ssh-") { KeyError::Public } else { KeyError::OtherFormat });
-    };
+    let rest = text.trim_start().strip_prefix(BEGIN).ok_or(KeyError::OtherFormat)?;
     let (body, _) = rest.split_once(END).ok_or(KeyError::Damaged)?;
     let blob =
         STANDARD.decode(body.split_ascii_whitespace().collect::<String>()).map_err(|_| KeyError::Damaged)?;
@@ -130,7 +143,6 @@ mod tests {
         for (text, expected) in [
             (String::new(), KeyError::OtherFormat),
             ("-----BEGIN RSA PRIVATE KEY-----\n".to_owned(), KeyError::OtherFormat),
-            ("ssh-ed25519 AAAA alice\n".to_owned(), KeyError::Public),
             (file(&blob(&key, b"ssh-rsa", b"aes256-ctr")), KeyError::OtherType),
             (file(&blob(&key, KEY_TYPE, b"aes256-ctr")), KeyError::Encrypted),
             (file(&blob(&key, KEY_TYPE, b"none"))[..99].to_owned(), KeyError::Damaged),

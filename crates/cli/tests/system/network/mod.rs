@@ -11,4 +11,5 @@ mod kernel;
 mod member_events;
 mod own_address;
 pub(crate) mod signed_exec;
+pub(crate) mod ssh_agent;
 mod topologies;

@@ -81,14 +81,17 @@ fn unusable_key_is_reported_before_connecting() {
     fs::set_permissions(dir.path("plain"), fs::Permissions::from_mode(0o644)).expect("it is this user's");
     let socket = format!("-rpc-addr=unix:{}", dir.path("no-agent").display());
     for (flag, text) in [
-        (keygen(&dir, "locked", "ed25519", "passphrase"), "locked has a passphrase, which is not supported"),
+        (keygen(&dir, "locked", "ed25519", "passphrase"), "locked has a passphrase. Add it to ssh-agent"),
         (keygen(&dir, "ecdsa", "ecdsa", ""), "ecdsa is not a plain Ed25519 key. Create one with: ssh-keygen"),
         (format!("{plain}.pub"), "plain.pub is a public key"),
+        (format!("-signing-key={}", dir.path("ecdsa.pub").display()), "ecdsa.pub is not a plain Ed25519 key"),
         (format!("{plain}.gone"), "plain.gone: no such file"),
         (plain, "plain is world-readable"),
     ] {
         assert_prints(
-            &run(Command::new(Program::Villein.path()).args(["exec", &socket, &flag, "--", "true"])),
+            &run(Command::new(Program::Villein.path())
+                .env_remove("SSH_AUTH_SOCK")
+                .args(["exec", &socket, &flag, "--", "true"])),
             1,
             text,
         );

@@ -3,6 +3,7 @@
 use crate::harness::has_programs;
 use crate::harness::releases::V0_6;
 use crate::network::signed_exec::{assert_prints, authorize, keygen};
+use crate::network::ssh_agent::SshAgent;
 use crate::runtimes::agents::exec::{Hosts, KEY};
 use crate::support::{Agent, Program, Runtime, run};
 use std::process::Command;
@@ -38,5 +39,14 @@ fn signed_requests_run_both_ways_with_0_6() {
             let args = ["exec", &key, "-rpc-addr", &agent.rpc, "-rpc-auth=sekret", "--", "true"];
             assert_prints(&run(Command::new(client).args(args)), 0, "new old (2)");
         }
+    }
+
+    // The release accepts and forwards a signature of ssh-agent too.
+    let ssh = SshAgent::start();
+    ssh.add(&[&hosts.dir.path("alice").to_string_lossy()]);
+    for agent in [&hosts.agents[0], &old] {
+        let mut command =
+            hosts.client(&["exec", &format!("{key}.pub"), "-rpc-addr", &agent.rpc, "--", "true"]);
+        assert_prints(&run(command.env("SSH_AUTH_SOCK", ssh.socket())), 0, "new old (2)");
     }
 }
