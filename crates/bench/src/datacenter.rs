@@ -8,6 +8,7 @@ use crate::cluster::{Agent, Program, host, name, rpc_addr};
 use crate::http::Client;
 use crate::network::Network;
 use crate::process::raise_file_limit;
+use crate::tls::Certificate;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -19,6 +20,7 @@ use std::{env, fs, io, thread};
 pub(crate) const SERVERS: usize = 3;
 
 pub(crate) const HTTP_PORT: u16 = 8500;
+const HTTPS_PORT: u16 = 8501;
 pub(crate) const DNS_PORT: u16 = 8600;
 
 /// Villein needs a token for registrations. Consul runs without ACLs, and ignores it.
@@ -58,6 +60,8 @@ impl Service {
 /// Agents that are killed, and whose state is removed, when this is dropped.
 pub(crate) struct Datacenter {
     pub(crate) agents: Vec<Agent>,
+    /// Set if an agent also serves the API with TLS.
+    pub(crate) certificate: Option<Certificate>,
     directory: PathBuf,
 }
 
@@ -65,20 +69,33 @@ impl Datacenter {
     /// Starts `size` agents in a new network, with these services in their configuration files, and waits until each
     /// lists all nodes.
     pub(crate) fn start(program: &Program, size: usize, services: &[Service]) -> io::Result<Datacenter> {
+        Datacenter::start_with_tls(program, size, services, None)
+    }
+
+    /// The same, and the agent with the number `tls_agent` also listens with TLS if it can.
+    pub(crate) fn start_with_tls(
+        program: &Program,
+        size: usize,
+        services: &[Service],
+        tls_agent: Option<usize>,
+    ) -> io::Result<Datacenter> {
         let _network = Network::new();
         raise_file_limit()?;
         let directory = env::temp_dir().join(format!("villein-datacenter-{}", std::process::id()));
-        let mut datacenter = Datacenter { agents: Vec::new(), directory };
+        let mut datacenter = Datacenter { agents: Vec::new(), certificate: None, directory };
         for number in 0..size {
             let directory = datacenter.directory.join(name(number));
             let services = services.iter().filter(|service| service.agent == number);
-            let config = if is_consul(program) {
+            let mut config = if is_consul(program) {
                 consul_config(number, &directory, services.map(Service::definition).collect())
             } else {
                 villein_config(number, &directory, services.map(Service::villein_entry).collect())
             };
             let file = directory.join("agent.json");
             fs::create_dir_all(&directory)?;
+            if tls_agent == Some(number) {
+                datacenter.certificate = add_tls(program, number, &directory, &mut config)?;
+            }
             fs::write(&file, config.to_string())?;
             let mut command = Command::new(&program.path);
             command.arg("agent").arg("-config-file").arg(file);
@@ -105,6 +122,34 @@ pub(crate) fn has_api(program: &Program) -> io::Result<bool> {
     let help = Command::new(&program.path).args(["agent", "-help"]).output()?;
     Ok(is_consul(program)
         || String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).contains("-consul-addr"))
+}
+
+/// Adds a listener with TLS to an agent's configuration. `None` without `openssl`, or for a release that has no TLS.
+fn add_tls(
+    program: &Program,
+    number: usize,
+    directory: &Path,
+    config: &mut Value,
+) -> io::Result<Option<Certificate>> {
+    let Some(certificate) = Certificate::create(directory)? else { return Ok(None) };
+    let Certificate { cert_file, key_file, .. } = &certificate;
+    if is_consul(program) {
+        config["ports"]["https"] = HTTPS_PORT.into();
+        config["cert_file"] = json!(cert_file);
+        config["key_file"] = json!(key_file);
+        return Ok(Some(certificate));
+    }
+
+    let probe = directory.join("probe.json");
+    fs::write(&probe, r#"{"tls": []}"#)?;
+    if !Command::new(&program.path).args(["validate", "-elsewhere"]).arg(probe).output()?.status.success() {
+        return Ok(None);
+    }
+
+    let [plain, address] = [HTTP_PORT, HTTPS_PORT].map(|port| SocketAddr::new(host(number), port));
+    config["consul_addr"] = json!([plain, address]);
+    config["tls"] = json!([{ "address": address, "cert_file": cert_file, "key_file": key_file }]);
+    Ok(Some(certificate))
 }
 
 fn seeds() -> Vec<String> {
@@ -145,6 +190,11 @@ pub(crate) fn villein_config(number: usize, directory: &Path, services: Value) -
 /// Connects to the HTTP API of the agent with this number.
 pub(crate) fn connect(agent: usize) -> io::Result<Client> {
     Client::connect((host(agent), HTTP_PORT).into(), TOKEN)
+}
+
+/// Connects to the TLS listener of the agent with this number.
+pub(crate) fn connect_tls(agent: usize, certificate: &Certificate) -> io::Result<Client> {
+    Client::connect((host(agent), HTTPS_PORT).into(), TOKEN)?.with_tls(certificate.session()?)
 }
 
 /// Registers an instance with the agent that has this number.

@@ -1,5 +1,6 @@
 //! A small HTTP/1.1 client that keeps its connection, and can send a request now and read the response later.
 
+use rustls::ClientConnection;
 use serde_json::Value;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -9,7 +10,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) struct Client {
-    stream: BufReader<TcpStream>,
+    stream: BufReader<Transport>,
     token: &'static str,
 }
 
@@ -27,11 +28,19 @@ impl Client {
         let stream = TcpStream::connect(addr)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(PATIENCE))?;
-        Ok(Client { stream: BufReader::new(stream), token })
+        Ok(Client { stream: BufReader::new(Transport { socket: stream, tls: None }), token })
+    }
+
+    /// Completes a TLS handshake on a new connection.
+    pub(crate) fn with_tls(mut self, mut session: ClientConnection) -> io::Result<Client> {
+        let transport = self.stream.get_mut();
+        session.complete_io(&mut transport.socket)?;
+        transport.tls = Some(Box::new(session));
+        Ok(self)
     }
 
     pub(crate) fn set_timeout(&self, timeout: Duration) -> io::Result<()> {
-        self.stream.get_ref().set_read_timeout(Some(timeout))
+        self.stream.get_ref().socket.set_read_timeout(Some(timeout))
     }
 
     pub(crate) fn get(&mut self, path: &str) -> io::Result<Response> {
@@ -62,9 +71,9 @@ impl Client {
 
     /// Whether the server has neither begun to respond nor closed the connection.
     pub(crate) fn is_waiting(&mut self) -> io::Result<bool> {
-        self.stream.get_ref().set_nonblocking(true)?;
+        self.stream.get_ref().socket.set_nonblocking(true)?;
         let is_waiting = self.stream.fill_buf().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
-        self.stream.get_ref().set_nonblocking(false)?;
+        self.stream.get_ref().socket.set_nonblocking(false)?;
         Ok(is_waiting)
     }
 }
@@ -73,6 +82,29 @@ impl Response {
     /// Length of the JSON array in the body.
     pub(crate) fn count(&self) -> io::Result<usize> {
         Ok(serde_json::from_slice::<Vec<Value>>(&self.body)?.len())
+    }
+}
+
+struct Transport {
+    socket: TcpStream,
+    tls: Option<Box<ClientConnection>>,
+}
+
+impl Transport {
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match self.tls.as_deref_mut() {
+            Some(session) => rustls::Stream::new(session, &mut self.socket).write_all(bytes),
+            None => self.socket.write_all(bytes),
+        }
+    }
+}
+
+impl Read for Transport {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self.tls.as_deref_mut() {
+            Some(session) => rustls::Stream::new(session, &mut self.socket).read(buffer),
+            None => self.socket.read(buffer),
+        }
     }
 }
 

@@ -24,6 +24,7 @@ mod resolver;
 mod scenarios;
 mod site;
 mod timeline;
+mod tls;
 
 pub use delay::Delay;
 pub use network::Network;

@@ -3,11 +3,14 @@
 use super::Run;
 use crate::backend::{Backend, HEALTHY, PORT, UNHEALTHY};
 use crate::cluster::host;
-use crate::datacenter::{DNS_PORT, Datacenter, SERVERS, Service, connect, has_api, register, wait_for};
+use crate::datacenter::{
+    DNS_PORT, Datacenter, SERVERS, Service, connect, connect_tls, has_api, register, wait_for,
+};
 use crate::figures::{Figures, Target, Unit};
 use crate::http::Client;
 use crate::process::Usage;
 use crate::resolver::Resolver;
+use crate::tls::Certificate;
 use serde_json::{Value, json};
 use std::io;
 use std::thread;
@@ -52,7 +55,7 @@ fn measure(run: &Run<'_>, figures: &mut Figures) -> io::Result<()> {
             |number| Service { name: format!("{kind}-{number}"), agent: ORIGIN, port: PORT, interval: "1s" };
         (0..run.pick(7, 2)).map(service).collect::<Vec<_>>()
     });
-    let datacenter = Datacenter::start(run.program, SIZE, &configured)?;
+    let datacenter = Datacenter::start_with_tls(run.program, SIZE, &configured, Some(OBSERVER))?;
     let backend = Backend::start()?;
     registered.iter().try_for_each(|service| register(ORIGIN, &service.definition()))?;
     configured
@@ -75,7 +78,13 @@ fn measure(run: &Run<'_>, figures: &mut Figures) -> io::Result<()> {
     let agent = datacenter.agents[OBSERVER].process();
     // The watchers come first, because Consul's garbage collector is still busy for a while after the rates.
     watchers(run, agent, figures)?;
-    rates(run, figures)
+    rates(run, figures)?;
+
+    let Some(certificate) = &datacenter.certificate else {
+        figures.note("The rate with TLS needs openssl, and a binary that has TLS.");
+        return Ok(());
+    };
+    tls_rate(run, certificate, figures)
 }
 
 /// Path of the healthy instances of a service.
@@ -151,7 +160,7 @@ fn rates(run: &Run<'_>, figures: &mut Figures) -> io::Result<()> {
         let path = format!("/v1/health/service/web{mode}");
         wait_for(OBSERVER, &path, INSTANCES)?;
         let name = format!("{title}, {connections} at once{}: per second", mode.replace('?', ", "));
-        figures.put(name, Unit::Count, rate(&path, connections, time)?);
+        figures.put(name, Unit::Count, rate(&path, connections, time, || connect(OBSERVER))?);
         if mode.is_empty() {
             figures.target(Target::AtLeast(5.0));
         }
@@ -159,9 +168,33 @@ fn rates(run: &Run<'_>, figures: &mut Figures) -> io::Result<()> {
     Ok(())
 }
 
+/// Compares TLS with plain HTTP on open connections. They take turns, so that other load on the machine affects both.
+fn tls_rate(run: &Run<'_>, certificate: &Certificate, figures: &mut Figures) -> io::Result<()> {
+    const PATH: &str = "/v1/health/service/web";
+    const CONNECTIONS: usize = 16;
+    let time = Duration::from_millis(run.pick(500, 100));
+    let (mut plain, mut encrypted) = (Vec::new(), Vec::new());
+    for _ in 0..5 {
+        plain.push(rate(PATH, CONNECTIONS, time, || connect(OBSERVER))?);
+        encrypted.push(rate(PATH, CONNECTIONS, time, || connect_tls(OBSERVER, certificate))?);
+    }
+
+    let title = format!("health/service of {INSTANCES}, {CONNECTIONS} at once, TLS");
+    figures.put(format!("{title}: per second"), Unit::Count, median(&encrypted));
+    let loss = (1.0 - median(&encrypted) / median(&plain)).max(0.0);
+    figures.put(format!("{title}: below the plain rate by"), Unit::Share, loss);
+    figures.target(Target::Within(1.0 / 3.0));
+    Ok(())
+}
+
 /// Responses per second, with one open request on each connection.
-fn rate(path: &str, connections: usize, time: Duration) -> io::Result<f64> {
-    let mut clients = (0..connections).map(|_| connect(OBSERVER)).collect::<io::Result<Vec<_>>>()?;
+fn rate(
+    path: &str,
+    connections: usize,
+    time: Duration,
+    open: impl Fn() -> io::Result<Client>,
+) -> io::Result<f64> {
+    let mut clients = (0..connections).map(|_| open()).collect::<io::Result<Vec<_>>>()?;
     clients.iter_mut().try_for_each(|client| client.send("GET", path, ""))?;
     let (begin, mut count) = (Instant::now(), 0);
     // One thread serves all connections in turn, which leaves the other CPUs to the agents.
