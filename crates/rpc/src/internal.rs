@@ -217,6 +217,16 @@ records! {
         pub unroutable: Vec<Listed> = "Unroutable",
         /// The hosts that were expelled and have not come back. Releases before 0.7 name none.
         pub expelled: Vec<Text> = "Expelled",
+        /// Where agents listen with TLS. Releases before 0.7 name none.
+        pub https: Vec<HttpsListener> = "HTTPS",
+    }
+
+    /// An address at which an agent listens with TLS.
+    pub struct HttpsListener {
+        /// Name of the member.
+        pub node: Text = "Node",
+        /// The member's IP address with the port, as in `10.0.0.1:7381`.
+        pub address: Text = "Address",
     }
 
     /// A host that leads a duty.

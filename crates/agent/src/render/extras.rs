@@ -1,11 +1,13 @@
-//! What templates get beyond the released [`Chosen`]: the leaders of duties, instances in every state, and values.
+//! What files get beyond the released [`Chosen`]: the leaders of duties, instances in every state, values, and listeners with TLS.
 
 use super::selector::{Choice, Chosen};
-use super::{Contents, Form, record, template};
+use super::{Contents, Form, prometheus, record, template};
 use crate::model::host::Host;
+use crate::model::https;
 use crate::model::service::{Health, Services};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use villein_rpc::internal::HttpsListener;
 use villein_rpc::response::Member;
 pub use villein_template::internal::{Lookup, Values};
 use villein_template::internal::{Names, Reads};
@@ -16,6 +18,8 @@ pub struct Extras {
     /// Each with the name of its duty.
     pub(super) leaders: Vec<(String, Host)>,
     pub(crate) instances: Vec<AnyInstance>,
+    /// The targets that Prometheus must scrape with TLS.
+    pub https: Vec<HttpsListener>,
     /// Set if the template reads values of the store.
     pub values: Option<Arc<Values>>,
     /// Whether its messages go to people who may not read them.
@@ -74,7 +78,10 @@ impl Extras {
                 }
             }
         }
-        Extras { leaders, instances, ..Extras::default() }
+
+        let https =
+            if matches!(form, Form::Prometheus { .. }) { https::listeners(services) } else { Vec::new() };
+        Extras { leaders, instances, https, ..Extras::default() }
     }
 
     /// After a render: the keys whose values a strict filter has refused, each with its sentence.
@@ -94,6 +101,7 @@ impl Extras {
             Form::Template(template) => {
                 template::render_with(template, (&chosen.members, &chosen.services), self, me)
             }
+            Form::Prometheus { port } => Ok(prometheus::render(&chosen.members, *port, &self.https)),
             _ => form.render(&chosen.members, me, now),
         }
     }

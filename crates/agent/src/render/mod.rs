@@ -75,7 +75,7 @@ impl Form {
     pub fn render(&self, members: &[Host], me: &Host, now: Option<&[u8]>) -> Result<Contents, String> {
         match self {
             Form::Hosts { domain } => hosts::render(members, domain.as_deref(), now.unwrap_or_default()),
-            Form::Prometheus { port } => Ok(prometheus::render(members, *port)),
+            Form::Prometheus { port } => Ok(prometheus::render(members, *port, &[])),
             Form::Ansible => Ok(ansible::render(members)),
             Form::Json => {
                 let members: Vec<Member> = members.iter().map(|host| host.member.clone()).collect();

@@ -6,6 +6,8 @@ use crate::model::host::Host;
 use crate::model::tags::is_reserved;
 use serde_json::{Map, Value};
 use std::net::SocketAddr;
+use villein_core::text::Text;
+use villein_rpc::internal::HttpsListener;
 use villein_sorted::internal::{SortedSet, StableSort};
 
 /// Labels that Prometheus or this file gives a meaning of its own. A tag with such a name gets `tag_` before it, so that
@@ -15,9 +17,10 @@ const RESERVED: [&str; 7] = ["name", "job", "instance", "status", "duty", "fault
 /// The label that tells the instances of a host apart.
 const INSTANCE_ID: &str = "instance_id";
 
-/// Writes the members with this port.
-pub(super) fn render(members: &[Host], port: u16) -> Contents {
-    let groups: Vec<Value> = members.iter().filter_map(|host| group(host, port)).collect();
+/// Writes the members with this port. The targets that are among `https` get that scheme.
+pub(crate) fn render(members: &[Host], port: u16, https: &[HttpsListener]) -> Contents {
+    let https: SortedSet<_> = https.iter().map(|one| (one.node.clone(), one.address.clone())).collect();
+    let groups: Vec<Value> = members.iter().filter_map(|host| group(host, port, &https)).collect();
     Contents { members: groups.len(), bytes: json(&Value::Array(groups)), ..Contents::default() }
 }
 
@@ -39,11 +42,15 @@ pub(crate) fn keep(contents: &mut Contents, now: &[u8], names: &SortedSet<String
 }
 
 /// The group of one member; `None` if it has no address.
-fn group(host: &Host, port: u16) -> Option<Value> {
+fn group(host: &Host, port: u16, https: &SortedSet<(Text, Text)>) -> Option<Value> {
     let target =
         SocketAddr::new(host.ip()?, if port == OWN_PORT { host.member.port } else { port }).to_string();
     let mut labels = Map::new();
     labels.insert("name".to_owned(), host.name().into());
+    // The label overrides the job's scheme. It is never `http`, so no member can downgrade a job.
+    if https.contains(&(host.member.name.clone(), Text::from(target.as_str()))) {
+        labels.insert("__scheme__".to_owned(), "https".into());
+    }
     let id = identity(&host.member.tags).filter(|(service, id)| service != id).map(|(_, id)| id);
     if let Some(id) = id {
         labels.insert(INSTANCE_ID.to_owned(), id.into());
@@ -78,12 +85,27 @@ mod tests {
     use crate::render::tests::host;
 
     #[test]
+    fn listener_with_tls_upgrades_only_its_own_target() {
+        let https = [HttpsListener { node: "a".into(), address: "10.0.0.1:7381".into() }];
+        for (name, ip, port, scheme) in [
+            ("a", "10.0.0.1", 7381, Some("https")),
+            ("a", "10.0.0.1", 9100, None),
+            ("a", "172.17.0.2", 7381, None),
+            ("b", "10.0.0.1", 7381, None),
+        ] {
+            let contents = render(&[host(name, ip, &[("__scheme__", "http")])], port, &https);
+            let read: Value = serde_json::from_slice(&contents.bytes).expect("it is JSON");
+            assert_eq!(read[0]["labels"]["__scheme__"].as_str(), scheme, "{name} at {ip}:{port}");
+        }
+    }
+
+    #[test]
     fn each_member_is_a_target_group() {
         let members = [
             host("a", "10.0.0.1", &[("role", "web"), ("change", "7"), ("my-zone", "é\n")]),
             host("b", "fe80::1", &[("__address__", "evil:1"), ("job", "x"), ("9", "y"), ("name", "z")]),
         ];
-        let contents = render(&members, 9100);
+        let contents = render(&members, 9100, &[]);
         assert_eq!(contents.members, 2);
         let read: Value = serde_json::from_slice(&contents.bytes).expect("it is JSON");
         assert_eq!(read[0]["targets"][0], "10.0.0.1:9100");
@@ -94,8 +116,8 @@ mod tests {
         assert_eq!(read[1]["targets"][0], "[fe80::1]:9100");
         let labels = r#"{"name":"b","tag_9":"y","tag_address__":"evil:1","tag_job":"x","tag_name":"z"}"#;
         assert_eq!(read[1]["labels"].to_string(), labels);
-        assert_eq!(render(&[], 1).bytes, b"[]\n");
-        let mut again = render(&members[1..], 9100);
+        assert_eq!(render(&[], 1, &[]).bytes, b"[]\n");
+        let mut again = render(&members[1..], 9100, &[]);
         keep(&mut again, &contents.bytes, &["a".to_owned()].into());
         assert_eq!(again, contents, "a was there, and is not known now");
         keep(&mut again, b"no JSON", &["c".to_owned()].into());

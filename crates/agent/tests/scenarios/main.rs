@@ -16,6 +16,7 @@ mod floating_address;
 mod handlers;
 mod hosts_file;
 mod http;
+mod https_targets;
 mod kv;
 mod kv_clients;
 mod lab;

@@ -2,7 +2,7 @@
 
 use villein_agent::internal::client::instances;
 use villein_agent::internal::model::service::Services;
-use villein_rpc::internal::{AnyRequest, Instances, InstancesOf, Leader, call};
+use villein_rpc::internal::{AnyRequest, HttpsListener, Instances, InstancesOf, Leader, call};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{Listing, Member, Stats};
 use villein_rpc::{Client, RpcError, Text};
@@ -17,6 +17,7 @@ pub(super) struct Catalog {
     /// Live members that do not see the instances of the catalog.
     pub(super) unaware: Vec<Text>,
     pub(super) expelled: Vec<Text>,
+    pub(super) https: Vec<HttpsListener>,
     pub(super) incomplete: Text,
     pub(super) stats: Stats,
 }
@@ -26,18 +27,26 @@ impl Catalog {
     pub(super) fn fetch(client: &mut Client, services: &[Text]) -> Result<Catalog, RpcError> {
         // Older agents close the connection at a request that they do not know.
         let stats = client.stats()?;
-        let Instances { mut members, mut instances, unaware, incomplete, leaders, unroutable, expelled } =
-            if stats.contains_key(&b"catalog"[..]) {
-                call(client, &AnyRequest::Instances(InstancesOf { services: services.to_vec() }))?
-            } else {
-                let Listing { members, incomplete } = client.members_filtered(MemberFilter::default())?;
-                Instances { members, incomplete, ..Instances::default() }
-            };
+        let Instances {
+            mut members,
+            mut instances,
+            unaware,
+            incomplete,
+            leaders,
+            unroutable,
+            expelled,
+            https,
+        } = if stats.contains_key(&b"catalog"[..]) {
+            call(client, &AnyRequest::Instances(InstancesOf { services: services.to_vec() }))?
+        } else {
+            let Listing { members, incomplete } = client.members_filtered(MemberFilter::default())?;
+            Instances { members, incomplete, ..Instances::default() }
+        };
         members.stable_sort_by(|one, other| one.name.cmp(&other.name));
         instances.extend(unroutable);
         instances.stable_sort_by(|one, other| one.node.cmp(&other.node));
         let services = Services::of_records(&members, &instances::lists(&instances));
-        Ok(Catalog { members, services, leaders, unaware, expelled, incomplete, stats })
+        Ok(Catalog { members, services, leaders, unaware, expelled, https, incomplete, stats })
     }
 
     /// A value of `villein info`.

@@ -60,7 +60,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     let catalog = Catalog::fetch(&mut client, &[]).map_err(failed("Error retrieving members"))?;
     let name = catalog.stat("agent", "name").cloned().unwrap_or_default();
     let leaders = leaders(&catalog);
-    let Catalog { mut members, services, expelled, incomplete: doubt, .. } = catalog;
+    let Catalog { mut members, services, expelled, https, incomplete: doubt, .. } = catalog;
     if !doubt.is_empty() && doubt != incomplete::FIRST {
         let why =
             b"The member list is incomplete: this agent has not joined yet, is partitioned, or is leaving.";
@@ -81,6 +81,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     omit_expelled(&mut chosen, &form, &expelled);
     let me = Host { member: me, rtt_ms: rtt_ms(&name) };
     let mut extras = Extras::new(leaders, &choice, &form, &members, &services);
+    extras.https = https;
     if has_values {
         fetch_values(&mut client, &mut extras, |extras| drop(extras.render(&form, &chosen, &me, None)))?;
     }

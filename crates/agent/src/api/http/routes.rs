@@ -11,10 +11,10 @@ use crate::api::access::Need;
 use crate::config::entry::registration_json::from_json;
 use crate::cx::Cx;
 use crate::model::filter::Filter;
-use crate::model::host::Host;
+use crate::model::https;
 use crate::ops::View;
 use crate::render::selector::{Choice, choose, omit_expelled};
-use crate::render::{Form, OWN_PORT};
+use crate::render::{Form, OWN_PORT, prometheus};
 use crate::text::gojson::Object;
 use serde_json::{Map, Value, json};
 use std::net::SocketAddr;
@@ -296,7 +296,7 @@ fn targets(request: &Request, cx: &mut Cx<'_>) -> Result<Response, String> {
     let form = Form::Prometheus { port };
     let mut chosen = choose(&choice, &form, &cx.member_cache.records(cx.node), cx.services, |_| None);
     omit_expelled(&mut chosen, &form, barred(cx.node));
-    Ok(Response::new(JSON, form.render_chosen(&chosen, &Host::default(), None)?.bytes))
+    Ok(Response::new(JSON, prometheus::render(&chosen.members, port, &https::listeners(cx.services)).bytes))
 }
 
 fn services(name: Option<&str>, request: &Request, view: View<'_>, cx: &mut Cx<'_>) -> Next {

@@ -16,9 +16,9 @@ use crate::cx::throttle::Throttle;
 use crate::io::Conn;
 use crate::limits::{QUERY_LINGER, RPC_QUERY_TIMEOUT, RPC_STREAMS, WRONG_TOKENS};
 use crate::model::filter::Filter;
-use crate::model::records;
 use crate::model::service::{self, SERVICES};
 use crate::model::tags::UNAVAILABLE_TAG;
+use crate::model::{https, records};
 use crate::ops::status::instances::unaware;
 use crate::text::escape;
 use villein_core::command::{Command, CommandError, KeyRequest, QueryParams};
@@ -230,6 +230,7 @@ impl Session {
             unroutable: instances::listed(cx.lists, services, false),
             unaware: unaware(cx),
             expelled: barred(cx.node).cloned().collect(),
+            https: https::listeners(cx.services),
             incomplete: incomplete.into(),
         };
         self.accept(seq, Some(&AnyReply::Instances(body)), cx)

@@ -7,6 +7,7 @@ use super::basis::{View, leaders};
 use crate::config::entry::file::FileRule;
 use crate::cx::Cx;
 use crate::model::host::Host;
+use crate::model::https;
 use crate::model::records::{of_member, status};
 use crate::model::service::{Provider, SERVICES};
 use crate::model::tags::UNAVAILABLE_TAG;
@@ -94,7 +95,7 @@ impl Dependencies {
         let is_same_host = is_same_host(states);
         let is_read = |name: &str| rule.choice.is_for(name) || self.names.contains(name);
         let [old, new] = states.map(|host| host.map(|host| host.entries_of(is_read)).unwrap_or_default());
-        if old != new || !is_same_host && !new.is_empty() {
+        if old != new || !is_same_host && !new.is_empty() || self.changes_scheme(states) {
             return true;
         }
         if members[0] == members[1] {
@@ -104,6 +105,12 @@ impl Dependencies {
         let is_template = matches!(self.form, Form::Template(_));
         let is_self = is_template && !is_same_host && any(|member, cx| *member.name == *cx.node.name());
         is_self || self.contests_address(members) || self.changes_member_list(rule, members)
+    }
+
+    /// Whether a target on the host may switch between HTTP and HTTPS.
+    fn changes_scheme(&self, states: [Option<&Provider>; 2]) -> bool {
+        let [old, new] = states.map(|host| host.into_iter().flat_map(https::ports));
+        matches!(self.form, Form::Prometheus { .. }) && old.ne(new)
     }
 
     /// Whether the host may take the address of a failed one, or give it up.

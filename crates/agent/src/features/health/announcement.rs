@@ -11,10 +11,11 @@ use crate::model::service::endpoint::{Endpoint, WARNING_TAG, host_limit};
 use crate::model::service::{SERVICES, Service, ServiceName};
 use crate::model::standbys::offer_marker;
 use crate::model::tags::{self, Fitted, TAGS_TOO_LONG_REMEDY, TagChange, UNAVAILABLE_TAG};
-use crate::model::{duty_addresses, elections};
+use crate::model::{duty_addresses, elections, https};
 use villein_core::internal::catalog::{Instance, List, Size};
 use villein_core::member::Tags;
 use villein_core::note::Level;
+use villein_sorted::internal::SortedSet;
 
 impl Health {
     /// Publishes the instances that the tag cannot carry, and logs those for which there is no room anywhere.
@@ -93,7 +94,7 @@ impl Health {
             cx.settings.dynamic.duties.iter().map(|duty| duty_addresses::marker(&duty.name, &duty.group));
         let of_standbys = of_standbys.chain(addresses);
         let of_standbys = cx.settings.allows_further_ids.then_some(of_standbys).into_iter().flatten();
-        for marker in duties.chain(group.map(Group::marker)).chain(of_standbys) {
+        for marker in duties.chain(group.map(Group::marker)).chain(https_markers(cx)).chain(of_standbys) {
             if (size + Size::of(&marker)).fits(room) {
                 size = size + Size::of(&marker);
                 listed.push(marker);
@@ -141,4 +142,12 @@ impl Health {
         let reasons: Vec<String> = self.report().unavailable().map(|reason| reason.to_string()).collect();
         (!reasons.is_empty()).then(|| reasons.join("; "))
     }
+}
+
+/// They follow the settings and not the certificates, so a missing certificate never sends Prometheus to plain HTTP.
+fn https_markers(cx: &Cx<'_>) -> Vec<Instance> {
+    let listeners = cx.settings.dynamic.tls.iter();
+    let ports: SortedSet<u16> =
+        listeners.filter_map(|tls| https::port_at(&tls.address, cx.node.local_member().addr.ip())).collect();
+    ports.iter().copied().map(https::marker).collect()
 }
