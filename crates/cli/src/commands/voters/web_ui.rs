@@ -8,12 +8,20 @@ use villein_rpc::internal::{AnyRequest, call};
 /// The URLs for a browser on the agent's host. An agent before 0.7 gives none and hangs up, so this consumes the connection.
 pub(super) fn urls(mut client: Client) -> Vec<String> {
     let config: Configuration = call(&mut client, &AnyRequest::Config).unwrap_or_default();
-    let addresses = config.settings.iter().filter(|setting| setting.key.starts_with(b"http_addr["));
-    addresses.filter_map(|setting| url(&serde_json::from_slice::<String>(&setting.value).ok()?)).collect()
+    let with_tls = texts(&config, b"tls[", b"].address");
+    let scheme = |address: &String| if with_tls.contains(address) { "https" } else { "http" };
+    texts(&config, b"http_addr[", b"]").iter().filter_map(|address| url(scheme(address), address)).collect()
+}
+
+/// The values of the settings whose keys have this prefix and suffix.
+fn texts(config: &Configuration, prefix: &[u8], suffix: &[u8]) -> Vec<String> {
+    let matching =
+        config.settings.iter().filter(|one| one.key.starts_with(prefix) && one.key.ends_with(suffix));
+    matching.filter_map(|setting| serde_json::from_slice(&setting.value).ok()).collect()
 }
 
 /// `None` for a Unix socket, and for a port that the kernel has chosen.
-fn url(address: &str) -> Option<String> {
+fn url(scheme: &str, address: &str) -> Option<String> {
     let (host, port) = address.rsplit_once(':')?;
     if address.starts_with("unix:") || port == "0" {
         return None;
@@ -24,7 +32,7 @@ fn url(address: &str) -> Option<String> {
         "[::]" => "[::1]",
         host => host,
     };
-    Some(escape::line(format!("http://{host}:{port}/").as_bytes()).into_owned())
+    Some(escape::line(format!("{scheme}://{host}:{port}/").as_bytes()).into_owned())
 }
 
 #[cfg(test)]
@@ -40,7 +48,7 @@ mod tests {
             ("127.0.0.1:0", None),
             ("unix:/run/villein/http.sock", None),
         ] {
-            assert_eq!(url(address).as_deref(), expected);
+            assert_eq!(url("http", address).as_deref(), expected);
         }
     }
 }
