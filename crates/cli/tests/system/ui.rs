@@ -1,5 +1,6 @@
 //! The web UI in a real browser, in a network namespace of its own.
 
+use crate::harness::authority::{Authority, ECDSA, RSA};
 use crate::harness::namespaces::{Net, can_run};
 use crate::support::{Agent, Program, Spawned, TempDir, run, wait_until};
 use serde_json::{Value, json};
@@ -20,6 +21,10 @@ struct Browser {
 impl Browser {
     /// Opens a page.
     fn open(net: &Net, dir: &TempDir, url: &str) -> Browser {
+        Browser::open_with(net, dir, url, "")
+    }
+
+    fn open_with(net: &Net, dir: &TempDir, url: &str, more_flags: &str) -> Browser {
         let pipes = ["in", "out"].map(|name| dir.path(name));
         for pipe in &pipes {
             assert!(Command::new("mkfifo").arg(pipe).status().expect("it runs").success());
@@ -29,7 +34,7 @@ impl Browser {
                      --remote-debugging-pipe";
         let data = dir.path("profile").display().to_string();
         let script = format!(
-            "exec chromium {flags} --user-data-dir={data} about:blank 3<{input} 4>{output} 2>/dev/null"
+            "exec chromium {flags} {more_flags} --user-data-dir={data} about:blank 3<{input} 4>{output} 2>/dev/null"
         );
         let process = net.command("sh").args(["-c", &script]).stdin(Stdio::null()).spawn().expect("it runs");
         let commands = File::options().write(true).open(&input).expect("it is a pipe");
@@ -118,6 +123,33 @@ fn members_update_live() {
     let _again = start();
     let _third = net.agent("cache-7", "127.0.0.3", &join);
     browser.wait_for("cache-7");
+}
+
+#[test]
+fn page_over_tls_updates_live() {
+    if !can_run(&[("chromium", "chromium"), ("openssl", "openssl")]) {
+        return;
+    }
+    let (net, dir, authority) = (Net::new("tls"), TempDir::new("tls"), Authority::new());
+    authority.issue("rsa", RSA);
+    authority.issue("ecdsa", ECDSA);
+    let addresses = ["127.0.0.1:7381", "127.0.0.1:443"];
+    let tls = [authority.entry(addresses[0], "rsa"), authority.entry(addresses[1], "ecdsa")];
+    let config = dir.path("agent.json");
+    std::fs::write(&config, json!({"http_addr": addresses, "tls": tls}).to_string()).expect("it is writable");
+    let agent = net.agent("web1", "127.0.0.1", &[&format!("-config-file={}", config.display())]);
+
+    // Chromium has no flag for a root. With this one, it accepts only chains that have the intermediate's key.
+    let hash = authority
+        .shell("openssl pkey -in intermediate.key -pubout -outform DER | openssl sha256 -binary | base64");
+    let trust = format!("--ignore-certificate-errors-spki-list={}", hash.trim());
+    let mut browser = Browser::open_with(&net, &dir, "about:blank", &trust);
+    for (address, event) in addresses.into_iter().zip(["over-rsa", "over-ecdsa"]) {
+        browser.new_window(&format!("https://{address}/"));
+        browser.wait_for("web1");
+        assert_eq!(net.client(&agent, &["event", "-coalesce=false", event]).status, Some(0));
+        browser.wait_for(event);
+    }
 }
 
 /// Names each text that leaves the window, is cut by a box around it, or covers another one.

@@ -11,6 +11,7 @@ mod python;
 mod registrants;
 mod rollout;
 mod template;
+mod tls;
 mod traefik;
 mod translation;
 

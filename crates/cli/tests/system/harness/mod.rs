@@ -1,5 +1,6 @@
 //! Helpers that only the system tests need: prerequisites, namespaces, containers and traffic generators.
 
+pub(crate) mod authority;
 pub(crate) mod booted;
 pub(crate) mod clients;
 pub(crate) mod gateways;

@@ -92,7 +92,7 @@ fn reader(host: &Host, page: &str, language: &str, body: &str) -> Option<(String
         // Its remarks on files and programs that this machine lacks are no errors.
         (_, "json") => (body.replace("AAAAI...", PUBLIC_KEY).replace('…', ENCRYPTION_KEY), VILLEIN),
         // The tests of these guides run their files.
-        ("compose" | "traefik" | "postgresql", "yaml")
+        ("compose" | "traefik" | "tls" | "postgresql", "yaml")
         | (_, "console" | "sh" | "text" | "diff" | "ini" | "rust" | "toml") => return None,
         _ => panic!("nothing reads the {language} block in {page}"),
     })

@@ -13,3 +13,4 @@ mod load_balancers;
 mod notifications;
 mod owned_files;
 mod template_errors;
+mod tls;

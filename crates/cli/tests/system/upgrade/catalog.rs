@@ -20,6 +20,27 @@ fn instances_survive_a_downgrade_to_0_6_and_an_upgrade(runtime: Runtime) {
     downgrade_and_upgrade(runtime, V0_6, "127.55.61");
 }
 
+#[test]
+fn https_marker_is_no_instance_for_0_6() {
+    let Some(program) = V0_6.binary() else { return };
+    let [mut new, old] = hosts(Runtime::Smol, &program, "127.55.69");
+    // A port is announced even while its certificate is missing.
+    let (address, missing) = (format!("{}:7381", new.ip), new.dir.path("missing.pem"));
+    let settings = json!({
+        "http_addr": [address], "tls": [{"address": address, "cert_file": missing, "key_file": missing}],
+        "services": [{"name": "web", "id": "blue", "port": 80, "check": "true"}],
+    });
+    new.reload(&settings);
+    new.restart("TERM");
+    succeeds(&old, &format!("join {}", new.ip));
+
+    for (host, upgraded) in [(&new, 1), (&old, 0)] {
+        host.sees("blue=well");
+        let targets = succeeds(host, "render -format=prometheus -port=7381");
+        assert_eq!(targets.matches("__scheme__").count(), upgraded, "{targets}");
+    }
+}
+
 /// Replaces the agent of a host with one of `program`, on smol: an earlier release may be built without glommio.
 pub(crate) fn downgrade(host: &mut Host, program: &str) {
     host.runtime = Runtime::Smol;
