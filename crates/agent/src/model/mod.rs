@@ -9,6 +9,7 @@ pub(crate) mod domain;
 pub(crate) mod drain;
 pub(crate) mod duty_addresses;
 pub(crate) mod elections;
+pub(crate) mod exposure;
 pub(crate) mod expulsion;
 pub(crate) mod filter;
 pub(crate) mod floating;
