@@ -1,0 +1,81 @@
+//! The findings of `doctor -security`. They are not problems: `status`, alerts and `accept_warnings` never see them.
+//!
+//! Invariant: a finding names settings, addresses and paths, and never quotes a command or the contents of a file.
+
+use crate::limits::{AUDIT_FINDINGS, AUDIT_TEXT};
+use serde::{Deserialize, Serialize};
+use villein_rpc::internal::problems::NOT_EXAMINED;
+use villein_sorted::internal::StableSort;
+
+/// The kinds of findings that this release reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    GossipUnencrypted,
+    ExecUnsigned,
+    TokenInClear,
+    SecretReadable,
+    RpcOpen,
+    LocalChanges,
+    NotExamined,
+}
+
+impl Kind {
+    fn code(self) -> &'static str {
+        match self {
+            Kind::GossipUnencrypted => "gossip-unencrypted",
+            Kind::ExecUnsigned => "exec-unsigned",
+            Kind::TokenInClear => "token-in-clear",
+            Kind::SecretReadable => "secret-readable",
+            Kind::RpcOpen => "rpc-open",
+            Kind::LocalChanges => "local-changes",
+            Kind::NotExamined => NOT_EXAMINED,
+        }
+    }
+}
+
+/// One finding about a host. Its code is text, so that an agent can pass on the findings of a later release.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Exposure {
+    pub(crate) code: String,
+    pub(crate) is_critical: bool,
+    pub(crate) what: String,
+    pub(crate) remedy: String,
+}
+
+impl Exposure {
+    pub(crate) fn new(kind: Kind, what: &str, remedy: &str) -> Exposure {
+        Exposure {
+            code: kind.code().to_owned(),
+            is_critical: !matches!(kind, Kind::LocalChanges | Kind::NotExamined),
+            what: what.to_owned(),
+            remedy: remedy.to_owned(),
+        }
+    }
+
+    pub(crate) fn not_examined(why: &str, remedy: &str) -> Exposure {
+        Exposure::new(Kind::NotExamined, &format!("not examined: {why}"), remedy)
+    }
+
+    pub(crate) fn partly_examined(why: &str, remedy: &str) -> Exposure {
+        Exposure::new(Kind::NotExamined, &format!("only partly examined: {why}"), remedy)
+    }
+}
+
+/// Bounds the findings of one host, and says so if any are left out.
+pub(crate) fn bounded(mut found: Vec<Exposure>) -> Vec<Exposure> {
+    if found.len() > AUDIT_FINDINGS {
+        found.stable_sort_by_key(|exposure| !exposure.is_critical);
+        let omitted = found.split_off(AUDIT_FINDINGS - 1).len();
+        let why = format!("{omitted} more findings are not listed");
+        found.push(Exposure::partly_examined(&why, "fix the listed findings, and run this again"));
+    }
+
+    for Exposure { code, what, remedy, .. } in &mut found {
+        for text in [code, what, remedy] {
+            while text.len() > AUDIT_TEXT {
+                text.pop();
+            }
+        }
+    }
+    found
+}
