@@ -336,6 +336,9 @@ pub(crate) const LISTENERS_PAUSE: Duration = Duration::from_secs(5);
 /// Pause after which generated files and state files that were not writable are tried again.
 pub(crate) const WRITABLE_RETRY: Duration = Duration::from_secs(10);
 
+/// Pause after which the unusable files of a TLS listener are read again. Its clients may be locked out meanwhile.
+pub(crate) const TLS_RETRY: Duration = Duration::from_secs(2);
+
 /// Shortest pause between two runs of a check, and its shortest time limit. Each run is a process.
 pub const CHECK_PAUSE: Duration = Duration::from_millis(100);
 

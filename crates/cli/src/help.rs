@@ -31,6 +31,9 @@ const CONFIG_EXAMPLE: &str = r#"  {
     "event_handlers": ["user:deploy=/usr/local/bin/deploy"],
     "kv_tokens": [{"token": "OUTPUT-OF-KEYGEN", "prefix": "shop/",
                    "access": "write"}],
+    "http_addr": ["127.0.0.1:8443"],
+    "tls": [{"address": "127.0.0.1:8443", "cert_file": "/etc/villein/cert.pem",
+             "key_file": "/etc/villein/key.pem"}],
     "exec": {"allow": ["systemctl restart nginx"]}
   }"#;
 
@@ -426,8 +429,9 @@ mod tests {
             file.files.len(),
             file.duties.len(),
             file.kv_tokens.len(),
+            file.tls.len(),
         ];
-        assert_eq!(entries, [1; 5]);
+        assert_eq!(entries, [1; 6]);
     }
 
     #[test]

@@ -50,6 +50,34 @@ pub const HTTP_CONNECTIONS: usize = 1088;
 /// Connections to the Consul API, counted in the same way; the agent keeps 4,096 open.
 pub(crate) const CONSUL_CONNECTIONS: usize = 4160;
 
+/// Unfinished TLS handshakes of one listener. They do not count as its connections.
+pub(crate) const TLS_HANDSHAKES: usize = 512;
+
+/// Total time for which a handshake waits for its client.
+pub(crate) const TLS_HANDSHAKE_TIME: Duration = Duration::from_secs(10);
+
+/// The same while another client needs its place. It allows two round trips of 400 ms, and clears a full backlog in 2 s.
+pub(crate) const TLS_HANDSHAKE_STALLED: Duration = Duration::from_secs(1);
+
+/// Pause between two reports of clients that one listener has refused.
+pub(crate) const TLS_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Bytes that a client may send in a handshake. A chain of four large RSA certificates has a quarter of that.
+#[cfg(feature = "tls")]
+pub(crate) const TLS_HANDSHAKE_BYTES: usize = 32 << 10;
+
+/// Plain bytes that a connection encrypts at a time: the largest record.
+#[cfg(feature = "tls")]
+pub(crate) const TLS_RECORD: usize = 16 << 10;
+
+/// Reads that yield no plain bytes, after which other tasks run. The largest record takes five.
+#[cfg(feature = "tls")]
+pub(crate) const TLS_READS_IN_A_ROW: usize = 8;
+
+/// Size of a file with certificates or a key. A bundle of all public authorities has a quarter of that.
+#[cfg(feature = "tls")]
+pub(crate) const PEM_FILE: usize = 1 << 20;
+
 /// Dialled connections that are closed and still deliver bytes, beside the 32 that the agent has open.
 pub const DIALED_LINGERING: usize = 32;
 

@@ -11,6 +11,7 @@ use crate::io::Outbox;
 use crate::model::service::check_state::CheckState;
 use crate::model::shutdown::Ending;
 use crate::ops;
+use std::path::Path;
 use villein_core::command::{Command, CommandId};
 use villein_core::internal::{
     bar, catalog, give_up_awaited, hurry_snapshot, record_standing, replace_keyring, seal,
@@ -52,6 +53,7 @@ impl Agent {
                 Effect::WithdrawInstances => {
                     self.drive_catalog(catalog::Input::Withdraw { unix_seconds }, out);
                 }
+                Effect::TlsFileWritten(path) => self.on_tls_file_written(&path, out),
                 Effect::HurryCatalog => self.ops.catalog_file.hurry(self.clock.now),
                 Effect::HurrySnapshot => hurry_snapshot(&mut self.node, self.clock.now),
                 Effect::DialSeeds => self.send(cluster::Input::DialSeeds, out),
@@ -88,6 +90,10 @@ impl Agent {
                 Effect::Transition(transition) => self.transition(transition, out),
             }
         }
+    }
+
+    fn on_tls_file_written(&mut self, path: &Path, out: &mut Outbox) {
+        with_cx!(self, out, |cx| self.ops.local.tls.on_file_written(path, cx));
     }
 
     fn on_seal(&mut self, expelled: Option<Vec<Text>>, out: &mut Outbox) {

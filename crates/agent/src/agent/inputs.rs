@@ -79,6 +79,9 @@ impl Agent {
             Input::StoreLogFound => self.send(store::Input::LogFound, out),
             Input::DirectoryListed(names) => self.send(store::Input::Listed(&names), out),
             Input::Exposed(files) => with_cx!(self, out, |cx| self.ops.security.on_files(&files, cx)),
+            Input::TlsLoaded { address, outcome } => {
+                with_cx!(self, out, |cx| self.ops.local.tls.on_loaded(&address, &outcome, cx));
+            }
             Input::Unwritable(files) => self.ops.local.on_unwritable(files, self.clock.now),
         }
     }

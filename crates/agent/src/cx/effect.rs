@@ -64,6 +64,8 @@ pub(crate) enum Effect {
     HurrySnapshot,
     /// The same for the instances in the catalog.
     HurryCatalog,
+    /// A generated file that a TLS listener uses has new contents.
+    TlsFileWritten(std::path::PathBuf),
     /// Contact the seeds now, because this host is about to take a duty without having heard its leader.
     DialSeeds,
     /// These are the voters now.

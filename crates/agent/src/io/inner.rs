@@ -5,6 +5,7 @@
 use super::ownership::Ownership;
 use super::secret_files::{ExposedFiles, SecretFiles};
 use super::table::enum_table;
+use super::tls::{TlsFiles, TlsOutcome};
 use super::{
     Aliases, ChildId, ChildStatus, ConfigFile, Conn, ConnEvent, ConnOp, Contents, FileContents, FileId,
     FileOp, KeepOp, Kill, Lookup, Printed, Probe, Process, ProcessEnv, Program, ResolveId, SaveId,
@@ -223,6 +224,13 @@ enum_table! {
         DirectoryListed(Vec<String>),
         /// The store's directory has a log. Comes before `Started`.
         StoreLogFound,
+        /// The answer to `LoadTls`.
+        TlsLoaded {
+            /// The listener's address, as the settings name it.
+            address: String,
+            /// What the listener uses now.
+            outcome: TlsOutcome,
+        },
         /// The answer to `FindExposed`. There is none if the driver has no room for the job.
         Exposed(Box<ExposedFiles>),
     }
@@ -407,6 +415,8 @@ enum_table! {
             /// What to add.
             tail: &'a Tail,
         },
+        /// Read these files, and use them for their listener. No other such read for that listener is under way.
+        LoadTls(&'a TlsFiles),
         /// Find out which of these files every user can read.
         FindExposed(&'a SecretFiles),
     }

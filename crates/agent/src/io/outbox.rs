@@ -51,6 +51,7 @@ enum Entry {
     UnixRequest(u64, Vec<u8>, String),
     StartReplica(PathBuf),
     ListDirectory(PathBuf),
+    LoadTls(Box<super::tls::TlsFiles>),
     FindExposed(Box<SecretFiles>),
     AppendFile(FileId, PathBuf, Box<Tail>),
     FileAs(FileId, PathBuf, Box<(OwnedFileOp, Ownership)>),
@@ -103,6 +104,7 @@ impl Outbox {
             Entry::FileAs(id, path, job) => {
                 Action::FileAs { id: *id, path, op: job.0.op(), ownership: &job.1 }
             }
+            Entry::LoadTls(files) => Action::LoadTls(files),
             Entry::ListDirectory(directory) => Action::ListDirectory(directory),
             Entry::FindExposed(files) => Action::FindExposed(files),
             Entry::WriteReplica(frame) => Action::WriteReplica(Contents(frame)),
@@ -267,6 +269,10 @@ impl Outbox {
 
     pub(crate) fn find_exposed(&mut self, files: SecretFiles) {
         self.entries.push(Entry::FindExposed(files.into()));
+    }
+
+    pub(crate) fn load_tls(&mut self, files: super::tls::TlsFiles) {
+        self.entries.push(Entry::LoadTls(files.into()));
     }
 
     pub(crate) fn list_directory(&mut self, directory: PathBuf) {

@@ -17,7 +17,11 @@ pub struct TlsFiles {
 }
 
 impl TlsFiles {
-    pub(crate) fn paths(&self) -> impl Iterator<Item = &Path> {
+    pub(crate) fn uses(&self, path: &Path) -> bool {
+        self.paths().any(|own| own == path)
+    }
+
+    fn paths(&self) -> impl Iterator<Item = &Path> {
         [&*self.cert_file, &*self.key_file].into_iter().chain(self.client_ca_file.as_deref())
     }
 }

@@ -98,6 +98,7 @@ remedies! {
 
     // Addresses and joining
     busy_port() = "stop the process that is using the port ('ss -lntup' names it), bring the address up, or configure another one";
+    tls_files() = "install valid PEM files that the agent may read, and check them with 'villein validate /etc/villein'; the agent keeps trying";
     lost_address() = "see 'ip address'; if the change is permanent, replace the old address in 'bind' and 'advertise', and run 'systemctl restart villein'";
     rejoining() = "wait some seconds, and run 'villein status' again";
     lost_tcp() = "run 'villein doctor' on that host to find the blocked direction, and 'villein status' on another one";

@@ -2,6 +2,7 @@
 
 use super::Net;
 use super::console::Console;
+use super::tls::TlsServers;
 use super::users::Users;
 use super::writers::Writers;
 use crate::children::Children;
@@ -25,6 +26,7 @@ pub(super) struct Machine {
     pub(super) children: Children,
     pub(super) replica: Option<Replica>,
     pub(super) resolver: Resolver,
+    pub(super) tls: TlsServers,
     pub(super) users: Users,
     pub(super) unix: UnixRequests,
     pub(super) console: Console,
@@ -116,6 +118,7 @@ impl Machine {
             Action::CheckWritable(paths) => self.writers.check_writable(paths.to_vec()),
             Action::FindExposed(files) => self.writers.find_exposed(files),
             Action::ListDirectory(directory) => self.writers.list_directory(directory),
+            Action::LoadTls(files) => self.answers.extend(self.tls.load(files)),
             Action::Keep(ref op) => self.answers.extend(self.writers.keep(op)),
             Action::Kill { id, how } => self.children.kill(id, how),
             Action::Save { id, path, bytes } => self.answers.extend(self.writers.save(id, path, bytes.0)),

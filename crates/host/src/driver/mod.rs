@@ -11,11 +11,13 @@ mod exposure;
 mod inspection;
 mod machine;
 pub(crate) mod signals;
+mod tls;
 mod users;
 pub(crate) mod writers;
 
 use self::console::Console;
 use self::machine::{Answers, Machine, Reading};
+use self::tls::TlsServers;
 use self::users::Users;
 use self::writers::Writers;
 use crate::children::Children;
@@ -24,6 +26,7 @@ use crate::limits;
 use crate::net::listener::Listener;
 use crate::net::resolve::Resolver;
 use crate::net::sockets::{Late, Sockets};
+use crate::net::tls_server::TlsServer;
 use crate::net::unix_requests::UnixRequests;
 use crate::os::clock::Clock;
 use crate::port::Port;
@@ -33,12 +36,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::RawFd;
 use std::os::unix::net::UnixStream;
-use std::sync::mpsc;
 #[cfg(any(test, feature = "conformance"))]
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
-};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, mpsc};
 use std::time::Instant;
 use villein_agent::Agent;
 use villein_agent::internal::agent;
@@ -75,6 +75,16 @@ pub trait Net {
     }
     /// Accepts clients of the Consul API on this socket too. Returns the descriptors of all sockets.
     fn listen_for_consul(&mut self, _: Listener) -> io::Result<Vec<RawFd>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Accepts TLS clients of the HTTP API or the Consul API on this socket too. Returns the descriptors of all sockets.
+    #[doc(hidden)]
+    fn listen_with_tls(
+        &mut self,
+        _: Listener,
+        _: Arc<TlsServer>,
+        _is_consul: bool,
+    ) -> io::Result<Vec<RawFd>> {
         Err(io::ErrorKind::Unsupported.into())
     }
     /// Serves this connection as that of an RPC client with all permissions. Returns the descriptors of all sockets.
@@ -151,6 +161,7 @@ impl Driver {
             replica: None,
             resolver: Resolver::new(sender.clone()),
             unix: UnixRequests::new(sender.clone()),
+            tls: TlsServers::new(sender.clone()),
             users: Users::new(sender),
             console,
             writers,
@@ -193,6 +204,10 @@ impl Driver {
                 }
                 Late::Client(stream) => (Port::Rpc, net.adopt_client(stream)),
                 Late::Consul(listener) => (Port::Http, net.listen_for_consul(listener)),
+                Late::Tls { listener, address, is_consul } => {
+                    let server = self.machine.tls.of(&address);
+                    (Port::Http, server.and_then(|server| net.listen_with_tls(listener, server, is_consul)))
+                }
             };
             match result {
                 Ok(descriptors) => self.withhold(descriptors),

@@ -25,4 +25,6 @@ pub(crate) mod sockets;
 mod srv_lookup;
 #[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
 pub(crate) mod tls;
+#[cfg_attr(not(feature = "tls"), path = "tls_server/disabled.rs")]
+pub(crate) mod tls_server;
 pub(crate) mod unix_requests;

@@ -27,6 +27,8 @@ pub(crate) enum Late {
     Sockets(Sockets),
     /// [`Port`] has no variant for the Consul API.
     Consul(Listener),
+    /// A socket whose clients must use TLS, with its address as the settings name it.
+    Tls { listener: Listener, address: String, is_consul: bool },
     /// The connection to the program that embeds the agent.
     Client(UnixStream),
 }

@@ -38,11 +38,8 @@ pub(crate) fn connect<S: Read + Write>(
     Ok(StreamOwned::new(client, stream))
 }
 
-#[expect(
-    deprecated,
-    reason = "a check needs no post-quantum key exchange, and the provider that has one is a much larger build"
-)]
-fn provider() -> CryptoProvider {
+#[expect(deprecated, reason = "the provider with a post-quantum key exchange is a much larger build")]
+pub(super) fn provider() -> CryptoProvider {
     ring::default_provider()
 }
 

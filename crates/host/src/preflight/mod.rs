@@ -5,5 +5,6 @@ pub(crate) mod keyring;
 pub(crate) mod lints;
 pub(crate) mod plan;
 mod runnable;
+mod tls;
 pub(crate) mod validate;
 pub(crate) mod warnings;

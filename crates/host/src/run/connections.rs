@@ -9,6 +9,7 @@
 use crate::event_loop::EventLoop;
 use crate::inbox::{ConnArrival, Pipe, Sender};
 use crate::limits;
+use crate::net::tls_server::{Admission, Session};
 use crate::port::Port;
 use async_channel::{Receiver, RecvError, Sender as Bytes};
 use async_executor::{LocalExecutor, Task};
@@ -21,7 +22,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use villein_agent::io::Conn;
 use villein_rpc::system::os_words;
 
@@ -69,26 +70,51 @@ enum Waiting {
 /// Stream that the driver and both halves of the connection's task use.
 struct Shared<S> {
     stream: Rc<RefCell<S>>,
+    tls: Option<Rc<RefCell<Session>>>,
     /// Error of a write by the driver. The system reports the end of a broken connection only once, and later reads look
     /// like an orderly end.
     lost: Rc<RefCell<Option<io::Error>>>,
 }
 
 impl<S> Shared<S> {
-    fn new(stream: S) -> Shared<S> {
-        Shared { stream: Rc::new(RefCell::new(stream)), lost: Rc::default() }
+    fn new(stream: S, tls: Option<Session>) -> Shared<S> {
+        let tls = tls.map(|session| Rc::new(RefCell::new(session)));
+        Shared { stream: Rc::new(RefCell::new(stream)), tls, lost: Rc::default() }
+    }
+
+    /// Like [`EventLoop::write_now`]. The bytes that it does not take must be written next.
+    fn write_now<L: EventLoop<Stream = S>>(&self, bytes: &[u8]) -> io::Result<usize> {
+        let stream = &mut *self.stream.borrow_mut();
+        let Some(tls) = &self.tls else { return L::write_now(stream, bytes) };
+
+        // Only one record is encrypted during the driver's turn. The connection's task does the rest.
+        let written = tls.borrow_mut().poll_write(bytes, |record| match L::write_now(stream, record) {
+            Ok(0) => Poll::Pending,
+            result => Poll::Ready(result),
+        });
+        match written {
+            Poll::Ready(result) => result,
+            Poll::Pending => Ok(0),
+        }
     }
 }
 
 impl<S> Clone for Shared<S> {
     fn clone(&self) -> Shared<S> {
-        Shared { stream: self.stream.clone(), lost: self.lost.clone() }
+        Shared { stream: self.stream.clone(), tls: self.tls.clone(), lost: self.lost.clone() }
     }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Shared<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
-        match Pin::new(&mut *self.stream.borrow_mut()).poll_read(cx, buffer) {
+        let receive = |cx: &mut Context<'_>, space: &mut [u8]| {
+            Pin::new(&mut *self.stream.borrow_mut()).poll_read(cx, space)
+        };
+        let read = match &self.tls {
+            Some(tls) => tls.borrow_mut().poll_read(cx, buffer, receive),
+            None => receive(cx, buffer),
+        };
+        match read {
             Poll::Ready(Ok(0)) => Poll::Ready(self.lost.take().map_or(Ok(0), Err)),
             read => read,
         }
@@ -97,7 +123,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for Shared<S> {
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Shared<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.stream.borrow_mut()).poll_write(cx, bytes)
+        let mut send = |bytes: &[u8]| Pin::new(&mut *self.stream.borrow_mut()).poll_write(cx, bytes);
+        match &self.tls {
+            Some(tls) => tls.borrow_mut().poll_write(bytes, send),
+            None => send(bytes),
+        }
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -105,6 +135,10 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Shared<S> {
     }
 
     fn poll_close(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if let Some(tls) = &self.tls {
+            let send = |bytes: &[u8]| Pin::new(&mut *self.stream.borrow_mut()).poll_write(cx, bytes);
+            ready!(tls.borrow_mut().poll_close(send))?;
+        }
         Pin::new(&mut *self.stream.borrow_mut()).poll_close(cx)
     }
 }
@@ -179,11 +213,44 @@ impl<L: EventLoop> Links<L> {
         }
     }
 
+    /// Waits for such a place. `None` if the agent has ended.
+    pub(crate) async fn wait_for_place(
+        links: &Weak<Self>,
+        port: Port,
+        places: &ConnectionSlots,
+    ) -> Option<(Rc<Self>, Rc<()>)> {
+        loop {
+            let links = links.upgrade()?;
+            if let Some(place) = links.place(port, places).await {
+                return Some((links, place));
+            }
+            drop(links);
+            // All places are taken by open connections. The agent closes one for each new connection that it hears of,
+            // so a place becomes free soon.
+            L::sleep(limits::ACCEPT_BACKOFF.0).await;
+        }
+    }
+
+    /// Runs the work that comes before a connection is served.
+    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + 'static) -> Task<()> {
+        self.executor.spawn(work)
+    }
+
     /// Serves the stream that `opening` returns, and keeps the second value for as long as the connection exists.
     pub(crate) fn open<K: 'static>(
         &self,
         conn: Conn,
         opening: impl Future<Output = io::Result<(L::Stream, K)>> + 'static,
+    ) {
+        self.open_with(conn, opening, None);
+    }
+
+    /// Does the same, through TLS if a handshake has given a session.
+    pub(crate) fn open_with<K: 'static>(
+        &self,
+        conn: Conn,
+        opening: impl Future<Output = io::Result<(L::Stream, K)>> + 'static,
+        tls: Option<(Session, Admission)>,
     ) {
         let (waiting, to_write) = async_channel::unbounded();
         let (closed, closing) = async_channel::bounded(1);
@@ -197,10 +264,11 @@ impl<L: EventLoop> Links<L> {
                 // Requests and answers are small, and the peer waits for them. If the system refuses the option, they
                 // are only slower.
                 let _ = L::set_nodelay(&stream);
-                let stream = is_there.get_or_init(|| Shared::new(stream));
+                let (session, admission) = tls.unzip();
+                let stream = is_there.get_or_init(|| Shared::new(stream, session));
                 let reading = read(stream.clone(), &closing, inbox.pipe(conn));
                 let writing = write(conn, stream.clone(), &to_write, &share_of_task, &inbox);
-                future::try_zip(reading, writing).await
+                future::or(withdrawn(admission), future::try_zip(reading, writing)).await
             };
             let received = async {
                 if let Err(error) = talk.await {
@@ -232,7 +300,7 @@ impl<L: EventLoop> Links<L> {
         if link.share.bytes.get() == 0
             && let Some(stream) = link.stream.get()
         {
-            let written = L::write_now(&mut stream.stream.borrow_mut(), bytes).unwrap_or_else(|error| {
+            let written = stream.write_now::<L>(bytes).unwrap_or_else(|error| {
                 // The task reports it, because it may still have something to read.
                 *stream.lost.borrow_mut() = Some(error);
                 0
@@ -321,6 +389,15 @@ fn port(conn: Conn) -> Option<Port> {
         Conn::Rpc(_) => Some(Port::Rpc),
         Conn::Dns(_) => Some(Port::Dns),
         Conn::Http(_) => Some(Port::Http),
+    }
+}
+
+/// Fails when a TLS client loses its admission, and never ends otherwise.
+async fn withdrawn<T>(admission: Option<Admission>) -> io::Result<T> {
+    match admission {
+        // The box keeps the tasks of plain connections small.
+        Some(admission) => Err(Box::pin(admission.withdrawn()).await),
+        None => future::pending().await,
     }
 }
 

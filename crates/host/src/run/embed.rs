@@ -54,6 +54,9 @@ pub fn embed(
 ) -> Result<(Boot, UnixStream), EmbedError> {
     use EmbedError::{Machine, Settings};
     let file = sources.enrollment.apply(&sources.merged);
+    if !file.tls.is_empty() {
+        return Err(Settings("an embedded agent serves no HTTP: remove the setting 'tls'".to_owned()));
+    }
     let tags = values::tags(&file).map_err(Settings)?;
     let interface = Interface::wanted("network interface", file.interface.as_ref()).map_err(Machine)?;
     let mut place = BindPlan::new(&file, interface, None, |_| ()).map_err(Settings)?;

@@ -5,6 +5,7 @@ pub mod boot;
 pub(crate) mod connections;
 pub(crate) mod embed;
 mod enrollment;
+mod handshakes;
 mod keyring;
 mod listen;
 mod process_env;

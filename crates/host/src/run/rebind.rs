@@ -28,6 +28,10 @@ pub(crate) struct Rebinder {
 pub(crate) enum Optional {
     Http,
     Consul,
+    /// One of those two, with TLS.
+    Tls {
+        is_consul: bool,
+    },
     Dns,
 }
 
@@ -59,6 +63,10 @@ impl Taken {
                 fd_store::store(&sockets);
             }
             Optional::Http => sockets.answer_http(vec![bind::clients(&self.addr).ok()?.listener]),
+            Optional::Tls { is_consul } => {
+                let listener = bind::clients(&self.addr).ok()?.listener;
+                return Some(Late::Tls { listener, address: self.addr.clone(), is_consul });
+            }
             Optional::Consul => return Some(Late::Consul(bind::clients(&self.addr).ok()?.listener)),
         }
         Some(Late::Sockets(sockets))
@@ -78,9 +86,9 @@ impl Rebinder {
         let _ = self.sockets.send(Late::Sockets(sockets));
     }
 
-    /// Hands over a socket for the Consul API, before the agent's first turn.
-    pub(crate) fn add_consul(&self, listener: Listener) {
-        let _ = self.sockets.send(Late::Consul(listener));
+    /// Hands over a socket that [`Sockets`] has no place for, before the agent's first turn.
+    pub(crate) fn add(&self, socket: Late) {
+        let _ = self.sockets.send(socket);
     }
 
     /// Tells the agent of a port that is taken, and tries it until it is free.
@@ -102,7 +110,8 @@ impl Rebinder {
             self.sockets.send(sockets).ok()?;
             let what = match taken.port {
                 Optional::Http => "HTTP",
-                Optional::Consul => "the Consul API",
+                Optional::Tls { is_consul: false } => "HTTPS",
+                Optional::Consul | Optional::Tls { is_consul: true } => "the Consul API",
                 Optional::Dns => "DNS",
             };
             report(true, format!("{what} is now listening on {}", taken.addr))

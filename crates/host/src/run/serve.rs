@@ -17,9 +17,11 @@ use crate::net::listener::Listener;
 use crate::net::multicast::Membership;
 use crate::net::peer_uid::Callers;
 use crate::net::sockets::Sockets;
+use crate::net::tls_server::TlsServer;
 use crate::port::Port;
 use crate::run::boot::{Boot, Route};
 use crate::run::connections::{ConnectionSlots, Links};
+use crate::run::handshakes::Handshakes;
 use async_executor::{LocalExecutor, Task};
 use futures_lite::future;
 use std::cell::Cell;
@@ -30,6 +32,7 @@ use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixStream;
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::time::Instant;
 use villein_agent::internal::api::CONSUL_CONN;
 use villein_agent::io::{Caller, Conn, Socket};
@@ -169,6 +172,7 @@ fn take_errors(socket: &Datagrams, inbox: &Sender) -> bool {
 async fn accept<L: EventLoop>(
     (port, most): (Port, usize),
     (listener, watch): (Rc<Listener>, L::Watch),
+    tls: Option<Arc<TlsServer>>,
     numbers: impl Iterator<Item = u64>,
     links: Weak<Links<L>>,
     inbox: Sender,
@@ -176,6 +180,7 @@ async fn accept<L: EventLoop>(
     let (shortest, longest) = limits::ACCEPT_BACKOFF;
     let mut pause = shortest;
     let places = ConnectionSlots::new(most);
+    let mut handshakes = tls.map(|server| Handshakes::new(server, most, links.clone(), inbox.clone()));
     let callers = (port == Port::Rpc).then(Callers::new);
     for number in numbers {
         let (stream, from) = loop {
@@ -196,16 +201,12 @@ async fn accept<L: EventLoop>(
         };
         // Lets other tasks run, among them those of connections that the agent has closed.
         future::yield_now().await;
-        let (links, place) = loop {
-            let Some(links) = links.upgrade() else { return };
-            if let Some(place) = links.place(port, &places).await {
-                break (links, place);
-            }
-            drop(links);
-            // All places are taken by open connections. The agent closes one for each new connection that it hears of,
-            // so a place becomes free soon.
-            L::sleep(shortest).await;
-        };
+        if let Some(handshakes) = &mut handshakes {
+            handshakes.begin(port.accepted(number), stream, from).await;
+            continue;
+        }
+
+        let Some((links, place)) = Links::wait_for_place(&links, port, &places).await else { return };
         let (conn, inbox) = (port.accepted(number), inbox.clone());
         links.open(conn, async move {
             // This fails only when the driver is gone, and then the arrival is not needed.
@@ -250,14 +251,20 @@ struct Network<L: EventLoop> {
 
 impl<L: EventLoop> Network<L> {
     /// Starts to accept up to `most` connections at a time, whose numbers have the bits of `mark`.
-    fn accept(&mut self, (port, most): (Port, usize), listener: Listener, mark: u64) -> io::Result<()> {
+    fn accept(
+        &mut self,
+        (port, most): (Port, usize),
+        listener: Listener,
+        mark: u64,
+        tls: Option<Arc<TlsServer>>,
+    ) -> io::Result<()> {
         let executor = self.executor.upgrade().expect("the executor runs this");
         let (descriptor, listener, accepted) =
             (listener.as_raw_fd(), Rc::new(listener), self.accepted.clone());
         let numbers = std::iter::repeat_with(move || accepted.replace(accepted.get() + 1) | mark);
         let (watch, links) = (L::watch(listener.clone())?, Rc::downgrade(&self.links));
         let task =
-            executor.spawn(accept((port, most), (listener, watch), numbers, links, self.inbox.clone()));
+            executor.spawn(accept((port, most), (listener, watch), tls, numbers, links, self.inbox.clone()));
         self.readers.push(Reader { task, descriptor, is_for_gossip: port == Port::Gossip });
         Ok(())
     }
@@ -360,7 +367,7 @@ impl<L: EventLoop> Net for Network<L> {
                 Port::Dns => limits::DNS_CONNECTIONS,
                 Port::Http => limits::HTTP_CONNECTIONS,
             };
-            self.accept((port, most), listener, 0)?;
+            self.accept((port, most), listener, 0, None)?;
         }
         Ok(self.descriptors())
     }
@@ -379,7 +386,19 @@ impl<L: EventLoop> Net for Network<L> {
     }
 
     fn listen_for_consul(&mut self, listener: Listener) -> io::Result<Vec<RawFd>> {
-        self.accept((Port::Http, limits::CONSUL_CONNECTIONS), listener, CONSUL_CONN)?;
+        self.accept((Port::Http, limits::CONSUL_CONNECTIONS), listener, CONSUL_CONN, None)?;
+        Ok(self.descriptors())
+    }
+
+    fn listen_with_tls(
+        &mut self,
+        listener: Listener,
+        server: Arc<TlsServer>,
+        is_consul: bool,
+    ) -> io::Result<Vec<RawFd>> {
+        let (most, mark) =
+            if is_consul { (limits::CONSUL_CONNECTIONS, CONSUL_CONN) } else { (limits::HTTP_CONNECTIONS, 0) };
+        self.accept((Port::Http, most), listener, mark, Some(server))?;
         Ok(self.descriptors())
     }
 }

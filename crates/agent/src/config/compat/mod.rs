@@ -40,6 +40,14 @@ pub(super) fn restrict(merged: &mut MergedSources) {
             .warnings
             .push("remote execution is disabled, because this program cannot verify signatures".to_owned());
     }
+    if !merged.file.tls.is_empty() {
+        // The program would serve these addresses in plain text.
+        let plain = merged.file.http_addr.iter().filter(|address| !merged.file.has_tls(address));
+        merged.file.http_addr = plain.cloned().collect();
+        merged
+            .warnings
+            .push("the addresses in 'tls' are disabled, because this program has no TLS".to_owned());
+    }
     merged.file = RawConfig::from(&File::from(&merged.file));
 }
 

@@ -510,6 +510,9 @@ impl GeneratedFile {
                     let text = format!("file {name} written with {}{causes}", summary(members));
                     cx.log(Level::Info, "agent", &text);
                     self.written = Some(cx.clock);
+                    if cx.settings.dynamic.tls.iter().any(|files| files.uses(&self.rule.plan.path)) {
+                        cx.emit(Effect::TlsFileWritten(self.rule.plan.path.clone()));
+                    }
                 }
                 self.report.failure = None;
                 self.fault = None;

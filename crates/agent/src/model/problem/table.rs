@@ -110,6 +110,10 @@ problems! {
         AgentOverloaded = "agent-overloaded": Warning, OVERLOAD, Part("the agent"), [overload];
         /// An agent cannot listen on one of its HTTP or DNS addresses.
         PortUnavailable = "port-unavailable": Critical, PORT, Listener, [busy_port], has_own_alert: true;
+        /// An address with [TLS](../guides/tls.md) refuses all clients, because its certificate, key or client authorities are missing or invalid.
+        TlsUnavailable = "tls-unavailable": Critical, PORT, Listener, [tls_files, hung_disk], has_own_alert: true;
+        /// A file for [TLS](../guides/tls.md) has become unusable. The address keeps the file's previous contents, but only until the agent restarts.
+        TlsOutdated = "tls-outdated": Warning, PORT, Listener, [tls_files, hung_disk], has_own_alert: true;
         /// A recent write of the snapshot, the keyring, the tags or a voter's state has failed.
         StateWriteFailed = "state-write-failed": Warning, WRITE, Described, [write_failure], repair: Repair::Unknowable;
         /// A [state file](state-files.md#write-failures) cannot be written.

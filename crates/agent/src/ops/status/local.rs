@@ -2,6 +2,7 @@
 
 use super::config::ConfigState;
 use super::departures::is_member;
+use super::tls::TlsListeners;
 use super::{checks, connectivity, duties, files, instances, voters};
 use crate::cx::Cx;
 use crate::cx::faults::{FailedFile, Fault};
@@ -14,7 +15,7 @@ use crate::model::voters::is_present;
 use crate::ops::{Input, View};
 use crate::text::escape;
 use std::net::IpAddr;
-use villein_core::internal::{MemberHead, expelled};
+use villein_core::internal::{MemberHead, earliest, expelled};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -31,6 +32,7 @@ pub(crate) struct LocalState {
     /// Whether the log has said that the cluster no longer uses the configured key.
     has_logged_old_key: bool,
     pub(crate) config: ConfigState,
+    pub(crate) tls: TlsListeners,
     /// The generated files that cannot be written, with the errors. An attempt to write one would reveal that only at the
     /// next change, which is when it matters.
     pub(super) unwritable: SortedMap<String, String>,
@@ -41,6 +43,7 @@ pub(crate) struct LocalState {
 impl LocalState {
     #[inline]
     pub(crate) fn handle(&mut self, input: Input, cx: &mut Cx<'_>) {
+        self.tls.handle(input, cx);
         match input {
             Input::Start | Input::Reload => self.check_writable(cx),
             Input::Tick if self.next_test.is_some_and(|at| at <= cx.clock.now) => self.check_writable(cx),
@@ -73,7 +76,7 @@ impl LocalState {
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.next_test
+        earliest([self.next_test, self.tls.deadline()])
     }
 
     /// Warns when the configured key goes out of use.
@@ -105,6 +108,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.stable_sort_by_key(|problem| (problem.row().kind, problem.subject()));
 
     all.extend(connectivity::problems(view, cx));
+    all.extend(view.local.tls.problems(now));
     all.extend(of_keys(cx));
     all.extend(of_duties(view, cx));
     all.extend(voters::of_host(view, cx));

@@ -36,6 +36,7 @@ mod report;
 mod routes;
 pub(crate) mod services;
 mod store;
+mod tls;
 mod voters;
 
 pub(crate) use self::assessment::{Assessment, Finding};

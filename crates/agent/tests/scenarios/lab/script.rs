@@ -242,7 +242,10 @@ impl Machine {
             Action::Notify(states) => self.notified.push((now, states.to_vec())),
             Action::Print(bytes) => self.printed.push_str(text(bytes)),
             Action::PrintError(bytes) => self.printed_errors.push_str(text(bytes)),
-            Action::CheckWritable(_) | Action::UnixRequest { .. } | Action::UnixClose(_) => {}
+            Action::CheckWritable(_)
+            | Action::LoadTls(_)
+            | Action::UnixRequest { .. }
+            | Action::UnixClose(_) => {}
             _ => unreachable!("no test answers {action:?}"),
         }
     }
