@@ -52,7 +52,7 @@ fn assert_refused(site: &Site, arguments: &str) {
 
 /// Sets variables for the next runs, in a cluster that has only `mon`.
 fn set_options(site: &Site, control: &Control<'_>, mut options: Value) {
-    options["villein_join"] = json!([site.address().to_string()]);
+    options["villein_join"] = json!([]);
     options["villein_bootstrap_expect"] = json!(1);
     options["villein_reloadable"] = json!({"exec": {"allow": ["true", "touch /granted/file"]}});
     control.shell(&format!("echo '{options}' >options.json"));
