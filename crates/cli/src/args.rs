@@ -237,7 +237,7 @@ pub struct AskArgs {
     pub format: Text,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(words = "[NODE...]")]
+    #[arg(words = "[NODE|SERVICE|DUTY...]")]
     pub(crate) words: Vec<Text>,
 }
 

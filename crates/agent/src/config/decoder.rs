@@ -244,7 +244,7 @@ impl Decoder {
             });
             let name = named(&key);
             if let Some((earlier, _)) = last.insert(key, (line, value)) {
-                let reason = format!("stands again on line {line}, where it counts");
+                let reason = format!("is repeated on line {line}, and only the last value applies");
                 let problem = Problem { line: Some(earlier), key: name, reason, ..Problem::default() };
                 self.decoded.repeated.push(problem.clone());
                 self.decoded.mistakes.push(problem);
@@ -888,7 +888,7 @@ mod tests {
         let problem = |line, key: &str, again| Problem {
             line: Some(line),
             key: key.to_owned(),
-            reason: format!("stands again on line {again}, where it counts"),
+            reason: format!("is repeated on line {again}, and only the last value applies"),
             remedy: String::new(),
         };
         let expected = [

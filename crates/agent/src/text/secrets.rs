@@ -4,13 +4,14 @@
 //! place or their form. Invariant: only messages change, so a wrong guess never changes what is accepted.
 
 use super::json::{Entry, Item, Json};
+use std::ops::Range;
 use std::path::Path;
 
 /// What a message has in place of a secret.
 pub(crate) const OMITTED: &str = "...";
 
 /// What precedes a credential in a URL, a header or a command line, in lower case.
-const MARKERS: [&str; 14] = [
+const MARKERS: [&str; 19] = [
     "bearer ",
     ": basic ",
     "-token:",
@@ -25,7 +26,16 @@ const MARKERS: [&str; 14] = [
     "-encrypt=",
     "-encrypt ",
     "-token ",
+    "-password ",
+    "--pass ",
+    "passwd=",
+    "_pwd=",
+    "authorization: token ",
 ];
+
+/// Flags that precede a password only in the command line of a certain program.
+const PASSWORD_FLAGS: [(&str, &str); 4] =
+    [("mysql", " -p"), ("mariadb", " -p"), ("redis-cli", " -a "), ("valkey-cli", " -a ")];
 
 /// How the names of settings end whose values are secret, or are easily confused with a secret.
 const NAMES: [&str; 7] =
@@ -43,18 +53,66 @@ pub fn hide_credentials(text: &str) -> String {
     let mut shown = String::new();
     let mut copied = 0;
     for (at, _) in text.char_indices() {
-        if at < copied || !MARKERS.iter().any(|marker| folded[..at].ends_with(marker)) {
+        if at < copied {
             continue;
         }
-        let value = text[at..].trim_start_matches([' ', '\\', '"', '\'']);
-        let length = value.find([' ', '\\', '"', '\'', '&', '\n']).unwrap_or(value.len());
-        if length > 0 && !value.starts_with('$') {
-            let start = text.len() - value.len();
-            shown.extend([&text[copied..start], OMITTED]);
-            copied = start + length;
+        let found = url_credentials(text, at).or_else(|| {
+            (MARKERS.iter().any(|marker| folded[..at].ends_with(marker)) || follows_password_flag(text, at))
+                .then(|| argument(text, at))
+        });
+        if let Some(secret) = found.filter(|secret| is_literal(&text[secret.clone()])) {
+            shown.extend([&text[copied..secret.start], OMITTED]);
+            copied = secret.end;
         }
     }
     shown + &text[copied..]
+}
+
+/// Whether a credential is spelt out. Of `USER:PASSWORD`, the password decides.
+fn is_literal(credential: &str) -> bool {
+    let secret = credential.split_once(':').map_or(credential, |(_, password)| password);
+    !credential.is_empty() && !secret.starts_with('$') && credential != "USER:PASSWORD"
+}
+
+/// What precedes the `@` in a URL whose authority begins at this position. The user's name may be a token too.
+fn url_credentials(text: &str, at: usize) -> Option<Range<usize>> {
+    if !text[..at].ends_with("://") {
+        return None;
+    }
+    let authority = text[at..].split(['/', ' ', '\n']).next()?;
+    Some(at..at + authority.rfind('@')?)
+}
+
+fn follows_password_flag(text: &str, at: usize) -> bool {
+    let (before, after) = text.split_at(at);
+    if after.starts_with(' ') {
+        return false;
+    }
+
+    // curl's short flags can be combined, as in `-fsu`.
+    let is_user_flag = |word: &str| match word.strip_prefix("--") {
+        Some(long) => long.ends_with("user"),
+        None => word.starts_with('-') && word.ends_with(['u', 'U']),
+    };
+    let follows_user_flag = before.ends_with(" -u")
+        || before.ends_with(' ') && before.split_whitespace().next_back().is_some_and(is_user_flag);
+
+    follows_user_flag && before.contains("curl ")
+        || PASSWORD_FLAGS.iter().any(|(program, flag)| before.ends_with(flag) && before.contains(program))
+}
+
+/// The value that begins at this position, without its quotes. The text may be JSON, where a quote follows a backslash.
+fn argument(text: &str, at: usize) -> Range<usize> {
+    let value = text[at..].trim_start_matches([' ', '\\', '"', '\'']);
+    let start = text.len() - value.len();
+    let quoted = match text[at..start].chars().next_back() {
+        Some(quote @ ('"' | '\'')) => {
+            value.split_once(quote).map(|(inside, _)| inside.trim_end_matches('\\').len())
+        }
+        _ => None,
+    };
+    let length = quoted.or_else(|| value.find([' ', '\\', '"', '\'', '&', '\n']));
+    start..start + length.unwrap_or(value.len())
 }
 
 /// A message about the file of a key or a token, without its path if that looks like the secret itself.

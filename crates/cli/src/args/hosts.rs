@@ -38,7 +38,7 @@ pub struct DrainArgs {
     /// Drain until the next boot, but only if the machine is shutting down
     #[arg(long, switch = false)]
     pub shutdown: bool,
-    /// Exit with 2 if a drain has begun or ended, and with 0 if not. An earlier drain keeps its reason and expiry
+    /// Exit with 2 if a drain has begun or ended, 0 if not, and 1 on failure. An earlier drain keeps its reason and expiry
     #[arg(long, switch = false)]
     pub(crate) detailed_exitcode: bool,
     #[command(flatten)]

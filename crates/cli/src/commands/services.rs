@@ -23,6 +23,9 @@ use crate::terminal::{Colour, Terminal};
 /// Maximum hosts listed by name per port, unless the command line selects services or instances.
 const NAMED: usize = 4;
 
+const NO_SERVICES: &str = "No services are registered. Define them under 'services' in a host's configuration, \
+                           label a container, or run 'villein register'.";
+
 pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
     if let Some(name) = &args.dismiss {
@@ -50,24 +53,16 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
             writeln!(out, "{}", serde_json::json!({"services": all}))?;
         }
         Format::Text if all.is_empty() => {}
-        Format::Text => writeln!(
-            out,
-            "{}",
-            terminal.unwrap_or(Terminal::PLAIN).table(&rows(
-                &all,
-                &reasons,
-                !args.words.is_empty() || has_filter(args),
-                terminal
-            ))
-        )?,
+        Format::Text => {
+            let rows = rows(&all, &reasons, !args.words.is_empty() || has_filter(args), terminal);
+            writeln!(out, "{}", terminal.unwrap_or(Terminal::PLAIN).table(&rows))?;
+        }
     }
     members::incomplete_warning(&incomplete).into_iter().for_each(warn);
     if all.is_empty() && !named.is_empty() {
         warn("No instance matches the filters.");
     } else if all.is_empty() && args.words.is_empty() {
-        warn(
-            "No services are registered. Define them under 'services' in a host's configuration, label a container, or run 'villein register'.",
-        );
+        warn(NO_SERVICES);
     }
     if format == Format::Text && states == [Health::Out] {
         warn_of_other_states(&selected);
@@ -77,10 +72,17 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
     let serves = |among: &[Instance<'_>], name: &Text| {
         among.iter().any(|one| one.service().is(name) && one.health.gets_traffic())
     };
+    let is_unlisted = |name: &Text| {
+        let mut hosts = members.iter().filter_map(|member| services.provider(&member.name));
+        !named.iter().any(|one| one.service().is(name))
+            && hosts.any(|host| host.all_instances().any(|one| one.service().is(name)))
+    };
     for name in args.words.iter().filter(|name| !serves(&selected, name)) {
         let offered: Vec<&str> = services.all().map(|one| one.service().0).collect();
         if serves(&named, name) {
             warn(&format!("The service '{name}' has healthy instances, but none matches the filters."));
+        } else if is_unlisted(name) {
+            warn(&unlisted(name));
         } else {
             warn(&unavailable(&escape::line(name), &offered));
         }
@@ -130,6 +132,13 @@ fn filters(args: &ServicesArgs) -> Result<(InstanceFilter, Vec<Health>), Failure
         .collect::<Result<_, _>>()
         .map_err(|known| Failure::Remark(format!("-state must be {known}.").into()))?;
     Ok((filter, states.concat()))
+}
+
+/// Explains a service that exists, but to which no traffic can be sent.
+fn unlisted(name: &Text) -> String {
+    format!(
+        "The service '{name}' is not listed, because it has no port or no IP address. Run 'villein why {name}' for its health."
+    )
 }
 
 /// Distinguishes an outage from an unknown service.

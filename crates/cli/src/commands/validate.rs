@@ -97,7 +97,19 @@ fn check(args: &ValidateArgs, lists_passed: bool, out: &mut impl Write) -> Outco
 
 fn source(path: &Path) -> Source {
     match files::read_existing(path) {
-        Ok(bytes) => Source { path: path.display().to_string(), ..read(&bytes) },
+        Ok(bytes) => {
+            let mut source = Source { path: path.display().to_string(), ..read(&bytes) };
+            let is_hcl = path.extension().is_some_and(|extension| extension == "hcl")
+                && !bytes.trim_ascii_start().starts_with(b"{");
+            if is_hcl
+                && !source.is_complete
+                && let Some(error) = source.diagnostics.first_mut()
+            {
+                let separator = if error.remedy.is_empty() { "" } else { ", or " };
+                error.remedy.extend([separator, "translate a Consul file with 'villein from-consul'"]);
+            }
+            source
+        }
         Err(why) => unreadable(path, why),
     }
 }
@@ -269,7 +281,7 @@ mod tests {
         let text = "{\"log_level\": \"x\",\n \"bind\": \"1:2:3\",\n \"rpc_addr\": \"127.0.0.1\", \"bogus\": 1,\n\
                     \"event_handlers\": [\"a.sh\",\n5,\n\"bogus=x\"], \"log_level\": \"y\"} {}";
         let expected = [
-            "c.json:1: 'log_level': stands again on line 6, where it counts",
+            "c.json:1: 'log_level': is repeated on line 6, and only the last value applies",
             "c.json:2: 'bind': address 1:2:3: too many colons in address",
             "c.json:3: 'bogus': is unknown",
             "c.json:3: 'rpc_addr': address 127.0.0.1: missing port in address",

@@ -120,7 +120,12 @@ fn state_files_are_opened_before_sockets() {
         ),
         (&["-tags-file=none", "-role=x"], format!("{setup}: Tags config not allowed while using tag files")),
         (&["-tags-file=d"], format!("{setup}: Failed to read tags file: read d: is a directory")),
-        (&["-keyring-file=none"], format!("{setup}: stat none: no such file or directory")),
+        (
+            &["-keyring-file=none"],
+            format!(
+                "{setup}: stat none: no such file or directory: correct the path, or set encrypt_key so that the agent creates the file"
+            ),
+        ),
         (
             &["-keyring-file=k.json"],
             format!(
@@ -253,7 +258,7 @@ fn validate_reports_file_line_and_key() {
                     this has no effect, because another file overrides the key\n\
                     d/a.json:2: 'event_handler': is unknown; did you mean 'event_handlers'?\n\
                     d/aa.json: open d/aa.json: no such file or directory\n\
-                    d/b.json:1: 'keyring_file': stands again on line 2, where it counts\n\
+                    d/b.json:1: 'keyring_file': is repeated on line 2, and only the last value applies\n\
                     d/c.json: ok\n\
                     none: open none: no such file or directory\n";
     assert_eq!(validate(&["d", "none"]), (Some(1), expected.to_owned()));

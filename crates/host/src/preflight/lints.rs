@@ -65,7 +65,7 @@ pub(crate) fn lines(files: &[ConfigFile], flags: &RawConfig) -> Vec<String> {
     lines
 }
 
-fn is_called_serf() -> bool {
+pub(super) fn is_called_serf() -> bool {
     std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("serf"))
 }
 
@@ -122,7 +122,7 @@ fn command(Value { key, kind, text }: &Value) -> Option<Problem> {
     };
     let what =
         if key.starts_with("event_handlers") { format!("event handler '{text}' ") } else { String::new() };
-    let remedy = lint::check::as_http_path(key, text).filter(|_| !Path::new(text).exists());
+    let remedy = lint::check::as_built_in(key, text).filter(|_| !Path::new(text).exists());
     Some(Flaw::new(format!("{what}cannot run: {why}"), remedy.unwrap_or_default()).at(key))
 }
 

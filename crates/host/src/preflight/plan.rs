@@ -123,7 +123,11 @@ pub(super) fn keyring(
     if let Err(error) = fs::metadata(path) {
         let given = given.filter(|_| error.kind() == io::ErrorKind::NotFound);
         let Some(Ok(key)) = given else {
-            return Err(hide_key_as_path(&format!("stat {shown}: {}", os_words(&error)), path));
+            let mut why = hide_key_as_path(&format!("stat {shown}: {}", os_words(&error)), path);
+            if error.kind() == io::ErrorKind::NotFound && given.is_none() && !super::lints::is_called_serf() {
+                why.push_str(": correct the path, or set encrypt_key so that the agent creates the file");
+            }
+            return Err(why);
         };
         let keyring = check::keyring(Ok(key.clone()))?;
         files::check_savable(path)

@@ -65,6 +65,7 @@ pub fn translate(files: &[ConfigFile], own: &Aliases) -> Translation {
         });
     }
 
+    translator.note_lost_checks();
     let tags = translator.tags();
     let Translator { services, checks, result, .. } = translator;
     let mut config = Map::from_iter([
@@ -105,6 +106,8 @@ struct Translator {
     services: SortedMap<String, Value>,
     checks: Vec<Value>,
     check_names: SortedSet<String>,
+    /// The keys of the services of which a check is left out.
+    with_lost_check: SortedSet<String>,
     node_meta: SortedMap<String, Metadata>,
     /// The file, service and check that are being read.
     place: String,
@@ -219,6 +222,12 @@ impl Translator {
         if self.services.insert(id.to_ascii_lowercase(), service).is_some() {
             self.omit("replaces an earlier service with the same ID");
         }
+        if request.portless {
+            self.note(
+                "it has no port, so 'villein services' does not list it; 'villein why' shows its health",
+            );
+        }
+        self.note_token(&keys);
         for (key, remedy) in keys.rest(&[]) {
             self.omit(&format!("'{key}' is left out: {}", remedy.unwrap_or("it has no equivalent")));
         }
@@ -228,8 +237,38 @@ impl Translator {
         Ok(())
     }
 
+    fn note_token(&mut self, keys: &Keys) {
+        if !keys.peek::<String>("Token").is_empty() {
+            self.note("'token' is dropped, because an entry in a file needs none");
+        }
+    }
+
+    /// Says what decides the health of each service that has lost a check.
+    fn note_lost_checks(&mut self) {
+        for id in std::mem::take(&mut self.with_lost_check) {
+            let Some(service) = self.services.get(&id) else { continue };
+            let effect = if service["checks"].is_array() {
+                "only its other checks decide its health"
+            } else if service["portless"] == true {
+                "it always counts as healthy"
+            } else {
+                "it gets a port check, and counts as healthy whenever its port is open"
+            };
+            self.place = format!("service '{id}'");
+            self.note(&format!("a check is left out, so {effect}"));
+        }
+    }
+
     /// Adds a check to the service with this ID, or else to the host.
-    fn check(&mut self, service: Option<&str>, mut keys: Keys) -> Result<(), String> {
+    fn check(&mut self, service: Option<&str>, keys: Keys) -> Result<(), String> {
+        let result = self.translate_check(service, keys);
+        if result.is_err() {
+            self.with_lost_check.extend(service.map(str::to_ascii_lowercase));
+        }
+        result
+    }
+
+    fn translate_check(&mut self, service: Option<&str>, mut keys: Keys) -> Result<(), String> {
         let (id, name) = (
             keys.take::<Option<String>>("CheckID")?.or(keys.take("ID")?),
             keys.take::<Option<String>>("Name")?,
@@ -238,8 +277,14 @@ impl Translator {
         self.place =
             format!("{}: check{}", self.place, shown.map(|name| format!(" '{name}'")).unwrap_or_default());
         if keys.duration("TTL")?.is_some() {
-            return Err("a file cannot have a TTL check: register it through the Consul API".to_owned());
+            let remedy = if service.is_some() {
+                "remove the service from the output, and register both"
+            } else {
+                "register it"
+            };
+            return Err(format!("a file cannot have a TTL check: {remedy} through the Consul API"));
         }
+        self.note_token(&keys);
         let command = command(&mut keys)?;
         let has_timeout = keys.has("Timeout");
         let probe = register::probe(&mut keys)?;
@@ -400,7 +445,13 @@ mod tests {
             json!([{"name": "disk", "command": "df '/a b'; s=$?; [ $s = 1 ] || exit $s", "every": "1m0s", "timeout": "30s", "failures": 1}])
         );
         assert_eq!(result.omitted, [""; 0]);
-        assert_eq!(result.notes, ["f: check 'disk': exit status 1 is a warning in Consul, and passes here"]);
+        assert_eq!(
+            result.notes,
+            [
+                "f: service 'worker': it has no port, so 'villein services' does not list it; 'villein why' shows its health",
+                "f: check 'disk': exit status 1 is a warning in Consul, and passes here"
+            ]
+        );
     }
 
     #[test]
@@ -434,6 +485,19 @@ mod tests {
         ] {
             let omitted = run(&[text]).1.omitted;
             assert!(matches!(&omitted[..], [line] if line.starts_with(expected)), "{omitted:?}");
+        }
+    }
+
+    #[test]
+    fn dropped_check_or_token_has_its_effect_noted() {
+        for (keys, expected) in [
+            (r#"check { ttl = "9s" }"#, "always counts as healthy"),
+            (r#"port = 1 check { http = "http://a/" method = "POST" }"#, "gets a port check"),
+            (r#"port = 1 checks = [{ ttl = "9s" }, { tcp = ":1" }]"#, "only its other checks"),
+            (r#"port = 1 token = "canary""#, "'token' is dropped"),
+        ] {
+            let notes = run(&[&format!(r#"service {{ name = "a" {keys} }}"#)]).1.notes.join("\n");
+            assert!(notes.contains(expected) && !notes.contains("canary"), "{keys}: {notes}");
         }
     }
 

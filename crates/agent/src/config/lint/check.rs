@@ -8,6 +8,7 @@ use super::name::listed;
 use super::{Flaw, general, has_variable};
 use crate::config::entry::check::{Method, Url, resembles_http_path};
 use crate::config::raw::RawConfig;
+use crate::text::secrets::{OMITTED, hide_credentials};
 use std::net::IpAddr;
 use std::ops::Range;
 
@@ -19,6 +20,9 @@ const NO_OPS: [&str; 5] = [":", "echo", "logger", "printf", "true"];
 
 /// Words with which a script decides its exit status by other means than its last command.
 const CONTROL: [&str; 7] = ["exec", "exit", "kill", "return", "set", "trap", "wait"];
+
+/// The schemes of the built-in checks.
+const SCHEMES: [&str; 3] = ["http", "https", "tcp"];
 
 /// Rounds of corrections for one remedy. Each removes one mistake.
 const ROUNDS: usize = 8;
@@ -105,18 +109,37 @@ pub fn flaw(text: &str, port: Option<u16>) -> Option<Flaw> {
                 Ok(Method::Http(..) | Method::Tcp(_)) => true,
                 _ => false,
             };
-            return Some(Flaw::new(
-                reason,
-                if is_valid { format!("write {}", listed(&[meant])) } else { String::new() },
-            ));
+            return Some(Flaw::new(reason, if is_valid { proposal(&meant) } else { String::new() }));
         };
         meant = next.meant;
     }
     Some(Flaw::new(reason, ""))
 }
 
-/// The remedy for a check that is a path such as `/health`, and no program on this machine.
-pub fn as_http_path(key: &str, text: &str) -> Option<String> {
+/// The remedy that proposes a value. It says so if the value cannot be pasted as it is.
+fn proposal(meant: &str) -> String {
+    let shown = hide_credentials(meant);
+    let value = listed(&[shown.as_str()]);
+    if shown == meant {
+        format!("write {value}")
+    } else {
+        format!("with your credentials in place of '{OMITTED}', write {value}")
+    }
+}
+
+/// The remedy for a check such as `/health` or `TCP`, which resembles a built-in one, and is no program on this machine.
+pub fn as_built_in(key: &str, text: &str) -> Option<String> {
+    let word = text.trim().to_ascii_lowercase();
+    if is_check(key) && (word == "none" || SCHEMES.contains(&word.as_str())) {
+        let form = match word.as_str() {
+            "none" => word,
+            "tcp" if general(key) == "services.check" => word,
+            "tcp" => "tcp://:PORT".to_owned(),
+            scheme => format!("{scheme}://:PORT/PATH"),
+        };
+        return Some(format!("for the built-in check, write \"{form}\""));
+    }
+
     if !is_check(key) || !resembles_http_path(text.as_bytes()) {
         return None;
     }
@@ -142,6 +165,14 @@ fn mistake(text: &str, port: Option<u16>) -> Option<Mistake> {
         return found("never passes, because CMD is a Docker keyword, not a program", rest.to_owned());
     }
     if is_word && lacks_scheme(text) {
+        if let Some((first, rest)) = text.split_once(':')
+            && let Some(scheme) = SCHEMES.iter().find(|scheme| first.eq_ignore_ascii_case(scheme))
+        {
+            let has_host = rest.split(['/', '?']).next().is_some_and(|authority| authority.contains(':'));
+            let meant = format!("{scheme}://{}{rest}", if has_host { "" } else { ":" });
+            return found("never passes, because a URL without // is run as a command", meant);
+        }
+
         let scheme = if text.contains('/') { "http" } else { "tcp" };
         return found(
             "never passes, because a URL without a scheme is run as a command",
@@ -379,6 +410,9 @@ mod tests {
             (SERVICE, "localhost:8080/up", "without a scheme", "http://localhost:8080/up"),
             (SERVICE, "127.0.0.1:8080", "without a scheme", "tcp://127.0.0.1:8080"),
             (HOST, "http://$HOSTNAME:81/up", "variable", "http://:81/up"),
+            (SERVICE, "tcp:8080", "without //", "tcp://:8080"),
+            (SERVICE, "HTTP:8080/up", "without //", "http://:8080/up"),
+            (HOST, "tcp:localhost:22", "without //", "tcp://localhost:22"),
             (HOST, "localhost:22", "without a scheme", "tcp://localhost:22"),
         ] {
             assert_remedy(place, &listed(&[text]), reason, &listed(&[meant]));
@@ -419,6 +453,20 @@ mod tests {
             ),
         ] {
             assert_remedy(place, value, "", meant);
+        }
+    }
+
+    #[test]
+    fn misspelt_keyword_gets_the_built_in_form() {
+        for (key, text, form) in [
+            ("services[0].check", "TCP", Some("tcp")),
+            ("checks[0].check", "TCP", Some("tcp://:PORT")),
+            ("duties[0].check", "None", Some("none")),
+            ("services[0].check", "http", Some("http://:PORT/PATH")),
+            ("duties[0].run", "http", None),
+        ] {
+            let remedy = as_built_in(key, text);
+            assert_eq!(remedy.as_ref().and_then(|remedy| remedy.split('"').nth(1)), form, "{key} {text}");
         }
     }
 

@@ -153,13 +153,15 @@ fn remind(args: &DrainArgs, order: &Order) -> Reminder {
         let request = AwaitDrain { timeout: 0, unasked: false, ..barrier.into() };
         let findings: Vec<Finding> = call(&mut client, &AnyRequest::AwaitDrain(request)).ok()?;
         let blockers = findings.iter().filter(|finding| finding.weight.is_empty());
-        let line = |Finding { node, what, .. }: &Finding| {
-            format!("\n  {}: {}", escape::line(node), escape::line(what))
-        };
         let lines: String = blockers.take(REMINDER_LINES).map(line).collect();
         (!lines.is_empty()).then(|| format!("Waiting for:{lines}"))
     };
     Reminder::new(describe)
+}
+
+/// An indented line that continues a message.
+fn line(Finding { node, what, .. }: &Finding) -> String {
+    format!("\n  {}: {}", escape::line(node), escape::line(what))
 }
 
 /// Rejects a list of targets unless this host has them all, and warns of what the drain cannot do. Returns `None` if the
@@ -326,12 +328,15 @@ fn drain_one(
     let (is_off, timeout, began) = (order.off, Duration::from_nanos(order.timeout_ns), Instant::now());
     let done = summary(order, change, &subject);
     let state = if is_off { "back in service" } else { "out of the load balancers" };
-    let line = |Finding { node, what, .. }| format!("\n  {}: {}", escape::line(&node), escape::line(&what));
     let remaining: Vec<&Target> =
         remaining.iter().filter(|(of, _)| *of == order.target).map(|(_, other)| other).collect();
     // The barrier may wait for them until its timeout, so the operator hears of them first.
     remaining.iter().copied().for_each(warn_of_remaining);
-    let outcome = perform(client, order.clone(), change, *has_notes, context)?;
+
+    // No service returns while its host is drained, so the barrier gets the shortest timeout.
+    let is_blocked = remaining.contains(&&Target::Host);
+    let timeout_ns = if is_blocked { 1 } else { order.timeout_ns };
+    let outcome = perform(client, Order { timeout_ns, ..order.clone() }, change, *has_notes, context)?;
     if let Some(reservation) = reservation {
         reservation.confirm(client, order, &outcome)?;
     }
@@ -352,7 +357,7 @@ fn drain_one(
             } else if late.is_empty() {
                 writeln!(out, "{done}. It is {state} on all live members.")?;
             } else {
-                let late: String = late.into_iter().map(line).collect();
+                let late: String = late.iter().map(line).collect();
                 warn(&format!(
                     "Warning: stopped waiting for clients of the Consul API, which may still use the old state:{late}\n\
                      If they are running, shorten their refresh interval. Prometheus waits 30 s by default."
@@ -365,13 +370,16 @@ fn drain_one(
             writeln!(out, "{done}. The running agent is too old to confirm that it is {state}.")?;
         }
         drain::Outcome::Refused(why) => return Err(failed(context)(RpcError::Refused(why))),
+        drain::Outcome::Unconfirmed(_) if is_blocked => {
+            return Ok(Some(format!("{done}, but it stays out of service while the host is drained.")));
+        }
         drain::Outcome::Unconfirmed(blockers) => {
             let outcome = if began.elapsed() < timeout {
                 "the change is not confirmed".to_owned()
             } else {
                 format!("timed out after {} waiting for", duration(timeout))
             };
-            let blockers: String = blockers.into_iter().map(line).collect();
+            let blockers: String = blockers.iter().map(line).collect();
             return Ok(Some(format!("{done}, but {outcome}:{blockers}")));
         }
     }

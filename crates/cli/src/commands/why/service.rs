@@ -67,7 +67,8 @@ impl Explanation {
         if all.is_empty() && !account.is_service && !catalog.stats.contains_key(&b"catalog"[..]) {
             return Ok(None);
         }
-        let mut problems = service_problems(name, &all, &status::fetch(client, Text::default())?.faults);
+        let cluster = status::fetch(client, Text::default())?;
+        let mut problems = service_problems(name, &all, &cluster.faults);
         if all.is_empty() && !account.is_service && problems.is_empty() {
             return Ok(None);
         }
@@ -87,7 +88,7 @@ impl Explanation {
             }
         }
 
-        let instances = rows(&all, &Reasons::new(&problems), &reports);
+        let instances = rows(&all, &Reasons::new(&problems), &cluster, &reports);
         let changes = (account.is_service || all.is_empty()).then(|| account.service_changes.clone());
         Ok(Some(Explanation {
             name: name.clone(),
@@ -204,7 +205,12 @@ fn lacks_reason(one: Instance<'_>, reasons: &Reasons<'_>) -> bool {
     matches!(one.health, Health::Unhealthy | Health::Starting) && reasons.check_output(one).is_none()
 }
 
-fn rows(all: &[Instance<'_>], reasons: &Reasons<'_>, reports: &SortedMap<Text, Status>) -> Vec<Row> {
+fn rows(
+    all: &[Instance<'_>],
+    reasons: &Reasons<'_>,
+    cluster: &Status,
+    reports: &SortedMap<Text, Status>,
+) -> Vec<Row> {
     let mut rows = Vec::new();
     for &one in all {
         let host = &one.host().name;
@@ -216,12 +222,27 @@ fn rows(all: &[Instance<'_>], reasons: &Reasons<'_>, reports: &SortedMap<Text, S
         {
             why = result;
         }
+        if one.health == Health::Drained {
+            why.extend(drain_reasons(one, cluster));
+        }
 
         let mut json = instances::json(one, reasons);
         json["why"] = why.as_str().into();
         rows.push(Row { place, health: one.health, why, json });
     }
     rows
+}
+
+/// The endings ` (reason: TEXT)` of the drains in the cluster's status that apply to an instance.
+fn drain_reasons<'a>(one: Instance<'_>, cluster: &'a Status) -> Vec<&'a str> {
+    let applies = |text: &&str| {
+        let name = text.strip_prefix("service ").and_then(|rest| rest.split(' ').next());
+        name.is_none_or(|name| one.service().is(name) || one.label() == name)
+    };
+    let lists = cluster.lists.iter().filter(|list| list.title == title::OUT_OF_SERVICE);
+    let items = lists.flat_map(|list| &list.items).filter(|item| item.name == one.host().name);
+    let drains = items.filter_map(|item| str::from_utf8(&item.text).ok()).filter(applies);
+    drains.filter_map(|text| text.get(text.find(" (reason: ")?..)).collect()
 }
 
 /// What the status of its host says about the check of an instance. In every release, that follows the first semicolon.

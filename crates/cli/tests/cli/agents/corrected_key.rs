@@ -30,7 +30,7 @@ fn configure(host: &Host, key: &str) {
 }
 
 #[track_caller]
-fn assert_validate_says(host: &Host, text: &str) {
+fn assert_validate_prints(host: &Host, text: &str) {
     let printed = succeeds(host, &format!("validate {}", host.dir.path("etc").display()));
     assert!(printed.contains(text), "{printed}");
 }
@@ -42,7 +42,7 @@ fn assert_keyring_wins(host: &mut Host, signal: &str) {
 
     host.agent.wait_for("the configured encryption key is ignored");
     assert_eq!(host.dir.read("keyring.json"), before);
-    assert_validate_says(host, "rename the keyring file");
+    assert_validate_prints(host, "rename the keyring file");
 }
 
 fn corrected_key_counts_only_until_the_first_join(runtime: Runtime) {
@@ -54,7 +54,7 @@ fn corrected_key_counts_only_until_the_first_join(runtime: Runtime) {
     succeeds(&new, &format!("join {}", new.ip));
 
     configure(&new, RIGHT);
-    assert_validate_says(&new, "restart the agent, which then replaces the keyring file");
+    assert_validate_prints(&new, "restart the agent, which then replaces the keyring file");
     new.restart("INT");
     new.agent.wait_for("Replaced the keyring file");
     succeeds(&new, &join);

@@ -258,7 +258,9 @@ fn elsewhere_skips_machine_checks() {
         "enable_syslog": true, "event_handlers": ["/none/x.sh"], "rpc_auth": "long-enough-token"}"#;
     let (mine, _) = config_dir(500, settings);
     let printed = validate(&mine, &["-elsewhere"]);
-    assert_eq!((printed.status, printed.stdout.lines().count()), (Some(0), 2), "{printed:?}");
+    // The empty `bind` has no effect on any machine.
+    let lines = printed.stdout.lines().filter(|line| !line.contains("'bind': has no effect"));
+    assert_eq!((printed.status, lines.count()), (Some(0), 2), "{printed:?}");
     let printed = validate(&mine, &[]);
     let told = [
         "interface",
