@@ -62,6 +62,11 @@ pub(super) enum Reading {
     Paused(Option<Credit>),
 }
 
+fn program_not_started(id: ChildId, why: String) -> Arrival {
+    let nothing = || (Vec::new(), Vec::new(), 0);
+    Arrival::ProgramEnded { id, status: ChildStatus::NotStarted(why), output: nothing(), errors: nothing() }
+}
+
 /// End of a child that was never started, or not waited for.
 fn without_output(id: ChildId, status: ChildStatus) -> Arrival {
     Arrival::ChildExited { id, status, output: Vec::new(), output_total: 0 }
@@ -87,10 +92,7 @@ impl Machine {
             }
             Action::Run { id, program } => {
                 if let Err(why) = self.children.run(id, program) {
-                    let status = ChildStatus::NotStarted(why);
-                    let nothing = (Vec::new(), Vec::new(), 0);
-                    let (output, errors) = (nothing.clone(), nothing);
-                    self.answers.push(Arrival::ProgramEnded { id, status, output, errors });
+                    self.answers.push(program_not_started(id, why));
                 }
             }
             Action::Adopt { id, process } => {

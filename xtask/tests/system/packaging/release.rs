@@ -11,7 +11,7 @@ fn verification() -> String {
 }
 
 #[test]
-fn signed_checksums_verify_as_the_manual_says_until_a_file_changes() {
+fn signed_checksums_verify_as_documented_until_a_file_changes() {
     let release = Release::new("checksums");
     if !release.has_program("ssh-keygen") {
         return;

@@ -24,7 +24,7 @@ fn audit(file: &Value, admits_unsigned: bool) -> String {
 }
 
 #[test]
-fn listeners_are_judged_by_reach_tokens_and_tls() {
+fn listeners_are_evaluated_by_reach_tokens_and_tls() {
     let tls = json!([{"address": "10.0.0.1:1", "cert_file": "/c", "key_file": "/k"}]);
     let local = json!(["127.0.0.2:1", "[::1]:1", "localhost:2", "unix:/h"]);
     for (file, expected) in [
@@ -74,7 +74,7 @@ fn answer_that_is_missing_or_damaged_is_never_clean() {
 }
 
 #[test]
-fn answer_above_the_bounds_is_cut_and_says_so() {
+fn answer_above_the_bounds_is_marked_as_truncated() {
     let long = Exposure::new(Kind::RpcOpen, &"€".repeat(AUDIT_TEXT), "");
     let found = read_answer(Ok(&PeerMessage::Audited(vec![long; AUDIT_FINDINGS + 1]).encode()));
     assert!(found[0].what.len() <= AUDIT_TEXT);

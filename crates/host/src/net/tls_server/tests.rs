@@ -212,7 +212,7 @@ fn withdrawn_authority_ends_only_its_clients_even_with_a_bad_pair() {
 }
 
 #[test]
-fn first_authority_file_that_is_unusable_admits_nobody() {
+fn first_authority_file_that_is_unusable_admits_no_client() {
     let lab = Lab::serving();
     let mut open = lab.connect(None).expect("it is admitted");
 
@@ -253,7 +253,7 @@ fn session_on_a_congested_socket_delivers_each_byte_once_and_closes_cleanly() {
 }
 
 #[test]
-fn plain_request_is_told_to_use_https_even_without_a_certificate() {
+fn plain_request_gets_a_hint_of_https_even_without_a_certificate() {
     let (_, answer) = Lab::new().refuse(b"GET / HTTP/1.1\r\n\r\n");
     assert!(answer.starts_with(b"HTTP/1.1 400 ") && answer.ends_with(b"use https:// instead of http://\n"));
 }
