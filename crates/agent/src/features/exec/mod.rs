@@ -105,12 +105,12 @@ impl Exec {
         self.runner.deadline()
     }
 
-    #[cfg_attr(not(test), expect(dead_code, reason = "neither status nor the metrics show remote commands"))]
     /// Whether this host runs requests without a signature, or may do so once it has read its state.
     pub(crate) fn admits_unsigned(&self, cx: &Cx<'_>) -> bool {
         self.runner.admits_unsigned(cx)
     }
 
+    #[cfg_attr(not(test), expect(dead_code, reason = "neither status nor the metrics show remote commands"))]
     pub(crate) fn report(&self) -> Report {
         Report { requested: self.requests.len(), running: self.runner.len() }
     }
