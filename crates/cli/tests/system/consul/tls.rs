@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
 
-const GUIDE: &str = include_str!("../../../../../docs/guides/tls.md");
+const GUIDE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/tls.md");
 
 /// Runs a test with a program, `n1` with an RSA key and `n2` with an ECDSA key. Both have TLS on the ports 7381 and 8501.
 fn with_pair(program: &str, test: impl FnOnce(&Path, &Authority, &[Host; 2]) + Send) {
@@ -38,7 +38,8 @@ fn with_pair(program: &str, test: impl FnOnce(&Path, &Authority, &[Host; 2]) + S
 
 /// The YAML block of the guide that contains this word, for the test's authority.
 fn example(word: &str, authority: &Authority) -> String {
-    let mut blocks = GUIDE.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let guide = fs::read_to_string(GUIDE).expect("the guide exists");
+    let mut blocks = guide.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
     let block = blocks.find(|block| block.contains(word)).expect("the guide has it");
     block.replace("/etc/ssl/company-ca.pem", &authority.dir.path("root.pem").to_string_lossy())
 }
