@@ -35,6 +35,7 @@ impl Certificate {
         roots
             .add(CertificateDer::from_pem_file(&cert_file).map_err(io::Error::other)?)
             .map_err(io::Error::other)?;
+        #[expect(deprecated, reason = "the agent uses this provider too")]
         let client = ClientConfig::builder_with_provider(ring::default_provider().into())
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
