@@ -8,7 +8,6 @@ use crate::inbox::{Arrival, Sender};
 use crate::limits;
 use crate::net::bind::{self, BindError, Listeners};
 use crate::net::fd_store;
-use crate::net::listener::Listener;
 use crate::net::sockets::{Late, Sockets};
 use crate::port::Port;
 use std::io;
