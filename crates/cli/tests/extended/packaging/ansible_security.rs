@@ -51,7 +51,7 @@ fn assert_refused(site: &Site, arguments: &str) {
 }
 
 /// Sets variables for the next runs, in a cluster that has only `mon`.
-fn set_options(site: &Site, control: &Control<'_>, mut options: Value) {
+fn set_options(control: &Control<'_>, mut options: Value) {
     options["villein_join"] = json!([]);
     options["villein_bootstrap_expect"] = json!(1);
     options["villein_reloadable"] = json!({"exec": {"allow": ["true", "touch /granted/file"]}});
@@ -95,7 +95,7 @@ fn turn_on(site: &Site, control: &Control<'_>) {
     control.send("tls/client.key", "mon");
     site.on("mon", "mkdir -m 777 /granted");
 
-    set_options(site, control, all_options(control, "first"));
+    set_options(control, all_options(control, "first"));
     control.play(&format!("{PLAY} -vvv"), &["mon"]);
 
     assert_eq!(site.on("mon", "villein doctor -security -format=json"), "");
@@ -110,7 +110,7 @@ fn replace_keys(site: &Site, control: &Control<'_>) {
     let before = checksums();
     let invocation = site.host("mon").setting("InvocationID");
     issue(control, "mon", &site.address().to_string());
-    set_options(site, control, all_options(control, "second"));
+    set_options(control, all_options(control, "second"));
 
     control.play(&format!("{PLAY} --check -vvv"), &["mon"]);
     control.fails(&format!(r#"{PLAY} -vvv -e villein_tls_key="$PWD/tls/client.key""#), "failed to validate");
@@ -128,7 +128,7 @@ fn replace_keys(site: &Site, control: &Control<'_>) {
 fn turn_off(site: &Site, control: &Control<'_>) {
     let options =
         json!({"villein_tls_addresses": [], "villein_hardening": false, "villein_authorized_keys": []});
-    set_options(site, control, options);
+    set_options(control, options);
     control.play(PLAY, &["mon"]);
 
     assert_eq!(agent_user(site), "root\n");
