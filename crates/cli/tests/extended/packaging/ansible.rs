@@ -159,7 +159,7 @@ fn build(site: &Site, control: &Control<'_>) {
 
     // One host alone creates no store, and `doctor` says why.
     hold_lock(site, "web1");
-    control.fails("site.yml --skip-tags=packages --limit web1", "no store yet: waiting for 3 hosts");
+    control.fails("site.yml --skip-tags=packages --limit web1", "no store yet: waiting for a member");
 
     hold_lock(site, "lb1");
     control.play("site.yml --limit '!web3'", &["lb1", "lb2", "mon", "web1", "web2"]);
