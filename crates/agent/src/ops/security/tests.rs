@@ -1,6 +1,6 @@
 use super::*;
-use crate::config::Settings;
 use crate::config::decoder::decode;
+use crate::config::{HostFacts, Settings};
 use crate::cx::effect::Effect;
 use crate::cx::testing::{TestCx, config};
 use crate::limits::{AUDIT_FINDINGS, AUDIT_TEXT};
@@ -12,11 +12,11 @@ fn codes(found: &[Exposure]) -> String {
 }
 
 fn audit(file: &Value, admits_unsigned: bool) -> String {
-    let text = file.to_string();
+    let merged = decode(file.to_string().as_bytes()).expect("it is valid").file;
+    let facts = HostFacts::new(([10, 0, 0, 1], 7946).into(), config().machine);
     let rpc_text = file["rpc_addr"].as_str().unwrap_or("unix:/rpc").to_owned();
-    let settings = Settings { rpc_text, ..Settings::of_json(&text) };
-    let sources =
-        RawSources { merged: decode(text.as_bytes()).expect("it is valid").file, ..RawSources::default() };
+    let settings = Settings { rpc_text, ..Settings::parse(&merged, facts).expect("it is valid") };
+    let sources = RawSources { merged, ..RawSources::default() };
 
     let found = Subject { settings: &settings, sources: &sources }.exposures(admits_unsigned);
     assert!(!format!("{found:?}").contains("hunter2"), "{found:?}");
