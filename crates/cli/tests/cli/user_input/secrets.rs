@@ -27,7 +27,7 @@ fn configuration_error_names_the_setting_but_not_the_secret() {
         (&*service(r#""check": "curl -u a:$P http://b/c@d""#), "-u a:$P http://b/c@d"),
         (&*service(r#""check": "mysqladmin -P1 -pKEY ping || true""#), "-P1 -p... ping"),
         (&*service(r#""check": "redis-cli -a KEY ping &""#), "-a ... ping"),
-        (r#""event_handlers": ["/absent --password KEY"]"#, "--password ..."),
+        (r#""event_handlers": ["user=/absent --password KEY"]"#, "--password ..."),
         (r#""services": {"web": {"headers": {"X-Custom": "KEY"}}}"#, r#"{"X-Custom": "..."}"#),
         (r#""duties": [{"headers": ["X-Custom: KEY"]}]"#, "duties[0].headers"),
         (r#""tags": {"a": {"rpc_auth": "KEY"}}"#, "tags[a]"),
