@@ -272,7 +272,7 @@ impl Known {
             // A drain and tags are meant for the host, which may leave and come back.
             Record::Leave => {
                 let Known { owner, drained, own_tags, unshared_key, .. } = std::mem::take(self);
-                *self = Known { owner, drained, own_tags, unshared_key, ..Known::default() };
+                *self = Known { owner, unshared_key, drained, own_tags, ..Known::default() };
             }
         }
         Ok(())
