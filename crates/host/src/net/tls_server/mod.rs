@@ -75,9 +75,15 @@ impl TlsServer {
         let mut new = old.clone();
         let mut errors = Vec::new();
 
+        let is_old_valid =
+            old.pair.as_ref().is_some_and(|pair| pem::check_dates(pair, &files.cert_file).is_none());
+
         // The two parts are independent, so that a bad certificate cannot keep a withdrawn authority in force.
         match pem::pair(files) {
-            Ok(pair) => new.pair = Some(Arc::new(pair)),
+            Ok(pair) => match pem::check_dates(&pair, &files.cert_file) {
+                Some(error) if is_old_valid => errors.push(error.reason),
+                _ => new.pair = Some(Arc::new(pair)),
+            },
             Err(error) => errors.push(error.reason),
         }
         match files.client_ca_file.as_deref().map(pem::authorities) {

@@ -66,14 +66,16 @@ pub(super) fn authorities(path: &Path) -> Result<Authorities, Diagnostic> {
     Ok(Authorities { certificates, verifier: verifier.map_err(|_| invalid())? })
 }
 
-/// The agent still serves such a certificate, because its own clock may be wrong.
-fn check_dates(pair: &CertifiedKey, path: &Path) -> Option<Diagnostic> {
+/// Without a better one, the agent still serves such a certificate, because its own clock may be wrong.
+pub(super) fn check_dates(pair: &CertifiedKey, path: &Path) -> Option<Diagnostic> {
     // The verifier checks the dates before it looks for an issuer, so it needs no authorities for this.
     let leaf = ParsedCertificate::try_from(pair.cert.first()?).ok()?;
     let verdict =
         verify_server_cert_signed_by_trust_anchor(&leaf, &RootCertStore::empty(), &[], UnixTime::now(), &[]);
     let what = match verdict.err()? {
-        Error::InvalidCertificate(CertificateError::ExpiredContext { .. }) => "has expired: renew it",
+        Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {
+            "has expired: renew it"
+        }
         Error::InvalidCertificate(CertificateError::NotValidYetContext { .. }) => {
             "is not valid yet: check this host's clock"
         }

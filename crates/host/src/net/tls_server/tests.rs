@@ -175,6 +175,15 @@ fn bad_pair_leaves_the_previous_state() {
 }
 
 #[test]
+fn expired_certificate_does_not_replace_a_valid_one() {
+    let lab = Lab::serving();
+    assert!(matches!(lab.load(&pair(EXPIRED, EXPIRED), None), TlsOutcome::Outdated(_)));
+    assert!(lab.presents(SERVER));
+
+    assert_eq!(Lab::new().load(&pair(EXPIRED, EXPIRED), None), TlsOutcome::Loaded);
+}
+
+#[test]
 fn check_of_a_bad_file_names_the_cause() {
     let lab = Lab::new();
     let leaf = armored("CERTIFICATE", &certificate(SERVER, AUTHORITY));
