@@ -88,7 +88,7 @@ impl Subject<'_> {
             "every member can choose arguments or code to run, without a signature: {}",
             entries.join(", ")
         );
-        let remedy = "set exec.authorized_keys, or allow only fixed commands";
+        let remedy = "set exec.authorized_keys and exec.require_signature, or allow only fixed commands; then reload the agent";
         (!entries.is_empty()).then(|| Exposure::new(Kind::ExecUnsigned, &what, remedy))
     }
 
@@ -131,7 +131,8 @@ impl Subject<'_> {
 
     /// Without any token, these listeners refuse all other hosts.
     fn plain_http(self) -> Vec<Exposure> {
-        const REMEDY: &str = "add an entry for that address to \"tls\", and restart the agent";
+        const REMEDY: &str =
+            "add an entry for that address to \"tls\", restart the agent, and replace the tokens";
 
         let dynamic = &self.settings.dynamic;
         let tokens = [&dynamic.rpc_auth, &dynamic.http_read_token, &dynamic.http_register_token];
