@@ -171,10 +171,14 @@ fn apply_enrollment(listing: &mut Listing, settings: &Settings) {
 
     match &settings.keyring_file {
         Some(path) => {
-            listing.fill("keyring_file", path.to_string_lossy().into(), Source::State("villein init or join"))
+            listing.fill(
+                "keyring_file",
+                path.to_string_lossy().into(),
+                Source::State("villein init or join"),
+            );
         }
         None => {
-            listing.ignore(|row| row.key == "keyring_file", "'villein voters reset' has removed the file")
+            listing.ignore(|row| row.key == "keyring_file", "'villein voters reset' has removed the file");
         }
     }
     if !settings.node.label.is_empty() {

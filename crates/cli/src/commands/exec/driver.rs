@@ -138,7 +138,7 @@ impl Driver {
                 let () = call(&mut self.client, &request).map_err(failed("Error sending the signature"))?;
             }
             Event::Abandoned(seq) => {
-                self.client.end_exec(seq).map_err(failed("Error stopping the command"))?
+                self.client.end_exec(seq).map_err(failed("Error stopping the command"))?;
             }
             Event::Slow => {
                 self.printer.clear();
