@@ -4,8 +4,8 @@
 # In an autoscaling group, add "away_time": "0", so that a host that shuts down leaves the cluster and is not reported as failed.
 #
 # Whoever can read the user data has the encryption key: usually every process on the host, and readers of your cloud account.
-# To avoid that, delete the line with the key. The agent then stays stopped until you deliver the key in
-# /etc/villein/key.json and restart it; see docs/guides/provisioning.md.
+# To avoid that, delete the line with the key, and uncomment the second file. The agent then stays stopped until you deliver
+# the key in /etc/villein/key.json and restart it; see docs/guides/provisioning.md.
 write_files:
   - path: /etc/villein/cluster.json
     permissions: "0600"
@@ -16,6 +16,11 @@ write_files:
         "retry_join": ["10.0.0.11", "10.0.0.12", "10.0.0.13"],
         "bootstrap_expect": 3
       }
+
+#  - path: /etc/systemd/system/villein.service.d/key.conf
+#    content: |
+#      [Unit]
+#      ConditionPathExists=/etc/villein/key.json
 
 # This runs only at the first boot, so it must outlast a server that is not up yet, and automatic updates that hold dpkg's lock.
 runcmd:

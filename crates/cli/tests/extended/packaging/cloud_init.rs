@@ -38,12 +38,16 @@ fn user_data_without_the_key_starts_no_agent_until_the_key_arrives() {
     let packages = format!("--volume={}:/dist:ro", target().join("dist").display());
     let site = &Site::boot_bare("keyless", &[OWN_USR, &packages], vec![("new", minimal_debian())]);
 
-    let (_, content) = USER_DATA.split_once("content: |\n").expect("it has one file");
+    let (_, content) = USER_DATA.split_once("content: |\n").expect("it writes the settings");
     let lines = content.lines().take_while(|line| !line.is_empty());
     let settings: String = lines.filter(|line| !line.contains("encrypt_key")).collect();
     site.host("new").put("/etc/villein/cluster.json", &settings.replace("10.0.0.", &site.subnet()));
+
+    let drop_in: Vec<_> = USER_DATA.lines().filter_map(|line| line.strip_prefix("#      ")).collect();
+    site.on("new", "mkdir /etc/systemd/system/villein.service.d");
+    site.host("new").put("/etc/systemd/system/villein.service.d/key.conf", &drop_in.join("\n"));
     site.on("new", "apt-get install --yes /dist/villein_*.deb");
-    site.host("new").wait_for("ActiveState", "failed");
+    assert_eq!(site.host("new").setting("ActiveState"), "inactive");
 
     let commands = GUIDE.lines().filter_map(|line| line.strip_prefix("$ "));
     for command in commands.filter(|command| command.contains("key.json")) {
