@@ -7,6 +7,7 @@
 
 use crate::cx::Cx;
 use crate::limits::CATALOG_REPORTED;
+use crate::model::https;
 use crate::model::service::changes::Change;
 use crate::model::service::{Instance, Provider, Services, State};
 use std::sync::Arc;
@@ -146,7 +147,10 @@ impl ServiceEvents {
     }
 
     fn update(&mut self, name: Text, cx: &Cx<'_>) -> Update {
-        let mut now = cx.services.provider(&name).filter(|host| host.instances().next().is_some()).cloned();
+        // Only reported hosts are stored, and a failed host must keep its scheme when this agent restarts.
+        let is_kept =
+            |host: &Provider| host.instances().next().is_some() || https::ports(host).next().is_some();
+        let mut now = cx.services.provider(&name).filter(|host| is_kept(host)).cloned();
         let mut inherited = self.inherited.remove(&name).unwrap_or_default();
         if !self.is_ready {
             now = now.map(|host| Arc::new(host.without_list()));
