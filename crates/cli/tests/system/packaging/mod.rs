@@ -1,7 +1,9 @@
-//! The static binary, the Debian package, its systemd units, the tutorial and the guide to backups.
+//! The static binary, the Debian package, its systemd units, the README, the quick start, the tutorial and the guide to backups.
 
 mod backup;
+mod console;
 mod distribution;
+mod front_pages;
 mod glibc;
 mod systemd;
 mod tutorial;

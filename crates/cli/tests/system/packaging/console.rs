@@ -1,0 +1,204 @@
+//! Types the `console` blocks of a page into a shell, and compares what it prints with the page.
+//!
+//! Times, IDs and the width of columns may differ, and a line with only `…` stands for any lines. The shell is the first
+//! process of its own PID namespace, so everything that a page starts ends with it.
+
+use crate::support::{PATIENCE, Program, TempDir};
+use std::fs::{self, Permissions};
+use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
+use std::process::{Child, Command, Stdio};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+/// The prefix that runs the shell without privileges.
+pub(super) const UNPRIVILEGED: &str = "setpriv --reuid=65534 --regid=65534 --clear-groups --pdeathsig=KILL";
+pub(super) const ROOT: &str = "";
+
+/// The binary is mounted elsewhere, because only its owner may be able to enter the build directory.
+const SETUP: &str = r#"ip link set lo up && mount -t tmpfs run /run && mkdir -m 755 /run/bin &&
+touch /run/bin/villein && mount --bind "$0" /run/bin/villein && exec $1 bash"#;
+
+struct Step {
+    command: String,
+    output: Vec<String>,
+}
+
+impl Step {
+    /// Whether a reader would repeat the command while the cluster settles. Any other must work the first time.
+    fn may_repeat(&self, printed: &str) -> bool {
+        let views = ["members", "services", "duties", "voters", "status", "why", "query"];
+
+        self.command.starts_with("dig ")
+            || views.iter().any(|view| self.command.contains(&format!("villein {view}")))
+            // An agent that was started in the background does not listen yet.
+            || printed.starts_with("Error connecting to")
+            || printed.starts_with("Error joining") && printed.to_lowercase().contains("connection refused")
+    }
+}
+
+/// The text of each fenced block in this language.
+pub(super) fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
+    let fenced = page.split("```").skip(1).step_by(2);
+    fenced.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect()
+}
+
+/// A command follows `$ `, or `HOST# ` for the shell function `on`. A backslash continues it on the next line.
+fn steps(block: &str) -> Vec<Step> {
+    let mut steps: Vec<Step> = Vec::new();
+    for line in block.replace("\\\n", "").lines() {
+        let (prompt, rest) = line.split_once(' ').unwrap_or_default();
+        if prompt == "$" {
+            steps.push(Step { command: rest.to_owned(), output: Vec::new() });
+        } else if let Some(host) = prompt.strip_suffix('#') {
+            steps.push(Step { command: format!("on {host} {rest}"), output: Vec::new() });
+        } else {
+            steps.last_mut().expect("a block begins with a command").output.push(normalise(line));
+        }
+    }
+    steps
+}
+
+/// Replaces times and IDs by placeholders, and runs of spaces by one.
+fn normalise(line: &str) -> String {
+    let mut words = Vec::new();
+    for word in line.split_whitespace() {
+        let bare = word.trim_matches([',', ':', '.', '(', ')']);
+        let is_number_with = |others: &str| {
+            bare.starts_with(|c: char| c.is_ascii_digit())
+                && bare.chars().all(|c| c.is_ascii_digit() || others.contains(c))
+        };
+
+        if bare.starts_with("villein-join-") || is_number_with("") && bare.len() > 9 {
+            words.push("ID");
+        } else if ["ms", "s", "min"].contains(&bare) {
+            words.pop();
+            words.push("TIME");
+        } else if is_number_with(":-ms") && !is_number_with("") {
+            words.push("TIME");
+        } else {
+            words.push(word);
+        }
+    }
+    words.dedup_by(|a, b| *a == "TIME" && a == b);
+    words.join(" ")
+}
+
+fn matches(expected: &[String], printed: &[String]) -> bool {
+    match expected {
+        [] => printed.is_empty(),
+        [gap, rest @ ..] if gap == "…" => {
+            (0..=printed.len()).any(|skipped| matches(rest, &printed[skipped..]))
+        }
+        [line, rest @ ..] => printed.first() == Some(line) && matches(rest, &printed[1..]),
+    }
+}
+
+fn lines(text: &str) -> Vec<String> {
+    text.lines().map(normalise).collect()
+}
+
+pub(super) struct Console {
+    shell: Child,
+    home: TempDir,
+    typed: usize,
+}
+
+impl Console {
+    /// Starts Bash as [`ROOT`] or [`UNPRIVILEGED`] in an empty directory, with a network that has only loopback.
+    pub(super) fn open(user: &str) -> Console {
+        let home = TempDir::new("console");
+        fs::set_permissions(home.root(), Permissions::from_mode(0o1777)).expect("the directory is ours");
+
+        let shell = Command::new("unshare")
+            .args(["--net", "--pid", "--fork", "--mount-proc", "--kill-child"])
+            .args(["sh", "-c", SETUP, Program::Villein.path(), user])
+            .env_clear()
+            .env("PATH", "/run/bin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
+            .env("HOME", home.root())
+            .current_dir(home.root())
+            .stdin(Stdio::piped())
+            .stderr(fs::File::create(home.path("shell.log")).expect("the directory is writable"))
+            .spawn()
+            .expect("unshare starts");
+        Console { shell, home, typed: 0 }
+    }
+
+    /// Returns whether the command succeeded, and both its streams.
+    fn execute(&mut self, command: &str) -> (bool, String) {
+        // Each command has files of its own, because a background job keeps them open.
+        self.typed += 1;
+        let [output, status] = ["output", "status"].map(|name| format!(".{name}{}", self.typed));
+        let input = self.shell.stdin.as_mut().expect("it is piped");
+        // The subshell keeps Bash's notices about killed jobs out of the output of a client.
+        let is_client = command.starts_with("villein ") && !command.contains('&');
+        let (open, close) = if is_client { ('(', ')') } else { ('{', '}') };
+        writeln!(input, "{open} {command}\n{close} </dev/null >~/{output} 2>&1; echo $? >~/{status}")
+            .expect("the shell runs");
+
+        let start = Instant::now();
+        while self.home.read(&status).is_empty() {
+            let may_finish = start.elapsed() < PATIENCE && matches!(self.shell.try_wait(), Ok(None));
+            assert!(
+                may_finish,
+                "`{command}` did not finish:\n{}{}",
+                self.home.read(&output),
+                self.home.read("shell.log")
+            );
+            sleep(Duration::from_millis(20));
+        }
+        (self.home.read(&status) == "0\n", self.home.read(&output))
+    }
+
+    /// Runs a script that must succeed, whatever it prints.
+    pub(super) fn run(&mut self, script: &str) {
+        let (succeeded, printed) = self.execute(script);
+        assert!(succeeded, "{script}\n{printed}");
+    }
+
+    /// Runs the commands of a block. Each must print what the block shows, and succeed unless it reports a problem.
+    pub(super) fn follow(&mut self, block: &str) {
+        for step in steps(block) {
+            let may_fail =
+                step.output.iter().any(|line| line.starts_with("critical ") || line.starts_with("warning "));
+            let start = Instant::now();
+            loop {
+                let (succeeded, printed) = self.execute(&step.command);
+                if (succeeded || may_fail) && matches(&step.output, &lines(&printed)) {
+                    break;
+                }
+
+                assert!(
+                    step.may_repeat(&printed) && start.elapsed() < PATIENCE,
+                    "`{}` (succeeded: {succeeded}) printed:\n{printed}\nThe page shows:\n{}\n\n{}",
+                    step.command,
+                    step.output.join("\n"),
+                    self.execute("tail -n 20 *.log").1
+                );
+                sleep(Duration::from_millis(500));
+            }
+        }
+    }
+}
+
+impl Drop for Console {
+    fn drop(&mut self) {
+        let _ = self.shell.kill().and_then(|()| self.shell.wait());
+    }
+}
+
+#[test]
+fn comparison_ignores_only_times_ids_and_marked_gaps() {
+    for (expected, printed, is_equal) in [
+        ("lb1  for 4s, lease 1798311274000003", "lb1 for 1m2s, lease 1798311299000001", true),
+        ("14:55 failed 7 s ago", "09:01 failed 2 min ago", true),
+        ("a\n…\nd", "a\nb\nc\nd", true),
+        ("a\n…\nd", "a\nb", false),
+        ("a", "a\nb", false),
+        ("lb1 for 4s", "lb2 for 4s", false),
+        ("2 live members", "3 live members", false),
+        ("127.0.0.1:7946", "127.0.0.2:7946", false),
+    ] {
+        assert_eq!(matches(&lines(expected), &lines(printed)), is_equal, "{expected:?} and {printed:?}");
+    }
+}
