@@ -317,6 +317,24 @@ mod tests {
     }
 
     #[test]
+    fn leave_outlasts_the_time_that_a_peer_has_concluded_from_it() {
+        let mut serf = serf();
+        let state = |ltime| SerfState {
+            ltime: ltime + 1,
+            status_ltimes: vec![(&b"b"[..], ltime)],
+            ..SerfState::default()
+        };
+        let lists_a_leave = |serf: &Serf| serf.members.entries().any(|(_, entry)| entry.is_listed_as_left());
+        merge(&mut serf, SerfState { left_members: vec![b"b"], ..state(5) }, false);
+        serf.members.vanish(b"b", Instant::ORIGIN);
+
+        merge(&mut serf, state(6), false);
+        assert!(lists_a_leave(&serf));
+        merge(&mut serf, state(7), false);
+        assert!(!lists_a_leave(&serf), "a later time is a join");
+    }
+
+    #[test]
     fn foreign_time_about_this_node_is_refuted_once() {
         let mut serf = serf();
         let state = || SerfState { ltime: 8, status_ltimes: vec![(b"a", 7)], ..SerfState::default() };

@@ -375,6 +375,15 @@ impl Members {
         if stays == Some(node) {
             return Ok(Verdict::Refute);
         }
+
+        // A peer that has concluded this leave, and still sees the member, gives the next time. Taken as a join, that would
+        // erase the leave on every node. After a real return, the membership layer finds the member.
+        let is_echo =
+            intent_time.by == By::State && intent_time.ltime == entry.status_ltime().saturating_add(1);
+        if is_echo && entry.is_listed_as_left() {
+            return Ok(Verdict::Old);
+        }
+
         self.update(node, now, |entry| {
             entry.hear(Kind::Join, intent_time);
             if entry.plain == Status::Leaving {
