@@ -41,7 +41,8 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
             .iter_mut()
             .filter(|finding| format == Format::Text && finding.remedy.starts_with(HINT.as_bytes()))
         {
-            (finding.remedy, hint) = (Text::default(), "Run 'villein why NAME' for details.\n");
+            finding.remedy = Text::default();
+            hint = "Run 'villein why NAME' for details.\n";
         }
         let found: Vec<_> = found.into_iter().map(Into::into).collect();
         return Ok(out.write_all((doctor::shown(&found, format, terminal) + hint).as_bytes())?);

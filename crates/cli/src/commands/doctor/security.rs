@@ -22,7 +22,7 @@ const OLD_AGENT: &str =
 
 pub(super) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
-    // Another user's listener could claim that all is well.
+    // Another user's listener could claim that nothing is exposed.
     let mut client = connect(&args.rpc)?;
     let request = AnyRequest::Audit(Doctor { nodes: args.words.clone() });
     let findings: Vec<Finding> = call(&mut client, &request).map_err(|error| match error {
