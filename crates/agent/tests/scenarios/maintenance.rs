@@ -238,6 +238,29 @@ fn recovery_with_a_newer_unowned_log_needs_its_source_named() {
 }
 
 #[test]
+fn recovery_right_after_a_restore_counts_members_that_have_not_answered() {
+    let mut cluster = hosts(3);
+    for at in 0..3 {
+        kill(&mut cluster, at);
+        cluster.hosts[at].files.remove("/s.voter").expect("each host is a voter");
+    }
+    let first = start(&mut cluster, 1, &json!({}), Some(0));
+    start(&mut cluster, 2, &json!({}), Some(1));
+    cluster.pass(seconds(1));
+
+    let plan = change(&mut cluster, first, "recover", &[]).unwrap();
+    assert!(plan.is_new_store && plan.lost == ["n3"] && plan.unknown == ["n3"], "{plan:?}");
+    assert!(
+        !change(&mut cluster, first, "recover", &["none"]).unwrap().is_done,
+        "n3 may have the newest log"
+    );
+
+    start(&mut cluster, 3, &json!({}), Some(2));
+    let plan = change(&mut cluster, first, "recover", &[]).unwrap();
+    assert!(plan.lost.is_empty() && plan.unknown.is_empty(), "{plan:?}");
+}
+
+#[test]
 fn voters_that_were_reinstalled_do_not_count_as_copies() {
     let mut cluster = hosts(3);
     assert!(!margin(&mut cluster, 0, intent::LEAVE, false).has_last_copy);

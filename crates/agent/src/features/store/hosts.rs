@@ -107,15 +107,29 @@ pub(super) fn hosts(cx: &Cx<'_>) -> Vec<Host> {
     cx.node.members().filter_map(|member| host(member, cx)).collect()
 }
 
+/// The members that may have a copy of the store. The snapshot does not say which agent a member runs, so that includes
+/// all members that have not answered yet.
+pub(super) fn possible_holders(cx: &Cx<'_>) -> Vec<Host> {
+    let is_silent = |member: &Member| member.status != Status::Left && !is_present(member, cx.node);
+    let members = cx.node.members().filter(|member| takes_part(member, cx) || is_silent(member));
+    members.map(|member| to_host(member, cx)).collect()
+}
+
 fn host(member: Member, cx: &Cx<'_>) -> Option<Host> {
-    let counts =
-        knows_store(member.versions) && member.status != Status::Left || cx.voters.includes(&member.name);
-    counts.then(|| Host {
+    takes_part(&member, cx).then(|| to_host(member, cx))
+}
+
+fn takes_part(member: &Member, cx: &Cx<'_>) -> bool {
+    knows_store(member.versions) && member.status != Status::Left || cx.voters.includes(&member.name)
+}
+
+fn to_host(member: Member, cx: &Cx<'_>) -> Host {
+    Host {
         addr: member.socket_addr(),
         zone: zone(&member),
         is_alive: is_present(&member, cx.node) && !is_expelled(cx.node, &member.name),
         name: member.name,
-    })
+    }
 }
 
 fn without_vote(cx: &Cx<'_>) -> Vec<Text> {

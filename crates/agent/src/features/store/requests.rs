@@ -1,6 +1,7 @@
 //! The requests of `villein init` and `villein voters`. It checks what the member list can tell, and the link does the rest.
 
 use super::bootstrap::Bootstrap;
+use super::hosts::possible_holders;
 use super::margin::Margins;
 use super::{Store, accepts_plaintext, describe, hosts, recovery};
 use crate::cx::Cx;
@@ -119,7 +120,7 @@ impl Store {
             b"auto" => Ok(Command::Ask(Request::Pin(Vec::new()))),
             b"dismiss" => Ok(Command::Dismiss(hosts(cx).into_iter().filter(|host| host.is_alive).collect())),
             b"recover" => Ok(Command::Recover {
-                hosts: hosts(cx),
+                hosts: possible_holders(cx),
                 confirmed: is_confirmed.then_some(names),
                 source: (!source.is_empty()).then_some(source),
             }),
