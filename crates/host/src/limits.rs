@@ -66,9 +66,9 @@ pub(crate) const TLS_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 #[cfg(feature = "tls")]
 pub(crate) const TLS_HANDSHAKE_BYTES: usize = 32 << 10;
 
-/// Plain bytes that a connection encrypts at a time: the largest record.
+/// Plain bytes that a connection encrypts at a time: four full records, which take some tens of microseconds.
 #[cfg(feature = "tls")]
-pub(crate) const TLS_RECORD: usize = 16 << 10;
+pub(crate) const TLS_BATCH: usize = 64 << 10;
 
 /// Reads that yield no plain bytes, after which other tasks run. The largest record takes five.
 #[cfg(feature = "tls")]

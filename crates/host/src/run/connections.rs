@@ -87,8 +87,8 @@ impl<S> Shared<S> {
         let stream = &mut *self.stream.borrow_mut();
         let Some(tls) = &self.tls else { return L::write_now(stream, bytes) };
 
-        // Only one record is encrypted during the driver's turn. The connection's task does the rest.
-        let written = tls.borrow_mut().poll_write(bytes, |record| match L::write_now(stream, record) {
+        // Only one batch is encrypted during the driver's turn. The connection's task does the rest.
+        let written = tls.borrow_mut().poll_write(bytes, |records| match L::write_now(stream, records) {
             Ok(0) => Poll::Pending,
             result => Poll::Ready(result),
         });

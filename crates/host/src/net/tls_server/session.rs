@@ -1,11 +1,11 @@
 //! Encrypts and decrypts an established connection. The caller owns the socket.
 //!
-//! Invariant: bytes count as written only when the socket has their whole record. So nothing needs a flush, at most one record
-//! is buffered, and back-pressure and drains mean the same as without TLS.
+//! Invariant: bytes count as written only when the socket has their whole batch of records. So nothing needs a flush, at most
+//! one batch is buffered, and back-pressure and drains mean the same as without TLS.
 
 use crate::limits;
 use rustls::ServerConnection;
-use std::io::{self, Read, Write};
+use std::io::{self, IoSlice, Read, Write};
 use std::task::{Context, Poll, ready};
 
 #[derive(Debug)]
@@ -42,14 +42,14 @@ impl Session {
         Poll::Pending
     }
 
-    /// Writes one record. After `Pending`, the next call must have the same bytes.
+    /// Writes one batch of records. After `Pending`, the next call must have the same bytes.
     pub(crate) fn poll_write(
         &mut self,
         bytes: &[u8],
         send: impl FnMut(&[u8]) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         if self.in_flight == 0 {
-            self.in_flight = self.connection.writer().write(&bytes[..bytes.len().min(limits::TLS_RECORD)])?;
+            self.in_flight = self.connection.writer().write(&bytes[..bytes.len().min(limits::TLS_BATCH)])?;
         } else if self.in_flight > bytes.len() {
             // The caller has dropped bytes, as it does when it gives a connection up.
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
@@ -90,6 +90,14 @@ impl<F: FnMut(&mut [u8]) -> Poll<io::Result<usize>>> Read for Socket<F> {
 impl<F: FnMut(&[u8]) -> Poll<io::Result<usize>>> Write for Socket<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         from_poll((self.0)(bytes))
+    }
+
+    /// Joins the records, because a copy costs much less than a system call and a TCP segment for each.
+    fn write_vectored(&mut self, records: &[IoSlice<'_>]) -> io::Result<usize> {
+        match records {
+            [record] => self.write(record),
+            _ => self.write(&records.iter().map(|record| &**record).collect::<Vec<&[u8]>>().concat()),
+        }
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -246,7 +246,7 @@ fn session_on_a_congested_socket_delivers_each_byte_once_and_closes_cleanly() {
         is_full = !is_full;
         if is_full { Poll::Pending } else { Poll::Ready(socket.write(&bytes[..bytes.len().min(5000)])) }
     };
-    let response: Vec<u8> = (0..251).cycle().take(40_000).collect();
+    let response: Vec<u8> = (0..251).cycle().take(70_000).collect();
     let mut rest = &response[..];
     while !rest.is_empty() {
         if let Poll::Ready(written) = session.poll_write(rest, &mut send) {
@@ -259,6 +259,18 @@ fn session_on_a_congested_socket_delivers_each_byte_once_and_closes_cleanly() {
     let mut received = Vec::new();
     client.read_to_end(&mut received).expect("it ends with close_notify");
     assert_eq!(received, response);
+}
+
+#[test]
+fn response_of_several_records_is_sent_in_one_write() {
+    let Connected { mut session, .. } = Lab::serving().connect(None).expect("it serves");
+    let mut writes = 0;
+    let written = session.poll_write(&vec![0; 50_000], |records| {
+        writes += 1;
+        Poll::Ready(Ok(records.len()))
+    });
+    assert!(matches!(written, Poll::Ready(Ok(50_000))));
+    assert_eq!(writes, 1);
 }
 
 #[test]
