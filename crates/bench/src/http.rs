@@ -9,6 +9,9 @@ use std::time::Duration;
 /// Longest time for a response.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// Bytes of TLS records that one system call may read. rustls alone reads 4 KiB, which would make the client the bottleneck.
+const RECORDS_BUFFER: usize = 64 << 10;
+
 pub(crate) struct Client {
     stream: BufReader<Transport>,
     token: &'static str,
@@ -35,7 +38,8 @@ impl Client {
     pub(crate) fn with_tls(mut self, mut session: ClientConnection) -> io::Result<Client> {
         let transport = self.stream.get_mut();
         session.complete_io(&mut transport.socket)?;
-        transport.tls = Some(Box::new(session));
+        let records = BufReader::with_capacity(RECORDS_BUFFER, transport.socket.try_clone()?);
+        transport.tls = Some(Box::new(Tls { session, records }));
         Ok(self)
     }
 
@@ -87,13 +91,18 @@ impl Response {
 
 struct Transport {
     socket: TcpStream,
-    tls: Option<Box<ClientConnection>>,
+    tls: Option<Box<Tls>>,
+}
+
+struct Tls {
+    session: ClientConnection,
+    records: BufReader<TcpStream>,
 }
 
 impl Transport {
     fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self.tls.as_deref_mut() {
-            Some(session) => rustls::Stream::new(session, &mut self.socket).write_all(bytes),
+            Some(tls) => rustls::Stream::new(&mut tls.session, &mut self.socket).write_all(bytes),
             None => self.socket.write_all(bytes),
         }
     }
@@ -101,10 +110,11 @@ impl Transport {
 
 impl Read for Transport {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        match self.tls.as_deref_mut() {
-            Some(session) => rustls::Stream::new(session, &mut self.socket).read(buffer),
-            None => self.socket.read(buffer),
+        let Some(Tls { session, records }) = self.tls.as_deref_mut() else { return self.socket.read(buffer) };
+        while session.wants_read() && session.read_tls(records)? > 0 {
+            session.process_new_packets().map_err(io::Error::other)?;
         }
+        session.reader().read(buffer)
     }
 }
 
