@@ -36,6 +36,8 @@ const REST: Duration = Duration::from_secs(5);
 
 /// Time over which idle traffic is measured. All periodic work repeats within it.
 const IDLE: Duration = Duration::from_mins(1);
+/// A few times the traffic of an idle host. Gossip at its full rate sends twenty times as much.
+const QUIET_BYTES_PER_SECOND: u64 = 1000;
 
 type Outcome = Result<f64, String>;
 
@@ -70,7 +72,6 @@ impl Fleet<'_> {
         trial("loss of the leader's zone", Goal::Linear, Fleet::lose_zone);
         trial("connections per host if all boot", Goal::Logarithmic, Fleet::boot_all);
 
-        self.pass(REST);
         let without_handlers = self.idle_traffic();
         report(Measurement {
             name: "connections per host if all get a handler of problems",
@@ -80,7 +81,7 @@ impl Fleet<'_> {
         report(Measurement {
             name: "idle traffic that this handler adds",
             goal: Goal::AtMost(10.0),
-            result: Ok((self.idle_traffic() as f64 / without_handlers as f64 - 1.0) * 100.0),
+            result: without_handlers.and_then(|before| Ok((self.idle_traffic()? / before - 1.0) * 100.0)),
         });
     }
 
@@ -259,10 +260,20 @@ impl Fleet<'_> {
         Ok((self.world.connections() - before) as f64 / self.world.hosts.len() as f64)
     }
 
-    /// The bytes that the median host sends.
-    fn idle_traffic(&mut self) -> u64 {
+    /// The bytes that the median host sends, once the gossip about the last operation has ended.
+    fn idle_traffic(&mut self) -> Outcome {
+        self.wait(|fleet| {
+            let rate = fleet.traffic(REST) / REST.as_secs();
+            (rate > QUIET_BYTES_PER_SECOND).then(|| format!("the median host still sends {rate} B a second"))
+        })?;
+        self.pass(REST);
+        Ok(self.traffic(IDLE) as f64)
+    }
+
+    /// The bytes that the median host sends in this time.
+    fn traffic(&mut self, time: Duration) -> u64 {
         let before: Vec<u64> = self.world.hosts.iter().map(|host| host.sent_bytes).collect();
-        self.pass(IDLE);
+        self.pass(time);
         let mut sent: Vec<u64> =
             self.world.hosts.iter().zip(before).map(|(host, before)| host.sent_bytes - before).collect();
         sent.sort_unstable();
