@@ -23,6 +23,7 @@ use villein_agent::config::{self, HostFacts};
 use villein_agent::internal::agent::new_extended;
 use villein_agent::internal::config::enrollment::Enrollment;
 use villein_agent::internal::config::setup::{RawSources, Setup};
+use villein_agent::internal::config::values;
 use villein_agent::internal::model::join_token::ClusterRef;
 use villein_agent::io::ConfigFile;
 use villein_core::crypto::{Key, Keyring};
@@ -258,6 +259,7 @@ impl Machine {
         let machine =
             config::Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
         let mut facts = HostFacts::new(addr(HostId(self.index)), machine);
+        facts.tags = values::tags(&sources.merged).expect("the configuration is valid");
         facts.keyring = plan.store.map(|_| self.keyring(files.get(KEYRING_FILE)));
         if let Some(bytes) = files.get(TAGS_FILE).filter(|_| self.role.has_tags_file) {
             let tags: SortedMap<String, String> =
