@@ -2,12 +2,18 @@
 //! health score is 0, and timers fire only for probes and the few rare tasks.
 //!
 //! The queue of the membership layer is not visible from outside, but its messages would show as packets.
+//!
+//! A member that has missed a key rotation is noticed only at one of its rare push/pulls, which may be minutes later. So
+//! the window in which it first gets the key is passed over, and the window before it counts.
 
 use super::{Checker, Scene, Verdict};
 use crate::world::Sight;
+use std::net::SocketAddr;
 use villein_core::io::Action;
 use villein_core::limits;
+use villein_core::note::Note;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedSet;
 
 /// Length of the windows in which inputs and packets are counted.
 const WINDOW: Duration = Duration::from_secs(20);
@@ -26,6 +32,8 @@ pub(super) struct Quiet {
     last: Window,
     /// Time since which there has always been an open connection, if there is one.
     connected: Option<Instant>,
+    /// The members that have been handed a key since the last fault or command.
+    rekeyed: SortedSet<SocketAddr>,
     judged: u64,
 }
 
@@ -34,6 +42,7 @@ struct Window {
     number: u64,
     inputs: u64,
     packets: u64,
+    has_key_handover: bool,
 }
 
 impl Checker for Quiet {
@@ -42,6 +51,11 @@ impl Checker for Quiet {
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {
             Sight::Action(_, Action::Send { .. }) => self.at(scene.world.now()).packets += 1,
+            Sight::Action(_, Action::Note(Note::KeyHandedOn { to })) => {
+                let is_first = self.rekeyed.insert(*to);
+                self.at(scene.world.now()).has_key_handover |= is_first;
+            }
+            Sight::Deed(_) => self.rekeyed.clear(),
             Sight::Handled(host) => {
                 self.at(scene.world.now()).inputs += 1;
                 if scene.world.connections() == 0 {
@@ -102,9 +116,11 @@ impl Quiet {
     fn at(&mut self, now: Instant) -> &mut Window {
         let number = now.as_nanos() / WINDOW.as_nanos() as u64;
         if self.window.number != number {
-            self.last = std::mem::replace(&mut self.window, Window { number, ..Window::default() });
-            if self.last.number + 1 < number {
+            let ended = std::mem::replace(&mut self.window, Window { number, ..Window::default() });
+            if ended.number + 1 < number {
                 self.last = Window::default();
+            } else if !ended.has_key_handover {
+                self.last = ended;
             }
         }
         &mut self.window
@@ -116,6 +132,25 @@ mod tests {
     use super::super::tests::Trial;
     use super::*;
     use villein_core::command::Command;
+
+    #[test]
+    fn key_handover_is_excused_only_once() {
+        let mut trial = Trial::new(&["a", "b", "c"]);
+        trial.pass(trial.past.bounds().agreement());
+        let mut rule = Quiet::default();
+        let to = crate::host::addr(trial.hosts[1]);
+        let note = Note::KeyHandedOn { to };
+        for is_excused in [true, false] {
+            trial.see(&mut rule, &Sight::Action(trial.hosts[0], &Action::Note(&note))).unwrap();
+            for _ in 0..=3 * PACKETS * 21 {
+                trial
+                    .see(&mut rule, &Sight::Action(trial.hosts[0], &Action::Send { to, bytes: b"." }))
+                    .unwrap();
+            }
+            trial.pass(WINDOW);
+            assert_eq!(trial.conclude(&mut rule).is_ok(), is_excused);
+        }
+    }
 
     #[test]
     fn idle_traffic_is_detected() {
