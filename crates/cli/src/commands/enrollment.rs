@@ -79,7 +79,8 @@ pub(super) fn join(rpc: &RpcArgs, path: &Path, further: &[Text], out: &mut impl 
         )
     } else {
         "Check that the members are reachable. A key rotation invalidates join tokens: run 'villein token' on a member, and try again \
-         with the new token."
+         with the new token.\n\
+         If the token is new, and this host has been a member before, copy a member's keyring file here and restart the agent."
             .to_owned()
     };
     Err(message(&format!(

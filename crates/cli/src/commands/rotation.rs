@@ -14,13 +14,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 use villein_sorted::internal::StableSort;
 
+use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::text::escape;
 use villein_core::crypto::{Key, RANDOM, newest};
 use villein_rpc::client::KeyAnswer;
 use villein_rpc::internal::{is_at_least, returning};
 use villein_rpc::{Client, RpcError, Text};
 
-use super::{Failure, Outcome, error_text, failed};
+use super::{Failure, Outcome, error_text, failed, warn};
 
 /// Time for which a step waits for members that do not answer. Within it, a dead member is known as failed, and is not
 /// asked any more.
@@ -77,6 +78,7 @@ pub(super) fn run(client: &mut Client, ignores_failed: bool, out: &mut impl Writ
                      If you provision hosts with encrypt_key, update it in your inventory, user data or image, or new hosts cannot join.\n\
                      Earlier join tokens are now invalid. Run 'villein token' for a new one."
                 )?;
+                rotation.warn_of_stopped();
                 return Ok(());
             }
             Done::Refused(why) => refused = why,
@@ -182,6 +184,21 @@ impl<W: Write> Rotation<'_, W> {
                 writeln!(self.out, "    waiting for {said}")?;
             }
             thread::sleep(PAUSE);
+        }
+    }
+
+    /// A stopped agent has left, so nothing has waited for it, although its operator may mean to start it again.
+    fn warn_of_stopped(&mut self) {
+        // The rotation has succeeded even if this request fails.
+        let members = self.client.members().unwrap_or_default();
+        let left: Vec<Text> =
+            members.into_iter().filter(|member| member.status == "left").map(|member| member.name).collect();
+        if !left.is_empty() {
+            warn(&format!(
+                "Warning: these members have left, and lack the new key: {}\n\
+                 To bring one back, give it a member's keyring file, or a new token if it has joined with a token.",
+                escape::line(listed(&left).as_bytes())
+            ));
         }
     }
 

@@ -9,6 +9,7 @@ agent_tests! {
     doctor_on_a_seed_with_a_wrong_key_names_the_setting,
     corrected_key_counts_only_until_the_first_join,
     keyring_of_a_lone_host_wins_after_a_rotation_or_init,
+    rotation_names_a_stopped_agent_that_keeps_the_old_key,
 }
 
 const RIGHT: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
@@ -71,6 +72,18 @@ fn keyring_of_a_lone_host_wins_after_a_rotation_or_init(runtime: Runtime) {
         succeeds(&lone, command);
         assert_keyring_wins(&mut lone, "KILL");
     }
+}
+
+fn rotation_names_a_stopped_agent_that_keeps_the_old_key(runtime: Runtime) {
+    let (member, mut stopped) = (host(runtime, 7, RIGHT), host(runtime, 8, RIGHT));
+    succeeds(&stopped, &format!("join {}", member.ip));
+    stopped.agent.signal("INT");
+    stopped.agent.wait();
+    succeeds(&member, "wait -status=left");
+
+    let printed = villein(&member, "keys -rotate");
+    assert_eq!(printed.status, Some(0), "{printed:?}");
+    assert!(printed.stderr.contains("lack the new key: corrected8\n"), "{printed:?}");
 }
 
 fn doctor_on_a_seed_with_a_wrong_key_names_the_setting(runtime: Runtime) {
