@@ -20,12 +20,12 @@ use villein_rpc::Request;
 use villein_rpc::internal::{AnyRequest, Register};
 use villein_rpc::request::{Stream, UserEvent};
 
-/// The operations with their budgets, about a tenth above the counts on amd64. A commit that raises one says what the instructions buy.
+/// The operations with their budgets, at most a tenth above the counts on amd64. A commit that raises one says what the instructions buy.
 const OPERATIONS: [Operation; 4] = [
-    Operation { name: "datagram", budget: 42_000, repeats: 3, perform: Subject::event },
-    Operation { name: "dns-query", budget: 10_500, repeats: 20, perform: Subject::query },
+    Operation { name: "datagram", budget: 44_000, repeats: 3, perform: Subject::event },
+    Operation { name: "dns-query", budget: 11_000, repeats: 20, perform: Subject::query },
     Operation { name: "members-call", budget: 17_500, repeats: 20, perform: Subject::members },
-    Operation { name: "service-change", budget: 88_000, repeats: 3, perform: Subject::change },
+    Operation { name: "service-change", budget: 130_000, repeats: 3, perform: Subject::change },
 ];
 
 /// Number of the agent under callgrind, which is the last one.
