@@ -128,9 +128,10 @@ impl Entry {
 
     /// Lamport time that a state gives for the member. Readers add one for a member that left (gossip.md 13.13). If
     /// this node has added one itself, that is taken back here. Otherwise any two nodes would drive each other's clocks
-    /// on forever.
+    /// on forever. That holds while the member is still leaving too: a reader that has missed the leave would take the
+    /// later time for a return, ignore the leave from then on, and report the member as failed.
     pub(super) fn status_ltime(&self) -> u64 {
-        let is_later = self.plain == Status::Left && self.by == By::Conclusion;
+        let is_later = matches!(self.plain, Status::Leaving | Status::Left) && self.by == By::Conclusion;
         self.ltime.saturating_sub(u64::from(is_later))
     }
 }

@@ -335,6 +335,28 @@ mod tests {
     }
 
     #[test]
+    fn concluded_leave_is_not_passed_on_as_a_return() {
+        let (mut informed, mut unaware) = (serf(), serf());
+        let left = || SerfState {
+            ltime: 6,
+            status_ltimes: vec![(&b"b"[..], 5)],
+            left_members: vec![b"b"],
+            ..SerfState::default()
+        };
+        merge(&mut informed, left(), false);
+        assert_eq!(informed.members.status(b"b"), Status::Leaving);
+
+        let mut bytes = Vec::new();
+        informed.encode_state(&Extent::Whole, Instant::ORIGIN, &mut bytes);
+        merge_bytes(&mut unaware, &bytes, false);
+        unaware.members.vanish(b"b", Instant::ORIGIN);
+        assert_eq!(unaware.members.status(b"b"), Status::Failed);
+
+        merge(&mut unaware, left(), false);
+        assert_eq!(unaware.members.status(b"b"), Status::Left);
+    }
+
+    #[test]
     fn foreign_time_about_this_node_is_refuted_once() {
         let mut serf = serf();
         let state = || SerfState { ltime: 8, status_ltimes: vec![(b"a", 7)], ..SerfState::default() };

@@ -376,8 +376,8 @@ impl Members {
             return Ok(Verdict::Refute);
         }
 
-        // A peer that has concluded this leave, and still sees the member, gives the next time. Taken as a join, that would
-        // erase the leave on every node. After a real return, the membership layer finds the member.
+        // Serf and Villein 0.6 give the next time if they have concluded this leave and still see the member. Taken as a
+        // join, that would erase the leave on every node. After a real return, the membership layer finds the member.
         let is_echo =
             intent_time.by == By::State && intent_time.ltime == entry.status_ltime().saturating_add(1);
         if is_echo && entry.is_listed_as_left() {
