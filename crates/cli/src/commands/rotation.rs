@@ -69,8 +69,11 @@ pub(super) fn run(client: &mut Client, ignores_failed: bool, out: &mut impl Writ
     for _ in 0..ROUNDS {
         match rotation.change_to(&mut key, ignores_failed)? {
             Done::By(answer) => {
-                let count = answer.report.num_nodes;
-                writeln!(rotation.out, "==> Done: all {count} live members have only the new key.")?;
+                let members_have = match answer.report.num_nodes {
+                    1 => "the one live member has".to_owned(),
+                    count => format!("all {count} live members have"),
+                };
+                writeln!(rotation.out, "==> Done: {members_have} only the new key.")?;
                 writeln!(
                     rotation.out,
                     "On hosts without a keyring file, put the new key in the configuration before the next restart. \

@@ -49,6 +49,8 @@ struct Agent {
     has_notes: bool,
     /// Whether a second barrier leaves the first one alone.
     takes_looks: bool,
+    /// Whether its statistics name the drains that are in force.
+    lists_drains: bool,
     /// For each target of `-off`, the other drains that still apply to it.
     remaining: Vec<(Target, Target)>,
     /// The names of its leases before the drain; `None` if they are unknown.
@@ -61,6 +63,7 @@ impl Agent {
             host: "this host".to_owned(),
             has_notes,
             takes_looks: false,
+            lists_drains: false,
             remaining: Vec::new(),
             leases: None,
         }
@@ -127,7 +130,8 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
             reason: DrainReason::new(&args.reason),
             timeout_ns: timeout,
         };
-        let change = if args.detailed_exitcode { Change::of(&order, &mut client)? } else { Change::Needed };
+        let compares = args.detailed_exitcode || (args.off && agent.lists_drains);
+        let change = if compares { Change::of(&order, &mut client)? } else { Change::Needed };
         has_changed |= change == Change::Needed;
 
         let _reminder = agent.takes_looks.then(|| remind(args, &order));
@@ -212,6 +216,7 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Resu
             host: escape::line(host).into_owned(),
             has_notes,
             takes_looks,
+            lists_drains: villein_rpc::internal::is_at_least(&catalog.stats, [0, 5]),
             remaining,
             leases,
         }));

@@ -92,6 +92,8 @@ fn detailed_exitcode_reports_changes_and_keeps_an_earlier_drain(runtime: Runtime
 
         drain(&format!("-off{target}"), 2);
         drain(&format!("-off{target}"), 0);
+        let repeated = succeeds(&host, &format!("drain -off{target}"));
+        assert!(repeated.starts_with("Found no drain of "), "{repeated}");
     }
 
     // One new target among several is a change, and so is a drain of the host beside them.
