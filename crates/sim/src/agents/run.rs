@@ -8,6 +8,7 @@ use super::site::clients::suggested_source;
 use super::truth::State;
 use crate::network::HostId;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use villein_agent::limits::STATUS_PAUSE;
 use villein_core::time::Duration;
 use villein_sorted::internal::SortedMap;
 
@@ -98,6 +99,8 @@ impl Run<'_> {
         }
         if status::depends_on_memory(&self.world) {
             self.restart_all()?;
+            // `status` reuses the answers of its last round, during which the only agent that remembers may have been down.
+            self.wait(STATUS_PAUSE, |_| false)?;
             self.check_status()?;
         }
         // With `at_least`, the drain of a service's last host rightly stays unconfirmed.

@@ -151,7 +151,10 @@ impl Instances {
     /// The agent forgets its registrations when a shutdown begins, which may then be cut short.
     pub(in crate::agents) fn on_shutdown(&mut self, host: HostId) {
         for (_, registration) in self.registrations.range_mut((host, 0)..=(host, BATCH_SLOT)) {
-            registration.confirmed.take_if(|_| registration.ttl.is_some());
+            if registration.ttl.is_some() {
+                // A confirmation that is still on its way no longer counts either.
+                (registration.conn, registration.confirmed) = (0, None);
+            }
         }
     }
 
