@@ -120,11 +120,15 @@ impl Catalog {
         let former = self.returns.gone.remove(name);
         match role {
             None => self.release(name),
-            Some(Role::Failed | Role::Left) => {
+            Some(role @ (Role::Failed | Role::Left)) => {
                 self.returns
                     .gone
                     .insert(name.clone(), self.lists.stamp(name).max(former.unwrap_or_default()));
-                self.release(name);
+                self.returns.cancel(name);
+                // A failure confirms nothing. An agent that doubts the failure goes on using the list in its files.
+                if role == Role::Left {
+                    self.lists.release(name);
+                }
             }
             Some(_) if former.is_none() && !self.lists.is_withheld(name) => {}
             Some(Role::Live) => {

@@ -118,6 +118,18 @@ fn returned_member_that_is_unreachable_is_believed_after_a_while() {
 }
 
 #[test]
+fn second_failure_confirms_nothing() {
+    let mut cluster = Cluster { unplugged: vec![0], ..serving(3) };
+    cluster.see_as(&[Role::Failed, Role::Live, Role::Failed]);
+    cluster.run(2 * CATALOG_CONFIRM.as_secs());
+    assert_eq!(cluster.shown(), "?-");
+
+    cluster.unplugged.clear();
+    cluster.see_as(&[Role::Live]);
+    assert_eq!(cluster.shown(), "+-");
+}
+
+#[test]
 fn late_change_of_the_previous_boot_confirms_nothing() {
     let mut cluster = Cluster { unplugged: vec![1], ..serving(3) };
     cluster.publish(0, list(b"++", 0));
