@@ -152,8 +152,14 @@ impl Memory {
             } else {
                 causes.is_empty()
             };
-            let lags = host.answers.http.is_some()
-                && is_written != list_of(lists, Consumer::Http).contains(instance);
+            let lags = if host.answers.http.is_some() {
+                is_written != list_of(lists, Consumer::Http).contains(instance)
+            } else {
+                // It may have heard of a drain just before it stopped answering.
+                is_written
+                    && world.now <= self.listed_at + SLACK
+                    && world.may_be_drained(&world.hosts[instance.0.index()], instance.1)
+            };
 
             if is_wrong || lags {
                 self.unwritten.insert(*instance, world.now);

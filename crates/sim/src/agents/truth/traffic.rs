@@ -165,13 +165,18 @@ impl SiteWorld<'_> {
         if !causes.is_empty() {
             return causes.iter().any(|cause| cause.noticed <= self.now).then_some(false);
         }
-        let may_be_drained = scopes(port).any(|scope| truth.allows((host.id, scope), true, self.now))
-            || Target::covering(host, port).any(|target| truth.instances.may_be_drained(host, target));
         let is_unconfirmed = truth.instances.registrations.iter().any(|((owner, slot), _)| {
             (*owner, registered_port(*slot)) == (host.id, port)
                 && truth.instances.is_registered(host, *slot).is_none()
         });
-        (!may_be_drained && !is_unconfirmed).then_some(true)
+        (!self.may_be_drained(host, port) && !is_unconfirmed).then_some(true)
+    }
+
+    /// Whether a drain may be in force for an instance, even if its command has no outcome yet.
+    pub(in crate::agents) fn may_be_drained(&self, host: &SiteHost, port: u16) -> bool {
+        let truth = &self.env.truth;
+        scopes(port).any(|scope| truth.allows((host.id, scope), true, self.now))
+            || Target::covering(host, port).any(|target| truth.instances.may_be_drained(host, target))
     }
 
     /// Adds all that is wrong with an instance. Its agent may still have time to notice.
