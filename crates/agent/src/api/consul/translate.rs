@@ -104,6 +104,8 @@ struct Metadata {
 struct Translator {
     /// By the ID that Consul knows, in lower case.
     services: SortedMap<String, Value>,
+    /// Where each of them is defined, by the same keys.
+    service_places: SortedMap<String, String>,
     checks: Vec<Value>,
     check_names: SortedSet<String>,
     /// The keys of the services of which a check is left out.
@@ -219,6 +221,7 @@ impl Translator {
         request.check = "".into();
         let (service, checks) = (to_json(&request), keys.objects("checks", "check")?);
         validate(&json!({"services": [service]}))?;
+        self.service_places.insert(id.to_ascii_lowercase(), self.place.clone());
         if self.services.insert(id.to_ascii_lowercase(), service).is_some() {
             self.omit("replaces an earlier service with the same ID");
         }
@@ -254,7 +257,7 @@ impl Translator {
             } else {
                 "it gets a port check, and counts as healthy whenever its port is open"
             };
-            self.place = format!("service '{id}'");
+            self.place = self.service_places.remove(&id).expect("each service has a place");
             self.note(&format!("a check is left out, so {effect}"));
         }
     }
@@ -498,6 +501,10 @@ mod tests {
         ] {
             let notes = run(&[&format!(r#"service {{ name = "a" {keys} }}"#)]).1.notes.join("\n");
             assert!(notes.contains(expected) && !notes.contains("canary"), "{keys}: {notes}");
+            assert!(
+                notes.lines().all(|note| note.contains(": service 'a': ")),
+                "each names its file: {notes}"
+            );
         }
     }
 
