@@ -109,7 +109,8 @@ fn work_in_flight(run: Run) {
     // A runtime may keep some descriptors of its event loop until the process ends, as a process usually has only one.
     let before = Resources::now();
     AgentThread::ready(run, "idle").stop();
-    let left = before.threads_come_back().descriptors - before.descriptors;
+    // The count can also fall, if a descriptor of the previous check was still being closed.
+    let left = before.threads_come_back().descriptors.saturating_sub(before.descriptors);
     for (signal, status) in [(Signal::Terminate, 1), (Signal::Interrupt, 0)] {
         let held = Resources::now();
         end_in_the_middle(run, signal, status);
