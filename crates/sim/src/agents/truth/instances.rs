@@ -152,8 +152,9 @@ impl Instances {
     pub(in crate::agents) fn on_shutdown(&mut self, host: HostId) {
         for (_, registration) in self.registrations.range_mut((host, 0)..=(host, BATCH_SLOT)) {
             if registration.ttl.is_some() {
+                registration.confirmed = None;
                 // A confirmation that is still on its way no longer counts either.
-                (registration.conn, registration.confirmed) = (0, None);
+                registration.conn = 0;
             }
         }
     }
