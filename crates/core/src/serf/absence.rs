@@ -7,7 +7,7 @@
 //! message. Each node decides for itself when a member is overdue. The invariant: a member that is expected has a deadline.
 //!
 //! A restart that is known only from the snapshot may have ended in any way since. It is not passed on, and yields to a
-//! report that the member is alive, has failed or has left.
+//! report that the member is alive, has failed or has left. The leave that belongs to the restart shows that it goes on.
 
 use super::entry::{Memory, Phase};
 use super::intents::{By, IntentTime};
@@ -270,6 +270,17 @@ impl Serf {
     pub(super) fn notice_return(&mut self, name: &[u8], cx: &mut Cx<'_>) {
         let Some(word) = self.absences.words.get_mut(name) else { return };
         let Some((identity, entry)) = self.members.entry(name) else { return };
+
+        // The process that was found is still the one that announced the restart, because it leaves with the same time.
+        if word.is_restored && entry.plain == Status::Leaving && entry.status_ltime() == word.ltime {
+            if !entry.phase.is_open() {
+                word.until = cx.now + limits::RESTART;
+                self.members.set_phase(name, Phase::Restarting, cx.now);
+                self.plan_step(name, cx.now + self.settings.probe_interval);
+            }
+            return;
+        }
+
         let is_here = entry.plain.is_here() && entry.memory == Memory::Found;
         let is_another =
             word.is_restored || entry.has_joined_after(word.ltime) || !identity.versions().know_absences();
@@ -375,5 +386,50 @@ impl Serf {
             phase => phase,
         };
         self.changing(name, cx, |serf, cx| serf.members.set_phase(name, phase, cx.now));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::presence::Source;
+    use super::super::tests::alone;
+    use super::*;
+    use crate::identity::Identity;
+    use crate::member::{Versions, WireAddr};
+    use crate::wire::message::LeaveIntent;
+
+    const ANNOUNCED: u64 = 5;
+
+    /// The status of a member whose restart is in the snapshot, after it was found, has left at `ltime`, and was lost.
+    fn status_after_leave(ltime: u64, is_found_first: bool) -> Status {
+        alone(|serf, cx| {
+            let addr = WireAddr::from_ip([127, 0, 0, 2].into());
+            let member = Identity::new(b"b", addr, 7946, Versions::ours(5), Identity::NO_TAGS);
+            serf.members.restore(member.clone(), (Status::Alive, Phase::Restarting), cx.now.into());
+            serf.expect(b"b", (ANNOUNCED, Cause::Restart), limits::RESTART, cx);
+            serf.absences.get_mut(b"b").expect("the member is expected").is_restored = true;
+
+            if is_found_first {
+                serf.on_joined(&member, cx);
+            }
+            serf.on_leave_intent(&LeaveIntent { ltime, node: b"b", prune: false }, Source::Message, cx);
+            if !is_found_first {
+                serf.on_joined(&member, cx);
+            }
+            serf.on_gone(b"b", cx);
+
+            assert_eq!(serf.restarting().count(), 0, "the restart is not passed on");
+            let status = serf.members.status(b"b");
+            assert_eq!(serf.absence(b"b"), (status == Status::Alive).then_some(Absence::Restarting));
+            status
+        })
+    }
+
+    #[test]
+    fn restored_restart_outlasts_only_its_own_leave() {
+        for is_found_first in [true, false] {
+            assert_eq!(status_after_leave(ANNOUNCED, is_found_first), Status::Alive);
+            assert_eq!(status_after_leave(ANNOUNCED + 3, is_found_first), Status::Left);
+        }
     }
 }
