@@ -7,7 +7,8 @@
 //! message. Each node decides for itself when a member is overdue. The invariant: a member that is expected has a deadline.
 //!
 //! A restart that is known only from the snapshot may have ended in any way since. It is not passed on, and yields to a
-//! report that the member is alive, has failed or has left. The leave that belongs to the restart shows that it goes on.
+//! report that the member is alive, has failed or has left. A report of life may be about the old process, so the restart
+//! resumes if that member goes without having joined again.
 
 use super::entry::{Memory, Phase};
 use super::intents::{By, IntentTime};
@@ -51,6 +52,8 @@ pub(super) struct Announcement {
     pub(super) is_found: bool,
     /// Time by which the member is to be back.
     pub(super) until: Instant,
+    /// The first value of `until`, which a return replaces.
+    deadline: Instant,
     /// Time of the next step: a [knock](super::restart_probe), or the end of the wait.
     due: Option<Instant>,
     /// Numbers of the last knocks in a row that met silence, and that the member answered.
@@ -75,9 +78,17 @@ impl Absences {
 
     fn put(&mut self, name: &[u8], (ltime, cause): (u64, Cause), until: Instant) {
         self.plan(name, None);
-        let (is_restored, is_found) = (false, false);
-        let word =
-            Announcement { ltime, cause, is_restored, is_found, until, due: None, silent: 0, answered: 0 };
+        let word = Announcement {
+            ltime,
+            cause,
+            is_restored: false,
+            is_found: false,
+            until,
+            deadline: until,
+            due: None,
+            silent: 0,
+            answered: 0,
+        };
         self.words.insert(name.into(), word);
     }
 
@@ -273,12 +284,7 @@ impl Serf {
 
         // The process that was found is still the one that announced the restart, because it leaves with the same time.
         if word.is_restored && entry.plain == Status::Leaving && entry.status_ltime() == word.ltime {
-            if !entry.phase.is_open() {
-                word.until = cx.now + limits::RESTART;
-                self.members.set_phase(name, Phase::Restarting, cx.now);
-                self.plan_step(name, cx.now + self.settings.probe_interval);
-            }
-            return;
+            return self.resume_restart(name, cx.now);
         }
 
         let is_here = entry.plain.is_here() && entry.memory == Memory::Found;
@@ -301,6 +307,21 @@ impl Serf {
         } else {
             self.members.set_phase(name, Phase::Back, cx.now);
             self.absences.plan(name, None);
+        }
+    }
+
+    /// Expects a member again that goes after its restored restart seemed to be over. Without a later join, the report
+    /// that it was alive may have been about the process that announced the restart.
+    pub(super) fn resume_restart(&mut self, name: &[u8], now: Instant) {
+        let Some(word) = self.absences.words.get_mut(name) else { return };
+        let Some((identity, entry)) = self.members.entry(name) else { return };
+
+        let seemed_over = word.is_restored && entry.plain.is_here() && !entry.phase.is_open();
+        let is_another = entry.has_joined_after(word.ltime) || !identity.versions().know_absences();
+        if seemed_over && !is_another && now < word.deadline {
+            word.until = word.deadline;
+            self.members.set_phase(name, Phase::Restarting, now);
+            self.plan_step(name, now + self.settings.probe_interval);
         }
     }
 
@@ -400,36 +421,62 @@ mod tests {
 
     const ANNOUNCED: u64 = 5;
 
-    /// The status of a member whose restart is in the snapshot, after it was found, has left at `ltime`, and was lost.
-    fn status_after_leave(ltime: u64, is_found_first: bool) -> Status {
-        alone(|serf, cx| {
-            let addr = WireAddr::from_ip([127, 0, 0, 2].into());
-            let member = Identity::new(b"b", addr, 7946, Versions::ours(5), Identity::NO_TAGS);
-            serf.members.restore(member.clone(), (Status::Alive, Phase::Restarting), cx.now.into());
-            serf.expect(b"b", (ANNOUNCED, Cause::Restart), limits::RESTART, cx);
-            serf.absences.get_mut(b"b").expect("the member is expected").is_restored = true;
+    #[derive(Clone, Copy)]
+    enum Step {
+        Found,
+        Joins(u64),
+        Leaves(u64),
+        Wait(Duration),
+    }
 
-            if is_found_first {
-                serf.on_joined(&member, cx);
+    /// The status of a member whose restart is in the snapshot, if it is lost after these steps.
+    fn status_when_lost(steps: &[Step]) -> Status {
+        alone(|serf, cx| {
+            let node = b"b";
+            let addr = WireAddr::from_ip([127, 0, 0, 2].into());
+            let member = Identity::new(node, addr, 7946, Versions([1, 8, 2, 2, 5, 5]), Identity::NO_TAGS);
+            serf.members.restore(member.clone(), (Status::Alive, Phase::Restarting), cx.now.into());
+            serf.expect(node, (ANNOUNCED, Cause::Restart), limits::RESTART, cx);
+            serf.absences.get_mut(node).expect("the member is expected").is_restored = true;
+
+            for step in steps {
+                match *step {
+                    Step::Found => serf.on_joined(&member, cx),
+                    Step::Joins(ltime) => {
+                        serf.on_join_intent(&JoinIntent { ltime, node }, Source::Message, cx)
+                    }
+                    Step::Leaves(ltime) => {
+                        serf.on_leave_intent(&LeaveIntent { ltime, node, prune: false }, Source::Message, cx);
+                    }
+                    Step::Wait(time) => {
+                        cx.now = Instant::ORIGIN + time;
+                        serf.on_overdue(node, cx);
+                    }
+                }
             }
-            serf.on_leave_intent(&LeaveIntent { ltime, node: b"b", prune: false }, Source::Message, cx);
-            if !is_found_first {
-                serf.on_joined(&member, cx);
-            }
-            serf.on_gone(b"b", cx);
+            serf.on_lost(&member, cx);
 
             assert_eq!(serf.restarting().count(), 0, "the restart is not passed on");
-            let status = serf.members.status(b"b");
-            assert_eq!(serf.absence(b"b"), (status == Status::Alive).then_some(Absence::Restarting));
+            let status = serf.members.status(node);
+            assert_eq!(serf.absence(node), (status == Status::Alive).then_some(Absence::Restarting));
             status
         })
     }
 
     #[test]
     fn restored_restart_outlasts_only_its_own_leave() {
-        for is_found_first in [true, false] {
-            assert_eq!(status_after_leave(ANNOUNCED, is_found_first), Status::Alive);
-            assert_eq!(status_after_leave(ANNOUNCED + 3, is_found_first), Status::Left);
+        for (ltime, status) in [(ANNOUNCED, Status::Alive), (ANNOUNCED + 3, Status::Left)] {
+            assert_eq!(status_when_lost(&[Step::Found, Step::Leaves(ltime)]), status);
+            assert_eq!(status_when_lost(&[Step::Leaves(ltime), Step::Found]), status);
         }
+    }
+
+    #[test]
+    fn restored_restart_resumes_until_a_join_or_its_deadline() {
+        let soon = Step::Wait(Duration::from_secs(3));
+
+        assert_eq!(status_when_lost(&[Step::Found, soon]), Status::Alive);
+        assert_eq!(status_when_lost(&[Step::Found, Step::Joins(ANNOUNCED + 2), soon]), Status::Failed);
+        assert_eq!(status_when_lost(&[Step::Found, Step::Wait(limits::RESTART)]), Status::Failed);
     }
 }

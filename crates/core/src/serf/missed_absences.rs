@@ -26,6 +26,8 @@ impl Serf {
     /// Handles a member that the membership layer has lost.
     pub(super) fn on_lost(&mut self, node: &Identity, cx: &mut Cx<'_>) {
         let name = node.name();
+        self.resume_restart(name, cx.now);
+
         let may_be_absent = cx.now < self.missed_absences.until
             && node.versions().know_absences()
             && *name != *self.home.name;
