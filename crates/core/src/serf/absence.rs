@@ -443,7 +443,7 @@ mod tests {
                 match *step {
                     Step::Found => serf.on_joined(&member, cx),
                     Step::Joins(ltime) => {
-                        serf.on_join_intent(&JoinIntent { ltime, node }, Source::Message, cx)
+                        serf.on_join_intent(&JoinIntent { ltime, node }, Source::Message, cx);
                     }
                     Step::Leaves(ltime) => {
                         serf.on_leave_intent(&LeaveIntent { ltime, node, prune: false }, Source::Message, cx);
