@@ -25,7 +25,7 @@ const OPERATIONS: [Operation; 4] = [
     Operation { name: "datagram", budget: 44_000, repeats: 3, perform: Subject::event },
     Operation { name: "dns-query", budget: 11_000, repeats: 20, perform: Subject::query },
     Operation { name: "members-call", budget: 17_500, repeats: 20, perform: Subject::members },
-    Operation { name: "service-change", budget: 138_000, repeats: 3, perform: Subject::change },
+    Operation { name: "service-change", budget: 130_000, repeats: 3, perform: Subject::change },
 ];
 
 /// Number of the agent under callgrind, which is the last one.
