@@ -126,6 +126,9 @@ pub const REPORTED_KEYS: usize = 1024;
 /// writes.
 pub const HELD_KEY_ANSWERS: usize = 64;
 
+/// Key changes that a node remembers, to recognise a late one: about twenty rotations, while a query is gossiped for seconds.
+pub(crate) const APPLIED_KEY_CHANGES: usize = 64;
+
 /// Bytes of the reason why a keyring was not written, when it is sent to another node. An answer has 1024 bytes by
 /// default, and names take half of them at worst.
 pub const KEYRING_REASON: usize = 256;

@@ -1,12 +1,13 @@
 //! Key queries: a member changes or lists its keys at the request of the cluster (gossip.md 13.11).
 //!
-//! The member always answers, even if it has no keys or the request is invalid. If the keys are kept in a file, the
+//! The member answers, even if it has no keys or the request is invalid. If the keys are kept in a file, the
 //! answer is sent when the file has been written or could not be written. No key bytes reach a note. Only the list
 //! query gives keys out, and only to nodes that already hold one. A keyring grows only as far as every member can list
 //! it: Serf's agents crash on a list query if their list does not fit into an answer (gossip.md 20.1).
 
 use super::Serf;
 use super::incoming_queries::QuerySource;
+use super::key_order::KeyChange;
 use crate::command::CommandError;
 use crate::crypto::{Key, Keyring};
 use crate::cx::Cx;
@@ -163,10 +164,21 @@ impl Serf {
         deadline: Instant,
         cx: &mut Cx<'_>,
     ) {
+        let ltime = asker.key.ltime;
+        let asked = KeyChange::new(operation, decode_key_request(request).unwrap_or_default(), ltime);
+        // A failure would end a rotation, whereas a silent member is asked again, with a later time.
+        if self.key_changes.supersede(asked) {
+            let now = self.incoming_queries.clock.time();
+            return cx.note(Note::QueryTooOld { name: operation.name().into(), ltime, now });
+        }
+
         if cx.codec.keyring().is_some() {
             cx.note(Note::KeyQuery { name: operation.name() });
         }
         let mut outcome = change(operation, request, self.list_room(), cx.codec.keyring_mut());
+        if outcome.is_ok() {
+            self.key_changes.add(asked);
+        }
         if outcome.is_ok() && self.settings.keyring_file {
             let (token, is_held) = self.unsaved_keyrings.hold(asker, operation, deadline, cx.now);
             let keys = cx.codec.keyring().map_or_else(Vec::new, |keyring| keyring.keys().to_vec());

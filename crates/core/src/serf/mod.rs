@@ -26,6 +26,7 @@ mod join_time;
 mod joining;
 mod key_guard;
 mod key_handover;
+mod key_order;
 mod keys;
 mod lazy_push;
 mod leaving;
@@ -77,6 +78,7 @@ use join_time::JoinTime;
 use joining::Joining;
 pub(crate) use key_guard::key_refusal;
 use key_handover::Newcomers;
+use key_order::AppliedChanges;
 use keys::UnsavedKeyrings;
 use lazy_push::Mentions;
 use leaving::Leaving;
@@ -165,6 +167,7 @@ pub(crate) struct Serf {
     incoming_queries: IncomingQueries,
     outgoing_queries: OutgoingQueries,
     rotation: Rotation,
+    key_changes: AppliedChanges,
     unsaved_keyrings: UnsavedKeyrings,
     join_time: JoinTime,
     joining: Joining,
@@ -223,6 +226,7 @@ impl Serf {
             incoming_queries: IncomingQueries::new(),
             outgoing_queries: OutgoingQueries::new(),
             rotation: Rotation::default(),
+            key_changes: AppliedChanges::default(),
             unsaved_keyrings: UnsavedKeyrings::default(),
             join_time,
             joining: Joining::new(),

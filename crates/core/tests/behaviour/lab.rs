@@ -227,6 +227,14 @@ impl Lab {
         }
     }
 
+    /// Resumes a node, which gets only the datagrams that have waited, the newest first.
+    pub(crate) fn resume_reordered(&mut self, index: usize) {
+        let waiting = &mut self.hosts[index].paused;
+        waiting.retain(|delivery| matches!(delivery, Delivery::Datagram { .. }));
+        waiting.reverse();
+        self.resume(index);
+    }
+
     /// Makes a node understand only as much as Serf's agent does. Its configuration decides how it speaks.
     pub(crate) fn make_foreign(&mut self, index: usize) {
         self.hosts[index].is_foreign = true;

@@ -2,4 +2,5 @@
 
 mod enable_encryption;
 mod handover;
+mod late_changes;
 mod rotation;
