@@ -8,7 +8,7 @@ use crate::features::{cluster, dns, duties, files, handlers, store};
 use crate::io::Outbox;
 use crate::model::service::changes::Change;
 use crate::model::service::{Health, Provider};
-use crate::ops::service_events::{Audience, Update};
+use crate::ops::service_events::Audience;
 use std::sync::Arc;
 use villein_core::internal::{take_changed_member, take_readmission};
 use villein_core::member::{Member, Status};
@@ -113,7 +113,7 @@ impl Agent {
         }
         let updates = with_cx!(self, out, |cx| self.ops.service_events.take_updates(cx));
         let (mut events, mut for_handlers) = (Vec::new(), Vec::new());
-        for (event, audience) in updates.iter().flat_map(Update::events) {
+        for (event, audience) in updates.iter().flat_map(|update| self.ops.service_events.report(update)) {
             if event.health == Health::Gone {
                 self.ops.departures.on_gone(event.service().0, self.clock.now);
             }

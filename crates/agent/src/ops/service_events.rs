@@ -47,9 +47,9 @@ impl UnsavedHosts {
         self.names.is_empty()
     }
 
-    fn add(&mut self, update: &Update) {
-        self.names.insert(update.name.clone());
-        for (old, new) in Change::new(&update.name, update.before.as_deref(), update.now.as_deref()).changed {
+    fn add(&mut self, change: &Change<'_>) {
+        self.names.insert(change.name.clone());
+        for (old, new) in &change.changed {
             self.has_arrival |= old.is_none();
             self.has_drain |= new.state() == State::Drained;
         }
@@ -119,7 +119,7 @@ impl ServiceEvents {
         inherited.chain(self.reported.get(name).map(|host| &**host))
     }
 
-    /// Takes as much of the backlog as one turn may report.
+    /// Takes as much of the backlog as one turn may report. The caller must [`report`](ServiceEvents::report) each update.
     pub(crate) fn take_updates(&mut self, cx: &Cx<'_>) -> Vec<Update> {
         let (mut updates, mut work) = (Vec::new(), 0);
         while work < CATALOG_REPORTED
@@ -128,16 +128,22 @@ impl ServiceEvents {
             if self.is_ready || self.has_responded(&name, cx) {
                 let update = self.update(name, cx);
                 work += 1 + update.old().chain(update.now.as_deref()).map(Provider::len).sum::<usize>();
-                if update.changes(Provider::tag) {
-                    self.unsaved.tags.add(&update);
-                }
-                if update.changes(Provider::list) {
-                    self.unsaved.lists.add(&update);
-                }
                 updates.push(update);
             }
         }
         updates
+    }
+
+    /// Returns the events of an update in order, and marks the files that it outdates.
+    pub(crate) fn report<'a>(&mut self, update: &'a Update) -> Vec<(Instance<'a>, Audience)> {
+        let change = Change::new(&update.name, update.before.as_deref(), update.now.as_deref());
+        if update.changes(Provider::tag) {
+            self.unsaved.tags.add(&change);
+        }
+        if update.changes(Provider::list) {
+            self.unsaved.lists.add(&change);
+        }
+        update.events(&change)
     }
 
     /// Whether this run knows more of a member than the snapshot does.
@@ -167,8 +173,7 @@ impl ServiceEvents {
 }
 
 impl Update {
-    /// Its events, in order.
-    pub(crate) fn events(&self) -> Vec<(Instance<'_>, Audience)> {
+    fn events<'a>(&'a self, change: &Change<'a>) -> Vec<(Instance<'a>, Audience)> {
         let mut events: Vec<(Instance<'_>, Audience)> = Vec::new();
         for (host, audience) in &self.inherited {
             for gone in Change::new(&self.name, Some(host), self.now.as_deref()).gone() {
@@ -180,7 +185,6 @@ impl Update {
                 }
             }
         }
-        let change = Change::new(&self.name, self.before.as_deref(), self.now.as_deref());
         // A listener that ignores case takes a `gone` in an earlier spelling for that of the present instance.
         let is_hit = |one: &Instance<'_>| {
             events.iter().any(|(gone, _)| gone.addr() == one.addr() && gone.service() == one.service())
@@ -219,7 +223,8 @@ mod tests {
             let [before, now] = [before, now].map(|tag| Some(Arc::new(provider(tag, ""))));
             let inherited = vec![(provider("", listed), Audience::All)];
             let update = Update { name: "h".into(), inherited, before, now };
-            assert_eq!(shown(update.events().into_iter().map(|(event, _)| event)), expected);
+            let events = ServiceEvents::default().report(&update);
+            assert_eq!(shown(events.into_iter().map(|(event, _)| event)), expected);
         }
     }
 }

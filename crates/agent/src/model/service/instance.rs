@@ -21,7 +21,7 @@ impl<'a> Instance<'a> {
     /// `None` if the entry is invalid.
     pub(super) fn new(provider: &'a Provider, entry: &'a catalog::Instance) -> Option<Instance<'a>> {
         let health = provider.health.with(State::of_sign(entry.state));
-        Some(Instance { health, service: endpoint::valid_service(entry)?, provider, entry })
+        Some(Instance { health, service: provider.service_of(entry)?, provider, entry })
     }
 
     /// Its service, as its host spells it.

@@ -18,13 +18,29 @@ pub struct Provider {
     /// The entries of the tag that the list lacks.
     tagged: Box<[catalog::Instance]>,
     list: Option<Arc<List>>,
+    /// Whether all entries are valid, as they are unless the host is faulty. Then no reader validates them again.
+    is_valid: bool,
 }
 
 impl Provider {
     pub(crate) fn new(member: Member, list: Option<&Arc<List>>) -> Provider {
         let list = list.filter(|list| !list.instances().is_empty()).cloned();
         let tagged = tagged(&member).filter(|entry| listed_as(entry, list.as_deref()).is_none()).collect();
-        Provider { health: Health::of_host(member.status, &member.tags), member, tagged, list }
+        let health = Health::of_host(member.status, &member.tags);
+        Provider { member, health, tagged, list, is_valid: false }.validated()
+    }
+
+    fn validated(self) -> Provider {
+        let is_valid = self.entries().count() == self.len();
+        Provider { is_valid, ..self }
+    }
+
+    /// The service of one of its entries; `None` if the entry is invalid.
+    pub(super) fn service_of<'a>(&self, entry: &'a catalog::Instance) -> Option<&'a str> {
+        if self.is_valid {
+            return str::from_utf8(entry.definition.service()).ok();
+        }
+        endpoint::valid_service(entry)
     }
 
     /// What the tag alone says. The list contributes only IDs, so that no instance changes its identity later.
@@ -35,7 +51,8 @@ impl Provider {
             None => entry,
         };
         let tagged = tagged(&self.member).map(identify).collect();
-        Provider { member: self.member.clone(), health: self.health, tagged, list: None }
+        Provider { member: self.member.clone(), health: self.health, tagged, list: None, is_valid: false }
+            .validated()
     }
 
     /// Its routable instances. A host that has left has none.
@@ -48,7 +65,7 @@ impl Provider {
         self.entries().take_while(|_| self.health != Health::Gone)
     }
 
-    /// Those of [`all_instances`](Provider::all_instances) whose entries pass a test. It saves validating the others.
+    /// Those of [`all_instances`](Provider::all_instances) whose entries pass a test. It saves reading the others.
     pub(crate) fn instances_where(
         &self,
         test: impl Fn(&catalog::Instance) -> bool,
