@@ -141,7 +141,12 @@ fn interrupted_rotation_resumes() {
         }
     });
     let keys = cluster.ring(0);
-    assert!(keys.len() == 1 && (1..3).all(|index| cluster.ring(index) == keys));
+    assert_eq!(keys.len(), 1, "{keys:?}");
+    assert_eq!(cluster.ring(2), keys);
+    // After concurrent changes, Serf's file can differ from the keys that it uses (gossip.md 13.11).
+    let listed = client(Program::Villein, &cluster.agents[0], &["keys", "-list"]).stdout;
+    let rows: Vec<&str> = listed.lines().filter(|line| line.ends_with("/3]")).collect();
+    assert!(matches!(rows[..], [row] if row.contains(&keys[0]) && row.ends_with("[3/3]")), "{listed}");
     cluster.wait_for_all();
 }
 
