@@ -45,11 +45,14 @@ fn perform(args: &KvArgs, out: &mut impl Write) -> Outcome {
         ..KvRequest::default()
     };
     let (get, shown) = (read(if args.recurse { "get-tree" } else { "get" }), escape::line(&key));
+    if let Some(path) = &args.log {
+        return match words[..] {
+            [b"export"] | [b"export", _] => backup::export_log(path, &key, out),
+            _ => Err(refused("-log is only for export, as in: villein kv export -log=FILE")),
+        };
+    }
+
     match words[..] {
-        [b"export"] | [b"export", _] if let Some(path) = &args.log => backup::export_log(path, &key, out),
-        _ if args.log.is_some() => {
-            Err(refused("-log is only for export, as in: villein kv export -log=FILE"))
-        }
         [b"put" | b"set", ..] if args.recurse => Err(refused("put stores one key: remove -recurse")),
         [b"put" | b"set", _, value] => {
             write(
