@@ -103,11 +103,16 @@ fn register_qemu(dir: &Path) -> Result<(), String> {
     if !cargo::succeeds(Command::new("mount").args(["-t", "binfmt_misc", "none", BINFMT_MISC])) {
         return Err("cannot mount binfmt_misc in a user namespace, which needs Linux 6.7 or newer".to_owned());
     }
+
+    // With qemu's `-L`, opening `/` would open the sysroot, and the agent resolves each path from there.
+    let layers = format!("lowerdir=/lib:{SYSROOT}/lib");
+    if !cargo::succeeds(Command::new("mount").args(["-t", "overlay", "-o", &layers, "none", "/lib"])) {
+        return Err(format!("cannot add {SYSROOT}/lib to /lib in a user namespace, which needs overlayfs"));
+    }
+
     let qemu = demo::quoted(Path::new(&qemu()));
-    // A rule cannot pass options, and `QEMU_LD_PREFIX` would not reach a program with a cleared environment.
-    let script = format!(
-        "#!/bin/sh\npath=$1 name=$2\nshift 2\nexec {qemu} -L {SYSROOT} -0 \"$name\" \"$path\" \"$@\"\n"
-    );
+    // A rule cannot pass options.
+    let script = format!("#!/bin/sh\npath=$1 name=$2\nshift 2\nexec {qemu} -0 \"$name\" \"$path\" \"$@\"\n");
     let interpreter = dir.join("emulate");
     fs::create_dir_all(dir)
         .and_then(|()| fs::write(&interpreter, script))
