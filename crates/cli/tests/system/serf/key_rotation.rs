@@ -147,6 +147,8 @@ fn interrupted_rotation_resumes() {
     let listed = client(Program::Villein, &cluster.agents[0], &["keys", "-list"]).stdout;
     let rows: Vec<&str> = listed.lines().filter(|line| line.ends_with("/3]")).collect();
     assert!(matches!(rows[..], [row] if row.contains(&keys[0]) && row.ends_with("[3/3]")), "{listed}");
+    // The next rotation leaves one key in every file, also in Serf's.
+    cluster.rotate_to_the_end(0);
     cluster.wait_for_all();
 }
 
