@@ -1,10 +1,11 @@
-//! The instances that release 0.4.0 cannot represent.
+//! The entries of the catalog that releases 0.4.0 and 0.6.0 cannot represent.
 
 use crate::harness::on_every_runtime;
-use crate::harness::releases::V0_4;
+use crate::harness::releases::{V0_4, V0_6};
 use crate::support::Runtime;
 use crate::support::host::succeeds;
 use crate::upgrade::catalog::{downgrade, hosts};
+use serde_json::json;
 
 on_every_runtime! {
     release_0_4_skips_only_what_it_cannot_represent,
@@ -27,4 +28,25 @@ fn release_0_4_skips_only_what_it_cannot_represent(runtime: Runtime) {
     downgrade(&mut new, &program);
     succeeds(&new, "register -service=web -id=later -port=84 -check=none");
     old.sees("later=well plain=well");
+}
+
+#[test]
+fn https_marker_is_no_instance_for_0_6() {
+    let Some(program) = V0_6.binary() else { return };
+    let [mut new, old] = hosts(Runtime::Smol, &program, "127.55.69");
+    // A port is announced even while its certificate is missing.
+    let (address, missing) = (format!("{}:7381", new.ip), new.dir.path("missing.pem"));
+    let settings = json!({
+        "http_addr": [address], "tls": [{"address": address, "cert_file": missing, "key_file": missing}],
+        "services": [{"name": "web", "id": "blue", "port": 80, "check": "true"}],
+    });
+    new.reload(&settings);
+    new.restart("TERM");
+    succeeds(&old, &format!("join {}", new.ip));
+
+    for (host, upgraded) in [(&new, 1), (&old, 0)] {
+        host.sees("blue=well");
+        let targets = succeeds(host, "render -format=prometheus -port=7381");
+        assert_eq!(targets.matches("__scheme__").count(), upgraded, "{targets}");
+    }
 }

@@ -1,6 +1,7 @@
 //! The binaries of the releases before the latest, in one cluster with this one. Only `.ci/run --full` runs this area.
 
 mod catalog;
+mod config;
 mod dns;
 mod drains;
 mod exec;

@@ -1,10 +1,13 @@
 //! The scenarios of the area `upgrade`, with the older releases.
 
 use crate::harness::on_every_runtime;
-use crate::harness::releases::{Release, V0_1, V0_2, V0_3, V0_4, V0_5};
+use crate::harness::releases::{Release, V0_1, V0_2, V0_3, V0_4, V0_5, V0_6};
 use crate::stored::{release_0_3, release_0_4};
 use crate::support::{Program, Runtime};
-use crate::upgrade::{catalog, drains, duties, event_queue, library, mixed_cluster, reused_addresses};
+use crate::upgrade::{
+    catalog, drains, duties, elections, event_queue, library, mixed_cluster, notifications, reused_addresses,
+    signed_exec,
+};
 
 on_every_runtime! {
     cluster_with_0_1_works,
@@ -12,14 +15,18 @@ on_every_runtime! {
     cluster_with_0_3_works,
     cluster_with_0_4_works,
     cluster_with_0_5_works,
+    cluster_with_0_6_works,
     instances_spread_both_ways_with_0_4,
     instances_spread_both_ways_with_0_5,
+    instances_spread_both_ways_with_0_6,
     instances_survive_a_downgrade_to_0_4_and_an_upgrade,
     instances_survive_a_downgrade_to_0_5_and_an_upgrade,
+    instances_survive_a_downgrade_to_0_6_and_an_upgrade,
     duty_stays_put_across_restarts_with_0_3,
     duty_stays_put_across_restarts_with_0_4,
     duty_stays_put_across_restarts_with_0_5,
     duty_stays_put_across_restarts_with_only_0_5,
+    duty_stays_put_across_restarts_with_only_0_6,
     queued_events_keep_their_order_across_a_downgrade,
 }
 
@@ -43,6 +50,10 @@ fn cluster_with_0_5_works(runtime: Runtime) {
     mixed_cluster::share_a_cluster(runtime, V0_5, "127.74.4");
 }
 
+fn cluster_with_0_6_works(runtime: Runtime) {
+    mixed_cluster::share_a_cluster(runtime, V0_6, "127.74.5");
+}
+
 fn instances_spread_both_ways_with_0_4(runtime: Runtime) {
     catalog::spread_both_ways(runtime, V0_4, "127.55.40");
 }
@@ -51,12 +62,20 @@ fn instances_spread_both_ways_with_0_5(runtime: Runtime) {
     catalog::spread_both_ways(runtime, V0_5, "127.55.50");
 }
 
+fn instances_spread_both_ways_with_0_6(runtime: Runtime) {
+    catalog::spread_both_ways(runtime, V0_6, "127.55.60");
+}
+
 fn instances_survive_a_downgrade_to_0_4_and_an_upgrade(runtime: Runtime) {
     catalog::downgrade_and_upgrade(runtime, V0_4, "127.55.41");
 }
 
 fn instances_survive_a_downgrade_to_0_5_and_an_upgrade(runtime: Runtime) {
     catalog::downgrade_and_upgrade(runtime, V0_5, "127.55.51");
+}
+
+fn instances_survive_a_downgrade_to_0_6_and_an_upgrade(runtime: Runtime) {
+    catalog::downgrade_and_upgrade(runtime, V0_6, "127.55.61");
 }
 
 fn duty_stays_put_across_restarts_with_0_3(runtime: Runtime) {
@@ -75,6 +94,10 @@ fn duty_stays_put_across_restarts_with_only_0_5(runtime: Runtime) {
     duties::restart_mixed_releases(runtime, [V0_5; 3], "127.51.50");
 }
 
+fn duty_stays_put_across_restarts_with_only_0_6(runtime: Runtime) {
+    duties::restart_mixed_releases(runtime, [V0_6; 3], "127.51.60");
+}
+
 /// Release 0.1.0 does not know the events that wait; later releases run them themselves.
 fn queued_events_keep_their_order_across_a_downgrade(runtime: Runtime) {
     let cases = [
@@ -84,6 +107,7 @@ fn queued_events_keep_their_order_across_a_downgrade(runtime: Runtime) {
         (V0_3, true, "e0 e1 e2 e3 e4"),
         (V0_4, true, "e0 e1 e2 e3 e4"),
         (V0_5, true, "e0 e1 e2 e3 e4"),
+        (V0_6, true, "e0 e1 e2 e3 e4"),
     ];
     for (release, fires, expected) in cases {
         event_queue::downgrade_with_queued_events(runtime, release, "127.49.31.1", fires, expected);
@@ -101,6 +125,11 @@ fn drains_changed_under_0_5_stay_changed_after_the_upgrade() {
 }
 
 #[test]
+fn drains_changed_under_0_6_stay_changed_after_the_upgrade() {
+    drains::change_drains_under(V0_6, "127.55.63.1");
+}
+
+#[test]
 fn address_survives_upgrade_from_0_4() {
     let Some(old) = V0_4.binary() else { return };
     duties::keep_address_across("from-0-4", &old, Program::Villein.path());
@@ -113,6 +142,12 @@ fn address_survives_upgrade_from_0_5() {
 }
 
 #[test]
+fn address_survives_upgrade_from_0_6() {
+    let Some(old) = V0_6.binary() else { return };
+    duties::keep_address_across("from-0-6", &old, Program::Villein.path());
+}
+
+#[test]
 fn address_survives_rollback_to_0_4() {
     let Some(old) = V0_4.binary() else { return };
     duties::keep_address_across("to-0-4", Program::Villein.path(), &old);
@@ -122,6 +157,32 @@ fn address_survives_rollback_to_0_4() {
 fn address_survives_rollback_to_0_5() {
     let Some(old) = V0_5.binary() else { return };
     duties::keep_address_across("to-0-5", Program::Villein.path(), &old);
+}
+
+#[test]
+fn address_survives_rollback_to_0_6() {
+    let Some(old) = V0_6.binary() else { return };
+    duties::keep_address_across("to-0-6", Program::Villein.path(), &old);
+}
+
+#[test]
+fn pair_with_0_6_fails_over_both_ways() {
+    elections::fail_over_both_ways(V0_6, "pair-0-6");
+}
+
+#[test]
+fn dead_host_gives_two_messages_while_the_first_notifier_is_upgraded_from_0_6() {
+    notifications::report_dead_host(V0_6, "127.69.85", 0);
+}
+
+#[test]
+fn dead_host_gives_two_messages_while_the_first_notifier_is_rolled_back_to_0_6() {
+    notifications::report_dead_host(V0_6, "127.69.85", 1);
+}
+
+#[test]
+fn signed_requests_run_both_ways_with_0_6() {
+    signed_exec::sign_both_ways(V0_6, 60);
 }
 
 #[test]
@@ -141,8 +202,13 @@ fn connect_to_0_5_gives_services_events_and_leases() -> Result<(), villein::Erro
 }
 
 #[test]
+fn connect_to_0_6_gives_services_events_and_leases() -> Result<(), villein::Error> {
+    library::use_services_events_and_leases(V0_6, "127.85.60.1")
+}
+
+#[test]
 fn foreign_cluster_at_a_seed_address_is_not_joined() {
-    let programs = [V0_1, V0_2, V0_3, V0_4, V0_5].map(Release::binary);
+    let programs = [V0_1, V0_2, V0_3, V0_4, V0_5, V0_6].map(Release::binary);
     std::thread::scope(|scope| {
         for (program, net) in programs.iter().flatten().zip(11..) {
             scope.spawn(move || reused_addresses::two_clusters_stay_two(program, &format!("127.83.{net}")));

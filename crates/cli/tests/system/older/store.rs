@@ -1,21 +1,26 @@
-//! Managed voters of release 0.5.0, which knows only the first version of the log.
+//! Managed voters of releases 0.5.0 and 0.6.0. Release 0.5.0 knows only the first version of the log.
 
 use crate::harness::on_every_runtime;
-use crate::harness::releases::V0_5;
-use crate::stored::release_0_5;
+use crate::harness::releases::{V0_5, V0_6};
+use crate::stored::{release_0_5, release_0_6};
 use crate::support::host::{Host, villein};
 use crate::support::{Runtime, first, wait_until};
 use crate::upgrade::catalog::downgrade;
-use crate::upgrade::store::share_a_store;
+use crate::upgrade::store::{share_a_store, share_a_store_with_long_keys};
 
 on_every_runtime! {
     store_with_0_5_works_under_a_leader_of_each_release,
+    store_with_0_6_works_under_a_leader_of_each_release,
 }
 
 fn store_with_0_5_works_under_a_leader_of_each_release(runtime: Runtime) {
     let Some(program) = V0_5.binary() else { return };
     let [mut old, new, _third] = share_a_store(runtime, &program, "127.69.50");
     upgrade_log(&mut old, &new, runtime, &program);
+}
+
+fn store_with_0_6_works_under_a_leader_of_each_release(runtime: Runtime) {
+    share_a_store_with_long_keys(runtime, V0_6, "127.69.60");
 }
 
 /// `last` is the only voter of the old release. Its rollback works until a long key is written, and then harms nothing.
@@ -54,4 +59,10 @@ fn upgrade_log(last: &mut Host, other: &Host, runtime: Runtime, program: &str) {
 fn rollback_to_0_5_keeps_what_this_build_has_written() {
     let (Some(program), Some(site)) = (V0_5.binary(), release_0_5::site("rollback-0-5")) else { return };
     site.write_and_roll_back(&program, release_0_5::assert_state_is_kept);
+}
+
+#[test]
+fn rollback_to_0_6_keeps_what_this_build_has_written() {
+    let (Some(program), Some(site)) = (V0_6.binary(), release_0_6::site("rollback-0-6")) else { return };
+    site.write_and_roll_back(&program, release_0_6::assert_state_is_kept);
 }

@@ -6,4 +6,5 @@ pub(crate) mod release_0_3;
 pub(crate) mod release_0_4;
 pub(crate) mod release_0_5;
 pub(crate) mod release_0_6;
+pub(crate) mod release_0_7;
 mod voters;

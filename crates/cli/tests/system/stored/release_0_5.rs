@@ -26,7 +26,7 @@ pub(crate) fn site(name: &str) -> Option<Site> {
 
 /// Asserts that another host sees the session, the tag, the drain and the registration of `rel1`.
 pub(crate) fn assert_state_is_kept(site: &Site, other: &Agent) {
-    site.assert_session_holds_its_lock("held", 15);
+    site.assert_session_holds_its_lock("held", "rel1", 15);
     site.shows(other, "members -status=alive -name=rel1", "dc=東京,rack=7,");
     site.shows(other, "services", "rel1:9001 (api1)\n");
     site.shows(other, "services", "rel1:8090 (green) out: drained\n");

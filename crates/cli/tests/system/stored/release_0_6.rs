@@ -29,7 +29,7 @@ pub(crate) fn site(name: &str) -> Option<Site> {
 
 /// Asserts that another host sees the session, the tag, the drain and the registrations of `rel1`, and the stored problems.
 pub(crate) fn assert_state_is_kept(site: &Site, other: &Agent) {
-    site.assert_session_holds_its_lock("released", 39);
+    site.assert_session_holds_its_lock("released", "rel1", 39);
     site.shows(other, "members -status=alive -name=rel1", "dc=東京,rack=7,");
     for instance in ["rel1:9001\n", "rel1:9003 (cart-1)", "rel1:8090 (green) out: drained\n"] {
         site.shows(other, "services", instance);

@@ -103,7 +103,7 @@ impl Site {
         voters
     }
 
-    fn run(&self, agent: &Agent, args: &str) -> Printed {
+    pub(super) fn run(&self, agent: &Agent, args: &str) -> Printed {
         run(self.net.command(Program::Villein.path()).args(args.split(' ')).env("SERF_RPC_ADDR", &agent.rpc))
     }
 
@@ -155,11 +155,11 @@ impl Site {
     }
 
     /// Asserts that the stored session exists, and holds the lock that it took in the next entry.
-    pub(super) fn assert_session_holds_its_lock(&self, name: &str, create_index: u64) {
+    pub(super) fn assert_session_holds_its_lock(&self, name: &str, node: &str, create_index: u64) {
         let session = self.dir.read("session");
         let info = self.consul("GET", &format!("session/info/{}", session.trim_end()));
         assert!(
-            info[0]["Name"] == name && info[0]["Node"] == "rel1" && info[0]["CreateIndex"] == create_index,
+            info[0]["Name"] == name && info[0]["Node"] == node && info[0]["CreateIndex"] == create_index,
             "{info}"
         );
         let lock = self.consul("GET", "kv/lock");

@@ -1,43 +1,42 @@
 //! The catalog's instances between an earlier release and this build, on the wire and in the state files.
 
 use crate::harness::on_every_runtime;
-use crate::harness::releases::{Release, V0_6};
-use crate::support::host::{Host, succeeds};
+use crate::harness::releases::{Release, V0_7};
+use crate::support::host::{Host, succeeds, villein};
 use crate::support::{Runtime, run, wait_until};
 use serde_json::json;
 use std::process::Command;
 
 on_every_runtime! {
-    instances_spread_both_ways_with_0_6,
-    instances_survive_a_downgrade_to_0_6_and_an_upgrade,
+    instances_spread_both_ways_with_0_7,
+    instances_survive_a_downgrade_to_0_7_and_an_upgrade,
 }
 
-fn instances_spread_both_ways_with_0_6(runtime: Runtime) {
-    spread_both_ways(runtime, V0_6, "127.55.60");
+fn instances_spread_both_ways_with_0_7(runtime: Runtime) {
+    spread_both_ways(runtime, V0_7, "127.55.70");
 }
 
-fn instances_survive_a_downgrade_to_0_6_and_an_upgrade(runtime: Runtime) {
-    downgrade_and_upgrade(runtime, V0_6, "127.55.61");
+fn instances_survive_a_downgrade_to_0_7_and_an_upgrade(runtime: Runtime) {
+    downgrade_and_upgrade(runtime, V0_7, "127.55.71");
 }
 
 #[test]
-fn https_marker_is_no_instance_for_0_6() {
-    let Some(program) = V0_6.binary() else { return };
-    let [mut new, old] = hosts(Runtime::Smol, &program, "127.55.69");
-    // A port is announced even while its certificate is missing.
-    let (address, missing) = (format!("{}:7381", new.ip), new.dir.path("missing.pem"));
-    let settings = json!({
-        "http_addr": [address], "tls": [{"address": address, "cert_file": missing, "key_file": missing}],
-        "services": [{"name": "web", "id": "blue", "port": 80, "check": "true"}],
-    });
-    new.reload(&settings);
+fn https_markers_spread_both_ways_with_0_7() {
+    let Some(program) = V0_7.binary() else { return };
+    let [mut new, mut old] = hosts(Runtime::Smol, &program, "127.55.79");
+    for host in [&new, &old] {
+        // A port is announced even while its certificate is missing.
+        let (address, missing) = (format!("{}:7381", host.ip), host.dir.path("missing.pem"));
+        let tls = json!([{"address": address, "cert_file": missing, "key_file": missing}]);
+        host.reload(&json!({"http_addr": [address], "tls": tls}));
+    }
     new.restart("TERM");
+    downgrade(&mut old, &program);
     succeeds(&old, &format!("join {}", new.ip));
 
-    for (host, upgraded) in [(&new, 1), (&old, 0)] {
-        host.sees("blue=well");
-        let targets = succeeds(host, "render -format=prometheus -port=7381");
-        assert_eq!(targets.matches("__scheme__").count(), upgraded, "{targets}");
+    for host in [&new, &old] {
+        let targets = || villein(host, "render -format=prometheus -port=7381").stdout;
+        wait_until("both targets have a scheme", || targets().matches("__scheme__").count() == 2, targets);
     }
 }
 

@@ -3,14 +3,13 @@
 //! The area `older` runs the same scenarios with the binaries of the other releases.
 
 pub(crate) mod catalog;
-mod config;
 pub(crate) mod drains;
 pub(crate) mod duties;
-mod elections;
+pub(crate) mod elections;
 pub(crate) mod event_queue;
 pub(crate) mod library;
 pub(crate) mod mixed_cluster;
-mod notifications;
+pub(crate) mod notifications;
 pub(crate) mod reused_addresses;
-mod signed_exec;
+pub(crate) mod signed_exec;
 pub(crate) mod store;

@@ -1,6 +1,6 @@
 //! Notifying hosts of the latest release and of this build, in one group.
 
-use crate::harness::releases::V0_6;
+use crate::harness::releases::{Release, V0_7};
 use crate::support::host::{Host, succeeds};
 use crate::support::{Kind, Runtime, TempDir, wait_until};
 use serde_json::{Value, json};
@@ -8,31 +8,31 @@ use std::process::Command;
 
 #[test]
 fn dead_host_gives_two_messages_while_the_first_notifier_is_upgraded() {
-    report_dead_host(0);
+    report_dead_host(V0_7, "127.69.87", 0);
 }
 
 #[test]
 fn dead_host_gives_two_messages_while_the_first_notifier_is_rolled_back() {
-    report_dead_host(1);
+    report_dead_host(V0_7, "127.69.87", 1);
 }
 
-/// Of the notifying hosts `a` and `b`, the one at the index `old` runs 0.6. They swap their releases while the alert is open.
-fn report_dead_host(old: usize) {
-    let Some(program) = V0_6.binary() else { return };
+/// Of the notifying hosts `a` and `b`, the one at the index `old` runs `release`. They swap their releases while the alert is open.
+pub(crate) fn report_dead_host(release: Release, net: &str, old: usize) {
+    let Some(program) = release.binary() else { return };
     let released = || {
         let mut command = Command::new(&program);
         command.arg("agent");
         command
     };
 
-    let inbox = TempDir::new(&format!("mixed-alerts-{old}"));
+    let inbox = TempDir::new(&format!("mixed-alerts-{net}-{old}"));
     let start = |name: &str, number: usize| {
         let settings = json!({
-            "node_name": name, "retry_join": [format!("127.69.85.{}", 10 * old + 1)], "failure_after": "8s",
+            "node_name": name, "retry_join": [format!("{net}.{}", 10 * old + 1)], "failure_after": "8s",
             "event_handlers": [format!("problem=cat >> {}", inbox.path("alerts").display())],
         });
-        let ip = format!("127.69.85.{}", 10 * old + number);
-        Host::new(&format!("mixed-alerts-{old}{name}"), &ip, Runtime::Smol, |_| settings)
+        let ip = format!("{net}.{}", 10 * old + number);
+        Host::new(&format!("mixed-alerts-{net}-{old}{name}"), &ip, Runtime::Smol, |_| settings)
     };
     let mut notifiers = [start("a", 1), start("b", 2)];
     let [mut first, mut second] = [start("c", 3), start("d", 4)];

@@ -2,8 +2,8 @@
 
 use super::catalog::downgrade;
 use crate::harness::on_every_runtime;
-use crate::harness::releases::V0_6;
-use crate::stored::release_0_6;
+use crate::harness::releases::{Release, V0_7};
+use crate::stored::release_0_7;
 use crate::support::host::{Host, succeeds, villein};
 use crate::support::{Program, Runtime, first, run, wait_until};
 use serde_json::{Value, json};
@@ -11,12 +11,16 @@ use std::fs;
 use std::process::Command;
 
 on_every_runtime! {
-    store_with_0_6_works_under_a_leader_of_each_release,
+    store_with_0_7_works_under_a_leader_of_each_release,
 }
 
-fn store_with_0_6_works_under_a_leader_of_each_release(runtime: Runtime) {
-    let Some(program) = V0_6.binary() else { return };
-    let [old, new, _third] = share_a_store(runtime, &program, "127.69.60");
+fn store_with_0_7_works_under_a_leader_of_each_release(runtime: Runtime) {
+    share_a_store_with_long_keys(runtime, V0_7, "127.69.70");
+}
+
+pub(crate) fn share_a_store_with_long_keys(runtime: Runtime, release: Release, net: &str) {
+    let Some(program) = release.binary() else { return };
+    let [old, new, _third] = share_a_store(runtime, &program, net);
 
     // A long key raises the log's version, which both releases support.
     let key = "k".repeat(4096);
@@ -30,9 +34,9 @@ fn store_with_0_6_works_under_a_leader_of_each_release(runtime: Runtime) {
 }
 
 #[test]
-fn rollback_to_0_6_keeps_what_this_build_has_written() {
-    let (Some(program), Some(site)) = (V0_6.binary(), release_0_6::site("rollback-0-6")) else { return };
-    site.write_and_roll_back(&program, release_0_6::assert_state_is_kept);
+fn rollback_to_0_7_keeps_what_this_build_has_written() {
+    let (Some(program), Some(site)) = (V0_7.binary(), release_0_7::site("rollback-0-7")) else { return };
+    site.write_and_roll_back(&program, release_0_7::assert_state_is_kept);
 }
 
 /// Uses a store under a leader of each release. Of the voters that it returns, only the first still runs `program`.
