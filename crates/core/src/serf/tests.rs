@@ -33,3 +33,29 @@ pub(super) fn alone<T>(act: impl FnOnce(&mut Serf, &mut Cx<'_>) -> T) -> T {
     };
     act(&mut Serf::new(&config, Snapshot::default(), Instant::ORIGIN), &mut cx)
 }
+
+/// Never change these lines: the snapshots of release 0.7.0 have them.
+#[test]
+fn snapshot_lines_of_0_7_are_read_and_written_unchanged() {
+    use crate::snapshot::standing::Standing;
+    use crate::snapshot::{Record, Snapshot};
+
+    for (standing, released) in [
+        (Standing::Doubting { since: 11 }, "# standing: doubting 11\n"),
+        (Standing::Alone { presumed_until: 12 }, "# standing: alone 12\n"),
+        (Standing::Ordinary, "# standing: ordinary\n"),
+    ] {
+        let mut line = Vec::new();
+        Record::Standing(standing).write(&mut line);
+        assert_eq!(line, released.as_bytes());
+
+        let file = format!("# standing: doubting 1\n{released}");
+        assert_eq!(Snapshot::parse(file.as_bytes(), false).standing, standing);
+    }
+
+    let key =
+        crate::crypto::Key::from_bytes(b"made-up key of release 0.7.0 ...").expect("32 bytes are a key");
+    let released = b"# unshared-key: 17539987165276945055\n";
+    assert_eq!(Snapshot::unshared_key_line(&key), released);
+    assert!(Snapshot::parse(released, false).is_key_unshared(&key));
+}

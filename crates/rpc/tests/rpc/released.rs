@@ -1,14 +1,18 @@
-//! The requests and replies that release 0.6.0 has added. During an upgrade, a command and its agent are of different releases.
+//! The requests and replies that releases 0.6.0 and 0.7.0 have added. During an upgrade, a command and its agent are of different releases.
 
 use std::fmt::Debug;
 use villein_rpc::Decoder;
+use villein_rpc::internal::config::{ConfigValue, Configuration};
+use villein_rpc::internal::problems::{Finding, Status, StatusFault};
 use villein_rpc::internal::{
-    AnyReply, AnyRequest, DismissMoves, ExecProof, Expel, Expelled, Margin, MarginFor, intent, next_request,
+    AnyReply, AnyRequest, ChangeVoters, DismissMoves, DutyAddresses, DutyList, ExecProof, Expel, Expelled,
+    FullAccount, HttpsListener, Instances, Margin, MarginFor, VotersChanged, intent, next_request,
 };
-use villein_rpc::request::Exec;
-use villein_rpc::response::FromReply;
+use villein_rpc::request::{Doctor, Exec};
+use villein_rpc::response::{FromReply, Trace};
 
 const RELEASED: &str = include_str!("../golden/0.6.0.txt");
+const RELEASED_0_7: &str = include_str!("../golden/0.7.0.txt");
 
 /// The line of a request, whose bytes must decode to the same request.
 fn request_line(request: &AnyRequest) -> String {
@@ -75,4 +79,124 @@ fn messages_of_0_6_decode_and_are_sent_unchanged() {
         request_line(&AnyRequest::NotifyTest),
     ];
     assert_eq!(lines, RELEASED.lines().collect::<Vec<_>>());
+}
+
+#[test]
+fn messages_of_0_7_decode_and_are_sent_unchanged() {
+    let audit = AnyRequest::Audit(Doctor { nodes: vec!["b".into()] });
+    let lines = [
+        vec![request_line(&AnyRequest::Config), config_line(), request_line(&audit)],
+        problem_lines(),
+        duty_lines(),
+        recovery_lines(),
+        vec![instances_line()],
+    ];
+    assert_eq!(lines.concat(), RELEASED_0_7.lines().collect::<Vec<_>>());
+}
+
+fn config_line() -> String {
+    let value = |key: &str| ConfigValue {
+        key: key.into(),
+        value: "80".into(),
+        kind: "file".into(),
+        source: "agent.json".into(),
+        line: 3,
+        note: "note".into(),
+    };
+    let configuration = Configuration {
+        settings: vec![value("a")],
+        ignored: vec![value("b")],
+        pending: vec![value("c")],
+        reload_failed: true,
+    };
+    reply_line("config", AnyReply::Config, &configuration)
+}
+
+fn problem_lines() -> Vec<String> {
+    let finding = Finding {
+        weight: "bad".into(),
+        node: "b".into(),
+        what: "what".into(),
+        remedy: "remedy".into(),
+        code: "rpc-open".into(),
+    };
+    let fault = |cause| StatusFault {
+        weight: "odd".into(),
+        kind: "service".into(),
+        subject: "service web".into(),
+        text: "text".into(),
+        why: "why".into(),
+        remedy: "remedy".into(),
+        hosts: vec!["b".into()],
+        code: "instance-failing".into(),
+        name: "web".into(),
+        cause,
+    };
+    let status = Status {
+        verdict: "verdict".into(),
+        headline: "headline".into(),
+        alive: 2,
+        hosts: 3,
+        faults: vec![fault(0), fault(1)],
+        time: 4,
+        offset: -5,
+        ..Status::default()
+    };
+    vec![
+        reply_line("audit", AnyReply::Findings, &vec![finding]),
+        reply_line("status", AnyReply::Status, &status),
+    ]
+}
+
+fn duty_lines() -> Vec<String> {
+    let addresses =
+        vec![DutyAddresses { duty: "www".into(), hosts: vec!["b".into()], ips: vec!["10.0.0.9".into()] }];
+    let duties = DutyList {
+        without_quorum: vec!["www".into()],
+        addresses: addresses.clone(),
+        locks: vec!["lock".into()],
+        ..DutyList::default()
+    };
+    let trace = |at| Trace { at, by: "b".into(), kind: "kind".into(), offset: -5, what: "what".into() };
+    let account = FullAccount {
+        failures: 1,
+        node: "www".into(),
+        status: "duty".into(),
+        traces: vec![trace(2)],
+        addresses,
+        is_service: true,
+        service_changes: vec![trace(3)],
+    };
+    vec![
+        reply_line("duties", AnyReply::DutyList, &duties),
+        reply_line("why", AnyReply::FullAccount, &account),
+    ]
+}
+
+fn recovery_lines() -> Vec<String> {
+    let request = ChangeVoters {
+        action: "recover".into(),
+        names: vec!["b".into()],
+        is_confirmed: true,
+        source: "a".into(),
+    };
+    let reply = VotersChanged {
+        source: "a".into(),
+        passed_over: vec!["c".into()],
+        unknown: vec!["d".into()],
+        ..VotersChanged::default()
+    };
+    vec![
+        request_line(&AnyRequest::ChangeVoters(request)),
+        reply_line("change-voters", AnyReply::VotersChanged, &reply),
+    ]
+}
+
+fn instances_line() -> String {
+    let instances = Instances {
+        expelled: vec!["c".into()],
+        https: vec![HttpsListener { node: "b".into(), address: "10.0.0.2:7381".into() }],
+        ..Instances::default()
+    };
+    reply_line("instances", AnyReply::Instances, &instances)
 }

@@ -3,6 +3,8 @@
 //! The format is positional, so any change to a type in a message changes it. Never rewrite `tests/golden/messages-0.6.0`: a
 //! failure here means that agents of that release no longer understand this one.
 
+mod since_0_7;
+
 use crate::client::exec::{Proof, Selector, Statement, hash};
 use crate::model::alerts::{Alert, AlertId, Exchange, Group, Ledger, State};
 use crate::model::elections::{self, ElectionView};
@@ -17,8 +19,12 @@ const MESSAGES: &str = include_str!("../../../tests/golden/messages-0.6.0");
 const NONCE: [u8; 32] = *b"0123456789abcdefghijklmnopqrstuv";
 
 fn released(name: &str) -> Vec<u8> {
-    let line = MESSAGES.lines().filter_map(|line| line.split_once(' ')).find(|(found, _)| *found == name);
-    let (_, digits) = line.unwrap_or_else(|| panic!("0.6.0 has no message {name}"));
+    bytes_in(MESSAGES, name)
+}
+
+fn bytes_in(messages: &str, name: &str) -> Vec<u8> {
+    let line = messages.lines().filter_map(|line| line.split_once(' ')).find(|(found, _)| *found == name);
+    let (_, digits) = line.unwrap_or_else(|| panic!("the release has no message {name}"));
     let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).expect("the file is hexadecimal");
     (0..digits.len()).step_by(2).map(byte).collect()
 }

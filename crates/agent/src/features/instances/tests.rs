@@ -399,3 +399,20 @@ fn heartbeats_write_only_to_the_run_dir_and_its_loss_ends_no_instance() {
     host.give(Input::Close);
     assert_eq!(host.next(0).lifetimes(), [15; 2]);
 }
+
+/// Never change these texts: after a crash of release 0.7.0, the next agent finds them.
+#[test]
+fn deadlines_of_0_7_decode_and_are_stored_unchanged() {
+    let deadlines = Deadlines {
+        registrations: [("web".to_owned(), Duration::new(1, 2))].into_iter().collect(),
+        checks: [("ttl".to_owned(), Duration::new(3, 4))].into_iter().collect(),
+    };
+    let file = r#"{"registrations":{"web":{"secs":1,"nanos":2}},"checks":{"ttl":{"secs":3,"nanos":4}}}"#;
+    assert_eq!(serde_json::to_string(&deadlines).expect("keys are strings"), file);
+    assert_eq!(serde_json::from_str(file).ok(), Some(deadlines));
+
+    let saved = || Saved { has_moved_deadlines: true, ..Saved::default() };
+    let file = br#"{"format":1,"boot":"b","registrations":[],"containers":{},"images":{},"has_moved_deadlines":true}"#;
+    assert_eq!(saved().encode("b"), file);
+    assert_eq!(Saved::decode(file, "b", false), Some(saved()));
+}

@@ -10,9 +10,9 @@ use villein_core::internal::store::kv::{
     Query, Read, ReplicaDetails, Scope, Session, Usage, Verb, Write,
 };
 use villein_core::internal::store::{
-    Body, Envelope, HostDetails, HostReport, Intent, Leadership, LeaseStatus, LogVersion, Margin,
-    Observation, Part, Poll, Position, Progress, ProgressDetails, Refusal, Replication, Request, StaticList,
-    Status, Step, UnownedLog, encode,
+    Body, Envelope, Host, HostChange, HostDetails, HostReport, Intent, Leadership, LeaseStatus, LogVersion,
+    Margin, Observation, Part, Poll, Position, Progress, ProgressDetails, Refusal, Replication, Request,
+    StaticList, Status, Step, ToReplica, UnownedLog, encode,
 };
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -356,4 +356,18 @@ fn messages_of_0_6_decode_and_are_sent_unchanged() {
         }
     }
     assert_eq!(lines, MESSAGES_0_6.lines().collect::<Vec<_>>());
+}
+
+/// Only an agent and its replica exchange this frame, but recordings contain it.
+#[test]
+fn host_changes_of_0_7_decode_and_are_sent_unchanged() {
+    let host =
+        Host { name: "b".into(), addr: ([10, 0, 0, 2], 7946).into(), zone: "z".into(), is_alive: true };
+    let changes = ToReplica::HostChanges(vec![
+        HostChange { name: "b".into(), host: Some(host), in_maintenance: false },
+        HostChange { name: "c".into(), host: None, in_maintenance: true },
+    ]);
+    let released = b"\x08\x02\x01b\x01\x01b\x00\x0a\x00\x00\x02\x8a\x3e\x01z\x01\x00\x01c\x00\x01";
+    assert_eq!(encode(&changes), released);
+    assert_eq!(postcard::from_bytes(released), Ok(changes));
 }
