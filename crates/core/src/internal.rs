@@ -90,12 +90,6 @@ pub fn new_node_with_catalog(config: Config, seed: [u8; 32], snapshot: Snapshot,
     Node::announcing(versions, config, seed, snapshot, now)
 }
 
-/// The same for an application that does not replicate the leaders of duties.
-pub fn new_node_without_leaders(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
-    let versions = config.versions().with_catalog().without_leaders();
-    Node::announcing(versions, config, seed, snapshot, now)
-}
-
 /// Does what [`new_node_with_catalog`] does, for a node inside a program.
 pub fn new_embedded_node(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
     Node::announcing(config.versions().with_catalog().embedded(), config, seed, snapshot, now)

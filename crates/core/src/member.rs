@@ -124,12 +124,6 @@ impl Versions {
         self
     }
 
-    /// These versions for a node that does not replicate the leaders of duties.
-    pub(crate) fn without_leaders(mut self) -> Versions {
-        self.0[1] = self.0[1].min(Versions::CATALOG);
-        self
-    }
-
     /// These versions for a node inside a program, whose services end with it. Serf's protocols end at 5, and all agents accept
     /// a node that claims to understand more.
     pub(crate) const fn embedded(mut self) -> Versions {

@@ -70,7 +70,7 @@ impl Agent {
                 self.log(Level::Warn, "agent", &format!("recording stopped: {why}"), out);
             }
             Input::ReloadRejected => self.ops.local.config.on_rejected(self.clock.now),
-            Input::Enable => self.enable_all_actions(),
+            Input::Enable => self.capabilities.all_actions = true,
             Input::Aliases(aliases) => self.settings.aliases = aliases,
             Input::UnixData { id, bytes } => self.send(instances::Input::DockerData(id, &bytes.0), out),
             Input::UnixEnd { id, error } => self.send(instances::Input::DockerEnd(id, error.as_deref()), out),
@@ -86,11 +86,6 @@ impl Agent {
         }
     }
 
-    fn enable_all_actions(&mut self) {
-        self.capabilities.all_actions = true;
-        self.capabilities.configure(&mut self.settings);
-    }
-
     fn start(&mut self, out: &mut Outbox) {
         self.telemetry.begin_interval(self.clock);
         self.counters.started_at = self.clock.unix_seconds;
@@ -98,11 +93,11 @@ impl Agent {
         self.ops.history.on_started(self.node.name(), self.clock.now);
         self.node.log_values(self.telemetry.has_sinks());
         self.send(cluster::Input::ProcessStarted, out);
-        if self.capabilities.leaders {
+        if self.capabilities.catalog {
             self.send_to_store(store::Input::ProcessStarted, out);
         }
         self.send(duties::Input::ProcessStarted, out);
-        if self.capabilities.key_history {
+        if self.capabilities.catalog {
             self.send(exec::Input::ProcessStarted, out);
         }
         self.drive_node(node_io::Input::Tick, out);

@@ -17,7 +17,7 @@ impl Agent {
     #[inline]
     pub(super) fn isolation(&self) -> Isolation {
         let cluster = self.features.cluster.report();
-        let is_isolated = cluster.incomplete.is_some() && self.capabilities.further_ids;
+        let is_isolated = cluster.incomplete.is_some();
         Isolation {
             knows_own_instances: is_isolated && self.knows_own_instances(),
             leads_without_quorum: is_isolated && self.leads_without_quorum(),

@@ -4,7 +4,6 @@
 //! the resulting effects are applied in order until none is left (`effects`), and then each part that is due gets a tick
 //! (`ticks`). `node` and `services` pass on the changes of members and instances.
 
-use self::capabilities::Capabilities;
 use self::observer::{Heard, Observer};
 use self::sd_notify::Notifier;
 use self::ticks::Shared;
@@ -15,6 +14,7 @@ use crate::config::reload::Reloader;
 use crate::config::setup::Setup;
 use crate::config::{Config, Settings};
 use crate::cx::buffers::Buffers;
+use crate::cx::capabilities::Capabilities;
 use crate::cx::counters::Counters;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::fanout::FanOuts;
@@ -42,7 +42,7 @@ use villein_core::command::CommandId;
 use villein_core::internal::catalog::{Catalog, Lists};
 use villein_core::internal::{
     Snapshot, bar, collect_unmerged_events, earliest, new_embedded_node, new_node, new_node_with_catalog,
-    new_node_without_leaders, seal,
+    seal,
 };
 use villein_core::io as node_io;
 use villein_core::member::Event;
@@ -118,6 +118,7 @@ macro_rules! with_cx {
         let $cx = &mut crate::cx::Cx {
             clock: $agent.clock,
             settings: &$agent.settings,
+            capabilities: $agent.capabilities,
             node: &$agent.node,
             stale: $agent.features.cluster.report().stale,
             incomplete: $agent.features.cluster.report().incomplete,
@@ -156,7 +157,6 @@ macro_rules! sources {
 }
 
 // They use the macros above.
-pub(crate) mod capabilities;
 pub(crate) mod catalog;
 pub(crate) mod claim;
 mod effects;
@@ -190,7 +190,6 @@ impl Agent {
     ) -> Agent {
         let Setup { mut settings, sources, machine_id, is_restricted } = setup;
         let notifier = settings.service_manager.map(Notifier::new);
-        capabilities.configure(&mut settings);
         if let Some(machine_id) = machine_id {
             claim::claim(&mut snapshot, &mut settings, machine_id);
         }
@@ -201,11 +200,12 @@ impl Agent {
             std::array::from_fn(|_| rng.seed());
         let seeds = Seeds { discovery, healing, events, leases, store, exec };
         let features = Features::new(&mut settings, &snapshot, &seeds, now);
-        let new_node = match capabilities {
-            _ if settings.is_embedded => new_embedded_node,
-            Capabilities { leaders: true, .. } => new_node_with_catalog,
-            Capabilities { catalog: true, .. } => new_node_without_leaders,
-            _ => new_node,
+        let new_node = if settings.is_embedded {
+            new_embedded_node
+        } else if capabilities.catalog {
+            new_node_with_catalog
+        } else {
+            new_node
         };
         let mut node = new_node(settings.node.clone(), node_seed, snapshot, now);
         collect_unmerged_events(&mut node);
@@ -217,7 +217,7 @@ impl Agent {
             catalog: Catalog::new(settings.node.name.clone(), catalog_seed),
             services: Services::default(),
             leaders: Leaders::default(),
-            voters: Voters::configured(&settings.lease_voters, settings.lease_time, !capabilities.leaders),
+            voters: Voters::configured(&settings.lease_voters, settings.lease_time, !capabilities.catalog),
             member_cache: MemberCache::default(),
             buffers: Buffers::default(),
             counters: Counters::default(),

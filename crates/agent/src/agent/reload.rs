@@ -56,7 +56,6 @@ impl Agent {
         self.ops.local.config.on_applied(plan.unapplied);
         self.log.set_level(plan.dynamic.log_level);
         let before = std::mem::replace(&mut self.settings.dynamic, plan.dynamic);
-        self.capabilities.configure_checks(&mut self.settings);
         with_cx!(self, out, |cx| {
             // This comes first, so that a client that has lost its access hears nothing of the new settings.
             self.rpc.on_reload(&before.rpc_auth, cx);

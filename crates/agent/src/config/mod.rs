@@ -37,7 +37,7 @@ pub use self::compat::table::{CheckSpec, DutySpec, File, FileSpec, SETTINGS, Ser
 #[doc(hidden)]
 pub use self::compat::{decode, origin, table};
 pub use self::facts::HostFacts;
-pub(crate) use self::parsed::{PortQuery, Settings};
+pub(crate) use self::parsed::Settings;
 #[doc(hidden)] // Their names up to release 0.3.0.
 pub use self::{compat::recorded::RecordedConfig as Recipe, facts::HostFacts as Found};
 use serde::{Deserialize, Serialize};

@@ -26,31 +26,15 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use villein_core::config::Config as NodeConfig;
 use villein_core::crypto::Key;
-use villein_core::internal::catalog::Size;
 use villein_core::note::Level;
 use villein_core::text::{Secret, Text};
 use villein_core::time::Duration;
-
-/// How checks find out which ports of this host are listening.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PortQuery {
-    /// One query covers all ports.
-    Shared,
-    PerPort,
-}
 
 /// The settings of a running agent. Fields without a comment are documented in [`RawConfig`] or [`HostFacts`].
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) dynamic: Dynamic,
     pub(crate) node: NodeConfig,
-    /// Room for the instances of this host in the catalog.
-    pub(crate) catalog_room: Size,
-    pub(crate) port_query: PortQuery,
-    /// These are off only in the replay of an earlier release.
-    pub(crate) allows_further_ids: bool,
-    pub(crate) spares_disk: bool,
-    pub(crate) retries_new_checks: bool,
     pub(crate) machine: Machine,
     pub(crate) host_name: String,
     pub(crate) process_env: ProcessEnv,
@@ -182,11 +166,6 @@ impl Settings {
             dynamic: Dynamic::parse(file, scope, None)?,
             discover: file.discover.as_ref().map(discover),
             node,
-            catalog_room: Size::HOST,
-            port_query: PortQuery::Shared,
-            allows_further_ids: true,
-            spares_disk: true,
-            retries_new_checks: true,
             machine: facts.machine,
             host_name: facts.host_name,
             process_env: ProcessEnv::default(),

@@ -1,7 +1,7 @@
 //! IDs of children, file operations, calls and fan-outs, with their owners, so that each result reaches only its owner.
 //!
 //! Invariant: a child and a call are known from their start to their end. The ID of a file operation encodes its owner, and
-//! each owner has its own counter, so a recording still replays when another feature gains operations.
+//! each owner has its own counter.
 
 use crate::io::{ChildId, FileId};
 use villein_core::io::StreamId;

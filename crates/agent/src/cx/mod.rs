@@ -6,6 +6,7 @@
 
 pub(crate) mod broadcast;
 pub(crate) mod buffers;
+pub(crate) mod capabilities;
 pub(crate) mod child;
 pub(crate) mod counters;
 pub(crate) mod effect;
@@ -24,6 +25,7 @@ pub(crate) mod testing;
 pub(crate) mod throttle;
 
 use self::buffers::Buffers;
+use self::capabilities::Capabilities;
 use self::counters::Counters;
 use self::effect::{Effect, ReplyTo};
 use self::ids::Ids;
@@ -57,6 +59,7 @@ use villein_core::time::{Duration, Instant};
 pub(crate) struct Cx<'a> {
     pub(crate) clock: Clock,
     pub(crate) settings: &'a Settings,
+    pub(crate) capabilities: Capabilities,
     pub(crate) node: &'a Node,
     /// Why the member list may be wrong.
     pub(crate) stale: Option<StaleReason>,

@@ -142,7 +142,7 @@ impl StateFile {
         let (extension, run_files) = (self.row().0, &settings.process_env.run_files);
         let in_run_dir = || (!run_files.is_empty()).then(|| format!("{run_files}.{extension}").into());
         match self {
-            StateFile::Deadlines if settings.spares_disk && settings.snapshot_path.is_some() => in_run_dir(),
+            StateFile::Deadlines if settings.snapshot_path.is_some() => in_run_dir(),
             StateFile::Deadlines => None,
             // Registrations end with the boot, so the run directory is enough for them.
             StateFile::Instances => settings.state_file(extension).or_else(in_run_dir),
@@ -182,7 +182,7 @@ impl StateFile {
     pub(crate) fn can_append(self, cx: &Cx<'_>) -> bool {
         let extent = cx.state_files.slots.get(&self).and_then(|slot| slot.extent);
         let has_room = extent.is_some_and(|extent| extent.appended < extent.written.max(APPENDED_BYTES));
-        has_room && self.is_at_rest(cx) && cx.settings.spares_disk
+        has_room && self.is_at_rest(cx) && cx.capabilities.all_actions
     }
 
     /// Adds bytes to the file. If that fails, it is not repeated, and the owner must write the file whole.

@@ -2,6 +2,7 @@
 
 use super::Cx;
 use super::buffers::Buffers;
+use super::capabilities::Capabilities;
 use super::counters::Counters;
 use super::effect::Effect;
 use super::faults::Faults;
@@ -92,6 +93,7 @@ impl TestCx {
         Cx {
             clock: self.clock,
             settings: &self.settings,
+            capabilities: Capabilities::ALL,
             node: &self.node,
             stale: None,
             incomplete: None,

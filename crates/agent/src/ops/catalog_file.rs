@@ -15,7 +15,7 @@ use crate::model::records;
 use crate::model::service::Provider;
 use std::borrow::Cow;
 use std::sync::Arc;
-use villein_core::internal::catalog::{List, Size};
+use villein_core::internal::catalog::List;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::response::Member;
@@ -55,7 +55,7 @@ impl CatalogFile {
 
         match input {
             Input::Restore => {
-                self.is_reading = StateFile::Catalog.open(cx.settings.catalog_room != Size::default(), cx);
+                self.is_reading = StateFile::Catalog.open(cx.capabilities.catalog, cx);
             }
             Input::Tick if self.due.is_some_and(|at| at <= now) && !events.has_backlog() => {
                 self.is_blocked = !StateFile::Catalog.is_at_rest(cx);

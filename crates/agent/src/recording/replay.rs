@@ -1,10 +1,11 @@
 //! Replays a recording, and finds the first input at which the agent acts differently.
 //!
-//! Does not decide what is shown. Invariant: the agent is made like the recorded one and gets exactly the same inputs.
+//! Does not decide what is shown. Invariant: the agent is made from the recorded header, and gets exactly the recorded inputs.
+//! Those answer the actions of the recorded agent, so after a divergence the replayed agent may do things that never happened.
 
-use crate::agent::capabilities::Capabilities;
 use crate::agent::{self, Agent};
 use crate::config::setup::Setup;
+use crate::cx::capabilities::Capabilities;
 use crate::cx::ids::FileOwner;
 use crate::io::inner::{Input, frozen};
 use crate::io::{Caller, Clock, Conn, ConnEvent, FileId, Outbox};
@@ -49,22 +50,8 @@ impl<'a> Replay<'a> {
         let snapshot = Snapshot::parse(header.snapshot, setup.settings.node.rejoin_after_leave);
         let next = next_entry(&mut reader);
         // A program that drives `Agent::new` by itself has no catalog, and gives no added input.
-        let has_catalog =
-            !["0.1.", "0.2.", "0.3."].iter().any(|release| header.build.version.starts_with(release))
-                && matches!(next, Ok(AnyEntry { input: Input::Enable, .. }));
-        let leaders = !header.build.version.starts_with("0.4.");
-        let is_after_0_6 =
-            !["0.4.", "0.5.", "0.6."].iter().any(|release| header.build.version.starts_with(release));
-        let capabilities = if has_catalog {
-            Capabilities {
-                leaders,
-                key_history: is_after_0_6,
-                further_ids: is_after_0_6,
-                ..Capabilities::ALL
-            }
-        } else {
-            Capabilities::FROZEN
-        };
+        let is_extended = matches!(next, Ok(AnyEntry { input: Input::Enable, .. }));
+        let capabilities = if is_extended { Capabilities::ALL } else { Capabilities::FROZEN };
         let agent = Agent::create(setup, capabilities, header.seed, snapshot, header.clock.now);
         Ok(Replay {
             agent,

@@ -17,7 +17,7 @@ use villein_agent::internal::io::{Input, all_actions};
 use villein_agent::internal::recording::{self, AnyStep, next_entry};
 use villein_agent::internal::text::time::time_text;
 use villein_agent::io::{Clock, Socket};
-use villein_agent::recording::{End, Ending, MAGIC, Reader};
+use villein_agent::recording::{Build, End, Ending, MAGIC, Reader};
 use villein_agent::replay::Replay;
 use villein_core::gotext::duration;
 use villein_core::note::Level;
@@ -61,7 +61,7 @@ pub(crate) fn run(args: &ReplayArgs, out: &mut impl Write) -> Outcome {
     for (label, value) in facts {
         writeln!(out, "    {label:>27}: {value}")?;
     }
-    let difference = live(&mut replay, args, level, out)?;
+    let difference = live(&mut replay, &recorded_by, args, level, out)?;
     let Some(difference) = difference else {
         return match outline.ending {
             Ending::Damaged(..) if args.until.is_none() => Err(Failure::AlreadyReported),
@@ -69,14 +69,21 @@ pub(crate) fn run(args: &ReplayArgs, out: &mut impl Write) -> Outcome {
         };
     };
     print_line(out, &[b"==> ", difference.as_bytes()])?;
+    writeln!(out, "    The output after that input is not faithful.")?;
+    suggest_build(&recorded_by, out)?;
+    Err(Failure::AlreadyReported)
+}
+
+/// Names the build that can replay a recording which has diverged.
+fn suggest_build(recorded_by: &Build, out: &mut impl Write) -> Outcome {
     match recorder::build() {
-        Ok(build) if build == recorded_by => {
+        Ok(build) if build == *recorded_by => {
             writeln!(out, "    The builds are identical, so this is a bug in Villein. Please report it.")?;
         }
-        Ok(build) => writeln!(out, "    The builds differ: this is {build}, recorded by {recorded_by}.")?,
-        Err(_) => {}
+        Ok(build) => writeln!(out, "    For a faithful replay, use {recorded_by}. This is {build}.")?,
+        Err(_) => writeln!(out, "    For a faithful replay, use {recorded_by}.")?,
     }
-    Err(Failure::AlreadyReported)
+    Ok(())
 }
 
 /// Reads a recording. Of any other input it returns only the beginning, which [`Reader::open`] refuses.
@@ -109,6 +116,7 @@ fn read(path: &Path) -> Result<Vec<u8>, String> {
 /// Replays the recording and prints it. Returns a message about the first difference.
 fn live(
     replay: &mut Replay<'_>,
+    recorded_by: &Build,
     args: &ReplayArgs,
     level: Level,
     out: &mut impl Write,
@@ -133,6 +141,11 @@ fn live(
         if step.diverges && difference.is_none() {
             difference = Some(format!("The replay first diverged at input {}.", step.number));
             report(&step, replay, out)?;
+            writeln!(
+                out,
+                "==> From here on, the output is not faithful: the recorded agent may have acted differently."
+            )?;
+            suggest_build(recorded_by, out)?;
         }
         if args.until.is_some_and(|until| u64::try_from(until).is_ok_and(|until| until <= step.number)) {
             writeln!(out, "==> Members after input {}:", step.number)?;

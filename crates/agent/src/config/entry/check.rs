@@ -231,9 +231,8 @@ pub(crate) fn parse(spec: &RawCheck) -> Result<CheckRule, Diagnostic> {
         }
     };
 
-    let former_command = if matches!(method, Method::Command(_)) { None } else { given(&spec.command) };
     let timing = [spec.every_ns, spec.timeout_ns, spec.failures, spec.successes];
-    Ok(CheckRule { former_command, ..CheckRule::new(CheckTarget::Host, name.to_string(), method, timing)? })
+    CheckRule::new(CheckTarget::Host, name.to_string(), method, timing)
 }
 
 /// Whether a command looks like `/health`, which is an HTTP check in a label or a registration.
@@ -284,8 +283,6 @@ pub(crate) struct CheckRule {
     pub(crate) name: String,
     pub(crate) identity: CheckIdentity,
     pub(crate) method: Method,
-    /// The text of a keyword or URL that releases up to 0.6 run as a command.
-    pub(crate) former_command: Option<Text>,
     pub(crate) options: ProbeOptions,
     pub(crate) every: Duration,
     pub(crate) timeout: Duration,
@@ -342,7 +339,6 @@ impl CheckRule {
             timeout,
             failures,
             successes,
-            former_command: None,
             address: None,
             warms_up: false,
             passes_initially: false,

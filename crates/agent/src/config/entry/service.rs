@@ -226,7 +226,6 @@ fn check(own: &RawServiceCheck, spec: &RawService, endpoint: &Endpoint) -> Resul
     let port = endpoint.service.port;
     let written = own.check.as_deref().unwrap_or_default();
     let keyword = Method::of_keyword(written, port);
-    let former_command = keyword.is_some().then(|| Text::from(written));
 
     let method = match keyword.map_or_else(|| Method::of_service(written, port), Ok) {
         Err(why) => return Err(Diagnostic::fatal("check", why)),
@@ -246,7 +245,6 @@ fn check(own: &RawServiceCheck, spec: &RawService, endpoint: &Endpoint) -> Resul
         own.successes.or(spec.successes),
     ];
     let mut rule = CheckRule::new(CheckTarget::Service, String::new(), method, timing)?;
-    rule.former_command = former_command;
     rule.identity = CheckIdentity {
         id: text(own.id.as_ref()),
         name: text(own.name.as_ref()),

@@ -331,7 +331,7 @@ pub fn guard_file(folder: &[u8], name: &[u8]) -> PathBuf {
     OsString::from_vec([folder, own.as_bytes()].concat()).into()
 }
 
-/// The ID of each update of the [`token_file`]. A counted one would shift the IDs that recordings of earlier releases answer.
+/// The ID of each update of the [`token_file`]. It lies above all counted IDs, so its result is recognised without any state.
 fn token_update() -> FileId {
     FileOwner::Guards.id(1 << 55)
 }

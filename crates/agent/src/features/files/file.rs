@@ -162,7 +162,7 @@ impl GeneratedFile {
         let has_news = std::mem::take(&mut self.has_news);
         let is_affected = match &self.dependencies {
             Some(known) => has_news || known.has_other_leaders(cx),
-            None => !(matches!(self.rule.source, Source::Key(_)) && cx.settings.allows_further_ids),
+            None => !matches!(self.rule.source, Source::Key(_)),
         };
 
         if is_affected {
@@ -283,7 +283,7 @@ impl GeneratedFile {
 
         // After a power loss, a host that finds no other makes this file from its stored state, which must not be older.
         let may_list_instances = matches!(form, Form::Template(_)) || self.rule.choice.service().is_some();
-        if may_list_instances && now != Some(&contents.bytes) && cx.settings.spares_disk {
+        if may_list_instances && now != Some(&contents.bytes) {
             cx.emit(Effect::HurrySnapshot);
             cx.emit(Effect::HurryCatalog);
         }
@@ -327,7 +327,7 @@ impl GeneratedFile {
                 continue;
             }
 
-            if matches!(self.basis, Basis::Present) && cx.settings.allows_further_ids {
+            if matches!(self.basis, Basis::Present) {
                 self.dependencies =
                     Some(Dependencies::new(&self.rule, form.clone(), read.clone(), &view, cx));
             }

@@ -25,7 +25,6 @@ impl Health {
         let mut in_tag = self.services.for_tag();
         let wanted: Vec<Service> = in_tag.iter().map(|one| one.service.clone()).collect();
         in_tag.truncate(self.fitted(&tags, protocol).services);
-        let room = cx.settings.catalog_room;
         let (mut listed, mut left_out) = self.fit_list(&in_tag, true, cx);
         if !left_out.is_empty() {
             // Details of health must never cost an instance its place.
@@ -34,10 +33,10 @@ impl Health {
         if left_out.is_empty() {
             self.excess = None;
         } else if self.excess.as_ref().is_none_or(|known| known.services != left_out) {
-            let why = if room == Size::default() {
-                format!("tags and services are {} bytes too long", tags::excess(&tags, &wanted, protocol))
-            } else {
+            let why = if cx.capabilities.catalog {
                 format!("the limit is {}", host_limit())
+            } else {
+                format!("tags and services are {} bytes too long", tags::excess(&tags, &wanted, protocol))
             };
             let excess = Excess { services: left_out, why, since: cx.clock.now };
             cx.log(
@@ -67,7 +66,7 @@ impl Health {
 
     /// The entries of the list, and the labels of the instances for which it has no room.
     fn fit_list(&self, in_tag: &[Endpoint], with_details: bool, cx: &Cx<'_>) -> (Vec<Instance>, Vec<String>) {
-        let (room, group) = (cx.settings.catalog_room, cx.settings.dynamic.alert_group());
+        let (room, group) = (cx.capabilities.catalog_room(), cx.settings.dynamic.alert_group());
         let (mut listed, mut size, mut left_out) = (Vec::new(), Size::default(), Vec::new());
         // The tag has no place for an ID or a failure.
         let needs_list = |one: &Endpoint| {
@@ -93,7 +92,6 @@ impl Health {
         let addresses =
             cx.settings.dynamic.duties.iter().map(|duty| duty_addresses::marker(&duty.name, &duty.group));
         let of_standbys = of_standbys.chain(addresses);
-        let of_standbys = cx.settings.allows_further_ids.then_some(of_standbys).into_iter().flatten();
         for marker in duties.chain(group.map(Group::marker)).chain(https_markers(cx)).chain(of_standbys) {
             if (size + Size::of(&marker)).fits(room) {
                 size = size + Size::of(&marker);

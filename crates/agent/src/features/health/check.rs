@@ -386,7 +386,7 @@ impl Check {
             if let Some(started) = self.retried_at {
                 self.next = started + self.interval(now);
             }
-        } else if cx.settings.retries_new_checks {
+        } else {
             self.retries.on_failure(self.rule.every, now);
             // An initial status is no success that needs verifying.
             self.is_inherited &= !self.is_presumed;

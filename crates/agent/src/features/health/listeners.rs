@@ -3,7 +3,6 @@
 //! The default check needs them, and `status` compares them with the address that clients are given, whatever the check is.
 //! Invariant: all checks that start at the same time share one query.
 
-use crate::config::PortQuery;
 use crate::config::entry::check::listeners;
 use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
@@ -35,9 +34,7 @@ impl Listeners {
     /// Starts a query, or joins one that has just started. `None` if each check has to ask for its own port.
     pub(super) fn query(&mut self, cx: &mut Cx<'_>) -> Option<ChildId> {
         let now = cx.clock.now;
-        if cx.settings.port_query == PortQuery::Shared
-            && (self.awaited.is_none() || self.queried_at != Some(now))
-        {
+        if cx.capabilities.all_actions && (self.awaited.is_none() || self.queried_at != Some(now)) {
             let id = cx.ids.new_child(ChildOwner::Health);
             cx.out.list_listeners(id, self.ports.clone());
             (self.awaited, self.queried_at) = (Some(id), Some(now));

@@ -142,10 +142,7 @@ impl Delivery {
             place,
             news: batch.iter().map(|(id, alert)| News { id: *id, sequence: alert.sequence }).collect(),
             batch_max,
-            can_shrink: length == Length::Full
-                && has_alternative
-                && !is_held
-                && cx.settings.allows_further_ids,
+            can_shrink: length == Length::Full && has_alternative && !is_held,
         });
     }
 

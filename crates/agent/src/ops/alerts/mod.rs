@@ -231,7 +231,7 @@ impl Alerts {
         }
 
         // Hosts that get a handler at the same time do not know of each other yet, and each would survey the whole cluster.
-        if self.watch.is_none() && cx.settings.allows_further_ids {
+        if self.watch.is_none() {
             let spread = (ALERT_SURVEY_PER_HOST * cx.node.live_nodes() as u32).min(ALERT_SPREAD_MAX);
             let known_at = self.configured_at + ALERT_POLL + spread;
             if now < known_at {

@@ -30,7 +30,6 @@ use crate::ops::Input;
 use crate::ops::catalog_file::CatalogFile;
 use crate::ops::discovery::Discovery;
 use villein_core::command::Reply;
-use villein_core::internal::catalog::Size;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
@@ -156,9 +155,8 @@ impl Announcement {
     fn agent_blocker(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) -> Option<String> {
         let Parts { features, catalog_file, .. } = parts;
         let member = cx.node.member(&self.node);
-        // No list ever arrives in a catalog without room.
-        let has_list =
-            cx.lists.version(&self.node) >= self.version || cx.settings.catalog_room == Size::default();
+        // Without a catalog, no list ever arrives.
+        let has_list = cx.lists.version(&self.node) >= self.version || !cx.capabilities.catalog;
         let Some(member) = member.filter(|member| has_list && health_tags(member) == self.tags) else {
             self.known = None;
             return Some("has not received the change yet".to_owned());

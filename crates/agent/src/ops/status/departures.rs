@@ -13,7 +13,6 @@ use crate::model::service::ServiceName;
 use crate::ops::Input;
 use serde::{Deserialize, Serialize};
 use villein_core::internal::MemberHead;
-use villein_core::internal::catalog::Size;
 use villein_core::member::{Event, MemberEventKind, Status};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -59,7 +58,7 @@ impl Departures {
         match input {
             Input::Restore => {
                 self.established_at = cx.clock.now + SERVICE_MISSED;
-                StateFile::Departures.open(cx.settings.catalog_room != Size::default(), cx);
+                StateFile::Departures.open(cx.capabilities.catalog, cx);
             }
             Input::Tick if self.deadline().is_some_and(|due| due <= cx.clock.now) => self.save(cx),
             // The next run measures its downtime from the time in the file.

@@ -69,5 +69,5 @@ impl Replica {
 
 /// Only a host that sends notifications pays for the writes.
 fn stores_heartbeats(cx: &Cx<'_>) -> bool {
-    cx.settings.allows_further_ids && cx.settings.dynamic.problem_handlers().next().is_some()
+    cx.settings.dynamic.problem_handlers().next().is_some()
 }
