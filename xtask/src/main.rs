@@ -57,7 +57,7 @@ Check it:
     ci --additions            Run the lanes that `.ci/run --full` adds to those
     sim [SCENARIO ...]        Simulate thousands of nodes; without arguments, list the scenarios
     bench [SCENARIO ...]      Benchmark Villein against Serf, Consul and others; see --help
-    fuzz [TARGET ...]         Run all or some fuzz targets; --seconds N sets the duration";
+    fuzz [TARGET ...]         Run all or some fuzz targets; --seconds N sets the duration, and --repack stores new inputs";
 
 fn main() -> ExitCode {
     let line: Vec<String> = std::env::args().skip(1).collect();

@@ -1,19 +1,23 @@
 //! `cargo xtask fuzz`: runs the targets of `fuzz/` one after the other, and says what came of it.
 //!
-//! cargo-fuzz builds and runs them, on the stable toolchain and without a sanitizer. Each target begins with its corpus
-//! and with the golden bytes; afterwards its corpus is cut down to inputs that reach something of their own. The canary
-//! comes first: if its fault is not found, the others would find none either.
+//! cargo-fuzz builds and runs them, on the stable toolchain and without a sanitizer. Each target works in a directory below
+//! `target`, which gets its packed corpus and the golden bytes, and is minimised afterwards. The canary comes first: if its
+//! fault is not found, the others would find none either. Invariant: only `--repack` changes a tracked file.
 
-use std::ffi::OsString;
 use std::fs;
-use std::io::{BufRead, BufReader};
+use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use villein_sim::fuzz::{self, seeds};
-use villein_sorted::internal::SortedSet;
+use villein_sim::internal::fuzz::Corpus;
+use xxhash_rust::xxh64::xxh64;
 
 /// Target that has a fault on purpose.
 const CANARY: &str = "canary";
+
+/// Has a directory of inputs for each target. cargo-fuzz renames those into `fuzz`, so this path ignores `CARGO_TARGET_DIR`,
+/// which may be on another file system.
+const WORKING_DIRS: &str = "target/fuzz/corpus";
 
 /// Seconds in which the canary is found: some hundred times longer than it takes.
 const CANARY_SECONDS: u32 = 60;
@@ -21,45 +25,55 @@ const CANARY_SECONDS: u32 = 60;
 /// Seconds for each target if nothing else is said.
 const SECONDS: u32 = 60;
 
+#[derive(Debug, PartialEq, Eq)]
+struct Options {
+    targets: Vec<&'static str>,
+    seconds: u32,
+    /// Whether the minimised inputs replace the packed corpus.
+    repacks: bool,
+}
+
 /// Result of one target.
 #[derive(Default)]
 struct Outcome {
     executions: u64,
     per_second: u64,
-    /// Files of the corpus that were not there before.
+    /// Inputs that add coverage, and that the packed corpus lacked.
     new_inputs: usize,
     /// Input that makes the target fail.
     finding: Option<PathBuf>,
 }
 
-/// `[TARGET ...] [--seconds N]`; says whether nothing was found but the canary.
+/// `[TARGET ...] [--seconds N] [--repack]`; says whether nothing was found but the canary.
 pub(crate) fn run(arguments: &[String]) -> Result<bool, String> {
-    let (targets, seconds) = wanted(arguments)?;
-    fuzz(&targets, seconds)
+    fuzz(&parse(arguments)?)
 }
 
-fn wanted(arguments: &[String]) -> Result<(Vec<&'static str>, u32), String> {
-    let (mut targets, mut seconds) = (Vec::new(), SECONDS);
+fn parse(arguments: &[String]) -> Result<Options, String> {
+    let mut options = Options { targets: Vec::new(), seconds: SECONDS, repacks: false };
     let mut arguments = arguments.iter();
     while let Some(argument) = arguments.next() {
         if argument == "--seconds" {
             let number = arguments.next().and_then(|number| number.parse().ok());
-            seconds = number.filter(|number| *number > 0).ok_or("--seconds requires a positive number")?;
+            options.seconds =
+                number.filter(|number| *number > 0).ok_or("--seconds requires a positive number")?;
+        } else if argument == "--repack" {
+            options.repacks = true;
         } else {
             let mut names = fuzz::targets().map(|(name, _)| name);
-            targets.push(names.find(|name| name == argument).ok_or_else(|| {
+            options.targets.push(names.find(|name| name == argument).ok_or_else(|| {
                 let names: Vec<&str> = fuzz::targets().map(|(name, _)| name).collect();
                 format!("unknown target '{argument}'; the targets are {}", names.join(", "))
             })?);
         }
     }
-    if targets.is_empty() {
-        targets.extend(fuzz::targets().map(|(name, _)| name));
+    if options.targets.is_empty() {
+        options.targets.extend(fuzz::targets().map(|(name, _)| name));
     }
-    Ok((targets, seconds))
+    Ok(options)
 }
 
-fn fuzz(targets: &[&'static str], seconds: u32) -> Result<bool, String> {
+fn fuzz(options: &Options) -> Result<bool, String> {
     let installed = Command::new("cargo-fuzz").arg("--version").output();
     if !installed.is_ok_and(|output| output.status.success()) {
         return Err("cargo-fuzz is not installed: run 'cargo install --locked cargo-fuzz'".to_owned());
@@ -68,18 +82,17 @@ fn fuzz(targets: &[&'static str], seconds: u32) -> Result<bool, String> {
         return Err(format!("the fuzzer did not find the canary's planted bug within {CANARY_SECONDS} s"));
     }
     println!("\nThe fuzzer found the canary's planted bug, as expected.");
+
+    // The results so far are reported even if a later target cannot be run.
     let mut outcomes = Vec::new();
-    // The result of the first is reported also if another cannot be run.
-    let result = targets.iter().try_for_each(|target| {
-        let corpus = corpus(target);
-        let before = files(&corpus);
-        let outcome = run_target(target, seconds)?;
-        outcomes.push((*target, outcome));
-        cut_down(target)?;
+    let result = options.targets.iter().try_for_each(|target| {
+        outcomes.push((*target, run_target(target, options.seconds)?));
+        minimise(target)?;
         let (_, outcome) = outcomes.last_mut().expect("it was just added");
-        outcome.new_inputs = files(&corpus).difference(&before).count();
+        outcome.new_inputs = collect(&root(), target, options.repacks)?;
         Ok::<(), String>(())
     });
+
     println!("\n{:<12}{:>14}{:>10}{:>12}  finding", "target", "executions", "per s", "new inputs");
     for (target, Outcome { executions, per_second, new_inputs, finding }) in &outcomes {
         let shown = finding.as_ref().map_or("none".to_owned(), |path| path.display().to_string());
@@ -90,25 +103,32 @@ fn fuzz(targets: &[&'static str], seconds: u32) -> Result<bool, String> {
             println!("\nTo reproduce: cargo fuzz run -s none {target} {}", path.display());
         }
     }
+    if !options.repacks && outcomes.iter().any(|(_, outcome)| outcome.new_inputs > 0) {
+        println!(
+            "\nThe new inputs stay in {WORKING_DIRS} for the next run. Add --repack to store them in fuzz/corpus."
+        );
+    }
     result.map(|()| outcomes.iter().all(|(_, outcome)| outcome.finding.is_none()))
 }
 
 /// Fuzzes one target until something is found or the time is over.
 fn run_target(target: &str, seconds: u32) -> Result<Outcome, String> {
-    let corpus = corpus(target);
-    seed(target, &corpus)?;
+    unpack(&root(), target)?;
+    let corpus = format!("{WORKING_DIRS}/{target}");
+    seed(target)?;
+
     let mut outcome = Outcome::default();
     let time = format!("-max_total_time={seconds}");
     // An input that takes so many seconds or megabytes is a finding too.
     let limits = ["--", "-timeout=10", "-rss_limit_mb=2048", "-print_final_stats=1", &time];
-    let arguments = [&["run", "-s", "none", target], &limits[..]].concat();
+    let arguments = [&["run", "-s", "none", target, &corpus], &limits[..]].concat();
     let complaint = cargo_fuzz(&arguments, |line| outcome.read(line))?;
     if let (Some(said), None) = (&complaint, &outcome.finding) {
         return Err(format!("cannot run {target}: {said}"));
     }
     if target == CANARY {
         // The next search is to find it alone.
-        fs::remove_dir_all(&corpus).map_err(|error| format!("{}: {error}", corpus.display()))?;
+        fs::remove_dir_all(root().join(&corpus)).map_err(|error| format!("{corpus}: {error}"))?;
         return Ok(outcome);
     }
     eprintln!("{}", complaint.unwrap_or_default());
@@ -116,8 +136,9 @@ fn run_target(target: &str, seconds: u32) -> Result<Outcome, String> {
 }
 
 /// One input for each branch is enough to go on from. How often each was taken would make ten times as many.
-fn cut_down(target: &str) -> Result<(), String> {
-    match cargo_fuzz(&["cmin", "-s", "none", target, "--", "-use_counters=0"], |_| ())? {
+fn minimise(target: &str) -> Result<(), String> {
+    let corpus = format!("{WORKING_DIRS}/{target}");
+    match cargo_fuzz(&["cmin", "-s", "none", target, &corpus, "--", "-use_counters=0"], |_| ())? {
         Some(said) => Err(format!("cannot minimise the corpus of {target}: {said}")),
         None => Ok(()),
     }
@@ -127,11 +148,6 @@ fn cut_down(target: &str) -> Result<(), String> {
 fn root() -> PathBuf {
     let here = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
     Path::new(&here).ancestors().nth(2).expect("the crate lies in the workspace").to_owned()
-}
-
-/// Where the inputs of a target are.
-fn corpus(target: &str) -> PathBuf {
-    root().join("fuzz/corpus").join(target)
 }
 
 impl Outcome {
@@ -148,20 +164,50 @@ impl Outcome {
     }
 }
 
-/// Puts the golden bytes into the corpus of the target.
-fn seed(target: &str, corpus: &Path) -> Result<(), String> {
-    let failed = |error: std::io::Error| format!("{}: {error}", corpus.display());
-    fs::create_dir_all(corpus).map_err(failed)?;
-    let seeds = seeds(&root().join("crates")).map_err(failed)?;
-    for (number, (_, bytes)) in seeds.iter().filter(|(name, _)| *name == target).enumerate() {
-        fs::write(corpus.join(format!("seed-{number}")), bytes).map_err(failed)?;
+/// Adds the packed inputs of a target to its working directory, which keeps what earlier runs have found.
+fn unpack(root: &Path, target: &str) -> Result<(), String> {
+    add_inputs(&root.join(WORKING_DIRS).join(target), Corpus::read(root, target)?.inputs())
+}
+
+/// Adds the golden bytes of a target to its working directory.
+fn seed(target: &str) -> Result<(), String> {
+    let seeds =
+        seeds(&root().join("crates")).map_err(|error| format!("cannot read the golden bytes: {error}"))?;
+    let own = seeds.iter().filter(|(name, _)| *name == target).map(|(_, bytes)| &bytes[..]);
+    add_inputs(&root().join(WORKING_DIRS).join(target), own)
+}
+
+/// Names each file after its contents, so that it replaces no other input.
+fn add_inputs<'a>(dir: &Path, inputs: impl Iterator<Item = &'a [u8]>) -> Result<(), String> {
+    fs::create_dir_all(dir).map_err(|error| failure(dir, &error))?;
+    for input in inputs {
+        let path = dir.join(format!("{:016x}", xxh64(input, 0)));
+        fs::write(&path, input).map_err(|error| failure(&path, &error))?;
     }
     Ok(())
 }
 
-/// The names of the files in a directory, if it is there.
-fn files(dir: &Path) -> SortedSet<OsString> {
-    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name()).collect()
+/// Counts the inputs in the working directory that the packed corpus lacks, and repacks it if asked.
+fn collect(root: &Path, target: &str, repacks: bool) -> Result<usize, String> {
+    let dir = root.join(WORKING_DIRS).join(target);
+    let inputs = read_inputs(&dir).map_err(|error| failure(&dir, &error))?;
+    let mut corpus = Corpus::read(root, target)?;
+    let new_inputs = inputs.iter().filter(|input| !corpus.contains(input)).count();
+
+    if repacks {
+        corpus.replace(inputs);
+        let path = Corpus::path(root, target);
+        fs::write(&path, corpus.to_string()).map_err(|error| failure(&path, &error))?;
+    }
+    Ok(new_inputs)
+}
+
+fn read_inputs(dir: &Path) -> io::Result<Vec<Vec<u8>>> {
+    fs::read_dir(dir)?.map(|entry| fs::read(entry?.path())).collect()
+}
+
+fn failure(path: &Path, error: &io::Error) -> String {
+    format!("{}: {error}", path.display())
 }
 
 /// Runs cargo-fuzz. `Some` has what libFuzzer said if it ended badly.
@@ -208,12 +254,35 @@ mod tests {
 
     #[test]
     fn targets_and_duration_are_selectable() {
-        let wanted = |words: &str| wanted(&words.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
-        assert_eq!(wanted("rpc --seconds 5 mdns"), Ok((vec!["rpc", "mdns"], 5)));
-        assert_eq!(wanted("").map(|(targets, _)| targets.len()), Ok(fuzz::targets().count()));
+        let parsed = |words: &str| parse(&words.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
+        let chosen = Options { targets: vec!["rpc", "mdns"], seconds: 5, repacks: false };
+        assert_eq!(parsed("rpc --seconds 5 mdns"), Ok(chosen));
+
+        let all = parsed("--repack").expect("it is valid");
+        assert_eq!((all.targets.len(), all.repacks), (fuzz::targets().count(), true));
+
         assert!(
-            wanted("rcp").is_err_and(|why| why.starts_with("unknown target 'rcp'; the targets are config,"))
+            parsed("rcp").is_err_and(|why| why.starts_with("unknown target 'rcp'; the targets are config,"))
         );
-        assert!(wanted("--seconds 0").is_err());
+        assert!(parsed("--seconds 0").is_err());
+    }
+
+    #[test]
+    fn packed_corpus_changes_only_when_asked() {
+        let root = std::env::temp_dir().join(format!("villein-corpus-{}", std::process::id()));
+        let packed = Corpus::path(&root, "rpc");
+        fs::create_dir_all(root.join("fuzz/corpus")).expect("the directory is writable");
+        fs::write(&packed, "YQ==\n").expect("the directory is writable");
+
+        unpack(&root, "rpc").expect("the corpus is valid");
+        fs::write(root.join(WORKING_DIRS).join("rpc/found"), "b").expect("it was unpacked");
+        assert_eq!(collect(&root, "rpc", false), Ok(1));
+        assert_eq!(fs::read_to_string(&packed).expect("it is there"), "YQ==\n");
+
+        // A later run keeps what the first one has found.
+        unpack(&root, "rpc").expect("the corpus is valid");
+        assert_eq!(collect(&root, "rpc", true), Ok(1));
+        assert_eq!(fs::read_to_string(&packed).expect("it is there"), "YQ==\nYg==\n");
+        fs::remove_dir_all(&root).expect("the directory is ours");
     }
 }

@@ -24,6 +24,11 @@ pub mod agents {
 }
 
 #[cfg(feature = "tools")]
+pub mod fuzz {
+    pub use crate::fuzz::corpus::Corpus;
+}
+
+#[cfg(feature = "tools")]
 pub mod fleet {
     pub use crate::agents::fleet::{ABOUT, Options, run};
 }

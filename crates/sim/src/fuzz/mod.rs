@@ -8,6 +8,7 @@
 mod catalog;
 mod compose;
 mod config;
+pub(crate) mod corpus;
 mod datagrams;
 mod docker;
 mod events;

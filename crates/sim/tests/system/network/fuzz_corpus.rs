@@ -1,24 +1,21 @@
 //! Replays the corpus of each fuzzing target, and the inputs from which the corpus was grown.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use villein_core::rng::Rng;
 use villein_sim::fuzz::{Target, seeds, targets};
+use villein_sim::internal::fuzz::Corpus;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// Runs the target with every file of its corpus, and returns their number.
+/// Runs the target with every input of its corpus, and returns their number.
 fn replay((name, run): Target) -> usize {
-    let dir = root().join("fuzz/corpus").join(name);
-    let entries = fs::read_dir(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
-    let paths: Vec<PathBuf> = entries.map(|entry| entry.expect("the corpus can be read").path()).collect();
-    for path in &paths {
-        println!("{}", path.display());
-        run(&fs::read(path).expect("an input can be read"));
+    let corpus = Corpus::read(&root(), name).unwrap_or_else(|error| panic!("{error}"));
+    for input in corpus.inputs() {
+        assert!(std::panic::catch_unwind(|| run(input)).is_ok(), "{name} {}", input.escape_ascii());
     }
-    paths.len()
+    corpus.inputs().count()
 }
 
 #[test]
