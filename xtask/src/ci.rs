@@ -13,6 +13,7 @@ mod summary;
 
 use crate::cargo::{self, OPTIMISED, Skips};
 use crate::deny::{self, Advisories};
+use crate::tiers::Network;
 use crate::{book, dist, tiers};
 use std::fmt::Write as _;
 use std::io::{self, Read};
@@ -50,7 +51,7 @@ const DEFAULT_LANES: [Lane; 7] = [
     ),
     Lane::new("dist", 150, "the packages, from the libraries of the tests"),
     Lane::new("sim", 550, "simulations of every kind, with a quarter of the random worlds"),
-    Lane::new("test", 300, "the everyday tests, none of which may be skipped"),
+    Lane::new("test", 300, "the everyday tests with only loopback, none of which may be skipped; needs root"),
     Lane::new("slow", 250, "the tests that are marked as slow"),
     Lane::new("system", 1_050, "the system tests that need no earlier release; includes dist"),
 ];
@@ -92,7 +93,7 @@ pub(crate) fn run(names: &[&str]) -> Result<(), String> {
         ci.beside("sim", |ci| {
             ci.lane("lint", lint::thorough);
             ci.test_lane("dist", dist::quick);
-            ci.test_lane("test", || tiers::everyday(&[OPTIMISED], Skips::Forbidden));
+            ci.test_lane("test", || tiers::everyday(&[OPTIMISED], Network::OnlyLoopback, Skips::Forbidden));
             ci.test_lane("slow", || tiers::slow(Skips::Forbidden));
         });
         ci.lane("worlds", simulations::run_full);

@@ -92,7 +92,7 @@ fn main() -> ExitCode {
         ["release", "--key", key] => report(release::run(Some(Path::new(key)))),
         ["sbom", dir] => report(sbom::generate().and_then(|list| sbom::write(Path::new(dir), &list))),
         ["sim", ref arguments @ ..] => simulate(arguments),
-        ["test"] => report(tiers::everyday(&[], cargo::Skips::Allowed)),
+        ["test"] => report(tiers::everyday(&[], tiers::Network::OfMachine, cargo::Skips::Allowed)),
         ["test", "--slow"] => report(tiers::slow(cargo::Skips::Allowed)),
         ["test", "--system", ref areas @ ..] => report(tiers::run("system", areas)),
         ["test", "--extended", ref areas @ ..] => report(tiers::run("extended", areas)),

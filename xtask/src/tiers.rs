@@ -12,6 +12,7 @@ use self::leaks::Mark;
 use crate::cargo::{self, OPTIMISED, Skips};
 use std::fmt::Write as _;
 use std::fs;
+use std::process::Command;
 
 /// The top-level modules of the system and extended tests.
 const AREAS: [(&str, &str); 12] = [
@@ -43,21 +44,46 @@ const TIMEOUT: &str = "timeout --foreground --verbose 45m";
 /// An agent that starts at a positive nice level keeps it. Otherwise, as root, it would starve the proxies and clients.
 const NICE: [&str; 3] = ["nice", "-n", "1"];
 
+/// Runs a command in a new network namespace, whose only interface is loopback.
+const ON_LOOPBACK: [&str; 5] = ["--net", "sh", "-c", r#"ip link set lo up && exec "$@""#, "sh"];
+
+/// The interfaces that tests can see.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Network {
+    OfMachine,
+    /// As on a machine that is offline, or in a sandboxed build. This needs root.
+    OnlyLoopback,
+}
+
 /// Runs the everyday tier, with these further flags for cargo.
-pub(crate) fn everyday(flags: &[&str], skips: Skips) -> Result<(), String> {
+pub(crate) fn everyday(flags: &[&str], network: Network, skips: Skips) -> Result<(), String> {
     let mark = Mark::new();
     let runner = format!(
         "--config=target.'cfg(unix)'.runner='{TIMEOUT} {} {}'",
         NICE.join(" "),
         mark.prefix().join(" ")
     );
-    let result = cargo::test(cargo::announced(&[&["test", "--workspace", &runner], flags].concat()), skips);
-    combine([result, mark.check()])
+
+    // Without this flag, one failure hides the results of all later test binaries.
+    let cargo = cargo::announced(&[&["test", "--workspace", "--no-fail-fast", &runner], flags].concat());
+    let command = match network {
+        Network::OfMachine => cargo,
+        Network::OnlyLoopback => on_loopback(&cargo),
+    };
+    combine([cargo::test(command, skips), mark.check()])
+}
+
+fn on_loopback(cargo: &Command) -> Command {
+    eprintln!("  in a network namespace with only loopback, which needs root");
+    let mut unshare = Command::new("unshare");
+    unshare.args(ON_LOOPBACK).arg(cargo.get_program()).args(cargo.get_args()).current_dir(crate::root());
+    cargo::forget_own_package(&mut unshare);
+    unshare
 }
 
 /// Runs the tests with `#[ignore = "slow"]`, which need nothing but seconds of CPU time each.
 pub(crate) fn slow(skips: Skips) -> Result<(), String> {
-    everyday(&[OPTIMISED, "--tests", "--", "--ignored"], skips)
+    everyday(&[OPTIMISED, "--tests", "--", "--ignored"], Network::OfMachine, skips)
 }
 
 /// Runs the tests of the targets named `tier`: all of them, or those below `paths`, which are areas or modules in them.
@@ -186,7 +212,7 @@ mod tests {
 
     #[test]
     fn modules_with_dist_are_all_listed() {
-        let mut grep = std::process::Command::new("grep");
+        let mut grep = Command::new("grep");
         grep.args(["-rl", "--exclude-dir=harness", "has_distribution()", "."]);
         let found = grep.current_dir(crate::root().join("crates/cli/tests/system")).output();
         let found = String::from_utf8(found.expect("there is grep").stdout).expect("the paths are text");
