@@ -10,7 +10,7 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /villein
 COPY . .
-RUN cargo build --locked --release --package villein-cli
+RUN cargo build --locked --profile packaged --package villein-cli
 
 FROM ${BASE}
 # Tools for handlers: the base image has bash, and procps adds `uptime` and `ps`.
@@ -18,7 +18,7 @@ RUN apt-get update \
     && apt-get install -y --no-install-recommends procps \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --uid 10001 --create-home --home-dir /var/lib/villein --shell /bin/bash villein
-COPY --from=builder /villein/target/release/villein /usr/local/bin/villein
+COPY --from=builder /villein/target/packaged/villein /usr/local/bin/villein
 
 # All ports are above 1024, so neither the agent nor its handlers need privileges.
 # The user is numeric so that Kubernetes can verify that it is not root.

@@ -10,13 +10,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// The profile with link-time optimisation. The packager looks for the binaries in its directory too.
+const PROFILE: &str = "packaged";
+
 /// The glibc release to link against. The packager checks that the result needs nothing newer.
 const GLIBC: &str = "2.28";
 
 /// Pins zig and cargo-zigbuild, because other versions would produce a different binary.
 const REQUIREMENTS: &str = "crates/dist/zig.txt";
 
-/// The release profile leaves LLVM bitcode in the libraries, so the packager needs link-time code generation too. It
+/// [`PROFILE`] leaves LLVM bitcode in the libraries, so the packager needs link-time code generation too. It
 /// runs for only a moment, and without optimisation that step takes seconds instead of minutes.
 const PACKAGER_FLAGS: [&str; 2] = ["-Copt-level=0", "-Clto=thin"];
 
@@ -106,7 +109,7 @@ impl Build {
     }
 
     fn output(&self, name: &str) -> PathBuf {
-        self.target_dir.join(&self.triple).join("release").join(name)
+        self.target_dir.join(&self.triple).join(PROFILE).join(name)
     }
 
     /// Installs zig and cargo-zigbuild into a Python virtual environment, unless the pinned versions are there.
@@ -129,7 +132,7 @@ impl Build {
 
     /// Whether the libraries have the bitcode for link-time optimisation. Without it, rustc refuses `-Clto`.
     fn has_bitcode() -> bool {
-        let lto = std::env::var("CARGO_PROFILE_RELEASE_LTO");
+        let lto = std::env::var("CARGO_PROFILE_PACKAGED_LTO");
         !matches!(lto.as_deref(), Ok("off" | "false"))
     }
 
@@ -186,7 +189,7 @@ impl Build {
     /// Compiles one binary. `flags` apply only to its own crate and its link, so its dependencies stay cached.
     fn compile(&self, package: &str, binary: &str, flags: &[&str]) -> Result<(), String> {
         let mut cargo = Command::new(self.target_dir.join("zig/bin/cargo-zigbuild"));
-        cargo.args(["rustc", "--package", package, "--bin", binary, "--release", "--locked"]);
+        cargo.args(["rustc", "--package", package, "--bin", binary, "--profile", PROFILE, "--locked"]);
         // Outside rustup, the toolchain that has another target may be a release behind the workspace's.
         cargo.args(self.is_cross.then_some("--ignore-rust-version"));
         cargo.arg(format!("--target={}.{GLIBC}", self.triple)).arg("--").args(flags);

@@ -247,16 +247,16 @@ fn reference(name: &str, arguments: &Arguments) -> Option<Program> {
     }
 }
 
-/// Builds `villein` in release mode, and returns its path.
+/// Builds `villein` with the profile of the packages, and returns its path.
 fn build() -> Result<PathBuf, String> {
-    let arguments = ["build", "--release", "--package", "villein-cli"];
+    let arguments = ["build", "--profile=packaged", "--package", "villein-cli"];
     eprintln!("$ cargo {}", arguments.join(" "));
     let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let built = Command::new(cargo).args(arguments).status();
     let this = env::current_exe().map_err(|error| format!("cannot find the path of this binary: {error}"))?;
     let target = this.ancestors().nth(2).expect("cargo puts programs into a directory for each profile");
     match built {
-        Ok(status) if status.success() => Ok(target.join("release/villein")),
+        Ok(status) if status.success() => Ok(target.join("packaged/villein")),
         Ok(_) => Err("the build of villein failed".to_owned()),
         Err(error) => Err(format!("cannot run cargo: {error}")),
     }

@@ -42,7 +42,7 @@ impl Platform {
 
     /// The path of a file that xtask has compiled for this platform.
     pub(crate) fn compiled(self, name: &str) -> PathBuf {
-        crate::target().join(self.triple()).join("release").join(name)
+        crate::target().join(self.triple()).join("packaged").join(name)
     }
 
     /// Debian's directory of shared libraries, relative to the root directory.
