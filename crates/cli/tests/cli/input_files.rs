@@ -4,7 +4,7 @@ use crate::agents::input_files::{
     CONFIG, KEYS, SNAPSHOT, Started, TAGS, UNREADABLE, UNSEEN, check_secrets, copy, copy_of, input, missing,
     program,
 };
-use crate::support::Runtime;
+use crate::support::{Runtime, TempDir};
 use std::fs;
 use std::process::Output;
 
@@ -100,6 +100,11 @@ fn printed(output: &Output) -> String {
 
 #[test]
 fn validate_gives_the_expected_result_for_each_file() {
+    // `validate` refuses the default address on a machine without a private one, so valid files are merged with this one.
+    let dir = TempDir::new("validated");
+    let loopback = dir.path("loopback.json");
+    fs::write(&loopback, r#"{"bind": "127.0.0.1"}"#).expect("the directory is writable");
+
     let mut wrong = Vec::new();
     for Expected(name, status, words) in VALIDATED {
         let named_by = [("keyring.json", "keyring_file"), ("tags-file.json", "tags_file")];
@@ -112,8 +117,11 @@ fn validate_gives_the_expected_result_for_each_file() {
             }
             None => input(name),
         };
-        let output = program().arg("validate").arg(&path).output().expect("the program starts");
-        let text = printed(&output);
+
+        let mut validate = program();
+        validate.arg("validate").args((status == 0).then_some(&loopback)).arg(&path);
+        let output = validate.output().expect("the program starts");
+        let text = printed(&output).replace(&format!("{}: ok\n", loopback.display()), "");
         let missing = missing(&text, words);
         if output.status.code() != Some(status) || !missing.is_empty() {
             wrong.push(format!("{name}: {:?}, without {missing:?}\n{text}\n", output.status));

@@ -351,7 +351,10 @@ pub(crate) fn count(text: &str, needle: &str) -> usize {
 /// Writes these files and a configuration with these `files` entries, in which `DIR` stands for the directory. Returns the
 /// path of the configuration.
 pub(crate) fn write_files_config(dir: &TempDir, texts: &[(&str, &str)], entries: &Value) -> String {
-    let config = json!({"files": entries}).to_string().replace("DIR", &dir.root().display().to_string());
+    // `validate` refuses the default address on a machine without a private one.
+    let config = json!({"bind": "127.0.0.1", "files": entries})
+        .to_string()
+        .replace("DIR", &dir.root().display().to_string());
     for (name, text) in texts.iter().chain([&("agent.json", config.as_str())]) {
         fs::write(dir.path(name), text).expect("the directory can be written");
     }

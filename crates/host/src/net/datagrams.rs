@@ -128,11 +128,12 @@ impl AsFd for Datagrams {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::net::testing::has_ipv6;
     use std::time::Duration;
 
     #[test]
     fn refused_datagram_is_reported_and_isolated() {
-        for ip in ["127.0.0.1", "::1"] {
+        for ip in ["127.0.0.1"].into_iter().chain(has_ipv6().then_some("::1")) {
             let socket = || UdpSocket::bind((ip, 0)).expect("there are free ports");
             let gossip = Datagrams::new(Socket::Gossip, socket()).expect("the system takes it");
             gossip.socket.set_nonblocking(true).expect("it can be so");
@@ -153,7 +154,7 @@ mod tests {
 
     #[test]
     fn reply_comes_from_queried_address() {
-        for every in ["0.0.0.0:0", "[::]:0"] {
+        for every in ["0.0.0.0:0"].into_iter().chain(has_ipv6().then_some("[::]:0")) {
             let socket = UdpSocket::bind(every).expect("there are free ports");
             let port = socket.local_addr().expect("it is bound").port();
             let server = Datagrams::new(Socket::Dns, socket).expect("the system tells addresses");

@@ -177,6 +177,7 @@ fn row(line: &str) -> Option<(IpAddr, u16, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::net::testing::has_ipv6;
     use nix::sys::socket::{Backlog, SockaddrIn6, bind, listen, setsockopt, sockopt};
     use std::net::{SocketAddrV6, TcpListener, UdpSocket};
 
@@ -193,6 +194,9 @@ mod tests {
 
     #[test]
     fn ipv6_wildcard_covers_ipv4_unless_v6only() {
+        if !has_ipv6() {
+            return;
+        }
         for is_v6_only in [false, true] {
             let listener = wildcard(is_v6_only);
             let addr = listener.local_addr().expect("it is bound");
@@ -205,7 +209,8 @@ mod tests {
     #[test]
     fn netlink_and_fallback_find_all_ports() {
         let tcp = TcpListener::bind("127.61.0.5:0").expect("a port is free");
-        let udp = UdpSocket::bind("[::1]:0").expect("a port is free");
+        let udp =
+            UdpSocket::bind(if has_ipv6() { "[::1]:0" } else { "127.61.0.5:0" }).expect("a port is free");
         let addrs = [tcp.local_addr(), udp.local_addr()].map(|addr| addr.expect("it is bound"));
         let mut listed = BTreeSet::new();
         for table in &TABLES {

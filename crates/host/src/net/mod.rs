@@ -23,6 +23,8 @@ pub(crate) mod routes;
 pub(crate) mod sinks;
 pub(crate) mod sockets;
 mod srv_lookup;
+#[cfg(test)]
+mod testing;
 #[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
 pub(crate) mod tls;
 #[cfg_attr(not(feature = "tls"), path = "tls_server/disabled.rs")]
