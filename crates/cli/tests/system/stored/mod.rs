@@ -1,5 +1,6 @@
 //! The files that earlier releases have stored, opened by this build. No test here runs the binary of a release.
 
+mod recordings;
 pub(crate) mod release_0_1;
 mod release_0_2;
 pub(crate) mod release_0_3;

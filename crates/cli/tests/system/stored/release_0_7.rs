@@ -4,10 +4,9 @@
 //! The boot ID is made up, so each test is a start after a reboot. No test depends on how long ago the files were written.
 
 use super::voters::{Fixture, Site, stop};
-use crate::support::{Agent, Program, first, run};
+use crate::support::{Agent, Program, first};
 use serde_json::{Value, json};
 use std::fs;
-use std::process::Command;
 
 const FIXTURE: Fixture = Fixture {
     version: "0.7.0",
@@ -142,15 +141,4 @@ fn generated_file_without_a_quorum_gets_the_stored_value() {
     let Some(site) = site("values-0-7") else { return };
     let _agents = site.start_without_logs();
     site.wait_for_file("rel1/lb.cfg", "maxconn 500\nserver rel1:blue 127.59.0.1:8080\n");
-}
-
-#[test]
-fn recording_is_read_to_its_end() {
-    let printed =
-        run(Command::new(Program::Villein.path()).args(["replay", &FIXTURE.path("rel1/recording")]));
-
-    // This build may act differently, and the exit status is then 1.
-    assert!(matches!(printed.status, Some(0 | 1)) && !printed.stderr.contains("panicked"), "{printed:?}");
-    assert!(printed.stdout.contains("Node name: 'rel1'"), "{printed:?}");
-    assert!(printed.stdout.contains("Inputs: 4042\n"), "{printed:?}");
 }
