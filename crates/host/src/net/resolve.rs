@@ -200,7 +200,7 @@ mod tests {
         for (text, expected) in [
             ("127.0.0.9", "127.0.0.9:7"),
             ("::1", "[::1]:7"),
-            ("::1%lo", "[::1]:7"),
+            ("::1%1", "[::1]:7"),
             ("::ffff:127.0.0.9", "127.0.0.9:7"),
         ] {
             let expected = expected.parse().expect("an address");
