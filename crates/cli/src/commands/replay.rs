@@ -62,11 +62,17 @@ pub(crate) fn run(args: &ReplayArgs, out: &mut impl Write) -> Outcome {
         writeln!(out, "    {label:>27}: {value}")?;
     }
     let difference = live(&mut replay, &recorded_by, args, level, out)?;
+    // The header has said so too, but a long log hides it.
+    let is_damaged = matches!(outline.ending, Ending::Damaged(..)) && args.until.is_none();
+    if is_damaged {
+        writeln!(
+            out,
+            "==> The rest was not replayed, because the recording is {}.",
+            describe(&outline.ending)
+        )?;
+    }
     let Some(difference) = difference else {
-        return match outline.ending {
-            Ending::Damaged(..) if args.until.is_none() => Err(Failure::AlreadyReported),
-            _ => Ok(()),
-        };
+        return if is_damaged { Err(Failure::AlreadyReported) } else { Ok(()) };
     };
     print_line(out, &[b"==> ", difference.as_bytes()])?;
     writeln!(out, "    The output after that input is not faithful.")?;
@@ -214,7 +220,9 @@ fn describe(ending: &Ending) -> String {
         Ending::Proper(End::Exit) => "the agent exited".to_owned(),
         Ending::Proper(End::Full) => "size limit reached; the agent kept running".to_owned(),
         Ending::Proper(End::Behind) => "the disk was too slow; the agent kept running".to_owned(),
-        Ending::Cut => "truncated: the agent was killed or is still running".to_owned(),
+        Ending::Cut => {
+            "truncated: the agent was killed or is still running, or the file is incomplete".to_owned()
+        }
         Ending::Damaged(at, why) => format!("damaged at byte {at}: {why}"),
     }
 }

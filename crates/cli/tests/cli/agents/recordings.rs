@@ -70,6 +70,20 @@ fn replay_reproduces_the_log(runtime: Runtime) {
     assert!(count > 0 && extracted.stdout.starts_with(&format!("Wrote {count} packets")), "{extracted:?}");
 }
 
+fn assert_damage_is_the_last_word(recording: &Path, copy: &Path) {
+    let whole = std::fs::read(recording).expect("it exists");
+    // Damage to the length of a frame can look like a cut.
+    let mut replays = (1..=20).map(|back| {
+        let mut bytes = whole.clone();
+        bytes[whole.len() - back] ^= 1;
+        std::fs::write(copy, bytes).expect("the directory is writable");
+        replay(&[], copy)
+    });
+    let damaged = replays.find(|one| one.status == Some(1)).expect("a checksum notices");
+    let last_line = damaged.stdout.lines().last().unwrap_or_default();
+    assert!(last_line.contains("was not replayed, because the recording is damaged at byte"), "{damaged:?}");
+}
+
 fn replay_reads_the_recording_of_a_killed_agent(runtime: Runtime) {
     let dir = TempDir::new("recording-killed");
     let file = dir.path("recording");
@@ -81,9 +95,10 @@ fn replay_reads_the_recording_of_a_killed_agent(runtime: Runtime) {
     let replayed = replay(&[], &file);
     assert_eq!(replayed.status, Some(0), "{replayed:?}");
     assert!(
-        replayed.stdout.contains("End: truncated: the agent was killed or is still running\n"),
+        replayed.stdout.contains("End: truncated: the agent was killed or is still running"),
         "{replayed:?}"
     );
+    assert_damage_is_the_last_word(&file, &dir.path("damaged"));
     let inputs = replayed.stdout.split("Inputs: ").nth(1).and_then(|rest| rest.lines().next());
     let stopped = replay(&[&format!("-until={}", inputs.expect("they are counted"))], &file);
     let (_, members) = stopped.stdout.split_once("==> Members after input ").expect("they are listed");

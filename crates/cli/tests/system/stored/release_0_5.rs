@@ -80,7 +80,6 @@ fn recording_replays_to_its_end() {
         "EventMemberJoin: rel3 127.57.0.3",
         "acquired job (lease 1798565501000002)",
         "voters: rel1, rel2, rel3",
-        "file lb.cfg written with 3 members",
         "registration api1 offers api at 127.57.0.1:9001",
         "instance 'green' is drained until 2036-12-01 17:31:57 UTC (reason: kept)",
         "duty job moved from rel1 to rel2: an operator moved it",

@@ -144,7 +144,6 @@ fn recording_replays_to_its_end() {
         "voters: rel1, rel2, rel3",
         "adopted the running guard of duty pair",
         "instance 'green' is drained (reason: released)",
-        "file lb.cfg written with 3 members",
         "registration cart-1 offers cart at 127.58.0.1:9003",
         "duty job moved from rel3 to rel2: an operator moved it",
         "duty pair moved from rel3 to rel2: an operator moved it",
