@@ -40,7 +40,7 @@ pub struct LockArgs {
     /// Interval and timeout of -check [default: 5s]
     #[arg(long = "check-interval", time = "DURATION", default_value = "5s")]
     pub check_interval_ns: i64,
-    /// Time between SIGTERM and SIGKILL; shorter if the lease expires first [default: 10s]
+    /// Time for processes to finish after COMMAND exits, and between SIGTERM and SIGKILL; shorter if the lease expires first [default: 10s]
     #[arg(long = "grace", time = "DURATION", default_value = "10s")]
     pub grace_ns: i64,
     /// Time that COMMAND and -stop need to shut down. Delays failover by this much if this host is partitioned

@@ -208,10 +208,26 @@ fn leftover_daemon_is_stopped_before_release() {
     let (agent, dir) = (Agent::new(LONG), TempDir::new("lock"));
     let script = "setsid sh -c 'echo $$ >daemon; exec sleep 1000' >/dev/null 2>&1 & \
                   while [ ! -s daemon ]; do sleep 0.01; done; exit 4";
-    let output = lock(&agent, &dir, &[], script).output().expect("it starts");
+    let output = lock(&agent, &dir, &["-quiet", "-grace=100ms"], script).output().expect("it starts");
     assert_eq!(output.status.code(), Some(4));
     assert!(!is_running(dir.pid("daemon")));
     assert_eq!(agent.returned(), 1);
+    assert!(text(&output.stderr).contains("its output may be incomplete"), "{}", text(&output.stderr));
+}
+
+#[test]
+fn leftover_process_finishes_under_the_lock() {
+    let (agent, dir) = (Agent::new(LONG), TempDir::new("lock"));
+    let script = "(while [ ! -e go ]; do sleep 0.01; done; echo whole >backup) & echo $$ >shell";
+    let child = lock(&agent, &dir, &["-grace=1h"], script).spawn().expect("it starts");
+    let shell = dir.pid("shell");
+    wait_until("the shell has exited", || !is_running(shell));
+    assert_eq!(agent.returned(), 0);
+
+    fs::write(dir.path("go"), "").expect("it can be written");
+    let output = finish(child);
+    assert_eq!((output.status.code(), text(&output.stderr)), (Some(0), String::new()));
+    assert_eq!((dir.read("backup"), agent.returned()), ("whole\n".to_owned(), 1));
 }
 
 #[test]

@@ -357,7 +357,9 @@ impl GuardState {
 
     /// Whether checks run in this phase. In the others they would delay the release, which waits for every process.
     fn runs_checks(&self) -> bool {
-        self.phase.is_active() || self.phase.is_waiting()
+        // After the command's exit, a check would pass for one of its processes.
+        let has_work = self.phase.is_active() && self.phase.finish_deadline().is_none();
+        has_work || self.phase.is_waiting()
     }
 
     /// Starts or kills a check, if that is due.

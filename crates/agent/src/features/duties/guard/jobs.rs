@@ -53,8 +53,31 @@ impl GuardState {
         } else if self.wishes.is_duty {
             self.on_run_exited(now, work, status, out);
         } else {
+            // A shell does not wait for `>(gzip >backup.gz)`, so a signal now would truncate the job's output.
+            self.checks.cancel(out);
+            self.outlast_command(
+                work,
+                Command::Exited { status, until: now.saturating_add(self.settings.grace) },
+            );
+        }
+    }
+
+    /// Stops what a command has left running, once that has had its time.
+    pub(super) fn poll_finish_deadline(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        if let Some(Command::Exited { status, until }) = self.phase.command()
+            && now >= until
+        {
             self.begin_stopping(NextStep::Exit(status), out);
         }
+    }
+
+    /// Warns that the job may be incomplete. Its exit status does not show that, so even `-quiet` prints this.
+    pub(super) fn warn_of_leftovers(&mut self) {
+        self.log.print(format!(
+            "Stopping processes that the command left running, so its output may be incomplete. \
+             They may run for -grace (now {}), unless lock gets a signal or loses its lease; make the command wait for them.",
+            duration_text(self.settings.grace)
+        ));
     }
 
     /// `-fence` or `-start` has failed.

@@ -116,6 +116,14 @@ impl Phase {
         }
     }
 
+    /// The end of the time in which the processes of a command that has exited may finish.
+    pub(super) fn finish_deadline(&self) -> Option<Nanos> {
+        match self.command()? {
+            Command::Exited { until, .. } => Some(until),
+            Command::Running | Command::Serving | Command::Detached => None,
+        }
+    }
+
     /// The state of the command of [`work`](Phase::work).
     pub(super) fn command(&self) -> Option<Command> {
         self.work().map(|work| work.command)
@@ -157,6 +165,11 @@ pub(super) enum Command {
     Serving,
     /// The `run` command of a duty has exited at once with status 0. It has probably started a daemon.
     Detached,
+    /// The command of `villein lock` has exited by itself. What it has left running may finish until this time.
+    Exited {
+        status: u8,
+        until: Nanos,
+    },
 }
 
 /// The data of [`Phase::Stopping`].

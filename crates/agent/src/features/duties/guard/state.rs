@@ -164,10 +164,17 @@ impl GuardState {
             Input::Gone(why, may_outlive) => self.on_agent_lost(now, why, may_outlive, out),
             Input::Connected => self.on_connected(now, out),
             Input::Ended(job, status) => self.on_exited(now, job, status, out),
-            Input::Alone => self.is_busy = false,
+            Input::Alone => self.on_alone(out),
             // The command has got the same Ctrl-C, and decides itself whether to exit.
             Input::Typed(_) if self.runs_in_foreground() => {}
             Input::Told(status) | Input::Typed(status) => self.shut_down(now, status, out),
+        }
+    }
+
+    fn on_alone(&mut self, out: &mut Vec<Action>) {
+        self.is_busy = false;
+        if let Some(Command::Exited { status, .. }) = self.phase.command() {
+            self.begin_stopping(NextStep::Exit(status), out);
         }
     }
 
@@ -180,6 +187,8 @@ impl GuardState {
             self.history.release_reason = Some("its lease was not renewed in time".to_owned());
             self.lose_lease(out);
         }
+        // The driver reports that no process is left before it reports the time, so a finished job gets no warning.
+        self.poll_finish_deadline(now, out);
         if self.log.reason_deadline().is_some_and(|deadline| now >= deadline) {
             self.log.print_missed_renewal(self.agent.is_connected());
         }
@@ -234,7 +243,10 @@ impl GuardState {
             Phase::New => 0,
             Phase::Standby { until } if self.may_request() => *until,
             Phase::Standby { .. } => self.agent_deadline(),
-            Phase::Active { lease, .. } => self.stop_time(lease).min(self.placing_deadline()),
+            Phase::Active { lease, .. } => {
+                let finish_deadline = self.phase.finish_deadline().unwrap_or(Nanos::MAX);
+                self.stop_time(lease).min(self.placing_deadline()).min(finish_deadline)
+            }
             Phase::Stopping(stopping) => self.stopping_deadline(stopping),
             Phase::Lingering { lease, until, .. } => lease.until.min(*until),
             Phase::Releasing { since, .. } => since + RELEASE_TIMEOUT,

@@ -1,4 +1,5 @@
 mod duty;
+mod leftovers;
 
 use super::*;
 use proptest::prelude::*;
@@ -158,7 +159,7 @@ fn lease_is_released_after_the_command_exits() {
     world.pass(SECOND);
     assert_eq!(world.take(), [Action::Run(Job::Fence), Action::Run(Job::Main)]);
     world.end(Job::Main, 3);
-    assert_eq!(world.take(), [Action::Terminate, Action::Run(Job::Stop)]);
+    assert_eq!(world.take(), [Action::Run(Job::Stop)]);
     world.end(Job::Stop, 0);
     assert_eq!(world.take(), [Action::Terminate, Action::GiveBack]);
     world.give(Input::Returned);
@@ -647,7 +648,7 @@ fn short_job_keeps_its_lease_for_the_minimum_time() {
         world.pass(SECOND);
         world.end(Job::Main, 3);
         world.pass(50 * SECOND);
-        assert_eq!(world.take(), [ASK, Action::Run(Job::Main), Action::Terminate]);
+        assert_eq!(world.take(), [ASK, Action::Run(Job::Main)]);
         if called_off {
             world.give(Input::Typed(130));
         } else {

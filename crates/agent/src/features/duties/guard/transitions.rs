@@ -181,7 +181,15 @@ impl GuardState {
     }
 
     /// Begins to stop all that this guard has started. While it waits for a lease, that is at most a check.
-    pub(super) fn begin_stopping(&mut self, next: NextStep, out: &mut Vec<Action>) {
+    pub(super) fn begin_stopping(&mut self, mut next: NextStep, out: &mut Vec<Action>) {
+        if let Some(Command::Exited { status, .. }) = self.phase.command() {
+            // The job has run to its end, so it must not run again, whatever ends the wait for its processes.
+            next = NextStep::Exit(status);
+            if self.is_busy {
+                self.warn_of_leftovers();
+            }
+        }
+
         let needs_stop = self.phase.work().is_some_and(|work| work.needs_stop);
         let cleanup = Cleanup { needs_stop, is_recorded: self.phase.is_active() };
         self.enter_stopping(cleanup, next, out);
@@ -196,7 +204,7 @@ impl GuardState {
         }
         let stop_first = match self.phase.command() {
             // A `-start` that still runs is stopped first, or it could bring the service up after `-stop`.
-            Some(Command::Running) => false,
+            Some(Command::Running | Command::Exited { .. }) => false,
             Some(Command::Detached) => true,
             Some(Command::Serving) | None => self.wishes.serves,
         };
