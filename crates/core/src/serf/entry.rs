@@ -2,7 +2,7 @@
 //!
 //! A member has two statuses. The plain one follows Serf's rules, from intents and from the membership layer, and is what
 //! other nodes are told. The other one is what the application sees; it differs only while the member has announced an
-//! [absence](super::absence). The invariant: `status` is what [`Entry::show`] makes of the other fields.
+//! [absence](super::absence), or while its leave is [only concluded](Entry::is_leave_concluded). The invariant: `status` is what [`Entry::show`] makes of the other fields.
 
 use super::intents::{By, IntentTime, Kind};
 use crate::member::Status;
@@ -20,6 +20,8 @@ pub(super) struct Entry {
     /// Kind of the last accepted intent about the member. `by` and `ltime` say how late it was [`intent_time`](Entry::intent_time).
     pub(super) kind: Kind,
     by: By,
+    /// Whether no message has said that the member leaves. The state of a partitioned node may list it by mistake.
+    is_unannounced: bool,
     pub(super) ltime: u64,
 }
 
@@ -86,7 +88,11 @@ impl Entry {
         kind: Kind,
         IntentTime { ltime, by }: IntentTime,
     ) -> Entry {
-        Entry { status: plain, plain, phase: Phase::None, memory, kind, by, ltime }
+        let is_unannounced = by == By::Conclusion;
+        let mut entry =
+            Entry { status: plain, plain, phase: Phase::None, memory, kind, by, is_unannounced, ltime };
+        entry.show();
+        entry
     }
 
     pub(super) fn intent_time(&self) -> IntentTime {
@@ -98,6 +104,28 @@ impl Entry {
         (self.kind, self.by, self.ltime) = (kind, intent_time.by, intent_time.ltime);
     }
 
+    /// Records an accepted intent to leave.
+    pub(super) fn hear_leave(&mut self, intent_time: IntentTime) {
+        // A state repeats an announced leave at a later time, which does not make it less certain.
+        let is_announced = self.kind == Kind::Leave && self.plain == Status::Leaving && !self.is_unannounced;
+        self.is_unannounced = intent_time.by == By::Conclusion && !is_announced;
+        self.hear(Kind::Leave, intent_time);
+        self.plain = if self.plain.is_here() { Status::Leaving } else { Status::Left };
+    }
+
+    /// Records a leave that is too old to count. It may be the announcement from which the known one was concluded.
+    pub(super) fn hear_old_leave(&mut self, intent_time: IntentTime) {
+        if intent_time.by == By::Message && intent_time.ltime == self.status_ltime() {
+            self.is_unannounced = false;
+        }
+    }
+
+    /// Whether the member is still here, and only another node's state says that it has left. It stays alive for the
+    /// application until it refutes that or goes, because an operator may have forced it out on the other side of a partition.
+    pub(super) fn is_leave_concluded(&self) -> bool {
+        self.plain == Status::Leaving && self.is_unannounced
+    }
+
     /// Whether the member has joined after this Lamport time. A state does not say whether its time is that of a join:
     /// the next one after a leave may be what its sender has concluded.
     pub(super) fn has_joined_after(&self, ltime: u64) -> bool {
@@ -106,7 +134,8 @@ impl Entry {
 
     /// Sets the status that the application sees. A member of an earlier life is alive until it is found or gone.
     pub(super) fn show(&mut self) {
-        self.status = if self.memory == Memory::Found { self.phase.shows(self.plain) } else { Status::Alive };
+        let plain = if self.is_leave_concluded() { Status::Alive } else { self.plain };
+        self.status = if self.memory == Memory::Found { self.phase.shows(plain) } else { Status::Alive };
     }
 
     /// Whether a state lists the member among those that left. A member that has announced its return is not listed,

@@ -301,15 +301,15 @@ mod tests {
         let joined = |ltime| SerfState { left_members: Vec::new(), ..left(ltime) };
         assert!(merge(&mut serf, joined(5), false).is_empty());
         assert!(merge(&mut serf, left(4), false).is_empty());
-        assert_eq!(serf.members.status(b"b"), Status::Alive);
+        assert_eq!(serf.members.plain(b"b"), Status::Alive);
         assert!(merge(&mut serf, left(5), false).is_empty());
-        assert_eq!((serf.members.status(b"b"), serf.members.clock.time()), (Status::Leaving, 7));
+        assert_eq!((serf.members.plain(b"b"), serf.members.clock.time()), (Status::Leaving, 7));
         assert!(merge(&mut serf, joined(5), false).is_empty());
-        assert_eq!(serf.members.status(b"b"), Status::Leaving);
+        assert_eq!(serf.members.plain(b"b"), Status::Leaving);
         assert!(merge(&mut serf, joined(6), false).is_empty());
-        assert_eq!(serf.members.status(b"b"), Status::Alive);
+        assert_eq!(serf.members.plain(b"b"), Status::Alive);
         assert!(merge(&mut serf, left(5), false).is_empty());
-        assert_eq!(serf.members.status(b"b"), Status::Alive, "that leave was before");
+        assert_eq!(serf.members.plain(b"b"), Status::Alive, "that leave was before");
         // This node has not left, whatever others think.
         let own = SerfState { left_members: vec![b"a"], ..SerfState::default() };
         assert_eq!(merge(&mut serf, own, false), ["RefutedLeave"]);
@@ -344,7 +344,7 @@ mod tests {
             ..SerfState::default()
         };
         merge(&mut informed, left(), false);
-        assert_eq!(informed.members.status(b"b"), Status::Leaving);
+        assert_eq!(informed.members.plain(b"b"), Status::Leaving);
 
         let mut bytes = Vec::new();
         informed.encode_state(&Extent::Whole, Instant::ORIGIN, &mut bytes);

@@ -344,15 +344,15 @@ impl Members {
         let is_mine = stays == Some(node);
         // Other nodes may have heard this leave before this node's own intent of the same time.
         if intent_time < entry.intent_time() || (intent_time == entry.intent_time() && !is_mine) {
+            if entry.is_leave_concluded() {
+                self.update(node, now, |entry| entry.hear_old_leave(intent_time));
+            }
             return Ok(Verdict::Old);
         }
         if is_mine {
             return Ok(Verdict::Refute);
         }
-        self.update(node, now, |entry| {
-            entry.hear(Kind::Leave, intent_time);
-            entry.plain = if entry.plain.is_here() { Status::Leaving } else { Status::Left };
-        });
+        self.update(node, now, |entry| entry.hear_leave(intent_time));
         Ok(Verdict::Applied)
     }
 
@@ -420,10 +420,10 @@ impl Members {
         }
     }
 
-    /// Members that have announced a leave and are still here, with the Lamport times of the announcements.
-    pub(super) fn leaving(&self) -> impl Iterator<Item = (Identity, u64)> {
+    /// Members that are said to leave and are still here.
+    pub(super) fn leaving(&self) -> impl Iterator<Item = (Identity, Entry)> {
         let leaving = self.table.iter().filter(|(_, entry)| entry.plain == Status::Leaving);
-        leaving.map(|(identity, entry)| (identity.clone(), entry.ltime))
+        leaving.map(|(identity, entry)| (identity.clone(), entry.clone()))
     }
 
     /// Forgets the member that has been gone for the longest time, if the node with this name would find no room.
@@ -664,7 +664,7 @@ mod tests {
             let mut members = table(Status::Alive);
             let applied = Ok(Verdict::Applied);
             assert_eq!(members.leave_intent(b"b", concluded(6), Some(b"a"), NOW), applied);
-            assert_eq!(members.status(b"b"), Status::Leaving);
+            assert_eq!(members.plain(b"b"), Status::Leaving);
             assert_eq!(members.join_intent(b"b", join, None, NOW), applied);
             assert_eq!(members.status(b"b"), Status::Alive);
             assert_eq!(members.leave_intent(b"b", concluded(6), Some(b"a"), NOW), Ok(Verdict::Old));
@@ -679,6 +679,30 @@ mod tests {
         members.join_intent(b"b", in_state(6), None, NOW).unwrap();
         members.leave_intent(b"b", at(6), Some(b"a"), NOW).unwrap();
         assert_eq!(members.status(b"b"), Status::Leaving);
+    }
+
+    #[test]
+    fn concluded_leave_shows_only_with_its_announcement_in_either_order() {
+        let status_after = |intents: &[IntentTime]| {
+            let mut members = table(Status::Alive);
+            for intent_time in intents {
+                members.leave_intent(b"b", *intent_time, Some(b"a"), NOW).unwrap();
+            }
+            members.status(b"b")
+        };
+        assert_eq!(status_after(&[concluded(7), concluded(8)]), Status::Alive);
+        assert_eq!(status_after(&[concluded(8), at(6)]), Status::Alive, "that was an earlier leave");
+        for intents in [[at(6), concluded(7)], [concluded(7), at(6)], [concluded(7), at(8)]] {
+            assert_eq!(status_after(&intents), Status::Leaving, "{intents:?}");
+        }
+    }
+
+    #[test]
+    fn member_with_a_concluded_leave_has_left_when_it_goes() {
+        let mut members = table(Status::Alive);
+        members.leave_intent(b"b", concluded(7), Some(b"a"), NOW).unwrap();
+        members.vanish(b"b", NOW);
+        assert_eq!(members.status(b"b"), Status::Left);
     }
 
     /// The node hears of the return before the membership layer finds the member. A peer that was told then that the

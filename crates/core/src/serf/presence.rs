@@ -3,7 +3,7 @@
 //! The member table has the rules; this file tells others and the application. The invariant: each change of a member
 //! goes through [`Serf::changing`], so the application hears of exactly the changes that it can see.
 
-use super::entry::Phase;
+use super::entry::{Entry, Phase};
 use super::intents::{By, IntentTime};
 use super::members::{MemberSnapshot, Verdict};
 use super::{Due, Serf};
@@ -13,6 +13,7 @@ use crate::identity::Identity;
 use crate::member::{MemberEventKind, Status};
 use crate::metric::Metric;
 use crate::note::Note;
+use crate::swim::send_user;
 use crate::time::Duration;
 use crate::wire::message::{JoinIntent, LeaveIntent, SerfMessage};
 
@@ -222,10 +223,18 @@ impl Serf {
     /// states do not mention it, because the member may have announced its return at the same Lamport time. Now it can
     /// refute.
     pub(super) fn remind_leavers(&mut self, cx: &mut Cx<'_>) {
-        let leaving: Vec<(Identity, u64)> = self.members.leaving().collect();
-        for (identity, ltime) in leaving {
-            let intent = LeaveIntent { ltime, node: identity.name(), prune: false };
-            self.spread(SerfQueue::Intents, SerfMessage::Leave(intent), None, cx);
+        let leaving: Vec<(Identity, Entry)> = self.members.leaving().collect();
+        for (identity, entry) in leaving {
+            let intent =
+                SerfMessage::Leave(LeaveIntent { ltime: entry.ltime, node: identity.name(), prune: false });
+            if entry.is_leave_concluded() {
+                // Every other node would take gossip for the member's own announcement, and stop sending it traffic.
+                let bytes = self.encode(&intent);
+                send_user(identity.socket_addr(), &bytes, cx);
+                self.scratch = bytes;
+            } else {
+                self.spread(SerfQueue::Intents, intent, None, cx);
+            }
             self.await_leave(identity.name(), cx);
         }
     }

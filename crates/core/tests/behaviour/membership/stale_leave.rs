@@ -100,3 +100,26 @@ fn force_leave_by_a_lone_node_does_not_affect_a_later_member() {
         assert_eq!(lab.status(lone, "node1"), Status::Alive, "after {steps} steps");
     }
 }
+
+/// The operator of a partitioned node removes all others. When it returns, its state lists them as left.
+#[test]
+fn force_leave_in_a_partition_takes_no_member_out_on_the_other_side() {
+    let mut lab = Lab::cluster(5);
+    lab.unplug(4);
+    let others = ["node0", "node1", "node2", "node3"];
+    let has_lost_all = |lab: &Lab| others.iter().all(|name| lab.status(4, name) == Status::Failed);
+    lab.run_until("it has lost all others", Duration::from_mins(10), has_lost_all);
+    for name in others {
+        assert_eq!(lab.command(4, Command::ForceLeave { name: name.into(), prune: false }), Reply::Done);
+    }
+    lab.run_for(Duration::from_secs(10));
+
+    lab.plug_in(4);
+    let end = lab.now() + Duration::from_mins(3);
+    while lab.step(end) {
+        for (index, name) in (0..4).flat_map(|index| others.map(|name| (index, name))) {
+            assert_eq!(lab.status(index, name), Status::Alive, "{name} at {index}");
+        }
+    }
+    assert!((0..5).all(|index| lab.statuses(index).values().all(|status| *status == Status::Alive)));
+}
