@@ -280,6 +280,9 @@ pub(crate) const LONELY_LEADER: Duration = Duration::from_secs(10);
 /// DNS holds its queries for longer.
 pub(crate) const LONELY_AGAIN: Duration = Duration::from_secs(1);
 
+/// Time in which handlers can finish with a departure, which saves a sync of the events file. The state files wait as long.
+pub(crate) const DEPARTURE_SYNC_DELAY: Duration = Duration::from_secs(1);
+
 /// Time after which a starting agent that has not joined makes its files from the stored state, which may be outdated.
 pub(crate) const LONELY_FILES: Duration = Duration::from_secs(3);
 

@@ -8,6 +8,7 @@ use crate::cx::request::{KvClient, Response};
 use crate::cx::state_file::StateFiles;
 use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
 use crate::io::Outbox;
+use crate::io::inner::SyncTarget;
 use crate::model::service::check_state::CheckState;
 use crate::model::shutdown::Ending;
 use crate::ops;
@@ -56,6 +57,7 @@ impl Agent {
                 Effect::TlsFileWritten(path) => self.on_tls_file_written(&path, out),
                 Effect::HurryCatalog => self.ops.catalog_file.hurry(self.clock.now),
                 Effect::HurrySnapshot => hurry_snapshot(&mut self.node, self.clock.now),
+                Effect::SyncSnapshot => self.sync_snapshot(out),
                 Effect::DialSeeds => self.send(cluster::Input::DialSeeds, out),
                 Effect::Voters(voters) => self.on_voters(*voters, out),
                 Effect::AskStore(client, request) => self.send(store::Input::Kv(client, request), out),
@@ -90,6 +92,13 @@ impl Agent {
                 Effect::Transition(transition) => self.transition(transition, out),
             }
         }
+    }
+
+    fn sync_snapshot(&mut self, out: &mut Outbox) {
+        // The node hands over the lines that it has gathered only at a tick.
+        hurry_snapshot(&mut self.node, self.clock.now);
+        self.drive_node(node_io::Input::Tick, out);
+        out.sync(SyncTarget::Snapshot);
     }
 
     fn on_tls_file_written(&mut self, path: &Path, out: &mut Outbox) {

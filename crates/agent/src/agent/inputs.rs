@@ -6,7 +6,7 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::faults::Fault;
 use crate::features::{cluster, dns, duties, exec, handlers, health, instances, store};
-use crate::io::inner::Input;
+use crate::io::inner::{Input, SyncTarget};
 use crate::io::{Conn, ConnEvent, Outbox, Printed, Signal, Socket};
 use crate::ops;
 use crate::text::escape;
@@ -55,7 +55,8 @@ impl Agent {
             Input::Listening { addr, is_open, line } => self.on_listening(addr, is_open, line, out),
             Input::AddressBack => self.send(cluster::Input::AddressBack, out),
             Input::AddressLost { lost, now } => self.on_address_lost(lost, now, out),
-            Input::StoreFailed { why } => self.drive_node(node_io::Input::StoreFailed { why }, out),
+            Input::StoreFailed { why } => self.on_store_failed(why, out),
+            Input::Synced(target) => self.on_synced(target, out),
             Input::ConfigRead(result) => self.on_config_read(result.as_deref().map_err(|why| *why), out),
             Input::SinkFailed { sink, why } => {
                 if let Some(text) = self.telemetry.on_failed(sink, why) {
@@ -83,6 +84,18 @@ impl Agent {
                 with_cx!(self, out, |cx| self.ops.local.tls.on_loaded(&address, &outcome, cx));
             }
             Input::Unwritable(files) => self.ops.local.on_unwritable(files, self.clock.now),
+        }
+    }
+
+    fn on_store_failed(&mut self, why: &str, out: &mut Outbox) {
+        self.ops.stored_changes.on_write_failed();
+        self.drive_node(node_io::Input::StoreFailed { why }, out);
+    }
+
+    fn on_synced(&mut self, target: SyncTarget, out: &mut Outbox) {
+        match target {
+            SyncTarget::Snapshot => with_cx!(self, out, |cx| self.ops.stored_changes.on_synced(cx)),
+            SyncTarget::Events => self.ops.queued_departures.on_synced(),
         }
     }
 

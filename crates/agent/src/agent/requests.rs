@@ -4,14 +4,18 @@ use super::Agent;
 use crate::api::consul::CONSUL_CONN;
 use crate::api::rpc::{programs, stats};
 use crate::cx::effect::JoinPurpose;
-use crate::cx::request::{InstanceChange as Change, KeptChecks, KvClient, Request, RequestId, Response};
+use crate::cx::request::{
+    InstanceChange as Change, KeptChecks, KvClient, Request, RequestId, RequestKind, Response,
+};
 use crate::features::cluster::EnrollmentChange;
 use crate::features::{cluster, duties, exec, health, instances, store};
 use crate::io::{Conn, Outbox};
 use crate::model::drain::{Drain, DrainReason};
 use crate::ops::config;
 use crate::ops::doctor::Examination;
+use villein_core::command::{CommandError, Reply};
 use villein_core::text::Text;
+use villein_core::time::Instant;
 use villein_rpc::internal::{AnyRequest as Body, AwaitDrain};
 use villein_rpc::request::Lock;
 use villein_rpc::response::refusal;
@@ -86,6 +90,48 @@ impl Agent {
             // The protocols forward whatever they do not answer themselves.
             _ => self.respond(id, Response::Done(Err(refusal::UNSUPPORTED_COMMAND.to_owned())), out),
         }
+    }
+
+    /// Answers the client of a drain, once the node has announced it.
+    pub(super) fn on_drained(
+        &mut self,
+        id: RequestId,
+        requested_at: Instant,
+        reply: &Reply,
+        out: &mut Outbox,
+    ) {
+        // A broadcast that takes too long is no refusal. The drain barrier says who has not heard of it.
+        if let Reply::Failed(why) = reply
+            && *why != CommandError::UpdateTimedOut
+        {
+            return self.respond(id, Response::Done(Err(why.to_string())), out);
+        }
+
+        with_cx!(self, out, |cx| self.ops.stored_changes.on_change(cx));
+        if matches!(id.conn, Conn::Rpc(_)) {
+            // Such a client goes on to the drain barrier, which waits for the disk as long as the client wants.
+            self.respond(id, Response::Done(Ok(())), out);
+        } else {
+            with_cx!(self, out, |cx| self.ops.stored_changes.respond_when_stored(id, requested_at, cx));
+        }
+    }
+
+    /// Answers the client of a change of tags, once the node has announced it.
+    pub(super) fn on_tagged(
+        &mut self,
+        id: RequestId,
+        requested_at: Instant,
+        reply: &Reply,
+        out: &mut Outbox,
+    ) {
+        // A tags file has been written before the change took effect.
+        if matches!(reply, Reply::Failed(_)) || self.settings.tags_file.is_some() {
+            return self.respond(id, Response::Node(RequestKind::Plain, reply.clone()), out);
+        }
+        with_cx!(self, out, |cx| {
+            self.ops.stored_changes.on_change(cx);
+            self.ops.stored_changes.respond_when_stored(id, requested_at, cx);
+        });
     }
 
     fn audit(&mut self, id: RequestId, names: Vec<Text>, out: &mut Outbox) {

@@ -15,7 +15,7 @@ use crate::model::peer::PeerMessage;
 use crate::ops::status::StatusCollector;
 use crate::ops::why::Why;
 use std::net::SocketAddr;
-use villein_core::command::{CommandError, Reply};
+use villein_core::command::Reply;
 use villein_core::internal::catalog;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
@@ -168,14 +168,8 @@ impl Agent {
                 cx.emit(Effect::Transition(Transition::Reloaded));
             }),
             ReplyTo::Health => self.send(health::Input::Published(reply), out),
-            ReplyTo::Drained(client) => {
-                // A broadcast that takes too long is no refusal. The drain barrier says who has not heard of it.
-                let result = match reply {
-                    Reply::Failed(why) if *why != CommandError::UpdateTimedOut => Err(why.to_string()),
-                    _ => Ok(()),
-                };
-                self.respond(client, Response::Done(result), out);
-            }
+            ReplyTo::Drained(client, requested_at) => self.on_drained(client, requested_at, reply, out),
+            ReplyTo::Tagged(client, requested_at) => self.on_tagged(client, requested_at, reply, out),
             ReplyTo::Script(query, length) => {
                 self.send(handlers::Input::Responded { query: &query, length, reply }, out);
             }

@@ -123,6 +123,9 @@ impl Agent {
         if !for_handlers.is_empty() {
             self.send(handlers::Input::Services(&for_handlers), out);
         }
+        if for_handlers.iter().any(|event| event.health == Health::Gone) {
+            with_cx!(self, out, |cx| self.ops.queued_departures.on_reported(cx));
+        }
         if !events.is_empty() {
             with_cx!(self, out, |cx| {
                 self.rpc.watch_services(&events, cx);

@@ -20,6 +20,7 @@ use villein_core::internal::catalog::List;
 use villein_core::io::StreamId;
 use villein_core::lease::WantId;
 use villein_core::text::Text;
+use villein_core::time::Instant;
 
 /// Something that the agent does on behalf of a feature, an operation or a client.
 #[derive(Debug)]
@@ -64,6 +65,8 @@ pub(crate) enum Effect {
     HurrySnapshot,
     /// The same for the instances in the catalog.
     HurryCatalog,
+    /// Write the snapshot now, and have the driver answer when it is synced.
+    SyncSnapshot,
     /// A generated file that a TLS listener uses has new contents.
     TlsFileWritten(std::path::PathBuf),
     /// Contact the seeds now, because this host is about to take a duty without having heard its leader.
@@ -146,8 +149,10 @@ pub(crate) enum ReplyTo {
     Reload,
     /// The health feature, which publishes its tags.
     Health,
-    /// A client whose drain, or end of a drain, is in force.
-    Drained(RequestId),
+    /// A client whose drain, or end of a drain, is in force, with the time of its request.
+    Drained(RequestId, Instant),
+    /// A client that has changed the tags, with the time of its request.
+    Tagged(RequestId, Instant),
     /// A handler's answer to a query: the name of the query and the size of the answer in bytes.
     Script(Text, u64),
     /// The `exec` request for which another host is called.

@@ -233,6 +233,8 @@ enum_table! {
         },
         /// The answer to `FindExposed`. There is none if the driver has no room for the job.
         Exposed(Box<ExposedFiles>),
+        /// The answer to `Sync`. If a write or the sync has failed, `StoreFailed` or `KeepFailed` has come before.
+        Synced(SyncTarget),
     }
 
     /// Action that the driver performs for the agent.
@@ -419,7 +421,18 @@ enum_table! {
         LoadTls(&'a TlsFiles),
         /// Find out which of these files every user can read.
         FindExposed(&'a SecretFiles),
+        /// Sync this file after all earlier operations on it. No other such sync of that file is under way.
+        Sync(SyncTarget),
     }
+}
+
+/// A file whose other operations report only their failures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SyncTarget {
+    /// The file of `Store`.
+    Snapshot,
+    /// The file of `Keep`.
+    Events,
 }
 
 /// Bytes for the end of a file.

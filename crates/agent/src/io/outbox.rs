@@ -1,6 +1,6 @@
 //! Actions that one input causes, in order. Their bytes are in one buffer, which is reused.
 
-use super::inner::{Action, Tail};
+use super::inner::{Action, SyncTarget, Tail};
 use super::ownership::Ownership;
 use super::secret_files::SecretFiles;
 use super::{
@@ -178,6 +178,10 @@ impl Outbox {
             StoreOp::Sync => Entry::Plain(Action::Store(StoreOp::Sync)),
         };
         self.entries.push(entry);
+    }
+
+    pub(crate) fn sync(&mut self, target: SyncTarget) {
+        self.entries.push(Entry::Plain(Action::Sync(target)));
     }
 
     /// Appends records to the events file, before `child` starts if there is one.

@@ -15,6 +15,9 @@ pub const DRAIN_UNCONFIRMED: Duration = Duration::from_secs(2);
 /// Time for what follows unseen when all members have: nginx, whose reload returns early, and resolvers.
 pub const DRAIN_LAG: Duration = Duration::from_secs(1);
 
+/// Time after which a client hears that its drain or its tags are not stored. Many HTTP clients give up after 10 s.
+pub(crate) const CHANGE_STORED: Duration = Duration::from_secs(8);
+
 /// Pause before a member is called again that did not answer.
 pub const DRAIN_RETRY: Duration = Duration::from_millis(500);
 

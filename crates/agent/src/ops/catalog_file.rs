@@ -32,7 +32,7 @@ pub(crate) struct CatalogFile {
     is_reading: bool,
     /// When the file should be written, if it lacks a change.
     due: Option<Instant>,
-    /// Whether that write waits for the previous one.
+    /// Whether that write waits for the previous one, or for handlers.
     is_blocked: bool,
     /// Whether the next write is for a drain that this agent confirms, or for what a generated file shows.
     is_urgent: bool,
@@ -58,7 +58,7 @@ impl CatalogFile {
                 self.is_reading = StateFile::Catalog.open(cx.capabilities.catalog, cx);
             }
             Input::Tick if self.due.is_some_and(|at| at <= now) && !events.has_backlog() => {
-                self.is_blocked = !StateFile::Catalog.is_at_rest(cx);
+                self.is_blocked = events.unsaved.must_wait || !StateFile::Catalog.is_at_rest(cx);
                 if !self.is_blocked {
                     self.save(events, cx);
                 }
@@ -92,6 +92,10 @@ impl CatalogFile {
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
         if self.is_blocked { None } else { self.due }
+    }
+
+    pub(super) fn is_urgent(&self) -> bool {
+        self.is_urgent
     }
 
     pub(super) fn is_outdated(&self) -> bool {

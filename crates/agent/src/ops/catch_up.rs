@@ -201,7 +201,8 @@ impl CatchUp {
     /// Brings the file up to date. A change of services does not wait for member events.
     fn save(&mut self, events: &mut ServiceEvents, cx: &mut Cx<'_>) {
         let can_wait = events.unsaved.tags.is_empty() && !self.has_lost_changes();
-        if can_wait && holds_member_events(cx.node) || !StateFile::Members.is_at_rest(cx) {
+        let is_blocked = events.unsaved.must_wait || !StateFile::Members.is_at_rest(cx);
+        if is_blocked || can_wait && holds_member_events(cx.node) {
             return;
         }
 

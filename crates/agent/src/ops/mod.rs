@@ -19,9 +19,11 @@ pub(crate) mod discovery;
 pub(crate) mod doctor;
 pub(crate) mod drain;
 pub(crate) mod history_file;
+mod queued_departures;
 pub(crate) mod security;
 pub(crate) mod service_events;
 pub(crate) mod status;
+mod stored_changes;
 pub(crate) mod why;
 
 use self::alerts::Alerts;
@@ -31,11 +33,13 @@ use self::discovery::Discovery;
 use self::doctor::Doctor;
 use self::drain::{DrainBarrier, Parts};
 use self::history_file::HistoryFile;
+use self::queued_departures::QueuedDepartures;
 use self::security::Security;
 use self::service_events::ServiceEvents;
 use self::status::departures::Departures;
 use self::status::history::History;
 use self::status::{LocalState, StatusCollector};
+use self::stored_changes::StoredChanges;
 use self::why::Why;
 use self::why::journal::Journal;
 use crate::config::Settings;
@@ -77,6 +81,8 @@ pub(crate) struct Ops {
     pub(crate) local: LocalState,
     pub(crate) drain: DrainBarrier,
     pub(crate) departures: Departures,
+    pub(crate) queued_departures: QueuedDepartures,
+    pub(crate) stored_changes: StoredChanges,
 
     pub(crate) status: StatusCollector,
     // These only answer requests, or record what they are given.
@@ -139,12 +145,19 @@ impl Ops {
             history: History::default(),
             journal: Journal::new(settings.node.name.clone()),
             departures: Departures::default(),
+            queued_departures: QueuedDepartures::default(),
+            stored_changes: StoredChanges::default(),
         }
     }
 
     /// Gives all operations an input, each with the other parts that it works on.
     #[inline]
     pub(crate) fn handle(&mut self, input: Input, features: &mut Features, cx: &mut Cx<'_>) {
+        if input == Input::Tick {
+            let is_urgent = self.catalog_file.is_urgent() || self.service_events.unsaved.is_urgent();
+            self.queued_departures.on_tick(features.handlers.report(), is_urgent, cx);
+            self.service_events.unsaved.must_wait = !self.queued_departures.are_safe();
+        }
         self.catch_up.handle(input, &mut self.service_events, cx);
         self.catalog_file.handle(input, &mut self.service_events, cx);
         self.doctor.handle(input, view_of!(self, features), cx);
@@ -155,8 +168,13 @@ impl Ops {
         self.departures.handle(input, cx);
         self.status.handle(input, &mut self.doctor, view_of!(self, features), cx);
         self.alerts.handle(input, &mut self.status, view_of!(self, features), cx);
-        let mut parts =
-            Parts { features, discovery: &mut self.discovery, catalog_file: &mut self.catalog_file };
+        self.stored_changes.handle(input, cx);
+        let mut parts = Parts {
+            features,
+            discovery: &mut self.discovery,
+            catalog_file: &mut self.catalog_file,
+            are_changes_stored: self.stored_changes.are_stored(),
+        };
         self.drain.handle(input, &mut parts, cx);
     }
 
@@ -208,6 +226,8 @@ impl Ops {
             self.history_file.deadline(&self.history),
             self.local.deadline(),
             self.departures.deadline(),
+            self.queued_departures.deadline(),
+            self.stored_changes.deadline(),
             self.status.deadline(),
             self.alerts.deadline(),
             self.drain.deadline(),

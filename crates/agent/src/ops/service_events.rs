@@ -32,6 +32,15 @@ pub(crate) struct ServiceEvents {
 pub(super) struct Unsaved {
     pub(super) tags: UnsavedHosts,
     pub(super) lists: UnsavedHosts,
+    /// Whether the files must keep an instance that has gone; see [`queued_departures`](super::queued_departures).
+    pub(super) must_wait: bool,
+}
+
+impl Unsaved {
+    /// Whether there is a change that a power loss must not undo.
+    pub(super) fn is_urgent(&self) -> bool {
+        [&self.tags, &self.lists].iter().any(|hosts| hosts.has_arrival || hosts.has_drain)
+    }
 }
 
 #[derive(Debug, Default)]

@@ -434,7 +434,7 @@ mod tests {
             ..SerfState::default()
         };
         assert_eq!(merge(&mut serf, state, false), ["SerfMalformed"]);
-        assert_eq!(serf.members.status(b"b"), Status::Leaving);
+        assert_eq!(serf.members.plain(b"b"), Status::Leaving);
         assert_eq!(serf.members.join_intent(&longest, in_state(1), None, Instant::ORIGIN), Ok(Verdict::Old));
         let unknown = serf.members.join_intent(&long, in_state(1), None, Instant::ORIGIN);
         assert_eq!(unknown, Ok(Verdict::Remembered));

@@ -27,6 +27,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 use villein_agent::internal::features::handlers::events_file;
+use villein_agent::internal::io::{Input, SyncTarget};
 use villein_agent::io::{ChildId, KeepOp, Process};
 
 /// An open events file with its content.
@@ -109,6 +110,14 @@ impl Store {
         }
     }
 
+    fn sync(&mut self) {
+        if !self.is_closed
+            && let Err(why) = self.file.sync()
+        {
+            self.give_up(why);
+        }
+    }
+
     /// Adds the process of a child, or its end.
     fn record_process(&mut self, id: ChildId, process: Option<Process>) {
         let has_ended = process.is_none();
@@ -159,6 +168,8 @@ enum Job {
     /// Append records, and then let a child start.
     Append(Vec<u8>, Option<Go<()>>),
     Replace(Vec<u8>),
+    /// Sync, and tell the agent when that has ended.
+    Sync,
 }
 
 /// Writer of an events file.
@@ -213,6 +224,11 @@ impl Events {
         Ok(None)
     }
 
+    /// Queues a sync whose end is reported. Returns whether there was room.
+    pub(crate) fn sync(&self) -> bool {
+        self.worker.submit(Job::Sync).is_ok()
+    }
+
     /// Closes the file, which the next agent may use then. Before that, each child that is being started gets its
     /// process into the file, and children that end soon get their end.
     pub(crate) fn close(self) -> Ending {
@@ -243,16 +259,20 @@ fn write_all(store: &Shared, jobs: &Jobs<Job>, is_spoilt: &AtomicBool, inbox: &S
             _ if is_spoilt.load(Ordering::Relaxed) => {}
             Job::Append(records, _) => store.append(records),
             Job::Replace(records) => store.replace(records),
+            Job::Sync => store.sync(),
         }
         let failure = store.failure.take();
         drop(store);
-        if let Job::Append(_, Some(go)) = job {
+        if let Job::Append(_, Some(go)) = &job {
             // A child that has waited for too long has started already.
             let _ = go.send(());
         }
         if let Some(why) = failure {
             // This fails only when the driver is gone.
             let _ = inbox.put_blocking(Arrival::KeepFailed(why));
+        }
+        if matches!(job, Job::Sync) {
+            let _ = inbox.queue_blocking(Input::Synced(SyncTarget::Events));
         }
     }
     let mut store = lock(store);
@@ -261,6 +281,8 @@ fn write_all(store: &Shared, jobs: &Jobs<Job>, is_spoilt: &AtomicBool, inbox: &S
     }
     store.is_closed = true;
     store.file.unlock();
+    // The state files that are written at the exit forget the instances whose departures are queued here.
+    let _ = store.file.sync();
 }
 
 /// A child's entry in the file, before it has started.

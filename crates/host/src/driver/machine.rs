@@ -130,6 +130,7 @@ impl Machine {
                 self.answers.extend(self.writers.work_as(id, path, op, ownership));
             }
             Action::Store(op) => self.answers.extend(self.writers.store(op)),
+            Action::Sync(target) => self.answers.extend(self.writers.sync(target)),
             Action::ReadConfig(paths) => {
                 self.answers.push(Input::Aliases(aliases::find()));
                 self.answers.extend(self.writers.read_config(paths));

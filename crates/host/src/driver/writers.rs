@@ -11,9 +11,9 @@ use crate::driver::console::Console;
 use crate::driver::inspection::Inspection;
 use crate::fs::owner;
 use crate::fs::recorder::{Recorder, Recording};
-use crate::fs::snapshot::{Snapshot, Writer};
+use crate::fs::snapshot::{Snapshot, TOO_SLOW, Writer};
 use crate::fs::{file_ops, files};
-use crate::inbox::{Arrival, Sender};
+use crate::inbox::{Arrival, Queued, Sender};
 use crate::limits;
 use crate::net::interface;
 use crate::net::sinks::{Feed, Sinks, Target};
@@ -21,7 +21,7 @@ use crate::os::notify;
 use crate::os::worker::{Ending, Worker, thread_named};
 use crate::preflight::lints;
 use std::collections::BTreeMap;
-use villein_agent::internal::io::{Ownership, SecretFiles, Tail};
+use villein_agent::internal::io::{Ownership, SecretFiles, SyncTarget, Tail};
 
 use std::io;
 
@@ -219,6 +219,17 @@ impl Writers {
         self.snapshot.as_mut().and_then(|snapshot| snapshot.store(op))
     }
 
+    /// Syncs a file after its earlier operations. Returns the answers that are known at once.
+    pub(crate) fn sync(&mut self, target: SyncTarget) -> Vec<Queued> {
+        let failure = match target {
+            SyncTarget::Snapshot if self.snapshot.as_mut().is_some_and(Writer::confirm) => return Vec::new(),
+            SyncTarget::Events if self.events.as_ref().is_some_and(Events::sync) => return Vec::new(),
+            SyncTarget::Snapshot => Arrival::StoreFailed(TOO_SLOW.to_owned()),
+            SyncTarget::Events => self.give_up_events(TOO_SLOW),
+        };
+        vec![failure.into(), Input::Synced(target).into()]
+    }
+
     /// Has the agent keep events in this file, which has this content.
     pub(crate) fn keep_events(&mut self, mut known: Known) -> io::Result<()> {
         self.known_events = Some(std::mem::take(&mut known.content));
@@ -238,13 +249,17 @@ impl Writers {
                 self.entry = entry;
                 return None;
             }
-            Some(Err(())) => "the disk cannot keep up with writes",
+            Some(Err(())) => TOO_SLOW,
             None => "the disk could not keep up with writes",
         };
+        Some(self.give_up_events(why))
+    }
+
+    fn give_up_events(&mut self, why: &str) -> Arrival {
         if let Some(events) = self.events.take() {
             events.give_up();
         }
-        Some(Arrival::KeepFailed(why.to_owned()))
+        Arrival::KeepFailed(why.to_owned())
     }
 
     /// Entry of a child in the events file, if it has one.

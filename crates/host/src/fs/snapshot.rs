@@ -22,6 +22,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Instant;
+use villein_agent::internal::io::{Input, SyncTarget};
 use villein_agent::io::StoreOp;
 
 /// What differs between the files that are written like a snapshot.
@@ -42,6 +43,9 @@ const SNAPSHOT: Kind = Kind { mode: 0o644, bound: limits::SNAPSHOT, noun: "a sna
 const EVENTS: Kind = Kind { mode: 0o600, bound: limits::EVENTS, noun: "an events file" };
 
 const READ_APPEND: OFlags = OFlags::RDWR.union(OFlags::APPEND);
+
+/// Why a write was dropped for which its queue had no room.
+pub(crate) const TOO_SLOW: &str = "the disk cannot keep up with writes";
 
 /// Suffix for the new content while it is written; Serf's agent uses the same name.
 const COMPACT: &str = ".compact";
@@ -242,7 +246,7 @@ impl Snapshot {
         draft.put(&target)
     }
 
-    fn sync(&self) -> Result<(), String> {
+    pub(crate) fn sync(&self) -> Result<(), String> {
         match &self.hold {
             Hold::Fit(file) => file.sync_data().map_err(|error| path_error("sync", &self.shown, &error)),
             Hold::Unfit(_, why) => Err(why.clone()),
@@ -320,6 +324,8 @@ enum Job {
     Append(Vec<u8>),
     Replace(Vec<u8>),
     Sync,
+    /// Sync, and tell the agent when that has ended.
+    Confirm,
 }
 
 impl Writer {
@@ -343,8 +349,13 @@ impl Writer {
         match refused {
             None => None,
             Some(Job::Append(_) | Job::Sync) if was_crowded => None,
-            Some(_) => Some(Arrival::StoreFailed("the disk cannot keep up with writes".to_owned())),
+            Some(_) => Some(Arrival::StoreFailed(TOO_SLOW.to_owned())),
         }
+    }
+
+    /// Queues a sync whose end is reported. Returns whether there was room.
+    pub(crate) fn confirm(&mut self) -> bool {
+        self.worker.submit(Job::Confirm).is_ok()
     }
 
     /// Closes the writer. Everything queued is still written.
@@ -364,6 +375,7 @@ fn write_all(mut snapshot: Snapshot, jobs: &Jobs<Job>, inbox: &Sender) {
         report(why.clone());
     }
     while let Some(job) = jobs.next() {
+        let is_awaited = matches!(job, Job::Confirm);
         let (result, is_whole) = match job {
             // The core replaces such a file first, but that may have failed.
             Job::Append(lines) if is_cut && !lines.starts_with(b"\n") => {
@@ -371,7 +383,7 @@ fn write_all(mut snapshot: Snapshot, jobs: &Jobs<Job>, inbox: &Sender) {
             }
             Job::Append(lines) => (snapshot.append(&lines).inspect(|()| is_cut = false), false),
             Job::Replace(lines) => (snapshot.replace(&lines).inspect(|()| is_cut = false), true),
-            Job::Sync => (snapshot.sync(), false),
+            Job::Sync | Job::Confirm => (snapshot.sync(), false),
         };
         let failed = result.is_err();
         if let Err(why) = result
@@ -380,6 +392,9 @@ fn write_all(mut snapshot: Snapshot, jobs: &Jobs<Job>, inbox: &Sender) {
             report(why);
         }
         reported = failed || (reported && !is_whole);
+        if is_awaited {
+            let _ = inbox.queue_blocking(Input::Synced(SyncTarget::Snapshot));
+        }
     }
     // Everything is written, so the next agent may use the file, even while the disk still works.
     snapshot.unlock();

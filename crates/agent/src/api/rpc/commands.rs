@@ -271,7 +271,7 @@ impl Session {
                 cx,
             );
         }
-        let reply_to = ReplyTo::Client(self.wait(seq), RequestKind::Plain);
+        let reply_to = ReplyTo::Tagged(self.wait(seq), cx.clock.now);
         cx.emit(Effect::ChangeTags(reply_to, change));
         Outcome::Answered
     }

@@ -256,7 +256,7 @@ impl Cluster {
             Input::AddressLost { lost, now } => self.on_address_lost(lost, now, cx),
             Input::AddressBack => self.lost_address = None,
             Input::ChangeTags(reply_to, change) => {
-                if matches!(reply_to, ReplyTo::Client(..)) {
+                if matches!(reply_to, ReplyTo::Tagged(..)) {
                     self.runtime_tags.on_command(&change);
                 }
                 self.persistence.change_tags(reply_to, change, cx);

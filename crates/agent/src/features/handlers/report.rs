@@ -25,6 +25,11 @@ impl<'a> Report<'a> {
         !self.0.unsaved_services.is_empty()
     }
 
+    /// Whether a handler of `service-change` has unfinished events, which are in the events file.
+    pub(crate) fn has_stored_service_events(self) -> bool {
+        self.0.has_stored_service_events()
+    }
+
     /// Start and program of the script that has run for the longest time.
     pub(crate) fn oldest_script(self) -> Option<(Instant, String)> {
         self.0.oldest_script().map(|(started, command)| (started, program_name(command)))

@@ -476,7 +476,7 @@ impl Health {
     fn publish_for(&mut self, client: RequestId, cx: &mut Cx<'_>) {
         self.publish_list(cx);
         let (change, _) = self.change(cx);
-        cx.emit(Effect::PublishHealth(ReplyTo::Drained(client), change));
+        cx.emit(Effect::PublishHealth(ReplyTo::Drained(client, cx.clock.now), change));
     }
 }
 

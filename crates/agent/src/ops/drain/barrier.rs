@@ -318,14 +318,14 @@ impl Inquiry {
         // The files of an isolated host count as held even when they have its own change, so only the cause is named.
         let is_isolated = cx.stale.is_some_and(|reason| reason != StaleReason::AwaitingMembers);
         let of_consumers = if is_isolated { None } else { own.map(|own| own.text().to_owned()) };
-        let reasons = of_consumers.into_iter().chain(agent_blocker(features, cx));
+        let reasons = of_consumers.into_iter().chain(agent_blocker(parts, cx));
         behind.extend(reasons.map(|why| (self.announcement.node.clone(), why)));
         if !behind.is_empty() {
             self.applied_at = None;
             return behind;
         }
         let applied_at = *self.applied_at.get_or_insert(now);
-        // The lag also lets a failed write of the snapshot show.
+        // The lag also lets a failed write of the snapshot show, where the driver confirms no sync.
         let has_followers = !self.roster.is_empty() || features.files.report().has_files();
         if !has_followers && cx.settings.snapshot_path.is_none() || applied_at + DRAIN_LAG <= now {
             return Vec::new();
@@ -389,7 +389,8 @@ impl Inquiry {
 }
 
 /// Why this agent cannot vouch for a change, whatever the members say.
-fn agent_blocker(features: &Features, cx: &Cx<'_>) -> Option<String> {
+fn agent_blocker(parts: &Parts<'_>, cx: &Cx<'_>) -> Option<String> {
+    let features = &*parts.features;
     // Awaited members are named one by one.
     if let Some(reason) = cx.stale.filter(|reason| *reason != StaleReason::AwaitingMembers) {
         return Some(reason.to_string());
@@ -398,7 +399,7 @@ fn agent_blocker(features: &Features, cx: &Cx<'_>) -> Option<String> {
         return Some(StaleReason::AwaitingInstances.to_string());
     }
     let unwritten = [
-        (is_snapshot_behind(cx.node), "snapshot"),
+        (is_snapshot_behind(cx.node) || !parts.are_changes_stored, "snapshot"),
         // The snapshot overrides the tags file.
         (features.cluster.report().is_tags_file_behind && cx.settings.snapshot_path.is_none(), "tags file"),
     ];

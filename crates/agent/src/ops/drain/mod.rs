@@ -48,6 +48,8 @@ pub(crate) struct Parts<'a> {
     pub(crate) features: &'a mut Features,
     pub(crate) discovery: &'a mut Discovery,
     pub(crate) catalog_file: &'a mut CatalogFile,
+    /// Whether the snapshot has been synced with all drains.
+    pub(crate) are_changes_stored: bool,
 }
 
 /// Why a member has not applied a change yet.

@@ -127,6 +127,7 @@ impl Environment for Script {
             | Action::AppendFile { .. }
             | Action::Store(_)
             | Action::Keep(_)
+            | Action::Sync(_)
             | Action::StartReplica(_)
             | Action::WriteReplica(_)
             | Action::StopReplica

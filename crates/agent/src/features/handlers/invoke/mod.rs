@@ -176,7 +176,8 @@ impl Handlers {
     pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
         let is_due = |run: &Run| run.deadline() <= cx.clock.now;
         let due: Vec<ChildId> = self.runs.iter().filter(|(_, run)| is_due(run)).map(|(id, _)| *id).collect();
-        if due.is_empty() {
+        let must_retry = self.events_file.retry_at().is_some_and(|at| at <= cx.clock.now);
+        if due.is_empty() && !must_retry {
             return;
         }
         for id in due {
@@ -189,9 +190,9 @@ impl Handlers {
         self.advance(cx);
     }
 
-    /// Next time at which a script becomes slow or exceeds its time limit.
+    /// Next time at which a script becomes slow or exceeds its time limit, or the events file is tried again.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.runs.values().map(Run::deadline).min()
+        self.runs.values().map(Run::deadline).chain(self.events_file.retry_at()).min()
     }
 
     /// Replaces the handlers after a reload. A handler with the same filter and command as
@@ -256,12 +257,19 @@ impl Handlers {
             self.start(index, cx);
         }
         let keeps_services = !self.inherited_services.is_empty() || !self.unsaved_services.is_empty();
-        if !keeps_services && self.runs.is_empty() && self.queues.iter().all(|lane| lane.first().is_none()) {
+        let is_idle = self.runs.is_empty() && self.queues.iter().all(|lane| lane.first().is_none());
+        if is_idle && !keeps_services && self.events_file.is_open() {
             self.events_file.clear(cx);
         } else if self.events_file.is_due(cx.clock.now) {
             self.rewrite_events_file(cx);
         }
         self.events_file.hand_over(None, cx);
+    }
+
+    pub(super) fn has_stored_service_events(&self) -> bool {
+        let queued = self.queues.iter().filter(|lane| lane.first().is_some()).map(|lane| &lane.handler);
+        let mut busy = queued.chain(self.runs.values().map(|run| &run.handler));
+        self.events_file.is_open() && busy.any(|handler| handler.filter.names_services())
     }
 
     pub(super) fn counts(&self) -> Vec<HandlerCounts> {

@@ -126,6 +126,11 @@ impl EventsWriter {
         }
     }
 
+    /// When the file is tried again, if it cannot be written. The warning would otherwise outlast a full disk.
+    pub(super) fn retry_at(&self) -> Option<Instant> {
+        if let State::Failed(next) = self.state { Some(next) } else { None }
+    }
+
     /// Begins a new file; the records that follow are all that it has.
     pub(super) fn begin(&mut self) {
         self.state = State::Open;
@@ -148,8 +153,9 @@ impl EventsWriter {
 
     /// Empties the file, because nothing waits and no script runs.
     pub(super) fn clear(&mut self, cx: &mut Cx<'_>) {
+        debug_assert!(self.is_open(), "a file that has failed is written anew");
         let is_empty = self.size + self.records.len() <= events_file::header(self.mark).len();
-        if !is_empty && self.is_open() {
+        if !is_empty {
             self.begin();
             self.replace(cx);
         }
