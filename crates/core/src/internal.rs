@@ -5,6 +5,7 @@ use crate::config::Config;
 use crate::crypto::{Key, Keyring};
 use crate::identity::Identity;
 use crate::member::{Member, MemberEventKind, Status, Versions};
+use crate::snapshot::Record;
 pub use crate::snapshot::owner::Owner;
 pub use crate::snapshot::standing::Standing;
 pub use crate::snapshot::whole::Snapshot;
@@ -69,7 +70,12 @@ pub fn is_snapshot_behind(node: &Node) -> bool {
 
 /// Stores the application's conclusion in the node's snapshot.
 pub fn record_standing(node: &mut Node, standing: Standing, now: Instant) {
-    node.due = earliest([node.due, node.serf.record_standing(standing, now)]);
+    node.due = earliest([node.due, node.serf.record_for_application(Record::Standing(standing), now)]);
+}
+
+/// Stores one of the [`Snapshot::file_stamps`], or removes it if it is empty.
+pub fn record_file_stamp(node: &mut Node, file: u64, stamp: Text, now: Instant) {
+    node.due = earliest([node.due, node.serf.record_for_application(Record::FileStamp(file, stamp), now)]);
 }
 
 /// Has the node mark the members of its snapshot that have not answered as failed, at its next tick.

@@ -43,6 +43,10 @@ pub const COMPANIONS: usize = 256;
 /// Forgotten members that a node recognizes when they come back: 32 KiB of fingerprints.
 pub const FORMER_MEMBERS: usize = 4096;
 
+/// Generated files with a stamp in the snapshot, and the bytes of each stamp. A load balancer has a few.
+pub(crate) const FILE_STAMPS: usize = 4096;
+pub(crate) const FILE_STAMP: usize = 128;
+
 /// Bytes of a query answer that is sent over a stream. Only nodes that speak the native dialect get such answers.
 pub const ANSWER: usize = 64 << 10;
 

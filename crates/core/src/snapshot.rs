@@ -96,7 +96,7 @@ impl Restored {
 }
 
 /// Beginnings of all kinds of records.
-const KEYS: [&[u8]; 25] = [
+const KEYS: [&[u8]; 26] = [
     b"alive: ",
     b"not-alive: ",
     b"clock: ",
@@ -120,6 +120,7 @@ const KEYS: [&[u8]; 25] = [
     b"# standing: ",
     b"# owner: ",
     b"# unshared-key: ",
+    b"# file: ",
     b"# delivered: ",
     b"# delivered-before: ",
 ];
@@ -226,6 +227,8 @@ pub(crate) struct Known {
     pub(crate) standing: Standing,
     /// Fingerprint of the configured key from which the keyring was created, until this node meets a member.
     pub(crate) unshared_key: Option<u64>,
+    /// See [`Snapshot::file_stamps`].
+    pub(crate) file_stamps: SortedMap<u64, Text>,
     /// Why this node takes no work; empty if it does.
     pub(crate) drained: Text,
     /// Tags of this node that were set by command.
@@ -268,6 +271,7 @@ impl Known {
             Record::QueryClock(time) => self.query_clock = plausible("query", time)?,
             Record::Standing(standing) => self.standing = standing,
             Record::UnsharedKey(fingerprint) => self.unshared_key = Some(fingerprint),
+            Record::FileStamp(file, stamp) => self.put_file_stamp(file, stamp),
             Record::Drained(why) => self.drained = why,
             // A drain and tags are meant for the host, which may leave and come back.
             Record::Leave => {
@@ -320,6 +324,7 @@ impl Known {
             | Record::Owner(_)
             | Record::Standing(_)
             | Record::UnsharedKey(_)
+            | Record::FileStamp(..)
             | Record::Drained(_) => return,
         };
         if time <= limits::CLOCK_LEAP {
@@ -392,6 +397,10 @@ impl Known {
         if !self.own_tags.is_empty() {
             Record::OwnTags(self.own_tags.clone()).write(out);
         }
+        // These follow the members, so that a file that has lost its end does not vouch for them.
+        for (file, stamp) in &self.file_stamps {
+            Record::FileStamp(*file, stamp.clone()).write(out);
+        }
         // The event clock alone says that all events up to it were delivered.
         if self.delivered != Delivered::up_to(self.event_clock) {
             self.delivered.records().for_each(|record| record.write(out));
@@ -426,6 +435,17 @@ impl Known {
         self.detail(name, |details| (details.announced, details.is_shutdown) = (announced, is_shutdown));
     }
 
+    /// A stamp for which there is no room is dropped, which only makes the application more careful.
+    fn put_file_stamp(&mut self, file: u64, stamp: Text) {
+        self.file_stamps.remove(&file);
+        if !stamp.is_empty()
+            && stamp.len() <= limits::FILE_STAMP
+            && self.file_stamps.len() < limits::FILE_STAMPS
+        {
+            self.file_stamps.insert(file, stamp);
+        }
+    }
+
     /// Keeps the latest addresses, because the first ones may belong to another cluster.
     fn put_seed(&mut self, seed: Text) -> Result<(), Note> {
         if seed.is_empty() || seed.len() > limits::SEED {
@@ -442,7 +462,9 @@ impl Known {
 }
 
 impl From<&Snapshot> for Known {
-    fn from(Snapshot { restored, owner, delivered, standing, unshared_key, .. }: &Snapshot) -> Known {
+    fn from(
+        Snapshot { restored, owner, delivered, standing, unshared_key, file_stamps, .. }: &Snapshot,
+    ) -> Known {
         let Restored { alive, failed, away, details, .. } = restored;
         let places = [(alive, Presence::Alive), (failed, Presence::Failed), (away, Presence::Away)];
         let members = places.into_iter().flat_map(|(places, presence)| {
@@ -457,6 +479,7 @@ impl From<&Snapshot> for Known {
             delivered: delivered.clone(),
             standing: *standing,
             unshared_key: *unshared_key,
+            file_stamps: file_stamps.clone(),
             seeds: restored.seeds.clone(),
             answered: restored.answered[..].into(),
             drained: restored.drained.clone(),

@@ -4,6 +4,7 @@
 
 use super::Agent;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
+use crate::cx::file_stamps::FileKey;
 use crate::cx::request::{KvClient, Response};
 use crate::cx::state_file::StateFiles;
 use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
@@ -14,8 +15,9 @@ use crate::model::shutdown::Ending;
 use crate::ops;
 use std::path::Path;
 use villein_core::command::{Command, CommandId};
+use villein_core::crypto::Keyring;
 use villein_core::internal::{
-    bar, catalog, give_up_awaited, hurry_snapshot, record_standing, replace_keyring, seal,
+    bar, catalog, give_up_awaited, hurry_snapshot, record_file_stamp, record_standing, replace_keyring, seal,
 };
 use villein_core::io as node_io;
 use villein_core::text::Text;
@@ -55,7 +57,8 @@ impl Agent {
                     self.drive_catalog(catalog::Input::Withdraw { unix_seconds }, out);
                 }
                 Effect::TlsFileWritten(path) => self.on_tls_file_written(&path, out),
-                Effect::HurryCatalog => self.ops.catalog_file.hurry(self.clock.now),
+                Effect::HurryCatalog => self.ops.catalog_file.hurry(&self.file_stamps, self.clock.now),
+                Effect::RecordFileStamp(file, stamp) => self.record_file_stamp(file, stamp),
                 Effect::HurrySnapshot => hurry_snapshot(&mut self.node, self.clock.now),
                 Effect::SyncSnapshot => self.sync_snapshot(out),
                 Effect::DialSeeds => self.send(cluster::Input::DialSeeds, out),
@@ -77,10 +80,7 @@ impl Agent {
                 Effect::ForcedOut(name) => self.on_forced_out(name, out),
                 Effect::Seal(expelled) => self.on_seal(expelled, out),
                 Effect::Bar(hosts) => bar(&mut self.node, hosts),
-                Effect::ReplaceKeyring(keyring) => {
-                    replace_keyring(&mut self.node, keyring);
-                    with_cx!(self, out, |cx| self.ops.local.on_keyring_changed(cx));
-                }
+                Effect::ReplaceKeyring(keyring) => self.replace_keyring(keyring, out),
                 Effect::PersistNext => self.send(cluster::Input::PersistNext, out),
                 Effect::Join { purpose, texts, replay } => {
                     self.send(cluster::Input::Join { purpose, texts: &texts, replay }, out);
@@ -92,6 +92,15 @@ impl Agent {
                 Effect::Transition(transition) => self.transition(transition, out),
             }
         }
+    }
+
+    fn record_file_stamp(&mut self, file: FileKey, stamp: Text) {
+        record_file_stamp(&mut self.node, file.0, stamp, self.clock.now);
+    }
+
+    fn replace_keyring(&mut self, keyring: Keyring, out: &mut Outbox) {
+        replace_keyring(&mut self.node, keyring);
+        with_cx!(self, out, |cx| self.ops.local.on_keyring_changed(cx));
     }
 
     fn sync_snapshot(&mut self, out: &mut Outbox) {

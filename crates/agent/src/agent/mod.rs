@@ -19,6 +19,7 @@ use crate::cx::counters::Counters;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::fanout::FanOuts;
 use crate::cx::faults::Faults;
+use crate::cx::file_stamps::FileStamps;
 use crate::cx::ids::Ids;
 use crate::cx::log::Log;
 use crate::cx::member_cache::MemberCache;
@@ -72,6 +73,7 @@ pub struct Agent {
     counters: Counters,
     faults: Faults,
     state_files: StateFiles,
+    file_stamps: FileStamps,
     ids: Ids,
     log: Log,
     telemetry: Telemetry,
@@ -132,6 +134,7 @@ macro_rules! with_cx {
             counters: &mut $agent.counters,
             faults: &mut $agent.faults,
             state_files: &mut $agent.state_files,
+            file_stamps: &mut $agent.file_stamps,
             ids: &mut $agent.ids,
             log: &mut $agent.log,
             telemetry: &mut $agent.telemetry,
@@ -174,6 +177,27 @@ mod services;
 mod ticks;
 mod voters;
 
+fn create_node(
+    settings: &Settings,
+    capabilities: Capabilities,
+    seed: [u8; 32],
+    snapshot: Snapshot,
+    now: Instant,
+) -> Node {
+    let new_node = if settings.is_embedded {
+        new_embedded_node
+    } else if capabilities.catalog {
+        new_node_with_catalog
+    } else {
+        new_node
+    };
+    let mut node = new_node(settings.node.clone(), seed, snapshot, now);
+    collect_unmerged_events(&mut node);
+    seal(&mut node, settings.enrollment.seal.as_ref().and_then(Seal::expelled));
+    bar(&mut node, settings.enrollment.barred.iter().map(|name| name[..].into()).collect());
+    node
+}
+
 impl Agent {
     /// Creates an agent that has not started, with the state restored from its snapshot. All of its randomness comes from
     /// the seed.
@@ -200,17 +224,8 @@ impl Agent {
             std::array::from_fn(|_| rng.seed());
         let seeds = Seeds { discovery, healing, events, leases, store, exec };
         let features = Features::new(&mut settings, &snapshot, &seeds, now);
-        let new_node = if settings.is_embedded {
-            new_embedded_node
-        } else if capabilities.catalog {
-            new_node_with_catalog
-        } else {
-            new_node
-        };
-        let mut node = new_node(settings.node.clone(), node_seed, snapshot, now);
-        collect_unmerged_events(&mut node);
-        seal(&mut node, settings.enrollment.seal.as_ref().and_then(Seal::expelled));
-        bar(&mut node, settings.enrollment.barred.iter().map(|name| name[..].into()).collect());
+        let file_stamps = FileStamps::new(&snapshot);
+        let node = create_node(&settings, capabilities, node_seed, snapshot, now);
         Agent {
             clock: Clock { now, unix_seconds: 0, offset_seconds: 0 },
             node,
@@ -223,6 +238,7 @@ impl Agent {
             counters: Counters::default(),
             faults: Faults::default(),
             state_files: StateFiles::default(),
+            file_stamps,
             ids: Ids::default(),
             log: Log::new(&settings),
             telemetry: Telemetry::new(&settings),

@@ -4,6 +4,7 @@
 //! process is an [`Action`](crate::io::Action) instead.
 
 use super::fanout::FanOut;
+use super::file_stamps::FileKey;
 use super::ids::CallOwner;
 use super::request::{InstanceChange, KvAnswer, KvAsk, KvClient, Request, RequestId, RequestKind, Response};
 use crate::config::entry::check::CheckRule;
@@ -65,6 +66,8 @@ pub(crate) enum Effect {
     HurrySnapshot,
     /// The same for the instances in the catalog.
     HurryCatalog,
+    /// Store the stamp of a generated file in the snapshot, or remove it if it is empty.
+    RecordFileStamp(FileKey, Text),
     /// Write the snapshot now, and have the driver answer when it is synced.
     SyncSnapshot,
     /// A generated file that a TLS listener uses has new contents.

@@ -12,6 +12,7 @@ pub(crate) mod counters;
 pub(crate) mod effect;
 pub(crate) mod fanout;
 pub(crate) mod faults;
+pub(crate) mod file_stamps;
 pub(crate) mod host_records;
 pub(crate) mod ids;
 pub(crate) mod log;
@@ -28,6 +29,7 @@ use self::buffers::Buffers;
 use self::capabilities::Capabilities;
 use self::counters::Counters;
 use self::effect::{Effect, ReplyTo};
+use self::file_stamps::FileStamps;
 use self::ids::Ids;
 use self::log::Log;
 use self::member_cache::MemberCache;
@@ -81,6 +83,7 @@ pub(crate) struct Cx<'a> {
     pub(crate) counters: &'a mut Counters,
     pub(crate) faults: &'a mut Faults,
     pub(crate) state_files: &'a mut StateFiles,
+    pub(crate) file_stamps: &'a mut FileStamps,
     pub(crate) ids: &'a mut Ids,
     pub(crate) log: &'a mut Log,
     pub(crate) telemetry: &'a mut Telemetry,

@@ -6,6 +6,7 @@ use super::capabilities::Capabilities;
 use super::counters::Counters;
 use super::effect::Effect;
 use super::faults::Faults;
+use super::file_stamps::FileStamps;
 use super::ids::Ids;
 use super::log::Log;
 use super::member_cache::MemberCache;
@@ -48,6 +49,7 @@ pub(crate) struct TestCx {
     node: Node,
     member_cache: MemberCache,
     faults: Faults,
+    file_stamps: FileStamps,
     ids: Ids,
     log: Log,
     telemetry: Telemetry,
@@ -82,6 +84,7 @@ impl TestCx {
             member_cache: MemberCache::default(),
             faults: Faults::default(),
             state_files: StateFiles::default(),
+            file_stamps: FileStamps::default(),
             ids: Ids::default(),
             log,
             telemetry: Telemetry::new(&settings),
@@ -107,6 +110,7 @@ impl TestCx {
             counters: &mut self.counters,
             faults: &mut self.faults,
             state_files: &mut self.state_files,
+            file_stamps: &mut self.file_stamps,
             ids: &mut self.ids,
             log: &mut self.log,
             telemetry: &mut self.telemetry,

@@ -7,6 +7,7 @@
 
 use super::Input;
 use super::service_events::{Audience, ServiceEvents};
+use crate::cx::file_stamps::{FileKey, FileStamp, FileStamps};
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::cx::{Cx, host_records};
 use crate::io::{FileContents, FileId};
@@ -26,6 +27,13 @@ const MAGIC: &[u8] = b"villein catalog 1\n";
 
 /// Version of an entry which only says that the list of its host is withheld. It is invalid, so release 0.4 skips the entry.
 pub(crate) const WITHHELD: u64 = 0;
+
+/// Begins the name of an entry that has the stamp of a generated file in place of an address. Its version is [`WITHHELD`], and
+/// no member has its name, so earlier releases ignore it.
+const STAMP_PREFIX: &str = "\0file ";
+
+/// A host's name and address, and the version and instances of its list.
+type Entry<Name, Instances> = (Name, Vec<u8>, u64, Instances);
 
 #[derive(Debug, Default)]
 pub(crate) struct CatalogFile {
@@ -65,6 +73,10 @@ impl CatalogFile {
             }
             // Versions change, and lists are withheld, without any event. An earlier release reads no amendments.
             Input::Exit => {
+                // A generated file may show instances that are still in the backlog, and so not in this file.
+                if !events.has_backlog() {
+                    cx.file_stamps.commit_to_catalog();
+                }
                 let knows_own_version = events.is_ready() || cx.lists.version(&cx.settings.node.name) > 0;
                 if self.is_outdated() || knows_own_version && StateFile::Catalog.exists(cx) {
                     write_whole(events, cx);
@@ -75,9 +87,9 @@ impl CatalogFile {
     }
 
     /// Stores and syncs all changes without the usual delay. After a crash, no other member may be left that knows of them.
-    pub(crate) fn hurry(&mut self, now: Instant) {
+    pub(crate) fn hurry(&mut self, stamps: &FileStamps, now: Instant) {
         self.is_urgent = true;
-        if self.is_outdated() || self.has_volatile_tail {
+        if self.is_outdated() || self.has_volatile_tail || stamps.has_news_for_catalog() {
             self.due = Some(now);
         }
     }
@@ -126,18 +138,27 @@ impl CatalogFile {
             events.inherit(Provider::new(member, Some(&Arc::new(list.clone()))), Audience::All);
             (name, version, list)
         };
-        decode(file.unwrap_or_default()).into_iter().map(inherit).collect()
+
+        let (stamps, hosts) = split_stamps(file.unwrap_or_default());
+        for (file, stamp) in stamps {
+            cx.file_stamps.on_read_from_catalog(file, stamp);
+        }
+        hosts.into_iter().map(inherit).collect()
     }
 
     fn save(&mut self, events: &mut ServiceEvents, cx: &mut Cx<'_>) {
         let mut unsaved = std::mem::take(&mut events.unsaved.lists);
         unsaved.names.extend(std::mem::take(&mut self.restamped));
         let is_durable = self.is_urgent || unsaved.has_drain || unsaved.has_arrival && has_handler(cx);
+        let stamped = cx.file_stamps.commit_to_catalog();
         self.due = None;
         self.is_urgent = false;
 
         if !std::mem::take(&mut self.has_lost_track) && StateFile::Catalog.can_append(cx) {
-            let bytes = host_records::amendment(&unsaved.names, &entries(&unsaved.names, events, cx));
+            let mut entries = entries(&unsaved.names, events, cx);
+            entries.extend(stamped.iter().filter_map(|file| stamp_entry(*file, cx)));
+            let names = unsaved.names.iter().cloned().chain(stamped.into_iter().map(stamp_name)).collect();
+            let bytes = host_records::amendment(&names, &entries);
             StateFile::Catalog.append(bytes, is_durable, cx);
             self.has_volatile_tail = !is_durable;
         } else {
@@ -158,7 +179,19 @@ fn write_whole(events: &ServiceEvents, cx: &mut Cx<'_>) {
     }
     let hosts = events.hosts().chain(cx.lists.emptied()).chain(cx.lists.withheld());
     let hosts = hosts.chain([&cx.settings.node.name]).cloned().collect();
-    StateFile::Catalog.write(host_records::whole(MAGIC, &entries(&hosts, events, cx)), cx);
+    let mut entries = entries(&hosts, events, cx);
+    entries.extend(cx.file_stamps.in_catalog().keys().filter_map(|file| stamp_entry(*file, cx)));
+    StateFile::Catalog.write(host_records::whole(MAGIC, &entries), cx);
+}
+
+fn stamp_name(file: FileKey) -> Text {
+    format!("{STAMP_PREFIX}{:x}", file.0).into()
+}
+
+/// `None` if the file has no stamp any more.
+fn stamp_entry<'a>(file: FileKey, cx: &Cx<'_>) -> Option<Entry<Cow<'a, Text>, Cow<'a, List>>> {
+    let stamp = cx.file_stamps.in_catalog().get(&file)?;
+    Some((Cow::Owned(stamp_name(file)), stamp.to_string().into_bytes(), WITHHELD, Cow::default()))
 }
 
 /// The entries of these hosts.
@@ -166,7 +199,7 @@ fn entries<'a>(
     hosts: &'a SortedSet<Text>,
     events: &'a ServiceEvents,
     cx: &Cx<'_>,
-) -> Vec<(&'a Text, Vec<u8>, u64, Cow<'a, List>)> {
+) -> Vec<Entry<Cow<'a, Text>, Cow<'a, List>>> {
     let mut lists = Vec::new();
     let mut marks = Vec::new();
     for name in hosts {
@@ -176,16 +209,21 @@ fn entries<'a>(
             let Some(list) = host.list() else { continue };
             // The version must be that of these very instances.
             let version = if current == Some(list) { version } else { 1 };
-            lists.push((name, records::octets(host.member.addr.ip()), version, Cow::Borrowed(&**list)));
+            lists.push((
+                Cow::Borrowed(name),
+                records::octets(host.member.addr.ip()),
+                version,
+                Cow::Borrowed(&**list),
+            ));
         }
 
         // Without these, the next agent would accept an outdated list from a member that has been absent.
         let is_emptied = current.is_some_and(|list| list.instances().is_empty());
         if version > 0 && (is_emptied || *name == cx.settings.node.name) {
-            marks.push((name, Vec::new(), version, Cow::default()));
+            marks.push((Cow::Borrowed(name), Vec::new(), version, Cow::default()));
         }
         if cx.lists.is_withheld(name) {
-            marks.push((name, Vec::new(), WITHHELD, Cow::default()));
+            marks.push((Cow::Borrowed(name), Vec::new(), WITHHELD, Cow::default()));
         }
     }
     lists.extend(marks);
@@ -194,5 +232,17 @@ fn entries<'a>(
 
 /// The hosts in a file; none if it is damaged.
 pub fn decode(file: &[u8]) -> Vec<(Text, Vec<u8>, u64, List)> {
-    host_records::decode(MAGIC, file, |(name, ..)| name)
+    split_stamps(file).1
+}
+
+/// The stamps and the hosts in a file.
+fn split_stamps(file: &[u8]) -> (Vec<(FileKey, FileStamp)>, Vec<Entry<Text, List>>) {
+    let mut hosts: Vec<Entry<Text, List>> = host_records::decode(MAGIC, file, |(name, ..)| name);
+    let stamps = hosts.extract_if(.., |(name, ..)| name.starts_with(STAMP_PREFIX.as_bytes()));
+    // A stamp that cannot be read only makes its file wait for the cluster.
+    let stamps = stamps.filter_map(|(name, text, ..)| {
+        let key = u64::from_str_radix(str::from_utf8(&name[STAMP_PREFIX.len()..]).ok()?, 16).ok()?;
+        Some((FileKey(key), FileStamp::parse(&text)?))
+    });
+    (stamps.collect(), hosts)
 }

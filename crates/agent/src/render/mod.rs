@@ -59,6 +59,11 @@ pub struct Contents {
 }
 
 impl Form {
+    /// Whether the contents may depend on the leaders of duties.
+    pub(crate) fn may_read_leaders(&self) -> bool {
+        matches!(self, Form::Template(template) if template.text.contains("leaders"))
+    }
+
     /// Expression for the status of the members in a file of this form, if nothing is said about it.
     pub fn usual_status(&self) -> &'static str {
         match self {

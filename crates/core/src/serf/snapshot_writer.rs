@@ -15,7 +15,6 @@ use crate::limits;
 use crate::member::{MemberEventKind, Status};
 use crate::note::Note;
 use crate::snapshot::owner::Owner;
-use crate::snapshot::standing::Standing;
 use crate::snapshot::{Details, Known, Record, Snapshot};
 use crate::text::Text;
 use crate::time::{Duration, Instant, earlier};
@@ -432,11 +431,11 @@ impl Serf {
         self.snapshot.deadline()
     }
 
-    /// Returns the time of the next write.
-    pub(crate) fn record_standing(&mut self, standing: Standing, now: Instant) -> Option<Instant> {
+    /// Stores a record of the application. Returns the time of the next write.
+    pub(crate) fn record_for_application(&mut self, record: Record, now: Instant) -> Option<Instant> {
         let writer = &mut self.snapshot;
         if writer.on && !writer.left {
-            writer.put(Record::Standing(standing)).expect("a standing is always possible");
+            writer.put(record).expect("the application's records are always possible");
             writer.await_flush(now);
         }
         writer.deadline()

@@ -50,6 +50,7 @@ impl Snapshot {
         self.restored = Restored { torn: true, oddities, ..Restored::default() };
         (self.delivered, self.is_copy) = (Delivered::default(), true);
         self.standing = super::Standing::Ordinary;
+        self.file_stamps.clear();
         if needs_members {
             let [alive, failed, away, answered] = [alive, failed, away, answered]
                 .map(|places| places.into_iter().filter(|(name, _)| *name != original.name).collect());

@@ -50,6 +50,8 @@ pub(crate) enum Record {
     Owner(Owner),
     /// The keyring file was created from the configured key with this fingerprint.
     UnsharedKey(u64),
+    /// The application's text about the generated file with this number; empty if there is none any more.
+    FileStamp(u64, Text),
     /// This user event was delivered.
     Delivered(Offer),
     /// All user events before this time count as delivered.
@@ -127,6 +129,11 @@ impl Record {
             b"drained: " => Record::Drained(unescaped(value)),
             b"standing: " => Record::Standing(Standing::parse(value)?),
             b"unshared-key: " => Record::UnsharedKey(std::str::from_utf8(value).ok()?.parse().ok()?),
+            b"file: " => {
+                let (file, stamp) = value.split_at(value.iter().position(|byte| *byte == b' ')?);
+                let file = u64::from_str_radix(std::str::from_utf8(file).ok()?, 16).ok()?;
+                Record::FileStamp(file, unescaped(&stamp[1..]))
+            }
             b"owner: " => {
                 let (rest, machine) = value.split_at(value.iter().rposition(|byte| *byte == b' ')?);
                 let machine = u64::from_str_radix(std::str::from_utf8(&machine[1..]).ok()?, 16).ok()?;
@@ -176,6 +183,9 @@ impl Record {
             Record::OwnTags(tags) => write_text("own-tags", tags, out),
             Record::Standing(standing) => writeln!(out, "# standing: {standing}"),
             Record::UnsharedKey(fingerprint) => writeln!(out, "# unshared-key: {fingerprint}"),
+            Record::FileStamp(file, stamp) => {
+                write_text("file", &[format!("{file:x} ").as_bytes(), stamp].concat(), out)
+            }
             Record::Seed(seed) => write_text("seed", seed, out),
             Record::Drained(why) => write_text("drained", why, out),
             Record::Owner(Owner { name, addr, machine }) => {

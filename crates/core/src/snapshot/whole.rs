@@ -7,7 +7,7 @@ use crate::limits::FORMER_MEMBERS;
 use crate::note::Note;
 use crate::text::Text;
 use crate::wire::message::{Offer, UserEvent};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Contents of a snapshot file.
 #[derive(Clone, Debug, Default)]
@@ -16,6 +16,8 @@ pub struct Snapshot {
     pub restored: Restored,
     /// What the application has concluded from silence.
     pub standing: Standing,
+    /// The application's texts about its generated files. Each was recorded after the changes of members that its file shows.
+    pub file_stamps: SortedMap<u64, Text>,
     pub(crate) delivered: Delivered,
     /// The owner according to the file, and the node that starts with it.
     pub(crate) owner: Option<Owner>,
@@ -64,12 +66,14 @@ impl Snapshot {
         known.event_clock = known.event_clock.max(known.delivered.last());
         let (owner, delivered) = (known.owner.take(), std::mem::take(&mut known.delivered));
         let standing = known.standing;
+        let file_stamps = std::mem::take(&mut known.file_stamps);
         // A damaged file may have lost the record of a member.
         let unshared_key = known.unshared_key.filter(|_| !has_met_member && !torn);
         let restored = Restored { length: bytes.len() as u64, torn, oddities, ..known.into() };
         Snapshot {
             restored,
             standing,
+            file_stamps,
             owner,
             delivered,
             claimant: None,

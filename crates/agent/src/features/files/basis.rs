@@ -1,7 +1,8 @@
 //! The view of the cluster from which files are made.
 //!
 //! A host always knows its own instances. So while its member list is stale, files follow those, and have all other hosts as
-//! they were when the doubt began, or as the previous agent has stored them.
+//! they were when the doubt began, or as the previous agent has stored them. The latter needs [proof](super::provenance) that
+//! the stored state is not older than the file.
 //!
 //! Invariant: while the member list is stale, no other host enters or leaves that view.
 
@@ -43,6 +44,8 @@ pub(super) struct View<'a> {
     pub(super) services: Cow<'a, Services>,
     /// Each with its duty, which may have several.
     leaders: Vec<(Text, response::Member)>,
+    /// Whether the other hosts are as the previous agent has stored them, which may be older than a file.
+    pub(super) is_restored: bool,
 }
 
 /// What this agent can say about the other hosts without asking them.
@@ -82,7 +85,7 @@ impl Memory {
                 if cx.clock.now < *due.get_or_insert(cx.clock.now + LONELY_FILES) {
                     return;
                 }
-                View::capture(doubted, cx)
+                View { is_restored: true, ..View::capture(doubted, cx) }
             }
             Memory::Empty | Memory::Frozen(_) => return,
         };
@@ -108,7 +111,12 @@ impl Basis {
         let Basis::LastKnown(_, known) = self else {
             let members =
                 providers(rule, form, names, cx).unwrap_or_else(|| cx.member_cache.records(cx.node));
-            return View { members, services: Cow::Borrowed(cx.services), leaders: leaders(cx) };
+            return View {
+                members,
+                services: Cow::Borrowed(cx.services),
+                leaders: leaders(cx),
+                is_restored: false,
+            };
         };
 
         let own = cx.node.local_member();
@@ -129,6 +137,7 @@ impl View<'_> {
             members: cx.member_cache.records(cx.node),
             services: Cow::Owned(cx.services.clone()),
             leaders: leaders(cx),
+            is_restored: false,
         };
 
         for member in revived(cx).filter(|member| doubted.contains(&member.name)) {
@@ -144,6 +153,11 @@ impl View<'_> {
         if let Ok(at) = self.members.binary_search_by(|known| known.name.cmp(&member.name)) {
             Arc::make_mut(&mut self.members)[at] = of_member(member);
         }
+    }
+
+    /// Each duty that another host leads, with that host's name.
+    pub(super) fn other_leaders(&self, own: &Text) -> impl Iterator<Item = (&Text, &Text)> {
+        self.leaders.iter().map(|(duty, leader)| (duty, &leader.name)).filter(move |(_, name)| *name != own)
     }
 
     /// The leaders, as templates get them.

@@ -59,7 +59,7 @@ impl Dependencies {
             Form::Template(template) => template.may_list_members(),
             Form::Prometheus { .. } | Form::Ansible | Form::Json => true,
         };
-        let reads_leaders = matches!(&form, Form::Template(template) if template.text.contains("leaders"));
+        let reads_leaders = form.may_read_leaders();
         let failed = view.members.iter().filter(|member| rule.keep_last && status(member) == Status::Failed);
         let mut new = Dependencies {
             form,

@@ -5,6 +5,7 @@ use super::causes::Causes;
 use super::dependencies::Dependencies;
 use super::loaded::{Loaded, mentions};
 use super::lookups::{Lack, Lookups};
+use super::provenance::Provenance;
 use super::report::{Blocker, FileReport, FileState, HoldReason, summary};
 use super::round::{Change, End, fingerprint};
 use super::{Lost, departed};
@@ -93,6 +94,7 @@ struct Rendered {
     contents: Result<Contents, String>,
     chosen: Chosen,
     extras: Extras,
+    provenance: Provenance,
 }
 
 /// The services for which `keep_last` has added instances, with their number.
@@ -254,7 +256,7 @@ impl GeneratedFile {
             (Source::Template(_), template) => Form::Template(template.clone().unwrap_or_default()),
         };
         let node = cx.node;
-        let Rendered { contents, chosen, extras } = self.render_what_it_reads(&form, now, cx);
+        let Rendered { contents, chosen, extras, provenance } = self.render_what_it_reads(&form, now, cx);
         if let Some((lookups, table)) = self.lookups.as_mut().zip(extras.values.as_deref()) {
             let verdict = lookups.on_rendered(table, contents.is_ok());
             (self.lack, self.report.lacks_values) = (verdict.err(), verdict == Ok(false));
@@ -279,14 +281,16 @@ impl GeneratedFile {
                 (!(were_enough && matches!(form, Form::Template(_)))).then(|| Lack::Lasting(self.too_few()));
             return Err(self.too_few().to_string());
         }
-        self.made = Some(fingerprint(&contents.bytes));
 
-        // After a power loss, a host that finds no other makes this file from its stored state, which must not be older.
+        // Only such a file is ever rendered from the stored state.
         let may_list_instances = matches!(form, Form::Template(_)) || self.rule.choice.service().is_some();
-        if may_list_instances && now != Some(&contents.bytes) {
-            cx.emit(Effect::HurrySnapshot);
-            cx.emit(Effect::HurryCatalog);
+        let (path, lookups) = (&self.rule.plan.path, self.lookups.as_ref());
+        if may_list_instances && !provenance.admit(path, lookups, now, &contents.bytes, cx) {
+            let reason = HoldReason::OlderState(self.made_stale.expect("restored state is stale"));
+            self.lack = Some(Lack::Lasting(reason));
+            return Err(reason.to_string());
         }
+        self.made = Some(fingerprint(&contents.bytes));
 
         if let Form::Template(template) = &form {
             // No timer refreshes the distances in whole members that a template prints, so any change does.
@@ -336,7 +340,7 @@ impl GeneratedFile {
                 self.report_kept(kept, cx);
                 contents
             });
-            return Rendered { contents, chosen, extras };
+            return Rendered { contents, chosen, extras, provenance: Provenance::of(&view, form, cx) };
         }
     }
 

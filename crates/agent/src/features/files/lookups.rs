@@ -71,6 +71,12 @@ impl Lookups {
         table.into()
     }
 
+    /// A hash of all keys and values that it has.
+    pub(super) fn hash_of_values(&self) -> u64 {
+        let entries = self.scopes.values().flatten().flatten().flat_map(|found| found.entries());
+        entries.fold(0, |hash, (key, entry)| xxh64(&entry.value, xxh64(key, hash)))
+    }
+
     /// Returns whether a render with this table had all its values, or why its result must not be used.
     pub(super) fn on_rendered(&mut self, table: &Values, has_succeeded: bool) -> Result<bool, Lack> {
         let scope = |lookup| match lookup {

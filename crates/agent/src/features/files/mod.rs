@@ -17,6 +17,7 @@ mod groups;
 mod loaded;
 mod lookups;
 mod manifest;
+mod provenance;
 mod report;
 pub(crate) mod round;
 mod schedule;
@@ -30,6 +31,7 @@ use self::groups::Groups;
 use self::manifest::Manifest;
 use self::schedule::Urgency;
 use crate::cx::Cx;
+use crate::cx::file_stamps::{FileKey, FileStamps};
 use crate::io::{ChildId, ChildStatus, FileContents, FileId};
 use crate::limits::FILE_GLANCE;
 use crate::model::contact::StaleReason;
@@ -181,6 +183,7 @@ impl Files {
             file.basis = self.basis.clone();
             files.push(file);
         }
+        FileStamps::retain(&files.iter().map(|file| FileKey::of(&file.rule.plan.path)).collect(), cx);
         self.groups.restart(files, cx.clock.now);
         if self.has_files() {
             self.manifest.begin(cx);

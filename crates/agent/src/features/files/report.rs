@@ -54,6 +54,8 @@ pub(crate) enum FileState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HoldReason {
     Stale(StaleReason),
+    /// The same, and the stored state cannot stand in for the cluster.
+    OlderState(StaleReason),
     TooFewMembers {
         members: usize,
         at_least: usize,
@@ -157,6 +159,9 @@ impl fmt::Display for HoldReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             HoldReason::Stale(reason) => reason.fmt(f),
+            HoldReason::OlderState(reason) => {
+                write!(f, "{reason}, and its stored state may be older or less complete than this file")
+            }
             HoldReason::NoValues(error) => {
                 write!(f, "cannot read its keys: {}", crate::model::kv::describe(error))
             }

@@ -168,7 +168,7 @@ impl Announcement {
             features.handle(files::Input::Hurry(&member), cx);
             // After a crash, this agent makes its files from what it has stored until it has synced with another.
             if self.version > 0 {
-                catalog_file.hurry(cx.clock.now);
+                catalog_file.hurry(cx.file_stamps, cx.clock.now);
             }
             if features.files.report().has_files() {
                 cx.emit(Effect::HurrySnapshot);

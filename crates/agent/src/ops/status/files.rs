@@ -79,7 +79,10 @@ fn of_hold(file: &FileReport) -> Option<Problem> {
                 .because(&reason.to_string()),
         ),
         // The partition itself is no longer reported, but its effect is not over.
-        Some(FileState::Held(reason @ HoldReason::Stale(StaleReason::Rejoining))) => Some(
+        Some(FileState::Held(
+            reason @ (HoldReason::Stale(StaleReason::Rejoining)
+            | HoldReason::OlderState(StaleReason::Rejoining)),
+        )) => Some(
             Problem::new(Code::FileRejoining, "not updated", remedy::rejoining())
                 .because(&reason.to_string()),
         ),
