@@ -141,7 +141,7 @@ impl Drop for Spawned {
 
 /// A running agent. It is killed when dropped.
 pub(crate) struct Agent {
-    child: Child,
+    pub(crate) child: Child,
     output: Arc<Mutex<String>>,
     pub(crate) rpc: String,
     _descendants: Arc<Descendants>,

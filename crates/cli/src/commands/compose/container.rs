@@ -59,16 +59,12 @@ impl Container {
         self.state["Running"] == true
     }
 
-    pub(super) fn started_at(&self) -> Option<&str> {
-        self.state["StartedAt"].as_str()
-    }
-
     pub(super) fn created(&self) -> Option<Timestamp> {
         self.created.parse().ok()
     }
 
     pub(super) fn started(&self) -> Option<Timestamp> {
-        self.started_at()?.parse().ok()
+        self.state["StartedAt"].as_str()?.parse().ok()
     }
 
     pub(super) fn has_completed(&self) -> bool {

@@ -1,8 +1,11 @@
 //! Runs `docker`, for what Compose cannot do with single containers.
 
 use std::io::{self, Write};
+use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use villein_agent::internal::text::secrets::hide_credentials;
@@ -15,6 +18,14 @@ use crate::commands::{Failure, Outcome};
 
 /// Bytes of a line that Docker surely accepts in a file of variables.
 const ENV_LINE: usize = 32 << 10;
+
+/// Whether commands get a process group of their own. Like the handling of signals, it belongs to the whole process.
+static IS_SHIELDED: AtomicBool = AtomicBool::new(false);
+
+/// Keeps Ctrl-C and a hang-up from reaching later commands. Compose would otherwise die between a stop and a start.
+pub(super) fn shield_from_terminal() {
+    IS_SHIELDED.store(true, Ordering::Relaxed);
+}
 
 /// The inspection of an image; null if this host does not have it.
 pub(super) fn image(name: &str) -> Value {
@@ -47,10 +58,14 @@ fn inspect(filters: &[&str]) -> Result<Vec<Container>, Failure> {
 }
 
 /// The end of a container's output.
-pub(super) fn logs(container: &Container) -> String {
-    // A job is started again in the same container. One that its policy restarts may have printed nothing yet.
-    let since = container.started_at().filter(|_| container.status() == "exited").unwrap_or("0");
-    docker(&["logs", "--tail=20", "--since", since, &container.id])
+pub(super) fn logs(container: &Container, rollout_began: Timestamp) -> String {
+    // A job is started again in the same container, whose earlier output would mislead. The container's own start is no
+    // usable limit, because Docker may stamp it after the first output.
+    let is_reused = container.created().is_some_and(|created| created < rollout_began)
+        && container.started().is_some_and(|started| started >= rollout_began);
+    let since =
+        if is_reused && container.status() == "exited" { rollout_began.to_string() } else { "0".to_owned() };
+    docker(&["logs", "--tail=20", "--since", &since, &container.id])
         .map(|(out, err)| out + &err)
         .unwrap_or_default()
 }
@@ -112,6 +127,9 @@ pub(super) fn docker(args: &[&str]) -> Result<(String, String), Failure> {
 }
 
 fn spawn(command: &mut Command) -> Result<Child, Failure> {
+    if IS_SHIELDED.load(Ordering::Relaxed) {
+        command.process_group(0);
+    }
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(|error| {
         let is_missing = error.kind() == io::ErrorKind::NotFound;
         let remedy = if is_missing { ". Install Docker's client, which also works with Podman." } else { "" };

@@ -13,6 +13,7 @@ mod docker;
 mod files;
 mod forced;
 mod instance;
+mod interruption;
 mod orphans;
 mod plan;
 mod planner;

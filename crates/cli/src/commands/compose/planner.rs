@@ -96,7 +96,7 @@ impl<'a> Planner<'a, '_> {
 
         // Services may share an image, so all images are fetched before any container is compared.
         let mut fetched = SortedSet::new();
-        for name in &wanted {
+        for name in names.iter().filter(|name| wanted.contains(name) || self.is_built_by_up(name)) {
             self.fetch_image(name, &mut fetched)?;
         }
         for name in names {
@@ -165,6 +165,17 @@ impl<'a> Planner<'a, '_> {
             && own.is_empty()
             && self.containers.iter().any(|one| !self.definition.services.contains_key(one.service()));
         is_serving || may_be_renamed || self.may_recreate(name)
+    }
+
+    /// Whether `up` would build the image of a service although it exists. Only the new image shows if the service is outdated.
+    fn is_built_by_up(&self, name: &str) -> bool {
+        self.definition.services[name].is_active && self.is_rebuilt(name)
+    }
+
+    /// Whether the image of a service is built anew whenever it is fetched.
+    fn is_rebuilt(&self, name: &str) -> bool {
+        let source = &self.definition.services[self.definition.source_of_image(name)];
+        source.build.is_some() && (self.args.build || source.pull_policy == "build")
     }
 
     /// Compose may fail without the image. No container has that image, so all are outdated.
@@ -248,7 +259,7 @@ impl<'a> Planner<'a, '_> {
                 pulled?;
             }
         }
-        if service.build.is_some() && (self.args.build || service.pull_policy == "build" || is_missing()) {
+        if self.is_rebuilt(user) || service.build.is_some() && is_missing() {
             self.project.compose(&["build", "--", name])?;
         }
         Ok(())
@@ -269,6 +280,7 @@ impl<'a> Planner<'a, '_> {
             () if self.definition.is_job(step.name) => "no service that needs it is rolled out".to_owned(),
             () if !step.is_running() => "it is not running".to_owned(),
             () if step.is_announced => remedy,
+            () if !service.is_active && self.is_rebuilt(step.name) => format!("it was not built: {remedy}"),
             () => self
                 .obstacle(&step.preview)
                 .unwrap_or_else(|| "it is up to date, and not announced".to_owned()),

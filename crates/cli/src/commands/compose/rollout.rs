@@ -7,6 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 use villein_sorted::internal::{SortedSet, StableSort};
 
+use jiff::Timestamp;
 use villein_agent::internal::model::service::Health;
 use villein_agent::internal::text::suggest::nearest;
 use villein_core::gotext::duration;
@@ -15,6 +16,7 @@ use super::agent::Agent;
 use super::container::{Container, listed};
 use super::definition::Definition;
 use super::instance::LocalInstance;
+use super::interruption::{Interruption, Output};
 use super::orphans::Orphans;
 use super::planner::{Action, Planner, Step};
 use super::project::Project;
@@ -22,7 +24,6 @@ use super::warnings::Warnings;
 use super::{NO_DOCKER, POLL, docker, failure, forced, report, restore};
 use crate::args::ComposeArgs;
 use crate::commands::{Failure, Outcome, warn};
-use crate::interrupt::end_on_interrupt;
 
 pub(super) struct Rollout<'a, W> {
     pub(super) args: &'a ComposeArgs,
@@ -40,6 +41,8 @@ pub(super) struct Rollout<'a, W> {
     pub(super) drained: SortedSet<String>,
     /// The notes that have been printed.
     notes: SortedSet<String>,
+    began: Timestamp,
+    interruption: Interruption,
     pub(super) out: W,
 }
 
@@ -107,6 +110,7 @@ pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) ->
 
     let mut serving_before = agent.instances()?;
     serving_before.retain(|one| one.health.gets_traffic() && !one.has_failed_last_check() || one.is_marked);
+    let interruption = Interruption::default();
     let mut rollout = Rollout {
         args,
         project,
@@ -118,14 +122,16 @@ pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) ->
         serving_before,
         drained: SortedSet::new(),
         notes: SortedSet::new(),
-        out,
+        began: Timestamp::now(),
+        out: Output { inner: out, interruption: interruption.clone() },
+        interruption,
     };
     rollout.announce(&orphans, &notes)?;
     if let Some(note) = undeclared_callers {
         warn(&note);
     }
 
-    end_on_interrupt(130, b"\nInterrupted. Run the command again to finish the rollout.\n")?;
+    rollout.interruption.watch()?;
     let outcome = rollout.perform(&orphans);
     outcome.and(forced::clean_up(&definition.name))
 }
@@ -140,6 +146,11 @@ fn check_names(named: &[String], definition: &Definition) -> Outcome {
         return Err(failure(format!("The project has no service '{unknown}'. {hint}")));
     }
     Ok(())
+}
+
+/// The services that these steps change.
+fn acting<'a>(steps: &[Step<'a>]) -> impl Iterator<Item = &'a str> {
+    steps.iter().filter(|step| step.acts()).map(|step| step.name)
 }
 
 impl<W: Write> Rollout<'_, W> {
@@ -179,31 +190,45 @@ impl<W: Write> Rollout<'_, W> {
     }
 
     fn perform(&mut self, orphans: &Orphans) -> Outcome {
-        if orphans.go_first {
+        self.interruption.set_progress(None, acting(self.steps));
+        if orphans.go_first && !self.interruption.has_happened() {
             self.remove_orphans(&orphans.removed)?;
         }
 
         let mut rest = self.steps;
-        while let [step, later @ ..] = rest {
+        while let [step, later @ ..] = rest
+            && !self.interruption.has_happened()
+        {
             rest = later;
+            self.interruption.set_progress(Some(step.name), acting(rest));
             let mut outcome = self.take(step);
             if outcome.is_ok() && step.acts() {
                 outcome = self.resume_dependents(step, rest);
             }
             if outcome.is_err() {
                 self.resume_all().or_else(|error| self.report_error(step.name, "warning", error))?;
-                for step in rest.iter().filter(|step| step.acts()) {
-                    report(&mut self.out, step.name, "left as it was")?;
-                }
+                self.report_untouched(rest)?;
                 return outcome;
             }
         }
+
+        // Callers that await a later service must come back even if that is not rolled out any more.
+        self.interruption.set_progress(None, acting(rest));
         self.resume_all()?;
+        self.report_untouched(rest)?;
+        if let Some(status) = self.interruption.conclude(&mut self.out) {
+            return Err(Failure::Status(status));
+        }
+        debug_assert!(rest.is_empty(), "only an interruption leaves steps");
 
         if !orphans.go_first {
             self.remove_orphans(&orphans.removed)?;
         }
         self.verify()
+    }
+
+    fn report_untouched(&mut self, steps: &[Step<'_>]) -> Outcome {
+        acting(steps).try_for_each(|name| report(&mut self.out, name, "left as it was"))
     }
 
     fn remove_orphans(&mut self, orphans: &[Container]) -> Outcome {
@@ -402,7 +427,9 @@ impl<W: Write> Rollout<'_, W> {
     pub(super) fn print_log(&mut self, containers: &[Container]) -> Outcome {
         let failed = containers.iter().find(|one| one.failure().is_some());
         let Some(container) = failed.or(containers.first()) else { return Ok(()) };
-        docker::logs(container).lines().try_for_each(|line| report(&mut self.out, container.name(), line))
+        docker::logs(container, self.began)
+            .lines()
+            .try_for_each(|line| report(&mut self.out, container.name(), line))
     }
 
     /// Puts the old containers back, and always fails. `has_drained` says whether a rollout may have drained them.

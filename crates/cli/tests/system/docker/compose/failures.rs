@@ -1,8 +1,13 @@
 //! After a refusal or a failure, what was running is running.
 
 use super::differential::{host, write_project};
+use super::host::Host;
 use crate::support::Agent;
+use crate::support::terminal::DEFAULT_SIGNALS;
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
 use serde_json::json;
+use std::os::unix::process::CommandExt;
 
 #[test]
 fn refusals_and_a_failed_job_leave_the_containers_alone() {
@@ -67,4 +72,78 @@ fn failed_recreation_restores_the_old_container_across_a_restart_of_the_agent() 
     );
     assert_eq!(host.exits(0, "villein compose rollout"), "web: up to date\n");
     host.awaits("villein status");
+}
+
+/// Starts a rollout in a process group of its own, as a terminal does, and waits for these words.
+fn rollout_in_terminal(host: &Host, flags: &str, words: &str) -> Agent {
+    let mut command =
+        host.command(&format!("exec env {DEFAULT_SIGNALS} villein compose rollout -recreate {flags}"));
+    command.process_group(0);
+    let rollout = Agent::spawn(command, "rollout");
+    rollout.wait_for(words);
+    rollout
+}
+
+fn signal_group(rollout: &Agent, signal: Signal) {
+    killpg(Pid::from_raw(rollout.child.id().cast_signed()), signal).expect("it is our child");
+}
+
+#[test]
+fn interrupted_rollout_finishes_its_service_unless_ctrl_c_is_repeated() {
+    let Some((images, host)) = host(46) else { return };
+    let slow_to_stop = json!(["sh", "-c", "trap 'sleep 1; exit' TERM; server & wait"]);
+    let services = json!({"web": {"command": slow_to_stop, "volumes": ["/data"]}, "worker": {}});
+    write_project(&host, &images, json!({"services": services}));
+    host.set("V=1");
+    host.exits(0, "docker compose up -d");
+    host.awaits("villein services web");
+    let versions =
+        || host.exits(0, "for name in web worker; do docker compose exec -T $name sh -c 'echo $V'; done");
+
+    for (version, signal, status) in [(2, Signal::SIGHUP, 129), (3, Signal::SIGINT, 130)] {
+        host.set(&format!("V={version}"));
+        let mut rollout = rollout_in_terminal(&host, "-grace=0s", "web: stopping");
+        signal_group(&rollout, signal);
+        assert_eq!(rollout.wait().code(), Some(status), "{}", rollout.output());
+        rollout.wait_for("web: done\nworker: left as it was\nInterrupted.");
+        assert_eq!(versions(), format!("{version}\n1\n"));
+        host.exits(0, "villein services web");
+    }
+
+    // An SSH connection without a terminal only closes the output.
+    host.set("V=4");
+    host.exits(0, "villein compose rollout -recreate -grace=0s 2>&1 | sed -n '/web: stopping/q'");
+    assert_eq!(versions(), "4\n1\n");
+
+    host.set("V=5");
+    let mut rollout = rollout_in_terminal(&host, "-grace=1h", "web: draining");
+    signal_group(&rollout, Signal::SIGINT);
+    rollout.wait_for("Finishing web first");
+    signal_group(&rollout, Signal::SIGINT);
+    assert_eq!(rollout.wait().code(), Some(130));
+    rollout.wait_for(
+        "web is unfinished, and it or its callers may be stopped or drained. Left as they were: worker.",
+    );
+}
+
+#[test]
+fn build_finds_outdated_workers_and_a_crash_shows_its_log() {
+    let Some((mut images, host)) = host(47) else { return };
+    let built = |name| json!({"image": format!("{}:{name}", host.name), "build": "."});
+    write_project(&host, &images, json!({"services": {"web": built("web"), "worker": built("worker")}}));
+    images.adopt(["web", "worker"].map(|name| format!("{}:{name}", host.name)));
+    let base = images.plain();
+    let release = |line: &str| host.write("srv/shop/Dockerfile", &format!("FROM {base}\n{line}"));
+    release("ENV RELEASE=old");
+    host.set("V=1");
+    host.exits(0, "docker compose up -d");
+    host.awaits("villein services web");
+
+    release("ENV RELEASE=new");
+    let printed = host.exits(0, "villein compose rollout --build -grace=0s");
+    assert!(printed.contains("worker: skipped: it is outdated: pass -recreate"), "{printed}");
+
+    release(r#"CMD ["sh", "-c", "echo DATABASE_URL is required >&2; exit 1"]"#);
+    let printed = host.exits(1, "villein compose rollout --build -grace=0s");
+    assert!(printed.contains(": DATABASE_URL is required\n"), "{printed}");
 }
