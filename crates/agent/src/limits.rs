@@ -355,7 +355,21 @@ pub const DNS_IDLE: Duration = Duration::from_secs(10);
 /// Time after the start in which a query waits for the members and instances. The C library waits 5 s for an answer.
 pub(crate) const DNS_HOLD: Duration = Duration::from_secs(4);
 
-/// Queries that wait so, and the length of each in bytes: the lookups of a busy host during a restart, in half a MiB.
+/// Time for which a query waits for the addresses of an external name. Forwarders give up after a few seconds.
+pub(crate) const DNS_TARGET_WAIT: Duration = Duration::from_secs(2);
+
+/// Age at which those addresses are looked up again, and at which a query waits for that. Managed databases fail over by
+/// changing a record that has a TTL of 5 s.
+pub(crate) const DNS_TARGET_FRESH: Duration = Duration::from_secs(2);
+pub(crate) const DNS_TARGET_USABLE: Duration = Duration::from_secs(5);
+
+/// External names whose addresses are cached.
+pub(crate) const DNS_TARGETS: usize = 1024;
+
+/// Lookups of external names at a time. Joins need the other half of the driver's threads.
+pub(crate) const DNS_TARGET_LOOKUPS: usize = 16;
+
+/// Queries that wait for the start or for an external name, and the length of each in bytes: the lookups of a busy host during a restart, in half a MiB.
 pub(crate) const DNS_HELD: (usize, usize) = (1024, 512);
 
 /// Bytes of answers that are written to a resolver before it must have read them: the longest answer.

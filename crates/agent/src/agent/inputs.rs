@@ -23,6 +23,9 @@ impl Agent {
             Input::Datagram { socket, from, bytes } => self.on_datagram(socket, from, bytes, out),
             Input::SendFailed { socket, to, why } => self.on_send_failed(socket, to, why, out),
             Input::Conn { conn, event } => self.on_conn(conn, event, out),
+            Input::Resolved { id, result } if dns::is_target_lookup(id) => {
+                self.send(dns::Input::Resolved(id, result.as_deref().ok()), out);
+            }
             Input::Resolved { id, result } => {
                 self.send(cluster::Input::Resolved(id, result.as_deref().map_err(|why| *why)), out);
             }

@@ -9,6 +9,7 @@ use super::index::{Entry, Found, Host, Index};
 use super::message::{Answer, IN, Name, Outcome, Question, Section, Transport, kind};
 use super::name;
 use super::rotation::Turn;
+use super::targets::Targets;
 use crate::limits::DNS_RECORDS;
 use crate::model::domain::{Domain, is_label};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -61,13 +62,14 @@ impl Zone {
         &self,
         question: &Question<'_>,
         index: Option<&mut Index>,
+        targets: &mut Targets,
         (transport, turn): (Transport, Turn),
         bytes: &mut Vec<u8>,
     ) -> bool {
         let mut answer = Answer::new(question, &self.domain, question.limit(transport), bytes);
         let outcome = match question.fault {
             Some(fault) => fault,
-            None => self.fill(question, index, turn, &mut answer),
+            None => self.fill(question, index, targets, turn, &mut answer),
         };
         let is_whole = !answer.is_cut;
         // Over TCP there is nothing better to ask for.
@@ -80,6 +82,7 @@ impl Zone {
         &self,
         question: &Question<'_>,
         index: Option<&mut Index>,
+        targets: &mut Targets,
         turn: Turn,
         answer: &mut Answer<'_>,
     ) -> Outcome {
@@ -97,7 +100,14 @@ impl Zone {
         let exists = match subject {
             Subject::Below(name) => match self.find(name, index) {
                 Found::Entry(entry) => {
-                    add_entry(question.kind, &entry, index, turn, answer);
+                    let fits = match entry.hosts(entry.external, turn).next() {
+                        Some(host) if question.kind != kind::SRV => {
+                            let target = index.label(host, &mut Vec::new()).to_vec();
+                            self.add_alias(question.kind, &target, index, targets, answer)
+                        }
+                        _ => add_entry(question.kind, &entry, index, turn, answer),
+                    };
+                    answer.is_cut = !fits;
                     true
                 }
                 Found::Empty => true,
@@ -120,6 +130,38 @@ impl Zone {
             self.add_soa(Section::Authority, if is_address { Name::Asked } else { Name::Domain }, answer);
         }
         if exists { Outcome::Answered } else { Outcome::NoSuchName }
+    }
+
+    /// Adds a CNAME, and the addresses of its target if they were asked for. Returns whether there was room.
+    fn add_alias(
+        &self,
+        asked: u16,
+        target: &[u8],
+        index: &mut Index,
+        targets: &mut Targets,
+        answer: &mut Answer<'_>,
+    ) -> bool {
+        if !answer.record(Section::Answer, (Name::Asked, kind::CNAME, TTL), |answer| answer.put(target)) {
+            return false;
+        }
+        if !matches!(asked, kind::A | kind::AAAA) {
+            return true;
+        }
+
+        let name = target.strip_suffix(&[0]).expect("it is encoded with the root");
+        let mut found: Vec<IpAddr> = match self.subject(name) {
+            Subject::Foreign => targets.addresses(name).to_vec(),
+            // The system's resolver would only ask this agent again.
+            Subject::Below(below) => match self.find(below, index) {
+                Found::Entry(entry) => {
+                    addresses(asked, &entry, Turn::default()).filter_map(|host| host.ip).collect()
+                }
+                Found::Empty | Found::Nothing | Found::Unknown => Vec::new(),
+            },
+            Subject::Domain | Subject::Address(_) => Vec::new(),
+        };
+        found.retain(|ip| ip.is_ipv4() == (asked == kind::A));
+        found.into_iter().take(DNS_RECORDS).all(|ip| add_ip(Section::Answer, Name::Whole(target), ip, answer))
     }
 
     fn subject<'a>(&self, name: &'a [u8]) -> Subject<'a> {
@@ -176,21 +218,15 @@ impl Zone {
 }
 
 /// Adds the records of a name that were asked for. The first ones are the nearest, so if not all of them fit, the best
-/// ones do.
-fn add_entry(asked: u16, entry: &Entry, index: &Index, turn: Turn, answer: &mut Answer<'_>) {
-    let fits = match asked {
+/// ones do. Returns whether all fit.
+fn add_entry(asked: u16, entry: &Entry, index: &Index, turn: Turn, answer: &mut Answer<'_>) -> bool {
+    match asked {
         kind::SRV => add_services(entry, index, turn, answer),
-        _ if !entry.external.is_empty() => entry.hosts(entry.external, turn).take(1).all(|host| {
-            answer.record(Section::Answer, (Name::Asked, kind::CNAME, TTL), |answer| {
-                answer.put(index.label(host, &mut Vec::new()));
-            })
-        }),
         kind::TXT => add_tags(index.tags(entry), answer),
         _ => addresses(asked, entry, turn)
             .take(DNS_RECORDS)
             .all(|host| add_address(Section::Answer, Name::Asked, host, answer)),
-    };
-    answer.is_cut = !fits;
+    }
 }
 
 /// The hosts whose addresses a question for these records wants. To a question for any records, addresses are enough (RFC
@@ -229,14 +265,13 @@ fn add_services(entry: &Entry, index: &Index, turn: Turn, answer: &mut Answer<'_
 
 /// Adds the address of a host. Returns whether there was room.
 fn add_address(section: Section, owner: Name<'_>, host: &Host, answer: &mut Answer<'_>) -> bool {
-    match host.ip {
-        None => true,
-        Some(IpAddr::V4(ip)) => {
-            answer.record(section, (owner, kind::A, TTL), |answer| answer.put(&ip.octets()))
-        }
-        Some(IpAddr::V6(ip)) => {
-            answer.record(section, (owner, kind::AAAA, TTL), |answer| answer.put(&ip.octets()))
-        }
+    host.ip.is_none_or(|ip| add_ip(section, owner, ip, answer))
+}
+
+fn add_ip(section: Section, owner: Name<'_>, ip: IpAddr, answer: &mut Answer<'_>) -> bool {
+    match ip {
+        IpAddr::V4(ip) => answer.record(section, (owner, kind::A, TTL), |answer| answer.put(&ip.octets())),
+        IpAddr::V6(ip) => answer.record(section, (owner, kind::AAAA, TTL), |answer| answer.put(&ip.octets())),
     }
 }
 

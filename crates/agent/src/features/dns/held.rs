@@ -2,9 +2,9 @@
 //!
 //! After a restart they already wait in the socket, and SERVFAIL would fail them moments before the answer is known. So they
 //! are held until it is. A datagram is held only if its answer would be SERVFAIL. A connection is not read meanwhile,
-//! because its answers keep their order.
+//! because its answers keep their order. Queries that wait for the addresses of [external names](super::targets) are held here too.
 //!
-//! Invariant: nothing is held for longer than [`DNS_HOLD`] after the start, or once the agent has known everything.
+//! Invariant: nothing else is held for longer than [`DNS_HOLD`] after the start, or once the agent has known everything.
 
 use super::message::Outcome;
 use super::{Dns, Input};
@@ -34,15 +34,18 @@ impl Held {
 
     /// Holds a query if this answer to it is SERVFAIL, and there is time and room. Returns whether it is held.
     pub(super) fn holds(&mut self, from: SocketAddr, query: &[u8], answer: &[u8], now: Instant) -> bool {
+        let is_unsure = answer.get(3).is_some_and(|flags| flags & 0xf == Outcome::Unsure as u8);
+        self.is_open(now) && is_unsure && self.hold(from, query)
+    }
+
+    /// Holds a query until the next [`Dns::retry`], if there is room. Returns whether there was.
+    pub(super) fn hold(&mut self, from: SocketAddr, query: &[u8]) -> bool {
         let (count, length) = DNS_HELD;
-        let holds = self.is_open(now)
-            && answer.get(3).is_some_and(|flags| flags & 0xf == Outcome::Unsure as u8)
-            && self.datagrams.len() < count
-            && query.len() <= length;
-        if holds {
+        let has_room = self.datagrams.len() < count && query.len() <= length;
+        if has_room {
             self.datagrams.push((from, query.into()));
         }
-        holds
+        has_room
     }
 
     /// Pauses a connection if the wait is not over. Returns whether it is held.
@@ -85,6 +88,15 @@ impl Dns {
                 cx.out.on(Conn::Dns(conn), ConnOp::Resume);
                 self.serve(conn, self.held.is_complete, cx);
             }
+        }
+    }
+
+    /// Answers the queries that have waited for an external name, unless they need another one.
+    pub(super) fn on_target_known(&mut self, cx: &mut Cx<'_>) {
+        self.retry(cx);
+        let deferred = self.streams.iter().filter(|(_, stream)| stream.is_deferred());
+        for conn in deferred.map(|(conn, _)| *conn).collect::<Vec<_>>() {
+            self.serve(conn, self.held.is_complete, cx);
         }
     }
 

@@ -211,6 +211,8 @@ pub(super) enum Name<'a> {
     Domain,
     /// A name directly below the domain.
     Below(&'a [u8]),
+    /// Any name, encoded with the root.
+    Whole(&'a [u8]),
 }
 
 /// Section of an answer. They follow each other in this order.
@@ -313,6 +315,7 @@ impl<'a> Answer<'a> {
     pub(super) fn name(&mut self, name: Name<'_>) {
         match (name, self.domain_at) {
             (Name::Asked, _) => self.pointer(HEADER as u16),
+            (Name::Whole(name), _) => self.put(name),
             (Name::Domain, Some(at)) => self.pointer(at),
             (Name::Below(label), Some(_)) => {
                 self.text(label);

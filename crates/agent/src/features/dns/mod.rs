@@ -1,7 +1,8 @@
 //! A DNS server for the member list (`dns_addr` in the configuration).
 //!
 //! This file holds the index of the members and the connections of resolvers. [`index`] decides what a name means,
-//! [`answer`] picks its records, [`rotation`] orders them, and [`message`] encodes them. [`updates`] keeps the index current.
+//! [`answer`] picks its records, [`rotation`] orders them, and [`message`] encodes them. [`updates`] keeps the index current,
+//! and [`targets`] has the addresses of external names.
 //!
 //! Invariant: while the member list is incomplete, no answer says that a member exists or does not exist.
 
@@ -12,18 +13,22 @@ pub(crate) mod message;
 mod name;
 mod rotation;
 mod stream;
+mod targets;
 mod updates;
+
+pub(crate) use self::targets::is_target_lookup;
 
 use self::answer::Zone;
 use self::held::Held;
 use self::index::Index;
 use self::message::{Question, Transport};
 use self::rotation::Turns;
-use self::stream::Stream;
+use self::stream::{Served, Stream};
+use self::targets::Targets;
 use self::updates::Updates;
 use crate::config::Settings;
 use crate::cx::Cx;
-use crate::io::{ConnEvent, Socket};
+use crate::io::{ConnEvent, Outbox, ResolveId, Socket};
 use crate::limits::{DNS_CONNECTIONS, DNS_IDLE};
 use crate::text::escape;
 use std::net::{IpAddr, SocketAddr};
@@ -49,6 +54,7 @@ pub(crate) struct Dns {
     buffer: Vec<u8>,
     streams: SortedMap<u64, Stream>,
     held: Held,
+    targets: Targets,
 }
 
 /// Inputs of [`Dns`]. Questions come with `is_complete`, which says that no member is missing from the member list.
@@ -69,6 +75,8 @@ pub(crate) enum Input<'a> {
         is_complete: bool,
     },
     SendFailed(SocketAddr, &'a str),
+    /// The lookup of an external name has found these addresses, or has failed.
+    Resolved(ResolveId, Option<&'a [SocketAddr]>),
     /// This member or its instances have changed.
     HostChanged(&'a Text),
     /// Answer from the current member list from now on, even during a restart.
@@ -104,6 +112,7 @@ impl Dns {
             buffer: Vec::new(),
             streams: SortedMap::new(),
             held: Held::new(now),
+            targets: Targets::default(),
         }
     }
 
@@ -123,6 +132,10 @@ impl Dns {
             Input::Datagram { from, bytes, is_complete } => self.on_datagram(from, bytes, is_complete, cx),
             Input::Conn { conn, event, is_complete } => self.on_conn(conn, event, is_complete, cx),
             Input::SendFailed(to, why) => Dns::on_send_failed(to, why, cx),
+            Input::Resolved(id, found) => {
+                self.targets.on_resolved(id, found, cx.clock.now);
+                self.on_target_known(cx);
+            }
             Input::HostChanged(name) => self.on_host_changed(name, cx),
         }
     }
@@ -140,8 +153,16 @@ impl Dns {
             let ip = from.ip().to_canonical();
             let is_local = ip.is_loopback() || Some(ip) == self.own_ip;
             let transport = if is_local { Transport::LocalDatagram } else { Transport::Datagram };
-            zone.answer(&question, index, (transport, self.turns.draw()), &mut self.buffer);
-            if !self.held.holds(from, bytes, &self.buffer, cx.clock.now) {
+            zone.answer(
+                &question,
+                index,
+                &mut self.targets,
+                (transport, self.turns.draw()),
+                &mut self.buffer,
+            );
+
+            let is_deferred = self.targets.must_wait(cx.clock.now, cx.out) && self.held.hold(from, bytes);
+            if !is_deferred && !self.held.holds(from, bytes, &self.buffer, cx.clock.now) {
                 cx.out.send(Socket::Dns, from, &self.buffer);
             }
         }
@@ -184,13 +205,20 @@ impl Dns {
         self.refresh(cx);
         let (Some(zone), Some(stream)) = (&self.zone, self.streams.get_mut(&conn)) else { return };
         let mut too_large = None;
-        let answer = |bytes: &[u8], buffer: &mut Vec<u8>| {
-            let Some(question) = Question::read(bytes) else { return false };
+        let now = cx.clock.now;
+        let answer = |bytes: &[u8], buffer: &mut Vec<u8>, out: &mut Outbox| {
+            let Some(question) = Question::read(bytes) else { return Served::NoQuestion };
             let index = is_complete.then_some(&mut self.index);
-            if !zone.answer(&question, index, (Transport::Stream, self.turns.draw()), buffer) {
+            if !zone.answer(
+                &question,
+                index,
+                &mut self.targets,
+                (Transport::Stream, self.turns.draw()),
+                buffer,
+            ) {
                 too_large = Some(name::labels(question.name).collect::<Vec<_>>().join(&b'.'));
             }
-            true
+            if self.targets.must_wait(now, out) { Served::Deferred } else { Served::Answered }
         };
         if !stream.serve(answer, &mut self.buffer, cx.out) {
             self.close(conn, cx);
@@ -232,6 +260,9 @@ impl Dns {
         }
         self.expire_held(cx);
         let now = cx.clock.now;
+        if self.targets.expire(now) {
+            self.on_target_known(cx);
+        }
         while let Some((&conn, _)) =
             self.streams.iter().find(|(_, stream)| stream.active_at + DNS_IDLE <= now)
         {
@@ -245,6 +276,7 @@ impl Dns {
             .values()
             .map(|stream| stream.active_at + DNS_IDLE)
             .chain(self.held.deadline())
+            .chain(self.targets.deadline())
             .chain(self.updates.deadline)
             .min()
     }

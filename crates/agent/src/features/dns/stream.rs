@@ -21,14 +21,34 @@ pub(super) struct Stream {
     unsent: usize,
     /// Whether the connection is not read until the resolver has read its answers.
     waits: bool,
+    /// Whether it is not read until its first question can be answered.
+    is_deferred: bool,
     /// Whether the resolver will ask no more.
     has_ended: bool,
+}
+
+/// What has become of one message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Served {
+    Answered,
+    /// It stays first in the stream, and is served again later.
+    Deferred,
+    NoQuestion,
 }
 
 impl Stream {
     pub(super) fn new(number: u64, peer: SocketAddr, now: Instant) -> Stream {
         let (conn, input) = (Conn::Dns(number), Vec::new());
-        Stream { conn, peer, active_at: now, input, unsent: 0, waits: false, has_ended: false }
+        Stream {
+            conn,
+            peer,
+            active_at: now,
+            input,
+            unsent: 0,
+            waits: false,
+            is_deferred: false,
+            has_ended: false,
+        }
     }
 
     pub(super) fn receive(&mut self, bytes: &[u8]) {
@@ -46,21 +66,30 @@ impl Stream {
         }
     }
 
-    /// Answers all questions that have arrived, until the resolver has to read. `answer` writes into `buffer`, and returns
-    /// whether it got a question. Returns whether the connection is still needed.
+    /// Answers all questions that have arrived, until the resolver has to read. `answer` writes into `buffer`.
+    /// Returns whether the connection is still needed.
     pub(super) fn serve(
         &mut self,
-        mut answer: impl FnMut(&[u8], &mut Vec<u8>) -> bool,
+        mut answer: impl FnMut(&[u8], &mut Vec<u8>, &mut Outbox) -> Served,
         buffer: &mut Vec<u8>,
         out: &mut Outbox,
     ) -> bool {
+        if std::mem::take(&mut self.is_deferred) {
+            out.on(self.conn, ConnOp::Resume);
+        }
+
         let mut rest = &self.input[..];
         while !self.waits
             && let Some((question, after)) = first(rest)
         {
-            rest = after;
-            if !answer(question, buffer) {
-                return false;
+            match answer(question, buffer, out) {
+                Served::Answered => rest = after,
+                Served::NoQuestion => return false,
+                Served::Deferred => {
+                    self.is_deferred = true;
+                    out.on(self.conn, ConnOp::Pause);
+                    break;
+                }
             }
             out.write(self.conn, &(buffer.len() as u16).to_be_bytes());
             out.write(self.conn, buffer);
@@ -74,7 +103,11 @@ impl Stream {
         let taken = self.input.len() - rest.len();
         self.input.drain(..taken);
         trim(&mut self.input);
-        self.waits || !self.has_ended
+        self.waits || self.is_deferred || !self.has_ended
+    }
+
+    pub(super) fn is_deferred(&self) -> bool {
+        self.is_deferred
     }
 
     pub(super) fn close(self, out: &mut Outbox) {
@@ -96,7 +129,7 @@ mod tests {
     fn answered_query_leaves_no_memory() {
         let mut stream = Stream::new(1, ([127, 0, 0, 1], 53).into(), Instant::default());
         stream.receive(&vec![0xff; 2 + 0xffff]);
-        assert!(stream.serve(|_, _| true, &mut Vec::new(), &mut Outbox::new()));
+        assert!(stream.serve(|_, _, _| Served::Answered, &mut Vec::new(), &mut Outbox::new()));
         assert_eq!(stream.input.capacity(), 0);
     }
 }

@@ -5,6 +5,7 @@ use super::index::Index;
 use super::index::tests::{index, member};
 use super::message::{DATAGRAM, Question, Transport, kind};
 use super::rotation::Turn;
+use super::targets::Targets;
 use crate::model::domain::Domain;
 use proptest::prelude::*;
 use simple_dns::rdata::RData;
@@ -51,7 +52,8 @@ fn answer_to(message: &[u8], index: Option<&mut Index>) -> Vec<u8> {
 /// The answer, and whether all its records fit.
 fn answer_by(transport: Transport, message: &[u8], index: Option<&mut Index>) -> (Vec<u8>, bool) {
     let (question, mut bytes) = (Question::read(message).expect("it is a question"), b"stale".to_vec());
-    let is_whole = zone().answer(&question, index, (transport, Turn::default()), &mut bytes);
+    let is_whole =
+        zone().answer(&question, index, &mut Targets::default(), (transport, Turn::default()), &mut bytes);
     (bytes, is_whole)
 }
 
