@@ -234,6 +234,12 @@ operations! {
     SlowCommands(Duration),
     /// A restart, during which release 0.3.0 rewrites the snapshot
     Rollback(Duration),
+    /// No sync of the snapshot or the events file returns
+    HungSyncs(Duration),
+    /// A power failure that loses `SNAPSHOT.catalog`, after which the host is isolated for the second duration
+    LoseCatalog(Duration, Duration),
+    /// The host is isolated for a minute, and its operator runs `force-leave` for all others
+    ForceLeave,
     /// A partial failure, in a world with a store
     Partial(Partial, Victim, Duration),
 }
@@ -263,6 +269,9 @@ impl Kind {
     /// Its kinds for all worlds.
     const OF_ENVIRONMENT: [Kind; 5] =
         [Kind::Blackout, Kind::StepClock, Kind::Respell, Kind::Unwritable, Kind::SlowCommands];
+
+    /// The kinds of [`Plan::draw_damage`].
+    const OF_DAMAGE: [Kind; 3] = [Kind::HungSyncs, Kind::LoseCatalog, Kind::ForceLeave];
 
     pub(super) fn needs_instances(self) -> bool {
         Kind::OF_INSTANCES.contains(&self) || Kind::OF_APPLICATIONS.contains(&self)
@@ -305,7 +314,8 @@ impl Plan {
     /// A fifth of the worlds has a store.
     pub fn draw(seed: Seed) -> Plan {
         let has_store = seed.rng("store").below(5) == 0;
-        let plan = Plan::draw_from(seed, &[]);
+        let mut plan = Plan::draw_from(seed, &[]);
+        plan.draw_damage();
         if has_store { plan.with_store(Store::Managed) } else { plan }
     }
 
@@ -323,6 +333,7 @@ impl Plan {
             .filter(|kind| {
                 !kind.needs_instances()
                     && !Kind::OF_ENVIRONMENT.contains(kind)
+                    && !Kind::OF_DAMAGE.contains(kind)
                     && *kind != Kind::Partial
                     && rng.below(2) == 0
             })
@@ -397,6 +408,25 @@ impl Plan {
         if rng.below(4) == 0 {
             self.steps.iter_mut().for_each(|step| step.at = FIRST_STEP + step.at.since(FIRST_STEP) * 3);
         }
+    }
+
+    /// Adds each kind of damage to a sixth of the worlds, where it can do most harm. It has its own randomness.
+    fn draw_damage(&mut self) {
+        let rng = &mut self.seed.rng("damage");
+        for kind in Kind::OF_DAMAGE {
+            if rng.below(6) > 0 {
+                continue;
+            }
+            let near = self.steps[rng.below(self.steps.len())];
+            let host = match kind {
+                Kind::LoseCatalog => HostId(0),
+                Kind::ForceLeave => HostId(self.roles.len() as u32 - 1),
+                _ => near.host,
+            };
+            let operation = Operation::draw(kind, self.roles.len(), rng);
+            self.steps.push(Step { number: self.steps.len() + 1, at: near.at, host, operation });
+        }
+        self.steps.stable_sort_by_key(|step| step.at);
     }
 
     /// Gives the load balancers of a third of the worlds a watcher and a poller. They have their own randomness.
@@ -514,6 +544,9 @@ impl Operation {
             Kind::Unwritable => Operation::Unwritable(time),
             Kind::SlowCommands => Operation::SlowCommands(rng.duration_below(Duration::from_secs(4))),
             Kind::Rollback => Operation::Rollback(time / 8),
+            Kind::HungSyncs => Operation::HungSyncs(time + Duration::from_secs(10)),
+            Kind::LoseCatalog => Operation::LoseCatalog(time / 4, time),
+            Kind::ForceLeave => Operation::ForceLeave,
             Kind::Partial => Partial::draw(time, rng),
         }
     }

@@ -10,12 +10,15 @@ use super::site::machine::SNAPSHOT;
 use crate::disk::Disk;
 use villein_core::time::Duration;
 
-/// Operations among which an isolation is often the only fault of its world.
-const RARE_ISOLATION: [Kind; 16] = {
+const RARE_ISOLATION: [Kind; 16] = rarely(Kind::Isolate);
+const RARE_FORCE_LEAVE: [Kind; 16] = rarely(Kind::ForceLeave);
+
+/// Operations among which this one is often the only fault of its world.
+const fn rarely(kind: Kind) -> [Kind; 16] {
     let mut kinds = [Kind::Tag; 16];
-    kinds[0] = Kind::Isolate;
+    kinds[0] = kind;
     kinds
-};
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
@@ -79,13 +82,15 @@ pub enum Fault {
     LostWrites,
     /// An agent does so with all renewals.
     LostRenewals,
+    /// A host takes the removals in a partitioned host's state for gossip.
+    BelievedRemovals,
     /// A file with a key is written only once.
     UnwatchedKey,
 }
 
 impl Fault {
     /// Each fault with the rule that must notice it.
-    pub(super) const ALL: [(Fault, Rule); 34] = [
+    pub(super) const ALL: [(Fault, Rule); 35] = [
         (Fault::EarlyConfirmation, Rule::DrainedGetsNoTraffic),
         (Fault::DrainNotStored, Rule::OutcomeIsTrue),
         (Fault::SnapshotOverridesCluster, Rule::BalancersFollow),
@@ -105,6 +110,7 @@ impl Fault {
         (Fault::CachedDns, Rule::ConsumersAgree),
         (Fault::CachedLeader, Rule::LeaderIsKnown),
         (Fault::UnnoticedBoot, Rule::StaysOut),
+        (Fault::BelievedRemovals, Rule::HeardStaysIn),
         (Fault::LateConsulApi, Rule::ReadyTogether),
         (Fault::SilentDrain, Rule::DrainNamesUnasked),
         (Fault::SilentStatus, Rule::WriteFailuresShow),
@@ -138,6 +144,7 @@ impl Fault {
             Fault::GreenStatus | Fault::BlamingStatus | Fault::ConcealedPartition => {
                 &[Kind::Isolate, Kind::Tag]
             }
+            Fault::BelievedRemovals => &RARE_FORCE_LEAVE,
             Fault::UnreviewedAlerts => &RARE_ISOLATION,
             _ => &[],
         }

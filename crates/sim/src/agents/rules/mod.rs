@@ -12,6 +12,7 @@ pub(super) mod status;
 
 use super::plan::{Scope, Service, name, time};
 use super::site::children::Job;
+use super::site::damage::REMOVAL_GOSSIP;
 use super::site::machine::{CHECK_EVERY, CHECK_FAILURES, CHECK_TIMEOUTS};
 use super::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
@@ -20,7 +21,7 @@ use villein_agent::internal::model::drain::is_drain;
 use villein_agent::internal::model::service::{self, State};
 use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
 use villein_agent::limits::CHECK_AWAITED;
-use villein_core::member::Tags;
+use villein_core::member::{Status, Tags};
 use villein_core::time::{Duration, Instant};
 use villein_sorted::internal::SortedMap;
 
@@ -47,6 +48,8 @@ pub enum Rule {
     OutInTime,
     /// It does not return while that lasts.
     StaysOut,
+    /// `force-leave` on an isolated host takes no member out of service on the other side.
+    HeardStaysIn,
     /// Files, DNS, HTTP and the Consul API of a host refuse only while all of them do. Files still follow its own instances,
     /// and catch up with what it has known of others, but never fall behind that.
     ReadyTogether,
@@ -110,7 +113,8 @@ pub enum Rule {
 
 impl Rule {
     /// The rules that apply only at times, which a campaign must therefore meet.
-    pub(super) const COUNTED: [Rule; 31] = [
+    pub(super) const COUNTED: [Rule; 32] = [
+        Rule::HeardStaysIn,
         Rule::BrokenIsNotGreen,
         Rule::IsolatedBlamesNobody,
         Rule::FailuresAreNotified,
@@ -224,8 +228,28 @@ impl Oracle {
         self.readers(world)?;
         self.consumers(world)?;
         self.keys(world)?;
+        self.forced_leaves(world)?;
         self.reports(world)?;
         self.singletons(world)
+    }
+
+    fn forced_leaves(&mut self, world: &SiteWorld<'_>) -> Verdict {
+        let truth = &world.env.truth;
+        for &(isolated, removed, at) in &truth.forced_leaves {
+            // A removal that is still gossiped when the partition ends counts as in Serf.
+            let is_only_in_states =
+                truth.isolation_at(isolated, at).is_some_and(|time| time.end >= at + REMOVAL_GOSSIP);
+            if !is_only_in_states || world.hosts[removed.index()].history.has_ever_left() {
+                continue;
+            }
+            for host in world.hosts.iter().filter(|host| host.id != isolated && host.exit.is_none()) {
+                let status = host.agent.node().member(name(removed).as_bytes()).map(|member| member.status);
+                self.require(Rule::HeardStaysIn, status != Some(Status::Leaving), || {
+                    format!("{} has never left, but {} has it as leaving", name(removed), name(host.id))
+                })?;
+            }
+        }
+        Ok(())
     }
 
     /// The rules about what commands must tell the operator.

@@ -41,7 +41,8 @@ enum Command {
     Status,
     /// `villein status`, while the state file at this path cannot be written. That lasts at least until this time.
     FileStatus(String, Instant),
-    Tags,
+    /// A command whose outcome promises nothing that the rules check.
+    Unawaited,
     /// Any request, whose reply goes to [`Site::replies`](super::Site::replies).
     Plain,
 }
@@ -174,7 +175,11 @@ impl SiteWorld<'_> {
 
     pub(super) fn set_tag(&mut self, host: HostId, value: u8) {
         let tags = [("version".into(), value.to_string().into())].into();
-        self.run_command(host, Command::Tags, &Request::Tags(TagChange { tags, ..TagChange::default() }));
+        self.send_unawaited(host, &Request::Tags(TagChange { tags, ..TagChange::default() }));
+    }
+
+    pub(super) fn send_unawaited(&mut self, host: HostId, request: &Request) {
+        self.run_command(host, Command::Unawaited, request);
     }
 
     /// Sends a user event with a name that no other one has.
@@ -317,7 +322,7 @@ impl SiteWorld<'_> {
             Command::Plain => {
                 self.env.replies.insert(conn, if error.is_empty() { Ok(body.to_vec()) } else { Err(error) });
             }
-            Command::FileStatus(..) | Command::Tags => {}
+            Command::FileStatus(..) | Command::Unawaited => {}
         }
         self.finish(conn, None);
     }

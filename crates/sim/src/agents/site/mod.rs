@@ -7,6 +7,7 @@ mod applications;
 pub(super) mod children;
 pub(super) mod clients;
 pub(super) mod consumers;
+pub(super) mod damage;
 mod deploy;
 pub(super) mod docker;
 pub(super) mod floating;
@@ -98,6 +99,8 @@ pub(super) enum Event {
     Renew(HostId, u8, u64),
     /// A host that is busy until then has to wait for the CPU.
     Starve(HostId, Instant),
+    /// The operator of an isolated host removes all others.
+    ForceLeave(HostId),
     /// A client that has never read closes its connection to the run with this number.
     HangUp(HostId, u64, Conn),
 }
@@ -124,6 +127,7 @@ impl Environment for Site<'_> {
             Event::DockerWakes(host) => world.wake_docker(host),
             Event::Renew(host, slot, number) => world.renew(host, slot, number),
             Event::Starve(host, until) => world.starve(host, until),
+            Event::ForceLeave(host) => world.force_leave_failed(host),
             Event::HangUp(host, run, conn) => world.hang_up_stalled(host, run, conn),
         }
     }

@@ -133,6 +133,9 @@ impl SiteWorld<'_> {
                 host.unwritable = (format!("{SNAPSHOT}."), host.unwritable.1.max(now + time));
                 host.run.denied = None;
             }
+            Operation::HungSyncs(time) => host.syncs_hung_until = host.syncs_hung_until.max(now + time),
+            Operation::LoseCatalog(pause, alone) => self.boot_alone(id, pause, alone),
+            Operation::ForceLeave => self.isolate_for_force_leave(id),
             Operation::Partial(partial, victim, time) => self.fail_partially(id, partial, victim, time),
             Operation::SlowCommands(pause) => host.command_pause = pause,
             Operation::Rollback(pause) => {

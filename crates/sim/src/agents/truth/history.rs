@@ -115,6 +115,10 @@ impl History {
         self.powered_off_at == absence.time.end
     }
 
+    pub(in crate::agents) fn has_ever_left(&self) -> bool {
+        self.left_until > Instant::ORIGIN
+    }
+
     pub(super) fn has_left_since(&self, time: Instant) -> bool {
         self.left_until >= time
     }

@@ -59,6 +59,8 @@ pub(super) struct Truth {
     pub(super) unasked: Vec<(HostId, HostId, bool)>,
     /// State files that could not be written, and whether `status` has named them.
     pub(super) unwritable_files: Vec<(HostId, String, bool)>,
+    /// Each `force-leave` so far: the host on which it has run, the host that it has removed, and its time.
+    pub(super) forced_leaves: Vec<(HostId, HostId, Instant)>,
     pub(super) events: Events,
     pub(super) instances: Instances,
     /// The hosts of the last `exec`, and its `-keep`.
@@ -230,6 +232,14 @@ impl Truth {
     /// The last isolation of a host, if it includes this time.
     pub(super) fn isolation_at(&self, host: HostId, at: Instant) -> Option<Range<Instant>> {
         self.last_isolation(host).filter(|time| time.contains(&at))
+    }
+
+    /// Whether the operator has told a host during its last isolation that another one is gone for good.
+    pub(super) fn has_removed(&self, host: HostId, other: HostId) -> bool {
+        let Some(isolation) = self.last_isolation(host) else { return false };
+        self.forced_leaves
+            .iter()
+            .any(|(on, removed, at)| (*on, *removed) == (host, other) && *at >= isolation.start)
     }
 
     pub(super) fn on_blackout(&mut self, time: Range<Instant>) {

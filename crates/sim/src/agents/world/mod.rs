@@ -23,7 +23,7 @@ use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
 use villein_agent::internal::agent::{begin, store_log};
-use villein_agent::internal::io::{Action, Input, all_actions};
+use villein_agent::internal::io::{Action, Input, SyncTarget, all_actions};
 use villein_agent::io::{ChildId, ChildStatus, Clock, Conn, ConnEvent, Outbox, Socket};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
@@ -130,6 +130,8 @@ pub struct Host<L> {
     pub(super) slow_until: Instant,
     /// Until then none ends.
     pub hung_until: Instant,
+    /// Until then no sync of the snapshot or the events file returns. Writes still reach the page cache.
+    pub syncs_hung_until: Instant,
     /// Until then each write of the log takes seconds.
     pub(super) slow_syncs_until: Instant,
     /// Until then its replica handles nothing.
@@ -191,6 +193,8 @@ pub enum Message {
     Exited(ChildId, ChildStatus, Vec<u8>),
     /// The oldest operation on a file is done.
     DiskDone,
+    /// A sync that has had to wait for the disk may be done. The agent has asked for an answer if it has a target.
+    SyncDue(Option<SyncTarget>),
 }
 
 impl From<Input<'static>> for Message {
@@ -258,6 +262,7 @@ impl<E: Environment> World<E> {
             full_until: Instant::ORIGIN,
             slow_until: Instant::ORIGIN,
             hung_until: Instant::ORIGIN,
+            syncs_hung_until: Instant::ORIGIN,
             slow_syncs_until: Instant::ORIGIN,
             replica_frozen_until: Instant::ORIGIN,
             slow_link_until: Instant::ORIGIN,
@@ -394,6 +399,7 @@ impl<E: Environment> World<E> {
                 self.give(id, Input::ChildExited { id: child, status, output: &output, output_total });
             }
             Message::DiskDone => self.finish_disk_job(id),
+            Message::SyncDue(target) => self.finish_sync(id, target),
         }
     }
 
@@ -452,6 +458,8 @@ impl<E: Environment> World<E> {
             Action::Conn { conn: Conn::Gossip(id), op } => self.on_stream(host, id, op),
             Action::Store(op) => self.store(host, op),
             Action::Keep(op) => self.keep(host, op),
+            // The answer must follow the failures of earlier writes, which take up to this long.
+            Action::Sync(target) => self.post(host, self.quick, Message::SyncDue(Some(target))),
             Action::Save { id, path, bytes } => self.begin_disk_job(host, DiskJob::save(id, path, bytes)),
             Action::AppendFile { id, path, tail } => {
                 self.begin_disk_job(host, DiskJob::append(id, path, tail));

@@ -6,7 +6,7 @@
 use super::{Environment, Host, Message, World};
 use crate::network::HostId;
 use std::path::Path;
-use villein_agent::internal::io::{Input, Tail};
+use villein_agent::internal::io::{Input, SyncTarget, Tail};
 use villein_agent::io::{Contents, FileContents, FileId, FileOp, KeepOp, OwnedFileOp, SaveId, StoreOp};
 use villein_core::time::{Duration, Instant};
 
@@ -148,11 +148,29 @@ impl<E: Environment> World<E> {
         let host = &mut self.hosts[id.index()];
         let is_full = self.now < host.full_until;
         host.snapshot.set_full(is_full);
+        if matches!(op, StoreOp::Sync) {
+            return self.finish_sync(id, None);
+        }
 
         // The real driver takes back the part of an append that has fitted.
         if is_full && matches!(op, StoreOp::Append(_)) || !host.snapshot.perform(op) {
             let delay = self.quick();
             self.post(id, delay, Input::StoreFailed { why: DISK_FULL });
+        }
+    }
+
+    pub(super) fn finish_sync(&mut self, id: HostId, target: Option<SyncTarget>) {
+        let host = &mut self.hosts[id.index()];
+        if self.now < host.syncs_hung_until {
+            let delay = host.syncs_hung_until.since(self.now);
+            return self.post(id, delay, Message::SyncDue(target));
+        }
+
+        if target != Some(SyncTarget::Events) {
+            host.snapshot.perform(StoreOp::Sync);
+        }
+        if let Some(target) = target {
+            self.give(id, Input::Synced(target));
         }
     }
 
