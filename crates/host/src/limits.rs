@@ -370,6 +370,9 @@ pub const TRIM_CONNECTIONS: usize = 100;
 /// Time for which a probe waits whether a connection stays open. Docker's proxy closes it within milliseconds.
 pub(crate) const PROBE_LINGER: Duration = Duration::from_millis(300);
 
+/// Time for which a probe waits for a server's greeting. MySQL looks up the client's name first.
+pub(crate) const PROBE_GREETING: Duration = Duration::from_secs(1);
+
 /// Attempts to lock a store that is to be removed, and the pause between them. Its replica exits after at most one more sync.
 pub(crate) const REPLICA_EXIT: (u32, Duration) = (400, Duration::from_millis(50));
 

@@ -48,6 +48,9 @@ pub struct UrlProbe {
     pub avoids_link_local: bool,
     /// Time for all of it.
     pub longest: Duration,
+    /// Whether to send nothing, and to report the first bytes that the server sends within a moment, if any.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub reads_greeting: bool,
 }
 
 /// Whether an address means something else on each host, as a cloud's metadata service does.

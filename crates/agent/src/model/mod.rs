@@ -19,6 +19,7 @@ pub(crate) mod join_token;
 pub(crate) mod kv;
 pub(crate) mod leaders;
 pub(crate) mod moment;
+pub(crate) mod mysql;
 pub(crate) mod network;
 pub(crate) mod outages;
 pub(crate) mod peer;

@@ -131,6 +131,7 @@ remedies! {
     failing_check() = "run the check by hand on that host, and read 'journalctl -u villein'; the host returns to service when it passes";
     failing_service() = "on that host, see 'systemctl --failed', 'ss -lntup' and the service's own log; it gets traffic again when its check passes";
     flapping_check() = "compare the times of the failures in 'journalctl -u villein' on that host with the service's own log; a higher 'successes' keeps traffic away meanwhile";
+    mysql_ban() = "change the check to 'mysqladmin -h HOST ping', which logs in, and then run FLUSH HOSTS on the server: 'mysqladmin flush-hosts'";
     listens_elsewhere() = "make the service listen on the address of this host or on all addresses ('ss -lntup' shows where it does), or change 'advertise'";
     tags_too_long(how) = "{how}; 'villein validate /etc/villein' checks the size";
     all_drained() = "run 'villein drain -off' on one of its hosts; add -service if only the service was drained";

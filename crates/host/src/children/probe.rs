@@ -28,6 +28,9 @@ pub fn perform_url(probe: &UrlProbe) -> Result<Vec<u8>, String> {
     let mut attempts = probe.hosts.iter().map(|host| connect(host, probe.port, probe.avoids_link_local, end));
     let first = attempts.next().ok_or("the check has no host")?;
     let mut stream = first.or_else(|why| attempts.find_map(Result::ok).ok_or(why))?;
+    if probe.reads_greeting {
+        return Ok(stream.greeting());
+    }
     let exchange = Exchange::new(&probe.request, true);
     match &probe.tls_name {
         Some(name) => exchange.run(&mut tls::connect(stream, name, probe.tls_skip_verify)?),
@@ -40,9 +43,11 @@ pub(super) fn literal(host: &str, port: u16) -> Option<SocketAddr> {
     resolve::without_asking(host, port)?.ok()?.pop()
 }
 
-/// The only address of a probe that needs neither a lookup nor TLS.
+/// The only address of a probe that needs no lookup, no TLS and no greeting.
 pub(super) fn plain_address(probe: &UrlProbe) -> Option<SocketAddr> {
-    let ([host], None) = (&probe.hosts[..], &probe.tls_name) else { return None };
+    let ([host], None, false) = (&probe.hosts[..], &probe.tls_name, probe.reads_greeting) else {
+        return None;
+    };
     literal(host, probe.port).filter(|addr| !is_link_local(addr.ip()))
 }
 
@@ -155,6 +160,18 @@ struct Connection {
     end: Instant,
 }
 
+impl Connection {
+    /// The first bytes that the server sends within a moment. A silent server is no failure, because it has accepted.
+    fn greeting(mut self) -> Vec<u8> {
+        let now = Instant::now();
+        self.end = now + limits::PROBE_GREETING.min(self.end.saturating_duration_since(now) / 2);
+
+        let mut buffer = [0; 256];
+        let length = self.read(&mut buffer).unwrap_or(0);
+        buffer[..length].to_vec()
+    }
+}
+
 impl Read for Connection {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.stream.set_read_timeout(Some(left(self.end)?))?;
@@ -217,6 +234,30 @@ mod tests {
         let why =
             std::iter::repeat_with(|| accepts(addr, Duration::from_mins(3))).take(100).find_map(Result::err);
         assert!(why.is_some_and(|why| why.contains("nothing listens behind the published port")));
+    }
+
+    #[test]
+    fn greeting_is_returned_and_silence_passes() {
+        let listener = TcpListener::bind("127.61.0.6:0").expect("it is free");
+        let probe = UrlProbe {
+            hosts: vec!["127.61.0.6".to_owned()],
+            port: listener.local_addr().expect("it is bound").port(),
+            tls_name: None,
+            tls_skip_verify: false,
+            request: String::new(),
+            avoids_link_local: false,
+            longest: Duration::from_mins(3),
+            reads_greeting: true,
+        };
+        assert_eq!(perform_url(&probe), Ok(Vec::new()));
+
+        std::thread::spawn(move || {
+            listener.incoming().for_each(|stream| drop(stream.and_then(|mut one| one.write(b"hi"))));
+        });
+        // A thread that is slow to greet looks like a silent server.
+        assert!(
+            std::iter::repeat_with(|| perform_url(&probe)).take(100).any(|found| found == Ok(b"hi".to_vec()))
+        );
     }
 
     #[test]

@@ -65,6 +65,7 @@ pub fn translate(files: &[ConfigFile], own: &Aliases) -> Translation {
         });
     }
 
+    translator.disable_default_connections();
     translator.note_lost_checks();
     let tags = translator.tags();
     let Translator { services, checks, result, .. } = translator;
@@ -243,6 +244,18 @@ impl Translator {
     fn note_token(&mut self, keys: &Keys) {
         if !keys.peek::<String>("Token").is_empty() {
             self.note("'token' is dropped, because an entry in a file needs none");
+        }
+    }
+
+    /// The default check of a service with an address connects to it. Consul does not, and some servers ban such clients.
+    fn disable_default_connections(&mut self) {
+        for (id, service) in &mut self.services {
+            let connects = service["address"].is_string()
+                && service["port"].is_number()
+                && !service["checks"].is_array();
+            if connects && !self.with_lost_check.contains(id) {
+                service["check"] = "none".into();
+            }
         }
     }
 
@@ -454,6 +467,15 @@ mod tests {
                 "f: service 'worker': it has no port, so 'villein services' does not list it; 'villein why' shows its health",
                 "f: check 'disk': exit status 1 is a warning in Consul, and passes here"
             ]
+        );
+    }
+
+    #[test]
+    fn external_service_without_a_check_gets_no_connection() {
+        let (config, _) = run(&[r#"{"service": {"name": "db", "address": "10.0.0.21", "port": 3306}}"#]);
+        assert_eq!(
+            config["services"],
+            json!([{"name": "db", "address": "10.0.0.21", "port": 3306, "check": "none"}])
         );
     }
 

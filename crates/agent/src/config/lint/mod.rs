@@ -11,6 +11,7 @@ mod dropped;
 pub mod effect;
 pub(crate) mod expression;
 mod floating;
+mod mysql;
 pub(crate) mod name;
 pub mod needs;
 pub(crate) mod shebang;
@@ -198,6 +199,7 @@ pub fn lint(file: &RawConfig) -> Vec<Diagnostic> {
         Some(correction(flaw.at(&format!("files[{at}].check"))))
     }));
     found.extend(check::lint(file).into_iter().map(|(key, flaw)| warning(flaw.at(&key))));
+    found.extend(mysql::lint(file).into_iter().map(|(key, flaw)| warning(flaw.at(&key))));
     found.extend(floating::lint(file).map(|(key, flaw)| warning(flaw.at(&key))));
     found.extend(of_services(file).map(|flaw| warning(flaw.at("services"))));
     found

@@ -15,6 +15,7 @@ use crate::io::{ChildId, ChildStatus, Clock, http_response};
 use crate::limits::{
     CHECK_AWAITED, CHECK_FLAPPING, INSTANCE_WARM_UP, INSTANCE_WARM_UP_PAUSE, UNVERIFIED_CHECK,
 };
+use crate::model::mysql;
 use crate::model::service::check_state::{CheckState, Status};
 use crate::model::service::consul_check::Heartbeat;
 use crate::model::service::endpoint::Endpoint;
@@ -53,6 +54,8 @@ pub(super) struct Check {
     pub(super) is_held: bool,
     /// Whether its last response said that the server is overloaded.
     is_busy: bool,
+    /// Whether the server's last greeting said that it has banned this host. Other hosts still reach it.
+    pub(super) is_banned: bool,
     /// Since when another container may have taken its port unnoticed. One failure is final then, and no success counts.
     unverified_since: Option<Instant>,
     /// Whether its instance has other checks, so that messages must name it.
@@ -111,6 +114,7 @@ impl Check {
             warm_until: Instant::ORIGIN,
             is_held: false,
             is_busy: false,
+            is_banned: false,
             unverified_since: None,
             has_siblings: false,
             last: None,
@@ -238,6 +242,7 @@ impl Check {
         if self.rule != rule {
             self.abandon(abandoned);
             self.rule = rule;
+            self.is_banned = false;
             self.forget_runs(now);
             if !self.rule.method.runs() {
                 self.restart(abandoned, now);
@@ -331,6 +336,7 @@ impl Check {
         };
         let (was_failing, was_busy) = (self.is_failing, self.is_busy);
         self.is_busy = self.rule.options.warns_when_busy && http_response::status(output) == Some(429);
+        self.is_banned = matches!(self.rule.method, Method::Tcp(_)) && mysql::is_ban(output);
         let has_changed = self.end(result, cx) || self.is_busy != was_busy;
         if self.is_failing && !was_failing {
             let subject = format!("{} {}", self.rule.target.word(), self.rule.name);

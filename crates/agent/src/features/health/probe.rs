@@ -11,6 +11,7 @@ use crate::cx::ids::ChildOwner;
 use crate::io::http_response;
 use crate::io::{ChildId, ChildStatus, Probe, UrlProbe};
 use crate::limits::CHECK_REDIRECTS;
+use crate::model::mysql;
 use crate::text::escape;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::gotext;
@@ -150,7 +151,8 @@ fn connect(
     // Drivers of all releases can do this much. The address of an instance is never link-local.
     let plain =
         ProbeOptions { is_untrusted: options.is_untrusted && url.host.is_empty(), ..ProbeOptions::default() };
-    if !url.is_tls && *options == plain {
+    let reads_greeting = http.is_none() && port == mysql::PORT && cx.capabilities.all_actions;
+    if !url.is_tls && !reads_greeting && *options == plain {
         cx.out.probe(id, Probe::Connect { host, port, request, longest });
         return id;
     }
@@ -166,6 +168,7 @@ fn connect(
         request,
         avoids_link_local: options.is_untrusted,
         longest,
+        reads_greeting,
     };
     cx.out.probe_url(id, probe);
     id

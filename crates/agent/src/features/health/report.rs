@@ -181,6 +181,12 @@ impl<'a> Report<'a> {
         })
     }
 
+    /// The checks whose server has banned this host, by their names. A drain does not end that.
+    pub(crate) fn banned(self) -> impl Iterator<Item = &'a str> {
+        let all = self.0.checks.0.iter().chain(self.0.services.checks());
+        all.filter(|check| check.is_banned).map(|check| &*check.rule.name)
+    }
+
     /// The healthy services whose port listens only on other addresses than `own`: name, port, and those addresses.
     pub(crate) fn listening_elsewhere(
         self,

@@ -173,6 +173,9 @@ problems! {
         /// An instance does not listen on the address to which clients are sent.
         InstanceWrongAddress = "instance-wrong-address": Warning, SERVICE, Instance, [listens_elsewhere],
             has_own_alert: true, repair: Repair::InstanceHealthy;
+        /// A MySQL server has [banned the host](../guides/service-discovery.md#mysql-and-mariadb) that checks it. The instance stays in service.
+        InstanceBansHost = "instance-bans-host": Warning, SERVICE, Instance, [mysql_ban],
+            has_own_alert: true, repair: Repair::Unknowable;
         /// A container or registration [is not announced](../guides/containers.md#troubleshooting), because it is invalid, conflicts
         /// with another instance or exceeds a limit.
         InstanceRejected = "instance-rejected": Warning, SETTINGS, Described, [rejected_instance];

@@ -22,6 +22,12 @@ pub(super) fn problems(health: Report<'_>, own: IpAddr, now: Instant) -> Vec<Pro
         let what = format!("listens only on {}, but clients are sent to {}", listed(&addresses), shown(own));
         Problem::new(Code::InstanceWrongAddress, &what, remedy::listens_elsewhere()).of(name)
     }));
+    all.extend(health.banned().map(|name| {
+        let why = format!("MySQL refuses all clients at {own} after too many connections without a login");
+        Problem::new(Code::InstanceBansHost, "has banned the host that checks it", remedy::mysql_ban())
+            .because(&why)
+            .of(name)
+    }));
     all.extend(health.excess().map(|excess| {
         let problem = Problem::new(
             Code::ServicesNotAdvertised,

@@ -435,6 +435,7 @@ impl Guard {
                         tls_skip_verify: skip_verify,
                         request,
                         avoids_link_local: false,
+                        reads_greeting: false,
                         longest,
                     };
                     return self.start_probe(move || probe_url(&url));
