@@ -170,7 +170,8 @@ pub mod features {
 pub mod io {
     pub use crate::io::conn::CATALOG_PEER;
     pub use crate::io::http_response::ResponseReader;
-    pub use crate::io::inner::{Action, Input, SyncTarget, Tail};
+    pub use crate::io::inner::{Action, Input, Overwrite, SyncTarget, Tail};
+    pub use crate::io::mounts::{CopyState, FoundMounts, MountGap, MountedCopy};
     pub use crate::io::outbox::all_actions;
     pub use crate::io::ownership::Ownership;
     pub use crate::io::probe::{Aliases, UrlProbe, is_link_local};

@@ -305,6 +305,14 @@ pub const FILE_ROUNDS: usize = 64;
 /// Interval between checks for deleted files. Whoever has deleted one by mistake notices within a minute.
 pub const FILE_LOOK: Duration = Duration::from_secs(45);
 
+/// Least time between two searches for mounted files: after a change, while a copy is outdated, and otherwise.
+pub(crate) const MOUNTS_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const MOUNTS_OUTDATED: Duration = Duration::from_secs(2);
+pub(crate) const MOUNTS_INTERVAL: Duration = Duration::from_secs(40);
+
+/// Time for which drains wait for such a search. It takes milliseconds.
+pub(crate) const MOUNTS_ANSWER: Duration = Duration::from_secs(5);
+
 /// Times that a file is made anew because somebody else has changed it while it was written.
 pub const FILE_TRIES: u32 = 20;
 

@@ -381,3 +381,10 @@ pub(crate) const REPLICA_BACKLOG: usize = 128 << 20;
 
 /// Silence after which that replica counts as hung. It reports every few seconds, also while its disk is slow.
 pub(crate) const REPLICA_SILENCE: Duration = Duration::from_secs(20);
+
+/// Processes and mount namespaces that one search for mounted files looks at.
+pub(crate) const MOUNT_PROCESSES: usize = 32_768;
+pub(crate) const MOUNT_NAMESPACES: usize = 1024;
+
+/// Bytes of one namespace's mount table that it reads: about 5,000 mounts.
+pub(crate) const MOUNT_TABLE: u64 = 1 << 20;

@@ -5,9 +5,9 @@ use crate::api::consul::CONSUL_CONN;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::faults::Fault;
-use crate::features::{cluster, dns, duties, exec, handlers, health, instances, store};
+use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
 use crate::io::inner::{Input, SyncTarget};
-use crate::io::{Conn, ConnEvent, Outbox, Printed, Signal, Socket};
+use crate::io::{Conn, ConnEvent, Outbox, Printed, ProcessEnv, ResolveId, Signal, Socket};
 use crate::ops;
 use crate::text::escape;
 use std::net::{IpAddr, SocketAddr};
@@ -23,11 +23,8 @@ impl Agent {
             Input::Datagram { socket, from, bytes } => self.on_datagram(socket, from, bytes, out),
             Input::SendFailed { socket, to, why } => self.on_send_failed(socket, to, why, out),
             Input::Conn { conn, event } => self.on_conn(conn, event, out),
-            Input::Resolved { id, result } if dns::is_target_lookup(id) => {
-                self.send(dns::Input::Resolved(id, result.as_deref().ok()), out);
-            }
             Input::Resolved { id, result } => {
-                self.send(cluster::Input::Resolved(id, result.as_deref().map_err(|why| *why)), out);
+                self.on_resolved(id, result.as_deref().map_err(|why| *why), out)
             }
             Input::ChildExited { id, status, output: last, output_total: total } => {
                 self.on_child(id, status, &Printed { first: &[], last, total }, &Printed::default(), out);
@@ -41,12 +38,7 @@ impl Agent {
             Input::Signal(signal) => self.send(cluster::Input::Signal(signal), out),
             Input::Saved { id, result } => self.send(cluster::Input::Saved(id, result), out),
             Input::File { id, result } => self.on_file(id, result, out),
-            Input::Surroundings(environment) => {
-                self.settings.may_have_booted =
-                    !self.features.health.report().has_results_of(&environment.boot);
-                self.settings.process_env = environment;
-                self.send(health::Input::BootKnown, out);
-            }
+            Input::Surroundings(environment) => self.on_process_env(environment, out),
             Input::Remarks(lines) => with_cx!(self, out, |cx| self.ops.doctor.settings.take(lines, cx)),
             Input::Boottime { ahead } => {
                 self.settings.uptime_ahead = Some(ahead);
@@ -82,6 +74,7 @@ impl Agent {
             Input::ReplicaExited(why) => self.send(store::Input::ReplicaExited(&why), out),
             Input::StoreLogFound => self.send(store::Input::LogFound, out),
             Input::DirectoryListed(names) => self.send(store::Input::Listed(&names), out),
+            Input::Mounts(found) => self.send(files::Input::Mounts(*found), out),
             Input::Exposed(files) => with_cx!(self, out, |cx| self.ops.security.on_files(&files, cx)),
             Input::TlsLoaded { address, outcome } => {
                 with_cx!(self, out, |cx| self.ops.local.tls.on_loaded(&address, &outcome, cx));
@@ -90,9 +83,23 @@ impl Agent {
         }
     }
 
+    fn on_resolved(&mut self, id: ResolveId, result: Result<&[SocketAddr], &str>, out: &mut Outbox) {
+        if dns::is_target_lookup(id) {
+            self.send(dns::Input::Resolved(id, result.ok()), out);
+        } else {
+            self.send(cluster::Input::Resolved(id, result), out);
+        }
+    }
+
     fn on_store_failed(&mut self, why: &str, out: &mut Outbox) {
         self.ops.stored_changes.on_write_failed();
         self.drive_node(node_io::Input::StoreFailed { why }, out);
+    }
+
+    fn on_process_env(&mut self, environment: ProcessEnv, out: &mut Outbox) {
+        self.settings.may_have_booted = !self.features.health.report().has_results_of(&environment.boot);
+        self.settings.process_env = environment;
+        self.send(health::Input::BootKnown, out);
     }
 
     fn on_synced(&mut self, target: SyncTarget, out: &mut Outbox) {

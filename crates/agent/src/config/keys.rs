@@ -309,6 +309,12 @@ macro_rules! table {
                     group: Text {},
                 }
             }
+            since "0.8" {
+                "Files": {
+                    /// Overwrite the file instead of replacing it, for a container that mounts only this file
+                    in_place: Flag { default: "false" },
+                }
+            }
         }
 
         $generate! {

@@ -2,6 +2,7 @@
 //!
 //! A new one is a row at the end of `added`: recordings identify variants by their positions, so rows are never reordered.
 
+use super::mounts::FoundMounts;
 use super::ownership::Ownership;
 use super::secret_files::{ExposedFiles, SecretFiles};
 use super::table::enum_table;
@@ -235,6 +236,8 @@ enum_table! {
         Exposed(Box<ExposedFiles>),
         /// The answer to `Sync`. If a write or the sync has failed, `StoreFailed` or `KeepFailed` has come before.
         Synced(SyncTarget),
+        /// The answer to `FindMounts`.
+        Mounts(Box<FoundMounts>),
     }
 
     /// Action that the driver performs for the agent.
@@ -423,7 +426,30 @@ enum_table! {
         FindExposed(&'a SecretFiles),
         /// Sync this file after all earlier operations on it. No other such sync of that file is under way.
         Sync(SyncTarget),
+        /// Find the containers that have these files as mounts of their own. No other such search is under way.
+        FindMounts(&'a [Vec<u8>]),
+        /// Like `File` with `Replace`, for an existing file that must keep its inode.
+        OverwriteFile {
+            /// Identifies the request in the answer.
+            id: FileId,
+            /// Path of the file.
+            #[serde(serialize_with = "raw_path")]
+            path: &'a Path,
+            /// The change.
+            change: &'a Overwrite,
+        },
     }
+}
+
+/// New contents for an existing file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Overwrite {
+    /// What it must still hold.
+    pub old: FileContents,
+    /// What it gets.
+    pub new: FileContents,
+    /// Whether it has a configured owner or group, so that it must not be a link.
+    pub is_owned: bool,
 }
 
 /// A file whose other operations report only their failures.

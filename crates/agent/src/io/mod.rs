@@ -8,6 +8,7 @@ pub(crate) mod conn;
 mod file;
 pub(crate) mod http_response;
 pub(crate) mod inner;
+pub(crate) mod mounts;
 pub(crate) mod outbox;
 pub(crate) mod ownership;
 pub(crate) mod probe;

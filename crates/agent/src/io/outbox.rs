@@ -55,6 +55,8 @@ enum Entry {
     FindExposed(Box<SecretFiles>),
     AppendFile(FileId, PathBuf, Box<Tail>),
     FileAs(FileId, PathBuf, Box<(OwnedFileOp, Ownership)>),
+    FindMounts(Vec<Vec<u8>>),
+    OverwriteFile(FileId, PathBuf, Box<super::inner::Overwrite>),
     WriteReplica(Vec<u8>),
     ProbeUrl(ChildId, Box<super::UrlProbe>),
 }
@@ -104,6 +106,8 @@ impl Outbox {
             Entry::FileAs(id, path, job) => {
                 Action::FileAs { id: *id, path, op: job.0.op(), ownership: &job.1 }
             }
+            Entry::FindMounts(paths) => Action::FindMounts(paths),
+            Entry::OverwriteFile(id, path, change) => Action::OverwriteFile { id: *id, path, change },
             Entry::LoadTls(files) => Action::LoadTls(files),
             Entry::ListDirectory(directory) => Action::ListDirectory(directory),
             Entry::FindExposed(files) => Action::FindExposed(files),
@@ -265,6 +269,14 @@ impl Outbox {
 
     pub(crate) fn file_as(&mut self, id: FileId, path: PathBuf, op: FileOp<'_>, ownership: Ownership) {
         self.entries.push(Entry::FileAs(id, path, (OwnedFileOp::of(op), ownership).into()));
+    }
+
+    pub(crate) fn overwrite_file(&mut self, id: FileId, path: PathBuf, change: super::inner::Overwrite) {
+        self.entries.push(Entry::OverwriteFile(id, path, change.into()));
+    }
+
+    pub(crate) fn find_mounts(&mut self, paths: Vec<Vec<u8>>) {
+        self.entries.push(Entry::FindMounts(paths));
     }
 
     pub(crate) fn append_file(&mut self, id: FileId, path: PathBuf, tail: Tail) {

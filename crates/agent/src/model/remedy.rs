@@ -131,7 +131,7 @@ remedies! {
     failing_check() = "run the check by hand on that host, and read 'journalctl -u villein'; the host returns to service when it passes";
     failing_service() = "on that host, see 'systemctl --failed', 'ss -lntup' and the service's own log; it gets traffic again when its check passes";
     flapping_check() = "compare the times of the failures in 'journalctl -u villein' on that host with the service's own log; a higher 'successes' keeps traffic away meanwhile";
-    mysql_ban() = "change the check to 'mysqladmin -h HOST ping', which logs in, and then run FLUSH HOSTS on the server: 'mysqladmin flush-hosts'";
+    mysql_ban() = "use a check that logs in, such as a ping by mysqladmin, and then run FLUSH HOSTS on the server: 'mysqladmin flush-hosts'";
     listens_elsewhere() = "make the service listen on the address of this host or on all addresses ('ss -lntup' shows where it does), or change 'advertise'";
     tags_too_long(how) = "{how}; 'villein validate /etc/villein' checks the size";
     all_drained() = "run 'villein drain -off' on one of its hosts; add -service if only the service was drained";
@@ -165,6 +165,9 @@ remedies! {
     unreadable_keys() = "see 'villein voters'";
     invalid_value(key) = "store a valid value, or delete the key; to see it, run 'sudo villein kv get {key}'";
     failing_copy(key) = "correct what the error names: the file's owner, its commands, or the value, whose size 'sudo villein kv get {key} | wc -c' shows; the agent retries automatically";
+    single_mount() = "mount the file's directory instead, or set \"in_place\": true for the file and run 'systemctl reload villein'; then recreate or restart the container";
+    replaced_mount() = "run 'docker restart' for the container, and let no other program replace the file; or mount its directory instead";
+    unseen_mounts() = "compare the files with the mounts in 'docker inspect', and mount their directories, or set \"in_place\": true";
     file_warning() = "correct the member's name or tags (see 'villein members'), or change the file's entry or template and run 'systemctl reload villein'";
     failed_handler() = "read its output with 'journalctl -u villein' on that host";
     slow_handler() = "find its process with 'systemctl status villein', kill it if it is hung, and set a 'timeout' for the handler";
@@ -231,7 +234,8 @@ mod tests {
     fn no_command_has_a_placeholder() {
         for text in ALL {
             for word in ["NAME", "PATH", "ADDRESS", "FILE", "DEVICE", "HOST"] {
-                assert!(!text.contains(word), "{text}");
+                let mut words = text.split(|character: char| !character.is_ascii_alphabetic());
+                assert!(!words.any(|found| found == word), "{text}");
             }
         }
     }

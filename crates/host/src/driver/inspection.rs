@@ -1,6 +1,6 @@
 //! Looks at files for the agent, without changing them. It runs on a thread, because a disk may hang.
 
-use super::exposure;
+use super::{exposure, mounts};
 use crate::fs::files;
 use crate::fs::path::Dir;
 use std::ffi::OsStr;
@@ -16,12 +16,15 @@ pub(super) enum Inspection {
     Directory(PathBuf),
     /// Which of these files every user can read.
     Exposure(SecretFiles),
+    /// Which containers have these files as mounts of their own.
+    Mounts(Vec<Vec<u8>>),
 }
 
 impl Inspection {
     pub(super) fn perform(self) -> Input<'static> {
         match self {
             Inspection::Exposure(files) => Input::Exposed(exposure::find(&files).into()),
+            Inspection::Mounts(paths) => Input::Mounts(mounts::find(&paths).into()),
             Inspection::Writable(paths) => {
                 let error = |path: Vec<u8>| {
                     let why = files::check_access(Path::new(OsStr::from_bytes(&path))).err()?;

@@ -13,7 +13,7 @@ use crate::net::resolve::Resolver;
 use crate::net::unix_requests::UnixRequests;
 use std::collections::{BTreeMap, VecDeque};
 use villein_agent::internal::io::{Action, Input};
-use villein_agent::io::{ChildId, ChildStatus, Conn, ConnOp, Socket};
+use villein_agent::io::{ChildId, ChildStatus, Conn, ConnOp, Process, Program, Socket};
 use villein_rpc::system::os_words;
 
 /// Everything that actions work on, except the network.
@@ -90,16 +90,8 @@ impl Machine {
                 let entry = self.writers.take_entry(id);
                 self.answers.expect_exit(id, self.children.spawn_with(id, spawn, entry));
             }
-            Action::Run { id, program } => {
-                if let Err(why) = self.children.run(id, program) {
-                    self.answers.push(program_not_started(id, why));
-                }
-            }
-            Action::Adopt { id, process } => {
-                if self.children.adopt(id, process).is_err() {
-                    self.answers.push(without_output(id, ChildStatus::Gone));
-                }
-            }
+            Action::Run { id, program } => self.run(id, program),
+            Action::Adopt { id, process } => self.adopt(id, process),
             Action::Probe { id, probe } => self.answers.expect_exit(id, self.children.probe(id, probe)),
             Action::ProbeUrl { id, probe } => {
                 self.answers.expect_exit(id, self.children.probe_url(id, probe.clone()));
@@ -119,6 +111,10 @@ impl Machine {
             Action::StopReplica => self.replica = None,
             Action::CheckWritable(paths) => self.writers.check_writable(paths.to_vec()),
             Action::FindExposed(files) => self.writers.find_exposed(files),
+            Action::FindMounts(paths) => self.answers.extend(self.writers.find_mounts(paths)),
+            Action::OverwriteFile { id, path, change } => {
+                self.answers.extend(self.writers.overwrite(id, path, change));
+            }
             Action::ListDirectory(directory) => self.writers.list_directory(directory),
             Action::LoadTls(files) => self.answers.extend(self.tls.load(files)),
             Action::Keep(ref op) => self.answers.extend(self.writers.keep(op)),
@@ -142,6 +138,18 @@ impl Machine {
             Action::Exit(status) => return Some(status),
         }
         None
+    }
+
+    fn run(&mut self, id: ChildId, program: &Program) {
+        if let Err(why) = self.children.run(id, program) {
+            self.answers.push(program_not_started(id, why));
+        }
+    }
+
+    fn adopt(&mut self, id: ChildId, process: &Process) {
+        if self.children.adopt(id, process).is_err() {
+            self.answers.push(without_output(id, ChildStatus::Gone));
+        }
     }
 
     pub(super) fn flush_answers(&mut self, net: &mut impl Net) {

@@ -10,6 +10,7 @@ pub(crate) mod console;
 mod exposure;
 mod inspection;
 mod machine;
+mod mounts;
 pub(crate) mod signals;
 mod tls;
 mod users;

@@ -21,7 +21,9 @@ use crate::os::notify;
 use crate::os::worker::{Ending, Worker, thread_named};
 use crate::preflight::lints;
 use std::collections::BTreeMap;
-use villein_agent::internal::io::{Ownership, SecretFiles, SyncTarget, Tail};
+use villein_agent::internal::io::{
+    FoundMounts, MountGap, Overwrite, Ownership, SecretFiles, SyncTarget, Tail,
+};
 
 use std::io;
 
@@ -71,6 +73,7 @@ enum FileJob {
     ReadConfig(Vec<PathBuf>, Arc<RawConfig>),
     Shared(FileId, PathBuf, OwnedFileOp),
     Owned(FileId, PathBuf, OwnedFileOp, Ownership),
+    InPlace(FileId, PathBuf, Overwrite),
     Append(FileId, PathBuf, Tail),
 }
 
@@ -101,6 +104,10 @@ impl FileJob {
                 id,
                 result: owner::work_on(&path, op.op(), &ownership).map(|bytes| bytes.map(FileContents)),
             },
+            FileJob::InPlace(id, path, change) => Arrival::File {
+                id,
+                result: file_ops::overwrite(&path, &change).map(|bytes| bytes.map(FileContents)),
+            },
             FileJob::Append(id, path, tail) => {
                 Arrival::File { id, result: file_ops::append(&path, &tail).map(|()| None) }
             }
@@ -117,7 +124,10 @@ impl FileJob {
             FileJob::Save(id, path, _) => {
                 Arrival::Saved { id, result: Err(format!("open {}: {why}", path.display())) }
             }
-            FileJob::Shared(id, path, _) | FileJob::Owned(id, path, ..) | FileJob::Append(id, path, _) => {
+            FileJob::Shared(id, path, _)
+            | FileJob::Owned(id, path, ..)
+            | FileJob::InPlace(id, path, _)
+            | FileJob::Append(id, path, _) => {
                 Arrival::File { id, result: Err(format!("open {}: {why}", path.display())) }
             }
             FileJob::ReadConfig(..) => {
@@ -186,6 +196,17 @@ impl Writers {
         )
     }
 
+    pub(crate) fn overwrite(&mut self, id: FileId, path: &Path, change: &Overwrite) -> Option<Arrival> {
+        submit(&mut self.shared, FileJob::InPlace(id, path.to_owned(), change.clone()), &self.inbox)
+    }
+
+    /// Returns the answer at once if there is no room for the job, because the agent asks again only after an answer.
+    pub(crate) fn find_mounts(&mut self, paths: &[Vec<u8>]) -> Option<Input<'static>> {
+        let is_queued = self.inspect(Inspection::Mounts(paths.to_vec()));
+        (!is_queued)
+            .then(|| Input::Mounts(FoundMounts { copies: Vec::new(), gap: Some(MountGap::TooMany) }.into()))
+    }
+
     /// Tests whether these files could be written.
     pub(crate) fn check_writable(&mut self, paths: Vec<Vec<u8>>) {
         self.inspect(Inspection::Writable(paths));
@@ -199,8 +220,8 @@ impl Writers {
         self.inspect(Inspection::Directory(directory.to_owned()));
     }
 
-    /// Without room for the job there is no answer, and the last one stands.
-    fn inspect(&mut self, inspection: Inspection) {
+    /// Returns whether there was room for the job. Otherwise there is no answer, and the last one stands.
+    fn inspect(&mut self, inspection: Inspection) -> bool {
         let inbox = self.inbox.clone();
         let start = || {
             Worker::<Inspection>::start(thread_named("files"), limits::FILE_JOBS, move |jobs| {
@@ -209,9 +230,7 @@ impl Writers {
                 }
             })
         };
-        if let Ok(worker) = started(&mut self.inspections, start) {
-            let _ = worker.submit(inspection);
-        }
+        started(&mut self.inspections, start).is_ok_and(|worker| worker.submit(inspection).is_ok())
     }
 
     /// Changes the snapshot file. A failure arrives later, or is returned at once.

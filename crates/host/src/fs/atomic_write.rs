@@ -4,7 +4,7 @@
 //! contents, even after a crash. Mode, group and owner are preserved where the system allows. Concurrent changes by
 //! other programs are not lost: they are reported to the caller.
 //!
-//! Invariant: a file is written in place, where a crash could truncate it, only if it cannot be replaced: its directory
+//! Invariant: a file is written in place, where a crash could truncate it, only on request or if it cannot be replaced: its directory
 //! is not writable, it is a mount point, as in containers, or its ACL or label cannot be copied.
 
 use crate::fs::attributes;
@@ -19,6 +19,9 @@ use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 
+/// What precedes and follows the name of a file in that of its draft.
+pub(crate) const DRAFT_AFFIXES: (&str, &str) = (".", ".villein");
+
 /// Replaces a file that holds what is known of it.
 pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32, known: Known<'_>) -> Result<(), Unsaved> {
     let target = Entry::target(path).map_err(Failure::of("open"))?;
@@ -29,11 +32,17 @@ pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32, known: Known<'_>) ->
 
     match rename_draft(&target, bytes, (old, mode), known, &|_| Ok(())) {
         Err(Unsaved::Failed(failure)) if exists && failure.is_unreplaceable() => {
-            known.check(&target)?;
-            write_in_place(&target, bytes).map_err(Unsaved::Failed)
+            overwrite(&target, bytes, known)
         }
         replaced => replaced,
     }
+}
+
+/// Changes a file that holds what is known of it, and keeps its inode.
+pub(super) fn overwrite(target: &Entry, bytes: &[u8], known: Known<'_>) -> Result<(), Unsaved> {
+    known.check(target)?;
+    let file = target.open(OFlags::RDWR).map_err(Failure::of("open"))?;
+    Ok(write_in_place(file, bytes)?)
 }
 
 /// `prepare` gets the draft while that is still empty.
@@ -44,7 +53,8 @@ pub(super) fn rename_draft(
     known: Known<'_>,
     prepare: &dyn Fn(&File) -> Result<(), Failure>,
 ) -> Result<(), Unsaved> {
-    let mut draft = AtomicWrite::create(target.sibling(".", ".villein"), PRIVATE)?;
+    let (prefix, suffix) = DRAFT_AFFIXES;
+    let mut draft = AtomicWrite::create(target.sibling(prefix, suffix), PRIVATE)?;
     match old {
         Some(old) => draft.copy_metadata(&old)?,
         None => draft.allow(mode)?,
@@ -233,8 +243,7 @@ impl Drop for AtomicWrite {
 
 /// Overwrites a file, and then cuts off the rest, so that a reader never finds it empty. If that fails, the old bytes
 /// come back.
-fn write_in_place(target: &Entry, bytes: &[u8]) -> Result<(), Failure> {
-    let mut file = target.open(OFlags::RDWR).map_err(Failure::of("open"))?;
+fn write_in_place(mut file: File, bytes: &[u8]) -> Result<(), Failure> {
     let mut old = Vec::new();
     file.read_to_end(&mut old).map_err(Failure::of("read"))?;
     // On a full disk nothing may be touched. Not every file system can reserve space.
@@ -307,7 +316,7 @@ mod tests {
         }
         let dir = TempDir::new();
         let path = dir.with("tags.json", "a longer text");
-        write_in_place(&entry(&path), b"short").expect("it is ours");
+        overwrite(&entry(&path), b"short", Known::Nothing).expect("it is ours");
         assert_eq!(read(&path), Ok(Some(b"short".to_vec())));
     }
 

@@ -1,5 +1,6 @@
 //! Operations on files that other programs or other agents use too.
 
+use super::atomic_write::{self, Known, Unsaved};
 use super::files::{
     check_distinct, exchange, open_regular, path_error, read_opened, read_whole, remove, save,
 };
@@ -12,7 +13,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use villein_agent::internal::features::files::round::is_sidecar;
-use villein_agent::internal::io::Tail;
+use villein_agent::internal::io::{Overwrite, Tail};
 use villein_agent::io::FileOp;
 
 /// Does something with a file that other programs read. Returns the contents of a file that was read, if it exists, or
@@ -39,6 +40,21 @@ pub fn work_on(path: &Path, op: FileOp<'_>) -> Result<Option<Vec<u8>>, String> {
         FileOp::ReadLocked => return read_locked(path),
     }
     Ok(None)
+}
+
+/// Like [`FileOp::Replace`], but through the file's present inode.
+pub(crate) fn overwrite(path: &Path, change: &Overwrite) -> Result<Option<Vec<u8>>, String> {
+    let target = if change.is_owned { Entry::named(path) } else { Entry::target(path) };
+    let target = target.map_err(|error| path_error("open", path, &error))?;
+
+    match atomic_write::overwrite(&target, &change.new.0, Known::Holds(Some(&change.old.0))) {
+        // A file with an owner must first be read again, which applies the ownership.
+        Err(Unsaved::Changed(Some(_))) if change.is_owned => {
+            Err(format!("write {}: another process has changed the file", path.display()))
+        }
+        Err(Unsaved::Changed(Some(now))) => Ok(Some(now)),
+        written => written.map(|()| None).map_err(|unsaved| unsaved.message(path)),
+    }
 }
 
 /// Adds bytes to a file that the agent has written, unless somebody has changed its length or linked it since.

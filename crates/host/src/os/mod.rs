@@ -6,6 +6,7 @@ pub(crate) mod alone;
 pub(crate) mod clock;
 pub(crate) mod machine;
 pub(crate) mod memory;
+pub(crate) mod mount_table;
 pub(crate) mod notify;
 pub(crate) mod pool;
 pub(crate) mod priority;

@@ -66,6 +66,11 @@ impl FileRule {
         self.spec == other.spec
     }
 
+    /// Whether it keeps its inode, so that a container which mounts it singly sees its changes.
+    pub(crate) fn is_in_place(&self) -> bool {
+        self.spec.in_place == Some(true)
+    }
+
     /// Its mode if it has values of the store.
     pub(crate) fn private_mode(&self) -> u32 {
         if self.spec.mode.is_some() { self.plan.mode } else { PRIVATE_MODE }

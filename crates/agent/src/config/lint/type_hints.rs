@@ -205,7 +205,8 @@ fn handlers(value: &Json) -> Option<String> {
 }
 
 /// Keys of entries that count as the name of an entry when they stand in an object in place of the list.
-const NAMES: [&str; 7] = ["address", "headers", "id", "keep_last", "may_fail", "statuses", "successes"];
+const NAMES: [&str; 8] =
+    ["address", "headers", "id", "in_place", "keep_last", "may_fail", "statuses", "successes"];
 
 /// The list for an object that has entries by their names. A text in place of an entry is the value of `main`.
 fn records<R: Record>(value: &Json, main: &str) -> Option<String> {

@@ -64,7 +64,7 @@ pub(super) struct GeneratedFile {
     /// Why they have the other hosts only as they were last known.
     made_stale: Option<StaleReason>,
     /// Time at which this agent last changed the file.
-    written: Option<Clock>,
+    pub(super) written: Option<Clock>,
     /// Used only for templates, because the formats route no traffic.
     loaded: Loaded,
     /// The services that its template has read last. The next render begins with those.

@@ -13,7 +13,8 @@ use crate::cx::child::output::explained;
 use crate::cx::child::timeout::redacted;
 use crate::cx::child::{Command, log_unredacted};
 use crate::cx::ids::{ChildOwner, FileOwner};
-use crate::io::{ChildId, ChildStatus, FileId, FileOp};
+use crate::io::inner::Overwrite;
+use crate::io::{ChildId, ChildStatus, FileContents, FileId, FileOp};
 use crate::limits::{FILE_COMMAND, FILE_LOOK};
 use crate::model::contact::StaleReason;
 use std::path::PathBuf;
@@ -320,14 +321,9 @@ impl Group {
             }
             Step::Run(line) => Awaited::Command(Command::start(ChildOwner::Files, &line, FILE_COMMAND, cx)),
             Step::File(path, op) => {
-                let id = cx.ids.new_file(FileOwner::Files);
                 let shared = running.round.shared_file();
                 let file = self.files.iter().find(|file| Some(&*file.rule.plan.path) == shared);
-                match file.and_then(|file| file.rule.ownership.clone()) {
-                    Some(ownership) => cx.out.file_as(id, path, op, ownership),
-                    None => cx.out.file(id, path, op),
-                }
-                Awaited::File(id)
+                Awaited::File(start_operation(path, op, file.map(|file| &file.rule), cx))
             }
         };
         self.running = Some(running);
@@ -361,6 +357,27 @@ impl Group {
             }
         }
     }
+}
+
+/// Has the driver work on a file. `rule` is `None` for a backup, which only the agent reads.
+fn start_operation(path: PathBuf, op: FileOp<'_>, rule: Option<&FileRule>, cx: &mut Cx<'_>) -> FileId {
+    let id = cx.ids.new_file(FileOwner::Files);
+    let ownership = rule.and_then(|rule| rule.ownership.clone());
+    match (op, ownership) {
+        (FileOp::Replace { old: Some(old), new, .. }, ownership)
+            if rule.is_some_and(FileRule::is_in_place) =>
+        {
+            let change = Overwrite {
+                old: FileContents(old.0.to_vec()),
+                new: FileContents(new.0.to_vec()),
+                is_owned: ownership.is_some(),
+            };
+            cx.out.overwrite_file(id, path, change);
+        }
+        (_, Some(ownership)) => cx.out.file_as(id, path, op, ownership),
+        (_, None) => cx.out.file(id, path, op),
+    }
+    id
 }
 
 /// Why a file is not written that was taken out of the configuration during its round.

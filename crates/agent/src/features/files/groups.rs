@@ -18,6 +18,8 @@ pub(super) struct Groups {
     all: Vec<Group>,
     /// Places of the groups whose round is under way.
     busy: Vec<usize>,
+    /// Places of those whose round has ended since [`take_ended`](Groups::take_ended).
+    ended: Vec<usize>,
     /// Places of the others, by the time of their next round.
     queue: SortedSet<(Instant, usize)>,
     /// Files on which the round of their former group still works.
@@ -33,6 +35,17 @@ impl Groups {
 
     pub(super) fn files_mut(&mut self) -> impl Iterator<Item = &mut GeneratedFile> {
         self.all.iter_mut().flat_map(|group| &mut group.files)
+    }
+
+    /// The files on which no round works.
+    pub(super) fn idle_files(&self) -> impl Iterator<Item = &GeneratedFile> {
+        self.all.iter().filter(|group| !group.is_busy()).flat_map(|group| &group.files)
+    }
+
+    /// The files whose round has ended since the last call.
+    pub(super) fn take_ended(&mut self) -> impl Iterator<Item = &GeneratedFile> {
+        let all = &self.all;
+        std::mem::take(&mut self.ended).into_iter().flat_map(move |at| &all[at].files)
     }
 
     /// The groups whose round is under way.
@@ -61,6 +74,7 @@ impl Groups {
             self.all[at].restart(files, now);
         }
         self.all.retain(|group| group.is_busy() || !group.files.is_empty());
+        self.ended.clear();
         self.moved = self.find_moved();
         self.change(|_| {});
     }
@@ -81,6 +95,9 @@ impl Groups {
     pub(super) fn advance(&mut self, mut act: impl FnMut(&mut Group)) {
         for at in std::mem::take(&mut self.busy) {
             act(&mut self.all[at]);
+            if !self.all[at].is_busy() {
+                self.ended.push(at);
+            }
             self.place(at);
         }
         if !self.moved.is_empty() {

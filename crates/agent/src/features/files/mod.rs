@@ -17,6 +17,7 @@ mod groups;
 mod loaded;
 mod lookups;
 mod manifest;
+mod mounts;
 mod provenance;
 mod report;
 pub(crate) mod round;
@@ -27,11 +28,14 @@ pub(crate) use self::report::{Blocker, FileReport, FileState, HoldReason, Report
 
 use self::basis::{Basis, Memory};
 use self::file::GeneratedFile;
+use self::group::Group;
 use self::groups::Groups;
 use self::manifest::Manifest;
+use self::mounts::Mounts;
 use self::schedule::Urgency;
 use crate::cx::Cx;
 use crate::cx::file_stamps::{FileKey, FileStamps};
+use crate::io::mounts::FoundMounts;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId};
 use crate::limits::FILE_GLANCE;
 use crate::model::contact::StaleReason;
@@ -52,6 +56,7 @@ use villein_sorted::internal::{SortedMap, SortedSet};
 pub(crate) struct Files {
     groups: Groups,
     manifest: Manifest,
+    mounts: Mounts,
     values: values::Cache,
     /// Whether the agent runs: it has started, and does not leave.
     is_running: bool,
@@ -99,6 +104,8 @@ pub(crate) enum Input<'a> {
     /// The store's answer for a scope that templates read.
     Value(&'a kv::Scope, kv::Outcome),
     File(FileId, Result<Option<FileContents>, &'a str>),
+    /// The containers that have generated files as mounts of their own.
+    Mounts(FoundMounts),
     /// A `check` or `reload` command has exited with this output.
     Child(ChildId, &'a ChildStatus, &'a [u8]),
 }
@@ -149,8 +156,9 @@ impl Files {
             Input::Hurry(member) => self.hurry(member, cx),
             Input::Value(scope, outcome) => self.values.on_answer(scope, outcome, cx),
             Input::File(id, result) => self.on_file(id, result, cx),
+            Input::Mounts(found) => self.mounts.on_found(found, &self.groups, cx),
             Input::Child(id, status, output) => {
-                self.groups.advance(|group| group.on_child((id, status), output, &mut self.manifest, cx));
+                self.advance(cx, |group, manifest, cx| group.on_child((id, status), output, manifest, cx));
             }
         }
     }
@@ -185,6 +193,7 @@ impl Files {
         }
         FileStamps::retain(&files.iter().map(|file| FileKey::of(&file.rule.plan.path)).collect(), cx);
         self.groups.restart(files, cx.clock.now);
+        self.mounts.on_reload(&self.groups);
         if self.has_files() {
             self.manifest.begin(cx);
         }
@@ -192,7 +201,8 @@ impl Files {
 
     /// Begins the rounds that are due.
     fn on_tick(&mut self, cx: &mut Cx<'_>) {
-        self.groups.advance(|group| group.on_tick(&mut self.manifest, cx));
+        self.advance(cx, Group::on_tick);
+        self.mounts.on_tick(&self.groups, cx);
         self.values.on_tick(&mut self.groups, cx);
         self.values.save(cx);
         if self.may_begin() {
@@ -310,7 +320,8 @@ impl Files {
         let may_begin = self.may_begin();
         let recall = self.memory.deadline().filter(|_| self.knows_own_instances);
         let own = [self.glance, self.expiry, recall].into_iter().flatten().filter(|_| may_begin);
-        self.groups.deadline(may_begin).into_iter().chain(own).chain(self.values.deadline()).min()
+        let parts = [self.groups.deadline(may_begin), self.values.deadline(), self.mounts.deadline()];
+        parts.into_iter().flatten().chain(own).min()
     }
 
     /// Handles the end of an operation on a file.
@@ -318,7 +329,15 @@ impl Files {
         self.manifest.on_file(id, &result, cx);
         self.values.on_file(id, &result, cx);
         let result = result.map(|held| held.map(|held| held.0)).map_err(str::to_owned);
-        self.groups.advance(|group| group.on_file(id, &result, &mut self.manifest, cx));
+        self.advance(cx, |group, manifest, cx| group.on_file(id, &result, manifest, cx));
+    }
+
+    /// Lets each group act whose round is under way.
+    fn advance(&mut self, cx: &mut Cx<'_>, mut act: impl FnMut(&mut Group, &mut Manifest, &mut Cx<'_>)) {
+        self.groups.advance(|group| act(group, &mut self.manifest, cx));
+        for file in self.groups.take_ended() {
+            self.mounts.on_round_ended(file, cx);
+        }
     }
 }
 

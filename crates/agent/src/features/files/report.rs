@@ -2,8 +2,9 @@
 
 use super::Files;
 use super::file::GeneratedFile;
-use crate::config::entry::file::Source;
+use crate::config::entry::file::{FileRule, Source};
 use crate::io::Clock;
+use crate::io::mounts::{MountGap, MountedCopy};
 use crate::model::contact::StaleReason;
 use crate::model::service::Services;
 use std::collections::BTreeMap;
@@ -80,6 +81,11 @@ pub(crate) enum Blocker<'a> {
     Writing {
         path: String,
     },
+    /// A container or process still has the file's old contents.
+    OutdatedCopy {
+        path: String,
+        holder: &'a str,
+    },
 }
 
 /// What the update of a file waits for.
@@ -148,10 +154,28 @@ impl<'a> Report<'a> {
         if !self.0.may_begin() {
             return Some(Blocker::NotRunning);
         }
-        let mut files = self.0.groups.files().filter(|file| service.is_empty() || file.may_show(service));
-        files
-            .find(|file| file.routes_to(member, services) && !file.is_right_for(changes))
-            .map(GeneratedFile::blocker)
+        let files = self.0.groups.files().filter(|file| service.is_empty() || file.may_show(service));
+        files.filter(|file| file.routes_to(member, services)).find_map(|file| self.blocker_of(file, changes))
+    }
+
+    fn blocker_of(self, file: &'a GeneratedFile, changes: u64) -> Option<Blocker<'a>> {
+        let mounts = &self.0.mounts;
+        if !file.is_right_for(changes) || mounts.awaits(file) {
+            return Some(file.blocker());
+        }
+        let copy = mounts.copies(file).iter().find(|copy| copy.is_outdated())?;
+        Some(Blocker::OutdatedCopy { path: file.shown(), holder: &copy.holder })
+    }
+
+    /// The files that containers mount singly, each with its rule and those copies.
+    pub(crate) fn mounted(self) -> impl Iterator<Item = (String, &'a FileRule, &'a [MountedCopy])> {
+        let all = self.0.groups.files().map(move |file| (file, self.0.mounts.copies(file)));
+        all.filter(|(_, copies)| !copies.is_empty()).map(|(file, copies)| (file.shown(), &file.rule, copies))
+    }
+
+    /// Why there may be more of those.
+    pub(crate) fn mount_gap(self) -> Option<MountGap> {
+        self.0.mounts.gap.filter(|_| self.has_files())
     }
 }
 

@@ -230,6 +230,12 @@ problems! {
         FileInvalidValue = "file-invalid-value": Warning, FILE, File, [invalid_value];
         /// A generated file has waited 20 s for its disk, or for its check or reload command.
         FileSlow = "file-slow": Warning, FILE, File, [hung_disk, slow_file_command];
+        /// A container [mounts a generated file singly](../guides/generated-files.md#files-in-containers), and still has its old contents.
+        FileCopyOutdated = "file-copy-outdated": Critical, FILE, File, [single_mount, replaced_mount], has_own_alert: true;
+        /// A container mounts a generated file singly, and has its present contents. Only `doctor` on that host says so.
+        FileMounted = "file-mounted": Info, FILE, File, [single_mount, replaced_mount], has_own_alert: true;
+        /// The agent cannot see the mounts of all containers. Only `doctor` on that host says so.
+        FileMountsUnseen = "file-mounts-unseen": Info, FILE, Part("generated files"), [unseen_mounts], has_own_alert: true;
         /// A name or tag of a member does not fit the format of a generated file.
         FileContents = "file-contents": Warning, FILE, FileContents, [file_warning], has_own_alert: true;
     }

@@ -184,6 +184,12 @@ impl Announcement {
             files::Blocker::NotRunning => "its agent is starting or stopping".to_owned(),
             files::Blocker::Held { path, reason } => format!("{path} is not updated: {reason}"),
             files::Blocker::Failed { path, why } => format!("cannot update {path}: {why}"),
+            files::Blocker::OutdatedCopy { path, holder } => {
+                format!(
+                    "{path} is outdated in {}, which mounts it singly",
+                    crate::text::escape::line(holder.as_bytes())
+                )
+            }
             files::Blocker::Writing { path } => format!("{path} is being updated"),
         })
     }

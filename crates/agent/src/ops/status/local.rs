@@ -104,6 +104,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(instances::problems(view.features.instances.report(), cx));
     all.extend(view.local.config.problem(cx));
     all.extend(files::problems(view, now));
+    all.extend(super::mounts::problems(view.features.files.report()));
     all.extend(of_handlers(view, now));
     all.stable_sort_by_key(|problem| (problem.row().kind, problem.subject()));
 

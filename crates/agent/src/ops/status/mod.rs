@@ -28,6 +28,7 @@ mod lines;
 pub(crate) mod local;
 mod maintenance;
 mod member;
+mod mounts;
 mod notifiers;
 mod outages;
 mod outcome;
@@ -328,6 +329,8 @@ impl StatusCollector {
                 overview::out_of_service_note(&member, gathered, view, cx).map(|note| (member.name, note)),
             );
         }
+        let notes = mounts::notes(view.features.files.report(), cx.settings.dynamic.docker.is_some());
+        problems.extend(notes.into_iter().map(|note| (cx.node.name().into(), note)));
         doctor.begin(request, problems, reported, cluster::accepted(gathered, cx), cx);
     }
 

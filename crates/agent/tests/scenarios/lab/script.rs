@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use villein_agent::internal::io::{Action, Input};
+use villein_agent::internal::io::{Action, FoundMounts, Input};
 use villein_agent::internal::recording::put_input;
 use villein_agent::io::{
     ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Kill, Lookup, Outbox, Probe, Process, Program, ResolveId,
@@ -80,6 +80,8 @@ pub(crate) struct Machine {
     pub(crate) programs: Vec<(ChildId, Program)>,
     /// Findings of probes, by port. Other ports refuse connections.
     pub(crate) ports: BTreeMap<u16, &'static str>,
+    /// The result of each search for mounted files.
+    pub(crate) mounts: FoundMounts,
     /// Processes of an earlier agent for which this one waits.
     pub(crate) adopted: Vec<(ChildId, Process)>,
     pub(crate) killed: Vec<(ChildId, Kill)>,
@@ -124,6 +126,7 @@ impl Environment for Script {
             Action::Conn { .. }
             | Action::File { .. }
             | Action::FileAs { .. }
+            | Action::OverwriteFile { .. }
             | Action::AppendFile { .. }
             | Action::Store(_)
             | Action::Keep(_)
@@ -215,6 +218,7 @@ impl Machine {
                     self.ports.get(&probe.port).map_or((1, "connection refused"), |found| (0, *found));
                 Message::Exited(id, ChildStatus::Exited(status), output.into())
             }
+            Action::FindMounts(_) => Input::Mounts(self.mounts.clone().into()).into(),
             Action::ListListeners { id, ports } => {
                 let open = self.ports.iter().filter(|(port, _)| ports.contains(port));
                 let sockets = open

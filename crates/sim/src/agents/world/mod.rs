@@ -24,7 +24,7 @@ use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
 use villein_agent::internal::agent::{begin, store_log};
 use villein_agent::internal::io::{Action, Input, SyncTarget, all_actions};
-use villein_agent::io::{ChildId, ChildStatus, Clock, Conn, ConnEvent, Outbox, Socket};
+use villein_agent::io::{ChildId, ChildStatus, Clock, Conn, ConnEvent, Contents, FileOp, Outbox, Socket};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -467,6 +467,16 @@ impl<E: Environment> World<E> {
             Action::File { id, path, op } | Action::FileAs { id, path, op, .. } => {
                 self.begin_disk_job(host, DiskJob::file(id, path, op));
             }
+            Action::OverwriteFile { id, path, change } => {
+                let op = FileOp::Replace {
+                    old: Some(Contents(&change.old.0)),
+                    new: Contents(&change.new.0),
+                    mode: 0,
+                };
+                self.begin_disk_job(host, DiskJob::file(id, path, op));
+            }
+            // No container mounts a file.
+            Action::FindMounts(_) => self.post(host, Duration::ZERO, Input::Mounts(Box::default())),
             #[cfg(feature = "store")]
             Action::StartReplica(_) | Action::WriteReplica(_) | Action::StopReplica => {
                 self.perform_on_replica(host, action);
