@@ -16,6 +16,7 @@ const QUIET: &[&str] = &[
     "services::availability",
     "docker::compose::guide_loses_no_request",
     "older::restarts",
+    "docker::compose::mounted_file",
     "docker::compose::agent_container_is_recreated_and_a_killed_rollout_is_finished",
     "failover::agent_restarts",
     "consul::rollout",

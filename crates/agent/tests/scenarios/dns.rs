@@ -291,3 +291,35 @@ fn an_agent_that_restarts_keeps_its_host_in_its_answers_until_it_exits() {
     }
     assert!(asked > 2, "the leave outlasts an index");
 }
+
+#[test]
+fn external_name_is_followed_by_its_addresses_and_no_other_name_is_resolved() {
+    let config = serde_json::json!({
+        "node_name": "n1", "dns_addr": "127.0.0.1:7353", "dns_domain": "cluster.internal",
+        "services": [{"name": "db", "address": "db.example.com", "port": 5432, "check": "none"}],
+    });
+    let mut cluster = Cluster::default();
+    let at = cluster.add_configured(1, &config, None);
+    cluster.begin(at);
+    cluster.pass(SECOND * 3);
+    cluster.hosts[at].is_answered = false;
+    let from = SocketAddr::from(([127, 0, 0, 1], 5353));
+    for name in ["db.example.com", "db.service.cluster.internal"] {
+        cluster.hosts[at].answers.clear();
+        cluster.give(at, Input::Datagram { socket: Socket::Dns, from, bytes: &question(name) });
+    }
+
+    let [(id, name, ..)] = &cluster.hosts[at].resolving[..] else {
+        panic!("{:?}", cluster.hosts[at].resolving)
+    };
+    assert_eq!((&**name, cluster.hosts[at].answers.len()), ("db.example.com.", 0));
+    let found = vec![SocketAddr::from(([192, 0, 2, 7], 0))];
+    cluster.give(at, Input::Resolved { id: *id, result: Ok(found.into()) });
+
+    let answer = cluster.hosts[at].answers.pop().expect("the query is answered");
+    let records = Packet::parse(&answer).expect("an answer can be read").answers;
+    let [alias, address] = &records[..] else { panic!("{records:?}") };
+    assert!(matches!(alias.rdata, RData::CNAME(_)), "{alias:?}");
+    assert_eq!(address.name.to_string(), "db.example.com");
+    assert_eq!(address.rdata, RData::A(Ipv4Addr::new(192, 0, 2, 7).into()));
+}

@@ -320,3 +320,51 @@ fn leader_without_state_writes_nothing() {
         site.restart();
     }
 }
+
+#[test]
+fn lone_boot_holds_a_file_that_is_newer_than_a_state_file() {
+    for is_lost in [false, true] {
+        let mut site = Site::new(3);
+        let older = site.cluster.hosts[0].files["/s.catalog"].clone();
+        site.cluster.hosts[1].failing.insert("check-db".to_owned());
+        site.pass(40);
+        let file = site.file();
+        assert_eq!(file, "web: n1 n2 n3, db:");
+
+        kill(&mut site.cluster, 0);
+        let files = &mut site.cluster.hosts[0].files;
+        if is_lost {
+            files.remove("/s.catalog")
+        } else {
+            files.insert("/s.catalog".to_owned(), older)
+        };
+        site.restart();
+        site.set_health(false);
+        assert_eq!(site.file(), file);
+        assert_has(&site.cluster.hosts[site.last].printed, "its stored state may be older or less complete");
+
+        site.cluster.hosts[site.last].side = 1;
+        site.pass(40);
+        assert_eq!(site.file(), "web: n2 n3, db:");
+    }
+}
+
+#[test]
+fn force_leave_in_a_partition_changes_no_file_on_the_other_side() {
+    let mut site = Site::new(4);
+    site.cluster.hosts[0].side = 1;
+    site.pass(60);
+    for name in ["n2", "n3", "n4"] {
+        site.force_leave(name, false);
+    }
+    site.pass(60);
+
+    site.cluster.hosts[0].side = 0;
+    for _ in 0..600 {
+        site.cluster.pass(seconds(1) / 10);
+        for host in &site.cluster.hosts[1..] {
+            assert_has(&host.file("/lb.cfg"), "n2 n3 n4, db: n2");
+        }
+    }
+    assert_eq!(site.file(), "web: n1 n2 n3 n4, db: n2");
+}

@@ -80,6 +80,8 @@ pub(crate) struct Machine {
     pub(crate) programs: Vec<(ChildId, Program)>,
     /// Findings of probes, by port. Other ports refuse connections.
     pub(crate) ports: BTreeMap<u16, &'static str>,
+    /// What such a port sends to a probe that waits for it.
+    pub(crate) greeting: &'static [u8],
     /// The result of each search for mounted files.
     pub(crate) mounts: FoundMounts,
     /// Processes of an earlier agent for which this one waits.
@@ -212,6 +214,11 @@ impl Machine {
                     (found, _) => (0, found.copied().unwrap_or_default()),
                 };
                 Message::Exited(id, ChildStatus::Exited(status), output.into())
+            }
+            Action::ProbeUrl { id, probe }
+                if probe.reads_greeting && self.ports.contains_key(&probe.port) =>
+            {
+                Message::Exited(id, ChildStatus::Exited(0), self.greeting.into())
             }
             Action::ProbeUrl { id, probe } => {
                 let (status, output) =

@@ -4,6 +4,7 @@ mod daemon;
 mod differential;
 mod failures;
 mod host;
+mod mounted_file;
 mod nginx;
 mod serving;
 
