@@ -196,7 +196,7 @@ fn the_original_contents_are_backed_up_once() {
         assert_eq!(files["/lb.cfg"], "1\n");
         assert_eq!(files["/s.files"], "# Files that villein has written\n/etc/hosts\n/lb.cfg\n");
         assert_eq!(files.remove("/.lb.cfg.before-villein").as_deref(), kept.map(str::as_bytes));
-        assert_eq!(files.len(), 4);
+        assert_eq!(files.keys().filter(|path| !path.starts_with("/s.")).count(), 3);
         cluster.give(at, Input::Signal(Signal::Interrupt));
         cluster.pass(SECOND * 10);
         // What villein itself wrote is not worth keeping.

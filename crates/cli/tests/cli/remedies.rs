@@ -8,7 +8,7 @@ const ALERTS: &str = include_str!("../../../dist/examples/monitoring/villein.rul
 
 /// Beginnings of what an operator can type.
 const PROGRAMS: &str = "villein systemctl journalctl timedatectl docker curl df getent grep ip ls namei nft ping ss top \
-                        rm uptime vmstat Builder::state_dir";
+                        mysqladmin rm uptime vmstat Builder::state_dir";
 
 /// The commands in single quotes, each as its arguments.
 fn commands(text: &str) -> Vec<Vec<&str>> {

@@ -1,6 +1,6 @@
 //! Files: the configuration, the snapshot, recordings, and atomic replacement of generated files.
 
-mod atomic_write;
+pub(crate) mod atomic_write;
 mod attributes;
 pub(crate) mod config_dir;
 pub(crate) mod file_ops;

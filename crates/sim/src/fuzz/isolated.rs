@@ -14,7 +14,7 @@ use villein_agent::internal::config::entry::handler::Handler;
 use villein_agent::internal::config::merge::merge;
 use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::config::setup::Setup;
-use villein_agent::internal::io::{Action, Input, all_actions};
+use villein_agent::internal::io::{Action, Input, SyncTarget, all_actions};
 use villein_agent::io::{
     ChildId, ChildStatus, Clock, ConfigFile, Conn, ConnEvent, ConnOp, FileContents, FileId, FileOp, KeepOp,
     Outbox, Probe, ResolveId, SaveId, Socket,
@@ -71,6 +71,7 @@ enum Answer {
     Drained(Conn),
     File(FileId, Option<Vec<u8>>),
     Probed(ChildId),
+    Synced(SyncTarget),
     Config,
 }
 
@@ -172,6 +173,7 @@ impl IsolatedAgent {
                     let (status, output) = (ChildStatus::Exited(0), &b"HTTP/1.1 200 OK"[..]);
                     self.give_one(Input::ChildExited { id, status, output, output_total: 15 });
                 }
+                Answer::Synced(target) => self.give_one(Input::Synced(target)),
                 Answer::Config => self.give_one(Input::ConfigRead(Ok(files.as_slice().into()))),
             }
             self.files = files;
@@ -312,6 +314,7 @@ impl IsolatedAgent {
                 None
             }
             Action::Save { id, .. } => Some(Answer::Saved(id)),
+            Action::Sync(target) => Some(Answer::Synced(target)),
             Action::ReadConfig(_) => Some(Answer::Config),
             Action::Print(bytes) | Action::PrintError(bytes) => {
                 let text = std::str::from_utf8(bytes).expect("what is printed is text");

@@ -66,10 +66,9 @@ fn live_node_does_not_stay_leaving_on_any_member() {
         encode_serf(&SerfMessage::PushPull(state), &mut user_state);
         encode_push_pull(false, std::iter::empty(), &user_state, &mut bytes);
         lab.inject_stream(1, &bytes);
-        assert_eq!(lab.status(1, "node3"), Status::Leaving);
-        lab.run_until("it is alive again", Duration::from_mins(10), |lab| {
-            lab.status(1, "node3") == Status::Alive
-        });
+        // The application does not see a leave that is only concluded, so the end of this test must show that it is gone.
+        assert_eq!(lab.status(1, "node3"), Status::Alive);
+        lab.run_for(Duration::from_mins(2));
         refutations += lab.noted(3, "RefutedTime");
         // If the node dies now, it counts as failed, and is tried again.
         lab.kill(3);

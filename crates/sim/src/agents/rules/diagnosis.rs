@@ -98,7 +98,11 @@ impl Oracle {
             format!("{}: {} {:?}", context(), status.headline, status.lists)
         })?;
         if problem == Problem::Isolated(host) {
-            let is_working = |other: &SiteHost| other.id != host && world.working(other.id).is_some();
+            let is_working = |other: &SiteHost| {
+                other.id != host
+                    && world.working(other.id).is_some()
+                    && !world.env.truth.has_removed(host, other.id)
+            };
             let blames = |fault: &&StatusFault| {
                 world
                     .hosts

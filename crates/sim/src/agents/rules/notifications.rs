@@ -131,7 +131,10 @@ impl Evidence<'_, '_> {
         // A host whose members have all left is rightly alone.
         let sender = self.sender();
         let isolation = self.world.env.truth.isolation_at(sender.id, self.message.sent)?;
-        let missed = self.others().filter(|other| sender.must_know(other, isolation.start)).count();
+        let is_member = |other: &&SiteHost| {
+            sender.must_know(other, isolation.start) && !self.world.env.truth.has_removed(sender.id, other.id)
+        };
+        let missed = self.others().filter(is_member).count();
         let length = self.message.sent.since(isolation.start.max(self.impaired_until(sender)));
         (missed > 1 && length > NOTICED_AT_LATEST)
             .then(|| format!("it has reached no other host for {length:?}"))

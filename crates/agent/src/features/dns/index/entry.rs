@@ -86,12 +86,6 @@ impl Entry {
     }
 }
 
-impl Records {
-    pub(in crate::features::dns) fn is_empty(self) -> bool {
-        self.start == self.end
-    }
-}
-
 /// For each host, whether it is the first at its address among those that count.
 fn first_at_address(hosts: &[Host], counts: impl Fn(&Host) -> bool) -> Vec<bool> {
     let bits = |ip: IpAddr| match ip {

@@ -165,6 +165,10 @@ impl Host {
         self.start_agent();
     }
 
+    pub(super) fn reload_agent(&mut self) {
+        self.agent.as_mut().expect("it runs").signal("HUP");
+    }
+
     pub(super) fn agent_log(&self) -> String {
         self.agent.as_ref().expect("it runs").output()
     }
