@@ -92,6 +92,10 @@ pub mod testing {
     pub use crate::children::program::run_to_end;
     pub use crate::os::alone::alone;
 
+    pub mod mounts {
+        pub use crate::os::mount_table::{SAMPLE, check};
+    }
+
     pub mod netlink {
         pub use crate::net::netlink::fuzz::{check, seeds};
     }

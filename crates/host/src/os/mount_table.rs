@@ -82,22 +82,35 @@ fn unescape(mut field: &[u8]) -> PathBuf {
     OsString::from_vec(path).into()
 }
 
+/// Two mounts of a host and one of a container, for tests and as the fuzzer's seed.
+#[cfg(any(test, feature = "conformance"))]
+pub const SAMPLE: &[u8] = b"20 1 8:1 / / rw - ext4 /dev/sda1 rw
+21 20 8:2 /@srv /srv/my\\040lb rw - btrfs /dev/sda2 rw
+90 80 8:2 /@srv/nginx.conf//deleted /nginx.conf ro - btrfs /dev/sda2 rw
+";
+
+/// The fuzz target: any table can be read, and each mount point has a place that leads back to a path.
+#[cfg(any(test, feature = "conformance"))]
+pub fn check(bytes: &[u8]) {
+    let table = MountTable::parse(bytes);
+    for mount in table.0.iter().take(32) {
+        let place = table.place_of(&mount.point).expect("a mount has its own point");
+        assert!(table.path_of(&place).is_some(), "{place:?}");
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
 
-    const HOST: &[u8] =
-        b"20 1 8:1 / / rw - ext4 /dev/sda1 rw\n21 20 8:2 /@srv /srv/my\\040lb rw - btrfs /dev/sda2 rw\n";
-
     #[test]
     fn path_and_place_translate_through_the_deepest_mount() {
-        let (host, path) = (MountTable::parse(HOST), Path::new("/srv/my lb/nginx.conf"));
-        let container =
-            MountTable::parse(b"90 80 8:2 /@srv/nginx.conf//deleted /nginx.conf ro - btrfs /dev/sda2 rw");
+        let path = Path::new("/srv/my lb/nginx.conf");
+        let mut host = MountTable::parse(SAMPLE);
+        let mount = host.0.pop().expect("the container's mount is the last one");
 
-        let [mount] = &container.0[..] else { panic!("{container:?}") };
         assert!(mount.is_deleted);
         assert_eq!(host.place_of(path).as_ref(), Some(&mount.source));
         assert_eq!(host.path_of(&mount.source).as_deref(), Some(path));

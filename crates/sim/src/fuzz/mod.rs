@@ -56,6 +56,9 @@ pub use streams::streams;
 pub use templates::templates;
 #[cfg(feature = "netlink")]
 #[doc(hidden)]
+pub use villein_host::internal::testing::mounts::check as mounts;
+#[cfg(feature = "netlink")]
+#[doc(hidden)]
 pub use villein_host::internal::testing::netlink::check as netlink;
 
 use villein_core::time::Instant;
@@ -74,7 +77,7 @@ pub fn targets() -> impl Iterator<Item = Target> {
         ("signatures", signatures),
     ];
     #[cfg(feature = "netlink")]
-    let added = added.into_iter().chain(std::iter::once::<Target>(("netlink", netlink)));
+    let added = added.into_iter().chain::<[Target; 2]>([("mounts", mounts), ("netlink", netlink)]);
     #[cfg(feature = "store")]
     let added = added.into_iter().chain(std::iter::once::<Target>(("store", store)));
     TARGETS.into_iter().chain(added)

@@ -65,6 +65,8 @@ pub fn seeds(crates: &Path) -> io::Result<Vec<Seed>> {
     seeds.extend(http::seeds().into_iter().map(|bytes| ("http", bytes)));
     seeds.extend(signatures::seeds().into_iter().map(|bytes| ("signatures", bytes)));
     #[cfg(feature = "netlink")]
+    seeds.push(("mounts", villein_host::internal::testing::mounts::SAMPLE.to_vec()));
+    #[cfg(feature = "netlink")]
     seeds.extend(
         villein_host::internal::testing::netlink::seeds().into_iter().map(|bytes| ("netlink", bytes)),
     );

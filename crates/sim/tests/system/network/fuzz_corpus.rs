@@ -83,7 +83,7 @@ fn instance_targets_pass_mutated_seeds() {
 fn parser_targets_pass_mutated_seeds() {
     let seeds = seeds(&root().join("crates")).expect("the golden bytes are there");
     for (name, run) in
-        targets().filter(|(name, _)| ["compose", "hcl", "netlink", "signatures"].contains(name))
+        targets().filter(|(name, _)| ["compose", "hcl", "mounts", "netlink", "signatures"].contains(name))
     {
         let inputs: Vec<&Vec<u8>> =
             seeds.iter().filter(|(target, _)| *target == name).map(|(_, bytes)| bytes).collect();
