@@ -81,10 +81,12 @@ fn typographic_dashes_are_refused() {
 
 #[test]
 fn misplaced_key_is_never_echoed() {
-    // At the same time, because each program takes a moment to start.
+    // Each program takes a moment to start. More threads than cores would starve the agents of other tests, which only root
+    // may give a higher priority.
+    let threads = thread::available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| {
-        for command in COMMANDS {
-            scope.spawn(move || repeats_no_key(command));
+        for commands in COMMANDS.chunks(COMMANDS.len().div_ceil(threads)) {
+            scope.spawn(move || commands.iter().copied().for_each(repeats_no_key));
         }
     });
     for line in
