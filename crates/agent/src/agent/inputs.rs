@@ -24,7 +24,7 @@ impl Agent {
             Input::SendFailed { socket, to, why } => self.on_send_failed(socket, to, why, out),
             Input::Conn { conn, event } => self.on_conn(conn, event, out),
             Input::Resolved { id, result } => {
-                self.on_resolved(id, result.as_deref().map_err(|why| *why), out)
+                self.on_resolved(id, result.as_deref().map_err(|why| *why), out);
             }
             Input::ChildExited { id, status, output: last, output_total: total } => {
                 self.on_child(id, status, &Printed { first: &[], last, total }, &Printed::default(), out);

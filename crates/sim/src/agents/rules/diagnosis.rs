@@ -43,7 +43,8 @@ impl Problem {
         match self {
             Problem::Isolated(id) => host.id == id,
             Problem::Unserved(id) | Problem::Outdated(id) => {
-                host.id == id || !host.role.speaks_serf && !world.hosts[id.index()].role.speaks_serf
+                let is_asked = !host.role.speaks_serf && !world.hosts[id.index()].role.speaks_serf;
+                host.id == id || is_asked && !world.env.truth.has_removed(host.id, id, world.now)
             }
             // Without a store, only the hosts with the duty have the list of voters.
             Problem::NoLeader => !host.role.speaks_serf && host.has_voters(world.env.plan),
@@ -101,7 +102,7 @@ impl Oracle {
             let is_working = |other: &SiteHost| {
                 other.id != host
                     && world.working(other.id).is_some()
-                    && !world.env.truth.has_removed(host, other.id)
+                    && !world.env.truth.has_removed(host, other.id, world.now)
             };
             let blames = |fault: &&StatusFault| {
                 world
@@ -162,7 +163,9 @@ fn problems(world: &SiteWorld<'_>) -> Vec<Problem> {
         {
             all.push(Problem::Outdated(host.id));
         }
-        let others = || working().filter(|other| other.id != host.id);
+        let is_member =
+            |other: HostId| other != host.id && !world.env.truth.has_removed(host.id, other, world.now);
+        let others = || working().filter(|other| is_member(other.id));
         if !world.network.is_calm(world.now)
             && others().count() > 1
             && !others().any(|other| reaches(host.id, other.id))

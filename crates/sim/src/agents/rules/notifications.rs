@@ -132,7 +132,8 @@ impl Evidence<'_, '_> {
         let sender = self.sender();
         let isolation = self.world.env.truth.isolation_at(sender.id, self.message.sent)?;
         let is_member = |other: &&SiteHost| {
-            sender.must_know(other, isolation.start) && !self.world.env.truth.has_removed(sender.id, other.id)
+            sender.must_know(other, isolation.start)
+                && !self.world.env.truth.has_removed(sender.id, other.id, self.message.sent)
         };
         let missed = self.others().filter(is_member).count();
         let length = self.message.sent.since(isolation.start.max(self.impaired_until(sender)));

@@ -234,9 +234,11 @@ impl Truth {
         self.last_isolation(host).filter(|time| time.contains(&at))
     }
 
-    /// Whether the operator has told a host during its last isolation that another one is gone for good.
-    pub(super) fn has_removed(&self, host: HostId, other: HostId) -> bool {
-        let Some(isolation) = self.last_isolation(host) else { return false };
+    /// Whether the operator has told an isolated host that another one is gone for good, and it cannot know better yet.
+    pub(super) fn has_removed(&self, host: HostId, other: HostId, now: Instant) -> bool {
+        let Some(isolation) = self.last_isolation(host).filter(|time| now <= time.end + HEALING) else {
+            return false;
+        };
         self.forced_leaves
             .iter()
             .any(|(on, removed, at)| (*on, *removed) == (host, other) && *at >= isolation.start)
