@@ -68,13 +68,14 @@ fn normalise(line: &str) -> String {
             bare.starts_with(|c: char| c.is_ascii_digit())
                 && bare.chars().all(|c| c.is_ascii_digit() || others.contains(c))
         };
+        let is_date = is_number_with("/") && bare.matches('/').count() == 2;
 
         if bare.starts_with("villein-join-") || is_number_with("") && bare.len() > 9 {
             words.push("ID");
         } else if ["ms", "s", "min"].contains(&bare) {
             words.pop();
             words.push("TIME");
-        } else if is_number_with(":-ms") && !is_number_with("") {
+        } else if is_date || is_number_with(":-ms") && !is_number_with("") {
             words.push("TIME");
         } else {
             words.push(word);
