@@ -73,9 +73,13 @@ impl Oracle {
         let answers = &host.answers;
         let ready @ [dns, http, consul] = [answers.dns.is_some(), answers.http.is_some(), answers.has_consul];
 
+        // Without its stored instances, an agent has nothing to catch up with until it has first answered.
+        let knows_no_others = host.history.run_without_catalog == Some(host.run.number)
+            && answers.answered_at <= host.run.started;
+
         // A host always knows its own instances, and its files have the others as it has last known them.
         let may_change = |instance: &Instance| {
-            let unwritten = memory.unwritten.get(instance);
+            let unwritten = memory.unwritten.get(instance).filter(|_| !knows_no_others);
             instance.0 == host.id || unwritten.is_some_and(|at| *at + SLACK * 2 >= memory.listed_at)
         };
         let fixed = |lists: &[(Consumer, Vec<Instance>)]| -> Vec<Instance> {

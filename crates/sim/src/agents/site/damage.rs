@@ -24,6 +24,7 @@ impl SiteWorld<'_> {
         self.operate_now(id, Operation::Isolate(pause + alone));
         let host = &mut self.hosts[id.index()];
         host.files.remove(&format!("{SNAPSHOT}.catalog"));
+        host.history.run_without_catalog = Some(host.run.number + 1);
 
         // Only that file says which instances they were told of, so they must start their lists anew, as after a wipe.
         host.handled = Folded::default();

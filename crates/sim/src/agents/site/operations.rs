@@ -284,6 +284,7 @@ impl SiteWorld<'_> {
         self.env.uses_keys &= !is_backup;
         let host = &mut self.hosts[id.index()];
         host.replace_disk(image);
+        host.history.run_without_catalog = None;
         host.watcher = Watcher::default();
         self.env.truth.instances.on_disk_replaced(id, is_backup, self.now);
         self.env.truth.on_disk_replaced(id, is_backup, self.now);
