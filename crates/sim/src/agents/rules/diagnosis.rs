@@ -163,9 +163,12 @@ fn problems(world: &SiteWorld<'_>) -> Vec<Problem> {
         {
             all.push(Problem::Outdated(host.id));
         }
-        let is_member =
-            |other: HostId| other != host.id && !world.env.truth.has_removed(host.id, other, world.now);
-        let others = || working().filter(|other| is_member(other.id));
+        // An operator who removes all members of a host makes it the last one, even if it has never met some others.
+        let is_removed = |other: &SiteHost| world.env.truth.has_removed(host.id, other.id, world.now);
+        let has_removals = world.hosts.iter().any(is_removed);
+        let is_missed =
+            |other: &SiteHost| !has_removals || !is_removed(other) && host.must_know(other, world.now);
+        let others = || working().filter(|other| other.id != host.id && is_missed(other));
         if !world.network.is_calm(world.now)
             && others().count() > 1
             && !others().any(|other| reaches(host.id, other.id))
