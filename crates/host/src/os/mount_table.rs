@@ -35,7 +35,7 @@ impl Place {
 }
 
 impl MountTable {
-    /// Skips lines that are cut off.
+    /// Skips truncated lines.
     pub(crate) fn parse(text: &[u8]) -> MountTable {
         MountTable(text.split(|byte| *byte == b'\n').filter_map(parse_line).collect())
     }

@@ -18,7 +18,7 @@ const OPERATOR_DELAY: Duration = Duration::from_secs(20);
 pub(in crate::agents) const REMOVAL_GOSSIP: Duration = Duration::from_secs(20);
 
 impl SiteWorld<'_> {
-    /// A power failure loses `SNAPSHOT.catalog`, and the host stays cut off for a while after its boot.
+    /// A power failure loses `SNAPSHOT.catalog`, and the host stays isolated for a while after its boot.
     pub(super) fn boot_alone(&mut self, id: HostId, pause: Duration, alone: Duration) {
         self.operate_now(id, Operation::PowerLoss(pause));
         self.operate_now(id, Operation::Isolate(pause + alone));
