@@ -115,7 +115,7 @@ impl Agent {
         let (mut events, mut for_handlers) = (Vec::new(), Vec::new());
         for (event, audience) in updates.iter().flat_map(|update| self.ops.service_events.report(update)) {
             if event.health == Health::Gone {
-                self.ops.departures.on_gone(event.service().0, self.clock.now);
+                self.ops.departures.on_gone(event.service().0, &event.host().name, self.clock.now);
             }
             events.push(event);
             for_handlers.extend((audience == Audience::All).then_some(event));

@@ -74,6 +74,9 @@ pub(crate) const STORE_UNKNOWN: Duration = Duration::from_secs(15);
 /// Time after which a change of voters that still waits for hosts is a problem.
 pub(crate) const VOTER_CHANGE: Duration = Duration::from_mins(2);
 
+/// Time after an agent's start in which a bootstrap may still wait for hosts that are being provisioned.
+pub(crate) const BOOTSTRAP_PATIENCE: Duration = Duration::from_mins(5);
+
 /// Pause between two looks at whether `bootstrap_expect` allows the store to be created.
 pub(crate) const BOOTSTRAP_PAUSE: Duration = Duration::from_secs(5);
 

@@ -189,7 +189,9 @@ impl Ops {
             self.history.on_change(change, clock.now);
         } else if is_own {
             // Departures usually come from the events, but an agent that has not joined has none for its own list.
-            change.gone().for_each(|instance| self.departures.on_gone(instance.service().0, clock.now));
+            for instance in change.gone() {
+                self.departures.on_gone(instance.service().0, change.name, clock.now);
+            }
         }
     }
 

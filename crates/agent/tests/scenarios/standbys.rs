@@ -1,6 +1,7 @@
 //! A duty warns of its lost standby until it has one again, or an operator acts. The tests play the guards.
 
 mod offers;
+mod probes;
 
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, ask_on, assert_has, kill, seconds};

@@ -11,7 +11,7 @@ use villein_agent::internal::text::escape;
 use villein_agent::internal::text::time::time_text;
 use villein_agent::io::Clock;
 use villein_core::time::Instant;
-use villein_rpc::internal::problems::{self, Status};
+use villein_rpc::internal::problems::{self, Status, StatusFault};
 use villein_rpc::response::{StatusItem, StatusList, refusal, verdict};
 use villein_rpc::{Client, RpcError, Text};
 
@@ -80,20 +80,8 @@ fn text(status: &Status, is_member: bool, terminal: Terminal) -> String {
     let colour = (status.verdict != verdict::WELL).then_some(Colour::Bad);
     let mut text = terminal.paint(&escape::line(&status.headline), colour) + "\n";
     let faults = if is_member { status.faults.clone() } else { summary::folded(&status.faults) };
-    let faults = faults.iter().map(|fault| {
-        let (severity, colour) = match fault.weight.as_bytes() {
-            b"bad" => ("critical", Colour::Bad),
-            summary::EFFECT => ("  effect", Colour::Odd),
-            _ => ("warning", Colour::Odd),
-        };
-        vec![
-            (severity.to_owned(), Some(colour)),
-            (fault.subject.to_string(), None),
-            (fault.text.to_string(), None),
-        ]
-    });
     if !status.faults.is_empty() {
-        text += &(terminal.table(&faults.collect::<Vec<_>>()) + "\n");
+        text += &(terminal.table(&faults.iter().flat_map(rows).collect::<Vec<_>>()) + "\n");
     }
     if is_member {
         return status.lists.iter().fold(text, |text, list| text + &block(list, status, terminal));
@@ -103,6 +91,27 @@ fn text(status: &Status, is_member: bool, terminal: Terminal) -> String {
     lists
         .enumerate()
         .fold(text, |text, (number, list)| text + if number == 0 { "\n" } else { "" } + &line(list, status))
+}
+
+/// The row of a problem, and below it what explains the problem.
+fn rows(fault: &StatusFault) -> Vec<Vec<(String, Option<Colour>)>> {
+    let (severity, colour) = match fault.weight.as_bytes() {
+        b"bad" => ("critical", Colour::Bad),
+        summary::EFFECT => ("  effect", Colour::Odd),
+        _ => ("warning", Colour::Odd),
+    };
+    let mut rows = vec![vec![
+        (severity.to_owned(), Some(colour)),
+        (fault.subject.to_string(), None),
+        (fault.text.to_string(), None),
+    ]];
+
+    // An effect stands below its cause, which says enough.
+    if !fault.explanation.is_empty() && *fault.weight != *summary::EFFECT {
+        let note = format!("(no new notification: {})", fault.explanation);
+        rows.push(vec![(String::new(), None), (String::new(), None), (note, None)]);
+    }
+    rows
 }
 
 /// A summary of a list: in one line if that fits, or else with a line for each item.
@@ -160,7 +169,6 @@ fn clock(unix_seconds: i64, status: &Status) -> Clock {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use villein_rpc::internal::problems::StatusFault;
 
     fn list(title: &str, count: usize, text: impl Fn(usize) -> &'static str) -> StatusList {
         let item = |at| StatusItem { name: format!("name{at}").into(), text: text(at).into(), at: 0 };

@@ -56,6 +56,8 @@ records! {
         pub name: Text = "Name",
         /// The position of the problem that it follows from, counted from 1; 0 if there is none.
         pub cause: u64 = "Cause" unless 0,
+        /// Since 0.8: the planned work or the outage that explains it, as a sentence; empty if nothing does.
+        pub explanation: Text = "Explanation" unless "",
     }
 
     /// [`response::Finding`], with its code.

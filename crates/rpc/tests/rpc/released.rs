@@ -131,6 +131,7 @@ fn problem_lines() -> Vec<String> {
         code: "instance-failing".into(),
         name: "web".into(),
         cause,
+        ..StatusFault::default()
     };
     let status = Status {
         verdict: "verdict".into(),

@@ -5,11 +5,14 @@
 use super::guard::protocol::{self, EndedTerm, GuardOrder, GuardStatus, REVISION_0_7};
 use super::{Duties, launch};
 use crate::cx::Cx;
+use crate::cx::fanout::Answers;
+use crate::cx::ids::FanOutOwner;
 use crate::cx::request::{RequestId, Response};
 use crate::io::Conn;
 use crate::limits::{DUTY_ADDRESSES, GUARD_SILENCE};
 use crate::model::floating::mac_text;
 use crate::model::leaders::Table;
+use crate::model::peer::PeerMessage;
 use crate::model::voters::is_alive;
 use crate::text::escape;
 use std::net::IpAddr;
@@ -47,7 +50,20 @@ struct Sent {
     settings: Option<(u64, IpAddr)>,
     /// The leader whose addresses it probes.
     leader: Option<Text>,
+    leader_start: LeaderStart,
     ended_terms: Vec<EndedTerm>,
+}
+
+/// Whether the leader has added its addresses. It does so only after its `fence`, and until then no probe can be answered.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum LeaderStart {
+    /// The leader is asked only when probes fail, so that a quick failover needs no call.
+    #[default]
+    Unknown,
+    /// The fan-out with this number is under way.
+    Asking(u64),
+    /// It has started, or cannot say. Failed probes count from now on.
+    Assumed,
 }
 
 /// The addresses of a duty that have stopped answering this host.
@@ -61,6 +77,13 @@ pub(crate) struct Unreachable<'a> {
 impl Subscriber {
     fn has_release_0_7(&self) -> bool {
         self.status.revision >= REVISION_0_7
+    }
+
+    /// Has the guard forget the probes that have failed, and go on if there is a leader.
+    fn restart_probes(&mut self, cx: &mut Cx<'_>) {
+        self.status.unreachable.clear();
+        self.sent.leader_start = LeaderStart::Unknown;
+        self.send(&GuardOrder::Observe(self.sent.leader.is_some()), cx);
     }
 
     fn send(&self, order: &GuardOrder, cx: &mut Cx<'_>) {
@@ -136,14 +159,38 @@ impl Guards {
                 .filter(|host| ***host != *cx.node.name() && is_alive(host, cx.node));
             if guard.sent.leader.as_ref() != leader {
                 guard.sent.leader = leader.cloned();
-                guard.status.unreachable.clear();
-                guard.send(&GuardOrder::Observe(leader.is_some()), cx);
+                guard.restart_probes(cx);
+            }
+
+            if let Some(leader) = leader
+                && guard.sent.leader_start == LeaderStart::Unknown
+                && !guard.status.unreachable.is_empty()
+            {
+                let question =
+                    cx.node.member(leader).map(|member| (member, PeerMessage::AskStarted(&guard.name)));
+                guard.sent.leader_start = LeaderStart::Asking(cx.fan_out(FanOutOwner::Duties, question));
             }
         }
     }
 
+    /// Takes the answers of a fan-out, if it has asked a leader whether it has started.
+    pub(super) fn on_answers(&mut self, number: u64, answers: &Answers, cx: &mut Cx<'_>) {
+        let mut guards = self.subscribers.values_mut();
+        let Some(guard) = guards.find(|guard| guard.sent.leader_start == LeaderStart::Asking(number)) else {
+            return;
+        };
+
+        match answers.values().flatten().find_map(|body| PeerMessage::decode(body)) {
+            Some(PeerMessage::Started(None)) => guard.restart_probes(cx),
+            // A leader whose port is dead may not answer either.
+            _ => guard.sent.leader_start = LeaderStart::Assumed,
+        }
+    }
+
     pub(super) fn unreachable(&self) -> impl Iterator<Item = Unreachable<'_>> {
-        self.subscribers.values().filter(|guard| !guard.status.unreachable.is_empty()).filter_map(|guard| {
+        let informed =
+            self.subscribers.values().filter(|guard| guard.sent.leader_start == LeaderStart::Assumed);
+        informed.filter(|guard| !guard.status.unreachable.is_empty()).filter_map(|guard| {
             let leader = guard.sent.leader.as_ref()?;
             Some(Unreachable { duty: &guard.name, leader, addresses: &guard.status.unreachable })
         })

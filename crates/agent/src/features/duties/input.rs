@@ -126,6 +126,7 @@ impl Duties {
             Input::TermsFile(id, result) => self.leaders.on_file(id, result, cx),
             Input::Answers(number, answers) => {
                 self.continue_handover(number, answers, cx);
+                self.guards.on_answers(number, answers, cx);
                 if let Some((client, listing)) = self.listings.remove(&number) {
                     let reply = listing.merged(answers, cx).into_reply(self.report(), cx);
                     cx.respond(client, Response::Body(reply));

@@ -371,7 +371,11 @@ impl Duties {
                 let body = trailer::with_reports_start(&answer, self.guards.reports_start(duty));
                 return cx.command(ReplyTo::Nobody, Command::Say { call, body });
             }
-            Some(PeerMessage::AskStarted(duty)) => PeerMessage::Started(self.guards.started(duty)),
+            Some(PeerMessage::AskStarted(duty)) if self.guards.reports_start(duty) => {
+                PeerMessage::Started(self.guards.started(duty))
+            }
+            // A guard of an earlier release never reports a start, and the caller must not wait for one.
+            Some(PeerMessage::AskStarted(_)) => return cx.hang_up(call),
             Some(PeerMessage::ListDuties) => {
                 let answer = self.known(cx).map_or(PeerMessage::Leases(None), |known| {
                     PeerMessage::Duties(known, self.offers.known(cx))

@@ -8,7 +8,7 @@ use super::lookups::{Lack, Lookups};
 use super::provenance::Provenance;
 use super::report::{Blocker, FileReport, FileState, HoldReason, summary};
 use super::round::{Change, End, fingerprint};
-use super::{Lost, departed};
+use super::{Lost, departed, shortage};
 use crate::config::entry::file::{FileRule, Source};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
@@ -279,6 +279,7 @@ impl GeneratedFile {
             let were_enough = contents.members + contents.left_out.len() >= self.rule.at_least;
             self.lack =
                 (!(were_enough && matches!(form, Form::Template(_)))).then(|| Lack::Lasting(self.too_few()));
+            self.report.lacking = shortage::lacking(&self.rule, cx);
             return Err(self.too_few().to_string());
         }
 

@@ -22,6 +22,7 @@ mod provenance;
 mod report;
 pub(crate) mod round;
 mod schedule;
+mod shortage;
 pub(crate) mod values;
 
 pub(crate) use self::report::{Blocker, FileReport, FileState, HoldReason, Report, Wait, summary};

@@ -6,6 +6,7 @@ use crate::config::entry::file::{FileRule, Source};
 use crate::io::Clock;
 use crate::io::mounts::{MountGap, MountedCopy};
 use crate::model::contact::StaleReason;
+use crate::model::problem::Dependency;
 use crate::model::service::Services;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,6 +30,8 @@ pub(crate) struct FileReport {
     pub(crate) warnings: Vec<String>,
     /// Services without a healthy instance for which `keep_last` has put instances into it, with their number.
     pub(crate) kept: Vec<(String, usize)>,
+    /// What it lacked when it last had fewer members than `at_least`.
+    pub(crate) lacking: Vec<Dependency>,
     /// Whether it treats keys as missing that could not be read.
     pub(crate) lacks_values: bool,
     /// The keys whose values it lacks because they are invalid, each with the reason.

@@ -7,7 +7,7 @@ use super::requests::{Waiter, check_init};
 use super::{Store, describe, hosts};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, JoinPurpose};
-use crate::limits::BOOTSTRAP_PAUSE;
+use crate::limits::{BOOTSTRAP_PATIENCE, BOOTSTRAP_PAUSE};
 use crate::text::escape;
 use crate::text::time::span;
 use std::net::SocketAddr;
@@ -26,6 +26,8 @@ pub(super) struct Bootstrap {
     /// Since when nothing that this host can see has stood in the way, or since its last attempt.
     ready_since: Option<Instant>,
     pub(super) obstacle: String,
+    /// Time by which a normal bootstrap is over. Until then, nobody needs to be notified.
+    pub(super) due_at: Instant,
 }
 
 impl Bootstrap {
@@ -36,6 +38,7 @@ impl Bootstrap {
             look_at: Some(cx.clock.now + BOOTSTRAP_PAUSE / 2),
             ready_since: None,
             obstacle: "waiting for the join addresses".to_owned(),
+            due_at: cx.clock.now + BOOTSTRAP_PATIENCE,
         })
     }
 
@@ -69,7 +72,12 @@ impl Store {
                 return bootstrap.note(obstacle, cx);
             }
         };
+
+        // The last founder may need one look to become ready, and another to notice that its turn has come.
+        let all_turns =
+            quiet_time(cx).saturating_mul(founders.len() as u32).saturating_add(BOOTSTRAP_PAUSE * 2);
         if bootstrap.ready_since.is_none() {
+            bootstrap.due_at = bootstrap.due_at.max(now + all_turns);
             let first = escape::line(founders.first().expect("each join address has a host"));
             let wait = span(quiet_time(cx));
             bootstrap.note(
@@ -80,9 +88,7 @@ impl Store {
         let waited = now.since(*bootstrap.ready_since.get_or_insert(now));
 
         let Some(rank) = founders.iter().position(|name| **name == *cx.node.name()) else {
-            // The last founder may need one look to become ready, and another to notice that its turn has come.
-            let last_turn = quiet_time(cx).saturating_mul(founders.len() as u32);
-            if waited > last_turn.saturating_add(BOOTSTRAP_PAUSE * 2) {
+            if waited > all_turns {
                 bootstrap.note(overdue(&founders, cx), cx);
             }
             return;

@@ -161,6 +161,8 @@ pub(crate) struct Report<'a> {
     pub(crate) kept_logs: &'a [String],
     /// Why the store that the configuration asks for is not there yet.
     pub(crate) awaited: Option<&'a str>,
+    /// Time by which that store should exist.
+    pub(crate) due_at: Option<Instant>,
     /// Whether a shutdown waits for a successor.
     pub(crate) delays_exit: bool,
     /// Whether its replica leads, and needs each change of a member.
@@ -296,6 +298,7 @@ impl Store {
             kept_logs: &self.kept_logs.paths,
             reach: &self.reach,
             awaited: self.bootstrap.as_ref().map(|bootstrap| bootstrap.obstacle.as_str()),
+            due_at: self.bootstrap.as_ref().map(|bootstrap| bootstrap.due_at),
             follows_members: self.hosts.is_some(),
             delays_exit: self.is_departing && !link.is_some_and(Link::may_exit),
         }

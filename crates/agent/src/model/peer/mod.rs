@@ -134,7 +134,7 @@ pub(crate) enum PeerMessage<'a> {
     Advert { from: &'a [u8], duty: &'a [u8], advert: Advert },
     /// This host offers the duty with a quorum, or has ceased to.
     QuorumOffer { from: &'a [u8], duty: &'a [u8], is_withdrawn: bool },
-    /// Asks whether this duty has finished starting. Only for the target of a move that [reports it](trailer::reports_start).
+    /// Asks whether this duty has finished starting. A host that [cannot report that](trailer::reports_start) hangs up.
     AskStarted(&'a [u8]),
     /// The answer: the number of the lease under which it has.
     Started(Option<u64>),

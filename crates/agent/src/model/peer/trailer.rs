@@ -6,7 +6,7 @@ use crate::limits::{ACCEPTED_WARNINGS, PROBLEM_TEXT, REPORT_PROBLEMS};
 use crate::model::alerts::{Details, Exchange, News};
 use crate::model::elections::ElectionView;
 use crate::model::outages::OutageDigest;
-use crate::model::problem::{Acceptance, Coding, Problem};
+use crate::model::problem::{Acceptance, Coding, Dependency, Problem};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use villein_core::text::Text;
@@ -30,6 +30,9 @@ struct ReportCodes {
     uptime_seconds: Option<u64>,
 }
 
+/// The fourth part after [`PeerMessage::Reported`], since 0.8: the dependencies of each problem. It is left out if none has any.
+type ReportDependencies = Vec<Vec<Dependency>>;
+
 /// Follows [`PeerMessage::Alerts`], since 0.7.
 #[derive(Debug, Serialize, Deserialize)]
 struct AlertCodes {
@@ -49,7 +52,7 @@ impl Parts<'_> {
         Some(part)
     }
 
-    fn report_codes(mut self) -> Option<ReportCodes> {
+    fn report_codes(&mut self) -> Option<ReportCodes> {
         self.read::<OutageDigest>()?;
         self.read::<Vec<ElectionView>>()?;
         self.read()
@@ -127,19 +130,30 @@ impl HostReport {
         let (released_problems, codings) = self.problems.iter().map(Problem::encode).unzip();
         let accepted = self.accepted.iter().map(Acceptance::to_string).collect();
         let codes = ReportCodes { codings, accepted, uptime_seconds: self.uptime_seconds };
+        let dependencies: ReportDependencies =
+            self.problems.iter().map(|problem| problem.dependencies.clone()).collect();
 
         let message = PeerMessage::Reported(Box::new(HostReport { released_problems, ..self }));
-        join(&message, Some(&(outages, elections, codes)))
+        if dependencies.iter().all(Vec::is_empty) {
+            join(&message, Some(&(outages, elections, codes)))
+        } else {
+            join(&message, Some(&(outages, elections, codes, dependencies)))
+        }
     }
 
     /// `None` for any other message.
     pub(crate) fn decode(bytes: &[u8]) -> Option<HostReport> {
-        let (PeerMessage::Reported(mut report), parts) = split(bytes)? else { return None };
-        let codes = parts.report_codes().unwrap_or_default();
+        let (PeerMessage::Reported(mut report), mut parts) = split(bytes)? else { return None };
+        let codes = parts.report_codes();
+        let dependencies = if codes.is_some() { parts.read::<ReportDependencies>() } else { None };
+        let codes = codes.unwrap_or_default();
 
         let mut codings = codes.codings.into_iter();
         let released = std::mem::take(&mut report.released_problems).into_iter().take(REPORT_PROBLEMS);
         report.problems = released.map(|problem| problem.decode(codings.next())).collect();
+        for (problem, dependencies) in report.problems.iter_mut().zip(dependencies.into_iter().flatten()) {
+            problem.dependencies = dependencies;
+        }
 
         // An entry with a code of a later release cannot concern a problem that this agent finds.
         let accepted =

@@ -7,6 +7,7 @@
 
 mod acceptance;
 pub(crate) mod causes;
+mod dependency;
 mod page;
 mod released;
 pub(crate) mod row;
@@ -15,6 +16,7 @@ mod table;
 pub(crate) mod tests;
 
 pub(crate) use self::acceptance::Acceptance;
+pub(crate) use self::dependency::Dependency;
 pub use self::page::reference;
 pub(crate) use self::released::{Coding, ReleasedProblem};
 pub(crate) use self::table::Code;
@@ -131,6 +133,8 @@ pub(crate) struct Problem {
     pub(crate) why: String,
     pub(crate) remedy: String,
     pub(crate) age: Age,
+    /// Empty if the problem's host runs a release before 0.8.
+    pub(crate) dependencies: Vec<Dependency>,
 }
 
 /// How another release has classified a problem that has no row here.
@@ -161,6 +165,7 @@ impl Problem {
             why: String::new(),
             remedy: remedy.into(),
             age: Age::Unknown,
+            dependencies: Vec::new(),
         }
     }
 
@@ -191,6 +196,10 @@ impl Problem {
 
     pub(crate) fn aged(self, age: Age) -> Problem {
         Problem { age, ..self }
+    }
+
+    pub(crate) fn depending_on(self, dependencies: impl IntoIterator<Item = Dependency>) -> Problem {
+        Problem { dependencies: dependencies.into_iter().collect(), ..self }
     }
 
     pub(crate) fn is_fault(&self) -> bool {
@@ -245,6 +254,12 @@ impl Problem {
         for text in foreign.chain([&mut self.name, &mut self.what, &mut self.why, &mut self.remedy]) {
             text.truncate(text.floor_char_boundary(2 * PROBLEM_TEXT));
             text.shrink_to_fit();
+        }
+
+        // A part of the list could explain what the whole would not, so a list that is too large is dropped.
+        let has_long_name = self.dependencies.iter().any(|dependency| !dependency.fits(PROBLEM_TEXT));
+        if has_long_name || self.dependencies.len() > PROBLEM_NAMES {
+            self.dependencies = Vec::new();
         }
     }
 

@@ -32,7 +32,11 @@ fn entry(code: Code) -> String {
         Maintenance::OfHost => None,
         Maintenance::Never => Some("it is sent during maintenance too"),
         Maintenance::OfRestart => Some("it is also sent for a drained host"),
-        Maintenance::OfAnyHost => Some("it waits while any host is in maintenance"),
+        Maintenance::OfVoters => Some("it waits only while a voter restarts or reboots"),
+        Maintenance::OfSources => {
+            Some("it also waits while what the file lacks is in maintenance, or its service is down")
+        }
+        Maintenance::OfBootstrap => Some("it also waits until the bootstrap is overdue"),
         Maintenance::OfInstances => {
             Some("it waits while an instance is in maintenance, unless another instance has failed")
         }

@@ -220,6 +220,7 @@ impl ReleasedProblem {
             why: self.why,
             remedy: coding.remedy.unwrap_or(self.remedy),
             age: self.age,
+            dependencies: Vec::new(),
         }
     }
 

@@ -120,16 +120,33 @@ pub(crate) enum Cause {
     SameHost(Code),
 }
 
-/// The planned maintenance that explains a problem, so that no notification is sent.
+/// Whose planned maintenance explains a problem, so that no notification is sent.
+///
+/// The host of a problem with [`Scope::Cluster`] is only its observer, so such a row must not refer to that host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Maintenance {
     Never,
     OfHost,
     /// A restart or reboot of its host. A drain alone does not cause it.
     OfRestart,
-    OfAnyHost,
+    /// A restart or reboot of a host with a replica of the store.
+    OfVoters,
     /// Maintenance of the service's instances, if no other instance has failed.
     OfInstances,
+    /// Maintenance of its host, or of the members or instances that its file lacks. An outage of their service explains it too.
+    OfSources,
+    /// Maintenance of its host, or a bootstrap that is not overdue.
+    OfBootstrap,
+}
+
+impl Maintenance {
+    /// Whether maintenance of the host that has the problem can explain it.
+    pub(crate) const fn refers_to_host(self) -> bool {
+        matches!(
+            self,
+            Maintenance::OfHost | Maintenance::OfRestart | Maintenance::OfSources | Maintenance::OfBootstrap
+        )
+    }
 }
 
 /// What shows that a problem is repaired, once it is no longer found.

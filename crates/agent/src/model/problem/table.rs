@@ -6,7 +6,7 @@
 //! Invariant: a released row keeps its code, kind and subject.
 
 use super::row::Cause::{Anywhere, SameHost};
-use super::row::Maintenance::{Never, OfAnyHost, OfInstances, OfRestart};
+use super::row::Maintenance::{Never, OfBootstrap, OfInstances, OfRestart, OfSources, OfVoters};
 use super::row::Scope::{Cluster, Remote};
 use super::row::{Cause, Repair, Row, Subject};
 use super::{Severity, kind};
@@ -37,6 +37,15 @@ macro_rules! problems {
         },)+)+];
     };
 }
+
+// The observer of a problem of the cluster has no part in it, so its maintenance must never silence that problem.
+const _: () = {
+    let mut at = 0;
+    while at < ROWS.len() {
+        assert!(!(matches!(ROWS[at].scope, Cluster) && ROWS[at].maintenance.refers_to_host()));
+        at += 1;
+    }
+};
 
 impl Code {
     pub(crate) fn all() -> impl Iterator<Item = Code> {
@@ -219,9 +228,9 @@ problems! {
         /// The agent cannot write a generated file, so the next update will fail.
         FileUnwritable = "file-unwritable": Warning, FILE, File, [unwritable_file];
         /// A generated file is not updated, because it would have fewer members than `at_least`.
-        FileTooFewMembers = "file-too-few-members": Warning, FILE, File, [too_few_members], maintenance: OfAnyHost;
+        FileTooFewMembers = "file-too-few-members": Warning, FILE, File, [too_few_members], maintenance: OfSources;
         /// A generated file keeps the last known instances of a service that has no healthy one.
-        FileKeepsInstances = "file-keeps-instances": Warning, FILE, File, [kept_instances];
+        FileKeepsInstances = "file-keeps-instances": Warning, FILE, File, [kept_instances], maintenance: OfSources;
         /// A generated file is not updated until the agent has rejoined its cluster.
         FileRejoining = "file-rejoining": Warning, FILE, File, [rejoining];
         /// A generated file cannot read its keys, or has not followed them for 15 s. This is critical if it cannot be rendered.
@@ -252,7 +261,8 @@ problems! {
         DutyAddressesDiffer = "duty-addresses-differ": Warning, STANDBY, Duty, [differing_addresses],
             scope: Cluster, maintenance: Never, has_own_alert: true, repair: Repair::DutyHasStandby;
         /// A duty has had three unplanned [moves](../guides/monitoring.md#moves-of-duties) within 30 minutes.
-        DutyFlapping = "duty-flapping": Warning, MOVES, Duty, [flapping_duty], scope: Cluster, repair: Repair::DutyHasLeader;
+        DutyFlapping = "duty-flapping": Warning, MOVES, Duty, [flapping_duty],
+            scope: Cluster, maintenance: Never, repair: Repair::DutyHasLeader;
         /// A host cannot run a duty. A failing command is a warning, and a failing check is only information.
         DutyCannotRun = "duty-cannot-run": Warning | Info, DUTY, Duty, [blocked_duty],
             hidden_by: &[Code::DutyStuck], repair: Repair::HostInService;
@@ -311,7 +321,7 @@ problems! {
         VoterListObsolete = "voter-list-obsolete": Warning, VOTERS, Host, [obsolete_voters], has_own_alert: true;
         /// A change of the voters has been waiting for two minutes.
         VoterChangeUnfinished = "voter-change-unfinished": Warning, STORE, Part("the change of voters"), [unfinished_change],
-            scope: Cluster, causes: NO_STORE, repair: Repair::StoreCommits;
+            scope: Cluster, causes: NO_STORE, maintenance: OfVoters, repair: Repair::StoreCommits;
         /// A host has a join token, but has not heard from the voters.
         VotersUnheard = "voters-unheard": Critical, VOTERS, Host, [unknown_voters], has_own_alert: true,
             hidden_by: &[Code::StoreIdMismatch, Code::StoreLogUnowned, Code::StoreDuplicate];
@@ -331,12 +341,14 @@ problems! {
         StoreUnreachable = "store-unreachable": Warning, VOTERS, Host, [unreachable_store],
             causes: NO_STORE, has_own_alert: true, repair: Repair::StoreCommits;
         /// [`bootstrap_expect`](../guides/provisioning.md) is still waiting. This is critical on a host with duties.
-        StoreAwaited = "store-awaited": Warning | Critical, VOTERS, Host, [awaited_store], has_own_alert: true;
+        StoreAwaited = "store-awaited": Warning | Critical, VOTERS, Host, [awaited_store],
+            maintenance: OfBootstrap, has_own_alert: true;
         /// The store has reached 80 % of a [limit](../guides/key-value-store.md#limits). This is critical once tokens cannot write.
         StoreFull = "store-full": Warning | Critical, STORE, Part("the store"), [full_store, many_sessions],
-            scope: Cluster, repair: Repair::StoreCommits;
+            scope: Cluster, maintenance: Never, repair: Repair::StoreCommits;
         /// [Copies of the store have differed](../guides/voters.md#copies-that-differ). The problem stays until you dismiss it.
-        StoreDiverged = "store-diverged": Critical, VOTERS, Part("the copies of the store"), [diverged_store];
+        StoreDiverged = "store-diverged": Critical, VOTERS, Part("the copies of the store"), [diverged_store],
+            maintenance: Never;
         /// Members of one cluster use different stores, so a duty can run twice.
         StoreDuplicate = "store-duplicate": Critical, VOTERS, Host, [two_stores], has_own_alert: true, repair: Repair::Unknowable;
         /// A host does not use the store that its [`store_id`](../guides/provisioning.md#name-the-store) names.
@@ -352,7 +364,7 @@ problems! {
             scope: Remote, causes: NO_QUORUM, hidden_by: &[Code::ReplicaFailed], repair: Repair::StoreCommits;
         /// A replica is more than 5 s behind the store's leader.
         ReplicaLagging = "replica-lagging": Warning, STORE, Part("the store"), [lagging_replica],
-            scope: Cluster, has_own_alert: true, repair: Repair::StoreCommits;
+            scope: Cluster, maintenance: OfVoters, has_own_alert: true, repair: Repair::StoreCommits;
     }
     "Only in doctor" {
         /// UDP, TCP or both are blocked between two hosts, or there is no route.

@@ -56,7 +56,7 @@ pub(super) fn of_findings(
     for (id, at) in found {
         let finding = &findings[at];
         let known = ledger.get(id);
-        let is_wanted = finding.cause.is_none() && !finding.is_explained;
+        let is_wanted = finding.cause.is_none() && finding.explanation.is_none();
         let is_news = match known {
             Some(open) if open.is_open() => is_wanted && open.severity != finding.problem.severity,
             _ if overflow.keep(finding, ledger) => false,

@@ -61,7 +61,7 @@ impl Notifier {
 }
 
 fn finding(host: &str, problem: Problem) -> Finding {
-    Finding { host: host.into(), problem, cause: None, is_explained: false }
+    Finding { host: host.into(), problem, cause: None, explanation: None }
 }
 
 fn failed_hosts(count: usize) -> Vec<Finding> {

@@ -2,7 +2,7 @@
 //!
 //! [`outcome`](super::outcome) judges the problems that are no longer among them.
 
-use super::maintenance::Maintenance;
+use super::explanation::{Explainer, Explanation};
 use super::report::Gathered;
 use super::services::Services;
 use super::{cluster, local, voters};
@@ -38,8 +38,8 @@ pub(crate) struct Finding {
     pub(crate) problem: Problem,
     /// The index of the finding that it follows from.
     pub(crate) cause: Option<usize>,
-    /// Whether planned maintenance, or the outage of a service, explains it.
-    pub(crate) is_explained: bool,
+    /// The planned work, or the outage of a service, that it follows from.
+    pub(crate) explanation: Option<Explanation>,
 }
 
 impl<'a> Assessment<'a> {
@@ -50,7 +50,7 @@ impl<'a> Assessment<'a> {
         let accepted = accepted.map(|(host, problem)| problem.alert_id(owner(host, problem))).collect();
 
         problems.retain(|(_, problem)| problem.is_fault());
-        let findings = findings(problems, &services, view, cx);
+        let findings = findings(problems, &Explainer::new(&services, gathered, view, cx), cx);
 
         let gathered = if cx.stale.is_none() { gathered } else { None };
         let own = local::problems(view, cx);
@@ -75,7 +75,7 @@ fn owner<'a>(host: &'a Text, problem: &Problem) -> &'a [u8] {
     if problem.row().scope == Scope::Cluster { &[] } else { host }
 }
 
-fn findings(mut problems: Vec<Placed>, services: &Services<'_>, view: View<'_>, cx: &Cx<'_>) -> Vec<Finding> {
+fn findings(mut problems: Vec<Placed>, explainer: &Explainer<'_, '_>, cx: &Cx<'_>) -> Vec<Finding> {
     let mut unreachable_quorum = None;
     if let Some(problem) = lost_quorum(cx) {
         unreachable_quorum = Some(problems.len());
@@ -83,16 +83,22 @@ fn findings(mut problems: Vec<Placed>, services: &Services<'_>, view: View<'_>, 
     }
 
     let causes = causes::of(problems.iter().map(|(host, problem)| (std::slice::from_ref(host), problem)));
-    let maintenance = Maintenance::new(view.history, cx);
+    let explanations: Vec<Option<Explanation>> =
+        problems.iter().map(|(host, problem)| explainer.explain(host, problem)).collect();
 
-    let finding = |((host, problem), cause): (Placed, Option<usize>)| Finding {
-        host: owner(&host, &problem).into(),
+    let mut findings = Vec::new();
+    for (at, ((host, problem), cause)) in problems.into_iter().zip(causes).enumerate() {
         // A host that is left alone first sees the quorum go, and then itself as partitioned. That is one incident.
-        cause: if problem.kind() == kind::CONTACT { unreachable_quorum } else { cause },
-        is_explained: maintenance.explains(&host, &problem, services, cx) || services.hold_back(&problem),
-        problem,
-    };
-    problems.into_iter().zip(causes).map(finding).collect()
+        let cause = if problem.kind() == kind::CONTACT { unreachable_quorum } else { cause };
+
+        // A cause that is held back sends no message, so it must not silence what its explanation does not cover.
+        let cause =
+            cause.filter(|cause| explanations[*cause].as_ref().is_none_or(Explanation::covers_effects));
+
+        let host = owner(&host, &problem).into();
+        findings.push(Finding { host, problem, cause, explanation: explanations[at].clone() });
+    }
+    findings
 }
 
 /// An agent in a minority asks no voter, so it has to count them by itself.

@@ -6,7 +6,10 @@ use crate::cx::Cx;
 use crate::cx::faults::Fault;
 use crate::cx::state_file::{Outcome, StateFile, pause_after};
 use crate::io::{FileContents, FileId};
-use crate::limits::{CONTACT_GAP, DEPARTURES_WRITE_PAUSE, OUTAGE_HOSTS, SERVICE_MISSED, SERVICES_MISSED};
+use crate::limits::{
+    ALERT_RECOVERY, CONTACT_GAP, DEPARTURES_WRITE_PAUSE, OUTAGE_HOSTS, PROBLEM_NAMES, SERVICE_MISSED,
+    SERVICES_MISSED,
+};
 use crate::model::moment::Moment;
 use crate::model::outages::{Outages, Removal};
 use crate::model::service::ServiceName;
@@ -19,13 +22,12 @@ use villein_core::time::{Duration, Instant};
 use villein_core::wire::native;
 use villein_sorted::internal::{SortedMap, StableSort};
 
-/// First bytes of the file. A [`Saved`] follows in postcard.
+/// First bytes of the file. A [`Saved`] follows in postcard, and since 0.8 its [`LastHosts`], which earlier releases ignore.
 const MAGIC: &[u8] = b"villein departures 1\n";
 
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
-    /// When each service has last lost an instance.
-    services: SortedMap<ServiceName, Moment>,
+    services: SortedMap<ServiceName, Departure>,
     /// When each host was removed or, with `true`, has returned after that.
     hosts: SortedMap<Text, (Moment, bool)>,
     /// When this agent will have been in contact with its cluster for [`SERVICE_MISSED`], apart from short gaps.
@@ -39,12 +41,26 @@ pub(crate) struct Departures {
     next_write: Instant,
 }
 
+/// When a service has last lost an instance, and where.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Departure {
+    at: Moment,
+    /// The hosts that have lost one within [`ALERT_RECOVERY`] before that, each with its time, the newest last. Any of them may
+    /// have caused the outage. It is empty after an upgrade from 0.7.
+    hosts: Vec<(Text, Moment)>,
+}
+
+/// The hosts of each [`Departure`], by service.
+type LastHosts = Vec<(String, Vec<Text>)>;
+
 #[derive(Debug, Serialize, Deserialize)]
 struct Saved {
     unix_seconds: i64,
     is_established: bool,
     /// Without the failed hosts, which are in the snapshot.
     outages: Outages,
+    #[serde(skip)]
+    last_hosts: LastHosts,
 }
 
 impl Departures {
@@ -71,9 +87,15 @@ impl Departures {
         (self.is_unsaved && self.is_read).then_some(self.next_write)
     }
 
-    /// Records that an instance of this service has gone.
-    pub(crate) fn on_gone(&mut self, service: &str, now: Instant) {
-        self.services.insert(ServiceName(service.to_owned()), now.into());
+    /// Records that an instance of this service has gone from this host.
+    pub(crate) fn on_gone(&mut self, service: &str, host: &Text, now: Instant) {
+        let name = ServiceName(service.to_owned());
+        let mut hosts = self.services.remove(&name).map(|earlier| earlier.hosts).unwrap_or_default();
+        hosts.retain(|(other, at)| other != host && at.age(now) < ALERT_RECOVERY);
+        hosts.push((host.clone(), now.into()));
+        hosts.drain(..hosts.len().saturating_sub(PROBLEM_NAMES));
+
+        self.services.insert(name, Departure { at: now.into(), hosts });
         keep_newest(&mut self.services, SERVICES_MISSED);
         self.is_unsaved = true;
     }
@@ -102,7 +124,8 @@ impl Departures {
     ) {
         let Some(Outcome::Read(file)) = StateFile::Departures.on_file(id, result, cx) else { return };
         self.is_read = true;
-        let Some(Saved { unix_seconds: written, is_established, outages: saved }) = file.and_then(decode)
+        let Some(Saved { unix_seconds: written, is_established, outages: saved, last_hosts }) =
+            file.and_then(decode)
         else {
             return;
         };
@@ -112,8 +135,11 @@ impl Departures {
         if is_established && written <= cx.clock.unix_seconds {
             (self.established_at, self.out_of_contact) = (cx.clock.now, Some(moment(0)));
         }
+        let mut last_hosts: SortedMap<String, Vec<Text>> = last_hosts.into_iter().collect();
         for (name, age) in saved.departed {
-            self.services.entry(ServiceName(name)).or_insert(moment(age));
+            let at = moment(age);
+            let hosts = last_hosts.remove(&name).into_iter().flatten().map(|host| (host, at)).collect();
+            self.services.entry(ServiceName(name)).or_insert(Departure { at, hosts });
         }
         for Removal { name, age, is_undone } in saved.removals {
             // A return that this run has seen already is newer than the file.
@@ -131,8 +157,18 @@ impl Departures {
 
     /// The services that have lost an instance recently, each with the time since then.
     pub(super) fn services(&self, now: Instant) -> impl Iterator<Item = (&str, Duration)> {
-        let ages = self.services.iter().map(move |(name, at)| (&*name.0, at.age(now)));
+        let ages = self.services.iter().map(move |(name, departure)| (&*name.0, departure.at.age(now)));
         ages.filter(|(_, age)| *age < SERVICE_MISSED)
+    }
+
+    /// The time since a service has last lost an instance, and the hosts that have lost one at about that time, the last first.
+    pub(super) fn last_hosts(
+        &self,
+        service: &str,
+        now: Instant,
+    ) -> Option<(Duration, impl Iterator<Item = &Text>)> {
+        let departure = self.services.get(&ServiceName(service.to_owned()))?;
+        Some((departure.at.age(now), departure.hosts.iter().rev().map(|(host, _)| host)))
     }
 
     /// The entries that still count. A removal does for as long as other agents keep a failed member.
@@ -167,10 +203,22 @@ impl Departures {
             self.next_write = cx.clock.now + DEPARTURES_WRITE_PAUSE;
             StateFile::Departures.remove(cx);
         } else {
-            let file = encode(&Saved { unix_seconds: cx.clock.unix_seconds, is_established, outages });
+            let last_hosts = self.hosts_to_save(cx.clock.now);
+            let file =
+                encode(&Saved { unix_seconds: cx.clock.unix_seconds, is_established, outages, last_hosts });
             self.next_write = cx.clock.now + pause_after(&file, DEPARTURES_WRITE_PAUSE);
             StateFile::Departures.write(file, cx);
         }
+    }
+
+    fn hosts_to_save(&self, now: Instant) -> LastHosts {
+        let mut all = Vec::new();
+        for (name, Departure { at, hosts }) in &self.services {
+            if at.age(now) < SERVICE_MISSED && !hosts.is_empty() {
+                all.push((name.0.clone(), hosts.iter().map(|(host, _)| host.clone()).collect()));
+            }
+        }
+        all
     }
 }
 
@@ -196,12 +244,19 @@ fn keep_newest<K: Ord, V: Ord>(map: &mut SortedMap<K, V>, limit: usize) {
 fn encode(saved: &Saved) -> Vec<u8> {
     let mut file = MAGIC.to_vec();
     native::append(saved, &mut file);
+    if !saved.last_hosts.is_empty() {
+        native::append(&saved.last_hosts, &mut file);
+    }
     file
 }
 
 fn decode(file: &[u8]) -> Option<Saved> {
-    let saved: Saved = postcard::from_bytes(file.strip_prefix(MAGIC)?).ok()?;
-    Some(Saved { outages: saved.outages.bounded(), ..saved })
+    let (saved, rest) = postcard::take_from_bytes::<Saved>(file.strip_prefix(MAGIC)?).ok()?;
+
+    // Without the hosts, maintenance explains none of these departures. That costs at most a notification.
+    let mut last_hosts: LastHosts = postcard::from_bytes(rest).unwrap_or_default();
+    last_hosts.retain(|(_, hosts)| hosts.len() <= PROBLEM_NAMES);
+    Some(Saved { outages: saved.outages.bounded(), last_hosts, ..saved })
 }
 
 /// Decodes a file and encodes it again, for the fuzzer. `None` if the file is damaged.
@@ -217,7 +272,12 @@ mod tests {
     use proptest::prelude::*;
 
     fn file_of(unix_seconds: i64, outages: &Outages) -> Vec<u8> {
-        encode(&Saved { unix_seconds, is_established: true, outages: outages.clone() })
+        encode(&Saved {
+            unix_seconds,
+            is_established: true,
+            outages: outages.clone(),
+            last_hosts: Vec::new(),
+        })
     }
 
     /// What an agent makes of this file at the time of day 0.
@@ -242,10 +302,28 @@ mod tests {
         let (mut departures, mut now) = (Departures::default(), Instant::ORIGIN);
         for number in 0..=SERVICES_MISSED {
             now = now + Duration::from_millis(1);
-            departures.on_gone(&number.to_string(), now);
+            departures.on_gone(&number.to_string(), &"a".into(), now);
         }
         let has = |number: usize| departures.services(now).any(|(name, _)| name == number.to_string());
         assert_eq!((has(0), has(SERVICES_MISSED)), (false, true));
+    }
+
+    #[test]
+    fn hosts_of_the_last_departures_are_saved_in_a_file_that_earlier_releases_read() {
+        let mut departures = Departures::default();
+        let at = |seconds| Instant::ORIGIN + Duration::from_secs(seconds);
+        for (host, seconds) in [("long-ago", 0), ("a", 100), ("b", 110), ("a", 120)] {
+            departures.on_gone("web", &host.into(), at(seconds));
+        }
+        let last_hosts = departures.hosts_to_save(at(120));
+        assert_eq!(last_hosts, [("web".to_owned(), vec!["b".into(), "a".into()])]);
+
+        let outages = Outages { departed: vec![("web".to_owned(), 0)], ..Outages::default() };
+        let released = file_of(0, &outages);
+        let file =
+            encode(&Saved { unix_seconds: 0, is_established: true, outages, last_hosts: last_hosts.clone() });
+        assert!(file.starts_with(&released));
+        assert_eq!(decode(&file).map(|saved| saved.last_hosts), Some(last_hosts));
     }
 
     proptest! {

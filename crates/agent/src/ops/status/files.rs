@@ -6,7 +6,7 @@ use crate::features::files::{FileReport, FileState, HoldReason, Wait};
 use crate::limits::{STEP_OVERDUE, VALUE_OUTAGE};
 use crate::model::contact::StaleReason;
 use crate::model::kv::describe;
-use crate::model::problem::{Code, Problem, Severity, listed};
+use crate::model::problem::{Code, Dependency, Problem, Severity, listed};
 use crate::model::remedy::{self, argument};
 use crate::ops::View;
 use crate::text::escape;
@@ -76,7 +76,8 @@ fn of_hold(file: &FileReport) -> Option<Problem> {
     match &file.state {
         Some(FileState::Held(reason @ HoldReason::TooFewMembers { .. })) => Some(
             Problem::new(Code::FileTooFewMembers, "not updated", remedy::too_few_members())
-                .because(&reason.to_string()),
+                .because(&reason.to_string())
+                .depending_on(file.lacking.iter().cloned()),
         ),
         // The partition itself is no longer reported, but its effect is not over.
         Some(FileState::Held(
@@ -128,7 +129,9 @@ fn of_kept(file: &FileReport) -> Option<Problem> {
         "not updated",
         remedy::kept_instances(argument(services.first()?)),
     );
-    Some(problem.because(&format!("keeping the last known instances of {}", listed(&services))))
+    let dependencies = file.kept.iter().map(|(name, _)| Dependency::Service(name.clone()));
+    let why = format!("keeping the last known instances of {}", listed(&services));
+    Some(problem.because(&why).depending_on(dependencies))
 }
 
 /// The files whose values may be outdated, with the time since which that is so, and the reason.

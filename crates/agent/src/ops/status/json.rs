@@ -54,5 +54,8 @@ fn fault(fault: &StatusFault, all: &[StatusFault]) -> Value {
     if let Some(at) = cause {
         entry["cause"] = at.into();
     }
+    if !fault.explanation.is_empty() {
+        entry["explanation"] = text(&fault.explanation);
+    }
     entry
 }

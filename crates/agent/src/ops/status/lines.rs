@@ -1,5 +1,8 @@
 //! Problems as the lines of a status.
 
+use super::explanation::{Explainer, Explanation, first_of_all};
+use super::maintenance::PlannedWork;
+use crate::cx::Cx;
 use crate::limits::{FAILED_APART, FAILED_TOGETHER};
 use crate::model::problem::row::Subject;
 use crate::model::problem::{Age, Code, Placed, Problem, ReleasedProblem, Severity, causes, kind, listed};
@@ -48,9 +51,31 @@ impl Line {
             code: problem.code_text().into(),
             name: problem.name.as_str().into(),
             cause: 0,
+            explanation: Text::default(),
         };
         Line { problem, record }
     }
+
+    /// A line that also says what explains the problem, if something does on each of its hosts.
+    pub(super) fn explained(
+        hosts: Vec<Text>,
+        problem: Problem,
+        explainer: &Explainer<'_, '_>,
+        cx: &Cx<'_>,
+    ) -> Line {
+        let explanation = first_of_all(hosts.iter().map(|host| explainer.explain(host, &problem)));
+        let mut line = Line::new(hosts, problem);
+        if let Some(explanation) = explanation.filter(|explanation| is_worth_showing(explanation, cx)) {
+            line.record.explanation = explanation.to_string().into();
+        }
+        line
+    }
+}
+
+/// The first minute after a start delays notifications, but is no reason for a problem. Without a handler it would only mislead.
+fn is_worth_showing(explanation: &Explanation, cx: &Cx<'_>) -> bool {
+    let is_start = matches!(explanation, Explanation::Maintenance { work: PlannedWork::JustStarted, .. });
+    !is_start || cx.settings.dynamic.alert_group().is_some()
 }
 
 /// The records of these lines, each with its cause.

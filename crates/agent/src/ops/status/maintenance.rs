@@ -1,143 +1,120 @@
-//! Which problems follow from planned maintenance, so that nobody needs to be notified.
-//!
-//! Invariant: maintenance never explains an outage to which a failure has contributed.
+//! Which hosts are in planned maintenance. [`explanation`](super::explanation) decides which problems follow from that.
 
-use super::history::{Change, ChangeKind, History};
-use super::services::Services;
+use super::history::{ChangeKind, History};
+use super::report::Gathered;
 use crate::cx::Cx;
 use crate::limits::ALERT_RECOVERY;
-use crate::model::problem::Problem;
-use crate::model::problem::row::Maintenance as Rule;
-use crate::model::service::{Health, Instance, ServiceName, endpoint};
+use crate::model::drain::is_drain;
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::model::voters::is_in_maintenance;
-use crate::ops::why::absence::is_expected;
 use villein_core::internal::MemberHead;
-use villein_core::member::Status;
+use villein_core::member::{Absence, Status};
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_sorted::internal::SortedSet;
+use villein_core::time::Duration;
+use villein_sorted::internal::SortedMap;
 
-pub(super) struct Maintenance<'a> {
-    /// The hosts that are drained, restarting or rebooting, or have only just returned.
-    hosts: SortedSet<Text>,
-    /// Those that are not just drained.
-    restarting: SortedSet<Text>,
-    /// Whether any of them is away, or has just been.
-    has_absence: bool,
-    history: &'a History,
-    now: Instant,
+/// What is being done to a host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PlannedWork {
+    Drained,
+    ShuttingDown,
+    Away,
+    Restarting,
+    Leaving,
+    /// Its agent has started within [`ALERT_RECOVERY`], and its services may still be starting.
+    JustStarted,
 }
 
-impl<'a> Maintenance<'a> {
-    pub(super) fn new(history: &'a History, cx: &Cx<'_>) -> Maintenance<'a> {
-        let now = cx.clock.now;
-        let recent = history.recent(now).take_while(|change| change.at.age(now) < ALERT_RECOVERY);
-        let returned = recent.filter(|change| {
-            matches!(change.what, ChangeKind::Started | ChangeKind::Restarted | ChangeKind::Joined)
-        });
-        let mut hosts: SortedSet<Text> = returned.map(|change| change.name.clone()).collect();
-        let mut has_absence = !hosts.is_empty();
+#[derive(Debug, Default)]
+pub(super) struct Maintenance {
+    /// The hosts whose agents run, but that are out of service on purpose.
+    withdrawn: SortedMap<Text, PlannedWork>,
+    /// The hosts whose agents are going, are expected back, or have only just returned.
+    interrupted: SortedMap<Text, PlannedWork>,
+}
+
+impl PlannedWork {
+    /// The rest of a sentence that begins with the name of the host.
+    pub(super) fn describe(self) -> &'static str {
+        match self {
+            PlannedWork::Drained => "is drained",
+            PlannedWork::ShuttingDown => "is shutting down",
+            PlannedWork::Away => "is shut down",
+            PlannedWork::Restarting => "is restarting its agent",
+            PlannedWork::Leaving => "is leaving",
+            PlannedWork::JustStarted => "has just started",
+        }
+    }
+}
+
+impl Maintenance {
+    pub(super) fn new(history: &History, gathered: Option<&Gathered>, cx: &Cx<'_>) -> Maintenance {
+        let mut maintenance = Maintenance::default();
+        for name in just_started(history, gathered, cx) {
+            maintenance.interrupted.insert(name.clone(), PlannedWork::JustStarted);
+        }
 
         for member in MemberHead::all(cx.node) {
-            let is_absent = is_expected(cx.node.absence(member.name));
-            has_absence |= is_absent;
-            if is_absent || member.status == Status::Leaving {
-                hosts.insert(member.name.into());
-            }
+            let work = match (cx.node.absence(member.name), member.status) {
+                (Some(Absence::Restarting), _) => PlannedWork::Restarting,
+                (Some(Absence::Away), _) => PlannedWork::Away,
+                (_, Status::Leaving) => PlannedWork::Leaving,
+                _ => continue,
+            };
+            maintenance.interrupted.insert(member.name.into(), work);
         }
 
-        let restarting = hosts.clone();
         let out = cx.node.tagged(UNAVAILABLE_TAG.as_bytes());
-        let drained = out.filter(|member| member.status == Status::Alive && is_in_maintenance(member));
-        hosts.extend(drained.map(|member| member.name));
-
-        Maintenance { hosts, restarting, has_absence, history, now }
+        for member in out.filter(|member| member.status == Status::Alive && is_in_maintenance(member)) {
+            let is_drained =
+                member.tags.get(UNAVAILABLE_TAG.as_bytes()).is_some_and(|why| is_drain(&why.to_string()));
+            let work = if is_drained { PlannedWork::Drained } else { PlannedWork::ShuttingDown };
+            maintenance.withdrawn.insert(member.name, work);
+        }
+        maintenance
     }
 
-    pub(super) fn explains(
-        &self,
-        host: &Text,
-        problem: &Problem,
-        services: &Services<'_>,
-        cx: &Cx<'_>,
-    ) -> bool {
-        match problem.row().maintenance {
-            Rule::Never => false,
-            Rule::OfHost => self.hosts.contains(host),
-            Rule::OfRestart => self.restarting.contains(host),
-            Rule::OfAnyHost => !self.hosts.is_empty(),
-            Rule::OfInstances => self.explains_outage(&problem.name, services, cx),
+    /// Any work on this host.
+    pub(super) fn of(&self, host: &Text) -> Option<PlannedWork> {
+        self.withdrawn.get(host).copied().or_else(|| self.interruption_of(host))
+    }
+
+    /// Work on this host that interrupts its agent. A drain does not.
+    pub(super) fn interruption_of(&self, host: &Text) -> Option<PlannedWork> {
+        self.interrupted.get(host).copied()
+    }
+}
+
+/// The hosts whose agents have started recently. A name can be repeated.
+fn just_started<'a>(history: &'a History, gathered: Option<&'a Gathered>, cx: &Cx<'_>) -> Vec<&'a Text> {
+    let now = cx.clock.now;
+    let recent = history.recent(now).take_while(|change| change.at.age(now) < ALERT_RECOVERY);
+    let starts = recent.filter(|change| {
+        matches!(change.what, ChangeKind::Started | ChangeKind::Restarted | ChangeKind::Joined)
+    });
+    let mut hosts: Vec<&Text> = starts.map(|change| &change.name).collect();
+
+    // The history has no entry for a host that has started together with this one.
+    let Some(gathered) = gathered else { return hosts };
+    for (name, report) in &gathered.reports {
+        let uptime = report.as_ref().ok().and_then(|report| report.uptime_seconds).map(Duration::from_secs);
+        if uptime.is_some_and(|uptime| uptime.saturating_add(now.since(gathered.at)) < ALERT_RECOVERY) {
+            hosts.push(name);
         }
     }
-
-    fn explains_outage(&self, name: &str, services: &Services<'_>, cx: &Cx<'_>) -> bool {
-        let Some(service) = services.get(name).filter(|service| service.total() > 0) else {
-            // A host that is away takes its instances along.
-            return self.has_absence;
-        };
-
-        let instances: Vec<_> = cx.services.named(name.as_bytes()).collect();
-        let is_planned =
-            |one: &Instance<'_>| one.health == Health::Drained || self.hosts.contains(&one.host().name);
-        let has_failure = service.count(Health::Failed) > 0
-            || instances.iter().any(|one| !is_planned(one) && one.health != Health::Starting);
-
-        instances.iter().any(is_planned) && !has_failure && !self.has_lost_instance(name, &instances)
-    }
-
-    /// Whether an instance has gone from a host in service, after the `remaining` ones were drained. A container that crashes is
-    /// no longer listed, so only the history shows it.
-    fn has_lost_instance(&self, service: &str, remaining: &[Instance<'_>]) -> bool {
-        let is_of_service = |label: &str| ServiceName(service).is(endpoint::service_of(label));
-        let is_on_remaining_host =
-            |change: &Change| remaining.iter().any(|one| one.host().name == change.name);
-
-        for change in self.history.recent(self.now) {
-            match &change.what {
-                ChangeKind::OutOfService(_) if is_on_remaining_host(change) => return false,
-                ChangeKind::Services(states) => {
-                    if let Some((_, state)) = states.iter().rfind(|(label, _)| is_of_service(label)) {
-                        return state.is_none()
-                            && !is_on_remaining_host(change)
-                            && !self.hosts.contains(&change.name);
-                    }
-                }
-                _ => {}
-            }
-        }
-        false
-    }
+    hosts
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cx::testing::{TestCx, config};
-    use crate::model::problem::tests::{examples, reworded};
-    use villein_sorted::internal::SortedMap;
 
-    #[test]
-    fn rewording_changes_no_suppression() {
-        let history = History::default();
-        let hosts = std::iter::once(Text::from("a")).collect();
-        let maintenance = Maintenance {
-            hosts,
-            restarting: SortedSet::new(),
-            has_absence: true,
-            history: &history,
-            now: Instant::ORIGIN,
-        };
-        let services = Services(SortedMap::new());
-        let mut test = TestCx::new(config());
-        let cx = test.cx();
-        let decisions = |problem: &Problem| {
-            ["a", "b"].map(|host| maintenance.explains(&host.into(), problem, &services, &cx))
-        };
-
-        let before: Vec<_> = examples().iter().map(decisions).collect();
-        let after: Vec<_> = examples().iter().map(|problem| decisions(&reworded(problem))).collect();
-        assert_eq!(before, after);
-        assert!([[false, false], [true, false], [true, true]].iter().all(|rule| before.contains(rule)));
+    impl Maintenance {
+        pub(in crate::ops::status) fn of_restarting(host: &str) -> Maintenance {
+            Maintenance {
+                interrupted: [(host.into(), PlannedWork::Restarting)].into(),
+                ..Maintenance::default()
+            }
+        }
     }
 }

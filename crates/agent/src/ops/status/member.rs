@@ -1,21 +1,25 @@
 //! The status of one member: its problems, details, changes of the last day, and the evidence of its last failure.
 
-use super::cluster::{of_member, unresponsive};
+use super::cluster::{self, of_member, unresponsive};
+use super::explanation::Explainer;
 use super::lines::{Line, records};
 use super::overview::{item, out_of_service, status, timed, unsure, with_age};
+use super::report::Gathered;
+use super::services::Services;
 use super::title;
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
 use crate::limits::HISTORY_SHOWN;
 use crate::model::host::Host;
 use crate::model::peer::HostReport;
+use crate::model::problem::Problem;
 use crate::model::problem::row::Scope;
-use crate::model::problem::{Acceptance, Problem};
 use crate::model::service::Instance;
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::View;
 use crate::ops::why::absence;
 use villein_core::member::Member;
+use villein_core::text::Text;
 use villein_rpc::internal::problems::Status;
 use villein_rpc::response::{Account, StatusItem, verdict};
 use villein_sorted::internal::StableSort;
@@ -25,7 +29,7 @@ pub(super) fn describe(
     member: &Member,
     report: Option<&Result<HostReport, NoAnswer>>,
     account: Account,
-    accepted: &[Acceptance],
+    gathered: Option<&Gathered>,
     view: View<'_>,
     cx: &Cx<'_>,
 ) -> Status {
@@ -34,8 +38,9 @@ pub(super) fn describe(
     findings.extend(report.into_iter().flat_map(|report| {
         report.as_ref().map_or_else(|why| vec![unresponsive(why)], |report| report.problems.clone())
     }));
+    let accepted = cluster::accepted(gathered, cx);
     for problem in findings.iter_mut().filter(|problem| problem.row().scope != Scope::Local) {
-        problem.accept(accepted, name);
+        problem.accept(&accepted, name);
     }
 
     let (faults, notes): (Vec<Problem>, Vec<Problem>) = findings.into_iter().partition(Problem::is_fault);
@@ -79,13 +84,24 @@ pub(super) fn describe(
             seen.map(|trace| StatusItem { name: trace.by, text: trace.what, at: trace.at }).collect(),
         ),
     ];
-    status(
-        verdict,
-        &headline,
-        records(faults.into_iter().map(|problem| Line::new(vec![name.clone()], problem)).collect()),
-        lists,
-        cx,
-    )
+    status(verdict, &headline, records(lines(name, faults, gathered, view, cx)), lists, cx)
+}
+
+fn lines(
+    host: &Text,
+    problems: Vec<Problem>,
+    gathered: Option<&Gathered>,
+    view: View<'_>,
+    cx: &Cx<'_>,
+) -> Vec<Line> {
+    // Explanations need a look at the whole cluster.
+    if problems.is_empty() {
+        return Vec::new();
+    }
+
+    let services = Services::new(view, cx);
+    let explainer = Explainer::new(&services, gathered, view, cx);
+    problems.into_iter().map(|problem| Line::explained(vec![host.clone()], problem, &explainer, cx)).collect()
 }
 
 /// The services of a member, with what it has said of their `checks`. The web UI shows what follows the semicolon.

@@ -20,6 +20,7 @@ mod differing_addresses;
 mod drain_reasons;
 mod duties;
 mod duty_traffic;
+mod explanation;
 mod files;
 pub(crate) mod history;
 pub(crate) mod instances;
@@ -309,7 +310,7 @@ impl StatusCollector {
         self.cached.take_if(|(cached_for, _)| *cached_for != key);
         let (_, status) = self.cached.get_or_insert_with(|| {
             let assessed = cluster::assess(gathered, view, cx);
-            (key, Arc::new(overview::of_cluster(assessed, gathered, view.history, view, cx)))
+            (key, Arc::new(overview::of_cluster(assessed, gathered, view, cx)))
         });
         cx.respond(client, Response::Status(status.clone()));
     }
@@ -360,8 +361,7 @@ impl StatusCollector {
         };
         let own = (*member.name == *cx.node.name()).then(|| Ok(HostReport::new(true, view, cx)));
         let report = own.or_else(|| answers.get(&member.name).map(HostReport::read));
-        let accepted = cluster::accepted(self.gathered.as_ref(), cx);
-        let status = member::describe(&member, report.as_ref(), account, &accepted, view, cx);
+        let status = member::describe(&member, report.as_ref(), account, self.gathered.as_ref(), view, cx);
         cx.respond(client, Response::Status(Arc::new(status)));
     }
 

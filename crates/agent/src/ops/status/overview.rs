@@ -1,5 +1,6 @@
 //! The cluster's status on one screen: a headline, one line per problem, and further lists.
 
+use super::explanation::Explainer;
 use super::history::History;
 use super::lines::{self, Line};
 use super::report::{Gathered, is_there};
@@ -29,10 +30,10 @@ const LAST: usize = 3;
 pub(super) fn of_cluster(
     (findings, services): (Vec<Placed>, Services),
     gathered: Option<&Gathered>,
-    history: &History,
     view: View<'_>,
     cx: &Cx<'_>,
 ) -> Status {
+    let history = view.history;
     let is_away = |member: &MemberHead<'_>| cx.node.absence(member.name) == Some(Absence::Away);
     let hosts: Vec<MemberHead<'_>> = MemberHead::all(cx.node)
         .filter(|member| matches!(member.status, State::Alive | State::Failed) || is_away(member))
@@ -41,7 +42,9 @@ pub(super) fn of_cluster(
     let total = hosts.len() + gathered.map_or(0, |gathered| gathered.outages.failed(cx).count());
     let alive = hosts.iter().filter(|host| host.status == State::Alive).count();
 
-    let (faults, notes) = problem_lines(findings, hosts.iter().filter_map(|host| cx.node.member(host.name)));
+    let explainer = Explainer::new(&services, gathered, view, cx);
+    let members = hosts.iter().filter_map(|host| cx.node.member(host.name));
+    let (faults, notes) = problem_lines(findings, members, &explainer, cx);
     let severity = |fault: &StatusFault| {
         if fault.weight == Severity::Critical.word() { Severity::Critical } else { Severity::Warning }
     };
@@ -92,11 +95,15 @@ pub(super) fn of_cluster(
 fn problem_lines(
     problems: Vec<Placed>,
     hosts: impl Iterator<Item = Member>,
+    explainer: &Explainer<'_, '_>,
+    cx: &Cx<'_>,
 ) -> (Vec<StatusFault>, Vec<StatusItem>) {
     let (failed, others): (Vec<Placed>, Vec<Placed>) =
         problems.into_iter().partition(|(_, problem)| problem.code == Code::HostFailed);
     let mut all = lines::of_failed(failed, hosts);
-    all.extend(folded(others).into_iter().map(|(hosts, problem)| Line::new(hosts, problem)));
+    all.extend(
+        folded(others).into_iter().map(|(hosts, problem)| Line::explained(hosts, problem, explainer, cx)),
+    );
     let (mut faults, notes): (Vec<Line>, Vec<Line>) =
         all.into_iter().partition(|line| line.problem.is_fault());
 

@@ -8,7 +8,7 @@
 use super::outages::ReportedOutages;
 use crate::cx::Cx;
 use crate::model::problem::row::Subject;
-use crate::model::problem::{Age, Code, Placed, Problem, listed};
+use crate::model::problem::{Age, Code, Dependency, Placed, Problem, listed};
 use crate::model::remedy;
 use crate::model::service::counts::ServiceCount;
 use crate::model::service::retirement::Retirement;
@@ -46,6 +46,11 @@ impl Service<'_> {
 
     pub(crate) fn is_available(&self) -> bool {
         self.count(Health::Healthy) > 0
+    }
+
+    /// Whether it has no instance, and has not lost one recently.
+    pub(super) fn is_unknown(&self) -> bool {
+        self.total() == 0 && self.gone_for.is_none()
     }
 }
 
@@ -139,10 +144,16 @@ impl<'a> Services<'a> {
         self.service_of(problem).is_some_and(|service| !service.is_available()) || self.hold_back(problem)
     }
 
-    /// Whether this is the problem of a generated file that waits for a service to return.
-    pub(super) fn hold_back(&self, problem: &Problem) -> bool {
-        matches!(problem.code, Code::FileTooFewMembers | Code::FileKeepsInstances)
-            && self.0.values().any(|service| !service.is_available())
+    /// Whether this is the problem of a generated file that only waits for its services to return.
+    fn hold_back(&self, problem: &Problem) -> bool {
+        let is_down =
+            |dependency: &Dependency| matches!(dependency, Dependency::Service(name) if self.is_down(name));
+        !problem.dependencies.is_empty() && problem.dependencies.iter().all(is_down)
+    }
+
+    /// Whether the outage of this service is a problem of its own.
+    pub(super) fn is_down(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|service| !service.is_available())
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&Service<'a>> {

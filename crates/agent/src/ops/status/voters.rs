@@ -4,7 +4,7 @@ use crate::cx::Cx;
 use crate::limits::{STORE_LEADERLESS, STORE_NEARLY_FULL, STORE_UNOWNED};
 use crate::model::contact::StaleReason;
 use crate::model::kv::{refuses_tokens, shares};
-use crate::model::problem::{Age, Code, Placed, Problem, Severity, listed};
+use crate::model::problem::{Age, Code, Dependency, Placed, Problem, Severity, listed};
 use crate::model::remedy::{self, Remedy};
 use crate::model::voters::{describe_unowned, is_present, lacks_store};
 use crate::ops::View;
@@ -38,10 +38,12 @@ pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let has_unowned_log = report.link.is_some_and(|link| link.unowned_log().is_some());
     if let Some(why) = report.awaited.filter(|_| cx.voters.store().is_none()) {
         let severity = if has_duties { Severity::Critical } else { Severity::Warning };
+        let is_on_schedule = report.due_at.is_some_and(|due| cx.clock.now < due);
         all.push(
             Problem::new(Code::StoreAwaited, "no store yet", remedy::awaited_store())
                 .with_severity(severity)
-                .because(why),
+                .because(why)
+                .depending_on(is_on_schedule.then_some(Dependency::Bootstrap)),
         );
     } else if has_duties
         && cx.voters.are_absent()

@@ -61,7 +61,7 @@ function drawProblems(list) {
 }
 
 function problemItem(problem) {
-  const { id, code, isCut, remedy, look: status } = problem;
+  const { id, code, explanation, isCut, remedy, look: status } = problem;
   const text = localTimes(problem.text);
   const expand = () => {
     expandedProblems.add(id);
@@ -71,6 +71,7 @@ function problemItem(problem) {
     make("p", "", make("b", "", problemSubject(problem)), " ", untrusted(isCut ? truncate(text, PROBLEM_CHARS_MAX) : text),
       isCut && [" ", button("Show all", expand)]),
     problem.effects.length > 0 && effectList(problem.effects),
+    explanation && make("p", "quiet small", "No new notification: ", untrusted(explanation)),
     remedy && make("p", "quiet small", "Remedy: ", withCommands(remedy)),
     code && make("p", "quiet small", "Code: ", untrusted(code))));
 }
