@@ -4,6 +4,7 @@ pub mod agents {
     #[cfg(feature = "tools")]
     pub use crate::agents::{
         ABOUT, Options,
+        incident::{Background, Incident, Trouble},
         plan::{Operation, Plan, ReaderRole, Role, Scope, Service, Step},
         planted::Fault,
         rollout::run as run_rollout,

@@ -49,6 +49,7 @@ pub fn plan(steps: &[(u64, u32, Operation)]) -> Plan {
         store: None,
         has_instances,
         deploy_drains: false,
+        incident: None,
         steps,
         planted: None,
         only_rule: None,

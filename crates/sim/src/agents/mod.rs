@@ -8,6 +8,7 @@ mod bootstrap;
 pub(crate) mod elections;
 pub(crate) mod fleet;
 pub(crate) mod handwritten;
+pub(crate) mod incident;
 pub(crate) mod operator;
 pub(crate) mod partial;
 pub(crate) mod plan;

@@ -2,6 +2,7 @@
 //!
 //! Each world uses about half of the kinds of operations, mostly on the same few hosts and less than a second apart.
 
+use super::incident::Incident;
 use super::partial::{Partial, Victim};
 use super::planted::Fault;
 use super::rules::Rule;
@@ -49,6 +50,8 @@ pub struct Plan {
     pub has_instances: bool,
     /// Whether the script of `exec` drains and restarts the web service. Otherwise it only takes time.
     pub deploy_drains: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incident: Option<Incident>,
     #[serde(skip)]
     pub steps: Vec<Step>,
     #[serde(skip)]
@@ -316,6 +319,7 @@ impl Plan {
         let has_store = seed.rng("store").below(5) == 0;
         let mut plan = Plan::draw_from(seed, &[]);
         plan.draw_damage();
+        plan.incident = Incident::draw(&plan);
         if has_store { plan.with_store(Store::Managed) } else { plan }
     }
 
@@ -370,6 +374,7 @@ impl Plan {
             store: None,
             has_instances: false,
             deploy_drains: false,
+            incident: None,
             steps,
             planted: None,
             only_rule: None,

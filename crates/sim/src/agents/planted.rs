@@ -90,7 +90,7 @@ pub enum Fault {
 
 impl Fault {
     /// Each fault with the rule that must notice it.
-    pub(super) const ALL: [(Fault, Rule); 35] = [
+    pub(super) const ALL: [(Fault, Rule); 36] = [
         (Fault::EarlyConfirmation, Rule::DrainedGetsNoTraffic),
         (Fault::DrainNotStored, Rule::OutcomeIsTrue),
         (Fault::SnapshotOverridesCluster, Rule::BalancersFollow),
@@ -119,6 +119,7 @@ impl Fault {
         (Fault::GreenStatus, Rule::BrokenIsNotGreen),
         (Fault::BlamingStatus, Rule::IsolatedBlamesNobody),
         (Fault::MuteHandler, Rule::FailuresAreNotified),
+        (Fault::MuteHandler, Rule::ProblemsAreNotified),
         (Fault::UnreviewedAlerts, Rule::MessagesAreTrue),
         (Fault::ConcealedPartition, Rule::MessagesAreTrue),
         (Fault::FalseRepair, Rule::MessagesAreTrue),

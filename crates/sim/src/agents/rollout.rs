@@ -41,6 +41,7 @@ pub fn run(seed: &Seed, hosts: usize, servers: usize, is_traced: bool) -> Result
         store: None,
         has_instances: false,
         deploy_drains: true,
+        incident: None,
         steps: Vec::new(),
         planted: None,
         only_rule: None,

@@ -1,7 +1,7 @@
 //! The trial of one world: its operations, the recovery from them, and a last drain that must succeed.
 
 use super::plan::{FIRST_STEP, Operation, Plan, Scope, Step, Store};
-use super::rules::{Oracle, Rule, Violation, keys, readers, rest, status};
+use super::rules::{Oracle, Rule, Violation, keys, readers, rest, status, suppression};
 use super::site::SiteWorld;
 use super::site::clients::DRAIN_TIMEOUT;
 use super::site::clients::suggested_source;
@@ -113,7 +113,21 @@ impl Run<'_> {
             }
             self.require(Rule::Converges, RECOVERY, rest::disagreement)?;
         }
-        Ok(())
+        self.check_suppression()
+    }
+
+    /// Comes last, because the incident is never repaired.
+    fn check_suppression(&mut self) -> Result<(), Violation> {
+        if let Some(incident) = self.world.env.plan.incident
+            && suppression::notifier(&self.world).is_some()
+        {
+            incident.perform(&mut self.world);
+        }
+
+        // The incident may have shut the only host with a handler down.
+        let Some(notifier) = suppression::notifier(&self.world) else { return Ok(()) };
+        let missed = suppression::unnotified(&mut self.world, notifier, RECOVERY + DELIVERY);
+        self.conclude(Rule::ProblemsAreNotified, missed)
     }
 
     /// Repeats the command with a source if it asks for one, as it does when a clone has the newest log.

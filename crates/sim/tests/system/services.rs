@@ -6,7 +6,8 @@ use villein_sim::internal::agents::handwritten::{
     CHECKED, LISTENER, PROXY, RENEWING, REPORTING, TAGGED, WEB, host, plan, secs,
 };
 use villein_sim::internal::agents::{
-    Fault, Plan, ReaderRole, Rule, Scope, Service, run_plan, run_rollout, shrink,
+    Background, Fault, Incident, Plan, ReaderRole, Rule, Scope, Service, Trouble, run_plan, run_rollout,
+    shrink,
 };
 use villein_sim::seed::Seed;
 
@@ -38,6 +39,34 @@ fn holds(steps: &[(u64, u32, Operation)]) {
     if let Some(violation) = run_plan(&plan(steps), false).violation {
         panic!("{violation}");
     }
+}
+
+/// Checks that the incident reaches a handler, and that the rule would notice if it did not.
+#[track_caller]
+fn notifies(background: Background, trouble: Trouble) {
+    let mut plan = Plan { incident: Some(Incident { background, trouble }), has_duty: true, ..plan(&[]) };
+    plan.roles[TAGGED as usize].services.push(Service::Db);
+    if let Some(violation) = run_plan(&plan, false).violation {
+        panic!("{violation}");
+    }
+
+    let mute = run_plan(&Plan { planted: Some(Fault::MuteHandler), ..plan }, false).violation;
+    assert_eq!(mute.map(|violation| violation.rule), Some(Rule::ProblemsAreNotified));
+}
+
+#[test]
+fn vanished_service_is_notified_while_another_host_is_shut_down() {
+    notifies(Background::Shutdown(host(4)), Trouble::ExpiredRegistration(host(CHECKED)));
+}
+
+#[test]
+fn flapping_duty_is_notified_by_a_drained_host() {
+    notifies(Background::Drain(host(LISTENER)), Trouble::FlappingDuty);
+}
+
+#[test]
+fn held_file_is_notified_while_another_service_is_down() {
+    notifies(Background::DatabaseOutage, Trouble::HeldFile);
 }
 
 #[test]

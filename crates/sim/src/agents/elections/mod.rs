@@ -104,6 +104,7 @@ pub(super) fn plan(seed: &Seed) -> Plan {
         store: None,
         has_instances: false,
         deploy_drains: false,
+        incident: None,
         steps: Vec::new(),
         planted: None,
         only_rule: None,

@@ -37,6 +37,7 @@ pub(super) fn plan(seed: &Seed, hosts: u32) -> Plan {
         store: Some(Store::Managed),
         has_instances: false,
         deploy_drains: false,
+        incident: None,
         steps: Vec::new(),
         planted: None,
         only_rule: None,

@@ -120,6 +120,7 @@ fn run(
         store: Some(Store::Managed),
         has_instances: false,
         deploy_drains: false,
+        incident: None,
         steps: Vec::new(),
         planted: None,
         only_rule: None,

@@ -9,6 +9,7 @@ mod notifications;
 pub(super) mod readers;
 pub(super) mod rest;
 pub(super) mod status;
+pub(super) mod suppression;
 
 use super::plan::{Scope, Service, name, time};
 use super::site::children::Job;
@@ -107,17 +108,20 @@ pub enum Rule {
     StatusIsClean,
     /// At rest, the last word of the handlers of `problem` about each failed host is that it has failed.
     FailuresAreNotified,
+    /// At the end, each problem that lasts reaches them, unless something that it depends on is in maintenance or was sent.
+    ProblemsAreNotified,
     /// At rest, a drain and its end succeed.
     DrainSucceeds,
 }
 
 impl Rule {
     /// The rules that apply only at times, which a campaign must therefore meet.
-    pub(super) const COUNTED: [Rule; 32] = [
+    pub(super) const COUNTED: [Rule; 33] = [
         Rule::HeardStaysIn,
         Rule::BrokenIsNotGreen,
         Rule::IsolatedBlamesNobody,
         Rule::FailuresAreNotified,
+        Rule::ProblemsAreNotified,
         Rule::MessagesAreTrue,
         Rule::OutInTime,
         Rule::StaysOut,

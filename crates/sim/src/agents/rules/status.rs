@@ -186,7 +186,7 @@ pub(in crate::agents) fn failed_for_notifier<'a>(
 }
 
 pub(in crate::agents) fn unnotified(world: &SiteWorld<'_>) -> Option<String> {
-    let notified = &world.env.truth.notified_failures;
-    let missed = failed_for_notifier(world).find(|host| !notified.contains(host))?;
+    let notified: Vec<&String> = world.env.truth.alerts.failed_hosts().collect();
+    let missed = failed_for_notifier(world).find(|host| !notified.contains(&host))?;
     Some(format!("{missed} has failed, but the handlers know only of {notified:?}"))
 }

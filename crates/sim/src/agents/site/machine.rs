@@ -59,7 +59,7 @@ pub(in crate::agents) const TEMPLATE: (&str, &str) =
 pub(in crate::agents) const SERVICES_TEMPLATE: (&str, &str) =
     ("/etc/villein/services.j2", "{% for host in services['web'] %}{{ host.name }}\n{% endfor %}");
 
-const APP_FILE: &str = "/etc/lb/app.cfg";
+pub(in crate::agents) const APP_FILE: &str = "/etc/lb/app.cfg";
 const APP_TEMPLATE: (&str, &str) =
     ("/etc/villein/app.j2", "{% for member in members %}{{ member.host }} {{ member.port }}\n{% endfor %}");
 
@@ -70,6 +70,8 @@ pub(in crate::agents) struct Machine {
     /// Number of times that the reload command and the checks' timeout were changed.
     pub(super) reload_version: u32,
     pub(super) timeout_version: usize,
+    /// Replaces the plan's `at_least` in the file of the web service.
+    pub(in crate::agents) web_at_least: Option<usize>,
     /// ID of the last boot.
     pub(super) boot: u64,
     /// Why its agent has been asked to exit, if it has.
@@ -202,6 +204,7 @@ impl Machine {
             }
         };
         let mut files = Service::ALL.map(file).to_vec();
+        files[0]["at_least"] = self.web_at_least.unwrap_or(plan.at_least).into();
         let mut app = file(Service::Web);
         (app["path"], app["template"], app["service"]) = (APP_FILE.into(), APP_TEMPLATE.0.into(), APP.into());
         files.extend(plan.has_instances.then_some(app));

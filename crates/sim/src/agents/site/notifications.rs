@@ -49,7 +49,7 @@ impl SiteWorld<'_> {
         if !succeeds {
             self.env.truth.delivery_failed_at = Some(self.now);
         } else if !self.has(Fault::MuteHandler) {
-            self.env.truth.on_alerts(input);
+            self.env.truth.alerts.on_message(input);
         }
 
         let mut notification = self.read_notification(id, input);

@@ -2,11 +2,13 @@
 //!
 //! Success means done, a refusal means unchanged, and anything else means either. So a host has a set of possible states.
 
+pub(super) mod alerts;
 mod events;
 pub(super) mod history;
 pub(super) mod instances;
 pub(super) mod traffic;
 
+use self::alerts::Alerts;
 use self::events::Events;
 use self::instances::{Instance, Instances};
 use self::traffic::Exclusion;
@@ -39,8 +41,7 @@ const SHORT_LOSS: Duration = Duration::from_millis(1500);
 
 #[derive(Default)]
 pub(super) struct Truth {
-    /// The hosts whose last alert has said that they have failed.
-    pub(super) notified_failures: SortedSet<String>,
+    pub(super) alerts: Alerts,
     /// The messages that the rules have not judged yet.
     pub(super) notifications: Vec<Notification>,
     /// When a handler of `problem` has last failed.
@@ -124,21 +125,6 @@ impl Change {
 }
 
 impl Truth {
-    /// A handler of `problem` has got this input.
-    pub(super) fn on_alerts(&mut self, input: &str) {
-        let message: serde_json::Value = serde_json::from_str(input).expect("the agent writes JSON");
-        for alert in
-            message["alerts"].as_array().into_iter().flatten().filter(|alert| alert["kind"] == "failed")
-        {
-            let host = alert["host"].as_str().unwrap_or_default().to_owned();
-            if alert["state"] == "ended" {
-                self.notified_failures.remove(&host);
-            } else {
-                self.notified_failures.insert(host);
-            }
-        }
-    }
-
     pub(super) fn on_command(
         &mut self,
         conn: u64,
