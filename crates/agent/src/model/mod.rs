@@ -23,6 +23,7 @@ pub(crate) mod mysql;
 pub(crate) mod network;
 pub(crate) mod outages;
 pub(crate) mod peer;
+pub(crate) mod presence;
 pub(crate) mod problem;
 pub(crate) mod records;
 pub(crate) mod remedy;

@@ -1,6 +1,7 @@
 //! The voters of leases as this host knows them: those of the store's list, or else those of `lease_voters`.
 
 use super::drain::{SHUTTING_DOWN, is_drain};
+use super::presence::Presence;
 use super::tags::UNAVAILABLE_TAG;
 use crate::text::time::span;
 use std::net::SocketAddr;
@@ -103,7 +104,7 @@ impl Voters {
             None => self
                 .names
                 .iter()
-                .filter(|name| is_alive(name, node))
+                .filter(|name| Presence::of(name, node).is_alive())
                 .count()
                 .checked_sub(self.names.len() / 2 + 1),
         }
@@ -123,15 +124,15 @@ impl Voters {
 
     /// Whether the member list shows a quorum without this host, and without all others in maintenance.
     pub(crate) fn can_spare_this_host(&self, node: &Node) -> bool {
-        let stays = |name: &Text| **name != *node.name() && is_available(name, node);
+        let remains = |name: &Text| **name != *node.name() && stays(name, node);
         match self.managed() {
             Some((list, id)) => {
                 !id.and_then(|id| list.seat(id)).is_some_and(Seat::is_needed)
-                    || list.has_quorum(|seat| !seat.is_evicted && stays(&seat.name))
+                    || list.has_quorum(|seat| !seat.is_evicted && remains(&seat.name))
             }
             None => {
                 !self.includes(node.name())
-                    || self.names.iter().filter(|name| stays(name)).count() > self.names.len() / 2
+                    || self.names.iter().filter(|name| remains(name)).count() > self.names.len() / 2
             }
         }
     }
@@ -168,11 +169,7 @@ pub(crate) fn lacks_quorum_without(absent: &[Text], voters: &Voters) -> bool {
 
 /// Whether the member list leaves it possible that a replica works.
 pub(crate) fn may_work(seat: &Seat, node: &Node) -> bool {
-    !seat.is_evicted && is_alive(&seat.name, node)
-}
-
-pub(crate) fn is_alive(name: &[u8], node: &Node) -> bool {
-    MemberHead::named(node, name).is_some_and(|member| member.status == Status::Alive)
+    !seat.is_evicted && Presence::of(&seat.name, node).is_alive()
 }
 
 /// Whether a member is drained, shutting down, away or gone.
@@ -182,20 +179,14 @@ pub(crate) fn is_in_maintenance(member: &Member) -> bool {
         || member.tags.get(UNAVAILABLE_TAG.as_bytes()).is_some_and(|why| is_planned(&why.to_string()))
 }
 
-/// Whether a member is alive, and not about to go.
-pub(crate) fn is_available(name: &[u8], node: &Node) -> bool {
-    node.member(name).is_some_and(|member| member.status == Status::Alive && !is_in_maintenance(&member))
-}
-
-/// Whether a member's agent is known to run, and not just expected back.
-pub(crate) fn is_present<'a>(member: impl Into<MemberHead<'a>>, node: &Node) -> bool {
-    let MemberHead { name, status, .. } = member.into();
-    status == Status::Alive && node.absence(name).is_none() && !node.awaits(name)
+/// Whether a voter will still be there after the maintenance that has begun.
+pub(crate) fn stays(name: &[u8], node: &Node) -> bool {
+    Presence::of(name, node).is_alive() && node.member(name).is_some_and(|member| !is_in_maintenance(&member))
 }
 
 /// Why a member that takes no calls cannot vote. The snapshot does not say which agent a member runs.
 pub(crate) fn why_no_calls(member: &Member, node: &Node) -> &'static str {
-    if is_present(member, node) {
+    if Presence::of_member(member, node) == Presence::Running {
         "it runs Serf or an older Villein, which does not support leases"
     } else {
         "its agent has not answered"

@@ -13,7 +13,7 @@ use crate::limits::{DUTY_ADDRESSES, GUARD_SILENCE};
 use crate::model::floating::mac_text;
 use crate::model::leaders::Table;
 use crate::model::peer::PeerMessage;
-use crate::model::voters::is_alive;
+use crate::model::presence::Presence;
 use crate::text::escape;
 use std::net::IpAddr;
 use villein_core::note::Level;
@@ -156,7 +156,7 @@ impl Guards {
             let open = terms.slot(&guard.name, 0).last().filter(|term| term.end.is_none());
             let leader = open
                 .map(|term| &term.node)
-                .filter(|host| ***host != *cx.node.name() && is_alive(host, cx.node));
+                .filter(|host| ***host != *cx.node.name() && Presence::of(host, cx.node).is_alive());
             if guard.sent.leader.as_ref() != leader {
                 guard.sent.leader = leader.cloned();
                 guard.restart_probes(cx);

@@ -16,13 +16,13 @@ use crate::limits::{
     STANDBYS_REMEMBERED, review_pause,
 };
 use crate::model::drain::Drain;
+use crate::model::presence::Presence;
 use crate::model::standbys::{loss_marker, lost, removal_marker, removed};
 use crate::model::tags::UNAVAILABLE_TAG;
-use crate::model::voters::{is_alive, is_present};
 use serde::{Deserialize, Serialize};
 use villein_core::internal::catalog::{Instance, Lists};
-use villein_core::internal::{MemberHead, membership, tracks_leaders};
-use villein_core::member::{Absence, Member, Status};
+use villein_core::internal::{membership, tracks_leaders};
+use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_core::wire::native;
@@ -201,7 +201,13 @@ impl Standbys {
 
         // A host in maintenance may be the last standby later.
         let others = std::mem::take(peers).into_iter();
-        let others = others.filter(|(host, _)| !in_service.contains(&host) && !is_gone(host, cx));
+        let others = others.filter(|(host, _)| {
+            !in_service.contains(&host)
+                && !matches!(
+                    Presence::of(host, cx.node),
+                    Presence::Failed | Presence::Left | Presence::Unknown
+                )
+        });
         peers.extend(others.take(STANDBYS_REMEMBERED));
         for host in in_service.into_iter().filter(|host| ***host != *cx.node.name()) {
             peers.insert(host.clone(), Peer::default());
@@ -233,7 +239,7 @@ impl Standbys {
 
     fn is_removed(&self, host: &[u8], cx: &Cx<'_>) -> bool {
         // A failed member keeps its list, and cannot withdraw a removal that is outdated.
-        let owners = self.removing.iter().filter(|owner| is_alive(owner, cx.node));
+        let owners = self.removing.iter().filter(|owner| Presence::of(owner, cx.node).is_alive());
         owners.filter_map(|owner| cx.lists.get(owner)).any(|list| removed(list).any(|name| name == host))
     }
 
@@ -253,8 +259,10 @@ impl Standbys {
     fn publish(&mut self, offers: &OfferTable, cx: &mut Cx<'_>) {
         let mut markers = Vec::new();
         for (duty, peers) in &self.peers {
-            let missed =
-                peers.iter().filter(|(host, peer)| is_gone(host, cx) && peer.remaining_drain(cx).is_none());
+            let missed = peers.iter().filter(|(host, peer)| {
+                matches!(Presence::of(host, cx.node), Presence::Failed | Presence::Left | Presence::Unknown)
+                    && peer.remaining_drain(cx).is_none()
+            });
             markers.extend(missed.take(PROBLEM_NAMES).map(|(host, _)| loss_marker(duty, host)));
         }
         // In a cluster without duties, nobody reads them.
@@ -291,7 +299,7 @@ impl Peer {
         let drain = member.tags.get(UNAVAILABLE_TAG.as_bytes()).and_then(|why| Drain::read(&why.to_string()));
 
         // A member that is known only from the snapshot may lack its tags.
-        if drain.is_some() || is_present(&member, cx.node) {
+        if drain.is_some() || Presence::of_member(&member, cx.node) == Presence::Running {
             self.drained_until = drain.map(|drain| drain.until.unwrap_or(i64::MAX));
         }
     }
@@ -306,19 +314,17 @@ impl Peer {
 /// The hosts that the leaders of a duty miss, and that are gone for this agent too.
 pub(super) fn lost_hosts(duty: &Duty, cx: &Cx<'_>) -> SortedSet<Text> {
     let lists = duty.holders.iter().filter_map(|holder| cx.lists.get(&holder.node));
-    lists.flat_map(|list| lost(list, &duty.name)).filter(|host| is_gone(host, cx)).map(Text::from).collect()
-}
-
-/// Whether a host has failed, has left or is unknown, and is not expected back.
-fn is_gone(host: &[u8], cx: &Cx<'_>) -> bool {
-    MemberHead::named(cx.node, host)
-        .is_none_or(|member| matches!(member.status, Status::Failed | Status::Left))
-        && cx.node.absence(host) != Some(Absence::Away)
+    lists
+        .flat_map(|list| lost(list, &duty.name))
+        .filter(|host| {
+            matches!(Presence::of(host, cx.node), Presence::Failed | Presence::Left | Presence::Unknown)
+        })
+        .map(Text::from)
+        .collect()
 }
 
 fn present(host: &[u8], cx: &Cx<'_>) -> Option<Member> {
-    MemberHead::named(cx.node, host).filter(|member| is_present(*member, cx.node))?;
-    cx.node.member(host)
+    if Presence::of(host, cx.node) == Presence::Running { cx.node.member(host) } else { None }
 }
 
 fn decode(file: &[u8]) -> Option<Saved> {

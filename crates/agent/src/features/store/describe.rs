@@ -1,8 +1,9 @@
 //! The voters as clients see them, and the link's refusals and notes as sentences.
 
 use crate::cx::Cx;
+use crate::model::presence::Presence;
 use crate::model::problem::listed;
-use crate::model::voters::{is_alive, zone};
+use crate::model::voters::zone;
 use crate::text::escape;
 use crate::text::time::span;
 use villein_core::internal::store::kv::Usage;
@@ -157,7 +158,7 @@ fn why_down(seat: &Seat, outcome: &Outcome, cx: &Cx<'_>) -> Option<String> {
         Outcome::Leaderless(agents) if agents.contains_key(&seat.name) => {
             (agents[&seat.name] != Some(seat.id)).then(|| "its replica is not running".to_owned())
         }
-        _ if is_alive(&seat.name, cx.node) => Some("its agent does not answer".to_owned()),
+        _ if Presence::of(&seat.name, cx.node).is_alive() => Some("its agent does not answer".to_owned()),
         _ => Some(of_member(&seat.name, cx).why.to_string()),
     }
 }
@@ -177,9 +178,9 @@ fn tolerance(spare: Option<usize>) -> i64 {
 
 fn of_member(name: &Text, cx: &Cx<'_>) -> VoterInfo {
     let member = cx.node.member(name);
-    let why = member
-        .as_ref()
-        .map_or("not a member", |member| if is_alive(name, cx.node) { "" } else { member.status.name() });
+    let why = member.as_ref().map_or("not a member", |member| {
+        if Presence::of(name, cx.node).is_alive() { "" } else { member.status.name() }
+    });
     VoterInfo {
         node: name.clone(),
         id: Text::default(),

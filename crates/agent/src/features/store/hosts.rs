@@ -5,7 +5,8 @@
 use super::Store;
 use crate::cx::Cx;
 use crate::limits::STORE_HOSTS_PAUSE;
-use crate::model::voters::{is_in_maintenance, is_present, zone};
+use crate::model::presence::Presence;
+use crate::model::voters::{is_in_maintenance, zone};
 use villein_core::internal::store::{self, Host, HostChange, Link};
 use villein_core::internal::{is_expelled, knows_store, verifies_views};
 use villein_core::member::{Member, Status};
@@ -110,7 +111,9 @@ pub(super) fn hosts(cx: &Cx<'_>) -> Vec<Host> {
 /// The members that may have a copy of the store. The snapshot does not say which agent a member runs, so that includes
 /// all members that have not answered yet.
 pub(super) fn possible_holders(cx: &Cx<'_>) -> Vec<Host> {
-    let is_silent = |member: &Member| member.status != Status::Left && !is_present(member, cx.node);
+    let is_silent = |member: &Member| {
+        member.status != Status::Left && Presence::of_member(member, cx.node) != Presence::Running
+    };
     let members = cx.node.members().filter(|member| takes_part(member, cx) || is_silent(member));
     members.map(|member| to_host(member, cx)).collect()
 }
@@ -127,7 +130,8 @@ fn to_host(member: Member, cx: &Cx<'_>) -> Host {
     Host {
         addr: member.socket_addr(),
         zone: zone(&member),
-        is_alive: is_present(&member, cx.node) && !is_expelled(cx.node, &member.name),
+        is_alive: Presence::of_member(&member, cx.node) == Presence::Running
+            && !is_expelled(cx.node, &member.name),
         name: member.name,
     }
 }

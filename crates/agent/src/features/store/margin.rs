@@ -9,7 +9,7 @@ use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
 use crate::limits::STORE_REQUESTS;
 use crate::model::elections;
-use crate::model::voters::is_available;
+use crate::model::voters::stays;
 use villein_core::internal::store::{Command, Host, Intent, Link, Margin, Outcome, ProgressDetails, Request};
 use villein_core::text::Text;
 use villein_rpc::internal::{self, AnyReply, MarginFor, intent};
@@ -143,7 +143,7 @@ fn reply(intent: Intent, answer: Option<&ProgressDetails>, has_last_copy: bool, 
 
 /// Says that the quorum needs this host, and why.
 pub(crate) fn warning(cx: &Cx<'_>) -> String {
-    let is_missing = |name: &&Text| ***name != *cx.node.name() && !is_available(name, cx.node);
+    let is_missing = |name: &&Text| ***name != *cx.node.name() && !stays(name, cx.node);
     let missing: Vec<Text> = cx.voters.all().filter(is_missing).cloned().collect();
     let others = match missing.len() {
         0 => String::new(),

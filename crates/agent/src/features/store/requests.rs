@@ -8,10 +8,11 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{RequestId, Response};
 use crate::limits::STORE_REQUESTS;
-use crate::model::voters::{is_present, lacks_store};
+use crate::model::presence::Presence;
+use crate::model::voters::lacks_store;
 use crate::text::escape;
 use villein_core::internal::store::{self, Command, Link, Outcome, Refusal, Request};
-use villein_core::member::{Member, Status};
+use villein_core::member::Member;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_rpc::internal::{AnyReply, ChangeVoters, VotersChanged};
@@ -181,17 +182,14 @@ pub(super) fn check_init(cx: &Cx<'_>) -> Result<(), String> {
     if accepts_plaintext(cx) {
         return Err(describe::refusal(&Refusal::AcceptsPlaintext(cx.node.name().into())));
     }
-    let members: Vec<Member> = cx
-        .node
-        .members()
-        .filter(|member| member.status != Status::Left || cx.node.absence(&member.name).is_some())
-        .collect();
+    let members: Vec<Member> =
+        cx.node.members().filter(|member| Presence::of_member(member, cx.node) != Presence::Left).collect();
     let names = |is_meant: fn(&Member, &Cx<'_>) -> bool| {
         let names: Vec<Text> =
             members.iter().filter(|member| is_meant(member, cx)).map(|member| member.name.clone()).collect();
         (!names.is_empty()).then(|| describe::names(&names))
     };
-    if let Some(absent) = names(|member, cx| !is_present(member, cx.node)) {
+    if let Some(absent) = names(|member, cx| Presence::of_member(member, cx.node) != Presence::Running) {
         return Err(format!(
             "these members are not alive: {absent}. Start their agents, or remove them with 'villein force-leave'"
         ));

@@ -8,7 +8,7 @@ use crate::cx::Cx;
 use crate::cx::broadcast::Broadcast;
 use crate::cx::effect::ReplyTo;
 use crate::limits::{LEASE_WAYS, STORE_PARTS_PACE, STORE_QUEUE};
-use crate::model::voters::is_present;
+use crate::model::presence::Presence;
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::internal::store::VoterList;
@@ -121,7 +121,7 @@ impl Transport {
             return None;
         }
         match cx.node.member(name) {
-            Some(member) if is_present(&member, cx.node) => {
+            Some(member) if Presence::of_member(&member, cx.node) == Presence::Running => {
                 knows_store(member.versions).then(|| member.socket_addr())
             }
             member => {

@@ -37,7 +37,7 @@ use crate::io::{ChildId, ChildStatus, FileContents, FileId};
 use crate::limits::{ALERT_POLL, ALERT_RECOVERY, ALERT_SPREAD_MAX, ALERT_SURVEY_PER_HOST};
 use crate::model::alerts::{Exchange, Group, Ledger, News};
 use crate::model::contact::StaleReason;
-use crate::ops::status::departures::is_member;
+use crate::model::presence::Presence;
 use crate::ops::status::history::ChangeKind;
 use crate::ops::status::{Candidates, StatusCollector, may_be_partitioned};
 use crate::ops::{Input, View};
@@ -266,7 +266,8 @@ impl Alerts {
 
         if watch.poll_survey(status, view, cx) {
             // A host that has failed still counts, because it takes the watch when it returns.
-            self.released_hosts.retain(|host| is_member(host, cx));
+            self.released_hosts
+                .retain(|host| !matches!(Presence::of(host, cx.node), Presence::Left | Presence::Unknown));
             let scheme = if self.released_hosts.is_empty() { IdScheme::Codes } else { IdScheme::Released };
             let terms = view.features.duties.report().terms();
             watch.follow(&status.assessment(view, cx), terms, &self.hosts, scheme, &mut self.ledger, cx);
@@ -324,7 +325,9 @@ impl Alerts {
     /// Merges the ledger of a message from this host's group, and returns the rest of that message.
     fn receive(&mut self, message: &[u8], cx: &mut Cx<'_>) -> Option<Exchange> {
         let mut exchange = Exchange::decode(message).filter(|exchange| Some(exchange.group) == self.group)?;
-        if exchange.approved.is_none() && is_member(&exchange.from, cx) {
+        if exchange.approved.is_none()
+            && !matches!(Presence::of(&exchange.from, cx.node), Presence::Left | Presence::Unknown)
+        {
             self.released_hosts.insert(exchange.from.clone());
         } else {
             self.released_hosts.remove(&exchange.from);

@@ -23,9 +23,9 @@ use crate::cx::effect::{DoctorCall, ReplyTo};
 use crate::cx::request::{RequestId, Response};
 use crate::limits::{EXAM_MEMBERS, EXAM_MEMORY, EXAMS};
 use crate::model::peer::{Examine, Got, PeerMessage};
+use crate::model::presence::Presence;
 use crate::model::problem::{Acceptance, Code, Placed, causes, folded, kind};
 use crate::model::remedy;
-use crate::ops::why::absence;
 use crate::ops::{Input, View};
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -120,7 +120,8 @@ impl Doctor {
         let all = members.len();
         members.retain(|member| names.is_empty() || names.contains(&member.name));
         findings.extend(members.iter().filter_map(|member| problems::expected(member, cx)));
-        let is_expected = |name: &Text| absence::is_expected(cx.node.absence(name));
+        let is_expected =
+            |name: &Text| matches!(Presence::of(name, cx.node), Presence::Restarting | Presence::Away);
         members.retain(|member| {
             matches!(member.status, Status::Alive | Status::Failed) && !is_expected(&member.name)
         });

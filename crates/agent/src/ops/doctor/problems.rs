@@ -9,13 +9,14 @@ use crate::cx::Cx;
 use crate::limits::{CLOCK_DIFFERENCE, PROBLEM_NAMES};
 use crate::model::contact::ConnectFailure;
 use crate::model::peer::{Examined, Got};
+use crate::model::presence::Presence;
 use crate::model::problem::{Acceptance, CLUSTER_PREFIX, Code, Problem, Severity, kind, listed};
 use crate::model::remedy::{self, Remedy, argument};
-use crate::model::voters::is_present;
 use crate::ops::View;
 use crate::ops::why::absence;
 use std::net::SocketAddr;
 use villein_core::exchange_error::ExchangeError;
+use villein_core::member::Absence;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_rpc::internal::problems::Finding;
@@ -122,7 +123,10 @@ pub(super) struct Hosts {
 
 /// About a member that has said why it went, and still has time to come back.
 pub(super) fn expected(member: &Member, cx: &Cx<'_>) -> Option<Diagnosis> {
-    let absence = cx.node.absence(&member.name).filter(|absence| absence::is_expected(Some(*absence)))?;
+    let absence = cx
+        .node
+        .absence(&member.name)
+        .filter(|absence| matches!(absence, Absence::Restarting | Absence::Away))?;
     Some(Diagnosis::new(Code::HostOutOfService, &member.name, absence::describe(absence).1, Remedy::NONE))
 }
 
@@ -137,7 +141,7 @@ pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Diagnosis {
         );
     }
     // The snapshot does not say which agent a member runs.
-    let what = if is_present(member, cx.node) {
+    let what = if Presence::of_member(member, cx.node) == Presence::Running {
         "runs Serf or Villein before 0.2, so MTU, TCP and one-way connectivity were not tested"
     } else {
         "has not answered since this agent started, so it was not tested"

@@ -18,14 +18,14 @@ use crate::io::secret_files::{ExposedFiles, SecretFiles};
 use crate::limits::{AUDIT_DISK_TIME, AUDITS};
 use crate::model::exposure::{Exposure, Kind, bounded};
 use crate::model::peer::PeerMessage;
+use crate::model::presence::Presence;
 use crate::model::remedy::argument;
-use crate::ops::why::absence;
 use crate::ops::{Input, View};
 use crate::text::escape;
 use std::path::PathBuf;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::io::StreamId;
-use villein_core::member::{CallNews, Member, Status};
+use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::internal::AnyReply;
@@ -237,9 +237,7 @@ fn encoded(paths: &[PathBuf]) -> Vec<Vec<u8>> {
 }
 
 fn has_left_for_good(member: &Member, cx: &Cx<'_>) -> bool {
-    member.status == Status::Left
-        && !absence::is_expected(cx.node.absence(&member.name))
-        && !may_return(&member.name, cx.node)
+    Presence::of_member(member, cx.node) == Presence::Left && !may_return(&member.name, cx.node)
 }
 
 /// Why a member cannot be asked.

@@ -9,9 +9,9 @@ use super::{cluster, local, voters};
 use crate::cx::Cx;
 use crate::model::alerts::AlertId;
 use crate::model::contact::StaleReason;
+use crate::model::presence::Presence;
 use crate::model::problem::row::Scope;
 use crate::model::problem::{Code, Placed, Problem, causes, kind};
-use crate::model::voters::is_alive;
 use crate::ops::View;
 use villein_core::text::Text;
 use villein_rpc::response::VoterState;
@@ -108,8 +108,11 @@ fn lost_quorum(cx: &Cx<'_>) -> Option<Problem> {
         return None;
     }
 
-    let state =
-        |node: &Text| VoterState { node: node.clone(), votes: is_alive(node, cx.node), why: Text::default() };
+    let state = |node: &Text| VoterState {
+        node: node.clone(),
+        votes: Presence::of(node, cx.node).is_alive(),
+        why: Text::default(),
+    };
     let all: Vec<VoterState> = cx.voters.names().iter().map(state).collect();
     let reached = all.iter().filter(|voter| voter.votes).count();
 

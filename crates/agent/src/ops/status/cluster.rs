@@ -2,12 +2,13 @@
 //!
 //! Invariant: one cause makes one problem.
 
-use super::report::{Gathered, is_there};
+use super::report::Gathered;
 use super::services::Services;
 use super::{connectivity, duties, local};
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
 use crate::limits::{CLOCK_DIFFERENCE, FLAPPING};
+use crate::model::presence::Presence;
 use crate::model::problem::row::Scope;
 use crate::model::problem::{Acceptance, Age, Code, Placed, Problem};
 use crate::model::remedy;
@@ -70,7 +71,13 @@ fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Pla
     let report_age = cx.clock.now.since(gathered.at);
     for member in MemberHead::all(cx.node) {
         let reported = match gathered.reports.get(member.name) {
-            _ if !is_there(member, cx) => Vec::new(),
+            _ if !matches!(
+                Presence::of_member(member, cx.node),
+                Presence::Running | Presence::Unconfirmed
+            ) =>
+            {
+                Vec::new()
+            }
             Some(Ok(report)) => {
                 report.problems.iter().map(|problem| problem.clone().later(report_age)).collect()
             }

@@ -5,9 +5,9 @@ use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
 use crate::features::cluster::{JoinFailure, JoinFailureKind};
 use crate::model::contact::{ConnectFailure, StaleReason, missing_members};
+use crate::model::presence::Presence;
 use crate::model::problem::{Code, Placed, Problem, kind, listed};
 use crate::model::remedy::{self, Remedy};
-use crate::model::voters::is_alive;
 use crate::ops::View;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::member::Status;
@@ -76,7 +76,7 @@ pub(super) fn doubt_own_tcp(problems: &mut Vec<Placed>, gathered: &Gathered, cx:
             gathered.reports.get(name),
             Some(Err(NoAnswer::TimedOut | NoAnswer::Lost(ExchangeError::ConnectTimedOut)))
         );
-        is_timeout && is_alive(name, cx.node)
+        is_timeout && Presence::of(name, cx.node).is_alive()
     };
     let hears_datagrams = cx
         .node

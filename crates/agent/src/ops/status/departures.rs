@@ -12,11 +12,11 @@ use crate::limits::{
 };
 use crate::model::moment::Moment;
 use crate::model::outages::{Outages, Removal};
+use crate::model::presence::Presence;
 use crate::model::service::ServiceName;
 use crate::ops::Input;
 use serde::{Deserialize, Serialize};
-use villein_core::internal::MemberHead;
-use villein_core::member::{Event, MemberEventKind, Status};
+use villein_core::member::{Event, MemberEventKind};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_core::wire::native;
@@ -107,7 +107,7 @@ impl Departures {
         }
         self.is_in_minority = cx.node.stats().failed >= cx.node.live_nodes();
         for name in members.iter().map(|member| &member.name) {
-            let is_member = is_member(name, cx);
+            let is_member = !matches!(Presence::of(name, cx.node), Presence::Left | Presence::Unknown);
             if self.hosts.get(name).is_none_or(|(_, has_returned)| *has_returned) != is_member {
                 self.hosts.insert(name.clone(), (cx.clock.now.into(), is_member));
                 self.is_unsaved = true;
@@ -144,7 +144,7 @@ impl Departures {
         for Removal { name, age, is_undone } in saved.removals {
             // A return that this run has seen already is newer than the file.
             let is_back = !is_undone
-                && is_member(&name, cx)
+                && !matches!(Presence::of(&name, cx.node), Presence::Left | Presence::Unknown)
                 && cx.node.gone_for(&name).is_none()
                 && !cx.node.awaits(&name);
             self.hosts.entry(name).or_insert(if is_back {
@@ -220,12 +220,6 @@ impl Departures {
         }
         all
     }
-}
-
-/// Whether a host belongs to the cluster as this agent sees it. One that has shut down and is expected back does.
-pub(crate) fn is_member(name: &[u8], cx: &Cx<'_>) -> bool {
-    MemberHead::named(cx.node, name)
-        .is_some_and(|member| member.status != Status::Left || cx.node.absence(name).is_some())
 }
 
 pub(super) fn seconds(age: Duration) -> u32 {

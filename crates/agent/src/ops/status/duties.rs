@@ -5,13 +5,11 @@ use crate::cx::Cx;
 use crate::features::duties::Summary;
 use crate::limits::{DUTY_FLAPPING, DUTY_VACANT, WHY_DAY};
 use crate::model::floating::mac_text;
+use crate::model::presence::Presence;
 use crate::model::problem::{Age, Code, Placed, Problem, Severity, listed};
 use crate::model::remedy;
-use crate::model::voters::is_alive;
 use crate::ops::View;
-use crate::ops::why::absence::is_expected;
 use crate::text::time::span;
-use villein_core::member::{Absence, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::response::{Duty, StatusItem, VoterState};
@@ -22,7 +20,7 @@ pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Pl
     let mut found = of_elections(summary);
 
     let is_starting = |voter: &VoterState| {
-        starting_voters.contains(&voter.node) || cx.node.absence(&voter.node) == Some(Absence::Restarting)
+        starting_voters.contains(&voter.node) || Presence::of(&voter.node, cx.node) == Presence::Restarting
     };
     let votes = duties.voters.iter().filter(|voter| voter.votes).count();
     let starting = duties.voters.iter().filter(|voter| !voter.votes && is_starting(voter)).count();
@@ -38,7 +36,7 @@ pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Pl
     for (name, (hosts, why)) in without_standby {
         let is_elected = summary.without_quorum.contains(name);
         for host in hosts {
-            let remedy = match (is_alive(host, cx.node), is_elected) {
+            let remedy = match (Presence::of(host, cx.node).is_alive(), is_elected) {
                 (false, _) => remedy::lost_standby(remedy::argument(host)),
                 (true, true) => remedy::no_elected_standby(),
                 (true, false) => remedy::no_standby(),
@@ -68,11 +66,12 @@ pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Pl
     }
 
     // A voter that has failed, or is expected back, has its line already.
-    let is_told = |voter: &VoterState| {
-        is_expected(cx.node.absence(&voter.node))
-            || cx.node.member(&voter.node).is_some_and(|member| member.status == Status::Failed)
+    let has_own_line = |voter: &VoterState| {
+        matches!(Presence::of(&voter.node, cx.node), Presence::Restarting | Presence::Away | Presence::Failed)
     };
-    for voter in duties.voters.iter().filter(|voter| !voter.votes && !is_starting(voter) && !is_told(voter)) {
+    for voter in
+        duties.voters.iter().filter(|voter| !voter.votes && !is_starting(voter) && !has_own_line(voter))
+    {
         let remedy = match cx.voters.managed() {
             Some(_) => remedy::missing_voter(),
             None => remedy::missing_static_voter(),

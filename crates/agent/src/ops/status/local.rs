@@ -1,7 +1,6 @@
 //! The problems of this host, made from the reports of its features. Its metrics count them, and other agents ask for them.
 
 use super::config::ConfigState;
-use super::departures::is_member;
 use super::tls::TlsListeners;
 use super::{checks, connectivity, duties, files, instances, voters};
 use crate::cx::Cx;
@@ -9,9 +8,9 @@ use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::state_file::Failure;
 use crate::features::duties::{Blocked, Cause, stateless_voter_warning};
 use crate::limits::{HANDLER_STILL_RUNNING, PROBLEM_NAMES, STEP_OVERDUE, WRITABLE_RETRY};
+use crate::model::presence::Presence;
 use crate::model::problem::{Age, Code, Problem, Severity, listed};
 use crate::model::remedy::{self, argument};
-use crate::model::voters::is_present;
 use crate::ops::{Input, View};
 use crate::text::escape;
 use std::net::IpAddr;
@@ -202,7 +201,9 @@ fn of_key_mismatches(cx: &Cx<'_>) -> Vec<Problem> {
     }
     let missed = MemberHead::all(cx.node)
         .filter(|member| strangers.contains(&member.addr.ip().to_canonical()))
-        .filter(|member| is_member(member.name, cx) && !is_present(*member, cx.node));
+        .filter(|member| {
+            !matches!(Presence::of_member(*member, cx.node), Presence::Running | Presence::Left)
+        });
     let missed: SortedMap<IpAddr, Text> =
         missed.map(|member| (member.addr.ip().to_canonical(), member.name.into())).collect();
     let (members, others): (Vec<IpAddr>, Vec<IpAddr>) =
@@ -253,8 +254,9 @@ fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
     if cx.settings.dynamic.exec.is_on() && cx.settings.dynamic.exec.keys.is_empty() {
         // Agents of Serf, and of Villein before 0.2, give keys to every user. The snapshot does not say which agent a
         // member runs.
-        let open = MemberHead::all(cx.node)
-            .filter(|member| !member.versions.take_calls() && is_present(*member, cx.node));
+        let open = MemberHead::all(cx.node).filter(|member| {
+            !member.versions.take_calls() && Presence::of_member(*member, cx.node) == Presence::Running
+        });
         let names: Vec<Text> = open.map(|member| member.name.into()).collect();
         if !names.is_empty() {
             let what = format!(
@@ -274,9 +276,9 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
         Vec::from_iter(stateless.map(|(what, remedy)| Problem::new(Code::VoterStateless, what, remedy)));
 
     let is_old = |voter: &&Text| {
-        cx.node
-            .member(voter)
-            .is_some_and(|member| is_present(&member, cx.node) && !member.versions.can_heed())
+        cx.node.member(voter).is_some_and(|member| {
+            Presence::of_member(&member, cx.node) == Presence::Running && !member.versions.can_heed()
+        })
     };
     let old: Vec<Text> = cx.voters.all().filter(is_old).cloned().collect();
     if !old.is_empty() && cx.settings.dynamic.duties_with_quorum().any(|duty| duty.ends_in_ns > 0) {

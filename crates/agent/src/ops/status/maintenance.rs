@@ -5,10 +5,11 @@ use super::report::Gathered;
 use crate::cx::Cx;
 use crate::limits::ALERT_RECOVERY;
 use crate::model::drain::is_drain;
+use crate::model::presence::Presence;
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::model::voters::is_in_maintenance;
 use villein_core::internal::MemberHead;
-use villein_core::member::{Absence, Status};
+use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_sorted::internal::SortedMap;
@@ -55,10 +56,10 @@ impl Maintenance {
         }
 
         for member in MemberHead::all(cx.node) {
-            let work = match (cx.node.absence(member.name), member.status) {
-                (Some(Absence::Restarting), _) => PlannedWork::Restarting,
-                (Some(Absence::Away), _) => PlannedWork::Away,
-                (_, Status::Leaving) => PlannedWork::Leaving,
+            let work = match Presence::of_member(member, cx.node) {
+                Presence::Restarting => PlannedWork::Restarting,
+                Presence::Away => PlannedWork::Away,
+                Presence::Leaving => PlannedWork::Leaving,
                 _ => continue,
             };
             maintenance.interrupted.insert(member.name.into(), work);

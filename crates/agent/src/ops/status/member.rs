@@ -12,13 +12,14 @@ use crate::cx::fanout::NoAnswer;
 use crate::limits::HISTORY_SHOWN;
 use crate::model::host::Host;
 use crate::model::peer::HostReport;
+use crate::model::presence::Presence;
 use crate::model::problem::Problem;
 use crate::model::problem::row::Scope;
 use crate::model::service::Instance;
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::View;
 use crate::ops::why::absence;
-use villein_core::member::Member;
+use villein_core::member::{Absence, Member};
 use villein_core::text::Text;
 use villein_rpc::internal::problems::Status;
 use villein_rpc::response::{Account, StatusItem, verdict};
@@ -44,10 +45,11 @@ pub(super) fn describe(
     }
 
     let (faults, notes): (Vec<Problem>, Vec<Problem>) = findings.into_iter().partition(Problem::is_fault);
-    let state = match cx.node.absence(name).filter(|absence| absence::is_expected(Some(*absence))) {
-        Some(absence) => absence::describe(absence).1.to_owned(),
-        None if matches!(member.status.name(), "failed" | "left") => format!("has {}", member.status.name()),
-        None => format!("is {}", member.status.name()),
+    let state = match Presence::of_member(member, cx.node) {
+        Presence::Restarting => absence::describe(Absence::Restarting).1.to_owned(),
+        Presence::Away => absence::describe(Absence::Away).1.to_owned(),
+        Presence::Failed | Presence::Left => format!("has {}", member.status.name()),
+        _ => format!("is {}", member.status.name()),
     };
     let problems = crate::model::problem::counted(faults.iter().map(|problem| problem.severity));
     let (verdict, headline) = match cx.stale {

@@ -52,7 +52,7 @@ pub(crate) use self::notifiers::Candidates;
 pub use self::overview::service_counts;
 
 use self::outages::{ReportedOutages, Witnesses};
-use self::report::{Decoder, Gathered, can_report, is_there};
+use self::report::{Decoder, Gathered, can_report};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::fanout::Answers;
@@ -62,6 +62,7 @@ use crate::features::duties::Listing;
 use crate::features::files::departed::may_return;
 use crate::limits::STATUS_PAUSE;
 use crate::model::peer::{HostReport, PeerMessage};
+use crate::model::presence::Presence;
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::doctor::{Doctor, Examination};
 use crate::ops::why::{Question, Why};
@@ -220,7 +221,10 @@ impl StatusCollector {
         let due = if terms == self.terms { self.next_round } else { self.early_round };
         if self.round.is_none() && due <= cx.clock.now {
             let (listing, mut asked) = view.features.duties.report().listing(cx);
-            asked.retain(|(voter, _)| is_there(voter, cx) && !voter.versions.can_heed());
+            asked.retain(|(voter, _)| {
+                matches!(Presence::of_member(voter, cx.node), Presence::Running | Presence::Unconfirmed)
+                    && !voter.versions.can_heed()
+            });
             let others = cx.node.members().filter(|member| can_report(member, cx));
             asked.extend(others.map(|member| (member, PeerMessage::Report { has_details: false })));
             cx.fan_out(FanOutOwner::Status, asked);
@@ -325,7 +329,9 @@ impl StatusCollector {
             problem.accept(&cx.settings.dynamic.accepted_warnings, cx.node.name());
             problems.push((cx.node.name().into(), problem));
         }
-        for member in cx.node.tagged(UNAVAILABLE_TAG.as_bytes()).filter(|member| is_there(member, cx)) {
+        for member in cx.node.tagged(UNAVAILABLE_TAG.as_bytes()).filter(|member| {
+            matches!(Presence::of_member(member, cx.node), Presence::Running | Presence::Unconfirmed)
+        }) {
             problems.extend(
                 overview::out_of_service_note(&member, gathered, view, cx).map(|note| (member.name, note)),
             );

@@ -1,8 +1,8 @@
 //! Which hosts run the handlers of `problem`. Every host derives the same from the catalog, so that needs no quorum.
 
-use super::report::is_there;
 use crate::cx::Cx;
 use crate::limits::ALERT_HOSTS;
+use crate::model::presence::Presence;
 use crate::model::service::Provider;
 use crate::model::service::changes::Change;
 use villein_core::internal::MemberHead;
@@ -46,7 +46,10 @@ impl Candidates {
 
         let own = cx.node.name();
         let others = self.hosts.iter().filter_map(|name| MemberHead::named(cx.node, name));
-        let live = others.filter(|member| member.name != own && is_there(*member, cx));
+        let live = others.filter(|member| {
+            member.name != own
+                && matches!(Presence::of_member(*member, cx.node), Presence::Running | Presence::Unconfirmed)
+        });
 
         let mut names: Vec<Text> =
             live.take(ALERT_HOSTS).map(|member| member.name).chain([own]).map(Text::from).collect();

@@ -5,12 +5,13 @@
 //! Invariant: what others report never overrides this agent's view of a member, and is neither stored nor passed on.
 
 use super::cluster::failed;
-use super::departures::{is_member, seconds};
+use super::departures::seconds;
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::limits::{OUTAGE_WITNESSES, SERVICE_MISSED};
 use crate::model::outages::{FailedHost, ListDigest, OutageDigest, Outages, Removal};
 use crate::model::peer::PeerMessage;
+use crate::model::presence::Presence;
 use crate::model::problem::{Age, Placed};
 use crate::ops::View;
 use crate::text::escape;
@@ -94,7 +95,9 @@ impl ReportedOutages {
             };
             let outages = outages.bounded();
             removals.extend(outages.removals);
-            for mut host in outages.failed.into_iter().filter(|host| !is_member(&host.name, cx)) {
+            for mut host in outages.failed.into_iter().filter(|host| {
+                matches!(Presence::of(&host.name, cx.node), Presence::Left | Presence::Unknown)
+            }) {
                 host.services.retain(|_| sees_instances);
                 if merged
                     .failed
@@ -122,7 +125,9 @@ impl ReportedOutages {
 
     /// The failed hosts that have not returned since the reports, each with its witness.
     pub(super) fn failed(&self, cx: &Cx<'_>) -> impl Iterator<Item = &(FailedHost, Text)> {
-        self.failed.values().filter(|(host, _)| !is_member(&host.name, cx))
+        self.failed.values().filter(|(host, _)| {
+            matches!(Presence::of(&host.name, cx.node), Presence::Left | Presence::Unknown)
+        })
     }
 
     pub(super) fn problems(&self, cx: &Cx<'_>) -> impl Iterator<Item = Placed> {

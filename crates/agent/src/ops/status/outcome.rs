@@ -5,22 +5,23 @@
 
 use super::assessment::Assessment;
 use super::connectivity::may_be_partitioned;
-use super::departures::is_member;
-use super::report::{Gathered, is_there};
+use super::report::Gathered;
 use super::services::Service;
 use crate::cx::Cx;
 use crate::limits::REPORT_PROBLEMS;
 use crate::model::alerts::End;
+use crate::model::presence::Presence;
 use crate::model::problem::row::{Repair, Scope};
 use crate::model::problem::{Code, Problem};
 use crate::model::service::{Health, State};
 use crate::model::voters::is_in_maintenance;
+use villein_core::internal::MemberHead;
 use villein_core::text::Text;
 use villein_rpc::response::Duty;
 
 /// What this agent knows of a problem's host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Presence {
+enum Visibility {
     /// It has reported all its problems.
     Reported,
     /// It is alive, but its report is missing or incomplete.
@@ -60,11 +61,11 @@ impl Assessment<'_> {
             return Some(End::Repaired);
         }
 
-        match self.presence(observer, cx) {
-            Presence::Gone => return Some(End::Unobservable),
-            Presence::Alive if row.repair == Repair::HostAlive => {}
-            Presence::Alive | Presence::Down => return None,
-            Presence::Reported => {}
+        match self.visibility(observer, cx) {
+            Visibility::Gone => return Some(End::Unobservable),
+            Visibility::Alive if row.repair == Repair::HostAlive => {}
+            Visibility::Alive | Visibility::Down => return None,
+            Visibility::Reported => {}
         }
 
         match row.repair {
@@ -84,29 +85,34 @@ impl Assessment<'_> {
         }
     }
 
-    fn presence(&self, host: &Text, cx: &Cx<'_>) -> Presence {
+    fn visibility(&self, host: &Text, cx: &Cx<'_>) -> Visibility {
         if **host == *cx.node.name() {
-            return Presence::Reported;
+            return Visibility::Reported;
         }
 
-        if !is_member(host, cx) {
+        match Presence::of(host, cx.node) {
+            Presence::Running | Presence::Unconfirmed => {}
+            Presence::Restarting | Presence::Away | Presence::Leaving | Presence::Failed => {
+                return Visibility::Down;
+            }
             // Other agents may still list a host that failed before this one joined.
-            let has_failed = self.codes.contains(&(Code::HostFailed, host.clone()));
-            return if has_failed { Presence::Down } else { Presence::Gone };
+            Presence::Left | Presence::Unknown if self.codes.contains(&(Code::HostFailed, host.clone())) => {
+                return Visibility::Down;
+            }
+            Presence::Left | Presence::Unknown => return Visibility::Gone,
         }
-        let Some(member) = cx.node.member(host).filter(|member| is_there(member, cx)) else {
-            return Presence::Down;
-        };
 
         match self.gathered.and_then(|gathered| gathered.reports.get(host)) {
             Some(Ok(report))
                 if report.problems.get(REPORT_PROBLEMS - 1).is_none_or(|last| !last.is_fault()) =>
             {
-                Presence::Reported
+                Visibility::Reported
             }
             // Serf has nothing to report.
-            None if !member.versions.can_heed() => Presence::Reported,
-            _ => Presence::Alive,
+            None if MemberHead::named(cx.node, host).is_some_and(|member| !member.versions.can_heed()) => {
+                Visibility::Reported
+            }
+            _ => Visibility::Alive,
         }
     }
 
@@ -117,7 +123,7 @@ impl Assessment<'_> {
     /// Only the store's leader reports some of its problems, so that host must have answered too.
     fn store_commits(&self, gathered: &Gathered, cx: &Cx<'_>) -> bool {
         gathered.voters.as_ref().is_some_and(|voters| {
-            voters.stalled == 0 && self.presence(&voters.leader, cx) == Presence::Reported
+            voters.stalled == 0 && self.visibility(&voters.leader, cx) == Visibility::Reported
         })
     }
 }

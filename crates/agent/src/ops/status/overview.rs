@@ -3,7 +3,7 @@
 use super::explanation::Explainer;
 use super::history::History;
 use super::lines::{self, Line};
-use super::report::{Gathered, is_there};
+use super::report::Gathered;
 use super::services::{Service, Services};
 use super::{store, title};
 use crate::cx::Cx;
@@ -11,13 +11,14 @@ use crate::features::duties::LeaseState;
 use crate::limits::{HISTORY_SHOWN, HISTORY_TOGETHER};
 use crate::model::contact::StaleReason;
 use crate::model::drain::{DRAINED, is_drain};
+use crate::model::presence::Presence;
 use crate::model::problem::{Age, Code, Placed, Problem, Severity, counted, folded, kind, listed};
 use crate::model::remedy::{self, Remedy};
 use crate::model::service::{self, Health, ServiceName, endpoint};
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::View;
 use villein_core::internal::MemberHead;
-use villein_core::member::{Absence, Member, Status as State};
+use villein_core::member::{Member, Status as State};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::internal::problems::{Status, StatusFault};
@@ -34,7 +35,7 @@ pub(super) fn of_cluster(
     cx: &Cx<'_>,
 ) -> Status {
     let history = view.history;
-    let is_away = |member: &MemberHead<'_>| cx.node.absence(member.name) == Some(Absence::Away);
+    let is_away = |member: &MemberHead<'_>| Presence::of_member(*member, cx.node) == Presence::Away;
     let hosts: Vec<MemberHead<'_>> = MemberHead::all(cx.node)
         .filter(|member| matches!(member.status, State::Alive | State::Failed) || is_away(member))
         .collect();
@@ -176,7 +177,7 @@ pub(super) fn out_of_service(
     view: View<'_>,
     cx: &Cx<'_>,
 ) -> Option<StatusItem> {
-    if cx.node.absence(&host.name) == Some(Absence::Away) {
+    if Presence::of_member(host, cx.node) == Presence::Away {
         let ago = Age::Ago(cx.node.gone_for(&host.name)?.as_secs()).describe();
         return Some(item(host.name.clone(), format!("shut down{ago} and expected back")));
     }
@@ -287,7 +288,9 @@ fn duty_item(name: &Text, hosts: &str, is_elected: bool) -> StatusItem {
 /// Live hosts whose agents cannot say what is wrong there.
 fn not_asked(hosts: &[MemberHead<'_>], gathered: &Gathered, cx: &Cx<'_>) -> Vec<StatusItem> {
     let unasked = hosts.iter().filter(|host| {
-        is_there(**host, cx) && *host.name != *cx.node.name() && !gathered.reports.contains_key(host.name)
+        matches!(Presence::of_member(**host, cx.node), Presence::Running | Presence::Unconfirmed)
+            && *host.name != *cx.node.name()
+            && !gathered.reports.contains_key(host.name)
     });
     let (late, old): (Vec<&MemberHead<'_>>, Vec<&MemberHead<'_>>) =
         unasked.partition(|host| host.versions.can_heed());

@@ -11,12 +11,13 @@ use crate::features::duties::{Listing, Summary};
 use crate::limits::{PROBLEM_TEXT, REPORT_PROBLEMS, REPORTS_AT_ONCE};
 use crate::model::outages::OutageDigest;
 use crate::model::peer::{HostReport, trailer};
+use crate::model::presence::Presence;
 use crate::model::problem::row::Scope;
 use crate::model::problem::{Problem, kind};
 use crate::model::service::endpoint::is_id;
 use crate::ops::View;
 use villein_core::internal::MemberHead;
-use villein_core::member::{Member, Status};
+use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::internal::Voters;
@@ -103,13 +104,9 @@ fn seconds_since(unix_seconds: i64, cx: &Cx<'_>) -> u64 {
 
 /// Whether a member can be asked for a report now.
 pub(super) fn can_report(member: &Member, cx: &Cx<'_>) -> bool {
-    is_there(member, cx) && member.versions.can_heed() && *member.name != *cx.node.name()
-}
-
-/// Whether the agent of a member runs.
-pub(super) fn is_there<'a>(member: impl Into<MemberHead<'a>>, cx: &Cx<'_>) -> bool {
-    let MemberHead { name, status, .. } = member.into();
-    status == Status::Alive && cx.node.absence(name).is_none()
+    matches!(Presence::of_member(member, cx.node), Presence::Running | Presence::Unconfirmed)
+        && member.versions.can_heed()
+        && *member.name != *cx.node.name()
 }
 
 /// The answers of all other agents.

@@ -1,11 +1,12 @@
 //! Whether the store works, by what its leader has seen of its entries. Live agents prove nothing.
 
 use super::overview::item;
-use super::report::{Gathered, is_there};
+use super::report::Gathered;
 use crate::cx::Cx;
 use crate::features::store::Obstacle;
 use crate::limits::VOTER_CHANGE;
 use crate::model::kv::describe;
+use crate::model::presence::Presence;
 use crate::model::problem::{Age, Code, Placed, Problem, listed};
 use crate::model::remedy;
 use crate::ops::View;
@@ -69,7 +70,7 @@ pub(super) fn complete(found: &mut Vec<Placed>, gathered: &Gathered, cx: &Cx<'_>
             *host == voter.node && matches!(problem.code, Code::VoterUnavailable | Code::ReplicaFailed)
         };
         // A host that has failed, or is expected back, has its line already. One that has just returned is starting its replica.
-        let is_up = cx.node.member(&voter.node).is_some_and(|member| is_there(&member, cx))
+        let is_up = matches!(Presence::of(&voter.node, cx.node), Presence::Running | Presence::Unconfirmed)
             && !gathered.summary.starting_voters.contains(&voter.node);
         if voter.silence >= Observation::PATIENCE.as_secs() && is_up && !found.iter().any(explains) {
             let what = format!("its replica has not answered the store's leader, {},", voters.leader);

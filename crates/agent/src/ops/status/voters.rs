@@ -4,9 +4,10 @@ use crate::cx::Cx;
 use crate::limits::{STORE_LEADERLESS, STORE_NEARLY_FULL, STORE_UNOWNED};
 use crate::model::contact::StaleReason;
 use crate::model::kv::{refuses_tokens, shares};
+use crate::model::presence::Presence;
 use crate::model::problem::{Age, Code, Dependency, Placed, Problem, Severity, listed};
 use crate::model::remedy::{self, Remedy};
-use crate::model::voters::{describe_unowned, is_present, lacks_store};
+use crate::model::voters::{describe_unowned, lacks_store};
 use crate::ops::View;
 use villein_core::gotext::duration;
 use villein_core::internal::MemberHead;
@@ -200,8 +201,9 @@ pub(super) fn complete(found: &mut Vec<Placed>, voters: &[VoterState], cx: &Cx<'
     if cx.voters.managed().is_some() {
         let what = "gets no lease, because its release is older than the cluster's managed voters";
         let problem = Problem::new(Code::ReleaseTooOld, what, remedy::old_release());
-        let old =
-            MemberHead::all(cx.node).filter(|member| lacks_store(*member) && is_present(*member, cx.node));
+        let old = MemberHead::all(cx.node).filter(|member| {
+            lacks_store(*member) && Presence::of_member(*member, cx.node) == Presence::Running
+        });
         found.extend(old.map(|member| (member.name.into(), problem.clone())));
     }
 }

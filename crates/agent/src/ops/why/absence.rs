@@ -14,11 +14,6 @@ pub(crate) fn describe(absence: Absence) -> (&'static str, &'static str) {
     }
 }
 
-/// Whether the member has gone as it said, and still has time to come back.
-pub(crate) fn is_expected(absence: Option<Absence>) -> bool {
-    matches!(absence, Some(Absence::Restarting | Absence::Away))
-}
-
 /// Says since when a member has failed, and why if it said so itself; `None` if it has not failed.
 pub(crate) fn failure(name: &[u8], cx: &Cx<'_>) -> Option<String> {
     cx.node.member(name).filter(|member| member.status == Status::Failed)?;

@@ -3,7 +3,6 @@
 //! The journal is built from the node's notes and from packet arrival times, and covers one day. Invariant: a member's traces
 //! are in chronological order, and their number is bounded.
 
-use super::absence::is_expected;
 use crate::limits::{WHY_DAY, WHY_FAILURES, WHY_HEARD, WHY_MEMBERS, WHY_RECENT, WHY_RESTART, WHY_TRACES};
 use crate::model::moment::Moment;
 use crate::model::peer::Observation;
@@ -204,7 +203,7 @@ impl Journal {
             }
             _ => return,
         };
-        if what != Observation::Back && is_expected(absence(node)) {
+        if what != Observation::Back && matches!(absence(node), Some(Absence::Restarting | Absence::Away)) {
             return;
         }
         if !self.members.contains_key(node) {

@@ -19,13 +19,14 @@ use crate::cx::request::{RequestId, Response};
 use crate::limits::EXPELLED_HOSTS;
 use crate::model::expulsion::{Progress, Seal};
 use crate::model::peer::PeerMessage;
+use crate::model::presence::Presence;
 use crate::model::problem::listed;
-use crate::model::voters::{is_present, lacks_quorum_without};
+use crate::model::voters::lacks_quorum_without;
 use crate::text::escape;
 use std::collections::{BTreeMap, VecDeque};
 use villein_core::internal::barred;
 use villein_core::io::StreamId;
-use villein_core::member::{CallNews, Member, Status};
+use villein_core::member::{CallNews, Member};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_rpc::internal::{AnyReply, Expel, Expelled};
@@ -114,8 +115,7 @@ impl Expulsion {
         };
         // After the last step, a name may belong to a rebuilt host again.
         let is_stolen = |name: &Text| {
-            stolen.is_some_and(|seal| !seal.is_finished)
-                || !cx.node.member(name).is_some_and(|member| is_present(&member, cx.node))
+            stolen.is_some_and(|seal| !seal.is_finished) || Presence::of(name, cx.node) != Presence::Running
         };
         let stolen: Vec<Text> =
             stolen.map(Seal::names).unwrap_or_default().into_iter().filter(is_stolen).collect();
@@ -249,7 +249,7 @@ fn await_voter(step: &Step, voter: &[u8], reply: &mut Expelled) {
 /// Asks all other members that are expected back, also those that seem to have failed: a thief can make them look so.
 fn survey(absent: &[Text], cx: &mut Cx<'_>) -> (u64, Vec<Member>) {
     let counts = |member: &Member| {
-        let is_gone = member.status == Status::Left && cx.node.absence(&member.name).is_none();
+        let is_gone = Presence::of_member(member, cx.node) == Presence::Left;
         !is_gone && *member.name != *cx.node.name() && !absent.contains(&member.name)
     };
     let members: Vec<Member> = cx.node.members().filter(counts).collect();
@@ -267,7 +267,7 @@ fn progress_of(member: &Member, answers: &Answers, cx: &Cx<'_>) -> Result<(Progr
         _ if matches!(answers.get(&member.name), Some(Err(NoAnswer::NotAsked))) => {
             Err(format!("was {}: run the command again", NoAnswer::NotAsked))
         }
-        _ if !is_present(member, cx.node) => {
+        _ if Presence::of_member(member, cx.node) != Presence::Running => {
             let name = escape::line(&member.name);
             Err(format!(
                 "does not answer: start its agent, or run 'villein force-leave {name}' here if it is gone"

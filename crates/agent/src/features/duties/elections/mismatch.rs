@@ -9,7 +9,7 @@ use crate::features::duties::offers::OfferTable;
 use crate::features::duties::{Duties, address, datagram};
 use crate::limits::QUORUM_OFFER_INTERVAL;
 use crate::model::peer::PeerMessage;
-use crate::model::voters::is_alive;
+use crate::model::presence::Presence;
 use villein_core::command::Command;
 use villein_core::text::Text;
 use villein_core::time::Instant;
@@ -66,6 +66,6 @@ impl Duties {
             .slot(duty, 0)
             .last()
             .filter(|term| term.end.is_none() && !term.token.is_elected())?;
-        (*last.node != *cx.node.name() && is_alive(&last.node, cx.node)).then_some(&last.node)
+        (*last.node != *cx.node.name() && Presence::of(&last.node, cx.node).is_alive()).then_some(&last.node)
     }
 }

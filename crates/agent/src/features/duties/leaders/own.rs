@@ -7,8 +7,8 @@ use crate::cx::Cx;
 use crate::features::duties::{Client, Duties};
 use crate::model::drain::{SHUTTING_DOWN, is_drain};
 use crate::model::leaders::{End, Reason, Term, TermId};
+use crate::model::presence::Presence;
 use crate::model::tags::UNAVAILABLE_TAG;
-use crate::model::voters::is_alive;
 use villein_core::internal::election::LeaseNumber;
 use villein_core::lease::{Event, WantId};
 
@@ -74,7 +74,9 @@ impl Duties {
         let Some(Client { name, request, held, .. }) = self.clients.get(&id) else { return };
         // Two leaders that only a third host hears would otherwise replace each other's terms for ever.
         let is_rival = |last: &Term| {
-            last.end.is_none() && *last.node != *cx.node.name() && is_alive(&last.node, cx.node)
+            last.end.is_none()
+                && *last.node != *cx.node.name()
+                && Presence::of(&last.node, cx.node).is_alive()
         };
         if held.is_some() && self.leaders.table.slot(name, 0).last().is_some_and(is_rival) {
             return;
