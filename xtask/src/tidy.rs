@@ -40,6 +40,23 @@ const IMPURE: &[&str] = &[
 const LEFTOVERS: &[&str] =
     &["todo!(", "unimplemented!(", "dbg!(", "FIXME", "TODO", "XXX", "#[ignore", "#[allow("];
 
+/// The files that may name the tag `villein_out`. All others ask `OutOfService`, so that its sentence has one parser.
+const OUT_OF_SERVICE_TAG: [&str; 9] = [
+    "crates/agent/src/model/out_of_service.rs",
+    // These define it, export it, and write it.
+    "crates/agent/src/model/tags.rs",
+    "crates/agent/src/compat/paths.rs",
+    "crates/agent/src/features/health/mod.rs",
+    "crates/agent/src/features/health/announcement.rs",
+    // These refuse it as an operator's tag.
+    "crates/agent/src/config/values.rs",
+    "crates/agent/src/api/rpc/commands.rs",
+    // In the catalog, the same name carries the output of an instance's check.
+    "crates/agent/src/model/service/endpoint.rs",
+    // The library does not need the agent, and only asks whether the tag is set.
+    "crates/villein/src/member.rs",
+];
+
 /// The only reason to leave a test out of the everyday tier. CI runs those tests in a lane of their own.
 const SLOW: &str = "#[ignore = \"slow\"]";
 
@@ -139,10 +156,24 @@ fn check(name: &str, text: &str, problems: &mut Vec<String>) {
     if ["crates/core/src", "crates/store/src", "crates/agent/src"].iter().any(|pure| name.starts_with(pure)) {
         find(IMPURE, name, code, problems);
     }
+    check_out_of_service_tag(name, code, problems);
     if name.starts_with("crates/template/src") {
         // The engine shares the lists of a template, which change only while it is rendered.
         let words: Vec<&str> = IMPURE.iter().copied().filter(|word| *word != "Mutex").collect();
         find(&words, name, code, problems);
+    }
+}
+
+fn check_out_of_service_tag(name: &str, code: &str, problems: &mut Vec<String>) {
+    if !name.starts_with("crates/") || OUT_OF_SERVICE_TAG.contains(&name) {
+        return;
+    }
+    for (line, number) in code.lines().zip(1..).filter(|(line, _)| !line.trim_start().starts_with("//")) {
+        if line.contains("UNAVAILABLE_TAG") || line.contains("\"villein_out\"") {
+            problems.push(format!(
+                "{name}:{number}: reads the tag villein_out; use model::out_of_service instead"
+            ));
+        }
     }
 }
 
@@ -272,6 +303,21 @@ mod tests {
             check("crates/core/src/a.rs", &text, &mut problems);
             assert_eq!(problems, ["crates/core/src/a.rs: 602 lines of code before the tests, at most 600"]);
         }
+    }
+
+    #[test]
+    fn only_listed_files_may_name_the_out_of_service_tag() {
+        let problems = |name| {
+            let mut problems = Vec::new();
+            check(
+                name,
+                "//! About UNAVAILABLE_TAG.\nconst A: &str = UNAVAILABLE_TAG;\nconst B: &str = \"villein_out\";\n",
+                &mut problems,
+            );
+            problems.len()
+        };
+        assert_eq!(problems("crates/cli/src/a.rs"), 2);
+        assert_eq!(problems(OUT_OF_SERVICE_TAG[0]), 0);
     }
 
     #[test]

@@ -243,6 +243,10 @@ pub mod model {
         pub use crate::model::ssh::*;
     }
 
+    pub mod out_of_service {
+        pub use crate::model::out_of_service::*;
+    }
+
     pub mod tags {
         pub use crate::model::tags::*;
     }

@@ -2,11 +2,11 @@
 //!
 //! Invariant: the outcome is [`Outcome::Refused`] only if nothing has changed.
 
-use crate::model::drain::{DrainReason, INSTANCE_MARK, is_drain};
+use crate::model::drain::{DrainReason, INSTANCE_MARK};
+use crate::model::out_of_service::OutOfService;
 use crate::model::problem::{Code, listed};
 use crate::model::remedy;
 use crate::model::service::{Instance, ServiceName, State};
-use crate::model::tags::UNAVAILABLE_TAG;
 use villein_rpc::Text;
 use villein_rpc::internal::problems::Status;
 use villein_rpc::internal::{AnyRequest, DrainWithReason, DutyList, NEEDS_VOTE, unasked};
@@ -317,8 +317,8 @@ pub fn in_force(stats: &Stats) -> Vec<Target> {
         None => Target::Service(name.clone()),
     };
     let of_instances = stats.get(&b"drains"[..]).into_iter().flat_map(|drains| drains.keys()).map(named);
-    let tag = stats.get(&b"tags"[..]).and_then(|tags| tags.get(UNAVAILABLE_TAG.as_bytes()));
-    of_instances.chain(tag.is_some_and(|tag| is_drain(&tag.to_string())).then_some(Target::Host)).collect()
+    let out = stats.get(&b"tags"[..]).and_then(OutOfService::of);
+    of_instances.chain(out.is_some_and(|out| out.is_drained()).then_some(Target::Host)).collect()
 }
 
 /// The drains that still keep an instance of `target` out of service when those of all `ended` are over. `stats` and `own`

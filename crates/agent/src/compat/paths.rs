@@ -161,7 +161,10 @@ pub mod status {
 
 #[doc(hidden)]
 pub mod work {
-    pub use crate::model::drain::is_drain;
+    /// Whether a value of the tag `villein_out` says that an operator has drained the host.
+    pub fn is_drain(why: &str) -> bool {
+        crate::model::out_of_service::OutOfService::parse(why.as_bytes()).is_drained()
+    }
 
     pub mod checks {
         pub use crate::config::compat::check_faults as faults;

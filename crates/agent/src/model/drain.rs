@@ -9,9 +9,6 @@ const DAY: i64 = 24 * 3600;
 /// The word with which the text of a drain begins.
 pub(crate) const DRAINED: &str = "drained";
 
-/// The reason in the tag of a host that is shutting down.
-pub(crate) const SHUTTING_DOWN: &str = "shuts down";
-
 /// Precedes the ID of an instance where a request names the service to drain. No name of a service has it.
 pub const INSTANCE_MARK: char = '@';
 
@@ -91,11 +88,6 @@ pub(crate) fn fingerprint(id: &str) -> u64 {
 fn numbers(text: &str, separator: char) -> Option<[i64; 3]> {
     let numbers: Option<Vec<i64>> = text.split(separator).map(|part| part.parse().ok()).collect();
     numbers?.try_into().ok()
-}
-
-/// Whether a value of the tag [`UNAVAILABLE_TAG`](super::tags::UNAVAILABLE_TAG) says that an operator has drained the host.
-pub fn is_drain(why: &str) -> bool {
-    Drain::read(why).is_some()
 }
 
 #[cfg(test)]

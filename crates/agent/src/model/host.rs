@@ -1,6 +1,5 @@
 //! A member as generated files, templates and DNS see it.
 
-use crate::model::tags::UNAVAILABLE_TAG;
 use std::net::IpAddr;
 use villein_core::Node;
 use villein_core::member::Member as NodeMember;
@@ -8,6 +7,7 @@ use villein_core::text::Text;
 use villein_rpc::response::Member;
 use villein_sorted::internal::SortedMap;
 
+use crate::model::out_of_service;
 use crate::model::records;
 
 /// A member, and the distance to it.
@@ -42,7 +42,7 @@ impl Host {
 
     /// Whether the member is in service: it is not drained, and its checks pass.
     pub fn takes_work(&self) -> bool {
-        !self.member.tags.contains_key(UNAVAILABLE_TAG.as_bytes())
+        out_of_service::is_in_service(&self.member.tags)
     }
 
     /// Whether the name or a tag has a control character, which could end a line or begin another one.

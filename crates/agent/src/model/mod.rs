@@ -21,6 +21,7 @@ pub(crate) mod leaders;
 pub(crate) mod moment;
 pub(crate) mod mysql;
 pub(crate) mod network;
+pub(crate) mod out_of_service;
 pub(crate) mod outages;
 pub(crate) mod peer;
 pub(crate) mod presence;

@@ -3,16 +3,14 @@
 //! Invariant: services always leave room for a drain. The out-of-service reasons get the remaining space, and are shortened
 //! if they do not fit.
 
-use super::drain::is_drain;
+use super::drain::DRAINED;
+use super::out_of_service::{OutOfService, SHORT};
 use crate::model::service::{self, SERVICES, Service};
 use villein_core::limits::META;
 use villein_core::member::Tags;
 use villein_core::text::Text;
 use villein_core::wire::serf::encode_meta;
 use villein_sorted::internal::SortedMap;
-
-/// Value of [`UNAVAILABLE_TAG`] when there is no room for more.
-pub(crate) const SHORT: &str = "yes";
 
 /// Tag that says which instance a record for a template stands for. In the catalog, it has the host name and port of an
 /// instance that is not routable. It is never shown.
@@ -50,7 +48,7 @@ pub(crate) fn fit(now: &Tags, out: Option<&str>, services: &[Service], protocol:
     let with = |out: &str| too_many(now, out, &services[..count], protocol);
     let mut fitted = Fitted { services: count, ..Fitted::default() };
     if let Some(out) = out {
-        let forms = [Some(out), is_drain(out).then_some("drained")];
+        let forms = [Some(out), OutOfService::parse(out.as_bytes()).is_drained().then_some(DRAINED)];
         let out = forms.into_iter().flatten().find(|out| with(out) == 0).unwrap_or(SHORT);
         fitted.tags.insert(UNAVAILABLE_TAG.into(), out.into());
         fitted.excess = with(out);

@@ -1,14 +1,13 @@
 //! The voters of leases as this host knows them: those of the store's list, or else those of `lease_voters`.
 
-use super::drain::{SHUTTING_DOWN, is_drain};
 use super::presence::Presence;
-use super::tags::UNAVAILABLE_TAG;
+use crate::model::out_of_service::is_in_maintenance;
 use crate::text::time::span;
 use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::internal::store::{Leadership, Link, Phase, ReplicaId, Seat, UnownedLog, VoterList};
 use villein_core::internal::{MemberHead, knows_store};
-use villein_core::member::{Member, Status};
+use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_sorted::internal::StableSort;
@@ -170,13 +169,6 @@ pub(crate) fn lacks_quorum_without(absent: &[Text], voters: &Voters) -> bool {
 /// Whether the member list leaves it possible that a replica works.
 pub(crate) fn may_work(seat: &Seat, node: &Node) -> bool {
     !seat.is_evicted && Presence::of(&seat.name, node).is_alive()
-}
-
-/// Whether a member is drained, shutting down, away or gone.
-pub(crate) fn is_in_maintenance(member: &Member) -> bool {
-    let is_planned = |why: &str| is_drain(why) || why.split("; ").any(|reason| reason == SHUTTING_DOWN);
-    matches!(member.status, Status::Leaving | Status::Left)
-        || member.tags.get(UNAVAILABLE_TAG.as_bytes()).is_some_and(|why| is_planned(&why.to_string()))
 }
 
 /// Whether a voter will still be there after the maintenance that has begun.

@@ -5,7 +5,7 @@
 
 use super::{Contents, json};
 use crate::model::host::Host;
-use crate::model::tags::UNAVAILABLE_TAG;
+use crate::model::out_of_service;
 use crate::text::escape;
 use serde_json::{Map, Value, json as value};
 use villein_core::member::is_plain_name;
@@ -32,7 +32,7 @@ pub(super) fn render(members: &[Host]) -> Contents {
             host.member.tags.iter().filter(|(tag, _)| **tag != *crate::model::service::SERVICES)
         {
             let (tag, text) = (tag.to_string(), text.to_string());
-            if tag != UNAVAILABLE_TAG {
+            if !out_of_service::is_tag(tag.as_bytes()) {
                 groups.entry(group(&tag, &text)).or_default().insert(name.clone(), value!({}));
             }
             if !TEMPLATE.iter().any(|begin| tag.contains(begin) || text.contains(begin)) {
@@ -60,6 +60,7 @@ fn group(tag: &str, text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::tags::UNAVAILABLE_TAG;
     use crate::render::tests::host;
 
     #[test]

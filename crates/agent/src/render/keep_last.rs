@@ -8,9 +8,9 @@
 use super::selector::{Choice, Chosen};
 use super::{Form, record};
 use crate::model::host::Host;
+use crate::model::out_of_service::{self, OutOfService, Reason};
 use crate::model::records::status;
 use crate::model::service::{Instance, ServiceName, Services, State};
-use crate::model::tags::UNAVAILABLE_TAG;
 use villein_core::member::Status;
 use villein_rpc::response::Member;
 use villein_sorted::internal::{SortedMap, SortedSet};
@@ -55,7 +55,7 @@ pub(crate) fn instances(
             if matches!(one.service.state, State::Well | State::Ill) {
                 one.service.state = State::Well;
                 let mut member = record::of(&one, member);
-                member.tags.remove(UNAVAILABLE_TAG.as_bytes());
+                out_of_service::unmark(&mut member.tags);
                 if choice.matches_when_alive(&member) {
                     ServiceName(one.service.name).entry(&mut kept).push(Host { member, rtt_ms: None });
                 }
@@ -71,12 +71,8 @@ pub(crate) fn instances(
 
 /// Whether the host is in service, or its tag names only failing checks. A tag that was cut short may hide a drain.
 fn is_out_only_for_checks(member: &Member) -> bool {
-    member.tags.get(UNAVAILABLE_TAG.as_bytes()).is_none_or(|reasons| {
-        reasons
-            .to_string()
-            .split("; ")
-            .all(|reason| reason.starts_with("check ") && reason.ends_with(" fails"))
-    })
+    OutOfService::of(&member.tags)
+        .is_none_or(|out| out.reasons().all(|reason| matches!(reason, Reason::CheckFails(_))))
 }
 
 /// Adds kept instances to the lists of their services. Templates do not see the other entries there.
@@ -93,6 +89,7 @@ pub(crate) fn add(choice: &Choice, chosen: &mut Chosen, kept: &SortedMap<Service
 mod tests {
     use super::*;
     use crate::model::service::SERVICES;
+    use crate::model::tags::UNAVAILABLE_TAG;
     use crate::render::template::Template;
     use crate::render::tests::host;
     use villein_core::internal::catalog::Lists;

@@ -3,9 +3,9 @@
 use super::{Form, record};
 use crate::model::filter::Filter;
 use crate::model::host::Host;
+use crate::model::out_of_service::{self, Reason};
 use crate::model::records::status;
 use crate::model::service::{self, Health, Instance, ServiceName, Services};
-use crate::model::tags::UNAVAILABLE_TAG;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_rpc::request::MemberFilter;
@@ -165,7 +165,7 @@ pub(crate) fn choose_services(
                 chosen.services.push((service.name, host(member)));
             } else if wants_all && choice.matches_when_alive(&member) {
                 // A failed host contributes only the name of its service.
-                member.tags.insert(UNAVAILABLE_TAG.into(), "failed".into());
+                out_of_service::mark(&mut member.tags, Reason::Other("failed"));
                 chosen.services.push((service.name, host(member)));
             }
         }

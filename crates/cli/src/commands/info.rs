@@ -1,6 +1,7 @@
 //! `info`: prints statistics of a running agent, by section (cli.md 5.4).
 
 use std::io::{self, Write};
+use villein_agent::internal::model::out_of_service;
 
 use serde::{Serialize, Serializer};
 use villein_agent::internal::text::gojson::{self, Lossy, Object};
@@ -10,7 +11,6 @@ use super::{Format, Outcome, connect_as_serf, failed, print_line, serf_format};
 use crate::args::InfoArgs;
 use crate::output;
 use crate::terminal::{Colour, Terminal};
-use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
 use villein_agent::internal::ops::status::is_failure;
 use villein_agent::internal::text::escape;
 
@@ -44,7 +44,7 @@ fn painted(text: &[u8], terminal: Terminal) -> String {
             ("encryption", _) => Some(Colour::Bad),
             ("checks" | "files" | "services", _) if is_failure(value) => Some(Colour::Bad),
             ("doubt", _) => Some(Colour::Bad),
-            ("tags", UNAVAILABLE_TAG) => Some(Colour::Odd),
+            ("tags", name) if out_of_service::is_tag(name.as_bytes()) => Some(Colour::Odd),
             _ => None,
         };
         terminal.paint(line, colour)

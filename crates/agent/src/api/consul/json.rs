@@ -3,11 +3,12 @@
 use super::tags;
 use crate::config::entry::registration::REGISTERED_CHECK;
 use crate::cx::Cx;
+use crate::model::out_of_service::{OutOfService, Reason};
 use crate::model::records;
 use crate::model::service::State;
 use crate::model::service::check_state::{CheckState, Status};
 use crate::model::service::endpoint::Endpoint;
-use crate::model::tags::{UNAVAILABLE_TAG, is_reserved};
+use crate::model::tags::is_reserved;
 use crate::ops::discovery::entries::{Entries, Part};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -255,11 +256,8 @@ impl<'a> Context<'a> {
 
     /// Present while the host is out of service, unless checks that are listed beside it are the only reason.
     pub(super) fn node_maintenance(self, member: &'a Member) -> Option<Check<'a>> {
-        let notes = String::from_utf8_lossy(member.tags.get(UNAVAILABLE_TAG.as_bytes())?);
-        let is_listed = |reason: &str| {
-            reason.strip_prefix("check ").is_some_and(|name| name.starts_with(REGISTERED_CHECK))
-        };
-        if *member.name == *self.own_name && notes.split("; ").all(is_listed) {
+        let out = OutOfService::of(&member.tags)?;
+        if *member.name == *self.own_name && out.reasons().all(is_registered_check) {
             return None;
         }
         let check = self.check(
@@ -268,6 +266,7 @@ impl<'a> Context<'a> {
             "_node_maintenance".to_owned(),
             self.index(member, Part::NodeMaintenance),
         );
+        let notes = out.to_string().into();
         Some(self.with_reason(Check { name: "Node Maintenance Mode".into(), notes, ..check }, member, ""))
     }
 
@@ -352,4 +351,9 @@ impl Array {
         self.bytes.extend(self.is_pretty.then_some(b'\n'));
         self.bytes
     }
+}
+
+/// Such a check is listed by itself.
+fn is_registered_check(reason: Reason<'_>) -> bool {
+    matches!(reason, Reason::CheckFails(name) | Reason::CheckPending(name) if name.starts_with(REGISTERED_CHECK))
 }

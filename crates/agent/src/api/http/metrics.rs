@@ -7,9 +7,9 @@ use crate::api::rpc::stats;
 use crate::cx::Cx;
 use crate::features::duties::{Cause, LeaseState};
 use crate::features::handlers::HandlerCounts;
+use crate::model::out_of_service;
 use crate::model::problem::kind;
 use crate::model::service::{Health, Instance, ServiceName};
-use crate::model::tags::UNAVAILABLE_TAG;
 use crate::model::voters::may_work;
 use crate::ops::View;
 use crate::ops::status::services::Services;
@@ -155,8 +155,7 @@ fn of_faults(page: &mut Page, services: &Services<'_>, view: View<'_>, cx: &Cx<'
         "Current problems on this host, by kind; 'villein status' lists them.",
         &faults,
     );
-    let out =
-        cx.node.tagged(UNAVAILABLE_TAG.as_bytes()).filter(|member| member.status == Status::Alive).count();
+    let out = out_of_service::members(cx.node).filter(|member| member.status == Status::Alive).count();
     // A voter that has failed or is expected back has an alert of its own, or needs none.
     let is_missing = |voter: &&Text| {
         cx.node.member(voter).is_none_or(|member| match member.status {
@@ -176,7 +175,7 @@ fn of_faults(page: &mut Page, services: &Services<'_>, view: View<'_>, cx: &Cx<'
         (
             "takes_work",
             "1 if this host is in service.",
-            f64::from(!cx.node.local_member().tags.contains_key(UNAVAILABLE_TAG.as_bytes())),
+            f64::from(out_of_service::is_in_service(&cx.node.local_member().tags)),
         ),
         (
             "voters_missing",

@@ -1,9 +1,8 @@
 //! Which of the selected members run the command, and which are left out.
 
 use super::rollout::Rollout;
-use crate::model::drain::is_drain;
+use crate::model::out_of_service::{self, OutOfService};
 use crate::model::service::host_of;
-use crate::model::tags::UNAVAILABLE_TAG;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
 use villein_sorted::internal::StableSort;
@@ -73,14 +72,14 @@ impl Targets {
 
 /// Why a member is out of service, if it is drained.
 pub(super) fn drain_of(member: &Member) -> Option<String> {
-    member.tags.get(UNAVAILABLE_TAG.as_bytes()).map(Text::to_string).filter(|why| is_drain(why))
+    OutOfService::of(&member.tags).filter(OutOfService::is_drained).map(|out| out.to_string())
 }
 
 /// The members that have any of these services, each as the host of one that is out of service, if there is one.
 pub fn hosts_of(members: Vec<Member>, services: &[Text]) -> Vec<Member> {
     let as_host = |member: &Member| {
         let hosts = services.iter().filter_map(|service| host_of(member, service));
-        hosts.min_by_key(|host| !host.tags.contains_key(UNAVAILABLE_TAG.as_bytes()))
+        hosts.min_by_key(|host| out_of_service::is_in_service(&host.tags))
     };
     if services.is_empty() { members } else { members.iter().filter_map(as_host).collect() }
 }
@@ -98,6 +97,7 @@ pub fn natural_order(name: &Text) -> Vec<(Vec<u8>, u64, Vec<u8>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::tags::UNAVAILABLE_TAG;
     use villein_rpc::response::TextMap;
 
     #[test]

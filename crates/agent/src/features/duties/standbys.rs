@@ -15,10 +15,9 @@ use crate::limits::{
     OUTAGE_HOST_NAME, PROBLEM_NAMES, REMOVAL_ANNOUNCED, REMOVAL_REFUTED, REMOVALS, STANDBY_LIST_AWAITED,
     STANDBYS_REMEMBERED, review_pause,
 };
-use crate::model::drain::Drain;
+use crate::model::out_of_service::{self, OutOfService};
 use crate::model::presence::Presence;
 use crate::model::standbys::{loss_marker, lost, removal_marker, removed};
-use crate::model::tags::UNAVAILABLE_TAG;
 use serde::{Deserialize, Serialize};
 use villein_core::internal::catalog::{Instance, Lists};
 use villein_core::internal::{membership, tracks_leaders};
@@ -190,7 +189,7 @@ impl Standbys {
         cx: &Cx<'_>,
     ) {
         let is_in_service = |host: &&Text| {
-            present(host, cx).is_some_and(|member| !member.tags.contains_key(UNAVAILABLE_TAG.as_bytes()))
+            present(host, cx).is_some_and(|member| out_of_service::is_in_service(&member.tags))
         };
         let hosts = offers.listed_hosts(duty);
         let in_service: Vec<&Text> =
@@ -296,7 +295,7 @@ impl Standbys {
 impl Peer {
     fn observe_drain(&mut self, host: &[u8], cx: &Cx<'_>) {
         let Some(member) = cx.node.member(host) else { return };
-        let drain = member.tags.get(UNAVAILABLE_TAG.as_bytes()).and_then(|why| Drain::read(&why.to_string()));
+        let drain = OutOfService::of(&member.tags).and_then(|out| out.drain());
 
         // A member that is known only from the snapshot may lack its tags.
         if drain.is_some() || Presence::of_member(&member, cx.node) == Presence::Running {

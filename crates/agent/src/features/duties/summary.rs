@@ -5,10 +5,9 @@
 use super::{Report, reasons, standbys};
 use crate::cx::Cx;
 use crate::limits::PROBLEM_NAMES;
-use crate::model::drain::is_drain;
+use crate::model::out_of_service::OutOfService;
 use crate::model::peer::{KnownLease, KnownLeases, Offer};
 use crate::model::problem::listed;
-use crate::model::tags::UNAVAILABLE_TAG;
 use villein_core::internal::tracks_leaders;
 use villein_core::member::Status;
 use villein_core::text::Text;
@@ -98,6 +97,12 @@ impl Summary {
 
 /// The offers in the answers of the voters, by duty and host.
 pub(super) type ReportedOffers = SortedMap<Text, SortedMap<Text, Offer>>;
+
+fn is_drained(host: &Text, cx: &Cx<'_>) -> bool {
+    cx.node
+        .member(host)
+        .is_some_and(|member| OutOfService::of(&member.tags).is_some_and(|out| out.is_drained()))
+}
 
 /// Makes one list of what the voters know.
 pub(super) fn merged(
@@ -191,12 +196,7 @@ fn lost_standby(duty: &Duty, offers: &SortedMap<Text, Offer>, cx: &Cx<'_>) -> Op
         return None;
     }
 
-    let is_drained = |node: &Text| {
-        let out =
-            cx.node.member(node).and_then(|member| member.tags.get(UNAVAILABLE_TAG.as_bytes()).cloned());
-        out.is_some_and(|why| is_drain(&why.to_string()))
-    };
-    others.retain(|node, _| !is_drained(node));
+    others.retain(|node, _| !is_drained(node, cx));
 
     // The offer of a host ends when it leaves or is forgotten.
     for node in lost {

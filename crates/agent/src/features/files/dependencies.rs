@@ -8,9 +8,9 @@ use crate::config::entry::file::FileRule;
 use crate::cx::Cx;
 use crate::model::host::Host;
 use crate::model::https;
+use crate::model::out_of_service;
 use crate::model::records::{of_member, status};
 use crate::model::service::{Provider, SERVICES};
-use crate::model::tags::UNAVAILABLE_TAG;
 use crate::render::extras::Extras;
 use crate::render::selector::choose_services;
 use crate::render::{Form, keep_last};
@@ -161,7 +161,7 @@ impl Dependencies {
         let has_control_characters = host.has_control_characters();
         let mut record = host.member;
         if !matches!(self.form, Form::Json) {
-            record.tags.retain(|name, _| *name == UNAVAILABLE_TAG || shows_tags && *name != SERVICES);
+            record.tags.retain(|name, _| out_of_service::is_tag(name) || shows_tags && *name != SERVICES);
         }
         Visible { record, has_control_characters }
     }

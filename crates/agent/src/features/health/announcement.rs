@@ -7,6 +7,7 @@ use super::report::Excess;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::model::alerts::Group;
+use crate::model::out_of_service;
 use crate::model::service::endpoint::{Endpoint, WARNING_TAG, host_limit};
 use crate::model::service::{SERVICES, Service, ServiceName};
 use crate::model::standbys::offer_marker;
@@ -137,8 +138,7 @@ impl Health {
 
     /// Value of [`UNAVAILABLE_TAG`]; `None` if the host is in service.
     pub(super) fn unavailable_tag(&self) -> Option<String> {
-        let reasons: Vec<String> = self.report().unavailable().map(|reason| reason.to_string()).collect();
-        (!reasons.is_empty()).then(|| reasons.join("; "))
+        out_of_service::sentence(self.report().unavailable())
     }
 }
 

@@ -497,7 +497,8 @@ fn drained_names(text: &str) -> Vec<Option<String>> {
     services.into_iter().map(|service| Some(service.name)).chain(drain.map(|_| None)).collect()
 }
 
-/// The text of a [`SavedHealth`] with the drains that a tags file shows. [`UNAVAILABLE_TAG`] has the same notation.
+/// The text of a [`SavedHealth`] with the drains that a tags file shows. [`UNAVAILABLE_TAG`] has the same notation, and the text
+/// must stay as it is, or an unchanged state would be stored again.
 fn from_tags(unavailable: Option<Text>, services: &[u8]) -> String {
     let drained = service::read(services).into_iter().filter(|service| service.state == State::Drained);
     let services = drained

@@ -7,7 +7,8 @@ use crate::config::entry::check::CheckTarget;
 use crate::config::entry::service::Source;
 use crate::io::Clock;
 use crate::limits::CLOCK_STEP;
-use crate::model::drain::{Drain, DrainReason, SHUTTING_DOWN};
+use crate::model::drain::{Drain, DrainReason};
+use crate::model::out_of_service::Reason;
 use crate::model::problem::listed;
 use crate::model::service::State;
 use crate::model::service::check_state::CheckState;
@@ -21,20 +22,10 @@ use villein_core::time::Instant;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Report<'a>(pub(super) &'a Health);
 
-/// One reason why the host is out of service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unavailable<'a> {
-    Drained(Drain),
-    ShuttingDown,
-    CheckFails(&'a str),
-    /// The check must pass once first.
-    CheckPending(&'a str),
-}
-
 /// Why the host or a service has not reached the state that a client waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Blocker<'a> {
-    Host(Unavailable<'a>),
+    Host(Reason<'a>),
     /// This service is not healthy.
     Service(&'a str, State),
     /// The service or instance is not there.
@@ -82,15 +73,14 @@ impl<'a> Report<'a> {
     }
 
     /// All reasons why the host is out of service. A drain comes first, because older agents look for it there.
-    pub(crate) fn unavailable(self) -> impl Iterator<Item = Unavailable<'a>> {
+    pub(crate) fn unavailable(self) -> impl Iterator<Item = Reason<'a>> {
         let Health { drain, shuts_down, checks, .. } = self.0;
         let own = drain
             .as_ref()
-            .map(|saved| Unavailable::Drained(saved.drain))
+            .map(|saved| Reason::Drained(saved.drain))
             .into_iter()
-            .chain(shuts_down.then_some(Unavailable::ShuttingDown));
-        own.chain(checks.failing().map(Unavailable::CheckFails))
-            .chain(checks.pending().map(Unavailable::CheckPending))
+            .chain(shuts_down.then_some(Reason::ShuttingDown));
+        own.chain(checks.failing().map(Reason::CheckFails)).chain(checks.pending().map(Reason::CheckPending))
     }
 
     pub(crate) fn is_shutting_down(self) -> bool {
@@ -238,18 +228,6 @@ impl<'a> Report<'a> {
         let others = [(serves.is_none(), Blocker::NoInstance), (self.0.publishing > 0, Blocker::Publishing)];
         let others = others.into_iter().filter_map(|(applies, blocker)| applies.then_some(blocker));
         self.unavailable().map(Blocker::Host).chain(services).chain(others).collect()
-    }
-}
-
-/// The text in the tag, which agents of all releases show.
-impl fmt::Display for Unavailable<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Unavailable::Drained(drain) => drain.fmt(f),
-            Unavailable::ShuttingDown => f.write_str(SHUTTING_DOWN),
-            Unavailable::CheckFails(name) => write!(f, "check {name} fails"),
-            Unavailable::CheckPending(name) => write!(f, "check {name} has not succeeded yet"),
-        }
     }
 }
 

@@ -1,6 +1,5 @@
 //! The health feature alone.
 
-use super::report::Unavailable;
 use super::{Blocker, CheckOutcome, Health, Input};
 use crate::config::Settings;
 use crate::config::entry::registration;
@@ -12,6 +11,7 @@ use crate::cx::testing::{CLIENT, TestCx, config};
 use crate::internal::io::{Action, all_actions};
 use crate::io::ChildStatus;
 use crate::model::drain::{Drain, INSTANCE_MARK};
+use crate::model::out_of_service::Reason;
 use crate::model::service::State;
 use crate::model::tags::UNAVAILABLE_TAG;
 use villein_core::snapshot::Restored;
@@ -54,7 +54,7 @@ fn outcome(health: &Health) -> &CheckOutcome {
 #[test]
 fn a_host_is_out_of_service_until_its_check_has_passed() {
     let (mut health, mut test) = start(with_check(), "");
-    assert_eq!(health.report().blockers(b"", true), [Blocker::Host(Unavailable::CheckPending("disk"))]);
+    assert_eq!(health.report().blockers(b"", true), [Blocker::Host(Reason::CheckPending("disk"))]);
     run_check(&mut health, 0, &mut test);
     assert!(health.report().is_in_service());
     assert_eq!(health.deadline(), Some(Instant::ORIGIN + EVERY));
@@ -72,7 +72,7 @@ fn third_consecutive_failure_takes_the_host_out_of_service() {
     run_check(&mut health, 1, &mut test);
     run_check(&mut health, 1, &mut test);
     assert!(matches!(outcome(&health), CheckOutcome::Failing { since, .. } if *since == third));
-    assert_eq!(health.report().unavailable().collect::<Vec<_>>(), [Unavailable::CheckFails("disk")]);
+    assert_eq!(health.report().unavailable().collect::<Vec<_>>(), [Reason::CheckFails("disk")]);
 }
 
 #[test]

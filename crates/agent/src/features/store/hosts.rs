@@ -5,8 +5,9 @@
 use super::Store;
 use crate::cx::Cx;
 use crate::limits::STORE_HOSTS_PAUSE;
+use crate::model::out_of_service::is_in_maintenance;
 use crate::model::presence::Presence;
-use crate::model::voters::{is_in_maintenance, zone};
+use crate::model::voters::zone;
 use villein_core::internal::store::{self, Host, HostChange, Link};
 use villein_core::internal::{is_expelled, knows_store, verifies_views};
 use villein_core::member::{Member, Status};

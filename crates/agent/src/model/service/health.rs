@@ -1,8 +1,7 @@
 //! Whether an instance gets traffic. Nothing else decides that.
 
 use super::State;
-use crate::model::drain::is_drain;
-use crate::model::tags::UNAVAILABLE_TAG;
+use crate::model::out_of_service::OutOfService;
 use villein_core::member::{Status, Tags};
 
 /// The state of an instance together with that of its host.
@@ -31,10 +30,10 @@ impl Health {
 
     /// The health of a host, which is the best that its instances can have.
     pub(crate) fn of_host(status: Status, tags: &Tags) -> Health {
-        match (status, tags.get(UNAVAILABLE_TAG.as_bytes())) {
+        match (status, OutOfService::of(tags)) {
             (Status::Left, _) => Health::Gone,
             (Status::Failed, _) => Health::Failed,
-            (_, Some(why)) if is_drain(&why.to_string()) => Health::Drained,
+            (_, Some(out)) if out.is_drained() => Health::Drained,
             (Status::Alive, None) => Health::Healthy,
             _ => Health::Out,
         }
@@ -81,6 +80,7 @@ impl Health {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::tags::UNAVAILABLE_TAG;
 
     #[test]
     fn instance_health_combines_host_and_own_state() {

@@ -2,7 +2,7 @@
 
 use super::endpoint::{self, Endpoint};
 use super::{Health, Provider, SERVICES, ServiceName, State};
-use crate::model::tags::{SHORT, UNAVAILABLE_TAG};
+use crate::model::out_of_service::{self, OutOfService};
 use std::net::SocketAddr;
 use villein_core::internal::catalog::{self, Definition};
 use villein_core::member::{Member, Tags};
@@ -99,7 +99,7 @@ impl<'a> Instance<'a> {
     /// The tags of its host, with its own and `port` on top.
     pub(crate) fn tags(self) -> Tags {
         let mut tags = self.host().tags.clone();
-        tags.retain(|name, _| *name != SERVICES && *name != UNAVAILABLE_TAG);
+        tags.retain(|name, _| *name != SERVICES && !out_of_service::is_tag(name));
         tags.extend(self.endpoint().service.tags);
         tags.insert("port".into(), self.entry.port.to_string().into());
         tags
@@ -107,13 +107,13 @@ impl<'a> Instance<'a> {
 
     /// Why it gets no traffic, as far as all members know; empty if it is healthy or gone.
     pub(crate) fn why(self) -> String {
-        let text = match (self.health, self.host().tags.get(UNAVAILABLE_TAG.as_bytes())) {
+        let text = match (self.health, OutOfService::of(&self.host().tags)) {
             (Health::Healthy | Health::Gone, _) => "",
             (Health::Unhealthy, _) => "check failed",
             (Health::Starting, _) => "its check has not passed yet",
             (Health::Drained, Some(why)) if self.state() != State::Drained => &format!("the host is {why}"),
             (Health::Drained, _) => "drained",
-            (Health::Out, Some(why)) if *why == SHORT => "the host is out of service",
+            (Health::Out, Some(why)) if why.is_shortened() => "the host is out of service",
             (Health::Out, Some(why)) => &format!("the host is out of service: {why}"),
             (Health::Out, None) => "the host is leaving",
             (Health::Failed, _) => "the host has failed",

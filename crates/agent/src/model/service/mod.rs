@@ -23,7 +23,7 @@ pub use self::provider::Provider;
 pub use self::tag::{SERVICES, Service, State, is_name, read, write};
 pub use self::view::Services;
 
-use crate::model::tags::UNAVAILABLE_TAG;
+use crate::model::out_of_service::{self, Reason};
 use villein_core::member::{Status, Tags};
 use villein_rpc::response::Member;
 
@@ -51,7 +51,9 @@ impl Service {
             Health::Drained => Some("drained".to_owned()),
             _ => self.state.reason().map(|why| format!("service {} {why}", self.name)),
         };
-        host.tags.extend(why.map(|why| (UNAVAILABLE_TAG.into(), why.into())));
+        if let Some(why) = why {
+            out_of_service::mark(&mut host.tags, Reason::Other(&why));
+        }
         host
     }
 }

@@ -2,10 +2,11 @@
 //!
 //! Invariant: the index of an entry changes only with that entry. One that has never changed costs no memory.
 
+use crate::model::out_of_service::OutOfService;
 use crate::model::service::changes::Change;
 use crate::model::service::check_state::CheckState;
 use crate::model::service::{Instance, State};
-use crate::model::tags::{UNAVAILABLE_TAG, is_reserved};
+use crate::model::tags::is_reserved;
 use villein_core::text::Text;
 use villein_sorted::internal::SortedMap;
 use xxhash_rust::xxh64::xxh64;
@@ -65,7 +66,7 @@ impl Entries {
             }
         }
         let mut mark = |part: Part<'_>, differs: bool| parts.extend(differs.then(|| (part.key(), index)));
-        let (before, out) = (change.before.map(|host| &host.member), UNAVAILABLE_TAG.as_bytes());
+        let before = change.before.map(|host| &host.member);
         mark(
             Part::Node,
             before.is_none_or(|old| {
@@ -75,7 +76,10 @@ impl Entries {
             }),
         );
         mark(Part::Liveness, before.is_none_or(|old| old.status != now.status));
-        mark(Part::NodeMaintenance, before.is_none_or(|old| old.tags.get(out) != now.tags.get(out)));
+        mark(
+            Part::NodeMaintenance,
+            before.is_none_or(|old| OutOfService::of(&old.tags) != OutOfService::of(&now.tags)),
+        );
         for (old, new) in &change.changed {
             // A check shows the tags of its instance, so its index is at least that of the instance.
             mark(Part::Instance(new.id()), old.is_none_or(|old| !old.is_defined_as(*new)));

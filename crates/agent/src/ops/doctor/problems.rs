@@ -16,8 +16,7 @@ use crate::ops::View;
 use crate::ops::why::absence;
 use std::net::SocketAddr;
 use villein_core::exchange_error::ExchangeError;
-use villein_core::member::Absence;
-use villein_core::member::Member;
+use villein_core::member::{Absence, Member};
 use villein_core::text::Text;
 use villein_rpc::internal::problems::Finding;
 

@@ -23,9 +23,9 @@ use crate::features::Features;
 use crate::features::dns;
 use crate::features::files;
 use crate::io::Conn;
+use crate::model::out_of_service::OutOfService;
 use crate::model::peer::trailer::DrainScope;
 use crate::model::service::SERVICES;
-use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::Input;
 use crate::ops::catalog_file::CatalogFile;
 use crate::ops::discovery::Discovery;
@@ -113,11 +113,11 @@ impl DrainBarrier {
     }
 }
 
-/// The tags [`UNAVAILABLE_TAG`] and [`SERVICES`] of a host.
+/// Why a host is out of service, and its tag [`SERVICES`].
 type HealthTags = [Option<Text>; 2];
 
 fn health_tags(member: &Member) -> HealthTags {
-    [UNAVAILABLE_TAG, SERVICES].map(|name| member.tags.get(name.as_bytes()).cloned())
+    [OutOfService::of(&member.tags).map(|out| out.to_tag()), member.tags.get(SERVICES.as_bytes()).cloned()]
 }
 
 /// What a host says of its work, and how far this agent has followed.

@@ -6,10 +6,9 @@
 
 use crate::cx::Cx;
 use crate::limits::{HISTORY, HISTORY_MERGE, HISTORY_TOGETHER, PROBLEM_NAMES, WHY_DAY};
-use crate::model::drain::SHUTTING_DOWN;
 use crate::model::moment::Moment;
+use crate::model::out_of_service::{OutOfService, Reason};
 use crate::model::service::{State, changes};
-use crate::model::tags::UNAVAILABLE_TAG;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use villein_core::member::{Absence, Event, Member, MemberEventKind};
@@ -95,7 +94,11 @@ impl ChangeKind {
                 format!("reported service {}{more}", named.join(", "))
             }
             ChangeKind::InService => "returned to service".to_owned(),
-            ChangeKind::OutOfService(why) if *why == SHUTTING_DOWN => "began to shut down".to_owned(),
+            ChangeKind::OutOfService(why)
+                if OutOfService::parse(why).reasons().eq([Reason::ShuttingDown]) =>
+            {
+                "began to shut down".to_owned()
+            }
             ChangeKind::OutOfService(why) => format!("went out of service: {why}"),
         }
     }
@@ -184,8 +187,9 @@ impl History {
     }
 
     fn change(&mut self, kind: MemberEventKind, member: &Member, cx: &Cx<'_>) -> Option<ChangeKind> {
-        let out = member.tags.get(UNAVAILABLE_TAG.as_bytes()).filter(|_| kind != MemberEventKind::Reap);
-        let before = match out {
+        let is_reaped = kind == MemberEventKind::Reap;
+        let out = if is_reaped { None } else { OutOfService::of(&member.tags).map(|out| out.to_tag()) };
+        let before = match &out {
             Some(why) => self.out.insert(member.name.clone(), why.clone()),
             None => self.out.remove(&member.name),
         };
@@ -203,10 +207,8 @@ impl History {
             MemberEventKind::Leave => ChangeKind::Left,
             MemberEventKind::Failed => ChangeKind::Failed,
             MemberEventKind::Reap => ChangeKind::Reaped,
-            MemberEventKind::Update if before.as_ref() == out => {
-                (!is_explained).then_some(ChangeKind::Tags)?
-            }
-            MemberEventKind::Update => out.cloned().map_or(ChangeKind::InService, ChangeKind::OutOfService),
+            MemberEventKind::Update if before == out => (!is_explained).then_some(ChangeKind::Tags)?,
+            MemberEventKind::Update => out.map_or(ChangeKind::InService, ChangeKind::OutOfService),
         })
     }
 

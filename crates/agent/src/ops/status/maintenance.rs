@@ -4,10 +4,8 @@ use super::history::{ChangeKind, History};
 use super::report::Gathered;
 use crate::cx::Cx;
 use crate::limits::ALERT_RECOVERY;
-use crate::model::drain::is_drain;
+use crate::model::out_of_service::{self, OutOfService};
 use crate::model::presence::Presence;
-use crate::model::tags::UNAVAILABLE_TAG;
-use crate::model::voters::is_in_maintenance;
 use villein_core::internal::MemberHead;
 use villein_core::member::Status;
 use villein_core::text::Text;
@@ -65,11 +63,12 @@ impl Maintenance {
             maintenance.interrupted.insert(member.name.into(), work);
         }
 
-        let out = cx.node.tagged(UNAVAILABLE_TAG.as_bytes());
-        for member in out.filter(|member| member.status == Status::Alive && is_in_maintenance(member)) {
-            let is_drained =
-                member.tags.get(UNAVAILABLE_TAG.as_bytes()).is_some_and(|why| is_drain(&why.to_string()));
-            let work = if is_drained { PlannedWork::Drained } else { PlannedWork::ShuttingDown };
+        for member in out_of_service::members(cx.node).filter(|member| member.status == Status::Alive) {
+            let work = match OutOfService::of(&member.tags) {
+                Some(out) if out.is_drained() => PlannedWork::Drained,
+                Some(out) if out.is_shutting_down() => PlannedWork::ShuttingDown,
+                _ => continue,
+            };
             maintenance.withdrawn.insert(member.name, work);
         }
         maintenance

@@ -3,7 +3,7 @@
 use super::cluster::{self, of_member, unresponsive};
 use super::explanation::Explainer;
 use super::lines::{Line, records};
-use super::overview::{item, out_of_service, status, timed, unsure, with_age};
+use super::overview::{drain_age, item, out_of_service, status, timed, unsure};
 use super::report::Gathered;
 use super::services::Services;
 use super::title;
@@ -11,12 +11,12 @@ use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
 use crate::limits::HISTORY_SHOWN;
 use crate::model::host::Host;
+use crate::model::out_of_service::OutOfService;
 use crate::model::peer::HostReport;
 use crate::model::presence::Presence;
 use crate::model::problem::Problem;
 use crate::model::problem::row::Scope;
 use crate::model::service::Instance;
-use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::View;
 use crate::ops::why::absence;
 use villein_core::member::{Absence, Member};
@@ -134,10 +134,11 @@ fn about(member: &Member, report: Option<&HostReport>, view: View<'_>, cx: &Cx<'
         None if !member.versions.can_heed() => Some("Villein before 0.3: not queried"),
         None => None,
     };
-    let out = match (member.tags.get(UNAVAILABLE_TAG.as_bytes()), report) {
-        (Some(reasons), Some(report)) => Some(
-            super::drain_reasons::reported(report, "").after(&with_age(&reasons.to_string(), report.drained)),
-        ),
+    let out = match (OutOfService::of(&member.tags), report) {
+        (Some(out), Some(report)) => {
+            let sentence = out.with_drain_age(&drain_age(report.drained));
+            Some(super::drain_reasons::reported(report, "").after(&sentence))
+        }
         _ => out_of_service(member, None, view, cx).map(|item| item.text.to_string()),
     };
     let tags = member

@@ -61,9 +61,9 @@ use crate::cx::request::{RequestId, Response};
 use crate::features::duties::Listing;
 use crate::features::files::departed::may_return;
 use crate::limits::STATUS_PAUSE;
+use crate::model::out_of_service;
 use crate::model::peer::{HostReport, PeerMessage};
 use crate::model::presence::Presence;
-use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::doctor::{Doctor, Examination};
 use crate::ops::why::{Question, Why};
 use crate::ops::{Input, View};
@@ -329,7 +329,7 @@ impl StatusCollector {
             problem.accept(&cx.settings.dynamic.accepted_warnings, cx.node.name());
             problems.push((cx.node.name().into(), problem));
         }
-        for member in cx.node.tagged(UNAVAILABLE_TAG.as_bytes()).filter(|member| {
+        for member in out_of_service::members(cx.node).filter(|member| {
             matches!(Presence::of_member(member, cx.node), Presence::Running | Presence::Unconfirmed)
         }) {
             problems.extend(

@@ -10,12 +10,12 @@ use crate::cx::Cx;
 use crate::features::duties::LeaseState;
 use crate::limits::{HISTORY_SHOWN, HISTORY_TOGETHER};
 use crate::model::contact::StaleReason;
-use crate::model::drain::{DRAINED, is_drain};
+use crate::model::drain::DRAINED;
+use crate::model::out_of_service::{self, OutOfService};
 use crate::model::presence::Presence;
 use crate::model::problem::{Age, Code, Placed, Problem, Severity, counted, folded, kind, listed};
 use crate::model::remedy::{self, Remedy};
 use crate::model::service::{self, Health, ServiceName, endpoint};
-use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::View;
 use villein_core::internal::MemberHead;
 use villein_core::member::{Member, Status as State};
@@ -66,7 +66,7 @@ pub(super) fn of_cluster(
     last.stable_sort_by_key(|item| -item.at);
 
     let mut tagged: SortedMap<Text, Member> =
-        cx.node.tagged(UNAVAILABLE_TAG.as_bytes()).map(|member| (member.name.clone(), member)).collect();
+        out_of_service::members(cx.node).map(|member| (member.name.clone(), member)).collect();
     let mut out = Vec::new();
     for host in &hosts {
         let member = if is_away(host) { cx.node.member(host.name) } else { tagged.remove(host.name) };
@@ -181,8 +181,10 @@ pub(super) fn out_of_service(
         let ago = Age::Ago(cx.node.gone_for(&host.name)?.as_secs()).describe();
         return Some(item(host.name.clone(), format!("shut down{ago} and expected back")));
     }
-    let reasons =
-        host.tags.get(UNAVAILABLE_TAG.as_bytes()).filter(|_| host.status == State::Alive)?.to_string();
+    if host.status != State::Alive {
+        return None;
+    }
+    let out = OutOfService::of(&host.tags)?;
     let reported = || {
         let gathered = gathered?;
         Some(
@@ -198,7 +200,7 @@ pub(super) fn out_of_service(
     let seconds =
         if *host.name == *cx.node.name() { super::report::drained_for(view, cx) } else { reported() };
     let why = super::drain_reasons::of(&host.name, "", gathered, view, cx);
-    Some(item(host.name.clone(), why.after(&with_age(&reasons, seconds))))
+    Some(item(host.name.clone(), why.after(&out.with_drain_age(&drain_age(seconds)))))
 }
 
 fn drained_services(
@@ -240,7 +242,7 @@ fn drained_services(
             .cloned(),
     );
     let line = |name: &String| {
-        let text = format!("service {name} {}", with_age(DRAINED, reported.get(name).copied()));
+        let text = format!("service {name} {DRAINED}{}", drain_age(reported.get(name).copied()));
         item(host, super::drain_reasons::of(&host.into(), name, gathered, view, cx).after(&text))
     };
     names.iter().map(line).collect()
@@ -257,12 +259,9 @@ fn service_item((ServiceName(name), service): (&ServiceName, &Service<'_>)) -> S
     item(name.as_str(), format!("{}/{} healthy", service.count(Health::Healthy), service.total()))
 }
 
-/// Adds the age of a drain to the value of a host's tag, which begins with the drain.
-pub(super) fn with_age(tag: &str, seconds: Option<u64>) -> String {
-    match (tag.strip_prefix(DRAINED), seconds) {
-        (Some(rest), Some(seconds)) => format!("{DRAINED}{}{rest}", Age::Ago(seconds).describe()),
-        _ => tag.to_owned(),
-    }
+/// The words that follow `drained`; none if the age is unknown.
+pub(super) fn drain_age(seconds: Option<u64>) -> String {
+    seconds.map_or(Age::Unknown, Age::Ago).describe()
 }
 
 fn held(gathered: &Gathered) -> Vec<StatusItem> {
@@ -356,7 +355,7 @@ pub(super) fn out_of_service_note(
     cx: &Cx<'_>,
 ) -> Option<Problem> {
     let reasons = out_of_service(host, gathered, view, cx)?.text.to_string();
-    let is_drained = host.tags.get(UNAVAILABLE_TAG.as_bytes()).is_some_and(|tag| is_drain(&tag.to_string()));
+    let is_drained = OutOfService::of(&host.tags).is_some_and(|out| out.is_drained());
     let remedy = if is_drained { remedy::drained_host() } else { Remedy::NONE };
     Some(Problem::new(Code::HostOutOfService, "out of service", remedy).because(&reasons))
 }

@@ -4,11 +4,10 @@
 
 use std::collections::BTreeMap;
 use std::time::Duration;
-use villein_agent::internal::model::drain;
+use villein_agent::internal::model::out_of_service::{self, OutOfService};
 use villein_sorted::internal::StableSort;
 
 use unicode_width::UnicodeWidthStr;
-use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
 use villein_agent::internal::render::members;
 use villein_agent::internal::text::escape;
 use villein_agent::internal::text::time::span;
@@ -84,11 +83,12 @@ impl Screen {
         ];
         if !self.is_classic {
             tags.remove(villein_agent::internal::model::service::SERVICES.as_bytes());
-            let out = tags
-                .remove(UNAVAILABLE_TAG.as_bytes())
-                .filter(|_| member.status == "alive")
-                .map(|why| why.to_string());
-            let out = out.map(|why| if drain::is_drain(&why) { "drained".to_owned() } else { cut(&why, 24) });
+            let out = match OutOfService::of(&member.tags) {
+                Some(_) if member.status != "alive" => None,
+                Some(out) if out.is_drained() => Some("drained".to_owned()),
+                out => out.map(|out| cut(&out.to_string(), 24)),
+            };
+            out_of_service::unmark(&mut tags);
             let since =
                 gone.get(&member.name).map(|seconds| format!("{} ago", span(Duration::from_secs(*seconds))));
             row.push((out.or(since).unwrap_or_default(), colour));
@@ -122,7 +122,7 @@ fn urgency(member: &Member) -> (u8, Option<Colour>) {
     match &member.status[..] {
         b"failed" => (0, Some(Colour::Bad)),
         b"left" => (3, Some(Colour::Past)),
-        b"alive" if !member.tags.contains_key(UNAVAILABLE_TAG.as_bytes()) => (2, None),
+        b"alive" if out_of_service::is_in_service(&member.tags) => (2, None),
         _ => (1, Some(Colour::Odd)),
     }
 }

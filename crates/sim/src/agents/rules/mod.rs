@@ -18,9 +18,8 @@ use super::site::machine::{CHECK_EVERY, CHECK_FAILURES, CHECK_TIMEOUTS};
 use super::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
 use std::fmt;
-use villein_agent::internal::model::drain::is_drain;
+use villein_agent::internal::model::out_of_service::{self, OutOfService};
 use villein_agent::internal::model::service::{self, State};
-use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
 use villein_agent::limits::CHECK_AWAITED;
 use villein_core::member::{Status, Tags};
 use villein_core::time::{Duration, Instant};
@@ -364,7 +363,7 @@ impl Oracle {
 
     fn health(&mut self, host: &SiteHost, scope: Scope, tags: &Tags, now: Instant) -> Verdict {
         let is_in = match scope {
-            Scope::Host => host.role.has_check && !tags.contains_key(UNAVAILABLE_TAG.as_bytes()),
+            Scope::Host => host.role.has_check && out_of_service::is_in_service(tags),
             Scope::Service(service) => state(tags, service) == Some(State::Well) && !is_host_drained(tags),
         };
         if !is_in {
@@ -426,11 +425,11 @@ pub(super) fn is_drained(tags: &Tags, scope: Scope) -> Option<bool> {
 
 /// Whether these tags ask for the traffic of a service.
 fn serves(tags: &Tags, service: Service) -> bool {
-    state(tags, service) == Some(State::Well) && !tags.contains_key(UNAVAILABLE_TAG.as_bytes())
+    state(tags, service) == Some(State::Well) && out_of_service::is_in_service(tags)
 }
 
 fn is_host_drained(tags: &Tags) -> bool {
-    tags.get(UNAVAILABLE_TAG.as_bytes()).is_some_and(|why| is_drain(&why.to_string()))
+    OutOfService::of(tags).is_some_and(|out| out.is_drained())
 }
 
 fn state(tags: &Tags, service: Service) -> Option<State> {

@@ -7,8 +7,8 @@ use crate::agents::site::listeners::Folded;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::agents::truth::instances::{Instance, label, service_at};
 use std::net::IpAddr;
+use villein_agent::internal::model::out_of_service;
 use villein_agent::internal::model::service::{self, State};
-use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
 use villein_core::member::{Status, Tags};
 use villein_sorted::internal::SortedSet;
 
@@ -28,7 +28,7 @@ fn is_expected(world: &SiteWorld<'_>, host: &SiteHost, port: u16) -> bool {
         match Service::ALL.into_iter().find(|service| service.port() == port) {
             Some(service) => serves(&tags, service),
             None => {
-                !tags.contains_key(UNAVAILABLE_TAG.as_bytes())
+                out_of_service::is_in_service(&tags)
                     && instances::seen_by(host, host.id).get(&port) == Some(&State::Well)
             }
         }
@@ -62,7 +62,7 @@ pub(in crate::agents) fn disagreement(world: &SiteWorld<'_>) -> Option<String> {
 fn announcement(host: &SiteHost) -> Option<String> {
     let (tags, services) = (tags_of(host), &host.role.services);
     let is_settled = |service: &Service| matches!(state(&tags, *service), Some(State::Well | State::Drained));
-    let is_out = tags.contains_key(UNAVAILABLE_TAG.as_bytes()) && !is_host_drained(&tags);
+    let is_out = !out_of_service::is_in_service(&tags) && !is_host_drained(&tags);
     let is_wrong = is_out || !services.iter().all(is_settled) || service::of(&tags).len() != services.len();
     is_wrong.then(|| format!("{} is healthy and has {services:?}, but announces {tags:?}", name(host.id)))
 }

@@ -5,10 +5,9 @@
 use super::Replica;
 use crate::cx::Cx;
 use crate::features::duties::{Client, Duties};
-use crate::model::drain::{SHUTTING_DOWN, is_drain};
 use crate::model::leaders::{End, Reason, Term, TermId};
+use crate::model::out_of_service::OutOfService;
 use crate::model::presence::Presence;
-use crate::model::tags::UNAVAILABLE_TAG;
 use villein_core::internal::election::LeaseNumber;
 use villein_core::lease::{Event, WantId};
 
@@ -191,10 +190,10 @@ fn holds(client: &Client, term: &Term) -> bool {
 }
 
 fn why_out_of_service(cx: &Cx<'_>) -> Option<Reason> {
-    let tag = cx.node.local_member().tags.get(UNAVAILABLE_TAG.as_bytes())?.to_string();
-    Some(match () {
-        () if tag.split("; ").any(|reason| reason == SHUTTING_DOWN) => Reason::ShutDown,
-        () if is_drain(&tag) => Reason::Drained,
-        () => Reason::Unhealthy,
+    let tags = cx.node.local_member().tags;
+    Some(match OutOfService::of(&tags)? {
+        out if out.is_shutting_down() => Reason::ShutDown,
+        out if out.is_drained() => Reason::Drained,
+        _ => Reason::Unhealthy,
     })
 }
