@@ -180,8 +180,8 @@ pub mod io {
 }
 
 pub mod model {
-    pub mod duty_addresses {
-        pub use crate::model::duty_addresses::rewrite;
+    pub mod marker {
+        pub use crate::model::marker::verify_round_trip;
     }
 
     pub mod traefik {

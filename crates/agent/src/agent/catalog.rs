@@ -1,7 +1,7 @@
 //! The catalog inside the agent: it follows the node's members, and its messages travel in the node's datagrams and calls.
 
 use super::Agent;
-use crate::cx::effect::ReplyTo;
+use crate::cx::effect::{ListPart, ReplyTo};
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
 use crate::io::Outbox;
@@ -67,6 +67,13 @@ impl Agent {
                 }
             }
         });
+    }
+
+    /// Publishes this host's list, if this part has changed it.
+    pub(super) fn announce(&mut self, part: ListPart, unix_seconds: u64, out: &mut Outbox) {
+        if let Some(list) = with_cx!(self, out, |cx| self.ops.own_list.update(part, cx)) {
+            self.drive_catalog(Input::Publish { list, unix_seconds }, out);
+        }
     }
 
     /// Notes that the catalog must hear of a change of this member.

@@ -46,13 +46,9 @@ impl Agent {
                 }
                 Effect::Removed(removal) => self.send(health::Input::Removed(&removal), out),
                 Effect::Discovered(rules) => self.send(health::Input::Discovered(&rules), out),
-                Effect::Retired(markers) => self.send(health::Input::Retired(&markers), out),
-                Effect::StandbyMarkers(markers) => self.send(health::Input::StandbyMarkers(&markers), out),
                 Effect::HostChecks(rules) => self.send(health::Input::HostChecks(&rules), out),
                 Effect::CheckStates(states) => self.on_check_states(states, out),
-                Effect::PublishInstances(list) => {
-                    self.drive_catalog(catalog::Input::Publish { list, unix_seconds }, out);
-                }
+                Effect::Announce(part) => self.announce(part, unix_seconds, out),
                 Effect::WithdrawInstances => {
                     self.drive_catalog(catalog::Input::Withdraw { unix_seconds }, out);
                 }

@@ -11,6 +11,7 @@ use crate::config::entry::check::CheckRule;
 use crate::config::entry::service::ServiceRule;
 use crate::io::Conn;
 use crate::model::drain::Removal;
+use crate::model::marker::Marker;
 use crate::model::service::check_state::CheckState;
 use crate::model::shutdown::Departure;
 use crate::model::tags::TagChange;
@@ -52,14 +53,10 @@ pub(crate) enum Effect {
     HostChecks(Vec<CheckRule>),
     /// These are the states of single checks now.
     CheckStates(Vec<CheckState>),
-    /// These are the markers of the services that this host declares as removed on purpose.
-    Retired(Vec<villein_core::internal::catalog::Instance>),
-    /// These are the markers of lost standbys and of removed hosts.
-    StandbyMarkers(Vec<villein_core::internal::catalog::Instance>),
     /// Instances that are gone were removed on purpose.
     Removed(Removal),
-    /// These are this host's instances in the catalog now.
-    PublishInstances(List),
+    /// A part of this host's list in the catalog has changed.
+    Announce(ListPart),
     /// The instances that other hosts know of this one have ended with the previous boot.
     WithdrawInstances,
     /// What the node knows of its members must outlast a power failure.
@@ -232,4 +229,15 @@ pub(crate) struct JoinOutcome {
     pub(crate) missed: bool,
     /// Whether this node itself had no room for the attempt.
     pub(crate) refused: bool,
+}
+
+/// The new state of one part of this host's list.
+#[derive(Debug)]
+pub(crate) enum ListPart {
+    /// They are sent again after each reload, because the settings decide most markers.
+    Instances(List),
+    /// The markers of lost standbys and of removed hosts.
+    Standbys(Vec<Marker>),
+    /// Those of the services that this host declares as removed on purpose.
+    Retired(Vec<Marker>),
 }

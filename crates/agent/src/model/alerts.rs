@@ -7,8 +7,6 @@ use crate::limits::{
     ALERT_EFFECTS, ALERT_HOSTS, ALERT_MEMORY, ALERT_SHARED_KEYS, ALERT_TEXT, ALERTS, ALERTS_MAX,
 };
 use serde::{Deserialize, Serialize};
-use villein_core::internal::catalog::{Definition, Instance};
-use villein_core::member::Tags;
 use villein_core::text::Text;
 use villein_core::wire::native;
 use villein_sorted::internal::SortedMap;
@@ -25,7 +23,7 @@ const MAGIC: &[u8] = b"villein alerts 1\n";
 
 /// Identifies a list of handlers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Group(u64);
+pub(crate) struct Group(pub(super) u64);
 
 /// Identifies a problem or a move, the same on every host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -134,17 +132,6 @@ impl Group {
         commands.fold(None, |group: Option<Group>, command| {
             Some(Group(xxh64(command, group.map_or(0, |group| group.0))))
         })
-    }
-
-    /// The entry in a host's list which says that it has these handlers. It is no valid instance, so all consumers skip it.
-    pub(crate) fn marker(self) -> Instance {
-        Instance {
-            id: format!("~{EVENT}:{:016x}", self.0).into(),
-            definition: Definition::new(EVENT.as_bytes(), &Tags::new()),
-            address: None,
-            port: 0,
-            state: b'n',
-        }
     }
 }
 

@@ -1,19 +1,11 @@
-//! The marker with which a host announces that its agent serves HTTPS on a port of its address (catalog.md 1).
+//! The ports of their own addresses on which agents serve HTTPS, as their [markers](Marker::Https) announce them.
 //!
 //! Invariant: nothing announces plain HTTP, so gossip can only upgrade a client.
 
+use crate::model::marker::Marker;
 use crate::model::service::{Provider, Services};
 use std::net::{IpAddr, SocketAddr};
-use villein_core::internal::catalog::{Definition, Instance};
-use villein_core::member::Tags;
 use villein_rpc::internal::HttpsListener;
-
-const MARK: &str = "~https:";
-
-pub(crate) fn marker(port: u16) -> Instance {
-    let definition = Definition::new(b"~", &Tags::new());
-    Instance { id: format!("{MARK}{port}").into(), definition, address: None, port: 0, state: b'n' }
-}
 
 /// The port of a listening address, if clients reach it at the member's `own` IP address.
 ///
@@ -30,8 +22,10 @@ pub(crate) fn port_at(address: &str, own: IpAddr) -> Option<u16> {
 
 /// The ports that a host has announced.
 pub(crate) fn ports(host: &Provider) -> impl Iterator<Item = u16> {
-    let entries = host.list().into_iter().flat_map(|list| list.instances());
-    entries.filter_map(|entry| str::from_utf8(entry.id.strip_prefix(MARK.as_bytes())?).ok()?.parse().ok())
+    host.list().into_iter().flat_map(|list| Marker::all_in(list)).filter_map(|marker| match marker {
+        Marker::Https(port) => Some(port),
+        _ => None,
+    })
 }
 
 /// The announced listeners of all hosts.
@@ -49,10 +43,6 @@ pub(crate) fn listeners(services: &Services) -> Vec<HttpsListener> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::service::provider::tests::provider;
-    use proptest::prelude::*;
-    use std::sync::Arc;
-    use villein_core::internal::catalog::List;
 
     #[test]
     fn listener_counts_only_at_the_member_address() {
@@ -62,17 +52,6 @@ mod tests {
         }
         for address in [":0", "127.0.0.1:7381", "[::1]:7381", "localhost:7381", "10.0.0.2:7381", "web1"] {
             assert_eq!(port_at(address, own), None, "{address}");
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn marker_among_invalid_ones_gives_its_port_and_no_instance(port: u16, invalid in "(-1|65536|[0-9]?[a-z:])?") {
-            let invalid = Instance { id: format!("{MARK}{invalid}").into(), ..marker(0) };
-            let list = Arc::new(List::new(vec![marker(port), invalid]).expect("it is valid"));
-            let host = Provider::new(provider("", "").member, Some(&list));
-            prop_assert_eq!(ports(&host).collect::<Vec<_>>(), [port]);
-            prop_assert_eq!(host.all_instances().count(), 0);
         }
     }
 }

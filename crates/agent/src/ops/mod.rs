@@ -19,6 +19,7 @@ pub(crate) mod discovery;
 pub(crate) mod doctor;
 pub(crate) mod drain;
 pub(crate) mod history_file;
+mod own_list;
 mod queued_departures;
 pub(crate) mod security;
 pub(crate) mod service_events;
@@ -33,6 +34,7 @@ use self::discovery::Discovery;
 use self::doctor::Doctor;
 use self::drain::{DrainBarrier, Parts};
 use self::history_file::HistoryFile;
+use self::own_list::OwnList;
 use self::queued_departures::QueuedDepartures;
 use self::security::Security;
 use self::service_events::ServiceEvents;
@@ -88,6 +90,7 @@ pub(crate) struct Ops {
     // These only answer requests, or record what they are given.
     pub(crate) why: Why,
     pub(crate) service_events: ServiceEvents,
+    pub(crate) own_list: OwnList,
     pub(crate) history: History,
     pub(crate) journal: Journal,
 }
@@ -142,6 +145,7 @@ impl Ops {
             status: StatusCollector::default(),
             why: Why::new(seeds.why),
             service_events: ServiceEvents::default(),
+            own_list: OwnList::default(),
             history: History::default(),
             journal: Journal::new(settings.node.name.clone()),
             departures: Departures::default(),

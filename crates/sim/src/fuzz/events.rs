@@ -5,7 +5,7 @@ use super::twins;
 use villein_agent::internal::features::duties::standbys;
 use villein_agent::internal::features::handlers::events_file;
 use villein_agent::internal::io::Input;
-use villein_agent::internal::model::{alerts, duty_addresses, leaders, trailer};
+use villein_agent::internal::model::{alerts, leaders, marker, trailer};
 use villein_agent::internal::ops::{catch_up, departures, history_file};
 use villein_agent::internal::text::colours::Colours;
 use villein_agent::internal::text::escape;
@@ -28,8 +28,7 @@ pub fn events(bytes: &[u8]) {
     assert_eq!(terms.as_deref().and_then(leaders::rewrite), terms);
     let peers = standbys::rewrite(&[b"villein standbys 1\n", bytes].concat());
     assert_eq!(peers.as_deref().and_then(standbys::rewrite), peers);
-    let ips = duty_addresses::rewrite(bytes);
-    assert_eq!(ips.as_deref().and_then(duty_addresses::rewrite), ips);
+    marker::verify_round_trip(bytes);
     let ledger = alerts::rewrite(&[b"villein alerts 1\n", bytes].concat());
     assert_eq!(ledger.as_deref().and_then(alerts::rewrite), ledger);
     // Messages carry the same ledger, and the problems from which it is made.

@@ -7,8 +7,9 @@ mod since_0_7;
 
 use crate::client::exec::{Proof, Selector, Statement, hash};
 use crate::model::alerts::{Alert, AlertId, Exchange, Group, Ledger, State};
-use crate::model::elections::{self, ElectionView};
+use crate::model::elections::ElectionView;
 use crate::model::expulsion::Progress;
+use crate::model::marker::Marker;
 use crate::model::peer::{Offer, PeerMessage, Request, trailer};
 use crate::model::problem::Severity;
 use villein_core::internal::election::Role;
@@ -66,9 +67,10 @@ fn election_views_decode_and_are_sent_unchanged() {
 /// Hosts find the other hosts of an election, and the other notifying hosts, by these entries.
 #[test]
 fn catalog_markers_are_unchanged() {
-    for (marker, id) in
-        [(elections::marker(&"job".into()), "~duty:job"), (group().marker(), "~problem:df1fa5cf8c0d662c")]
-    {
+    for (marker, id) in [
+        (Marker::Election { duty: "job".into() }.encode(), "~duty:job"),
+        (Marker::Notifier(group()).encode(), "~problem:df1fa5cf8c0d662c"),
+    ] {
         assert_eq!((&marker.id[..], marker.port, marker.state), (id.as_bytes(), 0, b'n'));
     }
 }

@@ -40,6 +40,7 @@ pub(crate) use self::leaders::MoveCounts;
 use self::leaders::{Candidacy, Replica};
 pub(crate) use self::listing::Listing;
 use self::missing_voters::MissingVoters;
+pub(crate) use self::offers::AddressSet;
 use self::offers::Offers;
 pub(crate) use self::report::{Blocked, Cause, LeaseState, Report};
 use self::routes::Routes;

@@ -1,9 +1,9 @@
 //! The state of this host's duties and leases, as other layers read it.
 
 use super::listing::Listing;
+use super::offers::AddressSet;
 use super::{Duties, MoveCounts, Unreachable};
 use crate::cx::Cx;
-use crate::model::duty_addresses::AddressSet;
 use crate::model::elections::ElectionView;
 use crate::model::leaders::Table;
 use crate::model::peer::{KnownLeases, Offer, PeerMessage};

@@ -8,18 +8,18 @@
 
 use super::offers::OfferTable;
 use crate::cx::Cx;
-use crate::cx::effect::Effect;
+use crate::cx::effect::{Effect, ListPart};
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::io::{FileContents, FileId};
 use crate::limits::{
     OUTAGE_HOST_NAME, PROBLEM_NAMES, REMOVAL_ANNOUNCED, REMOVAL_REFUTED, REMOVALS, STANDBY_LIST_AWAITED,
     STANDBYS_REMEMBERED, review_pause,
 };
+use crate::model::marker::Marker;
 use crate::model::out_of_service::{self, OutOfService};
 use crate::model::presence::Presence;
-use crate::model::standbys::{loss_marker, lost, removal_marker, removed};
 use serde::{Deserialize, Serialize};
-use villein_core::internal::catalog::{Instance, Lists};
+use villein_core::internal::catalog::Lists;
 use villein_core::internal::{membership, tracks_leaders};
 use villein_core::member::Member;
 use villein_core::text::Text;
@@ -42,7 +42,7 @@ pub(super) struct Standbys {
     peers: SortedMap<Text, SortedMap<Text, Peer>>,
     /// The hosts that an operator has removed through this agent, the oldest first.
     removals: Vec<Removal>,
-    published: Vec<Instance>,
+    published: Vec<Marker>,
     /// The state of the member list at the last review; `None` if something else has changed since.
     reviewed: Option<(u64, usize, u64)>,
     review_at: Option<Instant>,
@@ -95,13 +95,13 @@ impl Standbys {
 
     /// Whether the list of this host has a removal, or had one.
     pub(super) fn concerns(&self, host: &Text, lists: &Lists) -> bool {
-        lists.get(host).is_some_and(|list| removed(list).next().is_some()) || self.removing.contains(host)
+        announces_removal(host, lists) || self.removing.contains(host)
     }
 
     pub(super) fn follow(&mut self, host: &Text, lists: &Lists) {
         self.reviewed = None;
         self.removing.remove(host);
-        if lists.get(host).is_some_and(|list| removed(list).next().is_some()) {
+        if announces_removal(host, lists) {
             self.removing.insert(host.clone());
         }
     }
@@ -200,13 +200,7 @@ impl Standbys {
 
         // A host in maintenance may be the last standby later.
         let others = std::mem::take(peers).into_iter();
-        let others = others.filter(|(host, _)| {
-            !in_service.contains(&host)
-                && !matches!(
-                    Presence::of(host, cx.node),
-                    Presence::Failed | Presence::Left | Presence::Unknown
-                )
-        });
+        let others = others.filter(|(host, _)| !in_service.contains(&host) && !is_lost(host, cx));
         peers.extend(others.take(STANDBYS_REMEMBERED));
         for host in in_service.into_iter().filter(|host| ***host != *cx.node.name()) {
             peers.insert(host.clone(), Peer::default());
@@ -239,7 +233,8 @@ impl Standbys {
     fn is_removed(&self, host: &[u8], cx: &Cx<'_>) -> bool {
         // A failed member keeps its list, and cannot withdraw a removal that is outdated.
         let owners = self.removing.iter().filter(|owner| Presence::of(owner, cx.node).is_alive());
-        owners.filter_map(|owner| cx.lists.get(owner)).any(|list| removed(list).any(|name| name == host))
+        let removal = Marker::RemovedHost(host.into());
+        owners.filter_map(|owner| cx.lists.get(owner)).any(|list| removal.is_in(list))
     }
 
     fn next_review(&self, cx: &Cx<'_>) -> Option<Instant> {
@@ -258,20 +253,22 @@ impl Standbys {
     fn publish(&mut self, offers: &OfferTable, cx: &mut Cx<'_>) {
         let mut markers = Vec::new();
         for (duty, peers) in &self.peers {
-            let missed = peers.iter().filter(|(host, peer)| {
-                matches!(Presence::of(host, cx.node), Presence::Failed | Presence::Left | Presence::Unknown)
-                    && peer.remaining_drain(cx).is_none()
-            });
-            markers.extend(missed.take(PROBLEM_NAMES).map(|(host, _)| loss_marker(duty, host)));
+            let missed =
+                peers.iter().filter(|(host, peer)| is_lost(host, cx) && peer.remaining_drain(cx).is_none());
+            markers.extend(
+                missed
+                    .take(PROBLEM_NAMES)
+                    .map(|(host, _)| Marker::LostStandby { duty: duty.clone(), host: host.clone() }),
+            );
         }
         // In a cluster without duties, nobody reads them.
         if offers.listed_duties().next().is_some() {
-            markers.extend(self.removals.iter().map(|removal| removal_marker(&removal.host)));
+            markers.extend(self.removals.iter().map(|removal| Marker::RemovedHost(removal.host.clone())));
         }
 
         if markers != self.published {
             self.published.clone_from(&markers);
-            cx.emit(Effect::StandbyMarkers(markers));
+            cx.emit(Effect::Announce(ListPart::Standbys(markers)));
         }
     }
 
@@ -313,13 +310,26 @@ impl Peer {
 /// The hosts that the leaders of a duty miss, and that are gone for this agent too.
 pub(super) fn lost_hosts(duty: &Duty, cx: &Cx<'_>) -> SortedSet<Text> {
     let lists = duty.holders.iter().filter_map(|holder| cx.lists.get(&holder.node));
-    lists
-        .flat_map(|list| lost(list, &duty.name))
-        .filter(|host| {
-            matches!(Presence::of(host, cx.node), Presence::Failed | Presence::Left | Presence::Unknown)
-        })
-        .map(Text::from)
-        .collect()
+    let mut hosts = SortedSet::new();
+    for marker in lists.flat_map(|list| Marker::all_in(list)) {
+        match marker {
+            Marker::LostStandby { duty: name, host } if name == duty.name && is_lost(&host, cx) => {
+                _ = hosts.insert(host)
+            }
+            _ => {}
+        }
+    }
+    hosts
+}
+
+/// A host that is expected back is not lost.
+fn is_lost(host: &[u8], cx: &Cx<'_>) -> bool {
+    matches!(Presence::of(host, cx.node), Presence::Failed | Presence::Left | Presence::Unknown)
+}
+
+fn announces_removal(host: &Text, lists: &Lists) -> bool {
+    let mut markers = lists.get(host).into_iter().flat_map(|list| Marker::all_in(list));
+    markers.any(|marker| matches!(marker, Marker::RemovedHost(_)))
 }
 
 fn present(host: &[u8], cx: &Cx<'_>) -> Option<Member> {

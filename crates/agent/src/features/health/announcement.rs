@@ -5,18 +5,14 @@
 use super::Health;
 use super::report::Excess;
 use crate::cx::Cx;
-use crate::cx::effect::Effect;
-use crate::model::alerts::Group;
+use crate::cx::effect::{Effect, ListPart};
 use crate::model::out_of_service;
 use crate::model::service::endpoint::{Endpoint, WARNING_TAG, host_limit};
-use crate::model::service::{SERVICES, Service, ServiceName};
-use crate::model::standbys::offer_marker;
+use crate::model::service::{SERVICES, Service};
 use crate::model::tags::{self, Fitted, TAGS_TOO_LONG_REMEDY, TagChange, UNAVAILABLE_TAG};
-use crate::model::{duty_addresses, elections, https};
 use villein_core::internal::catalog::{Instance, List, Size};
 use villein_core::member::Tags;
 use villein_core::note::Level;
-use villein_sorted::internal::SortedSet;
 
 impl Health {
     /// Publishes the instances that the tag cannot carry, and logs those for which there is no room anywhere.
@@ -51,23 +47,13 @@ impl Health {
         let list = List::new(listed).filter(|_| self.services.is_complete());
         if let Some(list) = list.filter(|list| self.list.as_ref() != Some(list)) {
             self.list = Some(list.clone());
-            cx.emit(Effect::PublishInstances(list));
+            cx.emit(Effect::Announce(ListPart::Instances(list)));
         }
-    }
-
-    pub(super) fn publish_retired(&mut self, markers: &[Instance], cx: &mut Cx<'_>) {
-        self.retired = markers.to_vec();
-        self.publish_list(cx);
-    }
-
-    pub(super) fn publish_standby_markers(&mut self, markers: &[Instance], cx: &mut Cx<'_>) {
-        self.standby_markers = markers.to_vec();
-        self.publish_list(cx);
     }
 
     /// The entries of the list, and the labels of the instances for which it has no room.
     fn fit_list(&self, in_tag: &[Endpoint], with_details: bool, cx: &Cx<'_>) -> (Vec<Instance>, Vec<String>) {
-        let (room, group) = (cx.capabilities.catalog_room(), cx.settings.dynamic.alert_group());
+        let room = cx.capabilities.catalog_room();
         let (mut listed, mut size, mut left_out) = (Vec::new(), Size::default(), Vec::new());
         // The tag has no place for an ID or a failure.
         let needs_list = |one: &Endpoint| {
@@ -84,28 +70,6 @@ impl Health {
                 listed.push(instance);
             } else {
                 left_out.push(endpoint.label());
-            }
-        }
-        let duties = cx.settings.dynamic.duties_without_quorum().map(elections::marker);
-        let with_quorum = cx.settings.dynamic.duty_names().filter(|duty| !cx.settings.dynamic.elects(duty));
-        let of_standbys =
-            with_quorum.map(|duty| offer_marker(duty)).chain(self.standby_markers.iter().cloned());
-        let addresses =
-            cx.settings.dynamic.duties.iter().map(|duty| duty_addresses::marker(&duty.name, &duty.group));
-        let of_standbys = of_standbys.chain(addresses);
-        for marker in duties.chain(group.map(Group::marker)).chain(https_markers(cx)).chain(of_standbys) {
-            if (size + Size::of(&marker)).fits(room) {
-                size = size + Size::of(&marker);
-                listed.push(marker);
-            }
-        }
-        for marker in &self.retired {
-            let is_offered = listed
-                .iter()
-                .any(|one| ServiceName(one.definition.service()).is(marker.definition.service()));
-            if !is_offered && (size + Size::of(marker)).fits(room) {
-                size = size + Size::of(marker);
-                listed.push(marker.clone());
             }
         }
         (listed, left_out)
@@ -140,12 +104,4 @@ impl Health {
     pub(super) fn unavailable_tag(&self) -> Option<String> {
         out_of_service::sentence(self.report().unavailable())
     }
-}
-
-/// They follow the settings and not the certificates, so a missing certificate never sends Prometheus to plain HTTP.
-fn https_markers(cx: &Cx<'_>) -> Vec<Instance> {
-    let listeners = cx.settings.dynamic.tls.iter();
-    let ports: SortedSet<u16> =
-        listeners.filter_map(|tls| https::port_at(&tls.address, cx.node.local_member().addr.ip())).collect();
-    ports.iter().copied().map(https::marker).collect()
 }

@@ -46,7 +46,7 @@ use crate::model::service::{self, SERVICES, State};
 use crate::model::tags::{self, TagChange, UNAVAILABLE_TAG};
 use crate::text::escape;
 use villein_core::command::{Command, Reply};
-use villein_core::internal::catalog::{Instance, List};
+use villein_core::internal::catalog::List;
 use villein_core::member::Tags;
 use villein_core::note::Level;
 use villein_core::snapshot::Restored;
@@ -69,12 +69,8 @@ pub(crate) struct Health {
     has_stored_results: bool,
     services: Services,
     listeners: Listeners,
-    /// The instances that were last given to the catalog.
+    /// The instances that were last announced.
     list: Option<List>,
-    /// Markers of services that were removed on purpose, which travel in the same list.
-    retired: Vec<Instance>,
-    /// Markers of lost standbys and of removed hosts.
-    standby_markers: Vec<Instance>,
     /// The states of single checks that were last passed on.
     check_states: Vec<CheckState>,
     /// Services for which there is no room.
@@ -119,10 +115,6 @@ pub(crate) enum Input<'a> {
     Discovered(&'a [ServiceRule]),
     /// These are the checks of the host that clients have registered now.
     HostChecks(&'a [CheckRule]),
-    /// These are the markers of the services that were removed on purpose.
-    Retired(&'a [Instance]),
-    /// These are the markers of lost standbys and of removed hosts.
-    StandbyMarkers(&'a [Instance]),
     /// A client takes the host out of service until the next boot.
     HostShutsDown(RequestId),
     /// The agent is about to end, and not for a restart.
@@ -180,12 +172,12 @@ impl Health {
                 self.correct_tags_file(cx);
             }
             Input::Reload => {
+                // The markers beside the instances follow the settings, so the list is announced even if it is the same.
+                self.list = None;
                 self.checks.update(None, false, &mut self.abandoned, cx);
                 self.update_services(None, cx);
             }
             Input::Discovered(rules) => self.update_services(Some(rules), cx),
-            Input::Retired(markers) => self.publish_retired(markers, cx),
-            Input::StandbyMarkers(markers) => self.publish_standby_markers(markers, cx),
             Input::HostChecks(rules) => self.update_host_checks(rules, cx),
             Input::Removed(removal) => {
                 self.services.drains.on_removed(removal);

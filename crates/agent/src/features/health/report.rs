@@ -8,6 +8,7 @@ use crate::config::entry::service::Source;
 use crate::io::Clock;
 use crate::limits::CLOCK_STEP;
 use crate::model::drain::{Drain, DrainReason};
+use crate::model::marker;
 use crate::model::out_of_service::Reason;
 use crate::model::problem::listed;
 use crate::model::service::State;
@@ -207,7 +208,10 @@ impl<'a> Report<'a> {
 
     /// Whether the catalog has all that this feature has decided, given this host's list there.
     pub(crate) fn is_listed(self, list: Option<&List>) -> bool {
-        self.0.list.as_ref().is_some_and(|own| own.instances() == list.map_or(&[][..], List::instances))
+        self.0
+            .list
+            .as_ref()
+            .is_some_and(|own| own.instances() == list.map_or(&[][..], |list| marker::split(list).0))
     }
 
     /// The service that the target of a drain belongs to, if it has an instance.

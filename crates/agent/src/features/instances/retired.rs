@@ -3,8 +3,9 @@
 //! Invariant: a declaration ends as soon as the service is found to have an instance, so it never hides a later outage.
 
 use crate::cx::Cx;
-use crate::cx::effect::Effect;
+use crate::cx::effect::{Effect, ListPart};
 use crate::limits::{CATALOG_SEARCH, RETIRED};
+use crate::model::marker::Marker;
 use crate::model::service::retirement::Retirement;
 use villein_core::time::{Duration, Instant};
 use villein_sorted::internal::SortedMap;
@@ -68,6 +69,8 @@ impl Retired {
     }
 
     fn announce(&self, cx: &mut Cx<'_>) {
-        cx.emit(Effect::Retired(self.all.iter().map(|(name, (kind, _))| kind.marker(name)).collect()));
+        let markers =
+            self.all.iter().map(|(name, (why, _))| Marker::Retired { service: name.clone(), why: *why });
+        cx.emit(Effect::Announce(ListPart::Retired(markers.collect())));
     }
 }

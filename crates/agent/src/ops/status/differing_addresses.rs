@@ -4,8 +4,8 @@
 //! not from cached answers, because `drain -safe` takes its absence for acceptance.
 
 use crate::cx::Cx;
+use crate::features::duties::AddressSet;
 use crate::limits::PROBLEM_NAMES;
-use crate::model::duty_addresses::AddressSet;
 use crate::model::problem::{Code, Problem, listed};
 use crate::model::remedy;
 use crate::ops::View;

@@ -2,19 +2,19 @@
 
 use crate::cx::Cx;
 use crate::limits::ALERT_HOSTS;
+use crate::model::marker::Marker;
 use crate::model::presence::Presence;
 use crate::model::service::Provider;
 use crate::model::service::changes::Change;
 use villein_core::internal::MemberHead;
-use villein_core::internal::catalog::List;
 use villein_core::text::Text;
 use villein_sorted::internal::{SortedSet, StableSort};
 
 /// The hosts that have the same handlers as this one, whatever their status.
 #[derive(Debug, Default)]
 pub(crate) struct Candidates {
-    /// The ID of the marker in their lists; `None` if this host has no handler.
-    marker: Option<Text>,
+    /// The marker in their lists; `None` if this host has no handler.
+    marker: Option<Marker>,
     hosts: SortedSet<Text>,
 }
 
@@ -23,15 +23,15 @@ impl Candidates {
     pub(crate) fn new(cx: &Cx<'_>) -> Candidates {
         let Some(group) = cx.settings.dynamic.alert_group() else { return Candidates::default() };
 
-        let marker = group.marker().id;
-        let marked = cx.lists.iter().filter(|(_, list)| has_entry(list, &marker));
+        let marker = Marker::Notifier(group);
+        let marked = cx.lists.iter().filter(|(_, list)| marker.is_in(list));
         Candidates { hosts: marked.map(|(name, _)| name.clone()).collect(), marker: Some(marker) }
     }
 
     pub(crate) fn on_change(&mut self, change: &Change<'_>) {
         let Some(marker) = &self.marker else { return };
 
-        if change.now.and_then(Provider::list).is_some_and(|list| has_entry(list, marker)) {
+        if change.now.and_then(Provider::list).is_some_and(|list| marker.is_in(list)) {
             self.hosts.insert(change.name.clone());
         } else {
             self.hosts.remove(change.name);
@@ -57,8 +57,4 @@ impl Candidates {
         names.truncate(ALERT_HOSTS);
         names
     }
-}
-
-fn has_entry(list: &List, id: &Text) -> bool {
-    list.instances().binary_search_by(|entry| entry.id.cmp(id)).is_ok()
 }

@@ -7,6 +7,7 @@
 
 use super::outages::ReportedOutages;
 use crate::cx::Cx;
+use crate::model::marker::Marker;
 use crate::model::problem::row::Subject;
 use crate::model::problem::{Age, Code, Dependency, Placed, Problem, listed};
 use crate::model::remedy;
@@ -78,7 +79,7 @@ impl<'a> Services<'a> {
                 continue;
             }
 
-            match retirements.get_or_insert_with(|| retired(cx)).get(&ServiceName(name)) {
+            match retirements.get_or_insert_with(|| retired(cx)).get(&ServiceName(name.to_owned())) {
                 None => services.add_departed(name, age),
                 Some(Retirement::Stopped) if is_in_file => {
                     services.entry(name).wanted_by = vec![cx.node.name().into()];
@@ -95,8 +96,9 @@ impl<'a> Services<'a> {
             self.entry(name).reported_failed += 1;
         }
         let retired = retired(cx);
-        for (name, age) in
-            outages.departed(cx.clock.now).filter(|(name, _)| !retired.contains_key(&ServiceName(*name)))
+        for (name, age) in outages
+            .departed(cx.clock.now)
+            .filter(|(name, _)| !retired.contains_key(&ServiceName((*name).to_owned())))
         {
             self.add_departed(name, age);
         }
@@ -199,10 +201,12 @@ impl<'a> Services<'a> {
 }
 
 /// The services that some host has declared as removed on purpose.
-fn retired<'a>(cx: &Cx<'a>) -> SortedMap<ServiceName<&'a str>, Retirement> {
+fn retired(cx: &Cx<'_>) -> SortedMap<ServiceName, Retirement> {
     let mut all = SortedMap::new();
-    for (name, kind) in cx.lists.iter().flat_map(|(_, list)| Retirement::all_in(list)) {
-        all.entry(ServiceName(name)).and_modify(|known| *known = kind.max(*known)).or_insert(kind);
+    for marker in cx.lists.iter().flat_map(|(_, list)| Marker::all_in(list)) {
+        if let Marker::Retired { service, why } = marker {
+            all.entry(ServiceName(service)).and_modify(|known| *known = why.max(*known)).or_insert(why);
+        }
     }
     all
 }

@@ -13,14 +13,14 @@ use crate::io::tls::{TlsFiles, TlsOutcome};
 use crate::io::{FileContents, FileId};
 use crate::model::alerts::{Alert, AlertId, Details, End, Exchange, Ledger, News, Shared, State};
 use crate::model::exposure::{Exposure, Kind};
-use crate::model::floating::{Address, AddressGroup, Prefix};
+use crate::model::https;
 use crate::model::leaders::{OUTRANKED, Table, Term, TermId};
+use crate::model::marker::Marker;
 use crate::model::outages::OutageDigest;
 use crate::model::peer::{HostReport, PeerMessage, trailer};
 use crate::model::problem::{Acceptance, Age, Code, Coding, Problem, ReleasedProblem, Severity};
 use crate::model::service::Provider;
 use crate::model::service::provider::tests::provider;
-use crate::model::{duty_addresses, https, standbys};
 use crate::ops::{catalog_file, catch_up};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -198,37 +198,24 @@ fn alerts_with_details_decode_and_are_sent_unchanged() {
 #[test]
 fn catalog_markers_decode_and_are_sent_unchanged() {
     let ips: [IpAddr; 2] = ["10.0.0.9", "fd00::9"].map(|ip| ip.parse().expect("it is an address"));
-    let address = |ip| Address {
-        prefix: Prefix::host(ip),
-        dev: None,
-        label: None,
-        broadcast: None,
-        has_prefix_route: true,
-    };
-    let markers = vec![
-        duty_addresses::marker(b"job", &AddressGroup::default()),
-        duty_addresses::marker(
-            b"www",
-            &AddressGroup { addresses: ips.map(address).into(), routes: Vec::new() },
-        ),
-        https::marker(7381),
-        standbys::loss_marker(b"job", b"b"),
-        standbys::offer_marker(b"job"),
-        standbys::removal_marker(b"c"),
+    let markers = [
+        Marker::Addresses { duty: "job".into(), ips: Vec::new() },
+        Marker::Addresses { duty: "www".into(), ips: ips.into() },
+        Marker::Https(7381),
+        Marker::LostStandby { duty: "job".into(), host: "b".into() },
+        Marker::Offer { duty: "job".into() },
+        Marker::RemovedHost("c".into()),
     ];
-    let ids: Vec<String> = markers.iter().map(|marker| marker.id.to_string()).collect();
+    let entries: Vec<_> = markers.iter().map(Marker::encode).collect();
+    let ids: Vec<String> = entries.iter().map(|entry| entry.id.to_string()).collect();
     assert_eq!(
         ids,
         ["~addresses:job", "~addresses:www", "~https:7381", "~lost:3:job:b", "~offer:job", "~removed:c"]
     );
 
-    let sent = List::new(markers).expect("it is valid");
+    let sent = List::new(entries).expect("it is valid");
     let list: List = postcard::from_bytes(&pinned("markers", &encode(&sent))).expect("it is a list");
-    assert_eq!(duty_addresses::announced(&list, b"job"), Some(Vec::new()));
-    assert_eq!(duty_addresses::announced(&list, b"www"), Some(ips.into()));
-    assert_eq!(standbys::lost(&list, b"job").collect::<Vec<_>>(), [b"b"]);
-    assert_eq!(standbys::offered_with_quorum(&list).collect::<Vec<_>>(), [b"job"]);
-    assert_eq!(standbys::removed(&list).collect::<Vec<_>>(), [b"c"]);
+    assert_eq!(Marker::all_in(&list).collect::<Vec<_>>(), markers);
 
     let host = Provider::new(provider("", "").member, Some(&Arc::new(list)));
     assert_eq!(https::ports(&host).collect::<Vec<_>>(), [7381]);
@@ -331,7 +318,7 @@ fn amended<T: Serialize>(magic: &[u8], entries: &[T; 3], newer: &T) -> Vec<u8> {
 #[test]
 fn catalog_amendment_is_applied_and_stored_unchanged() {
     let entry = |host: &str, version: u64, port: u16| {
-        let list = List::new(vec![https::marker(port)]).expect("it is valid");
+        let list = List::new(vec![Marker::Https(port).encode()]).expect("it is valid");
         (Text::from(host), vec![10_u8, 0, 0, 1], version, list)
     };
     let entries = [entry("a", 11, 1), entry("b", 12, 2), entry("c", 13, 3)];

@@ -8,6 +8,7 @@
 
 mod table;
 
+pub(crate) use self::table::AddressSet;
 pub(super) use self::table::OfferTable;
 use super::{Duties, LEASE_MARK, address};
 use crate::cx::Cx;

@@ -9,10 +9,9 @@ use crate::cx::Cx;
 use crate::limits::{
     ELECTION_HOSTS, OFFER_SILENCE, OFFERS, QUORUM_OFFER_INTERVAL, QUORUM_OFFER_SILENCE, review_pause,
 };
-use crate::model::duty_addresses::{self, AddressSet};
-use crate::model::elections;
+use crate::model::marker::Marker;
 use crate::model::peer::Offer;
-use crate::model::standbys::{offer_marker, offered_with_quorum};
+use std::net::IpAddr;
 use villein_core::internal::catalog::{List, Lists, Size};
 use villein_core::internal::{MemberHead, earliest, membership};
 use villein_core::member::Status;
@@ -62,12 +61,19 @@ struct Validity {
     was_listed: bool,
 }
 
+/// The hosts of a duty that have the same addresses.
+#[derive(Debug)]
+pub(crate) struct AddressSet {
+    /// Sorted. Interfaces, prefix lengths and routes are left out, because they may differ between hosts.
+    pub(crate) ips: Vec<IpAddr>,
+    pub(crate) hosts: Vec<Text>,
+}
+
 impl OfferTable {
     /// Whether the list of this host has an offer, or had one.
     pub(crate) fn concerns(&self, host: &Text, lists: &Lists) -> bool {
-        lists
-            .get(host)
-            .is_some_and(|list| offered_with_quorum(list).chain(elections::offered(list)).next().is_some())
+        let mut markers = lists.get(host).into_iter().flat_map(|list| Marker::all_in(list));
+        markers.any(|marker| matches!(marker, Marker::Offer { .. } | Marker::Election { .. }))
             || self.duties.values().any(|hosts| hosts.was_listed(host))
     }
 
@@ -83,11 +89,13 @@ impl OfferTable {
         });
 
         let Some(list) = list else { return };
-        for duty in offered_with_quorum(list) {
-            self.duties.entry(duty.into()).or_default().with_quorum.insert(host.clone());
-        }
-        for duty in elections::offered(list) {
-            self.duties.entry(duty.into()).or_default().without_quorum.insert(host.clone());
+        for marker in Marker::all_in(list) {
+            let hosts = match marker {
+                Marker::Offer { duty } => &mut self.duties.entry(duty).or_default().with_quorum,
+                Marker::Election { duty } => &mut self.duties.entry(duty).or_default().without_quorum,
+                _ => continue,
+            };
+            hosts.insert(host.clone());
         }
     }
 
@@ -193,7 +201,7 @@ impl OfferTable {
     pub(crate) fn addresses(&self, duty: &Text, lists: &Lists) -> Vec<AddressSet> {
         let mut sets = SortedMap::<_, Vec<Text>>::new();
         for host in self.listed_hosts(duty) {
-            if let Some(ips) = lists.get(host).and_then(|list| duty_addresses::announced(list, duty)) {
+            if let Some(ips) = lists.get(host).and_then(|list| announced_addresses(list, duty)) {
                 sets.entry(ips).or_default().push(host.clone());
             }
         }
@@ -262,12 +270,13 @@ impl Hosts {
         if !self.reports.contains_key(host) && !self.objections.contains_key(host) {
             return;
         }
-        let has_marker = offered_with_quorum(list).any(|name| *name == **duty);
+        let offer = Marker::Offer { duty: duty.clone() };
+        let has_marker = offer.is_in(list);
         let has_switched =
-            !self.without_quorum.contains(host) && elections::offered(list).any(|name| *name == **duty);
+            !self.without_quorum.contains(host) && Marker::Election { duty: duty.clone() }.is_in(list);
 
         // A full list omits markers.
-        let has_dropped = !has_marker && (list.size() + Size::of(&offer_marker(duty))).fits(Size::HOST);
+        let has_dropped = !has_marker && (list.size() + Size::of(&offer.encode())).fits(Size::HOST);
         let is_superseded = |validity: &mut Validity| {
             validity.was_listed |= has_marker;
             has_switched || validity.was_listed && has_dropped
@@ -296,6 +305,14 @@ impl Validity {
             _ => cx.clock.now < self.until,
         }
     }
+}
+
+/// The addresses that the owner of a list has for a duty; `None` if it has not said so.
+fn announced_addresses(list: &List, wanted: &Text) -> Option<Vec<IpAddr>> {
+    Marker::all_in(list).find_map(|marker| match marker {
+        Marker::Addresses { duty, ips } if duty == *wanted => Some(ips),
+        _ => None,
+    })
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use crate::config::entry::service::Source;
 use crate::cx::effect::Effect;
+use crate::cx::effect::ListPart;
 use crate::features::instances::Input;
 use crate::features::instances::tests::Host;
 use crate::io::inner::Action;
@@ -522,13 +523,9 @@ fn service_is_retired_only_if_its_container_has_ended_on_purpose() {
     ] {
         let mut site = Site::web();
         site.run(steps);
-        let markers = site
-            .host
-            .test
-            .effects
-            .iter()
-            .rev()
-            .find_map(|effect| if let Effect::Retired(all) = effect { Some(all.len()) } else { None });
+        let markers = site.host.test.effects.iter().rev().find_map(|effect| {
+            if let Effect::Announce(ListPart::Retired(all)) = effect { Some(all.len()) } else { None }
+        });
         assert_eq!(markers == Some(1), is_retired, "{steps}");
     }
 }

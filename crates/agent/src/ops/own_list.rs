@@ -1,0 +1,98 @@
+//! Assembles this host's list in the catalog, from the instances of `health` and the [markers](Marker) of all other parts.
+//!
+//! Invariant: no instance gives way to a marker. Releases up to 0.7 refuse a longer list, so a marker without room is left out.
+
+use crate::cx::Cx;
+use crate::cx::effect::ListPart;
+use crate::model::https;
+use crate::model::marker::Marker;
+use crate::model::service::ServiceName;
+use villein_core::internal::catalog::{Instance, List, Size};
+use villein_sorted::internal::SortedSet;
+
+#[derive(Debug, Default)]
+pub(crate) struct OwnList {
+    /// `None` until `health` knows all of them. Other hosts keep the list of the previous run meanwhile.
+    instances: Option<List>,
+    /// The markers of lost standbys and of removed hosts.
+    of_standbys: Vec<Marker>,
+    /// Those of the services that were removed on purpose.
+    retired: Vec<Marker>,
+    /// The list that the catalog has.
+    published: Option<List>,
+}
+
+impl OwnList {
+    /// Returns the whole list, if this part has changed it.
+    pub(crate) fn update(&mut self, part: ListPart, cx: &Cx<'_>) -> Option<List> {
+        match part {
+            ListPart::Instances(list) => self.instances = Some(list),
+            ListPart::Standbys(markers) => self.of_standbys = markers,
+            ListPart::Retired(markers) => self.retired = markers,
+        }
+
+        let list = self.assemble(self.instances.as_ref()?, cx);
+        if self.published.as_ref() == Some(&list) {
+            return None;
+        }
+        self.published = Some(list.clone());
+        Some(list)
+    }
+
+    fn assemble(&self, instances: &List, cx: &Cx<'_>) -> List {
+        let mut markers: Vec<Instance> = Vec::new();
+        let mut size = instances.size();
+        for marker in self.wanted(instances.instances(), cx) {
+            let entry = marker.encode();
+            // Duties without a name would repeat an ID.
+            if markers.iter().any(|other| other.id == entry.id) {
+                continue;
+            }
+
+            if (size + Size::of(&entry)).fits(cx.capabilities.catalog_room()) {
+                size = size + Size::of(&entry);
+                markers.push(entry);
+            }
+        }
+
+        // Most hosts have no marker, and then nothing has to be sorted and hashed again.
+        if markers.is_empty() {
+            return instances.clone();
+        }
+        List::new([instances.instances(), &markers].concat())
+            .expect("the entries fit, and have different IDs")
+    }
+
+    /// The markers in the order in which they get room.
+    fn wanted(&self, instances: &[Instance], cx: &Cx<'_>) -> Vec<Marker> {
+        let settings = &cx.settings.dynamic;
+
+        // Without these two kinds, a duty could run twice, and several hosts would notify.
+        let elections = settings.duties_without_quorum().map(|duty| Marker::Election { duty: duty.clone() });
+        let mut markers: Vec<Marker> = elections.collect();
+        markers.extend(settings.alert_group().map(Marker::Notifier));
+        markers.extend(https_ports(cx).into_iter().map(Marker::Https));
+
+        let with_quorum = settings.duty_names().filter(|duty| !settings.elects(duty));
+        markers.extend(with_quorum.map(|duty| Marker::Offer { duty: duty.clone() }));
+        markers.extend(self.of_standbys.iter().cloned());
+        for duty in &settings.duties {
+            let ips = duty.group.addresses.iter().map(|address| address.prefix.ip).collect();
+            markers.push(Marker::Addresses { duty: duty.name.clone(), ips });
+        }
+
+        markers.extend(self.retired.iter().filter(|marker| !is_offered_again(marker, instances)).cloned());
+        markers
+    }
+}
+
+/// They follow the settings and not the certificates, so a missing certificate never sends Prometheus to plain HTTP.
+fn https_ports(cx: &Cx<'_>) -> SortedSet<u16> {
+    let listeners = cx.settings.dynamic.tls.iter();
+    listeners.filter_map(|tls| https::port_at(&tls.address, cx.node.local_member().addr.ip())).collect()
+}
+
+fn is_offered_again(marker: &Marker, instances: &[Instance]) -> bool {
+    let Marker::Retired { service, .. } = marker else { return false };
+    instances.iter().any(|instance| ServiceName(instance.definition.service()).is(service))
+}
