@@ -139,6 +139,7 @@ remedies! {
     vanished_service(service) = "start an instance; if the service was removed on purpose, run 'villein services -dismiss {service}'";
     unknown_service() = "start an instance, or compare the name in that entry of \"files\", or in its template, with 'villein services'";
     spellings(service) = "use one spelling on the hosts that 'villein services {service}' lists, or rename one if they are different services";
+    full_list() = "move some instances to another host, one for each missing announcement; 'villein services' lists them";
     full_catalog() = "remove instances that 'villein services' lists, or split the cluster";
     unseen_instances(host) = "upgrade the hosts that route to these services; 'villein status {host}' shows what that one runs";
     dropped_registrations() = "run 'villein register' for them again, and set keep_registrations; or put them under 'services' in the configuration";

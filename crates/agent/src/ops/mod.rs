@@ -113,6 +113,7 @@ pub(crate) struct View<'a> {
     pub(crate) journal: &'a Journal,
     pub(crate) local: &'a LocalState,
     pub(crate) departures: &'a Departures,
+    pub(crate) own_list: &'a OwnList,
 }
 
 /// Makes the [`View`]. A method cannot, because its user borrows another operation at the same time.
@@ -124,6 +125,7 @@ macro_rules! view_of {
             journal: &$ops.journal,
             local: &$ops.local,
             departures: &$ops.departures,
+            own_list: &$ops.own_list,
         }
     };
 }

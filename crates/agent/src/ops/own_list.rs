@@ -1,6 +1,7 @@
 //! Assembles this host's list in the catalog, from the instances of `health` and the [markers](Marker) of all other parts.
 //!
-//! Invariant: no instance gives way to a marker. Releases up to 0.7 refuse a longer list, so a marker without room is left out.
+//! Invariant: no instance gives way to a marker. Releases up to 0.7 refuse a longer list, so a marker without room is left out,
+//! and `status` names it.
 
 use crate::cx::Cx;
 use crate::cx::effect::ListPart;
@@ -20,6 +21,8 @@ pub(crate) struct OwnList {
     retired: Vec<Marker>,
     /// The list that the catalog has.
     published: Option<List>,
+    /// The markers for which that list has no room.
+    left_out: Vec<Marker>,
 }
 
 impl OwnList {
@@ -31,7 +34,12 @@ impl OwnList {
             ListPart::Retired(markers) => self.retired = markers,
         }
 
-        let list = self.assemble(self.instances.as_ref()?, cx);
+        let (list, left_out) = self.assemble(self.instances.as_ref()?, cx);
+        // An agent without a catalog has no list, and nothing that would read its markers.
+        if cx.capabilities.catalog {
+            self.left_out = left_out;
+        }
+
         if self.published.as_ref() == Some(&list) {
             return None;
         }
@@ -39,8 +47,14 @@ impl OwnList {
         Some(list)
     }
 
-    fn assemble(&self, instances: &List, cx: &Cx<'_>) -> List {
+    pub(crate) fn left_out(&self) -> &[Marker] {
+        &self.left_out
+    }
+
+    /// The list, and the markers that it has no room for.
+    fn assemble(&self, instances: &List, cx: &Cx<'_>) -> (List, Vec<Marker>) {
         let mut markers: Vec<Instance> = Vec::new();
+        let mut left_out = Vec::new();
         let mut size = instances.size();
         for marker in self.wanted(instances.instances(), cx) {
             let entry = marker.encode();
@@ -52,15 +66,17 @@ impl OwnList {
             if (size + Size::of(&entry)).fits(cx.capabilities.catalog_room()) {
                 size = size + Size::of(&entry);
                 markers.push(entry);
+            } else {
+                left_out.push(marker);
             }
         }
 
         // Most hosts have no marker, and then nothing has to be sorted and hashed again.
         if markers.is_empty() {
-            return instances.clone();
+            return (instances.clone(), left_out);
         }
-        List::new([instances.instances(), &markers].concat())
-            .expect("the entries fit, and have different IDs")
+        let list = List::new([instances.instances(), &markers].concat());
+        (list.expect("the entries fit, and have different IDs"), left_out)
     }
 
     /// The markers in the order in which they get room.

@@ -436,3 +436,24 @@ fn accepted_warning_ends_its_alert_and_is_no_problem_on_any_host() {
     assert_eq!(alerts_within(45, cluster), ["check-failing n2 accepted", "clock-skew n2 accepted"]);
     assert_eq!([problems(cluster, 0), problems(cluster, 1)], ["", ""]);
 }
+
+#[test]
+fn full_list_keeps_its_instances_and_names_what_it_cannot_announce() {
+    let settings = |instances: u16| {
+        let service =
+            |port| json!({"name": "web", "id": format!("web{port}"), "port": port, "check": "none"});
+        let duties = json!([{"name": "vip", "run": "job", "quorum": false}]);
+        settings_with(
+            &json!({"services": (1..=instances).map(service).collect::<Vec<_>>(), "duties": duties}),
+        )
+    };
+    let cluster = &mut cluster(&[settings(253), settings(256)]);
+
+    let found = problems(cluster, 0);
+    let lost = "its duty vip, that it sends notifications and the addresses of vip";
+    assert_has(
+        &found,
+        &format!("odd n2: has no room beside its instances to announce {lost}: the limit is 256"),
+    );
+    assert!(!found.contains("n1: has no room") && !found.contains("not advertised"), "{found}");
+}

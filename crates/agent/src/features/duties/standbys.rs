@@ -312,11 +312,11 @@ pub(super) fn lost_hosts(duty: &Duty, cx: &Cx<'_>) -> SortedSet<Text> {
     let lists = duty.holders.iter().filter_map(|holder| cx.lists.get(&holder.node));
     let mut hosts = SortedSet::new();
     for marker in lists.flat_map(|list| Marker::all_in(list)) {
-        match marker {
-            Marker::LostStandby { duty: name, host } if name == duty.name && is_lost(&host, cx) => {
-                _ = hosts.insert(host)
-            }
-            _ => {}
+        if let Marker::LostStandby { duty: name, host } = marker
+            && name == duty.name
+            && is_lost(&host, cx)
+        {
+            hosts.insert(host);
         }
     }
     hosts

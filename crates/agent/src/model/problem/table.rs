@@ -196,6 +196,9 @@ problems! {
         CheckFlapping = "check-flapping": Warning, CHECK, Check, [flapping_check], repair: Repair::HostInService;
         /// An agent has dropped instances, because the cluster is far above its [limit](../guides/service-discovery.md#limits).
         CatalogFull = "catalog-full": Critical, SETTINGS, Host, [full_catalog], has_own_alert: true;
+        /// A host is at its [limit](../guides/service-discovery.md#limits) of instances, so it cannot announce its duties, its handlers of
+        /// `problem` or its HTTPS ports. Other hosts may then miss a duty's leader or standby, notify twice, or scrape plain HTTP.
+        HostListFull = "host-list-full": Warning, SETTINGS, Host, [full_list], has_own_alert: true;
         /// A reboot has dropped the instances that applications had registered.
         RegistrationsDropped = "registrations-dropped": Info, SETTINGS, Host, [dropped_registrations], has_own_alert: true;
         /// A [reader of the Consul API](consul-api.md#drains) has not returned a minute after the agent's start. The warning

@@ -101,6 +101,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(of_hung_disk(cx));
     all.extend(checks::problems(view.features.health.report(), cx.settings.node.addr.ip(), now));
     all.extend(instances::problems(view.features.instances.report(), cx));
+    all.extend(super::markers::problem(view.own_list.left_out()));
     all.extend(view.local.config.problem(cx));
     all.extend(files::problems(view, now));
     all.extend(super::mounts::problems(view.features.files.report()));

@@ -28,6 +28,7 @@ mod json;
 mod lines;
 pub(crate) mod local;
 mod maintenance;
+mod markers;
 mod member;
 mod mounts;
 mod notifiers;

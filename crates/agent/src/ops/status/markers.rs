@@ -1,0 +1,31 @@
+//! The problem of a host whose instances leave no room in its list for what else it has to announce.
+
+use crate::model::marker::Marker;
+use crate::model::problem::{Code, Problem, listed};
+use crate::model::remedy;
+use crate::model::service::endpoint::host_limit;
+use villein_core::text::Text;
+
+pub(super) fn problem(left_out: &[Marker]) -> Option<Problem> {
+    if left_out.is_empty() {
+        return None;
+    }
+
+    let lost: Vec<Text> = left_out.iter().map(|marker| describe(marker).into()).collect();
+    let what = format!("has no room beside its instances to announce {}", listed(&lost));
+    let why = format!("the limit is {}", host_limit());
+    Some(Problem::new(Code::HostListFull, &what, remedy::full_list()).because(&why))
+}
+
+/// What other hosts do not learn without this marker.
+fn describe(marker: &Marker) -> String {
+    match marker {
+        Marker::Election { duty } | Marker::Offer { duty } => format!("its duty {duty}"),
+        Marker::Addresses { duty, .. } => format!("the addresses of {duty}"),
+        Marker::LostStandby { duty, host } => format!("that {duty} has lost its standby {host}"),
+        Marker::RemovedHost(host) => format!("the removal of {host}"),
+        Marker::Notifier(_) => "that it sends notifications".to_owned(),
+        Marker::Https(port) => format!("HTTPS on port {port}"),
+        Marker::Retired { service, .. } => format!("that {service} was stopped on purpose"),
+    }
+}
