@@ -4,7 +4,7 @@ pub mod agents {
     #[cfg(feature = "tools")]
     pub use crate::agents::{
         ABOUT, Options,
-        incident::{Background, Incident, Trouble},
+        incident::{Background, Incident, IncidentKind},
         plan::{Operation, Plan, ReaderRole, Role, Scope, Service, Step},
         planted::Fault,
         rollout::run as run_rollout,

@@ -1,4 +1,4 @@
-//! The incident with which a world may end: a trouble that lasts, beside maintenance or an outage that may be unrelated.
+//! The incident with which a world may end: a fault that lasts, beside maintenance or an outage that may be unrelated.
 //!
 //! The other faults of a world are over before most alerts are due. An incident is never repaired, so only the rule
 //! [`ProblemsAreNotified`](super::rules::Rule::ProblemsAreNotified) applies during it.
@@ -27,10 +27,10 @@ const FAILOVERS: usize = 4;
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Incident {
     pub background: Background,
-    pub trouble: Trouble,
+    pub kind: IncidentKind,
 }
 
-/// What is going on when the trouble begins.
+/// What is going on when the fault begins.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Background {
     Nothing,
@@ -41,7 +41,7 @@ pub enum Background {
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub enum Trouble {
+pub enum IncidentKind {
     /// A service or the check of a host fails.
     Outage(HostId, Scope),
     /// An application stops renewing the registration of a service that no generated file names.
@@ -57,12 +57,12 @@ impl Incident {
     pub(super) fn draw(plan: &Plan) -> Option<Incident> {
         let rng = &mut plan.seed.rng("incident");
         let affected = HostId(rng.below(plan.roles.len()) as u32);
-        let trouble = match rng.below(10) {
-            0 => Trouble::Outage(affected, Scope::Host),
-            1 => Trouble::Outage(affected, Scope::Service(Service::Web)),
-            2 => Trouble::ExpiredRegistration(affected),
-            3 => Trouble::HeldFile,
-            4 => Trouble::FlappingDuty,
+        let kind = match rng.below(10) {
+            0 => IncidentKind::Outage(affected, Scope::Host),
+            1 => IncidentKind::Outage(affected, Scope::Service(Service::Web)),
+            2 => IncidentKind::ExpiredRegistration(affected),
+            3 => IncidentKind::HeldFile,
+            4 => IncidentKind::FlappingDuty,
             _ => return None,
         };
 
@@ -78,10 +78,10 @@ impl Incident {
             2 | 3 => Background::Drain(busy),
             _ => Background::Shutdown(busy),
         };
-        Some(Incident { background, trouble })
+        Some(Incident { background, kind })
     }
 
-    /// Returns when the trouble shows in `status`.
+    /// Returns when the fault shows in `status`.
     pub(super) fn perform(self, world: &mut SiteWorld<'_>) {
         pass(world, STEADY);
 
@@ -97,14 +97,16 @@ impl Incident {
         }
         pass(world, SPREAD);
 
-        match self.trouble {
-            Trouble::Outage(host, scope) => operate(world, host, Operation::Outage(scope, FOR_GOOD)),
-            Trouble::ExpiredRegistration(host) => operate(world, host, Operation::Register(BATCH_SLOT, 5)),
-            Trouble::HeldFile => {
+        match self.kind {
+            IncidentKind::Outage(host, scope) => operate(world, host, Operation::Outage(scope, FOR_GOOD)),
+            IncidentKind::ExpiredRegistration(host) => {
+                operate(world, host, Operation::Register(BATCH_SLOT, 5));
+            }
+            IncidentKind::HeldFile => {
                 world.hosts[0].web_at_least = Some(world.hosts.len() + 1);
                 operate(world, HostId(0), Operation::ChangeReload);
             }
-            Trouble::FlappingDuty => (0..FAILOVERS).for_each(|_| fail_over(world)),
+            IncidentKind::FlappingDuty => (0..FAILOVERS).for_each(|_| fail_over(world)),
         }
         pass(world, SPREAD);
     }

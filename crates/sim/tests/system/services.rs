@@ -6,7 +6,7 @@ use villein_sim::internal::agents::handwritten::{
     CHECKED, LISTENER, PROXY, RENEWING, REPORTING, TAGGED, WEB, host, plan, secs,
 };
 use villein_sim::internal::agents::{
-    Background, Fault, Incident, Plan, ReaderRole, Rule, Scope, Service, Trouble, run_plan, run_rollout,
+    Background, Fault, Incident, IncidentKind, Plan, ReaderRole, Rule, Scope, Service, run_plan, run_rollout,
     shrink,
 };
 use villein_sim::seed::Seed;
@@ -43,8 +43,8 @@ fn holds(steps: &[(u64, u32, Operation)]) {
 
 /// Checks that the incident reaches a handler, and that the rule would notice if it did not.
 #[track_caller]
-fn notifies(background: Background, trouble: Trouble) {
-    let mut plan = Plan { incident: Some(Incident { background, trouble }), has_duty: true, ..plan(&[]) };
+fn notifies(background: Background, kind: IncidentKind) {
+    let mut plan = Plan { incident: Some(Incident { background, kind }), has_duty: true, ..plan(&[]) };
     plan.roles[TAGGED as usize].services.push(Service::Db);
     if let Some(violation) = run_plan(&plan, false).violation {
         panic!("{violation}");
@@ -56,17 +56,17 @@ fn notifies(background: Background, trouble: Trouble) {
 
 #[test]
 fn vanished_service_is_notified_while_another_host_is_shut_down() {
-    notifies(Background::Shutdown(host(4)), Trouble::ExpiredRegistration(host(CHECKED)));
+    notifies(Background::Shutdown(host(4)), IncidentKind::ExpiredRegistration(host(CHECKED)));
 }
 
 #[test]
 fn flapping_duty_is_notified_by_a_drained_host() {
-    notifies(Background::Drain(host(LISTENER)), Trouble::FlappingDuty);
+    notifies(Background::Drain(host(LISTENER)), IncidentKind::FlappingDuty);
 }
 
 #[test]
 fn held_file_is_notified_while_another_service_is_down() {
-    notifies(Background::DatabaseOutage, Trouble::HeldFile);
+    notifies(Background::DatabaseOutage, IncidentKind::HeldFile);
 }
 
 #[test]

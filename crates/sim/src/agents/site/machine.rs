@@ -181,12 +181,6 @@ impl Machine {
                 "every": every, "timeout": timeout, "failures": CHECK_FAILURES,
             })
         };
-        let file = |service: Service| {
-            json!({
-                "path": proxy_file(service), "template": TEMPLATE.0, "service": service.name(),
-                "reload": format!("reload-{}", self.reload_version), "at_least": plan.at_least,
-            })
-        };
         let voters = || (0..VOTERS).map(HostId);
         let mut config = json!({
             "node_name": name(HostId(self.index)),
@@ -203,17 +197,9 @@ impl Machine {
                 config[key] = value;
             }
         };
-        let mut files = Service::ALL.map(file).to_vec();
-        files[0]["at_least"] = self.web_at_least.unwrap_or(plan.at_least).into();
-        let mut app = file(Service::Web);
-        (app["path"], app["template"], app["service"]) = (APP_FILE.into(), APP_TEMPLATE.0.into(), APP.into());
-        files.extend(plan.has_instances.then_some(app));
         let has_keys = plan.store == Some(Store::Managed);
-        files.extend(
-            has_keys.then(|| json!({"path": SETTING_FILE, "template": SETTING_TEMPLATE.0, "at_least": 0})),
-        );
         set(has_keys, "kv_tokens", json!([{"token": KV_TOKEN, "prefix": "*", "access": "write"}]));
-        set(role.is_proxy, "files", files.into());
+        set(role.is_proxy, "files", self.file_entries(plan).into());
         set(plan.has_instances && !role.speaks_serf, "docker", true.into());
         let check = json!({"name": "host", "command": CHECK, "every": every, "timeout": timeout, "failures": CHECK_FAILURES});
         set(role.has_check, "checks", json!([check]));
@@ -241,6 +227,31 @@ impl Machine {
             config[key] = value.clone();
         }
         ConfigFile { path: "/etc/villein/config.json".to_owned(), bytes: config.to_string().into_bytes() }
+    }
+
+    /// The generated files of a proxy.
+    fn file_entries(&self, plan: &Plan) -> Vec<Value> {
+        let mut files = Service::ALL.map(|service| self.file_entry(service, plan)).to_vec();
+        files[0]["at_least"] = self.web_at_least.unwrap_or(plan.at_least).into();
+
+        if plan.has_instances {
+            let mut app = self.file_entry(Service::Web, plan);
+            app["path"] = APP_FILE.into();
+            app["template"] = APP_TEMPLATE.0.into();
+            app["service"] = APP.into();
+            files.push(app);
+        }
+        if plan.store == Some(Store::Managed) {
+            files.push(json!({"path": SETTING_FILE, "template": SETTING_TEMPLATE.0, "at_least": 0}));
+        }
+        files
+    }
+
+    fn file_entry(&self, service: Service, plan: &Plan) -> Value {
+        json!({
+            "path": proxy_file(service), "template": TEMPLATE.0, "service": service.name(),
+            "reload": format!("reload-{}", self.reload_version), "at_least": plan.at_least,
+        })
     }
 
     /// An agent that starts now, with this snapshot and these files.
