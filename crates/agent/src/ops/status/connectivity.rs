@@ -142,12 +142,16 @@ fn isolation(view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
     if is_alone && let Some(problem) = last_host(stale, cluster.join_failure, cx) {
         return Some(problem);
     }
-    Some(match cluster.join_failure {
+    let problem = match cluster.join_failure {
         Some(JoinFailure { kind, message }) if is_alone => {
             Problem::new(Code::HostIsolated, &format!("{stale}: {message}"), remedy_for_join(kind))
         }
         _ => Problem::new(Code::HostIsolated, stale.text(), remedy_for_silence(stale, cx)),
-    })
+    };
+
+    // The first host of a new cluster is alone until the next one boots.
+    let bootstrap = if stale == StaleReason::NotJoined { super::voters::bootstrap(view, cx) } else { None };
+    Some(problem.depending_on(bootstrap))
 }
 
 /// The problem of an agent that knows other members, none of which answers. Only an operator can tell that they are down.

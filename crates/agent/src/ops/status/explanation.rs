@@ -60,19 +60,18 @@ impl<'a, 'cx> Explainer<'a, 'cx> {
 
     /// `host` has the problem or, if it is one of the cluster, has observed it.
     pub(super) fn explain(&self, host: &Text, problem: &Problem) -> Option<Explanation> {
+        if problem.dependencies.contains(&Dependency::Bootstrap) {
+            return Some(Explanation::Bootstrap);
+        }
         match problem.row().maintenance {
             Rule::Never => None,
-            Rule::OfHost => self.work_on(host),
+            Rule::OfHost | Rule::OfBootstrap => self.work_on(host),
             Rule::OfRestart => self.interruption_of(host),
             Rule::OfVoters => self.interruption_of_voter(),
             Rule::OfInstances => {
                 self.work_on_service(&problem.name).or_else(|| self.first_start(&problem.name))
             }
             Rule::OfSources => self.of_sources(problem).or_else(|| self.work_on(host)),
-            Rule::OfBootstrap if problem.dependencies.contains(&Dependency::Bootstrap) => {
-                Some(Explanation::Bootstrap)
-            }
-            Rule::OfBootstrap => self.work_on(host),
         }
     }
 

@@ -39,12 +39,11 @@ pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let has_unowned_log = report.link.is_some_and(|link| link.unowned_log().is_some());
     if let Some(why) = report.awaited.filter(|_| cx.voters.store().is_none()) {
         let severity = if has_duties { Severity::Critical } else { Severity::Warning };
-        let is_on_schedule = report.due_at.is_some_and(|due| cx.clock.now < due);
         all.push(
             Problem::new(Code::StoreAwaited, "no store yet", remedy::awaited_store())
                 .with_severity(severity)
                 .because(why)
-                .depending_on(is_on_schedule.then_some(Dependency::Bootstrap)),
+                .depending_on(bootstrap(view, cx)),
         );
     } else if has_duties
         && cx.voters.are_absent()
@@ -72,6 +71,13 @@ pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
         ));
     }
     all
+}
+
+/// The bootstrap that this host waits for, unless it is overdue.
+pub(super) fn bootstrap(view: View<'_>, cx: &Cx<'_>) -> Option<Dependency> {
+    let report = view.features.store.report();
+    let is_awaited = report.awaited.is_some() && cx.voters.store().is_none();
+    (is_awaited && report.due_at.is_some_and(|due| cx.clock.now < due)).then_some(Dependency::Bootstrap)
 }
 
 fn of_store_id(link: &Link, cx: &Cx<'_>) -> Option<Problem> {
