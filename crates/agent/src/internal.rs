@@ -53,6 +53,10 @@ pub mod config {
             pub use crate::config::entry::http_check::HttpCheck;
         }
 
+        pub mod duty {
+            pub use crate::config::entry::duty::address_groups;
+        }
+
         pub mod exec {
             pub use crate::config::entry::exec::*;
         }
@@ -174,6 +178,7 @@ pub mod io {
     pub use crate::io::mounts::{CopyState, FoundMounts, MountGap, MountedCopy};
     pub use crate::io::outbox::all_actions;
     pub use crate::io::ownership::Ownership;
+    pub use crate::io::preflight::{AddressObstacle, Preflight, PreflightRequest, SettingError};
     pub use crate::io::probe::{Aliases, UrlProbe, is_link_local};
     pub use crate::io::secret_files::{ExposedFiles, SecretFiles};
     pub use crate::io::tls::{TlsFiles, TlsOutcome};

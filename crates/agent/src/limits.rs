@@ -322,6 +322,24 @@ pub(crate) const STEP_OVERDUE: Duration = Duration::from_secs(20);
 /// Time that a command may take that checks a file or has a service read it. Service managers give a reload 90 s.
 pub const FILE_COMMAND: Duration = Duration::from_secs(100);
 
+/// Time that the preview of a reload waits for one read from the disk or the store.
+pub(crate) const PREVIEW_WAIT: Duration = Duration::from_secs(10);
+
+/// Checks that it runs at a time. Many at once could fail each other, if one server answers them all.
+pub(crate) const PREVIEW_CHECKS: usize = 4;
+
+/// Services of one file for which it renders again, to see whether the file shows them. Beyond that, reading counts as showing.
+pub(crate) const PREVIEW_SERVICES: usize = 16;
+
+/// Times that it fetches further keys for one template.
+pub(crate) const PREVIEW_VALUE_ROUNDS: u32 = 32;
+
+/// Bytes of old and new contents in its reply, for all files together. A client accepts more, but nobody reads such a diff.
+pub(crate) const PREVIEW_BYTES: usize = 8 << 20;
+
+/// Time that a reload waits for its files: a `check`, a `reload` and its undoing may each take [`FILE_COMMAND`].
+pub(crate) const RELOAD_WAIT: Duration = Duration::from_mins(6);
+
 /// Pause before a file is tried again after a failure. Each pause is twice as long as the one before, up to the second.
 pub const FILE_PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
 

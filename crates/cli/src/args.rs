@@ -14,6 +14,7 @@ mod join;
 mod kinds;
 mod kv;
 mod lock;
+mod reload;
 mod render;
 mod voters;
 
@@ -29,6 +30,7 @@ pub(crate) use self::join::TokenArgs;
 use self::kinds::Kinds;
 pub(crate) use self::kv::KvArgs;
 pub use self::lock::LockArgs;
+pub(crate) use self::reload::ReloadArgs;
 pub use self::render::RenderArgs;
 pub(crate) use self::voters::{InitArgs, VotersArgs};
 
@@ -146,6 +148,8 @@ commands! {
         NotifyTest(NotifyTestArgs) = "notify-test",
         /// Register a service instance on this host
         Register(Box<RegisterArgs>) = "register",
+        /// Show what a configuration change does, and apply it
+        Reload(ReloadArgs) = "reload",
         /// Print a join token for new hosts
         Token(TokenArgs) = "token",
         /// List, choose or recover the voters

@@ -336,6 +336,7 @@ impl Shell {
                     Added::Kv(args) => commands::kv::run(&args, out),
                     Added::Voters(args) => commands::voters::run(&args, out),
                     Added::Register(args) => commands::register::register(&args, out),
+                    Added::Reload(args) => commands::reload::run(&args, out),
                     Added::Token(args) => commands::token::run(&args, out),
                 };
                 return outcome.map(|()| 0);

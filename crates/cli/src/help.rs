@@ -94,7 +94,7 @@ pub(crate) fn agent_notes() -> String {
     let at_once: Vec<&str> =
         all_settings().into_iter().filter(|setting| setting.reload).map(|setting| setting.key).collect();
     let reload = format!(
-        "Use 'validate' to check files. SIGHUP reloads them. These keys take effect without a restart: {}.",
+        "Use 'validate' to check files. 'reload' or SIGHUP applies them. These keys take effect without a restart: {}.",
         at_once.join(", ")
     );
     let reload = format!("  {}\n", wrapped(&reload, WIDTH - 2).join("\n  "));

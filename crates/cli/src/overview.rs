@@ -10,7 +10,7 @@ const TASKS: [(&str, &[&str]); 7] = [
     ("Check the cluster", &["status", "doctor", "members", "why", "notify-test"]),
     ("Run services", &["services", "drain", "register", "deregister", "compose", "render"]),
     ("Coordinate hosts", &["duties", "lock", "kv", "exec", "event", "query", "wait"]),
-    ("Set up a cluster", &["agent", "init", "token", "join", "validate", "config", "from-consul"]),
+    ("Set up a cluster", &["agent", "init", "token", "join", "validate", "reload", "config", "from-consul"]),
     ("Manage hosts", &["tags", "voters", "leave", "force-leave"]),
     ("Manage encryption", &["keys", "keygen", "expel"]),
     ("Debug", &["monitor", "info", "reachability", "rtt", "replay", "version"]),

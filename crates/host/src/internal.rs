@@ -38,6 +38,10 @@ pub mod fs {
         pub use crate::fs::path::{Dir, Entry, open_input, remove_file};
     }
 
+    pub mod private_copies {
+        pub use crate::fs::private_copies::StagedCopies;
+    }
+
     pub mod recorder {
         pub use crate::fs::recorder::*;
     }

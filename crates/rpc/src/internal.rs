@@ -8,6 +8,7 @@ mod expel;
 pub mod kv;
 pub mod listener;
 pub mod problems;
+pub mod reload;
 #[cfg(target_os = "linux")]
 pub mod sockets;
 
@@ -102,6 +103,8 @@ replies! {
     Token(Token),
     /// Reply to `config`.
     Config(config::Configuration),
+    /// Reply to `reload`.
+    Reload(reload::ReloadReport),
     /// Reply to `kv`.
     Kv(kv::KvReply),
     /// Reply to `state`.

@@ -239,6 +239,8 @@ requests! {
         Config = "config" => Body,
         /// `audit`: what is exposed on these hosts, for `doctor -security`.
         Audit(Doctor) = "audit" => Body,
+        /// `reload`: the effect of the configuration on disk, and unless that is harmful, a reload.
+        Reload(crate::internal::reload::Reload) = "reload" => Body,
     }
 }
 

@@ -5,7 +5,7 @@
 use super::Agent;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
 use crate::cx::file_stamps::FileKey;
-use crate::cx::request::{KvClient, Response};
+use crate::cx::request::{KvAnswer, KvClient, Response};
 use crate::cx::state_file::StateFiles;
 use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
 use crate::io::Outbox;
@@ -13,6 +13,7 @@ use crate::io::inner::SyncTarget;
 use crate::model::service::check_state::CheckState;
 use crate::model::shutdown::Ending;
 use crate::ops;
+use crate::ops::reload::Answer;
 use std::path::Path;
 use villein_core::command::{Command, CommandId};
 use villein_core::crypto::Keyring;
@@ -60,12 +61,10 @@ impl Agent {
                 Effect::DialSeeds => self.send(cluster::Input::DialSeeds, out),
                 Effect::Voters(voters) => self.on_voters(*voters, out),
                 Effect::AskStore(client, request) => self.send(store::Input::Kv(client, request), out),
-                Effect::StoreAnswered(KvClient::Api(id), answer) => {
-                    self.respond(id, Response::Kv(answer), out);
-                }
-                Effect::StoreAnswered(KvClient::Files(scope), answer) => {
-                    self.send(files::Input::Value(&scope, answer.outcome), out);
-                }
+                Effect::StoreAnswered(client, answer) => self.on_store_answered(client, answer, out),
+                Effect::ApplyConfig(preflight) => self.apply_previewed(*preflight, out),
+                Effect::RejectConfig => self.reject_config(),
+                Effect::RefreshFiles => self.send(files::Input::Refresh, out),
                 Effect::InspectStore => self.send_to_store(store::Input::Inspect, out),
                 Effect::StoreInspected(voters) => self.on_store_inspected(voters, out),
                 Effect::HandlerEnded(program, failure) => {
@@ -127,6 +126,14 @@ impl Agent {
         self.ops.discovery.index.on_checks(states, self.clock.unix_seconds);
     }
 
+    fn on_store_answered(&mut self, client: KvClient, answer: KvAnswer, out: &mut Outbox) {
+        match client {
+            KvClient::Api(id) => self.respond(id, Response::Kv(answer), out),
+            KvClient::Files(scope) => self.send(files::Input::Value(&scope, answer.outcome), out),
+            KvClient::Preview(scope) => self.answer_preview(Answer::Value(&scope, answer.outcome), out),
+        }
+    }
+
     fn on_store_inspected(&mut self, voters: Option<Box<Voters>>, out: &mut Outbox) {
         with_cx!(self, out, |cx| self.ops.status.on_store(voters, &mut self.ops.doctor, view!(self), cx));
     }
@@ -159,6 +166,7 @@ impl Agent {
                 if let Some(notifier) = &mut self.notifier {
                     notifier.end_reload();
                 }
+                self.ops.reloads.on_applied();
             }
             Transition::Signaled => self.send(duties::Input::ExtendLeases, out),
             Transition::Depart(departure) => {

@@ -53,6 +53,7 @@ impl Agent {
             Input::StoreFailed { why } => self.on_store_failed(why, out),
             Input::Synced(target) => self.on_synced(target, out),
             Input::ConfigRead(result) => self.on_config_read(result.as_deref().map_err(|why| *why), out),
+            Input::Preflighted(result) => self.on_preflight(*result, out),
             Input::SinkFailed { sink, why } => {
                 if let Some(text) = self.telemetry.on_failed(sink, why) {
                     self.log(Level::Warn, "agent", &text, out);
@@ -65,7 +66,7 @@ impl Agent {
             Input::RecordingEnded(why) => {
                 self.log(Level::Warn, "agent", &format!("recording stopped: {why}"), out);
             }
-            Input::ReloadRejected => self.ops.local.config.on_rejected(self.clock.now),
+            Input::ReloadRejected => self.reject_config(),
             Input::Enable => self.capabilities.all_actions = true,
             Input::Aliases(aliases) => self.settings.aliases = aliases,
             Input::UnixData { id, bytes } => self.send(instances::Input::DockerData(id, &bytes.0), out),

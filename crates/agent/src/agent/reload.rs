@@ -4,10 +4,13 @@ use super::Agent;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
 use crate::cx::request::{RequestId, Response};
 use crate::features::cluster::{self, EnrollmentChange};
+use crate::io::preflight::Preflight;
 use crate::io::{ConfigFile, Outbox};
 use crate::ops;
+use crate::ops::reload::Answer;
 use crate::text::escape;
 use villein_core::note::Level;
+use villein_rpc::internal::reload::Reload;
 
 impl Agent {
     pub(super) fn read_config(&mut self, waiter: Option<(RequestId, EnrollmentChange)>, out: &mut Outbox) {
@@ -33,7 +36,35 @@ impl Agent {
         }
     }
 
-    /// Applies the configuration files that were reloaded after SIGHUP.
+    pub(super) fn begin_preview(&mut self, client: RequestId, flags: Reload, out: &mut Outbox) {
+        with_cx!(self, out, |cx| self.ops.reloads.begin(client, flags, &self.reloader, view!(self), cx));
+    }
+
+    pub(super) fn on_preflight(&mut self, result: Result<Preflight, String>, out: &mut Outbox) {
+        with_cx!(self, out, |cx| self.ops.reloads.on_preflight(result, &self.reloader, view!(self), cx));
+    }
+
+    pub(super) fn answer_preview(&mut self, answer: Answer<'_>, out: &mut Outbox) {
+        with_cx!(self, out, |cx| self.ops.reloads.on_answer(answer, cx));
+    }
+
+    pub(super) fn reject_config(&mut self) {
+        self.ops.local.config.on_rejected(self.clock.now);
+        self.ops.status.forget_overview();
+    }
+
+    /// Applies the very files that a preview has judged. Those on the disk may have changed since.
+    pub(super) fn apply_previewed(&mut self, preflight: Preflight, out: &mut Outbox) {
+        if let Some(notifier) = &mut self.notifier {
+            notifier.begin_reload(out);
+        }
+        self.reload(Ok(&preflight.files), out);
+        if !preflight.log_lines.is_empty() {
+            with_cx!(self, out, |cx| self.ops.doctor.settings.take(preflight.log_lines, cx));
+        }
+    }
+
+    /// Applies configuration files that were read again.
     fn reload(&mut self, result: Result<&[ConfigFile], &str>, out: &mut Outbox) {
         let tags = self.node.local_member().tags;
         let plan = result.map_err(str::to_owned);
@@ -42,7 +73,7 @@ impl Agent {
         let plan = match plan {
             Ok(plan) => plan,
             Err(message) => {
-                self.ops.local.config.on_rejected(self.clock.now);
+                self.reject_config();
                 return with_cx!(self, out, |cx| {
                     cx.announce(&message);
                     cx.announce("Failed to reload configs");
@@ -75,6 +106,7 @@ impl Agent {
                 Ok(None) => cx.emit(Effect::Transition(Transition::Reloaded)),
                 Err(why) => {
                     cx.announce(&format!("Failed to update tags: {why}"));
+                    self.ops.reloads.on_tags_failed(&why);
                     cx.emit(Effect::Transition(Transition::Reloaded));
                 }
             }

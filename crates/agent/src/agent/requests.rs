@@ -86,6 +86,7 @@ impl Agent {
                 self.respond(id, Response::Body(reply), out);
             }
             Body::Config => with_cx!(self, out, |cx| config::respond(id, &self.reloader, view!(self), cx)),
+            Body::Reload(flags) => self.begin_preview(id, flags, out),
             Body::Stats => self.respond_with_stats(id, may_change, out),
             // The protocols forward whatever they do not answer themselves.
             _ => self.respond(id, Response::Done(Err(refusal::UNSUPPORTED_COMMAND.to_owned())), out),
@@ -181,12 +182,14 @@ impl Agent {
     }
 
     pub(super) fn on_revoked(&mut self, conn: Conn, out: &mut Outbox) {
+        with_cx!(self, out, |cx| self.ops.reloads.on_revoked(conn, cx));
         self.ops.drain.on_disconnected(conn);
         self.send(exec::Input::Disconnected(conn), out);
         self.send(store::Input::Disconnected(conn), out);
     }
 
     pub(super) fn on_disconnected(&mut self, conn: Conn, out: &mut Outbox) {
+        self.ops.reloads.on_disconnected(conn);
         self.ops.drain.on_disconnected(conn);
         self.send(exec::Input::Disconnected(conn), out);
         self.send(duties::Input::Disconnected(conn), out);

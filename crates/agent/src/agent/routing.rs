@@ -12,10 +12,11 @@ use crate::features::store::STORE_MARK;
 use crate::features::{cluster, duties, exec, files, handlers, health, instances, store};
 use crate::io::{ChildId, ChildStatus, FileContents, FileId, Outbox, Printed};
 use crate::model::peer::PeerMessage;
+use crate::ops::reload::Answer;
 use crate::ops::status::StatusCollector;
 use crate::ops::why::Why;
 use std::net::SocketAddr;
-use villein_core::command::Reply;
+use villein_core::command::{CommandError, Reply};
 use villein_core::internal::catalog;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
@@ -38,6 +39,7 @@ impl Agent {
             ChildOwner::Exec => self.send(exec::Input::Child { id, status, output, errors }, out),
             ChildOwner::Guards => self.send(duties::Input::GuardExited(id, &status, errors), out),
             ChildOwner::Lifecycle => self.send(cluster::Input::Child(id, output), out),
+            ChildOwner::Reload => self.answer_preview(Answer::Child(id, &status, output.last), out),
             ChildOwner::Alerts => {
                 with_cx!(self, out, |cx| self.ops.alerts.on_child(id, &status, output.last, cx));
             }
@@ -85,6 +87,11 @@ impl Agent {
             FileOwner::History => with_cx!(self, out, |cx| {
                 self.ops.history_file.on_file(id, &result, &mut self.ops.history, &mut self.ops.journal, cx);
             }),
+            FileOwner::Reload => {
+                let result =
+                    result.map(|contents| contents.map(|contents| contents.0)).map_err(str::to_owned);
+                self.answer_preview(Answer::File(id, result), out);
+            }
             FileOwner::Http => with_cx!(self, out, |cx| self.http.on_file(id, &result, cx)),
         }
     }
@@ -147,6 +154,7 @@ impl Agent {
                 self.ops.status.on_answers(*number, answers, &mut self.ops.doctor, view!(self), cx),
             FanOutOwner::Alerts => self.ops.alerts.on_answers(*number, answers, cx),
             FanOutOwner::Security => self.ops.security.on_answers(*number, answers, cx),
+            FanOutOwner::Reload => self.ops.reloads.on_answer(Answer::Voters(*number, answers), cx),
             FanOutOwner::Why => self.ops.why.on_answers(*number, answers, view!(self), cx),
         });
     }
@@ -164,6 +172,10 @@ impl Agent {
             ReplyTo::Reload => with_cx!(self, out, |cx| {
                 if let Reply::Failed(why) = reply {
                     cx.announce(&format!("Failed to update tags: {why}"));
+                    // After a slow broadcast the tags are in effect all the same.
+                    if *why != CommandError::UpdateTimedOut {
+                        self.ops.reloads.on_tags_failed(&why.to_string());
+                    }
                 }
                 cx.emit(Effect::Transition(Transition::Reloaded));
             }),

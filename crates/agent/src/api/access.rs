@@ -87,6 +87,7 @@ impl Need {
             | Request::Kv(_)
             // Configured commands and URLs can contain credentials.
             | Request::Config
+            | Request::Reload(_)
             | Request::Audit(_)
             | Request::Token
             | Request::JoinToken(_)

@@ -257,7 +257,7 @@ pub fn last_candidate(duties: &DutyList, own: &[Text], host: &Text, going: &[Tex
     own.iter().filter(|name| !has_other(name)).cloned().collect()
 }
 
-/// Addresses that no host would have after a drain, because the next leader of their duty lacks them.
+/// Addresses that no host would have after a drain or a move, because the next leader of their duty lacks them.
 #[derive(Debug)]
 pub struct AddressLoss {
     duty: Text,
@@ -279,14 +279,23 @@ impl AddressLoss {
                 return None;
             }
 
-            let set_of = |host: &Text| {
-                duties.addresses.iter().find(|set| set.duty == duty.name && set.hosts.contains(host))
-            };
-            let kept = &set_of(successor)?.ips;
-            let ips = set_of(leader)?.ips.iter().filter(|ip| !kept.contains(ip)).cloned().collect();
-            Some(AddressLoss { duty: duty.name.clone(), successor: successor.clone(), ips })
+            AddressLoss::of_move(duties, &duty.name, leader, successor)
         });
-        losses.filter(|loss| !loss.ips.is_empty()).collect()
+        losses.collect()
+    }
+
+    /// The loss if a duty moves between these hosts. Unknown addresses cause none.
+    pub fn of_move(duties: &DutyList, duty: &Text, leader: &Text, successor: &Text) -> Option<AddressLoss> {
+        let set_of =
+            |host: &Text| duties.addresses.iter().find(|set| set.duty == *duty && set.hosts.contains(host));
+        let kept = &set_of(successor)?.ips;
+        let ips: Vec<Text> = set_of(leader)?.ips.iter().filter(|ip| !kept.contains(ip)).cloned().collect();
+        (!ips.is_empty()).then(|| AddressLoss { duty: duty.clone(), successor: successor.clone(), ips })
+    }
+
+    /// A sentence without a remedy. It is not escaped.
+    pub fn consequence(&self) -> String {
+        format!("{} lacks {}, which no host has after the move", self.successor, listed(&self.ips))
     }
 
     /// Whether the operator has accepted the difference. Any host can do so, and only `status` asks them all.

@@ -3,6 +3,7 @@
 //! This knows only the sources; `ops/config.rs` corrects the list by the state of a running agent. Invariant: the values come
 //! from the same merge as the agent's, and pass through `leaves`, which hides secrets.
 
+pub(crate) mod differences;
 pub(crate) mod leaves;
 #[cfg(test)]
 mod tests;

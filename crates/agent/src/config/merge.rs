@@ -7,7 +7,7 @@
 use super::decoder::decode;
 use super::lint::suspicious::lint_source;
 use super::origins::Origins;
-use super::raw::{RawConfig, Record, Slot};
+use super::raw::{RawConfig, Record, Setting, Slot};
 use crate::io::ConfigFile;
 use villein_core::text::Text;
 use villein_sorted::internal::{SortedMap, SortedSet};
@@ -54,11 +54,15 @@ impl RawConfig {
 
     /// Keys whose values differ in `other` and take effect only after a restart.
     pub fn keys_for_a_restart(&self, other: &RawConfig) -> Vec<&'static str> {
+        let differing = self.differing_settings(other).into_iter();
+        differing.filter(|setting| !setting.reload).map(|setting| setting.key).collect()
+    }
+
+    /// The settings whose values differ in `other`.
+    pub(crate) fn differing_settings(&self, other: &RawConfig) -> Vec<&'static Setting> {
         let (mut before, mut after) = (self.clone(), other.clone());
         let pairs = before.places().zip(after.places());
-        let changed =
-            pairs.filter(|((_, before), (_, after))| before != after).map(|((setting, _), _)| setting);
-        changed.filter(|setting| !setting.reload).map(|setting| setting.key).collect()
+        pairs.filter(|((_, before), (_, after))| before != after).map(|((setting, _), _)| setting).collect()
     }
 
     fn add(&mut self, mut later: RawConfig, typed: bool) {

@@ -22,6 +22,7 @@ mod misplaced_token;
 pub(crate) mod origins;
 mod parsed;
 pub(crate) mod raw;
+pub(crate) mod redaction;
 pub(crate) mod reload;
 pub(crate) mod setup;
 pub(crate) mod values;
@@ -37,7 +38,7 @@ pub use self::compat::table::{CheckSpec, DutySpec, File, FileSpec, SETTINGS, Ser
 #[doc(hidden)]
 pub use self::compat::{decode, origin, table};
 pub use self::facts::HostFacts;
-pub(crate) use self::parsed::Settings;
+pub(crate) use self::parsed::{Dynamic, Settings};
 #[doc(hidden)] // Their names up to release 0.3.0.
 pub use self::{compat::recorded::RecordedConfig as Recipe, facts::HostFacts as Found};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Plans a reload of the configuration, on SIGHUP (agent.md 10.2 and 20.3).
+//! Plans a reload of the configuration, on SIGHUP (agent.md 10.2 and 20.3) or for `villein reload`.
 //!
 //! The [`Dynamic`] settings and the tags take effect at once. For all other keys the plan only warns that they need a
 //! restart, or that a restart would be refused. The agent applies the plan. Invariant: an unreadable file or an invalid
@@ -19,7 +19,7 @@ use villein_core::text::Text;
 use villein_sorted::internal::SortedSet;
 
 /// What a reload needs to know about the start and about earlier reloads.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Reloader {
     sources: RawSources,
     /// The files of the last accepted reload, if they differ from the files at the start.
@@ -77,6 +77,11 @@ impl Reloader {
 
     pub(crate) fn changed_files(&self) -> Option<&[ConfigFile]> {
         self.changed_files.as_deref()
+    }
+
+    /// The files of the last accepted reload, or else those of the start.
+    pub(crate) fn accepted_files(&self) -> &[ConfigFile] {
+        self.changed_files().unwrap_or(&self.sources.files)
     }
 
     /// Plans the changes that these files make to an agent with these settings and tags. `Err` is the message for the

@@ -10,6 +10,7 @@ use super::request::{InstanceChange, KvAnswer, KvAsk, KvClient, Request, Request
 use crate::config::entry::check::CheckRule;
 use crate::config::entry::service::ServiceRule;
 use crate::io::Conn;
+use crate::io::preflight::Preflight;
 use crate::model::drain::Removal;
 use crate::model::marker::Marker;
 use crate::model::service::check_state::CheckState;
@@ -55,6 +56,12 @@ pub(crate) enum Effect {
     CheckStates(Vec<CheckState>),
     /// Instances that are gone were removed on purpose.
     Removed(Removal),
+    /// A client's reload has passed its preview, so these files are to take effect.
+    ApplyConfig(Box<Preflight>),
+    /// A client has asked to apply files that cannot be loaded.
+    RejectConfig,
+    /// The generated files are to follow the present state at once, because a reload waits for them.
+    RefreshFiles,
     /// A part of this host's list in the catalog has changed.
     Announce(ListPart),
     /// The instances that other hosts know of this one have ended with the previous boot.

@@ -17,6 +17,7 @@ pub(crate) enum ChildOwner {
     Guards,
     Lifecycle,
     Alerts,
+    Reload,
 }
 
 /// Part that works on files. Its place here is the first byte of its numbers, which recordings hold.
@@ -39,6 +40,7 @@ pub(crate) enum FileOwner {
     Alerts,
     Exec,
     Standbys,
+    Reload,
 }
 
 /// Part that talks in calls.
@@ -69,6 +71,7 @@ pub(crate) enum FanOutOwner {
     Expulsion,
     Alerts,
     Security,
+    Reload,
 }
 
 /// Numbers that were given out, and their owners.
@@ -128,6 +131,7 @@ impl FileOwner {
             FileOwner::Alerts,
             FileOwner::Exec,
             FileOwner::Standbys,
+            FileOwner::Reload,
         ];
         all.get((id.0 >> 56) as usize).copied()
     }

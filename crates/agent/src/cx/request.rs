@@ -66,6 +66,8 @@ pub(crate) enum KvClient {
     Api(RequestId),
     /// The generated files that read this scope.
     Files(kv::Scope),
+    /// The preview of a generated file, which reads this scope once.
+    Preview(kv::Scope),
 }
 
 /// A request for keys or sessions that has passed the permission check.

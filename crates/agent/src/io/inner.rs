@@ -4,6 +4,7 @@
 
 use super::mounts::FoundMounts;
 use super::ownership::Ownership;
+use super::preflight::{Preflight, PreflightRequest};
 use super::secret_files::{ExposedFiles, SecretFiles};
 use super::table::enum_table;
 use super::tls::{TlsFiles, TlsOutcome};
@@ -238,6 +239,8 @@ enum_table! {
         Synced(SyncTarget),
         /// The answer to `FindMounts`.
         Mounts(Box<FoundMounts>),
+        /// The answer to `Preflight`. `Err` says why the files cannot be read.
+        Preflighted(Box<Result<Preflight, String>>),
     }
 
     /// Action that the driver performs for the agent.
@@ -438,6 +441,8 @@ enum_table! {
             /// The change.
             change: &'a Overwrite,
         },
+        /// Read the configuration, and check it against this machine. No other such request is under way.
+        Preflight(&'a PreflightRequest),
     }
 }
 

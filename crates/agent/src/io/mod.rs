@@ -11,6 +11,7 @@ pub(crate) mod inner;
 pub(crate) mod mounts;
 pub(crate) mod outbox;
 pub(crate) mod ownership;
+pub(crate) mod preflight;
 pub(crate) mod probe;
 mod process_env;
 mod program;

@@ -53,6 +53,7 @@ enum Entry {
     ListDirectory(PathBuf),
     LoadTls(Box<super::tls::TlsFiles>),
     FindExposed(Box<SecretFiles>),
+    Preflight(Box<super::preflight::PreflightRequest>),
     AppendFile(FileId, PathBuf, Box<Tail>),
     FileAs(FileId, PathBuf, Box<(OwnedFileOp, Ownership)>),
     FindMounts(Vec<Vec<u8>>),
@@ -110,6 +111,7 @@ impl Outbox {
             Entry::OverwriteFile(id, path, change) => Action::OverwriteFile { id: *id, path, change },
             Entry::LoadTls(files) => Action::LoadTls(files),
             Entry::ListDirectory(directory) => Action::ListDirectory(directory),
+            Entry::Preflight(request) => Action::Preflight(request),
             Entry::FindExposed(files) => Action::FindExposed(files),
             Entry::WriteReplica(frame) => Action::WriteReplica(Contents(frame)),
             Entry::ProbeUrl(id, probe) => Action::ProbeUrl { id: *id, probe },
@@ -281,6 +283,10 @@ impl Outbox {
 
     pub(crate) fn append_file(&mut self, id: FileId, path: PathBuf, tail: Tail) {
         self.entries.push(Entry::AppendFile(id, path, tail.into()));
+    }
+
+    pub(crate) fn preflight(&mut self, request: super::preflight::PreflightRequest) {
+        self.entries.push(Entry::Preflight(request.into()));
     }
 
     pub(crate) fn find_exposed(&mut self, files: SecretFiles) {

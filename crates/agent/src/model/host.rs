@@ -55,7 +55,7 @@ impl Host {
 
 /// Distances in a file. They are measured all the time and never twice the same, so a file keeps each one until it is
 /// wrong by half: a service need not read it again for less.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Distances(SortedMap<Text, f64>);
 
 impl Distances {

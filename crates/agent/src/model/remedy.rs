@@ -81,15 +81,15 @@ remedies! {
     old_release() = "upgrade those hosts to this release of Villein; 'villein version' shows the installed one";
 
     // Configuration
-    rejected_config() = "on that host, correct the error that 'villein validate /etc/villein' shows, and run 'systemctl reload villein'";
-    pending_restart() = "run 'systemctl restart villein' on that host, or undo the change and run 'systemctl reload villein'";
-    pending_voters() = "undo the change and run 'systemctl reload villein', or make it on all hosts with the voters stopped, as docs/guides/voters.md describes";
+    rejected_config() = "on that host, correct the error that 'villein validate /etc/villein' shows, and run 'villein reload'";
+    pending_restart() = "run 'systemctl restart villein' on that host, or undo the change and run 'villein reload'";
+    pending_voters() = "undo the change and run 'villein reload', or make it on all hosts with the voters stopped, as docs/guides/voters.md describes";
 
     // Encryption
     missed_rotation(host) = "if that host has missed a key rotation, copy the keyring file from another member to it, and run 'systemctl restart villein' there; if it was removed or stolen, run 'villein force-leave -prune {host}' on a member";
     other_key() = "if this host has never joined, correct its encrypt_key or join token; if it has missed a key rotation, or its log says that the configured key is ignored, copy the keyring file from a member to it; then run 'systemctl restart villein'";
     locked_out() = "nothing, if that host was removed on purpose; otherwise run 'villein doctor' on it";
-    old_key() = "set encrypt_key to the key that 'villein keys -list' shows, or remove it on hosts with a keyring file; then run 'systemctl reload villein'";
+    old_key() = "set encrypt_key to the key that 'villein keys -list' shows, or remove it on hosts with a keyring file; then run 'villein reload'";
     worn_key() = "run 'villein keys -rotate'";
     sealed() = "run 'villein expel' to see how far each host is, and take the remaining steps on all";
     unfinished_encryption() = "remove gossip_verify_outgoing and then gossip_verify_incoming on all hosts, each followed by 'systemctl restart villein', as docs/guides/encryption.md describes";
@@ -129,6 +129,8 @@ remedies! {
 
     // Checks and services
     failing_check() = "run the check by hand on that host, and read 'journalctl -u villein'; the host returns to service when it passes";
+    path_as_host_check() = "the check is a path but no program: write it as \"http://:PORT/PATH\", and run 'villein reload' on that host";
+    path_as_service_check() = "the check is a path but no program: write it as \"http:///PATH\", or \"http:///\" for /, and run 'villein reload' on that host";
     failing_service() = "on that host, see 'systemctl --failed', 'ss -lntup' and the service's own log; it gets traffic again when its check passes";
     flapping_check() = "compare the times of the failures in 'journalctl -u villein' on that host with the service's own log; a higher 'successes' keeps traffic away meanwhile";
     mysql_ban() = "use a check that logs in, such as a ping by mysqladmin, and then run FLUSH HOSTS on the server: 'mysqladmin flush-hosts'";
@@ -166,10 +168,10 @@ remedies! {
     unreadable_keys() = "see 'villein voters'";
     invalid_value(key) = "store a valid value, or delete the key; to see it, run 'sudo villein kv get {key}'";
     failing_copy(key) = "correct what the error names: the file's owner, its commands, or the value, whose size 'sudo villein kv get {key} | wc -c' shows; the agent retries automatically";
-    single_mount() = "mount the file's directory instead, or set \"in_place\": true for the file and run 'systemctl reload villein'; then recreate or restart the container";
+    single_mount() = "mount the file's directory instead, or set \"in_place\": true for the file and run 'villein reload'; then recreate or restart the container";
     replaced_mount() = "run 'docker restart' for the container, and let no other program replace the file; or mount its directory instead";
     unseen_mounts() = "compare the files with the mounts in 'docker inspect', and mount their directories, or set \"in_place\": true";
-    file_warning() = "correct the member's name or tags (see 'villein members'), or change the file's entry or template and run 'systemctl reload villein'";
+    file_warning() = "correct the member's name or tags (see 'villein members'), or change the file's entry or template and run 'villein reload'";
     failed_handler() = "read its output with 'journalctl -u villein' on that host";
     slow_handler() = "find its process with 'systemctl status villein', kill it if it is hung, and set a 'timeout' for the handler";
 
@@ -177,10 +179,10 @@ remedies! {
     no_leader() = "see 'villein duties', and 'journalctl -u villein' on the duty's hosts; they retry automatically, but a failed unit needs 'systemctl reset-failed'";
     no_standby() = "on a standby, run the duty's check by hand and read 'journalctl -u villein'; a failed unit needs 'systemctl reset-failed'; if the check can only pass on the leader, make it a leader_check or set may_fail";
     lost_standby(host) = "start that host and its agent, or give the duty to another host too; if it is gone for good, remove it with 'villein force-leave {host}'";
-    differing_addresses() = "give the duty the same addresses on all hosts, and run 'systemctl reload villein' there; if you intend the difference, add duty-addresses-differ to accept_warnings";
+    differing_addresses() = "give the duty the same addresses on all hosts, and run 'villein reload' there; if you intend the difference, add duty-addresses-differ to accept_warnings";
     no_elected_leader() = "see 'villein duties', and 'journalctl -u villein' on the duty's hosts; they need no voters, and retry automatically";
     no_elected_standby() = "on a standby, run the duty's check by hand and read 'journalctl -u villein'; if it does not hear the leader, 'villein doctor' there tests the network";
-    mixed_quorum() = "give the duty the same value of quorum on all hosts, and run 'systemctl reload villein' there; keep the standbys drained until then";
+    mixed_quorum() = "give the duty the same value of quorum on all hosts, and run 'villein reload' there; keep the standbys drained until then";
     several_leaders() = "run 'villein doctor' on one of them, and repair UDP between them; until then, 'villein drain' takes the duty off a host";
     hung_guard() = "find its lock-guard processes with 'systemctl status villein', and send them SIGCONT; if that does not help, send them SIGKILL";
     blocked_duty() = "read the command's output with 'journalctl -u villein' on that host; it retries automatically";
@@ -208,7 +210,7 @@ remedies! {
     unreachable_store() = "on that host, run 'villein voters', and test the network with 'villein doctor'";
     unknown_voters() = "compare the addresses in 'villein members' on both hosts; if the token has this host's own address, set 'advertise' on the host that made it, and join with a new one";
     unfinished_change() = "see 'villein voters' for the host that it waits for, and check that host's disk and network; 'villein voters auto' lets the cluster choose others";
-    single_voter() = "have three hosts in service: end their drains, or add one with 'villein join -token-file=-', and run 'villein voters auto' if the voters are pinned; or give the duty \"quorum\": false, if it may run twice in a partition; or set accept_single_voter on every host, because the vote can move, and run 'systemctl reload villein' on each";
+    single_voter() = "have three hosts in service: end their drains, or add one with 'villein join -token-file=-', and run 'villein voters auto' if the voters are pinned; or give the duty \"quorum\": false, if it may run twice in a partition; or set accept_single_voter on every host, because the vote can move, and run 'villein reload' on each";
     recovering() = "see 'villein voters'; if a host that it waits for is gone, run 'villein voters recover' again";
     stateless_voter() = "set snapshot_path, and run 'systemctl restart villein'";
     stateless_embedded_voter() = "call 'Builder::state_dir' in its program";

@@ -1,6 +1,6 @@
 //! Operations that span features.
 //!
-//! - `status`, `doctor`, `why`, `config` and `drain` (its barrier) answer the commands of those names.
+//! - `status`, `doctor`, `why`, `config`, `reload` and `drain` (its barrier) answer the commands of those names.
 //! - `security` answers `doctor -security`.
 //! - `alerts` tells the handlers of `problem` what `status` finds.
 //! - `discovery` tracks the indexes and readers of the Consul API.
@@ -21,6 +21,7 @@ pub(crate) mod drain;
 pub(crate) mod history_file;
 mod own_list;
 mod queued_departures;
+pub(crate) mod reload;
 pub(crate) mod security;
 pub(crate) mod service_events;
 pub(crate) mod status;
@@ -36,6 +37,7 @@ use self::drain::{DrainBarrier, Parts};
 use self::history_file::HistoryFile;
 use self::own_list::OwnList;
 use self::queued_departures::QueuedDepartures;
+use self::reload::Reloads;
 use self::security::Security;
 use self::service_events::ServiceEvents;
 use self::status::departures::Departures;
@@ -82,6 +84,7 @@ pub(crate) struct Ops {
     pub(crate) discovery: Discovery,
     pub(crate) local: LocalState,
     pub(crate) drain: DrainBarrier,
+    pub(crate) reloads: Reloads,
     pub(crate) departures: Departures,
     pub(crate) queued_departures: QueuedDepartures,
     pub(crate) stored_changes: StoredChanges,
@@ -144,6 +147,7 @@ impl Ops {
             discovery: Discovery::new(seeds.index),
             local: LocalState::default(),
             drain: DrainBarrier::default(),
+            reloads: Reloads::default(),
             status: StatusCollector::default(),
             why: Why::new(seeds.why),
             service_events: ServiceEvents::default(),
@@ -175,6 +179,7 @@ impl Ops {
         self.status.handle(input, &mut self.doctor, view_of!(self, features), cx);
         self.alerts.handle(input, &mut self.status, view_of!(self, features), cx);
         self.stored_changes.handle(input, cx);
+        self.reloads.handle(input, view_of!(self, features), cx);
         let mut parts = Parts {
             features,
             discovery: &mut self.discovery,
@@ -239,6 +244,7 @@ impl Ops {
             self.status.deadline(),
             self.alerts.deadline(),
             self.drain.deadline(),
+            self.reloads.deadline(),
         ])
     }
 }

@@ -4,7 +4,7 @@ use super::selector::{Choice, Chosen};
 use super::{Contents, Form, prometheus, record, template};
 use crate::model::host::Host;
 use crate::model::https;
-use crate::model::service::{Health, Services};
+use crate::model::service::{Health, ServiceName, Services};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_rpc::internal::HttpsListener;
@@ -29,7 +29,7 @@ pub struct Extras {
 }
 
 /// An instance in any state. Its port is 0 if it has none.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct AnyInstance {
     pub(super) service: String,
     pub(crate) host: Host,
@@ -82,6 +82,24 @@ impl Extras {
         let https =
             if matches!(form, Form::Prometheus { .. }) { https::listeners(services) } else { Vec::new() };
         Extras { leaders, instances, https, ..Extras::default() }
+    }
+
+    /// The services of its healthy instances. Names can be repeated.
+    pub(crate) fn healthy_services(&self) -> impl Iterator<Item = &str> {
+        self.instances.iter().filter(|one| one.health.gets_traffic()).map(|one| &*one.service)
+    }
+
+    /// A copy without the instances of this service.
+    pub(crate) fn without_service(&self, service: &str) -> Extras {
+        let others = self.instances.iter().filter(|one| !ServiceName(service).is(&one.service));
+        Extras {
+            leaders: self.leaders.clone(),
+            instances: others.cloned().collect(),
+            https: self.https.clone(),
+            values: self.values.clone(),
+            hides_values: self.hides_values,
+            reads: Arc::default(),
+        }
     }
 
     /// After a render: the keys whose values a strict filter has refused, each with its sentence.

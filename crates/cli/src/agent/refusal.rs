@@ -34,14 +34,28 @@ pub(crate) fn status_of_misuse(message: &str) -> u8 {
     EXIT_MISCONFIGURED
 }
 
-/// Whether the flags or the files are wrong on any machine.
+/// Whether the flags or the files are wrong, so that only the operator can help.
 fn is_lasting(args: &AgentArgs, flags: &RawConfig) -> bool {
     let Ok(sources) = args.sources() else { return true };
     let read = files::read_config(&sources.paths);
     let merged = read.and_then(|read| merge(&read.files, flags));
     merged.map_or(true, |merged| {
-        diagnose(&merged.file, false).settings.iter().any(|found| found.severity == Severity::Fatal)
+        let is_invalid =
+            diagnose(&merged.file, false).settings.iter().any(|found| found.severity == Severity::Fatal);
+        is_invalid || lacks_key(&merged.file)
     })
+}
+
+/// Whether `keyring_file` does not exist, and neither `encrypt_key` nor a join token has a key from which to create it.
+fn lacks_key(file: &RawConfig) -> bool {
+    let is_missing =
+        file.keyring_file.as_ref().is_some_and(|path| path.try_exists().is_ok_and(|exists| !exists));
+    is_missing
+        && file.encrypt_key.is_none()
+        && diagnose(file, true)
+            .settings
+            .iter()
+            .any(|found| found.severity == Severity::Fatal && found.key == "keyring_file")
 }
 
 /// Diagnostics of `validate` about the files, with file names and line numbers.

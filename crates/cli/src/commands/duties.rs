@@ -3,11 +3,13 @@
 use std::io::Write;
 use std::time::Duration;
 
+use villein_agent::internal::client::drain::AddressLoss;
 use villein_agent::internal::render;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
+use villein_rpc::Client;
 use villein_rpc::internal::{
-    self, AnyRequest, DismissMoves, DutyList, MoveDuty, Moved, move_duty, perform_any,
+    self, AnyRequest, DismissMoves, DutyList, MoveDuty, Moved, move_duty, perform_any, problems,
 };
 use villein_rpc::response::{Duty, VoterState, refusal};
 use villein_rpc::{RpcError, Text};
@@ -88,18 +90,18 @@ fn run_move(args: &DutiesArgs, name: &Text, extra: &[Text], format: Format, out:
     if args.ended.is_some() || !extra.is_empty() {
         return misuse("-move takes neither -ended nor arguments. Name the new leader with -to=HOST.");
     }
-    let request = MoveDuty { name: name.clone(), to: args.to.clone().unwrap_or_default() };
+    let mut client = connect_without_secrets(&args.rpc)?;
+    let request = MoveDuty { name: name.clone(), to: choose_successor(&mut client, name, args)? };
     let duty = escape::line(name).into_owned();
     let _reminder = Reminder::new(move || {
         Some(format!("Waiting for {duty} to stop on its leader, and to start on the next one."))
     });
-    let Moved { from, to } =
-        move_duty(&mut connect_without_secrets(&args.rpc)?, request).map_err(|error| match error {
-            RpcError::Refused(why) if why == refusal::UNSUPPORTED_COMMAND => Failure::Message(
-                "The local agent cannot move duties: restart it with Villein 0.5 or later.".into(),
-            ),
-            error => failed("Error moving the duty")(error),
-        })?;
+    let Moved { from, to } = move_duty(&mut client, request).map_err(|error| match error {
+        RpcError::Refused(why) if why == refusal::UNSUPPORTED_COMMAND => Failure::Message(
+            "The local agent cannot move duties: restart it with Villein 0.5 or later.".into(),
+        ),
+        error => failed("Error moving the duty")(error),
+    })?;
     let text = match format {
         Format::Json => {
             serde_json::json!({"name": name.to_string(), "from": from.to_string(), "to": to.to_string()})
@@ -111,6 +113,35 @@ fn run_move(args: &DutiesArgs, name: &Text, extra: &[Text], format: Format, out:
         }
     };
     Ok(writeln!(out, "{text}")?)
+}
+
+/// The host for a move that keeps the leader's addresses. It is empty if the agent may choose.
+fn choose_successor(client: &mut Client, name: &Text, args: &DutiesArgs) -> Result<Text, Failure> {
+    let given = args.to.clone().unwrap_or_default();
+    let duties = internal::duties(client).map_err(failed("Error moving the duty"))?;
+
+    // The agent explains a duty that is unknown, or has no leader.
+    let Some(duty) = duties.leases.iter().find(|duty| duty.name == *name) else { return Ok(given) };
+    let Some(leader) = duty.holders.first() else { return Ok(given) };
+    let loss = |host: &Text| AddressLoss::of_move(&duties, name, &leader.node, host);
+
+    let candidates = if given.is_empty() { &duty.waiting[..] } else { std::slice::from_ref(&given) };
+    let Some(first_loss) = candidates.iter().find_map(loss) else { return Ok(given) };
+    if let Some(host) = candidates.iter().find(|host| loss(host).is_none()) {
+        return Ok(host.clone());
+    }
+
+    let consequence = escape::line(first_loss.consequence().as_bytes()).into_owned();
+    let is_allowed = args.force || {
+        let status = problems::status(client, Text::default()).map_err(failed("Error moving the duty"))?;
+        first_loss.is_accepted(&status)
+    };
+    if !is_allowed {
+        let remedy = "Nothing was moved. Correct its addresses, or add -force if you intend this.";
+        return Err(Failure::Message(format!("Error moving the duty: {consequence}. {remedy}").into()));
+    }
+    warn(&format!("Warning: {consequence}."));
+    Ok(candidates[0].clone())
 }
 
 fn text(duties: &DutyList, with_voters: bool) -> String {

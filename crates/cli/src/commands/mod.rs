@@ -49,6 +49,7 @@ pub(crate) mod notify_test;
 pub(crate) mod query;
 pub(crate) mod reachability;
 pub(crate) mod register;
+pub(crate) mod reload;
 pub(crate) mod render;
 pub(crate) mod replay;
 mod rotation;

@@ -1,6 +1,8 @@
 //! `render`: generates a file from the agent's member list. Prints it, or installs it as the agent does: check,
 //! replace, reload, and roll back on failure.
 
+mod entries;
+
 use rustix::fs::{MemfdFlags, memfd_create};
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Seek, Write};
@@ -59,6 +61,12 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     let choice = choice(args.services.first())?;
     let catalog = Catalog::fetch(&mut client, &[]).map_err(failed("Error retrieving members"))?;
     let name = catalog.stat("agent", "name").cloned().unwrap_or_default();
+    if let Form::Template(template) = &form
+        && target(args).is_none()
+        && villein_rpc::internal::is_at_least(&catalog.stats, [0, 7])
+    {
+        entries::warn_of_other_settings(Path::new(&template.name), args);
+    }
     let leaders = leaders(&catalog);
     let Catalog { mut members, services, expelled, https, incomplete: doubt, .. } = catalog;
     if !doubt.is_empty() && doubt != incomplete::FIRST {

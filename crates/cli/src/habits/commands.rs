@@ -43,7 +43,10 @@ const HINTS: &[(&str, &str)] = &[
         "Run 'villein kv watch KEY' or 'villein members -watch'. For services, configure a service-change handler.",
     ),
     ("log logs", "Run 'villein monitor' to follow the agent's log."),
-    ("reload daemon-reload", "Run 'systemctl reload villein', or send SIGHUP to the agent."),
+    (
+        "daemon-reload plan apply",
+        "Run 'villein reload' to apply the configuration; -dry-run only shows the effect.",
+    ),
     (
         "start stop restart enable disable",
         "Use systemctl or Docker for processes. 'villein drain -service=NAME' stops a service's traffic, and -off resumes it.\n\

@@ -19,8 +19,12 @@ pub(crate) enum Meaning {
 
 /// Commands, flags, and the meaning of those flags there.
 const FLAGS: &[(&str, &str, Meaning)] = &[
-    ("config doctor duties exec kv render services status voters why", "json", Switch("format", "json")),
-    ("config doctor duties kv services status voters why", "o output", Alias("format")),
+    (
+        "config doctor duties exec kv reload render services status voters why",
+        "json",
+        Switch("format", "json"),
+    ),
+    ("config doctor duties kv reload services status voters why", "o output", Alias("format")),
     ("doctor status why", "node host", Argument),
     ("deregister", "id instance", Argument),
     (

@@ -25,6 +25,7 @@ mod input_files;
 mod library;
 mod lock;
 mod manual;
+mod reload;
 mod remedies;
 mod snapshots;
 mod startup;

@@ -3,9 +3,13 @@
 use super::{exposure, mounts};
 use crate::fs::files;
 use crate::fs::path::Dir;
+use crate::preflight::reload;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::internal::io::PreflightRequest;
 use villein_agent::internal::io::{Input, SecretFiles};
 
 #[derive(Debug)]
@@ -18,6 +22,8 @@ pub(super) enum Inspection {
     Exposure(SecretFiles),
     /// Which containers have these files as mounts of their own.
     Mounts(Vec<Vec<u8>>),
+    /// What the configuration on disk would do, with these flags of the agent.
+    Preflight(PreflightRequest, Arc<RawConfig>),
 }
 
 impl Inspection {
@@ -25,6 +31,7 @@ impl Inspection {
         match self {
             Inspection::Exposure(files) => Input::Exposed(exposure::find(&files).into()),
             Inspection::Mounts(paths) => Input::Mounts(mounts::find(&paths).into()),
+            Inspection::Preflight(request, flags) => Input::Preflighted(reload::run(&request, &flags).into()),
             Inspection::Writable(paths) => {
                 let error = |path: Vec<u8>| {
                     let why = files::check_access(Path::new(OsStr::from_bytes(&path))).err()?;

@@ -111,6 +111,7 @@ impl Machine {
             Action::StopReplica => self.replica = None,
             Action::CheckWritable(paths) => self.writers.check_writable(paths.to_vec()),
             Action::FindExposed(files) => self.writers.find_exposed(files),
+            Action::Preflight(request) => self.answers.extend(self.writers.preflight(request)),
             Action::FindMounts(paths) => self.answers.extend(self.writers.find_mounts(paths)),
             Action::OverwriteFile { id, path, change } => {
                 self.answers.extend(self.writers.overwrite(id, path, change));

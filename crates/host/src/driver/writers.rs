@@ -22,7 +22,7 @@ use crate::os::worker::{Ending, Worker, thread_named};
 use crate::preflight::lints;
 use std::collections::BTreeMap;
 use villein_agent::internal::io::{
-    FoundMounts, MountGap, Overwrite, Ownership, SecretFiles, SyncTarget, Tail,
+    FoundMounts, MountGap, Overwrite, Ownership, PreflightRequest, SecretFiles, SyncTarget, Tail,
 };
 
 use std::io;
@@ -205,6 +205,13 @@ impl Writers {
         let is_queued = self.inspect(Inspection::Mounts(paths.to_vec()));
         (!is_queued)
             .then(|| Input::Mounts(FoundMounts { copies: Vec::new(), gap: Some(MountGap::TooMany) }.into()))
+    }
+
+    /// Returns the answer at once if there is no room for the job.
+    pub(crate) fn preflight(&mut self, request: &PreflightRequest) -> Option<Input<'static>> {
+        let is_queued = self.inspect(Inspection::Preflight(request.clone(), self.flags.clone()));
+        let why = "Error reading configuration: too many file operations are pending";
+        (!is_queued).then(|| Input::Preflighted(Err(why.to_owned()).into()))
     }
 
     /// Tests whether these files could be written.

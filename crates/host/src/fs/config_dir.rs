@@ -5,13 +5,14 @@
 //! and editors save files under other names than they show. Neither kind is read, and both are reported. Invariant: a
 //! report changes nothing about the files that are read.
 
-use crate::fs::files::path_error;
+use crate::fs::files::{beginning, path_error};
 use crate::fs::path::Dir;
 use crate::limits;
 use std::fs;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
+use villein_agent::config::kept::kept_keys;
 
 /// Beginnings of names that programs give to files of their own, and the reason for such files.
 const LEFT: [(&[u8], &str); 2] =
@@ -20,6 +21,9 @@ const LEFT: [(&[u8], &str); 2] =
 /// Ends of names that other programs use for configuration, or that editors make of `.json`.
 const LIKELY: [&str; 11] =
     [".json", ".json.txt", ".jsonc", ".json5", ".yaml", ".yml", ".conf", ".cfg", ".ini", ".toml", ".hcl"];
+
+/// Bytes of a file that are read to recognise a keyring. They hold a thousand keys.
+const KEYRING_BYTES: usize = 64 << 10;
 
 /// Number of names that are reported for one directory.
 const NAMES_SHOWN: usize = 5;
@@ -60,6 +64,9 @@ impl Listing {
         }
         read.sort_unstable();
         read.retain(|path| fs::metadata(path).map_or(true, |found| found.is_file()));
+        for keyring in read.extract_if(.., |path| is_keyring(path)) {
+            left.push(format!("{}: skipped: it is a keyring", keyring.display()));
+        }
         left.sort_unstable();
         likely.sort_unstable();
         let dir = dir.display();
@@ -71,6 +78,12 @@ impl Listing {
         }
         Ok(Listing { files: read, passed_over: left })
     }
+}
+
+/// Whether a file is a list of keys, as the agent writes it if `keyring_file` lies in this directory. No configuration is a list.
+fn is_keyring(path: &Path) -> bool {
+    let bytes = beginning(path, KEYRING_BYTES).unwrap_or_default();
+    bytes.trim_ascii_start().starts_with(b"[") && kept_keys(&bytes).is_ok()
 }
 
 /// Whether a file with this name may be meant as configuration. Hidden files, and copies such as `a.json~`, are not.

@@ -7,6 +7,7 @@ pub(crate) mod file_ops;
 pub(crate) mod files;
 pub(crate) mod owner;
 pub(crate) mod path;
+pub(crate) mod private_copies;
 pub(crate) mod recorder;
 mod sidecar;
 pub(crate) mod snapshot;

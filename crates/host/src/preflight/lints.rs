@@ -122,7 +122,7 @@ fn command(Value { key, kind, text }: &Value) -> Option<Problem> {
     };
     let what =
         if key.starts_with("event_handlers") { format!("event handler '{text}' ") } else { String::new() };
-    let remedy = lint::check::as_built_in(key, text).filter(|_| !Path::new(text).exists());
+    let remedy = lint::check::as_built_in(key, text).filter(|_| !Path::new(text).is_file());
     Some(Flaw::new(format!("{what}cannot run: {why}"), remedy.unwrap_or_default()).at(key))
 }
 

@@ -1,9 +1,11 @@
-//! Checks of the configuration against this machine, before any port is opened. The start and `validate` share them.
+//! Checks of the configuration against this machine, before any port is opened. The start, `validate` and `reload` share them.
 
 pub(crate) mod enrollment;
+mod floating;
 pub(crate) mod keyring;
 pub(crate) mod lints;
 pub(crate) mod plan;
+pub(crate) mod reload;
 mod runnable;
 mod tls;
 pub(crate) mod validate;

@@ -127,6 +127,7 @@ pub fn diagnose(file: &RawConfig, is_here: bool) -> Diagnostics {
     found.check_generated_files(file);
     found.check_templates(file);
     found.settings.extend(super::tls::diagnose(file));
+    found.settings.extend(super::floating::diagnose(file));
     let is_refused = found.settings.iter().any(|found| found.severity == Severity::Fatal)
         || found.state_files.iter().flat_map(|(_, all)| all).any(|found| found.severity <= Severity::Error);
     if !is_refused {

@@ -94,6 +94,7 @@ impl Session {
             Request::Expel(_) if !self.is_local() => {
                 self.refuse(seq, "this works only on the agent's own host: run it there, over SSH", cx)
             }
+            Request::Reload(_) => self.reload(seq, request, cx),
             Request::Kv(body) => self.kv(seq, body, cx),
             Request::Stream(body) => self.stream(seq, &body.filter, cx),
             Request::Monitor(body) => self.monitor(seq, &body.log_level, cx),
@@ -302,6 +303,14 @@ impl Session {
         self.monitor = Some(Monitor { seq, level, next: cx.log.recent(), missed: Throttle::default() });
         self.pump_monitor(cx);
         outcome
+    }
+
+    fn reload(&mut self, seq: u64, request: Request, cx: &mut Cx<'_>) -> Outcome {
+        self.has_commands = true;
+        self.holdings.on_reload(seq);
+        self.wait(seq);
+        self.forward(seq, request, cx);
+        Outcome::Answered
     }
 
     fn stop(&mut self, seq: u64, stopped: u64, cx: &mut Cx<'_>) -> Outcome {

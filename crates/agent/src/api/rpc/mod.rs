@@ -90,6 +90,8 @@ impl Rpc {
                 session.program.on_data();
                 session.receive(bytes, cx.clock.now);
             }
+            // The operator has interrupted the command, so a change that is still being previewed must not take effect.
+            ConnEvent::End if session.holdings.awaits_reload() => return self.close(conn, cx),
             ConnEvent::End => session.end_input(),
             ConnEvent::Drained => session.on_drained(cx),
             ConnEvent::Failed(_) => {
@@ -250,6 +252,9 @@ impl Rpc {
         let is_withheld = |session: &Session| session.is_revoked && !session.holdings.cover(seq, &response);
         if self.sessions.get(&conn).is_some_and(is_withheld) {
             return;
+        }
+        if let Some(session) = self.sessions.get_mut(&conn) {
+            session.holdings.on_response(seq);
         }
 
         let ticket = Ticket { conn, seq };

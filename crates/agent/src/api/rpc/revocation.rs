@@ -1,7 +1,7 @@
 //! Checks the open connections again after a reload, and ends the access that it has withdrawn.
 //!
-//! A revoked connection is closed, unless work runs under one of its leases or it belongs to the guard of a duty.
-//! Invariant: such a connection gets nothing but refusals and the records of those leases, and starts nothing else.
+//! A revoked connection is closed, unless work runs under one of its leases, it belongs to the guard of a duty, or it waits for
+//! its reload. Invariant: such a connection gets nothing but refusals and the responses about those, and starts nothing else.
 
 use super::Rpc;
 use super::session::{Outcome, Session};
@@ -26,6 +26,8 @@ pub(super) struct Holdings {
     leases: SortedMap<u64, Lease>,
     /// The duty whose guard it is. A guard may request that lease again and again.
     duty: Option<Text>,
+    /// Its open `reload`, which may be what replaces its token. It still learns the result.
+    reload: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -37,7 +39,19 @@ struct Lease {
 
 impl Holdings {
     pub(super) fn is_empty(&self) -> bool {
-        self.leases.is_empty() && self.duty.is_none()
+        self.leases.is_empty() && self.duty.is_none() && self.reload.is_none()
+    }
+
+    pub(super) fn on_reload(&mut self, seq: u64) {
+        self.reload = Some(seq);
+    }
+
+    pub(super) fn awaits_reload(&self) -> bool {
+        self.reload.is_some()
+    }
+
+    pub(super) fn on_response(&mut self, seq: u64) {
+        self.reload.take_if(|reload| *reload == seq);
     }
 
     pub(super) fn on_stop(&mut self, seq: u64) {
@@ -65,7 +79,7 @@ impl Holdings {
             Response::Lease(LeaseRecord::Quit(_) | LeaseRecord::Ended) => true,
             Response::Lease(_) => self.leases.contains_key(&seq),
             Response::GuardOrder(_) => self.duty.is_some(),
-            _ => false,
+            _ => self.reload == Some(seq),
         }
     }
 
@@ -182,12 +196,13 @@ impl Session {
             let why = format!("{PERMISSION_DENIED}the agent's rpc_auth or rpc_changes has changed");
             self.put_lease(seq, LeaseRecord::Quit(why.into()), cx);
         }
-        if self.holdings.is_empty() {
+        if self.holdings.leases.is_empty() && self.holdings.duty.is_none() {
             return;
         }
 
         // The connection stays, and the release of a lease must not wait behind a request that gets no answer.
         self.user.held = None;
+        self.holdings.reload = None;
         let awaited = std::mem::take(&mut self.waiting).then_some(self.awaited);
         for seq in std::mem::take(&mut self.program.overtaken).into_iter().chain(awaited) {
             self.refuse(seq, refusal::AUTHENTICATION_REQUIRED, cx);

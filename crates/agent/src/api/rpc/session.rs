@@ -78,7 +78,7 @@ pub(super) struct Session {
     pub(super) streams: SortedMap<u64, Stream>,
     pub(super) monitor: Option<Monitor>,
     pub(super) watch: Option<Watch>,
-    /// Whether the client has asked for commands on other hosts, or for leases.
+    /// Whether the client has asked for work that must end when it disconnects, such as a command on other hosts or a lease.
     pub(super) has_commands: bool,
     pub(super) program: super::programs::Program,
     /// Calls in which more output of a command follows when the client has read what it has.

@@ -249,6 +249,9 @@ pub(crate) fn resembles_http_path(command: &[u8]) -> bool {
 /// The exit status of a shell that does not find its program.
 pub(crate) const NOT_FOUND_STATUS: u8 = 127;
 
+/// The same if the program is there, but is a directory or lacks the permission.
+pub(crate) const NOT_EXECUTABLE_STATUS: u8 = 126;
+
 /// The remedy in `status` if such a path is no program. It does not quote the path: every user may read `status`, and a
 /// command may hold a secret.
 pub(crate) fn http_path_hint(target: CheckTarget) -> &'static str {

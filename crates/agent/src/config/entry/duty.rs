@@ -119,6 +119,11 @@ fn needs_quorum(spec: &RawDuty) -> bool {
     spec.quorum != Some(false)
 }
 
+/// The name and the addresses of each duty in this list. Invalid addresses count as none.
+pub fn address_groups(list: &[RawDuty]) -> Vec<(Text, AddressGroup)> {
+    list.iter().map(|spec| (spec.name.clone().unwrap_or_default(), group(spec).unwrap_or_default())).collect()
+}
+
 fn group(spec: &RawDuty) -> Result<AddressGroup, Diagnostic> {
     fn parsed<T: FromStr<Err = String>>(key: &str, list: &[Text]) -> Result<Vec<T>, Diagnostic> {
         let one = |(at, text): (usize, &Text)| {

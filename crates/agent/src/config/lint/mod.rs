@@ -38,7 +38,7 @@ use villein_core::text::Secret;
 use villein_core::time::Duration;
 
 /// Remedy that `doctor` gives for each warning: the agent lints its settings only when it loads them.
-pub const REMEDY: &str = "edit that setting, and run 'systemctl reload villein'";
+pub const REMEDY: &str = "edit that setting, and run 'villein reload'";
 
 /// Meaning of a text in the settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -69,7 +69,11 @@ pub(super) fn leaves(config: &mut RawConfig) -> Vec<(String, Value)> {
 
 /// A text without the credentials that can be recognised in it.
 pub(crate) fn text(bytes: &[u8]) -> Value {
-    hide_credentials(&JoinToken::hide_in_message(&String::from_utf8_lossy(bytes))).into()
+    without_credentials(&String::from_utf8_lossy(bytes)).into()
+}
+
+pub(crate) fn without_credentials(text: &str) -> String {
+    hide_credentials(&JoinToken::hide_in_message(text))
 }
 
 pub(crate) fn duration(time: Duration) -> Value {

@@ -9,6 +9,7 @@ use crate::cx::Cx;
 use crate::io::Program;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use villein_core::text::Text;
 
 /// The guard of a duty: `villein lock` without its front.
 pub(super) fn guard_of(rule: &DutyRule, only_clears: bool, cx: &Cx<'_>) -> Program {
@@ -50,21 +51,36 @@ pub(super) fn guard_of(rule: &DutyRule, only_clears: bool, cx: &Cx<'_>) -> Progr
     };
     let mut words = vec![b"/proc/self/exe".to_vec(), guard::GUARD.into(), name.to_vec()];
     words.extend(rule.run.iter().flat_map(|run| [b"/bin/sh".to_vec(), b"-c".to_vec(), run.to_vec()]));
-    let socket = &cx.settings.rpc_socket;
-    let addr = match socket {
-        Some(path) => [b"unix:", path.as_os_str().as_encoded_bytes()].concat(),
-        None => cx.settings.rpc_text.clone().into_bytes(),
-    };
     let mut env = vec![
         (b"SERF_SELF_NAME".to_vec(), cx.node.name().to_vec()),
-        (b"SERF_RPC_ADDR".to_vec(), addr),
+        (b"SERF_RPC_ADDR".to_vec(), rpc_address(cx.settings)),
         (guard::ORDER.into(), order.encode().into()),
         (protocol::DUTY.into(), protocol::encode(&duty)),
     ];
-    if let Some(token) = token(cx.settings) {
-        env.push((b"SERF_RPC_AUTH".to_vec(), token.to_vec()));
-    }
+    env.extend(token_variable(cx.settings));
     Program { words, user: None, env, prints: true, stdin: [].into() }
+}
+
+/// The variables that a guard gives to the `check` of a duty.
+pub(crate) fn check_environment(duty: &Text, cx: &Cx<'_>) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let mut env = vec![
+        (b"SERF_SELF_NAME".to_vec(), cx.node.name().to_vec()),
+        (b"SERF_RPC_ADDR".to_vec(), rpc_address(cx.settings)),
+        (b"VILLEIN_LEASE_NAME".to_vec(), duty.to_vec()),
+    ];
+    env.extend(token_variable(cx.settings));
+    env
+}
+
+fn rpc_address(settings: &Settings) -> Vec<u8> {
+    match &settings.rpc_socket {
+        Some(path) => [b"unix:", path.as_os_str().as_encoded_bytes()].concat(),
+        None => settings.rpc_text.clone().into_bytes(),
+    }
+}
+
+fn token_variable(settings: &Settings) -> Option<(Vec<u8>, Vec<u8>)> {
+    Some((b"SERF_RPC_AUTH".to_vec(), token(settings)?.to_vec()))
 }
 
 /// The token that guards need. The socket needs none, and then they get none: a duty may start services of other users, and the

@@ -36,6 +36,7 @@ use self::guards::Guards;
 pub(crate) use self::guards::Unreachable;
 use self::handover::Handovers;
 pub(crate) use self::input::{Input, LockRequest};
+pub(crate) use self::launch::check_environment;
 pub(crate) use self::leaders::MoveCounts;
 use self::leaders::{Candidacy, Replica};
 pub(crate) use self::listing::Listing;

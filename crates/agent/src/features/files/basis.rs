@@ -17,6 +17,7 @@ use crate::render::Form;
 use crate::render::selector::{Choice, Chosen, choose_services};
 use std::borrow::Cow;
 use std::sync::Arc;
+use villein_core::internal::catalog::List;
 use villein_core::internal::{MemberHead, Snapshot};
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
@@ -35,6 +36,16 @@ pub(super) enum Basis {
     Presumed,
     /// This host as it is, and the others as they were.
     LastKnown(StaleReason, Arc<View<'static>>),
+    /// The others as they are, and this host as a reload would make it. Only previews have it.
+    Proposed(Arc<Proposal>),
+}
+
+/// The cluster after a reload of this host.
+#[derive(Debug)]
+pub(crate) struct Proposal {
+    pub(super) view: View<'static>,
+    own: Member,
+    presumes_failure: bool,
 }
 
 /// One state of the cluster.
@@ -97,7 +108,38 @@ impl Memory {
     }
 }
 
+impl Proposal {
+    /// `own` is this host with its new tags, and `list` has its new instances.
+    pub(super) fn new(own: Member, list: List, basis: &Basis, cx: &mut Cx<'_>) -> Proposal {
+        let mut view = View::capture(&SortedSet::new(), cx);
+        view.set_member(&own);
+        let provider = Arc::new(Provider::new(own.clone(), Some(&Arc::new(list))));
+        view.services.to_mut().replace(&own.name, Some(&provider));
+        Proposal { view, own, presumes_failure: basis.presumes_failure() }
+    }
+
+    /// The number of instances of a service that would get traffic.
+    pub(crate) fn healthy(&self, service: &str) -> usize {
+        self.view.services.named(service.as_bytes()).filter(|one| one.health.gets_traffic()).count()
+    }
+}
+
 impl Basis {
+    pub(super) fn presumes_failure(&self) -> bool {
+        match self {
+            Basis::Proposed(proposal) => proposal.presumes_failure,
+            basis => matches!(basis, Basis::Presumed),
+        }
+    }
+
+    /// This host, as templates get it.
+    pub(super) fn own_host(&self, cx: &Cx<'_>) -> Host {
+        match self {
+            Basis::Proposed(proposal) => Host::of(&proposal.own, cx.node),
+            _ => Host::of(&cx.node.local_member(), cx.node),
+        }
+    }
+
     pub(super) fn stale(&self) -> Option<StaleReason> {
         if let Basis::LastKnown(reason, _) = self { Some(*reason) } else { None }
     }
@@ -108,6 +150,9 @@ impl Basis {
 
     /// A view with at least the members that matter to a file whose template reads the services with these names.
     pub(super) fn view<'a>(&self, rule: &FileRule, form: &Form, names: &Names, cx: &mut Cx<'a>) -> View<'a> {
+        if let Basis::Proposed(proposal) = self {
+            return proposal.view.clone();
+        }
         let Basis::LastKnown(_, known) = self else {
             let members =
                 providers(rule, form, names, cx).unwrap_or_else(|| cx.member_cache.records(cx.node));

@@ -1,5 +1,7 @@
 //! One generated file: its contents, its state, and what is logged about it.
 
+pub(super) mod draft;
+
 use super::basis::{Basis, View, keep_presumed};
 use super::causes::Causes;
 use super::dependencies::Dependencies;
@@ -92,6 +94,8 @@ enum Progress {
 /// The result of a render, and what has gone into it.
 struct Rendered {
     contents: Result<Contents, String>,
+    /// `None` if it has failed.
+    kept: Option<Kept>,
     chosen: Chosen,
     extras: Extras,
     provenance: Provenance,
@@ -255,23 +259,12 @@ impl GeneratedFile {
             (Source::Key(key), _) => return self.copy(&key.clone(), cx),
             (Source::Template(_), template) => Form::Template(template.clone().unwrap_or_default()),
         };
-        let node = cx.node;
-        let Rendered { contents, chosen, extras, provenance } = self.render_what_it_reads(&form, now, cx);
-        if let Some((lookups, table)) = self.lookups.as_mut().zip(extras.values.as_deref()) {
-            let verdict = lookups.on_rendered(table, contents.is_ok());
-            (self.lack, self.report.lacks_values) = (verdict.err(), verdict == Ok(false));
-            verdict.map_err(|_| "values are missing")?;
+        let Rendered { contents, kept, chosen, extras, provenance } =
+            self.render_what_it_reads(&form, now, cx);
+        if let Some(kept) = kept {
+            self.report_kept(kept, cx);
         }
-        let mut contents = contents?;
-        self.report.invalid_keys = extras.invalid_keys();
-        if matches!(form, Form::Prometheus { .. }) && cx.clock.now < self.lost.until {
-            let mut lost = self.lost.names.clone();
-            lost.retain(|name| {
-                MemberHead::named(node, name.as_bytes()).is_none_or(|member| member.status == Status::Failed)
-            });
-            barred(node).for_each(|name| _ = lost.remove(&name.to_string()));
-            prometheus::keep(&mut contents, now.unwrap_or_default(), &lost);
-        }
+        let contents = self.complete(&form, contents, &extras, now, cx)?;
         (self.members, self.made_of) = (contents.members, cx.changes());
         self.log_warnings(&contents, cx);
         if contents.members < self.rule.at_least {
@@ -306,6 +299,36 @@ impl GeneratedFile {
         Ok(contents.bytes)
     }
 
+    /// Refuses a render that has lacked values, and adds the targets that only the present file remembers.
+    fn complete(
+        &mut self,
+        form: &Form,
+        contents: Result<Contents, String>,
+        extras: &Extras,
+        now: Option<&[u8]>,
+        cx: &Cx<'_>,
+    ) -> Result<Contents, String> {
+        if let Some((lookups, table)) = self.lookups.as_mut().zip(extras.values.as_deref()) {
+            let verdict = lookups.on_rendered(table, contents.is_ok());
+            self.lack = verdict.err();
+            self.report.lacks_values = verdict == Ok(false);
+            verdict.map_err(|_| "values are missing")?;
+        }
+        let mut contents = contents?;
+        self.report.invalid_keys = extras.invalid_keys();
+
+        if matches!(form, Form::Prometheus { .. }) && cx.clock.now < self.lost.until {
+            let mut lost = self.lost.names.clone();
+            lost.retain(|name| {
+                MemberHead::named(cx.node, name.as_bytes())
+                    .is_none_or(|member| member.status == Status::Failed)
+            });
+            barred(cx.node).for_each(|name| _ = lost.remove(&name.to_string()));
+            prometheus::keep(&mut contents, now.unwrap_or_default(), &lost);
+        }
+        Ok(contents)
+    }
+
     /// Gives a template only the services that it has read before, and renders it again if it asks for others.
     fn render_what_it_reads(&mut self, form: &Form, now: Option<&[u8]>, cx: &mut Cx<'_>) -> Rendered {
         let mut renders = 0;
@@ -337,11 +360,11 @@ impl GeneratedFile {
                     Some(Dependencies::new(&self.rule, form.clone(), read.clone(), &view, cx));
             }
             self.names = read;
-            let contents = result.map(|(contents, kept)| {
-                self.report_kept(kept, cx);
-                contents
-            });
-            return Rendered { contents, chosen, extras, provenance: Provenance::of(&view, form, cx) };
+            let (contents, kept) = match result {
+                Ok((contents, kept)) => (Ok(contents), Some(kept)),
+                Err(why) => (Err(why), None),
+            };
+            return Rendered { contents, kept, chosen, extras, provenance: Provenance::of(&view, form, cx) };
         }
     }
 
@@ -350,7 +373,7 @@ impl GeneratedFile {
         let mut chosen = choose_services(&self.names, choice, form, &view.members, &view.services, |name| {
             Host::distance(name, cx.node)
         });
-        if matches!(self.basis, Basis::Presumed) {
+        if self.basis.presumes_failure() {
             keep_presumed(&mut chosen, &self.names, choice, form, cx);
         }
 
@@ -393,7 +416,7 @@ impl GeneratedFile {
         cx: &Cx<'_>,
     ) -> Result<(Contents, Kept), String> {
         let (node, choice) = (cx.node, &self.rule.choice);
-        let me = Host::of(&node.local_member(), node);
+        let me = self.basis.own_host(cx);
         let mut kept = SortedMap::new();
         if self.rule.keep_last {
             kept = keep_last::instances(&self.names, choice, form, chosen, &view.members, &view.services);

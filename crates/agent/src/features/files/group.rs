@@ -31,6 +31,8 @@ pub(super) struct Group {
     running: Option<OpenRound>,
     /// Whether the next round waits for more than its time.
     is_held: bool,
+    /// Whether the round that a reload waits for has yet to begin.
+    owes_round: bool,
     /// Time at which the files are looked at, although no member has changed.
     look: Instant,
 }
@@ -64,6 +66,8 @@ struct OpenRound {
     spared: SortedSet<PathBuf>,
     /// Whether one of its files has values of the store.
     has_values: bool,
+    /// Whether a reload waits for it.
+    is_owed: bool,
 }
 
 /// Reason for a round, which decides the files that are made anew.
@@ -100,7 +104,15 @@ impl Group {
     /// A group without files, whose first round is due now.
     pub(super) fn new(reader: Reader, now: Instant) -> Group {
         let schedule = Schedule::new(now);
-        Group { reader, files: Vec::new(), schedule, running: None, is_held: false, look: now + FILE_LOOK }
+        Group {
+            reader,
+            files: Vec::new(),
+            schedule,
+            running: None,
+            is_held: false,
+            owes_round: false,
+            look: now + FILE_LOOK,
+        }
     }
 
     pub(super) fn reader(&self) -> &Reader {
@@ -111,7 +123,22 @@ impl Group {
     pub(super) fn restart(&mut self, files: Vec<GeneratedFile>, now: Instant) {
         let settle = files.iter().map(|file| file.rule.settle).max();
         self.schedule.restart(settle.unwrap_or_default(), now);
-        (self.files, self.is_held) = (files, false);
+        self.files = files;
+        self.is_held = false;
+        self.owes_round = true;
+    }
+
+    /// Has a round begin at once, and be waited for like the first one after a reload.
+    pub(super) fn refresh(&mut self, now: Instant) {
+        self.change(Urgency::Awaited, now);
+        self.owes_round = true;
+    }
+
+    /// Whether the round that a reload waits for has ended, or is held, and has given each file a state.
+    pub(super) fn has_caught_up(&self) -> bool {
+        let is_under_way = self.running.as_ref().is_some_and(|running| running.is_owed);
+        (self.is_held || !self.owes_round && !is_under_way)
+            && self.files.iter().all(|file| file.report.state.is_some())
     }
 
     /// Whether a round is under way.
@@ -222,6 +249,7 @@ impl Group {
             purpose,
             spared: SortedSet::new(),
             has_values: false,
+            is_owed: std::mem::take(&mut self.owes_round),
         };
         self.pursue(running, manifest, cx);
     }
@@ -261,15 +289,10 @@ impl Group {
         if let Some(OpenRound { awaited: Awaited::Command(command), has_values, .. }) = &self.running
             && command.id == id
         {
-            let result = command.outcome(status).map_err(|ending| {
-                if *has_values {
-                    return format!(
-                        "{ending}; its output is hidden, because it may quote a value: see 'villein doctor'"
-                    );
-                }
+            let result = command_result(command, status, output, *has_values);
+            if result.is_err() && !*has_values {
                 log_unredacted("a file's check or reload command", status, output, cx);
-                explained(ending, &redacted(status, output))
-            });
+            }
             self.advance(Answer::Ran(result), manifest, cx);
         }
     }
@@ -323,7 +346,7 @@ impl Group {
             Step::File(path, op) => {
                 let shared = running.round.shared_file();
                 let file = self.files.iter().find(|file| Some(&*file.rule.plan.path) == shared);
-                Awaited::File(start_operation(path, op, file.map(|file| &file.rule), cx))
+                Awaited::File(start_operation(FileOwner::Files, path, op, file.map(|file| &file.rule), cx))
             }
         };
         self.running = Some(running);
@@ -359,9 +382,31 @@ impl Group {
     }
 }
 
+/// Judges the end of a file's `check` or `reload`.
+pub(super) fn command_result(
+    command: &Command,
+    status: &ChildStatus,
+    output: &[u8],
+    has_values: bool,
+) -> Result<(), String> {
+    command.outcome(status).map_err(|ending| {
+        if has_values {
+            format!("{ending}; its output is hidden, because it may quote a value: see 'villein doctor'")
+        } else {
+            explained(ending, &redacted(status, output))
+        }
+    })
+}
+
 /// Has the driver work on a file. `rule` is `None` for a backup, which only the agent reads.
-fn start_operation(path: PathBuf, op: FileOp<'_>, rule: Option<&FileRule>, cx: &mut Cx<'_>) -> FileId {
-    let id = cx.ids.new_file(FileOwner::Files);
+pub(super) fn start_operation(
+    owner: FileOwner,
+    path: PathBuf,
+    op: FileOp<'_>,
+    rule: Option<&FileRule>,
+    cx: &mut Cx<'_>,
+) -> FileId {
+    let id = cx.ids.new_file(owner);
     let ownership = rule.and_then(|rule| rule.ownership.clone());
     match (op, ownership) {
         (FileOp::Replace { old: Some(old), new, .. }, ownership)

@@ -48,6 +48,10 @@ impl Groups {
         std::mem::take(&mut self.ended).into_iter().flat_map(move |at| &all[at].files)
     }
 
+    pub(super) fn have_caught_up(&self) -> bool {
+        self.all.iter().all(Group::has_caught_up)
+    }
+
     /// The groups whose round is under way.
     pub(super) fn busy(&self) -> impl Iterator<Item = &Group> {
         self.busy.iter().map(|at| &self.all[*at])

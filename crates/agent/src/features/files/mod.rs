@@ -18,6 +18,7 @@ mod loaded;
 mod lookups;
 mod manifest;
 mod mounts;
+mod preview;
 mod provenance;
 mod report;
 pub(crate) mod round;
@@ -25,6 +26,8 @@ mod schedule;
 mod shortage;
 pub(crate) mod values;
 
+pub(crate) use self::basis::Proposal;
+pub(crate) use self::preview::{Fate, FileEffect, FilePreview};
 pub(crate) use self::report::{Blocker, FileReport, FileState, HoldReason, Report, Wait, summary};
 
 use self::basis::{Basis, Memory};
@@ -100,6 +103,8 @@ pub(crate) enum Input<'a> {
     BadNews,
     /// A host was expelled, or has come back.
     BarredChanged,
+    /// A reload waits until all files follow the present state.
+    Refresh,
     /// Another host waits until the files that route to this member are up to date.
     Hurry(&'a Member),
     /// The store's answer for a scope that templates read.
@@ -154,6 +159,7 @@ impl Files {
             Input::Host { before, now, change } => self.on_host([before, now], change, cx),
             Input::BadNews => self.seen.has_bad_news = true,
             Input::BarredChanged => self.groups.change(|group| group.change(Urgency::Bad, cx.clock.now)),
+            Input::Refresh => self.groups.change(|group| group.refresh(cx.clock.now)),
             Input::Hurry(member) => self.hurry(member, cx),
             Input::Value(scope, outcome) => self.values.on_answer(scope, outcome, cx),
             Input::File(id, result) => self.on_file(id, result, cx),

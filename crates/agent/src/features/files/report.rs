@@ -104,6 +104,16 @@ impl<'a> Report<'a> {
         self.0.groups.files().any(|file| file.names_service(service))
     }
 
+    /// Whether the agent has started, and does not stop.
+    pub(crate) fn is_running(self) -> bool {
+        self.0.is_running
+    }
+
+    /// Whether each file has been written, held or refused since the last reload or refresh, and its `reload` has ended.
+    pub(crate) fn have_caught_up(self) -> bool {
+        self.0.groups.have_caught_up()
+    }
+
     pub(crate) fn has_files(self) -> bool {
         self.0.has_files()
     }

@@ -23,6 +23,9 @@ use villein_core::text::Text;
 /// Extension of the file that `check` reads.
 const DRAFT: &str = "villein-new";
 
+/// The same for the preview of a reload, which may run beside a round.
+const PREVIEW: &str = "villein-preview";
+
 /// Extension of the file that keeps the old contents until the reload.
 const BACKUP: &str = "villein-old";
 
@@ -166,7 +169,9 @@ impl Round {
             Stage::LookBeside => Step::File(beside(path, BACKUP), FileOp::Read),
             Stage::Make => Step::Make(path, part.now.as_deref()),
             Stage::Draft => Step::File(beside(path, DRAFT), FileOp::Keep(new)),
-            Stage::Check => Step::Run(command(check.as_deref().unwrap_or_default(), &beside(path, DRAFT))),
+            Stage::Check => {
+                Step::Run(check_command(check.as_deref().unwrap_or_default(), &beside(path, DRAFT)))
+            }
             Stage::Tidy(_) => Step::File(beside(path, DRAFT), FileOp::Remove),
             Stage::LookFirst => Step::File(beside(path, ORIGINAL), FileOp::Read),
             Stage::KeepFirst => Step::File(
@@ -445,7 +450,15 @@ pub(super) fn fingerprint(bytes: &[u8]) -> String {
 /// Whether this is the path of a draft or a backup, which is never a link.
 pub fn is_sidecar(path: &Path) -> bool {
     let is_hidden = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
-    is_hidden && path.extension().is_some_and(|end| [DRAFT, BACKUP, ORIGINAL].iter().any(|own| end == *own))
+    is_hidden
+        && path
+            .extension()
+            .is_some_and(|end| [DRAFT, PREVIEW, BACKUP, ORIGINAL].iter().any(|own| end == *own))
+}
+
+/// Path of the draft that the preview of a reload has checked.
+pub(super) fn preview_path(path: &Path) -> PathBuf {
+    beside(path, PREVIEW)
 }
 
 /// Path of a file beside this one. Its name begins with a dot and has an end of its own, so that no service takes it for
@@ -459,7 +472,7 @@ fn beside(path: &Path, end: &str) -> PathBuf {
 }
 
 /// The command line, with the path for each `{}`.
-fn command(line: &[u8], path: &Path) -> Vec<u8> {
+pub(super) fn check_command(line: &[u8], path: &Path) -> Vec<u8> {
     let path = shell_word(&path.to_string_lossy());
     let line = String::from_utf8_lossy(line);
     line.replace("{}", &path).into_bytes()

@@ -113,6 +113,12 @@ impl Cache {
         Some(slot.failure.map_or(Ok(()), Err))
     }
 
+    /// A copy of all cached results.
+    pub(super) fn cached(&self) -> SortedMap<Scope, Outcome> {
+        let found = self.slots.iter().filter(|(_, slot)| slot.found().is_some());
+        found.filter_map(|(scope, slot)| Some((scope.clone(), slot.outcome.clone()?))).collect()
+    }
+
     /// Fetches what the templates read, and gives them what has arrived.
     pub(super) fn on_tick(&mut self, groups: &mut Groups, cx: &mut Cx<'_>) {
         let lookups = || groups.files().filter_map(|file| file.lookups.as_ref());

@@ -22,10 +22,10 @@ impl Health {
         let mut in_tag = self.services.for_tag();
         let wanted: Vec<Service> = in_tag.iter().map(|one| one.service.clone()).collect();
         in_tag.truncate(self.fitted(&tags, protocol).services);
-        let (mut listed, mut left_out) = self.fit_list(&in_tag, true, cx);
+        let (mut listed, mut left_out) = fit_list(self.services.announced(), &in_tag, true, cx);
         if !left_out.is_empty() {
             // Details of health must never cost an instance its place.
-            (listed, left_out) = self.fit_list(&in_tag, false, cx);
+            (listed, left_out) = fit_list(self.services.announced(), &in_tag, false, cx);
         }
         if left_out.is_empty() {
             self.excess = None;
@@ -49,30 +49,6 @@ impl Health {
             self.list = Some(list.clone());
             cx.emit(Effect::Announce(ListPart::Instances(list)));
         }
-    }
-
-    /// The entries of the list, and the labels of the instances for which it has no room.
-    fn fit_list(&self, in_tag: &[Endpoint], with_details: bool, cx: &Cx<'_>) -> (Vec<Instance>, Vec<String>) {
-        let room = cx.capabilities.catalog_room();
-        let (mut listed, mut size, mut left_out) = (Vec::new(), Size::default(), Vec::new());
-        // The tag has no place for an ID or a failure.
-        let needs_list = |one: &Endpoint| {
-            one.id != one.service.name || with_details && one.failure.is_some() || !in_tag.contains(one)
-        };
-        for mut endpoint in self.services.announced().filter(needs_list) {
-            if !with_details {
-                endpoint.failure = None;
-                endpoint.service.tags.remove(WARNING_TAG.as_bytes());
-            }
-            let instance = endpoint.listed();
-            if (size + Size::of(&instance)).fits(room) {
-                size = size + Size::of(&instance);
-                listed.push(instance);
-            } else {
-                left_out.push(endpoint.label());
-            }
-        }
-        (listed, left_out)
     }
 
     /// Passes on the states of single checks if one has changed. Only the Consul API has a use for them.
@@ -104,4 +80,33 @@ impl Health {
     pub(super) fn unavailable_tag(&self) -> Option<String> {
         out_of_service::sentence(self.report().unavailable())
     }
+}
+
+/// The entries of the list, and the labels of the instances for which it has no room.
+pub(super) fn fit_list(
+    all: impl Iterator<Item = Endpoint>,
+    in_tag: &[Endpoint],
+    with_details: bool,
+    cx: &Cx<'_>,
+) -> (Vec<Instance>, Vec<String>) {
+    let room = cx.capabilities.catalog_room();
+    let (mut listed, mut size, mut left_out) = (Vec::new(), Size::default(), Vec::new());
+    // The tag has no place for an ID or a failure.
+    let needs_list = |one: &Endpoint| {
+        one.id != one.service.name || with_details && one.failure.is_some() || !in_tag.contains(one)
+    };
+    for mut endpoint in all.filter(needs_list) {
+        if !with_details {
+            endpoint.failure = None;
+            endpoint.service.tags.remove(WARNING_TAG.as_bytes());
+        }
+        let instance = endpoint.listed();
+        if (size + Size::of(&instance)).fits(room) {
+            size = size + Size::of(&instance);
+            listed.push(instance);
+        } else {
+            left_out.push(endpoint.label());
+        }
+    }
+    (listed, left_out)
 }

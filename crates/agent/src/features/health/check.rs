@@ -5,12 +5,13 @@
 //! started yet, and [`Retries`] notice soon when it has. Invariant: one run at a time.
 
 use super::listeners::Listeners;
-use super::probe::Run;
+use super::probe::{Run, is_http_path};
 use super::retries::Retries;
 use crate::config::entry::check::{CheckRule, CheckTarget, Method};
 use crate::config::entry::service::ReportedState;
 use crate::cx::Cx;
 use crate::cx::child::{Command, log_unredacted};
+use crate::cx::ids::ChildOwner;
 use crate::io::{ChildId, ChildStatus, Clock, http_response};
 use crate::limits::{
     CHECK_AWAITED, CHECK_FLAPPING, INSTANCE_WARM_UP, INSTANCE_WARM_UP_PAUSE, UNVERIFIED_CHECK,
@@ -56,6 +57,8 @@ pub(super) struct Check {
     is_busy: bool,
     /// Whether the server's last greeting said that it has banned this host. Other hosts still reach it.
     pub(super) is_banned: bool,
+    /// Whether its command is no program, and looks like the path of a URL.
+    pub(super) is_http_path: bool,
     /// Since when another container may have taken its port unnoticed. One failure is final then, and no success counts.
     unverified_since: Option<Instant>,
     /// Whether its instance has other checks, so that messages must name it.
@@ -115,6 +118,7 @@ impl Check {
             is_held: false,
             is_busy: false,
             is_banned: false,
+            is_http_path: false,
             unverified_since: None,
             has_siblings: false,
             last: None,
@@ -233,6 +237,11 @@ impl Check {
         !self.is_held && !self.awaits_docker() && self.rule.method.runs()
     }
 
+    /// Whether it is new or has changed, and has not ended a run since.
+    pub(super) fn awaits_first_result(&self) -> bool {
+        self.may_start() && !self.rule.warms_up && self.successes == 0 && self.failures == 0
+    }
+
     fn awaits_docker(&self) -> bool {
         self.unverified_since.is_some() && (self.is_failing || self.is_pending)
     }
@@ -306,7 +315,7 @@ impl Check {
 
         self.retried_at = (!is_regular).then_some(now);
         self.retries.on_start();
-        self.running = Some(Run::start(&self.rule, listeners, cx));
+        self.running = Some(Run::start(ChildOwner::Health, &self.rule, listeners, cx));
     }
 
     fn interval(&self, now: Instant) -> Duration {
@@ -329,7 +338,7 @@ impl Check {
         cx: &mut Cx<'_>,
     ) -> bool {
         let Some(running) = self.running.as_mut().filter(|running| running.id() == id) else { return false };
-        let result = match running.follow_redirect(&self.rule, output, cx) {
+        let result = match running.follow_redirect(ChildOwner::Health, &self.rule, output, cx) {
             Ok(true) => return false,
             Ok(false) => running.result(&self.rule, status, output, cx.settings.node.addr.ip()),
             Err(why) => Err(why),
@@ -337,6 +346,7 @@ impl Check {
         let (was_failing, was_busy) = (self.is_failing, self.is_busy);
         self.is_busy = self.rule.options.warns_when_busy && http_response::status(output) == Some(429);
         self.is_banned = matches!(self.rule.method, Method::Tcp(_)) && mysql::is_ban(output);
+        self.is_http_path = is_http_path(&self.rule, status);
         let has_changed = self.end(result, cx) || self.is_busy != was_busy;
         if self.is_failing && !was_failing {
             let subject = format!("{} {}", self.rule.target.word(), self.rule.name);

@@ -32,10 +32,10 @@ impl Listeners {
     }
 
     /// Starts a query, or joins one that has just started. `None` if each check has to ask for its own port.
-    pub(super) fn query(&mut self, cx: &mut Cx<'_>) -> Option<ChildId> {
+    pub(super) fn query(&mut self, owner: ChildOwner, cx: &mut Cx<'_>) -> Option<ChildId> {
         let now = cx.clock.now;
         if cx.capabilities.all_actions && (self.awaited.is_none() || self.queried_at != Some(now)) {
-            let id = cx.ids.new_child(ChildOwner::Health);
+            let id = cx.ids.new_child(owner);
             cx.out.list_listeners(id, self.ports.clone());
             (self.awaited, self.queried_at) = (Some(id), Some(now));
         }
@@ -46,7 +46,7 @@ impl Listeners {
     pub(super) fn refresh(&mut self, cx: &mut Cx<'_>) {
         let is_old = self.queried_at.is_none_or(|at| at + LISTENERS_PAUSE <= cx.clock.now);
         if is_old && !self.ports.is_empty() {
-            self.query(cx);
+            self.query(ChildOwner::Health, cx);
         }
     }
 

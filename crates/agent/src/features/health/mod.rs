@@ -11,6 +11,7 @@ mod backup;
 mod check;
 mod checks;
 mod drains;
+mod forecast;
 mod instance;
 mod listeners;
 mod probe;
@@ -19,10 +20,13 @@ mod retries;
 mod saved;
 mod services;
 mod timer;
+mod trial;
 
 pub(crate) use self::check::{CheckOutcome, CheckResult};
+pub(crate) use self::forecast::Verdicts;
 pub(crate) use self::report::{Blocker, Excess, ExpectedCheck, Report};
 pub(crate) use self::saved::without_drains;
+pub(crate) use self::trial::Trial;
 
 use self::backup::Backup;
 use self::check::Check;

@@ -2,7 +2,8 @@
 
 use super::listeners::Listeners;
 use crate::config::entry::check::{
-    CheckRule, Method, NOT_FOUND_STATUS, ProbeOptions, Url, http_path_hint, resembles_http_path,
+    CheckRule, Method, NOT_EXECUTABLE_STATUS, NOT_FOUND_STATUS, ProbeOptions, Url, http_path_hint,
+    resembles_http_path,
 };
 use crate::config::entry::http_check::HttpCheck;
 use crate::cx::Cx;
@@ -31,21 +32,26 @@ pub(super) enum Run {
 }
 
 impl Run {
-    pub(super) fn start(rule: &CheckRule, listeners: &mut Listeners, cx: &mut Cx<'_>) -> Run {
+    pub(super) fn start(
+        owner: ChildOwner,
+        rule: &CheckRule,
+        listeners: &mut Listeners,
+        cx: &mut Cx<'_>,
+    ) -> Run {
         let id = match &rule.method {
             Method::Nothing | Method::Reported(_) => unreachable!("such a check never starts"),
             Method::Command(line) => {
-                return Run::Command(Command::start(ChildOwner::Health, line, rule.timeout, cx));
+                return Run::Command(Command::start(owner, line, rule.timeout, cx));
             }
-            Method::Tcp(url) => connect(rule, url, None, rule.timeout, cx),
-            Method::Http(url, http) => connect(rule, url, Some(http), rule.timeout, cx),
+            Method::Tcp(url) => connect(owner, rule, url, None, rule.timeout, cx),
+            Method::Http(url, http) => connect(owner, rule, url, Some(http), rule.timeout, cx),
             Method::Accepts(port) => {
-                let id = cx.ids.new_child(ChildOwner::Health);
+                let id = cx.ids.new_child(owner);
                 cx.out.probe_accepts(id, SocketAddr::new(address(rule, cx), *port), rule.timeout);
                 id
             }
-            Method::Listens(port) => listeners.query(cx).unwrap_or_else(|| {
-                let id = cx.ids.new_child(ChildOwner::Health);
+            Method::Listens(port) => listeners.query(owner, cx).unwrap_or_else(|| {
+                let id = cx.ids.new_child(owner);
                 cx.out.probe(id, Probe::Listeners { port: *port });
                 id
             }),
@@ -56,6 +62,7 @@ impl Run {
     /// Goes on with the next request if `output` is a redirect to follow, and returns whether it has. `Err` ends the run.
     pub(super) fn follow_redirect(
         &mut self,
+        owner: ChildOwner,
         rule: &CheckRule,
         output: &[u8],
         cx: &mut Cx<'_>,
@@ -76,7 +83,7 @@ impl Run {
             return Err(format!("it redirects more than {CHECK_REDIRECTS} times"));
         }
         let to = http.redirect(from, location, address(rule, cx))?;
-        *id = connect(rule, &to, Some(http), until.since(cx.clock.now), cx);
+        *id = connect(owner, rule, &to, Some(http), until.since(cx.clock.now), cx);
         *redirected = Some((count + 1, to.into()));
         Ok(true)
     }
@@ -122,14 +129,18 @@ impl Run {
     }
 }
 
-/// Adds the remedy to the failure of a command that was probably meant as an HTTP path.
+/// Whether a command has failed because it is no program, and was probably meant as an HTTP path.
+pub(super) fn is_http_path(rule: &CheckRule, status: &ChildStatus) -> bool {
+    // A shell cannot execute a directory, such as `/`, and does not find any other such path.
+    let is_no_program = [NOT_EXECUTABLE_STATUS, NOT_FOUND_STATUS]
+        .iter()
+        .any(|code| *status == ChildStatus::Exited((*code).into()));
+    is_no_program && matches!(&rule.method, Method::Command(line) if resembles_http_path(line))
+}
+
+/// Adds the remedy to the failure of such a command.
 fn with_hint(why: String, rule: &CheckRule, status: &ChildStatus) -> String {
-    let is_path = matches!(&rule.method, Method::Command(line) if resembles_http_path(line));
-    if is_path && *status == ChildStatus::Exited(NOT_FOUND_STATUS.into()) {
-        format!("{why} ({})", http_path_hint(rule.target))
-    } else {
-        why
-    }
+    if is_http_path(rule, status) { format!("{why} ({})", http_path_hint(rule.target)) } else { why }
 }
 
 /// What a URL without a host means.
@@ -139,13 +150,14 @@ fn address(rule: &CheckRule, cx: &Cx<'_>) -> IpAddr {
 
 /// Starts a TCP or HTTP probe.
 fn connect(
+    owner: ChildOwner,
     rule: &CheckRule,
     url: &Url,
     http: Option<&HttpCheck>,
     longest: Duration,
     cx: &mut Cx<'_>,
 ) -> ChildId {
-    let (id, own, options) = (cx.ids.new_child(ChildOwner::Health), address(rule, cx), &rule.options);
+    let (id, own, options) = (cx.ids.new_child(owner), address(rule, cx), &rule.options);
     let (host, port) = (url.host(own), url.port);
     let mut request = http.map(|http| http.request(url, own)).unwrap_or_default();
     // Drivers of all releases can do this much. The address of an instance is never link-local.

@@ -48,6 +48,8 @@ pub(crate) struct ExpectedCheck<'a> {
     pub(crate) is_flapping: bool,
     /// Whether the result is what Docker says of a container.
     pub(crate) is_held: bool,
+    /// Whether its command is no program, and looks like the path of a URL.
+    pub(crate) is_http_path: bool,
 }
 
 /// Services that are not announced, because the tags have no room for them.
@@ -168,6 +170,7 @@ impl<'a> Report<'a> {
                 last: check.last.as_ref()?,
                 is_flapping,
                 is_held: check.is_held && may_be_container,
+                is_http_path: check.is_http_path,
             })
         })
     }

@@ -4,6 +4,7 @@
 
 use super::check::Check;
 use super::drains::{Drains, Expiry, covers};
+use super::forecast::first_state;
 use super::instance::{LocalService, run_of};
 use super::saved::{SavedHealth, SavedService};
 use super::timer::Now;
@@ -151,7 +152,42 @@ impl Services {
         self.all.iter().map(|local| self.announce(local))
     }
 
-    /// The same, each with its source.
+    /// The same after a reload with these rules. `verdicts` says by ID whether the checks that were tried have passed.
+    pub(super) fn forecast(
+        &self,
+        rules: &[ServiceRule],
+        verdicts: &SortedMap<String, bool>,
+    ) -> Vec<Endpoint> {
+        let mut all = Vec::new();
+        for rule in rules {
+            let known = self.all.iter().find(|local| local.label() == rule.checks[0].name);
+            let has_passed = verdicts.get(&rule.endpoint.id).copied();
+            let state = match known {
+                _ if self.drains.cover(rule) => State::Drained,
+                Some(local)
+                    if has_passed.is_none() && rule.checks.iter().any(|check| check.method.runs()) =>
+                {
+                    local.health()
+                }
+                _ => first_state(rule, has_passed),
+            };
+
+            let mut endpoint = match known {
+                Some(local) if local.rule == *rule => local.announce(state),
+                _ => rule.endpoint.clone(),
+            };
+            endpoint.service.state = state;
+            all.push(endpoint);
+        }
+
+        let discovered = self.all.iter().filter(|local| local.rule.source != Source::File);
+        let kept =
+            discovered.filter(|local| !rules.iter().any(|rule| rule.endpoint.id == local.rule.endpoint.id));
+        all.extend(kept.map(|local| self.announce(local)));
+        all
+    }
+
+    /// The same as [`announced`](Services::announced), each with its source.
     pub(super) fn with_sources(&self) -> impl Iterator<Item = (Endpoint, &Source)> {
         self.all.iter().map(|local| (self.announce(local), &local.rule.source))
     }

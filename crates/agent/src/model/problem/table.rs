@@ -175,7 +175,7 @@ problems! {
         /// The services of a host do not fit into its tags.
         ServicesNotAdvertised = "services-not-advertised": Critical, SETTINGS, Part("services"), [tags_too_long];
         /// The check of an instance fails, so the instance gets no traffic.
-        InstanceFailing = "instance-failing": Warning, SERVICE, Instance, [failing_service, held_container],
+        InstanceFailing = "instance-failing": Warning, SERVICE, Instance, [failing_service, held_container, path_as_service_check],
             repair: Repair::InstanceHealthy;
         /// The check of an instance keeps failing and recovering.
         InstanceFlapping = "instance-flapping": Warning, SERVICE, Instance, [flapping_check], repair: Repair::InstanceHealthy;
@@ -191,7 +191,7 @@ problems! {
         /// Members that run Serf or an old release cannot see all instances.
         InstancesUnseen = "instances-unseen": Info, SETTINGS, Described, [unseen_instances];
         /// A host check fails, so the host is out of service.
-        CheckFailing = "check-failing": Warning, CHECK, Check, [failing_check], repair: Repair::HostInService;
+        CheckFailing = "check-failing": Warning, CHECK, Check, [failing_check, path_as_host_check], repair: Repair::HostInService;
         /// A host check keeps failing and recovering.
         CheckFlapping = "check-flapping": Warning, CHECK, Check, [flapping_check], repair: Repair::HostInService;
         /// An agent has dropped instances, because the cluster is far above its [limit](../guides/service-discovery.md#limits).

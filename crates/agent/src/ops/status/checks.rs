@@ -46,7 +46,9 @@ fn of_check(check: &ExpectedCheck<'_>, now: Instant) -> Option<Problem> {
     };
     let failing = |since: Instant, why: &str| {
         let remedy = match check.target {
+            CheckTarget::Host if check.is_http_path => remedy::path_as_host_check(),
             CheckTarget::Host => remedy::failing_check(),
+            CheckTarget::Service if check.is_http_path => remedy::path_as_service_check(),
             CheckTarget::Service if check.is_held => remedy::held_container(),
             CheckTarget::Service => remedy::failing_service(),
         };

@@ -143,6 +143,9 @@ enum Waiting {
 impl StatusCollector {
     #[inline]
     pub(crate) fn handle(&mut self, input: Input, doctor: &mut Doctor, view: View<'_>, cx: &mut Cx<'_>) {
+        if input == Input::Reload {
+            self.forget_overview();
+        }
         if input == Input::Tick
             && self.deadline().is_some()
             && let Some(round) = self.round.take()
@@ -177,6 +180,11 @@ impl StatusCollector {
         } else {
             self.respond(client, view, cx);
         }
+    }
+
+    /// A script may run `status` in the same second as a reload, and must see its result.
+    pub(crate) fn forget_overview(&mut self) {
+        self.cached = None;
     }
 
     /// Finds the problems that the hosts know of, and then has `doctor` test the network.

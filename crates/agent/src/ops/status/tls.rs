@@ -78,6 +78,18 @@ impl TlsListeners {
         }
     }
 
+    /// Whether the files of a listener are being read.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.0.iter().any(|listener| listener.reading_since.is_some())
+    }
+
+    /// A sentence for each listener whose files do not work.
+    pub(crate) fn failures(&self) -> impl Iterator<Item = String> {
+        self.0
+            .iter()
+            .filter_map(|listener| Some(format!("{}: {}", listener.consequence(), listener.error.as_ref()?)))
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.0.iter().filter_map(Listener::deadline).min()
     }

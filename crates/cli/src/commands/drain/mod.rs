@@ -203,6 +203,9 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Resu
         warn_of_unaware(&catalog, host, targets);
         let has_notes = villein_rpc::internal::has_extensions(&catalog.stats);
         let own: Vec<_> = own.iter().flat_map(|own| own.all_instances()).collect();
+        if !args.off {
+            note_whole_services(&own, targets);
+        }
         let mut remaining = Vec::new();
         for target in targets.iter().filter(|_| args.off) {
             for other in drain::remaining(&catalog.stats, &own, target, targets) {
@@ -245,6 +248,18 @@ pub(super) fn how_to_end(drain: &Target) -> (String, String) {
         Target::Host | Target::Shutdown => String::new(),
     };
     (described(drain).unwrap_or_else(|| "this host".to_owned()), format!("villein drain -off{flag}"))
+}
+
+/// Targets add up, although `-service=web -instance=green` reads as if the second narrowed the first.
+fn note_whole_services(own: &[Instance<'_>], targets: &[Target]) {
+    for instance in own.iter().filter(|one| targets.contains(&Target::Instance(one.id().into()))) {
+        if targets.iter().any(|target| matches!(target, Target::Service(_)) && target.covers(instance)) {
+            let (service, id) = (instance.service().0, instance.id());
+            warn(&format!(
+                "Note: -service={service} drains all instances of {service} on this host. To drain only {id}, omit -service."
+            ));
+        }
+    }
 }
 
 /// Names the older agents, if a target has an instance that is not in the host's tag.

@@ -64,7 +64,8 @@ pub(super) fn settled(line: &str, reference: &str, ours: &str) -> (String, Strin
 
 /// The synopses are ours, and so are some commands; the layout is checked.
 fn command_list(text: &str) -> String {
-    const VILLEIN_ONLY: [&str; 23] = [
+    const VILLEIN_ONLY: [&str; 24] = [
+        "reload",
         "compose",
         "config",
         "from-consul",

@@ -11,3 +11,4 @@ mod lock;
 mod pair;
 mod priority;
 mod redis;
+mod reload;

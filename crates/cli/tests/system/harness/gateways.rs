@@ -98,7 +98,7 @@ impl Gateways {
         self.agents[host].signal("HUP");
     }
 
-    fn configure(&self, host: &str, duty: Option<&Value>) {
+    pub(crate) fn configure(&self, host: &str, duty: Option<&Value>) {
         let run_dir = self.dir.path(&format!("{host}.run"));
         fs::create_dir_all(&run_dir).expect("the directory is writable");
         let settings = json!({

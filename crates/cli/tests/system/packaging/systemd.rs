@@ -114,6 +114,52 @@ fn config_that_is_not_in_effect_is_a_warning() {
     }
 }
 
+#[test]
+fn reload_command_works_with_and_without_private_copies() {
+    let Some(host) = Host::boot("previews") else { return };
+    let configure = |keys: &str| {
+        host.configure(&format!(r#"{{"bind": "127.0.0.1", "rpc_socket": "/run/villein/rpc.sock"{keys}}}"#));
+    };
+    let copies = || host.run("cd /run/villein-settings && ls -lnA && cat *").stdout;
+
+    for is_hardened in [false, true] {
+        configure("");
+        if is_hardened {
+            harden(&host, "");
+        }
+        expect(&host, 0, "systemctl restart villein");
+        let before = copies();
+
+        configure(r#", "profile": "fast""#);
+        assert!(expect(&host, 1, "/villein reload").contains(" /etc/villein/agent.json:1: 'profile'"));
+        configure(
+            r#", "tags": {"role": "new"}, "checks": [{"name": "user", "command": "id -un >/run/villein/user"}]"#,
+        );
+        assert!(expect(&host, 0, "/villein reload -dry-run").contains("tags[role]"));
+        assert_eq!(copies(), before);
+        assert_eq!(
+            expect(&host, 0, "cat /run/villein/user"),
+            if is_hardened { "villein\n" } else { "root\n" }
+        );
+
+        expect(&host, 0, "/villein reload && /villein members | grep role=new");
+        host.wait_for("ActiveState", "active");
+    }
+    assert!(copies().contains(r#""role": "new""#), "{}", copies());
+
+    let unprivileged = host.run("setpriv --reuid=villein --regid=villein --clear-groups /villein reload");
+    assert!(unprivileged.stderr.contains("only root can renew"), "{unprivileged:?}");
+}
+
+#[test]
+fn keyring_file_without_a_key_keeps_the_unit_down() {
+    let Some(host) = Host::boot("keyless") else { return };
+    host.configure(r#"{"bind": "127.0.0.1", "keyring_file": "/var/lib/villein/keyring.json"}"#);
+    assert_ne!(host.run("systemctl start villein").status, Some(0));
+    host.wait_for("ActiveState", "failed");
+    assert_eq!(host.setting("ExecMainStatus"), "78");
+}
+
 /// The handler's output goes to an agent that exits after the first line.
 #[test]
 fn handler_may_restart_the_unit() {

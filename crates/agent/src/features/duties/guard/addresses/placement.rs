@@ -46,6 +46,13 @@ impl fmt::Display for Obstacle {
     }
 }
 
+impl Obstacle {
+    /// Why a host with this network could not hold a group; `None` if it could.
+    pub fn find(group: &AddressGroup, network: &NetworkState) -> Option<Obstacle> {
+        Placement::new(group, network).err()
+    }
+}
+
 /// The index of the interface for each address and each route of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Placement {

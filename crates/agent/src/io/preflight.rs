@@ -1,0 +1,54 @@
+//! The question what the configuration on disk would do on this machine, and its answer. Nothing is changed for it.
+
+use super::ConfigFile;
+use serde::{Deserialize, Serialize};
+
+/// The files to read, and those to compare them with.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct PreflightRequest {
+    /// The files and directories with which the agent was started.
+    pub paths: Vec<Vec<u8>>,
+    /// Whether the files are in the subdirectory for staged copies. The answer names them as if they were not.
+    pub is_staged: bool,
+    /// The files in effect. What is wrong with those already is not caused by the new ones.
+    pub current: Vec<ConfigFile>,
+}
+
+/// The files on disk, and what this machine says of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Preflight {
+    /// The files as they were read.
+    pub files: Vec<ConfigFile>,
+    /// The errors that only these files have.
+    pub errors: Vec<SettingError>,
+    /// Their other errors and their warnings, each with its file and line.
+    pub warnings: Vec<String>,
+    /// The lines that a reload logs, as in `Input::Remarks`.
+    pub log_lines: Vec<String>,
+    /// The duties with new addresses or routes that this host cannot hold.
+    pub obstacles: Vec<AddressObstacle>,
+}
+
+/// An error in a setting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SettingError {
+    /// The place of the value, such as `files[2].path`; may be empty.
+    pub key: String,
+    /// The message, with the file and line.
+    pub text: String,
+    /// Whether it keeps the agent from starting.
+    pub is_fatal: bool,
+}
+
+/// Why a duty's new addresses cannot be placed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddressObstacle {
+    /// The name of the duty.
+    pub duty: Vec<u8>,
+    /// A phrase for people.
+    pub why: String,
+    /// Whether another program holds the address or route, as keepalived does until it hands over.
+    pub is_held_by_other: bool,
+    /// Whether the duty's present addresses cannot be placed either.
+    pub was_blocked: bool,
+}

@@ -1,0 +1,104 @@
+//! Waits until a reload has had its whole effect, and reports the parts that have failed.
+//!
+//! Invariant: success means that each generated file is written and its `reload` has ended, or that the file is named as waiting.
+
+use super::findings::Findings;
+use crate::cx::Cx;
+use crate::cx::effect::Effect;
+use crate::features::files::{FileState, HoldReason};
+use crate::limits::RELOAD_WAIT;
+use crate::ops::View;
+use villein_core::time::Instant;
+
+#[derive(Debug)]
+pub(super) struct Completion {
+    awaited: Awaited,
+    until: Instant,
+    /// Whether the next step can be judged without any further input.
+    is_due: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Awaited {
+    Settings,
+    /// The first results of new checks. The files may list this host's own instances.
+    Checks,
+    Files,
+}
+
+impl Completion {
+    pub(super) fn new(now: Instant) -> Completion {
+        Completion { awaited: Awaited::Settings, until: now + RELOAD_WAIT, is_due: false }
+    }
+
+    pub(super) fn on_applied(&mut self) {
+        if self.awaited == Awaited::Settings {
+            self.awaited = Awaited::Checks;
+            self.is_due = true;
+        }
+    }
+
+    /// Returns whether the reload has ended.
+    pub(super) fn advance(&mut self, findings: &mut Findings, view: View<'_>, cx: &mut Cx<'_>) -> bool {
+        self.is_due = false;
+        let is_late = self.until <= cx.clock.now;
+        match self.awaited {
+            Awaited::Files if has_settled(view, cx) => {}
+            _ if is_late => {
+                findings.fail(format!("it has not ended within {} minutes", RELOAD_WAIT.as_secs() / 60));
+            }
+            Awaited::Checks if !view.features.health.report().awaits_first_results() => {
+                cx.emit(Effect::RefreshFiles);
+                self.awaited = Awaited::Files;
+                self.is_due = true;
+                return false;
+            }
+            Awaited::Settings | Awaited::Checks | Awaited::Files => return false,
+        }
+
+        report_settings(findings, view);
+        report_files(findings, view, cx);
+        true
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        if self.is_due { Instant::ORIGIN } else { self.until }
+    }
+}
+
+fn has_settled(view: View<'_>, cx: &Cx<'_>) -> bool {
+    let files = view.features.files.report();
+    // An agent that does not know the cluster may begin no update, for any length of time.
+    let cannot_begin =
+        (cx.stale_services().is_some() || !files.is_running()) && files.waits().next().is_none();
+    (files.have_caught_up() || cannot_begin) && !view.local.tls.is_loading()
+}
+
+fn report_settings(findings: &mut Findings, view: View<'_>) {
+    for key in &view.local.config.unapplied().invalid {
+        findings
+            .fail(format!("'{key}' is invalid, so it was not applied, and the agent would not start again"));
+    }
+    for failure in view.local.tls.failures() {
+        findings.fail(failure);
+    }
+}
+
+fn report_files(findings: &mut Findings, view: View<'_>, cx: &Cx<'_>) {
+    for (path, file) in view.features.files.report().files() {
+        match (&file.state, cx.stale_services()) {
+            (Some(FileState::Current { .. }), _) => {}
+            (Some(FileState::Failed { why, .. }), _) => {
+                findings.fail(format!("{path} was not updated: {why}"));
+            }
+            (Some(FileState::Held(reason @ HoldReason::NoValues(_))), _) => {
+                findings.fail(format!("{path} was not updated: {reason}"));
+            }
+            (Some(FileState::Held(reason)), _) => {
+                findings.report.waiting.push(format!("{path}: {reason}").into());
+            }
+            (None, Some(reason)) => findings.report.waiting.push(format!("{path}: {reason}").into()),
+            (None, None) => findings.fail(format!("{path} has not been written yet")),
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Reports and judges what a reload does to the generated files.
+//!
+//! Invariant: the contents of a file that reads the store never enter the report.
+
+use super::findings::{Action, Findings, HarmKind, Kind};
+use crate::config::Dynamic;
+use crate::features::files::{Fate, FileEffect, HoldReason, Proposal};
+use crate::limits::PREVIEW_BYTES;
+use crate::text::escape;
+use villein_rpc::internal::reload::{FileChange, state};
+
+/// `effects` has one element for each entry of the new settings.
+pub(super) fn evaluate(
+    effects: &[FileEffect],
+    proposed: &Dynamic,
+    current: &Dynamic,
+    proposal: &Proposal,
+    findings: &mut Findings,
+) {
+    // Otherwise a file with the same entry and template is rendered from what it is rendered from now.
+    let changes_host = proposed.services != current.services || proposed.checks != current.checks;
+
+    let mut room = PREVIEW_BYTES;
+    for (effect, rule) in effects.iter().zip(&proposed.files) {
+        let is_new = !current.files.iter().any(|old| old.plan.path == rule.plan.path);
+        if effect.is_redefined {
+            findings.change(
+                Kind::File,
+                &effect.path,
+                if is_new { Action::Added } else { Action::Changed },
+                "",
+            );
+        }
+
+        let change = describe(effect, &mut room);
+        let is_written = change.state == state::CHANGED || change.state == state::CREATED;
+        findings.report.has_changes |= effect.is_redefined || is_written;
+        findings.report.files.push(change);
+        for warning in &effect.warnings {
+            findings.warn(format!("{}: {warning}", effect.path));
+        }
+
+        evaluate_losses(effect, proposal, findings);
+        if (effect.is_redefined || changes_host) && !effect.was_failing {
+            evaluate_failures(effect, is_new, findings);
+        }
+    }
+
+    for old in
+        current.files.iter().filter(|old| !proposed.files.iter().any(|rule| rule.plan.path == old.plan.path))
+    {
+        let path = escape::line(old.plan.path.as_os_str().as_encoded_bytes());
+        findings.change(Kind::File, &path, Action::Removed, "it stays on the disk, and is no longer updated");
+    }
+}
+
+/// `room` is what the reply still has for contents.
+fn describe(effect: &FileEffect, room: &mut usize) -> FileChange {
+    let mut change = FileChange { path: effect.path.as_str().into(), ..FileChange::default() };
+    match &effect.check {
+        Some(Ok(())) => change.check = "passed".into(),
+        Some(Err(why)) => {
+            change.check = "failed".into();
+            change.check_error = why.as_str().into();
+        }
+        None => {}
+    }
+
+    let (state, why) = match &effect.fate {
+        Fate::Held(reason) => (state::HELD, reason.to_string()),
+        Fate::Failed(why) => (state::FAILED, why.clone()),
+        Fate::Contents(new) if effect.old.as_ref() == Some(new) => (state::UNCHANGED, String::new()),
+        Fate::Contents(new) => {
+            let old = effect.old.as_deref().unwrap_or_default();
+            let why = if effect.is_secret {
+                "its lines are not shown, because it reads the store"
+            } else if let Some(left) = room.checked_sub(old.len() + new.len()) {
+                *room = left;
+                change.has_contents = true;
+                change.old = old.into();
+                change.new = new[..].into();
+                ""
+            } else {
+                "its lines are not shown, because the files are too large"
+            };
+            (if effect.old.is_some() { state::CHANGED } else { state::CREATED }, why.to_owned())
+        }
+    };
+    FileChange { state: state.into(), why: why.into(), ..change }
+}
+
+fn evaluate_losses(effect: &FileEffect, proposal: &Proposal, findings: &mut Findings) {
+    let path = &effect.path;
+    // `at_least` keeps the old lines, but nothing would update them any more.
+    let verb = if matches!(effect.fate, Fate::Held(_)) { "stop following" } else { "lose" };
+
+    for service in &effect.lost_services {
+        let healthy = proposal.healthy(service);
+        if healthy > 0 {
+            let text =
+                format!("{path} would {verb} every instance of {service}, which has {healthy} healthy");
+            findings.harm(HarmKind::FileLosesService, path, text);
+        }
+    }
+    if effect.loses_all_members && effect.lost_services.is_empty() {
+        findings.harm(HarmKind::FileLosesMembers, path, format!("{path} would {verb} all its members"));
+    }
+}
+
+fn evaluate_failures(effect: &FileEffect, is_new: bool, findings: &mut Findings) {
+    let path = &effect.path;
+    match &effect.fate {
+        Fate::Failed(why) => {
+            findings.harm(HarmKind::FileFails, path, format!("{path} could not be generated: {why}"));
+        }
+        Fate::Held(reason @ HoldReason::NoValues(_)) if effect.is_redefined && !is_new => {
+            findings.harm(HarmKind::FileFails, path, format!("{path} could not be generated: {reason}"));
+        }
+        Fate::Held(_) | Fate::Contents(_) => {}
+    }
+    if let Some(Err(why)) = &effect.check {
+        findings.harm(HarmKind::FileCheckFails, path, format!("{path} would fail its check: {why}"));
+    }
+}

@@ -1,0 +1,167 @@
+//! Collects the reply to `reload`.
+//!
+//! Invariant: the report leaves only through [`Findings::into_redacted`], which removes keys and tokens from all its text.
+
+use crate::config::decoder::decode;
+use crate::config::redaction::Redactor;
+use crate::config::reload::Reloader;
+use crate::io::preflight::Preflight;
+use villein_rpc::internal::reload::{CONFIG_INVALID, Change, Harm, ReloadReport};
+
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    pub(super) report: ReloadReport,
+    redactor: Redactor,
+}
+
+/// What a change would break. Programs read the codes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum HarmKind {
+    ConfigInvalid,
+    RestartFails,
+    SettingBroken,
+    FileLosesService,
+    FileLosesMembers,
+    FileFails,
+    FileCheckFails,
+    InstanceFails,
+    HostFails,
+    DutyCheckFails,
+    AddressUnplaceable,
+    AddressLost,
+}
+
+/// What a [`Change`] is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Service,
+    Check,
+    Duty,
+    Address,
+    File,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Added,
+    Removed,
+    Changed,
+    Restarted,
+    Moved,
+}
+
+impl Findings {
+    /// Notes the secrets of the running configuration, and of the proposed one.
+    pub(super) fn learn_secrets(&mut self, reloader: &Reloader, proposed: Option<&Preflight>) {
+        self.redactor.learn(&reloader.sources().merged);
+
+        // Each file counts alone, because a later one may override a secret, and the merge may fail.
+        let proposed = proposed.iter().flat_map(|preflight| &preflight.files);
+        for decoded in
+            reloader.accepted_files().iter().chain(proposed).filter_map(|file| decode(&file.bytes).ok())
+        {
+            self.redactor.learn(&decoded.file);
+        }
+    }
+
+    pub(super) fn change(&mut self, kind: Kind, name: &str, action: Action, note: &str) {
+        self.report.changes.push(Change {
+            kind: kind.word().into(),
+            name: name.into(),
+            action: action.word().into(),
+            note: note.into(),
+        });
+    }
+
+    pub(super) fn harm(&mut self, kind: HarmKind, subject: &str, text: String) {
+        self.report.harm.push(Harm { code: kind.code().into(), subject: subject.into(), text: text.into() });
+    }
+
+    pub(super) fn has_harm(&self) -> bool {
+        !self.report.harm.is_empty()
+    }
+
+    pub(super) fn warn(&mut self, text: String) {
+        self.report.warnings.push(text.into());
+    }
+
+    pub(super) fn fail(&mut self, text: String) {
+        self.report.failures.push(text.into());
+    }
+
+    pub(super) fn into_redacted(self) -> ReloadReport {
+        let Findings { mut report, redactor } = self;
+        let ReloadReport {
+            settings,
+            changes,
+            checks,
+            files,
+            warnings,
+            harm,
+            failures,
+            waiting,
+            has_changes: _,
+            is_applied: _,
+        } = &mut report;
+
+        let texts = settings
+            .iter_mut()
+            .flat_map(|one| [&mut one.key, &mut one.old, &mut one.new])
+            .chain(changes.iter_mut().map(|one| &mut one.note))
+            .chain(checks.iter_mut().map(|one| &mut one.why))
+            .chain(
+                files
+                    .iter_mut()
+                    .flat_map(|one| [&mut one.why, &mut one.old, &mut one.new, &mut one.check_error]),
+            )
+            .chain(harm.iter_mut().map(|one| &mut one.text))
+            .chain([warnings, failures, waiting].into_iter().flatten());
+        for text in texts {
+            redactor.redact(text);
+        }
+        report
+    }
+}
+
+impl HarmKind {
+    fn code(self) -> &'static str {
+        match self {
+            HarmKind::ConfigInvalid => CONFIG_INVALID,
+            HarmKind::RestartFails => "restart-fails",
+            HarmKind::SettingBroken => "setting-broken",
+            HarmKind::FileLosesService => "file-loses-service",
+            HarmKind::FileLosesMembers => "file-loses-members",
+            HarmKind::FileFails => "file-fails",
+            HarmKind::FileCheckFails => "file-check-fails",
+            HarmKind::InstanceFails => "instance-fails",
+            HarmKind::HostFails => "host-fails",
+            HarmKind::DutyCheckFails => "duty-check-fails",
+            HarmKind::AddressUnplaceable => "address-unplaceable",
+            HarmKind::AddressLost => "address-lost",
+        }
+    }
+}
+
+impl Kind {
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Kind::Service => "service",
+            Kind::Check => "check",
+            Kind::Duty => "duty",
+            Kind::Address => "address",
+            Kind::File => "file",
+        }
+    }
+}
+
+impl Action {
+    fn word(self) -> &'static str {
+        match self {
+            Action::Added => "added",
+            Action::Removed => "removed",
+            Action::Changed => "changed",
+            Action::Restarted => "restarted",
+            Action::Moved => "moved",
+        }
+    }
+}

@@ -1,0 +1,284 @@
+//! Answers `reload`: shows the effect of the configuration on disk, and applies it unless that would do harm.
+//!
+//! The driver reads the files ([`Preflight`]), `preview` judges them against the live cluster, the agent applies them as after
+//! SIGHUP, and `completion` waits for the result. There is one reload at a time.
+//!
+//! Invariants: the agent reads only the paths that it was started with, and a client supplies nothing but three flags. The files
+//! that take effect are the ones that were previewed. Nothing takes effect for a dry run, or for a client that has gone.
+
+mod completion;
+mod duties;
+mod files;
+mod findings;
+mod preview;
+mod services;
+mod settings;
+mod trials;
+
+use self::completion::Completion;
+use self::findings::{Findings, HarmKind};
+use self::preview::Preview;
+use super::{Input, View};
+use crate::config::merge::merge;
+use crate::config::reload::Reloader;
+use crate::cx::Cx;
+use crate::cx::effect::Effect;
+use crate::cx::request::{RequestId, Response};
+use crate::io::Conn;
+use crate::io::preflight::{Preflight, PreflightRequest};
+use crate::limits::PREVIEW_WAIT;
+use std::path::Path;
+use villein_core::time::Instant;
+use villein_rpc::internal::AnyReply;
+use villein_rpc::internal::reload::{NEEDS_STAGING, PRIVATE_COPIES, Reload};
+use villein_rpc::response::refusal;
+
+pub(crate) use self::preview::Answer;
+
+#[derive(Debug, Default)]
+pub(crate) struct Reloads {
+    current: Option<Box<Request>>,
+}
+
+#[derive(Debug)]
+struct Request {
+    /// `None` once it has gone, or has been answered.
+    client: Option<RequestId>,
+    flags: Reload,
+    /// Whether a signal has reloaded the agent meanwhile. The preview then compares with the wrong settings.
+    is_overtaken: bool,
+    findings: Findings,
+    stage: Stage,
+}
+
+#[derive(Debug)]
+enum Stage {
+    Reading { until: Instant },
+    Previewing(Box<Preview>),
+    Applying(Completion),
+}
+
+impl Reloads {
+    pub(crate) fn begin(
+        &mut self,
+        client: RequestId,
+        flags: Reload,
+        reloader: &Reloader,
+        view: View<'_>,
+        cx: &mut Cx<'_>,
+    ) {
+        if let Err(why) = self.admit(&flags, reloader, view) {
+            return cx.respond(client, Response::Done(Err(why.to_owned())));
+        }
+
+        cx.out.preflight(PreflightRequest {
+            paths: reloader.paths().iter().map(|path| path.as_os_str().as_encoded_bytes().to_vec()).collect(),
+            is_staged: flags.is_staged,
+            current: reloader.accepted_files().to_vec(),
+        });
+        self.current = Some(Box::new(Request {
+            client: Some(client),
+            flags,
+            is_overtaken: false,
+            findings: Findings::default(),
+            stage: Stage::Reading { until: cx.clock.now + PREVIEW_WAIT },
+        }));
+    }
+
+    fn admit(&self, flags: &Reload, reloader: &Reloader, view: View<'_>) -> Result<(), &'static str> {
+        let has_private_copies = reloader.paths().iter().any(|path| path == Path::new(PRIVATE_COPIES));
+        if !reloader.sources().is_binary {
+            Err("this agent is part of another program, which decides when it reloads")
+        } else if !view.features.files.report().is_running() {
+            Err("the agent is starting or stopping; try again when it runs")
+        } else if self.current.is_some() {
+            Err("another reload or dry run is in progress; try again when it has ended")
+        } else if has_private_copies && !flags.is_staged {
+            Err(NEEDS_STAGING)
+        } else if flags.is_staged && !has_private_copies {
+            Err("this agent reads no private copies of its configuration")
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Takes the files from the driver, and begins their preview.
+    pub(crate) fn on_preflight(
+        &mut self,
+        result: Result<Preflight, String>,
+        reloader: &Reloader,
+        view: View<'_>,
+        cx: &mut Cx<'_>,
+    ) {
+        let Some(mut request) =
+            self.current.take_if(|request| matches!(request.stage, Stage::Reading { .. }))
+        else {
+            return;
+        };
+        if request.client.is_none() {
+            return;
+        }
+
+        request.findings.learn_secrets(reloader, result.as_ref().ok());
+        let preflight = match result {
+            Ok(preflight) => preflight,
+            Err(why) => return request.reject(&[why], cx),
+        };
+
+        // The agent's own reloader must not learn of files that may never take effect.
+        let tags = cx.node.local_member().tags;
+        match reloader.clone().plan(&preflight.files, cx.settings, &tags) {
+            Ok(plan) => {
+                let flags = &reloader.sources().flags;
+                let proposed = merge(&preflight.files, flags).expect("the plan has merged them").file;
+                settings::compare(&proposed, &plan, reloader, &mut request.findings, cx);
+                request.stage = Stage::Previewing(Box::new(Preview::begin(preflight, plan, view, cx)));
+                self.current = Some(request);
+            }
+            Err(why) => {
+                // The driver's errors name the file and the line.
+                let errors =
+                    preflight.errors.into_iter().filter(|error| error.is_fatal).map(|error| error.text);
+                let errors: Vec<String> = errors.collect();
+                request.reject(if errors.is_empty() { std::slice::from_ref(&why) } else { &errors }, cx);
+            }
+        }
+    }
+
+    /// Gives the preview something that it has asked for.
+    pub(crate) fn on_answer(&mut self, answer: Answer<'_>, cx: &mut Cx<'_>) {
+        if let Some(Request { stage: Stage::Previewing(preview), .. }) = self.current.as_deref_mut() {
+            preview.on_answer(answer, cx);
+        }
+    }
+
+    /// The new settings and tags are in effect.
+    pub(crate) fn on_applied(&mut self) {
+        if let Some(Request { stage: Stage::Applying(completion), .. }) = self.current.as_deref_mut() {
+            completion.on_applied();
+        }
+    }
+
+    pub(crate) fn on_tags_failed(&mut self, why: &str) {
+        if let Some(Request { stage: Stage::Applying(_), findings, .. }) = self.current.as_deref_mut() {
+            findings.fail(format!("the tags were not updated: {why}"));
+        }
+    }
+
+    pub(crate) fn on_disconnected(&mut self, conn: Conn) {
+        if let Some(request) = &mut self.current {
+            request.client.take_if(|client| client.conn == conn);
+        }
+    }
+
+    /// A client has lost its access. If its own reload has replaced the token, it still learns the result.
+    pub(crate) fn on_revoked(&mut self, conn: Conn, cx: &mut Cx<'_>) {
+        if let Some(request) = &mut self.current
+            && request.client.is_some_and(|client| client.conn == conn)
+            && !matches!(request.stage, Stage::Applying(_))
+        {
+            request.refuse(refusal::AUTHENTICATION_REQUIRED, cx);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn handle(&mut self, input: Input, view: View<'_>, cx: &mut Cx<'_>) {
+        let Some(request) = &mut self.current else { return };
+        match input {
+            Input::Reload => request.is_overtaken = true,
+            Input::Tick => self.current = self.current.take().and_then(|request| request.advance(view, cx)),
+            _ => {}
+        }
+    }
+
+    #[inline]
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let request = self.current.as_ref()?;
+        match &request.stage {
+            Stage::Reading { until } => request.client.map(|_| *until),
+            Stage::Previewing(preview) => preview.deadline(),
+            Stage::Applying(completion) => Some(completion.deadline()),
+        }
+    }
+}
+
+impl Request {
+    /// Returns the request unless it has ended.
+    fn advance(mut self: Box<Self>, view: View<'_>, cx: &mut Cx<'_>) -> Option<Box<Request>> {
+        match &mut self.stage {
+            Stage::Reading { until } => {
+                // The request stays, so that the late answer is not taken for that of the next one.
+                if *until <= cx.clock.now {
+                    self.refuse("the disk with the configuration does not answer; nothing was changed", cx);
+                }
+            }
+            Stage::Previewing(preview) => {
+                if self.client.is_none() {
+                    preview.cancel();
+                }
+                if preview.advance(view, cx) {
+                    let preflight = preview.conclude(&mut self.findings, view, cx);
+                    return self.decide(preflight, view, cx);
+                }
+            }
+            Stage::Applying(completion) => {
+                if self.client.is_none() || completion.advance(&mut self.findings, view, cx) {
+                    self.respond(cx);
+                    return None;
+                }
+            }
+        }
+        Some(self)
+    }
+
+    /// Applies the previewed files if the client wants that, and nothing stands against it.
+    fn decide(
+        mut self: Box<Self>,
+        preflight: Preflight,
+        view: View<'_>,
+        cx: &mut Cx<'_>,
+    ) -> Option<Box<Request>> {
+        self.client?;
+        if self.is_overtaken || !view.features.files.report().is_running() {
+            self.refuse(
+                "the agent got a signal during the preview, and this command changed nothing; run it again",
+                cx,
+            );
+            return None;
+        }
+        if self.flags.is_dry_run || self.findings.has_harm() && !self.flags.is_forced {
+            self.respond(cx);
+            return None;
+        }
+
+        self.findings.report.is_applied = true;
+        cx.emit(Effect::ApplyConfig(Box::new(preflight)));
+        self.stage = Stage::Applying(Completion::new(cx.clock.now));
+        Some(self)
+    }
+
+    /// Answers for files that no flag can apply.
+    fn reject(&mut self, errors: &[String], cx: &mut Cx<'_>) {
+        for error in errors {
+            self.findings.harm(HarmKind::ConfigInvalid, "", error.clone());
+        }
+        self.findings.report.has_changes = true;
+        if !self.flags.is_dry_run {
+            cx.emit(Effect::RejectConfig);
+        }
+        self.respond(cx);
+    }
+
+    fn refuse(&mut self, why: &str, cx: &mut Cx<'_>) {
+        if let Some(client) = self.client.take() {
+            cx.respond(client, Response::Done(Err(why.to_owned())));
+        }
+    }
+
+    fn respond(&mut self, cx: &mut Cx<'_>) {
+        if let Some(client) = self.client.take() {
+            let report = std::mem::take(&mut self.findings).into_redacted();
+            cx.respond(client, Response::Body(AnyReply::Reload(report)));
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Finds out what new settings would do, without applying them.
+//!
+//! The checks come first, because their results decide which of this host's instances the files list. The files follow one at a
+//! time. Invariant: a preview ends only when its commands have ended and its drafts are removed, even if it is cancelled.
+
+use super::duties::{self, Comparison};
+use super::findings::Findings;
+use super::trials::Trials;
+use super::{files, services, settings};
+use crate::config::reload::Plan;
+use crate::cx::Cx;
+use crate::cx::fanout::Answers;
+use crate::cx::ids::FanOutOwner;
+use crate::features::duties::Listing;
+use crate::features::files::{Fate, FileEffect, FilePreview, Proposal};
+use crate::io::preflight::Preflight;
+use crate::io::{ChildId, ChildStatus, FileId};
+use crate::ops::View;
+use std::sync::Arc;
+use villein_core::internal::earliest;
+use villein_core::internal::store::kv::{Outcome, Scope};
+use villein_core::time::Instant;
+use villein_rpc::response::Duties;
+
+#[derive(Debug)]
+pub(super) struct Preview {
+    preflight: Preflight,
+    plan: Plan,
+    trials: Trials,
+    /// The question to the voters, with the number of its fan-out.
+    listing: Option<(u64, Listing)>,
+    duties: Duties,
+    /// `None` until all checks have a result.
+    proposal: Option<Arc<Proposal>>,
+    file: Option<FilePreview>,
+    effects: Vec<FileEffect>,
+    /// Set by an answer, because nothing else may cause the tick that acts on it.
+    has_news: bool,
+}
+
+/// The result of something that a preview has started.
+#[derive(Debug)]
+pub(crate) enum Answer<'a> {
+    Child(ChildId, &'a ChildStatus, &'a [u8]),
+    File(FileId, Result<Option<Vec<u8>>, String>),
+    Value(&'a Scope, Outcome),
+    Voters(u64, &'a Answers),
+}
+
+impl Preview {
+    pub(super) fn begin(preflight: Preflight, plan: Plan, view: View<'_>, cx: &mut Cx<'_>) -> Preview {
+        let listing = duties::needs_listing(&plan.dynamic, &cx.settings.dynamic).then(|| {
+            let (listing, questions) = view.features.duties.report().listing(cx);
+            (cx.fan_out(FanOutOwner::Reload, questions), listing)
+        });
+        Preview {
+            trials: Trials::new(&plan.dynamic, view, cx),
+            preflight,
+            plan,
+            listing,
+            duties: Duties::default(),
+            proposal: None,
+            file: None,
+            effects: Vec::new(),
+            has_news: true,
+        }
+    }
+
+    pub(super) fn on_answer(&mut self, answer: Answer<'_>, cx: &mut Cx<'_>) {
+        self.has_news = true;
+        match (answer, &mut self.file) {
+            (Answer::Voters(number, answers), _) => {
+                if let Some((_, listing)) = self.listing.take_if(|(awaited, _)| *awaited == number) {
+                    self.duties = listing.merged(answers, cx).duties;
+                }
+            }
+            (Answer::Child(id, status, output), None) => self.trials.on_child(id, status, output, cx),
+            (Answer::Child(id, status, output), Some(file)) => file.on_child(id, status, output, cx),
+            (Answer::File(id, result), Some(file)) => file.on_file(id, result, cx),
+            (Answer::Value(scope, outcome), Some(file)) => file.on_value(scope, outcome, cx),
+            // These were given up.
+            (Answer::File(..) | Answer::Value(..), None) => {}
+        }
+    }
+
+    /// Starts nothing further. The findings are incomplete then.
+    pub(super) fn cancel(&mut self) {
+        self.trials.cancel();
+        self.plan.dynamic.files.clear();
+    }
+
+    /// Returns whether it has ended.
+    pub(super) fn advance(&mut self, view: View<'_>, cx: &mut Cx<'_>) -> bool {
+        self.has_news = false;
+        if !self.trials.advance(cx) || self.listing.is_some() {
+            return false;
+        }
+        if self.proposal.is_none() {
+            self.proposal = Some(self.propose(view, cx));
+        }
+
+        if let Some(file) = &mut self.file {
+            file.on_tick(cx);
+        }
+        self.effects.extend(self.file.take_if(|file| file.is_done()).map(FilePreview::into_effect));
+        if self.file.is_none()
+            && let Some((rule, proposal)) =
+                self.plan.dynamic.files.get(self.effects.len()).zip(self.proposal.as_ref())
+        {
+            self.file = Some(view.features.files.report().preview(rule, proposal, cx));
+        }
+        self.file.is_none()
+    }
+
+    /// The cluster with this host as the new settings would make it.
+    fn propose(&self, view: View<'_>, cx: &mut Cx<'_>) -> Arc<Proposal> {
+        let mut own = cx.node.local_member();
+        if let Ok(Some(change)) = &self.plan.tags {
+            own.tags.retain(|name, _| !change.delete.contains(name));
+            own.tags.extend(change.set.clone());
+        }
+
+        let health = view.features.health.report();
+        let (tags, list) = health.forecast(&self.plan.dynamic, &self.trials.verdicts(), own.tags.clone(), cx);
+        own.tags = tags;
+        view.features.files.report().proposal(own, list, cx)
+    }
+
+    /// Writes down what it has found. Returns the files that it has judged.
+    pub(super) fn conclude(&mut self, findings: &mut Findings, view: View<'_>, cx: &Cx<'_>) -> Preflight {
+        let proposal = self.proposal.as_deref().expect("the preview has ended");
+        let (proposed, current) = (&self.plan.dynamic, &cx.settings.dynamic);
+        for warning in std::mem::take(&mut self.preflight.warnings) {
+            findings.warn(warning);
+        }
+
+        // The preview of a file that has failed gives the same cause.
+        for error in
+            self.preflight.errors.iter().filter(|error| error.is_fatal || !self.has_failed_file(&error.key))
+        {
+            settings::evaluate_error(error, findings);
+        }
+        services::compare(proposed, proposal, findings, cx);
+        self.trials.evaluate(findings);
+        Comparison { proposed, current, listed: &self.duties, view }.evaluate(
+            &self.preflight.obstacles,
+            findings,
+            cx,
+        );
+        files::evaluate(&self.effects, proposed, current, proposal, findings);
+
+        std::mem::take(&mut self.preflight)
+    }
+
+    /// Whether a key such as `files[2].template` belongs to a file that cannot be generated.
+    fn has_failed_file(&self, key: &str) -> bool {
+        let mut effects = self.effects.iter().enumerate();
+        effects.any(|(at, effect)| {
+            matches!(effect.fate, Fate::Failed(_)) && key.starts_with(&format!("files[{at}]"))
+        })
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        earliest([
+            self.has_news.then_some(Instant::ORIGIN),
+            self.trials.deadline(),
+            self.file.as_ref().and_then(FilePreview::deadline),
+        ])
+    }
+}

@@ -1,0 +1,89 @@
+//! Reads the configuration for `villein reload`, and finds what `validate` would say of it but not of the running one.
+//!
+//! It runs in the agent's process, and so with the agent's privileges. Invariant: nothing is changed.
+
+use super::validate::diagnose;
+use super::{floating, lints};
+use crate::fs::files::{ConfigRead, read_config};
+use crate::net::interface;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use villein_agent::internal::config::decoder::{Problem, decode};
+use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
+use villein_agent::internal::config::origins::Origins;
+use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::internal::io::{Preflight, PreflightRequest, SettingError};
+use villein_agent::io::ConfigFile;
+use villein_rpc::internal::reload::{PRIVATE_COPIES, STAGED};
+
+/// `Err` is the message for the operator.
+pub(crate) fn run(request: &PreflightRequest, flags: &RawConfig) -> Result<Preflight, String> {
+    let ConfigRead { files, passed_over } = read(request)?;
+    interface::check(&files, flags)?;
+
+    let log_lines = lints::lines(&files, flags);
+    let mut preflight = Preflight { warnings: passed_over, log_lines, ..Preflight::default() };
+    // Of a file that cannot be decoded, the agent gives the error.
+    if let Some((proposed, current)) = origins(&files, flags).zip(origins(&request.current, flags)) {
+        compare(&proposed, &current.merged(), &mut preflight);
+    }
+    Ok(Preflight { files, ..preflight })
+}
+
+fn read(request: &PreflightRequest) -> Result<ConfigRead, String> {
+    let staged = Path::new(PRIVATE_COPIES).join(STAGED);
+    let mut paths: Vec<PathBuf> = request.paths.iter().map(|path| OsStr::from_bytes(path).into()).collect();
+    for path in paths.iter_mut().filter(|path| request.is_staged && *path == Path::new(PRIVATE_COPIES)) {
+        path.clone_from(&staged);
+    }
+
+    let mut read = read_config(&paths)?;
+    for file in &mut read.files {
+        if let Ok(name) = Path::new(&file.path).strip_prefix(&staged) {
+            file.path = Path::new(PRIVATE_COPIES).join(name).display().to_string();
+        }
+    }
+    Ok(read)
+}
+
+fn origins(files: &[ConfigFile], flags: &RawConfig) -> Option<Origins> {
+    let decoded = files.iter().map(|file| Some((file.path.clone(), decode(&file.bytes).ok()?)));
+    Some(Origins::new(decoded.collect::<Option<_>>()?, flags))
+}
+
+fn compare(origins: &Origins, current: &RawConfig, preflight: &mut Preflight) {
+    let proposed = origins.merged();
+    preflight.obstacles = floating::obstacles(&proposed, current);
+
+    let known = findings(current, None);
+    for (found, text) in findings(&proposed, Some(origins)) {
+        // An entry that is inserted changes the keys of those after it, but not their reasons.
+        let is_known =
+            known.iter().any(|(old, _)| old.reason == found.reason && old.severity == found.severity);
+        let is_obstacle = !preflight.obstacles.is_empty() && found.key.contains("].addresses[");
+        match found.severity {
+            Severity::Fatal | Severity::Error if !is_known => {
+                let is_fatal = found.severity == Severity::Fatal;
+                preflight.errors.push(SettingError { key: found.key, text, is_fatal });
+            }
+            Severity::Info if is_known => {}
+            Severity::Warning if is_obstacle => {}
+            _ => preflight.warnings.push(text),
+        }
+    }
+}
+
+/// All diagnostics, each with its line for the operator if there are `origins`.
+fn findings(file: &RawConfig, origins: Option<&Origins>) -> Vec<(Diagnostic, String)> {
+    let diagnostics = diagnose(file, true);
+    let mut all = Vec::new();
+    for found in diagnostics.settings {
+        let text = origins.map(|origins| origins.told(found.clone().into())).unwrap_or_default();
+        all.push((found, text));
+    }
+    for (path, found) in diagnostics.state_files {
+        all.extend(found.into_iter().map(|found| (found.clone(), Problem::from(found).in_file(&path))));
+    }
+    all
+}
