@@ -143,6 +143,7 @@ fn role_builds_the_site_and_rebuilds_its_first_hosts() {
 
     build(site, control);
     check_site(site, control);
+    refuse_harm(site, control);
     rebuild_first_hosts(site, control);
     upgrade(site, control);
     reboot(site, control);
@@ -167,6 +168,18 @@ fn build(site: &Site, control: &Control<'_>) {
     control.play("site.yml", &["web3"]);
     site.until("mon", "villein kv put kept yes && villein status | grep 'web 3/3 healthy' && villein status");
     site.until("mon", r#"curl -s '127.0.0.1:9090/api/v1/query?query=sum(up)' | grep '"6"'"#);
+}
+
+fn refuse_harm(site: &Site, control: &Control<'_>) {
+    let settings = || site.on("web1", "cat /etc/villein/host.json");
+    let before = settings();
+    let mistyped = r#"-e '{"villein_reloadable": {"services": [{"name": "web", "port": 8008}]}}'"#;
+    control.fails(&format!("site.yml --limit web1 {mistyped}"), "web is healthy, and would fail its check");
+    assert_eq!(settings(), before);
+
+    control.play(&format!("site.yml --limit web1 {mistyped} -e villein_force_reload=true"), &["web1"]);
+    control.play("site.yml --limit web1", &["web1"]);
+    site.until("mon", "villein status | grep 'web 3/3 healthy' && villein status");
 }
 
 fn rebuild_first_hosts(site: &Site, control: &Control<'_>) {

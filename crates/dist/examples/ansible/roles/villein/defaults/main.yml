@@ -51,3 +51,6 @@ villein_tools:
     offered: rpm -qp
     archive: rpm2cpio
     extract: cpio -id
+
+# Whether to reload although "villein reload" finds harm, as when you retire an address. Pass it for one run, with -e.
+villein_force_reload: false

@@ -5,7 +5,8 @@
 - name: Restart Villein
   ansible.builtin.shell: villein validate /etc/villein && systemctl restart villein
   throttle: 1
+  register: villein_restart
 
 - name: Reload Villein
-  ansible.builtin.systemd: {name: villein, state: reloaded}
+  ansible.builtin.include_tasks: reload.yml
   when: villein_is_installed

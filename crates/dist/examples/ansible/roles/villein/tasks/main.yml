@@ -40,6 +40,12 @@
   diff: false
   notify: Restart Villein
 
+- name: Keep this host's previous settings, in case the agent refuses the new ones
+  ansible.builtin.slurp: {src: /etc/villein/host.json}
+  register: villein_previous_settings
+  failed_when: false
+  no_log: true
+
 - name: Write this host's settings
   vars:
     signing: "{{ {} if villein_authorized_keys is none else villein_signing_settings }}"
@@ -49,6 +55,7 @@
     mode: "0600"
     validate: villein validate /etc/villein/agent.json /etc/villein/cluster.json %s
   diff: false
+  register: villein_host_settings
   notify: Reload Villein
 
 - ansible.builtin.import_tasks: hardening.yml
