@@ -62,7 +62,10 @@ fn compare(origins: &Origins, current: &RawConfig, preflight: &mut Preflight) {
         let is_known =
             known.iter().any(|(old, _)| old.reason == found.reason && old.severity == found.severity);
         let is_obstacle = !preflight.obstacles.is_empty() && found.key.contains("].addresses[");
-        match found.severity {
+        // The preview cannot try a file's `reload`, and without it the service would stop following the file.
+        let breaks_reload = found.key.ends_with("].reload") && found.reason.starts_with("cannot run");
+        let severity = if breaks_reload { Severity::Error } else { found.severity };
+        match severity {
             Severity::Fatal | Severity::Error if !is_known => {
                 let is_fatal = found.severity == Severity::Fatal;
                 preflight.errors.push(SettingError { key: found.key, text, is_fatal });

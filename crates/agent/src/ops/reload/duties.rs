@@ -9,6 +9,7 @@ use crate::config::entry::duty::DutyRule;
 use crate::cx::Cx;
 use crate::features::duties::LeaseState;
 use crate::io::preflight::AddressObstacle;
+use crate::model::presence::Presence;
 use crate::ops::View;
 use std::net::IpAddr;
 use villein_core::text::Text;
@@ -43,7 +44,9 @@ impl Comparison<'_> {
             let had = named(self.current, &new.name).map(ips).unwrap_or_default();
             for ip in ips(new).into_iter().filter(|ip| !had.contains(ip)) {
                 findings.change(Kind::Address, &ip.to_string(), Action::Added, &format!("to {}", new.name));
+                self.evaluate_conflict(&new.name, ip, findings, cx);
             }
+            self.warn(new, findings, cx);
             self.evaluate_take_back(new, findings, cx);
         }
 
@@ -60,7 +63,9 @@ impl Comparison<'_> {
         let name = old.name.to_string();
         let is_leader = self.leads(&old.name);
         let standbys = self.listed(&old.name).map_or(&[][..], |duty| &duty.waiting);
-        let successor = standbys.iter().find(|host| is_leader && ***host != *cx.node.name());
+        let successor = standbys
+            .iter()
+            .find(|host| is_leader && ***host != *cx.node.name() && Presence::of(host, cx.node).is_alive());
 
         let (action, note) = match (new, successor) {
             (Some(new), Some(host)) if new.take_back => {
@@ -123,6 +128,48 @@ impl Comparison<'_> {
                 &ip.to_string(),
                 format!("{ip} is in use, and would be on no host: {why}"),
             );
+        }
+    }
+
+    /// Finds other hosts that have a new address in a duty of another name, as after a typo in the name.
+    fn evaluate_conflict(&self, duty: &Text, ip: IpAddr, findings: &mut Findings, cx: &Cx<'_>) {
+        let subject = ip.to_string();
+        let others = self.listed.leases.iter().filter(|other| other.name != *duty);
+        let sets =
+            others.flat_map(|other| self.view.features.duties.report().addresses(&other.name, cx.lists));
+        for set in sets.filter(|set| set.ips.contains(&subject.as_str().into())) {
+            if let Some(host) = set.hosts.iter().find(|host| ***host != *cx.node.name()) {
+                let text = format!(
+                    "{ip} would be on two hosts: {host} has it in the duty {}, and this host in {duty}",
+                    set.duty
+                );
+                return findings.harm(HarmKind::AddressConflict, &subject, text);
+            }
+        }
+    }
+
+    /// Warns of what breaks nothing yet, or cannot be tried.
+    fn warn(&self, new: &DutyRule, findings: &mut Findings, cx: &Cx<'_>) {
+        let old = named(self.current, &new.name);
+        if new.leader_check.is_some() && old.is_none_or(|old| old.leader_check != new.leader_check) {
+            findings.warn(format!(
+                "the leader_check of {} was not tried; if it fails, the leader gives the duty up",
+                new.name
+            ));
+        }
+
+        if old.is_some_and(|old| ips(old) == ips(new)) {
+            return;
+        }
+        let own: Vec<Text> = ips(new).iter().map(|ip| ip.to_string().into()).collect();
+        for set in self.view.features.duties.report().addresses(&new.name, cx.lists) {
+            let Some(host) = set.hosts.iter().find(|host| ***host != *cx.node.name()) else { continue };
+            for ip in set.ips.iter().filter(|ip| !own.contains(ip)) {
+                findings.warn(format!(
+                    "{host} has {ip} in {}, and this host would not: a failover to this host loses it",
+                    new.name
+                ));
+            }
         }
     }
 

@@ -40,6 +40,13 @@ pub(super) fn evaluate(
             findings.warn(format!("{}: {warning}", effect.path));
         }
 
+        if effect.was_failing {
+            findings.warn(format!(
+                "{} is failing already, so its failures are not counted as harm; see 'villein status'",
+                effect.path
+            ));
+        }
+
         evaluate_losses(effect, proposal, findings);
         if (effect.is_redefined || changes_host) && !effect.was_failing {
             evaluate_failures(effect, is_new, findings);

@@ -24,11 +24,13 @@ pub(super) enum HarmKind {
     FileLosesMembers,
     FileFails,
     FileCheckFails,
+    ServiceLost,
     InstanceFails,
     HostFails,
     DutyCheckFails,
     AddressUnplaceable,
     AddressLost,
+    AddressConflict,
 }
 
 /// What a [`Change`] is about.
@@ -133,11 +135,13 @@ impl HarmKind {
             HarmKind::FileLosesMembers => "file-loses-members",
             HarmKind::FileFails => "file-fails",
             HarmKind::FileCheckFails => "file-check-fails",
+            HarmKind::ServiceLost => "service-lost",
             HarmKind::InstanceFails => "instance-fails",
             HarmKind::HostFails => "host-fails",
             HarmKind::DutyCheckFails => "duty-check-fails",
             HarmKind::AddressUnplaceable => "address-unplaceable",
             HarmKind::AddressLost => "address-lost",
+            HarmKind::AddressConflict => "address-conflict",
         }
     }
 }

@@ -4,7 +4,7 @@
 
 use super::findings::{Findings, HarmKind, Kind};
 use crate::config::Dynamic;
-use crate::config::entry::check::CheckRule;
+use crate::config::entry::check::{CheckRule, Method, ProbeOptions};
 use crate::config::entry::duty::DutyRule;
 use crate::config::entry::service::{ServiceRule, Source};
 use crate::cx::Cx;
@@ -32,9 +32,18 @@ struct Candidate {
 
 #[derive(Debug)]
 enum Subject {
-    Instance { id: String, label: String },
+    Instance {
+        id: String,
+        label: String,
+    },
     Host,
     Duty(Text),
+    /// The old or the new port of an instance whose checks do not notice that it has changed.
+    Port {
+        label: String,
+        port: u16,
+        is_new: bool,
+    },
 }
 
 #[derive(Debug)]
@@ -67,10 +76,27 @@ impl Trials {
         let endpoint = &rule.endpoint;
         let before = current.services.iter().find(|old| old.endpoint.id == endpoint.id);
         let is_critical = !rule.may_fail && replaces_healthy(rule, proposed, view);
+        let count = self.0.len();
         for check in &rule.checks {
             let subject = Subject::Instance { id: endpoint.id.clone(), label: endpoint.label() };
             self.add(subject, check, before.map_or(&[], |old| &old.checks), is_critical);
         }
+
+        if let Some(old) = before
+            && is_critical
+            && self.0.len() == count
+            && old.endpoint.service.port != endpoint.service.port
+        {
+            self.add_port(old, false);
+            self.add_port(rule, true);
+        }
+    }
+
+    fn add_port(&mut self, service: &ServiceRule, is_new: bool) {
+        let port = service.endpoint.service.port;
+        let Ok(method) = Method::of_service(b"tcp://", port) else { return };
+        let rule = CheckRule { method, options: ProbeOptions::default(), ..service.checks[0].clone() };
+        self.add(Subject::Port { label: service.endpoint.label(), port, is_new }, &rule, &[], false);
     }
 
     /// Only `check` is tried. `leader_check` tests the running work, which a standby does not have.
@@ -106,7 +132,7 @@ impl Trials {
         for candidate in waiting.take(PREVIEW_CHECKS - running) {
             let env = match &candidate.subject {
                 Subject::Duty(name) => check_environment(name, cx),
-                Subject::Instance { .. } | Subject::Host => Vec::new(),
+                Subject::Instance { .. } | Subject::Host | Subject::Port { .. } => Vec::new(),
             };
             candidate.progress = Progress::Running(Box::new(Trial::start(candidate.rule.clone(), env, cx)));
             running += 1;
@@ -145,7 +171,7 @@ impl Trials {
                     *verdicts.instances.entry(id.clone()).or_insert(true) &= result.is_ok();
                 }
                 Subject::Host => _ = verdicts.host_checks.insert(candidate.rule.name.clone(), result.is_ok()),
-                Subject::Duty(_) => {}
+                Subject::Duty(_) | Subject::Port { .. } => {}
             }
         }
         verdicts
@@ -153,34 +179,61 @@ impl Trials {
 
     pub(super) fn evaluate(&self, findings: &mut Findings) {
         for (candidate, result) in self.results() {
-            let (kind, name) = match &candidate.subject {
-                Subject::Instance { label, .. } => (Kind::Service, label.clone()),
-                Subject::Host => (Kind::Check, candidate.rule.name.clone()),
-                Subject::Duty(name) => (Kind::Duty, name.to_string()),
+            let (kind, name, harm, consequence) = match &candidate.subject {
+                Subject::Instance { label, .. } => (
+                    Kind::Service,
+                    label.clone(),
+                    HarmKind::InstanceFails,
+                    format!("{label} is healthy, and would fail its check"),
+                ),
+                Subject::Host => {
+                    let name = &candidate.rule.name;
+                    (
+                        Kind::Check,
+                        name.clone(),
+                        HarmKind::HostFails,
+                        format!("the check {name} would take this host out of service"),
+                    )
+                }
+                Subject::Duty(name) => (
+                    Kind::Duty,
+                    name.to_string(),
+                    HarmKind::DutyCheckFails,
+                    format!("this host can run {name}, and would fail its check"),
+                ),
+                Subject::Port { label, port, is_new } => {
+                    if *is_new && result.is_err() {
+                        self.evaluate_closed_port(label, *port, findings);
+                    }
+                    continue;
+                }
             };
+
             findings.report.checks.push(CheckRun {
                 kind: kind.word().into(),
                 name: name.as_str().into(),
                 has_passed: result.is_ok(),
                 why: result.clone().err().unwrap_or_default().into(),
             });
-
             if let Err(why) = result
                 && candidate.is_critical
             {
-                let (harm, consequence) = match candidate.subject {
-                    Subject::Instance { .. } => {
-                        (HarmKind::InstanceFails, format!("{name} is healthy, and would fail its check"))
-                    }
-                    Subject::Host => {
-                        (HarmKind::HostFails, format!("the check {name} would take this host out of service"))
-                    }
-                    Subject::Duty(_) => (
-                        HarmKind::DutyCheckFails,
-                        format!("this host can run {name}, and would fail its check"),
-                    ),
-                };
                 findings.harm(harm, &name, format!("{consequence}: {why}"));
+            }
+        }
+    }
+
+    /// A new port that accepts no connection is harm only if the old one does. The service may use UDP.
+    fn evaluate_closed_port(&self, instance: &str, new_port: u16, findings: &mut Findings) {
+        for (candidate, result) in self.results() {
+            if let Subject::Port { label, port, is_new: false } = &candidate.subject
+                && label == instance
+                && result.is_ok()
+            {
+                let text = format!(
+                    "{label} accepts connections on port {port}, but clients would be sent to {new_port}, which is closed"
+                );
+                findings.harm(HarmKind::InstanceFails, label, text);
             }
         }
     }

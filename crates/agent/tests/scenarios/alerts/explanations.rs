@@ -175,5 +175,5 @@ fn overdue_bootstrap_is_sent() {
 fn first_host_of_a_bootstrap_waits_quietly_until_it_is_overdue() {
     let cluster = &mut bootstrapping(1);
     assert_eq!(alerts_within(290, cluster), [""; 0]);
-    assert!(alerts_within(60, cluster).contains(&"host-isolated n1 began".to_owned()));
+    assert_eq!(alerts_within(60, cluster), ["store-awaited n1 began"]);
 }

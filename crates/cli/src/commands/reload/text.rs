@@ -6,7 +6,7 @@ use super::{Verdict, diff};
 use std::io::{self, Write};
 use villein_agent::internal::text::escape;
 use villein_rpc::Text;
-use villein_rpc::internal::reload::{Change, CheckRun, FileChange, ReloadReport, SettingChange, state};
+use villein_rpc::internal::reload::{Change, CheckRun, FileChange, Harm, ReloadReport, SettingChange, state};
 
 pub(super) fn print(
     report: &ReloadReport,
@@ -21,7 +21,7 @@ pub(super) fn print(
     for file in report.files.iter().filter(|file| file.has_contents) {
         writeln!(out, "{}", escape::block(diff::unified(file).as_bytes()))?;
     }
-    section("Generated files", report.files.iter().filter_map(file), out)?;
+    section("Generated files", report.files.iter().filter_map(|one| file(one, &report.harm)), out)?;
 
     section("Warnings", report.warnings.iter().map(Text::to_string), out)?;
     section("Settings that wait for a restart", pending.into_iter().map(setting), out)?;
@@ -67,7 +67,10 @@ fn check(CheckRun { kind, name, has_passed, why }: &CheckRun) -> String {
 }
 
 /// `None` for a file of which there is nothing to say.
-fn file(FileChange { path, state, why, check, check_error, .. }: &FileChange) -> Option<String> {
+fn file(
+    FileChange { path, state, why, check, check_error, .. }: &FileChange,
+    harm: &[Harm],
+) -> Option<String> {
     if *state == state::UNCHANGED && check.is_empty() {
         return None;
     }
@@ -79,7 +82,8 @@ fn file(FileChange { path, state, why, check, check_error, .. }: &FileChange) ->
     if !check.is_empty() {
         line = format!("{line}; its check {check}");
     }
-    if !check_error.is_empty() {
+    let is_listed_as_harm = harm.iter().any(|one| one.text.ends_with(check_error));
+    if !check_error.is_empty() && !is_listed_as_harm {
         line = format!("{line}: {check_error}");
     }
     Some(line)

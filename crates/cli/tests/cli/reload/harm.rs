@@ -30,6 +30,7 @@ fn change_that_breaks_a_file_is_refused() {
         (TEMPLATE.replace("web", "web if host.port == 1"), json!({}), "file-loses-service"),
         (TEMPLATE.to_owned(), json!({"tags": {"role": "wbe"}}), "file-loses-service"),
         (members.to_owned(), json!({"service": "wbe"}), "file-loses-service"),
+        (TEMPLATE.to_owned(), json!({"reload": "DIR/missing"}), "setting-broken"),
         ("{% for".to_owned(), json!({}), "file-fails"),
         (TEMPLATE.to_owned(), json!({"template": "DIR/missing.j2"}), "file-fails"),
         (TEMPLATE.to_owned(), json!({"check": "grep -q frontend {}"}), "file-check-fails"),
@@ -94,6 +95,7 @@ fn failing_check_is_harm_only_for_what_is_healthy() {
 
     for (settings, codes) in [
         (json!({"services": [web(json!({"port": 8081}))]}), "instance-fails"),
+        (json!({"services": [web(json!({"name": "wbe"}))]}), "service-lost"),
         (json!({"services": [web(json!({"check": "/"}))]}), "instance-fails"),
         (json!({"services": [web(json!({"id": "blue", "port": 8081}))]}), "instance-fails"),
         (
@@ -112,6 +114,21 @@ fn failing_check_is_harm_only_for_what_is_healthy() {
         configure(&site.web, &json!({"services": services}));
         assert_eq!(each(&reload(&site.web, "-dry-run", 0), "checks", "passed"), "false");
     }
+}
+
+#[test]
+fn closed_port_is_refused_although_the_check_does_not_use_it() {
+    let site = Site::new(209);
+    let web = |port: u16| json!({"services": [{"name": "web", "port": port, "check": "true"}]});
+    configure(&site.web, &web(8080));
+    reload(&site.web, "", 0);
+    configure(&site.web, &web(8008));
+    assert_refused(&site.web, "instance-fails");
+
+    // Neither port speaks TCP now.
+    reload(&site.web, "-force", 0);
+    configure(&site.web, &web(8009));
+    reload(&site.web, "", 0);
 }
 
 #[test]

@@ -34,6 +34,18 @@ fn address_without_a_subnet_is_refused_and_the_working_one_stays() {
 }
 
 #[test]
+fn mistyped_name_of_a_duty_is_refused_and_a_mistyped_standby_gets_a_warning() {
+    let Some(site) = Gateways::with_duty("two-names", &duty(V4)) else { return };
+    site.wait_for_output(SECOND, "duties", "Addresses of www");
+    site.configure(SECOND, Some(&json!({"name": "ww", "addresses": [V4]})));
+    expect(&site, SECOND, "reload", 1, "10.61.0.100 would be on two hosts");
+
+    site.configure(SECOND, Some(&duty(MISTYPED)));
+    expect(&site, SECOND, "reload", 0, "a failover to this host loses it");
+    site.expect_history(V4, "+1");
+}
+
+#[test]
 fn last_host_with_an_address_keeps_it_unless_forced() {
     let Some(site) = Gateways::with_duty("last-address", &duty(V4)) else { return };
 

@@ -1,6 +1,6 @@
-//! `villein config` and `villein reload` with agents that lack their requests.
+//! `villein config` with an agent that lacks the request.
 
-use crate::harness::releases::{V0_6, V0_7};
+use crate::harness::releases::V0_6;
 use crate::support::{Agent, Program, Runtime, client};
 use std::process::Command;
 
@@ -15,20 +15,4 @@ fn agent_of_0_6_is_reported_as_too_old() {
     let printed = client(Program::Villein, &agent, &["config"]);
     assert_eq!((printed.status, &*printed.stdout), (Some(1), ""));
     assert!(printed.stderr.contains("older than Villein 0.7"), "{printed:?}");
-}
-
-#[test]
-fn agent_of_0_7_is_not_reloaded_and_the_alternative_is_named() {
-    let Some(program) = V0_7.binary() else { return };
-    let rpc = "127.69.177.6:7373";
-    let mut command = Command::new(program);
-    command.args(["agent", "-bind=127.69.177.6", "-rpc-addr", rpc]);
-    let agent = Agent::start(Runtime::Smol, command, rpc);
-
-    for args in [&["reload"][..], &["reload", "-dry-run"]] {
-        let printed = client(Program::Villein, &agent, args);
-        assert_eq!((printed.status, &*printed.stdout), (Some(1), ""));
-        assert!(printed.stderr.contains("'systemctl reload villein'"), "{printed:?}");
-    }
-    assert!(!agent.output().contains("Reloading"), "{}", agent.output());
 }

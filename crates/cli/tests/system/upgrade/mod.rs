@@ -10,6 +10,7 @@ pub(crate) mod event_queue;
 pub(crate) mod library;
 pub(crate) mod mixed_cluster;
 pub(crate) mod notifications;
+mod reload;
 pub(crate) mod reused_addresses;
 pub(crate) mod signed_exec;
 pub(crate) mod store;
