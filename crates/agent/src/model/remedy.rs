@@ -129,8 +129,8 @@ remedies! {
 
     // Checks and services
     failing_check() = "run the check by hand on that host, and read 'journalctl -u villein'; the host returns to service when it passes";
-    path_as_host_check() = "the check is a path but no program: write it as \"http://:PORT/PATH\", and run 'villein reload' on that host";
-    path_as_service_check() = "the check is a path but no program: write it as \"http:///PATH\", or \"http:///\" for /, and run 'villein reload' on that host";
+    path_as_host_check() = "the check is a path but no program: write it as a URL such as \"http://:8080/health\", and run 'villein reload' on that host";
+    path_as_service_check() = "the check is a path but no program: put \"http://\" before it, as in \"http:///\" or \"http:///health\", and run 'villein reload' on that host";
     failing_service() = "on that host, see 'systemctl --failed', 'ss -lntup' and the service's own log; it gets traffic again when its check passes";
     flapping_check() = "compare the times of the failures in 'journalctl -u villein' on that host with the service's own log; a higher 'successes' keeps traffic away meanwhile";
     mysql_ban() = "use a check that logs in, such as a ping by mysqladmin, and then run FLUSH HOSTS on the server: 'mysqladmin flush-hosts'";

@@ -32,6 +32,6 @@ pub(crate) struct ReloadArgs {
     pub(crate) format: Text,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, words = "")]
+    #[arg(words = "")]
     pub(crate) words: Vec<Text>,
 }

@@ -11,7 +11,7 @@ const MARK: &str = "MarkMark";
 /// Nobody listens here.
 const UNUSED_ADDRESS: &str = "127.47.255.254:7373";
 
-const COMMANDS: [&str; 38] = [
+const COMMANDS: [&str; 39] = [
     "agent",
     "compose",
     "config",
@@ -38,6 +38,7 @@ const COMMANDS: [&str; 38] = [
     "query",
     "reachability",
     "register",
+    "reload",
     "render",
     "replay",
     "rtt",
