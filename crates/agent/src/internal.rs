@@ -162,6 +162,10 @@ pub mod features {
         pub mod round {
             pub use crate::features::files::round::*;
         }
+
+        pub mod wanted_services {
+            pub use crate::features::files::wanted_services::rewrite;
+        }
     }
 
     pub mod handlers {
@@ -181,7 +185,7 @@ pub mod io {
     pub use crate::io::preflight::{AddressObstacle, Preflight, PreflightRequest, SettingError};
     pub use crate::io::probe::{Aliases, UrlProbe, is_link_local};
     pub use crate::io::secret_files::{ExposedFiles, SecretFiles};
-    pub use crate::io::tls::{TlsFiles, TlsOutcome};
+    pub use crate::io::tls::{TlsFiles, TlsOutcome, Validity};
 }
 
 pub mod model {

@@ -458,6 +458,22 @@ pub const HTTP_STATE_AGE: Duration = Duration::from_secs(5);
 /// Longest record about members that `recent` repeats. The state has all of them anyway.
 pub const HTTP_RECENT_MEMBERS_BYTES: usize = 8 << 10;
 
+/// A certificate gets a warning when this time or this part of its life is left, whichever is shorter. Automatic renewals come
+/// earlier, typically with a third of the life left.
+pub(crate) const CERTIFICATE_NOTICE: Duration = Duration::from_hours(14 * 24);
+pub(crate) const CERTIFICATE_NOTICE_DIVISOR: i64 = 10;
+
+/// Age from which a drain without an expiry gets a note.
+pub(crate) const DRAIN_FORGOTTEN: Duration = Duration::from_hours(7 * 24);
+
+/// Site checks of one host, and the hosts of a duty that each of them requests. Every request takes a place among the children.
+pub(crate) const SITE_CHECKS: usize = 16;
+pub(crate) const SITE_HOSTS: usize = 8;
+
+/// Pause between two looks for a dismissal, while a generated file has lost a service. It is well below [`SERVICE_MISSED`], for
+/// which a dismissal is announced.
+pub(crate) const LOST_SERVICE_REVIEW: Duration = Duration::from_mins(1);
+
 /// Time for which a service counts as down after its last instance has gone. After that it was probably removed on purpose.
 pub(crate) const SERVICE_MISSED: Duration = Duration::from_mins(10);
 

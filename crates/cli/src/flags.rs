@@ -90,6 +90,7 @@ fn flag(setting: &Setting, slot: &Slot<'_>) -> Option<Arg> {
         | Slot::Services(_)
         | Slot::ServiceChecks(_)
         | Slot::Tls(_)
+        | Slot::SiteChecks(_)
         | Slot::KvTokens(_)
         | Slot::Duties(_) => flag.value_parser(text::<Text>()).action(ArgAction::Append),
     };
@@ -167,6 +168,7 @@ fn take(setting: &Setting, name: &str, slot: Slot<'_>, matches: &ArgMatches) -> 
         | Slot::Services(_)
         | Slot::ServiceChecks(_)
         | Slot::Tls(_)
+        | Slot::SiteChecks(_)
         | Slot::KvTokens(_)
         | Slot::Duties(_) => {
             unreachable!("only files have lists of objects")

@@ -28,6 +28,8 @@ const CONFIG_EXAMPLE: &str = r#"  {
                "template": "/etc/villein/haproxy.cfg.j2",
                "reload": "systemctl reload haproxy"}],
     "duties": [{"name": "vip", "addresses": ["10.0.0.100"]}],
+    "site_checks": [{"name": "www", "check": "http://10.0.0.100/",
+                     "duty": "vip"}],
     "event_handlers": ["user:deploy=/usr/local/bin/deploy"],
     "kv_tokens": [{"token": "OUTPUT-OF-KEYGEN", "prefix": "shop/",
                    "access": "write"}],
@@ -430,8 +432,9 @@ mod tests {
             file.duties.len(),
             file.kv_tokens.len(),
             file.tls.len(),
+            file.site_checks.len(),
         ];
-        assert_eq!(entries, [1; 6]);
+        assert_eq!(entries, [1; 7]);
     }
 
     #[test]

@@ -199,6 +199,16 @@ pub fn heard_plaintext(node: &Node) -> bool {
     node.heard_plaintext
 }
 
+/// The hosts that have lately answered or called without encryption, although the node insists on it.
+pub fn keyless_peers(node: &Node) -> impl Iterator<Item = std::net::IpAddr> + '_ {
+    node.keyless_peers()
+}
+
+/// The hosts that keep calling with encryption, although the node has no key.
+pub fn encrypted_callers(node: &Node) -> impl Iterator<Item = std::net::IpAddr> + '_ {
+    node.encrypted_callers()
+}
+
 /// Seals the node, or ends that with `None`. A sealed node takes no part in key operations, and takes these hosts for silent.
 pub fn seal(node: &mut Node, expelled: Option<Vec<Text>>) {
     node.seal(expelled);

@@ -373,6 +373,14 @@ impl Node {
         self.swim.key_mismatches(self.now)
     }
 
+    pub(crate) fn keyless_peers(&self) -> impl Iterator<Item = IpAddr> + '_ {
+        self.swim.keyless_peers(self.now)
+    }
+
+    pub(crate) fn encrypted_callers(&self) -> impl Iterator<Item = IpAddr> + '_ {
+        self.swim.encrypted_callers(self.now)
+    }
+
     /// Figures for operators.
     pub fn stats(&self) -> Stats {
         Stats {

@@ -2,7 +2,7 @@
 //!
 //! The paths are those of the source tree.
 
-pub use crate::children::probe::{perform as probe, perform_url as probe_url};
+pub use crate::children::probe::{Probed, perform as probe, perform_url as probe_url};
 pub use crate::driver::console::handler_colours;
 pub use villein_rpc::system::os_words;
 

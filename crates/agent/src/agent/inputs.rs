@@ -80,6 +80,8 @@ impl Agent {
             Input::TlsLoaded { address, outcome } => {
                 with_cx!(self, out, |cx| self.ops.local.tls.on_loaded(&address, &outcome, cx));
             }
+            Input::ListenerCertificate { address, dates } => self.ops.local.tls.on_dates(&address, dates),
+            Input::ProbeCertificate { id, validity } => self.on_probe_certificate(id, validity, out),
             Input::Unwritable(files) => self.ops.local.on_unwritable(files, self.clock.now),
         }
     }

@@ -10,6 +10,7 @@ use crate::cx::request::Response;
 use crate::features::duties::LEASE_MARK;
 use crate::features::store::STORE_MARK;
 use crate::features::{cluster, duties, exec, files, handlers, health, instances, store};
+use crate::io::tls::Validity;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId, Outbox, Printed};
 use crate::model::peer::PeerMessage;
 use crate::ops::reload::Answer;
@@ -43,6 +44,17 @@ impl Agent {
             ChildOwner::Alerts => {
                 with_cx!(self, out, |cx| self.ops.alerts.on_child(id, &status, output.last, cx));
             }
+            ChildOwner::Sites => {
+                with_cx!(self, out, |cx| self.ops.sites.on_child(id, &status, output.last, cx));
+            }
+        }
+    }
+
+    pub(super) fn on_probe_certificate(&mut self, id: ChildId, validity: Validity, out: &mut Outbox) {
+        match self.ids.children.get(&id) {
+            Some(ChildOwner::Health) => self.send(health::Input::Certificate(id, validity), out),
+            Some(ChildOwner::Sites) => self.ops.sites.on_certificate(id, validity),
+            _ => {}
         }
     }
 

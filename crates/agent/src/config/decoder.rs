@@ -358,6 +358,7 @@ impl Decoder {
             (Slot::Duties(place), Json::List(items)) => self.records(name, items, place),
             (Slot::KvTokens(place), Json::List(items)) => self.records(name, items, place),
             (Slot::Tls(place), Json::List(items)) => self.records(name, items, place),
+            (Slot::SiteChecks(place), Json::List(items)) => self.records(name, items, place),
             (Slot::Services(place), Json::List(items)) => self.records(name, items, place),
             (Slot::ServiceChecks(place), Json::List(items)) => self.records(name, items, place),
             (slot, other) => self.reject_type((line, name), &slot, &other),
@@ -418,6 +419,7 @@ impl Decoder {
             | Slot::Checks(_)
             | Slot::Duties(_)
             | Slot::Tls(_)
+            | Slot::SiteChecks(_)
             | Slot::KvTokens(_)
             | Slot::Services(_)
             | Slot::ServiceChecks(_) => {

@@ -256,6 +256,12 @@ macro_rules! table {
                     accept_warnings: Texts { reload: true } checked by values::accepted_warnings,
                 }
             }
+            since "0.8" {
+                "Logging and metrics": {
+                    /// Requests that this host sends to a site as its clients do; a failure is reported, and changes nothing
+                    site_checks: SiteChecks { reload: true },
+                }
+            }
         }
 
         $generate! {
@@ -440,6 +446,30 @@ macro_rules! table {
                 access: Text { default: "read" },
                 /// What the log calls the token when it changes a key
                 name: Text {},
+            }
+        }
+
+        $generate! {
+            /// Request to a site, as it is written in the configuration.
+            RawSiteCheck: "Site checks": {
+                /// Name of the site, shown in status output and logs
+                name: Text {},
+                /// What clients request: http://HOST:PORT/PATH, the same with https, or tcp://HOST:PORT
+                check: Text {},
+                /// Duty whose hosts serve the site; each of them gets the same request at its own address
+                duty: Text {},
+                /// Interval between checks
+                every_ns: Duration { key: "every", default: "5s" },
+                /// Timeout for each check
+                timeout_ns: Duration { key: "timeout", default: "5s" },
+                /// Consecutive failures before the site counts as down
+                failures: Positive { default: "3" },
+                /// Request headers for an HTTP check, such as `Host`
+                headers: Tags {} needs HTTP_CHECK_TO_START,
+                /// Status codes that an HTTP check accepts, such as "200-399,401"
+                statuses: Text { default: "200-299" } needs HTTP_CHECK_TO_START,
+                /// Accept any certificate in an HTTPS check
+                tls_skip_verify: Flag { default: "false" } needs HTTPS_CHECK,
             }
         }
 

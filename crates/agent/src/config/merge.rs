@@ -106,6 +106,7 @@ fn merge_slots(merged: &mut RawConfig, later: &mut RawConfig, typed: bool) {
             (Slot::Duties(place), Slot::Duties(value)) => place.append(value),
             (Slot::KvTokens(place), Slot::KvTokens(value)) => place.append(value),
             (Slot::Tls(place), Slot::Tls(value)) => place.append(value),
+            (Slot::SiteChecks(place), Slot::SiteChecks(value)) => place.append(value),
             (Slot::Services(place), Slot::Services(value)) => place.append(value),
             (place, value) => unreachable!("two files have the same table: {place:?} {value:?}"),
         }

@@ -17,6 +17,7 @@ use super::entry::service::{self, ServiceRule};
 use super::entry::tls;
 use super::raw::RawConfig;
 use super::{Changes, Discover, Facility, HostFacts, LogFormat, Machine, ServiceManager, values};
+use crate::config::entry::site_check;
 use crate::io::tls::TlsFiles;
 use crate::io::{Aliases, ProcessEnv, Sink};
 use crate::model::alerts::Group;
@@ -117,6 +118,7 @@ pub(crate) struct Dynamic {
     pub(crate) tls: Vec<TlsFiles>,
     pub(crate) kv_tokens: Vec<KvToken>,
     pub(crate) kv_optional: bool,
+    pub(crate) site_checks: Vec<site_check::SiteCheck>,
     pub(crate) keeps_registrations: bool,
     pub(crate) accepts_single_voter: bool,
     pub(crate) accepted_warnings: Vec<Acceptance>,
@@ -276,6 +278,7 @@ impl Dynamic {
             http_register_loopback: values::on(file.http_register_loopback),
             tls: tls::listeners(file)?,
             kv_tokens: entries(&file.kv_tokens, kv_token::parse).strict()?,
+            site_checks: site_check::all(&file.site_checks).strict()?,
             kv_optional: values::on(file.kv_optional),
             keeps_registrations: values::on(file.keep_registrations),
             accepts_single_voter: values::on(file.accept_single_voter),

@@ -90,6 +90,8 @@ pub enum Slot<'a> {
     KvTokens(&'a mut Vec<RawKvToken>),
     /// List of addresses with TLS; later ones are appended.
     Tls(&'a mut Vec<RawTls>),
+    /// Site checks.
+    SiteChecks(&'a mut Vec<RawSiteCheck>),
 }
 
 impl Slot<'_> {
@@ -105,6 +107,7 @@ impl Slot<'_> {
             Slot::ServiceChecks(list) => Some(list.len()),
             Slot::KvTokens(list) => Some(list.len()),
             Slot::Tls(list) => Some(list.len()),
+            Slot::SiteChecks(list) => Some(list.len()),
             _ => None,
         }
     }
@@ -158,6 +161,7 @@ macro_rules! field {
     (ServiceChecks) => { Vec<RawServiceCheck> };
     (KvTokens) => { Vec<RawKvToken> };
     (Tls) => { Vec<RawTls> };
+    (SiteChecks) => { Vec<RawSiteCheck> };
 }
 
 pub(super) use field;

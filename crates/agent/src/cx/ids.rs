@@ -18,6 +18,7 @@ pub(crate) enum ChildOwner {
     Lifecycle,
     Alerts,
     Reload,
+    Sites,
 }
 
 /// Part that works on files. Its place here is the first byte of its numbers, which recordings hold.

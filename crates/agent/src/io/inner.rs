@@ -7,7 +7,7 @@ use super::ownership::Ownership;
 use super::preflight::{Preflight, PreflightRequest};
 use super::secret_files::{ExposedFiles, SecretFiles};
 use super::table::enum_table;
-use super::tls::{TlsFiles, TlsOutcome};
+use super::tls::{TlsFiles, TlsOutcome, Validity};
 use super::{
     Aliases, ChildId, ChildStatus, ConfigFile, Conn, ConnEvent, ConnOp, Contents, FileContents, FileId,
     FileOp, KeepOp, Kill, Lookup, Printed, Probe, Process, ProcessEnv, Program, ResolveId, SaveId,
@@ -241,6 +241,20 @@ enum_table! {
         Mounts(Box<FoundMounts>),
         /// The answer to `Preflight`. `Err` says why the files cannot be read.
         Preflighted(Box<Result<Preflight, String>>),
+        /// The certificate that a listener presents. Comes before `TlsLoaded`, if the listener has one.
+        ListenerCertificate {
+            /// The listener's address, as the settings name it.
+            address: String,
+            /// When it is valid.
+            dates: Validity,
+        },
+        /// The certificate that a probe has verified, or has refused as expired. Comes before the probe's `ChildExited`.
+        ProbeCertificate {
+            /// The probe.
+            id: ChildId,
+            /// Its dates.
+            validity: Validity,
+        },
     }
 
     /// Action that the driver performs for the agent.

@@ -1,4 +1,4 @@
-//! What the agent knows of TLS: paths, and whether their files work. Certificates and keys stay with the driver.
+//! What the agent knows of TLS: paths, whether their files work, and when certificates expire. Certificates and keys stay with the driver.
 
 use serde::{Deserialize, Serialize, Serializer};
 use std::path::{Path, PathBuf};
@@ -45,4 +45,20 @@ pub enum TlsOutcome {
     Outdated(String),
     /// A file is unusable for this reason, and the listener refuses all clients.
     Unavailable(String),
+}
+
+/// The period in which a certificate is valid, in seconds since 1970. Guards send it as JSON, so its fields keep their names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Validity {
+    /// Its beginning. A handshake that has failed reveals only the end, which then stands here too.
+    pub not_before: i64,
+    /// Its last second.
+    pub not_after: i64,
+}
+
+impl Validity {
+    /// Of two certificates, the one that expires first.
+    pub(crate) fn earliest(one: Option<Validity>, other: Option<Validity>) -> Option<Validity> {
+        one.into_iter().chain(other).min_by_key(|validity| validity.not_after)
+    }
 }

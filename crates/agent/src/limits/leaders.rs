@@ -83,3 +83,11 @@ pub(crate) const REMOVAL_ANNOUNCED: Duration = Duration::from_hours(1);
 
 /// Time after which a removed host that is alive has refuted its removal.
 pub(crate) const REMOVAL_REFUTED: Duration = Duration::from_secs(2);
+
+/// Interval at which the guard of a standby is asked for its status, and the unanswered requests after which it counts as
+/// frozen. Requests are counted instead of seconds, so a stall of the agent reports nothing.
+pub(crate) const GUARD_PING: Duration = Duration::from_secs(5);
+pub(crate) const GUARD_PINGS_MISSED: u32 = 3;
+
+/// Checks that the hosts of a duty with `may_fail` must pass side by side, to show that a standby can pass at all.
+pub(crate) const SHARED_PASSES: u32 = 3;

@@ -20,6 +20,9 @@ const OFFER: &[u8] = b"~offer:";
 const ADDRESSES: &[u8] = b"~addresses:";
 const LOST: &[u8] = b"~lost:";
 const REMOVED: &[u8] = b"~removed:";
+const PASSING: &[u8] = b"~passing:";
+const OVERLAPPING: &[u8] = b"~overlapping:";
+const SHARED: &[u8] = b"~shared:";
 const NOTIFIER: &[u8] = b"~problem:";
 const HTTPS: &[u8] = b"~https:";
 
@@ -40,6 +43,8 @@ pub(crate) enum Marker {
     Addresses { duty: Text, ips: Vec<IpAddr> },
     /// One of its duties has lost this host.
     LostStandby { duty: Text, host: Text },
+    /// Its check of this duty, which has `may_fail`, has reached a stage.
+    Check { duty: Text, stage: CheckStage },
     /// An operator has removed this host.
     RemovedHost(Text),
     /// It has these handlers of `problem`.
@@ -48,6 +53,17 @@ pub(crate) enum Marker {
     Https(u16),
     /// This service has no instance on purpose.
     Retired { service: String, why: Retirement },
+}
+
+/// The steps by which the hosts of a duty find out that a standby can pass its check (leaders.md 4.1).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CheckStage {
+    /// The last run has passed.
+    Passing,
+    /// Several runs have passed while other hosts were passing too.
+    Overlapping,
+    /// Other hosts have said the same, at some time.
+    Shared,
 }
 
 impl Marker {
@@ -93,6 +109,9 @@ impl Marker {
             Marker::LostStandby { duty, host } => {
                 [LOST, format!("{}:", duty.len()).as_bytes(), duty, b":", host].concat()
             }
+            Marker::Check { duty, stage: CheckStage::Passing } => [PASSING, duty].concat(),
+            Marker::Check { duty, stage: CheckStage::Overlapping } => [OVERLAPPING, duty].concat(),
+            Marker::Check { duty, stage: CheckStage::Shared } => [SHARED, duty].concat(),
             Marker::RemovedHost(host) => [REMOVED, host].concat(),
             Marker::Notifier(group) => [NOTIFIER, format!("{:016x}", group.0).as_bytes()].concat(),
             Marker::Https(port) => [HTTPS, port.to_string().as_bytes()].concat(),
@@ -117,6 +136,9 @@ impl Marker {
                 Some(Marker::Addresses { duty: rest.into(), ips })
             }
             LOST => decode_lost_standby(rest),
+            PASSING => Some(Marker::Check { duty: rest.into(), stage: CheckStage::Passing }),
+            OVERLAPPING => Some(Marker::Check { duty: rest.into(), stage: CheckStage::Overlapping }),
+            SHARED => Some(Marker::Check { duty: rest.into(), stage: CheckStage::Shared }),
             REMOVED => Some(Marker::RemovedHost(rest.into())),
             NOTIFIER => u64::from_str_radix(text(rest)?, 16).ok().map(Group).map(Marker::Notifier),
             HTTPS => text(rest)?.parse().ok().map(Marker::Https),
@@ -155,7 +177,9 @@ fn decode_ips(value: &[u8]) -> Option<Vec<IpAddr>> {
 /// It is for the fuzzer.
 pub fn verify_round_trip(bytes: &[u8]) {
     let tags = Tags::from([(IPS.into(), bytes.into())]);
-    for prefix in [MARK, ELECTION, OFFER, ADDRESSES, LOST, REMOVED, NOTIFIER, HTTPS] {
+    for prefix in
+        [MARK, ELECTION, OFFER, ADDRESSES, LOST, PASSING, OVERLAPPING, SHARED, REMOVED, NOTIFIER, HTTPS]
+    {
         let id = [prefix, bytes].concat().into();
         let entry = Instance {
             id,
@@ -182,7 +206,10 @@ mod tests {
         let name = || "[a-z0-9:~]{0,8}".prop_map(Text::from);
         let ips = prop::collection::btree_set(any::<IpAddr>(), 0..5);
         let why = prop_oneof![Just(Retirement::Stopped), Just(Retirement::Dismissed)];
+        let stage =
+            prop::sample::select(vec![CheckStage::Passing, CheckStage::Overlapping, CheckStage::Shared]);
         prop_oneof![
+            (name(), stage).prop_map(|(duty, stage)| Marker::Check { duty, stage }),
             name().prop_map(|duty| Marker::Election { duty }),
             name().prop_map(|duty| Marker::Offer { duty }),
             (name(), ips).prop_map(|(duty, ips)| Marker::Addresses { duty, ips: Vec::from_iter(ips) }),

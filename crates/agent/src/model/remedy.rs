@@ -74,6 +74,7 @@ remedies! {
     failure_history(host) = "'villein why {host}' shows the evidence";
     unknown_member() = "list the members with 'villein members'";
     drained_host() = "run 'villein drain -off' on that host to end the drain";
+    forgotten_drain() = "end it with 'villein drain -off' on that host, and add -service if only a service is drained; if the host is no longer needed, run 'villein leave' there";
     overload() = "on that host, find what uses the CPU, memory or disk with 'top' and 'vmstat 1'";
     write_failure(path) = "on that host, check free disk space with 'df -h', and file permissions with 'namei -l {path}'";
     hung_disk() = "on that host, look for a failing or overloaded disk with 'journalctl -k' and 'vmstat 1'";
@@ -88,6 +89,8 @@ remedies! {
     // Encryption
     missed_rotation(host) = "if that host has missed a key rotation, copy the keyring file from another member to it, and run 'systemctl restart villein' there; if it was removed or stolen, run 'villein force-leave -prune {host}' on a member";
     other_key() = "if this host has never joined, correct its encrypt_key or join token; if it has missed a key rotation, or its log says that the configured key is ignored, copy the keyring file from a member to it; then run 'systemctl restart villein'";
+    reinstalled_host(host) = "run 'villein token' on a member, and give that token to 'villein join -token-file=-' on {host}; if another machine has its address now, run 'villein force-leave {host}'";
+    missing_key(address) = "run 'villein token' on the host at {address}, and give that token to 'villein join -token-file=-' on this host; if this host is not meant to join, remove its former name there with 'villein force-leave'";
     locked_out() = "nothing, if that host was removed on purpose; otherwise run 'villein doctor' on it";
     old_key() = "set encrypt_key to the key that 'villein keys -list' shows, or remove it on hosts with a keyring file; then run 'villein reload'";
     worn_key() = "run 'villein keys -rotate'";
@@ -99,6 +102,8 @@ remedies! {
     // Addresses and joining
     busy_port() = "stop the process that is using the port ('ss -lntup' names it), bring the address up, or configure another one";
     tls_files() = "install valid PEM files that the agent may read, and check them with 'villein validate /etc/villein'; the agent keeps trying";
+    own_certificate() = "install a renewed certificate on that host, and run 'villein reload' there";
+    checked_certificate() = "renew the certificate of the server that the check connects to, and reload that server; 'villein config' on that host shows the check's URL";
     lost_address() = "see 'ip address'; if the change is permanent, replace the old address in 'bind' and 'advertise', and run 'systemctl restart villein'";
     rejoining() = "wait some seconds, and run 'villein status' again";
     lost_tcp() = "run 'villein doctor' on that host to find the blocked direction, and 'villein status' on another one";
@@ -147,6 +152,11 @@ remedies! {
     dropped_registrations() = "run 'villein register' for them again, and set keep_registrations; or put them under 'services' in the configuration";
     missing_reader() = "restart that client; a container must mount the directory of catalog_socket. If it is gone for good, run 'systemctl restart villein'";
 
+    // Sites
+    failing_site() = "on its load balancers, compare 'ss -lntp' and 'ip address' with the check's URL, and read the load balancer's configuration and log; 'villein services' shows the backends, and 'villein duties' the leader";
+    unknown_site_duty() = "compare 'duty' in that host's site check with the names in 'villein duties', correct the wrong one, and run 'villein reload'";
+    failing_site_host(host) = "on {host}, compare 'ss -lntp' with the check's URL, and the load balancer's configuration with that of the other hosts; until it is repaired, 'villein drain' there keeps the duty away";
+
     // Containers
     rejected_instance() = "change its labels, ports or registration as described; 'villein services' then lists it";
     silent_docker() = "start it, and check that 'docker ps' works for the agent's user; until then, checks can only take its containers out";
@@ -166,6 +176,8 @@ remedies! {
     too_few_members() = "bring back the members that 'villein members' or 'villein services' shows as out, or lower 'at_least'";
     kept_instances(service) = "'villein services {service}' shows why each instance is out of service; the file is updated when one is back";
     unreadable_keys() = "see 'villein voters'";
+    misspelled_service() = "compare the name in the template with 'villein services', correct it, and run 'villein reload'; if the name is right, start an instance, or add file-service-misspelled to accept_warnings";
+    unoffered_service() = "nothing, if the service is not in use yet; otherwise compare the name in the template with 'villein services'";
     invalid_value(key) = "store a valid value, or delete the key; to see it, run 'sudo villein kv get {key}'";
     failing_copy(key) = "correct what the error names: the file's owner, its commands, or the value, whose size 'sudo villein kv get {key} | wc -c' shows; the agent retries automatically";
     single_mount() = "mount the file's directory instead, or set \"in_place\": true for the file and run 'villein reload'; then recreate or restart the container";

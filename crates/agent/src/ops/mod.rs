@@ -3,6 +3,7 @@
 //! - `status`, `doctor`, `why`, `config`, `reload` and `drain` (its barrier) answer the commands of those names.
 //! - `security` answers `doctor -security`.
 //! - `alerts` tells the handlers of `problem` what `status` finds.
+//! - `sites` runs the site checks, whose results only `status` and the metrics read.
 //! - `discovery` tracks the indexes and readers of the Consul API.
 //! - `service_events` and `catch_up` bring handlers and event streams up to date with services and members.
 //! - `catalog_file` and `history_file` keep their records across a restart.
@@ -24,6 +25,7 @@ mod queued_departures;
 pub(crate) mod reload;
 pub(crate) mod security;
 pub(crate) mod service_events;
+pub(crate) mod sites;
 pub(crate) mod status;
 mod stored_changes;
 pub(crate) mod why;
@@ -40,6 +42,7 @@ use self::queued_departures::QueuedDepartures;
 use self::reload::Reloads;
 use self::security::Security;
 use self::service_events::ServiceEvents;
+use self::sites::Sites;
 use self::status::departures::Departures;
 use self::status::history::History;
 use self::status::{LocalState, StatusCollector};
@@ -85,6 +88,7 @@ pub(crate) struct Ops {
     pub(crate) local: LocalState,
     pub(crate) drain: DrainBarrier,
     pub(crate) reloads: Reloads,
+    pub(crate) sites: Sites,
     pub(crate) departures: Departures,
     pub(crate) queued_departures: QueuedDepartures,
     pub(crate) stored_changes: StoredChanges,
@@ -117,6 +121,7 @@ pub(crate) struct View<'a> {
     pub(crate) local: &'a LocalState,
     pub(crate) departures: &'a Departures,
     pub(crate) own_list: &'a OwnList,
+    pub(crate) sites: &'a Sites,
 }
 
 /// Makes the [`View`]. A method cannot, because its user borrows another operation at the same time.
@@ -129,6 +134,7 @@ macro_rules! view_of {
             local: &$ops.local,
             departures: &$ops.departures,
             own_list: &$ops.own_list,
+            sites: &$ops.sites,
         }
     };
 }
@@ -148,6 +154,7 @@ impl Ops {
             local: LocalState::default(),
             drain: DrainBarrier::default(),
             reloads: Reloads::default(),
+            sites: Sites::default(),
             status: StatusCollector::default(),
             why: Why::new(seeds.why),
             service_events: ServiceEvents::default(),
@@ -175,6 +182,7 @@ impl Ops {
         self.history_file.handle(input, &self.history, &self.journal, cx);
         self.discovery.handle(input, cx);
         self.local.handle(input, cx);
+        self.sites.handle(input, features, cx);
         self.departures.handle(input, cx);
         self.status.handle(input, &mut self.doctor, view_of!(self, features), cx);
         self.alerts.handle(input, &mut self.status, view_of!(self, features), cx);
@@ -238,6 +246,7 @@ impl Ops {
             self.security.deadline(),
             self.history_file.deadline(&self.history),
             self.local.deadline(),
+            self.sites.deadline(),
             self.departures.deadline(),
             self.queued_departures.deadline(),
             self.stored_changes.deadline(),

@@ -17,6 +17,31 @@ pub fn nearest<'a>(key: &str, names: &[&'a str]) -> Option<&'a str> {
         .map(|(_, name)| name)
 }
 
+/// Whether two different names are so similar that one is probably a typing error. This is stricter than [`nearest`], because
+/// it raises a warning, and most short names are within two edits of each other.
+pub(crate) fn is_typing_error(name: &str, other: &str) -> bool {
+    let allowed = match name.len().max(other.len()) {
+        ..3 => 0,
+        3..8 => 1,
+        _ => TYPING_ERRORS,
+    };
+    if name.len().abs_diff(other.len()) > allowed {
+        return false;
+    }
+
+    let (typed, other): (Vec<char>, String) = (fold(name).chars().collect(), fold(other));
+    let is_swapped_at = |at: usize| {
+        let mut swapped = typed.clone();
+        swapped.swap(at - 1, at);
+        swapped.into_iter().eq(other.chars())
+    };
+    match distance(&typed, &other) {
+        0 => false,
+        2 if allowed < 2 => (1..typed.len()).any(is_swapped_at),
+        edits => edits <= allowed,
+    }
+}
+
 /// Edit distance: the number of characters to insert, delete or change.
 fn distance(from: &[char], to: &str) -> usize {
     // A much longer text is never similar, and comparing it would only take time.
@@ -34,4 +59,23 @@ fn distance(from: &[char], to: &str) -> usize {
         }
     }
     row[from.len()]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn typing_error_is_one_slip_or_two_in_a_long_name() {
+        for (name, other) in
+            [("wbe", "web"), ("we", "Web"), ("webs", "web"), ("bd", "db"), ("wrdpres", "wordpress")]
+        {
+            assert!(is_typing_error(name, other), "{name}");
+        }
+        for (name, other) in
+            [("web", "WEB"), ("db", "lb"), ("www", "web"), ("cache", "apache"), ("web", "web-api")]
+        {
+            assert!(!is_typing_error(name, other), "{name}");
+        }
+    }
 }

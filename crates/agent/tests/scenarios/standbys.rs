@@ -2,6 +2,7 @@
 
 mod offers;
 mod probes;
+mod shared_checks;
 
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, ask_on, assert_has, kill, seconds};
@@ -187,6 +188,26 @@ fn dead_standby_is_missed_after_gossip_forgets_it_and_the_leader_reboots() {
         site.remove_standby(NEWCOMER, false);
         site.assert_missed(&[]);
         assert!(!site.cluster.hosts[site.at(LEADER)].files.contains_key("/s.standbys"));
+    }
+}
+
+#[test]
+fn standby_whose_guard_is_frozen_is_missed_until_it_answers() {
+    for mut site in sites() {
+        let status =
+            json!({"work": 1, "has_no_quorum": site.duty["quorum"] == false, "revision": 2}).to_string();
+        let mut report = Vec::new();
+        AnyRequest::GuardReport(GuardReport { name: "vip".into(), status: status.into() })
+            .encode(1, &mut report);
+
+        for (silence, is_missed) in [(8, false), (20, true), (6, false)] {
+            let at = site.at(STANDBY);
+            site.cluster.client_sends(at, GUARD, &report);
+            site.cluster.pass(seconds(silence));
+            let faults = site.status(OBSERVER).faults;
+            let texts: Vec<String> = faults.iter().map(|fault| fault.text.to_string()).collect();
+            assert_eq!(texts.concat().contains("no standby: on n3, its lock-guard"), is_missed, "{texts:?}");
+        }
     }
 }
 

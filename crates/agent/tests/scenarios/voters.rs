@@ -7,6 +7,7 @@ use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::framing::{Limits, Objects};
+use villein_rpc::internal::problems::Status as CodedStatus;
 use villein_rpc::internal::{AnyRequest, ChangeVoters, Voters, VotersChanged};
 use villein_rpc::request::{Doctor, ForceLeave, Key, StatusOf};
 use villein_rpc::response::{Finding, FromReply, KeyReport, ResponseHeader, Status};
@@ -113,6 +114,22 @@ pub(crate) fn problems(cluster: &mut Cluster, at: usize) -> String {
         .map(|one| format!("{} {}: {} ({})", one.weight, one.subject, one.text, one.remedy))
         .collect();
     lines.join("\n")
+}
+
+/// The codes of the problems in `status`, each with its severity.
+pub(crate) fn codes(cluster: &mut Cluster, at: usize) -> String {
+    let status: CodedStatus =
+        ask_on(cluster, (at, CLIENT), &AnyRequest::Status(StatusOf::default())).expect("all may ask");
+    let codes = status.faults.iter().map(|fault| format!("{} {}", fault.weight, fault.code));
+    codes.collect::<Vec<_>>().join(", ")
+}
+
+/// The findings of `doctor`, one on each line.
+pub(crate) fn findings(cluster: &mut Cluster, at: usize) -> String {
+    let found: Vec<Finding> =
+        ask_on(cluster, (at, CLIENT), &AnyRequest::Doctor(Doctor::default())).expect("all may ask");
+    let lines = found.iter().map(|one| format!("{} {}: {} ({})", one.weight, one.node, one.what, one.remedy));
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 pub(crate) fn kill(cluster: &mut Cluster, at: usize) {

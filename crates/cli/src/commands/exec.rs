@@ -18,13 +18,17 @@ use std::sync::atomic::AtomicBool;
 
 use signal_hook::consts::SIGINT;
 use villein_agent::internal::client::exec::Dispatcher;
+use villein_agent::internal::client::exec::natural_order;
 use villein_agent::internal::config::lint::command::quoted;
 use villein_agent::internal::config::lint::name;
+use villein_agent::internal::model::problem::listed;
+use villein_agent::internal::text::escape;
 use villein_core::time::Instant;
 use villein_rpc::internal::is_at_least;
 use villein_rpc::request::{Exec, MemberFilter};
 use villein_rpc::response::{Listing, Member};
 use villein_rpc::{Client, RpcError, Text};
+use villein_sorted::internal::StableSort;
 
 use self::driver::Driver;
 use self::results::Printer;
@@ -97,6 +101,9 @@ fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) ->
     if let Some(text) = no_program(&args.words[0], &members).filter(|_| !driver.has_run) {
         warn(&text);
     }
+    if let Some(text) = skipped_hosts(&driver.dispatcher.targets().drained) {
+        warn(&text);
+    }
     match lost {
         Err(Failure::Message(text)) => {
             warn(&String::from_utf8_lossy(&text));
@@ -106,6 +113,20 @@ fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) ->
         Ok(()) if status == 0 => Ok(()),
         Ok(()) => Err(Failure::Status(status)),
     }
+}
+
+/// The last line of a run that has left hosts out. After a deployment, they would return with the old release.
+fn skipped_hosts(drained: &[Text]) -> Option<String> {
+    let (count, them) = match drained.len() {
+        0 => return None,
+        1 => ("1 drained host".to_owned(), "it"),
+        count => (format!("{count} drained hosts"), "them"),
+    };
+    let mut names = drained.to_vec();
+    names.stable_sort_by_key(natural_order);
+    let names = listed(&names);
+    let names = escape::line(names.as_bytes());
+    Some(format!("Skipped {count}: {names}. The command has not run there; -all includes {them}."))
 }
 
 /// Hint for a first argument that is probably not a program name.

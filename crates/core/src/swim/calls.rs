@@ -17,6 +17,7 @@ use crate::member::{CallNews, Event};
 use crate::time::Instant;
 use crate::wire::message::{StreamMessage, Words};
 use crate::wire::native;
+use crate::wire::serf::StreamRefusal;
 use crate::wire::serf::{Side, StreamReader, encode_stream_err};
 use std::net::SocketAddr;
 use villein_sorted::internal::SortedMap;
@@ -221,7 +222,13 @@ impl Swim {
             match call.reader.poll(cx.codec) {
                 Ok(true) => {}
                 Ok(false) => return,
-                Err(refusal) => return self.lose_call(id, ExchangeError::Malformed(refusal.to_string()), cx),
+                Err(refusal) => {
+                    let peer = call.peer;
+                    if refusal == StreamRefusal::NotEncrypted {
+                        self.on_keyless_stream(peer, cx.now);
+                    }
+                    return self.lose_call(id, ExchangeError::Malformed(refusal.to_string()), cx);
+                }
             }
             let reader = std::mem::replace(&mut call.reader, StreamReader::new(side));
             let error = match reader.message() {

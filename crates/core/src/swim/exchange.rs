@@ -387,10 +387,13 @@ impl Swim {
     /// it.
     fn refuse(&mut self, id: StreamId, refusal: StreamRefusal, cx: &mut Cx<'_>) {
         let why = refusal.to_string();
-        if refusal == StreamRefusal::Undecryptable
-            && let Some(stream) = self.streams.open.get(&id)
-        {
-            self.on_undecryptable(stream.peer, cx);
+        match (refusal, self.streams.open.get(&id).map(|stream| stream.peer)) {
+            (StreamRefusal::Undecryptable, Some(peer)) => self.on_undecryptable(peer, cx),
+            (StreamRefusal::NotEncrypted, Some(peer)) => self.on_keyless_stream(peer, cx.now),
+            (StreamRefusal::Encrypted, Some(peer)) if !id.is_dialed() => {
+                self.on_encrypted_stream(peer, cx.now);
+            }
+            _ => {}
         }
         if !id.is_dialed() && refusal.is_answered() {
             write(id, cx, |plain| encode_stream_err(why.as_bytes(), plain));

@@ -162,6 +162,7 @@ pub(crate) struct Swim {
     streams: Streams,
     calls: Calls,
     key_mismatches: KeyMismatches,
+    encryption_mismatches: other_keys::EncryptionMismatches,
     /// Memory for encoding one message.
     encoded: Encoded,
     /// Memory for encoding a payload.
@@ -217,6 +218,7 @@ impl Swim {
             streams: Streams::default(),
             calls: Calls::default(),
             key_mismatches: KeyMismatches::default(),
+            encryption_mismatches: other_keys::EncryptionMismatches::default(),
             agreement: Agreement::default(),
             encoded: Encoded::default(),
             scratch: Vec::new(),

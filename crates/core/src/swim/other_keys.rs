@@ -1,5 +1,5 @@
 //! Peers that encrypt with another key than this node: those that have only an older one, and those that no key of this
-//! node can read.
+//! node can read. Peers of which only one side has a key are remembered here too.
 //!
 //! A peer with an older key that is still installed is answered with that key, and the layer above hands the newer one
 //! on ([`Notice::OldKey`]). A peer that cannot be read is remembered, so that it is said once what to do. The
@@ -22,6 +22,8 @@ use villein_sorted::internal::SortedMap;
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Time after which a peer that is silent is forgotten. One that goes on tries it every minute.
 const FORGOTTEN_AFTER: Duration = Duration::from_mins(10);
+/// The same for a peer of which only one side has a key. Some member of a cluster tries to reconnect about every 30 s.
+const MISMATCH_MEMORY: Duration = Duration::from_mins(3);
 
 /// Hosts that sent something that no key of this node decrypts.
 #[derive(Debug, Default)]
@@ -50,7 +52,56 @@ impl KeyMismatches {
     }
 }
 
+/// Hosts with which a stream has failed because only one side has a key.
+#[derive(Debug, Default)]
+pub(super) struct EncryptionMismatches {
+    /// When each has last answered or called without encryption.
+    keyless: SortedMap<IpAddr, Instant>,
+    /// When each has last called this node, which has no key, with encryption.
+    encrypted: SortedMap<IpAddr, Instant>,
+    /// The number of those calls since the last silence.
+    encrypted_calls: u32,
+}
+
+/// Records a host. Without room, it is not remembered.
+fn remember(hosts: &mut SortedMap<IpAddr, Instant>, host: IpAddr, now: Instant) {
+    hosts.retain(|_, last| now <= *last + MISMATCH_MEMORY);
+    if hosts.len() < limits::STRANGERS || hosts.contains_key(&host) {
+        hosts.insert(host, now);
+    }
+}
+
+fn recent(hosts: &SortedMap<IpAddr, Instant>, now: Instant) -> impl Iterator<Item = IpAddr> + '_ {
+    hosts.iter().filter(move |(_, last)| now <= **last + MISMATCH_MEMORY).map(|(host, _)| *host)
+}
+
 impl Swim {
+    /// Handles a stream without encryption, on a node that insists on it.
+    pub(super) fn on_keyless_stream(&mut self, peer: SocketAddr, now: Instant) {
+        remember(&mut self.encryption_mismatches.keyless, peer.ip().to_canonical(), now);
+    }
+
+    /// Handles an encrypted stream, on a node without a key.
+    pub(super) fn on_encrypted_stream(&mut self, peer: SocketAddr, now: Instant) {
+        let mismatches = &mut self.encryption_mismatches;
+        if recent(&mismatches.encrypted, now).next().is_none() {
+            mismatches.encrypted_calls = 0;
+        }
+        mismatches.encrypted_calls = mismatches.encrypted_calls.saturating_add(1);
+        remember(&mut mismatches.encrypted, peer.ip().to_canonical(), now);
+    }
+
+    /// Hosts that have lately used no encryption.
+    pub(crate) fn keyless_peers(&self, now: Instant) -> impl Iterator<Item = IpAddr> + '_ {
+        recent(&self.encryption_mismatches.keyless, now)
+    }
+
+    /// Hosts that keep calling with encryption. One call proves nothing, because a port scanner may send the same first byte.
+    pub(crate) fn encrypted_callers(&self, now: Instant) -> impl Iterator<Item = IpAddr> + '_ {
+        let mismatches = &self.encryption_mismatches;
+        recent(&mismatches.encrypted, now).filter(|_| mismatches.encrypted_calls > 1)
+    }
+
     /// Handles something that no key of this node decrypts. A node with company takes the sender for a stranger. A node
     /// that is alone says once that it may be the stranger itself.
     pub(crate) fn on_undecryptable(&mut self, from: SocketAddr, cx: &mut Cx<'_>) {
@@ -69,6 +120,7 @@ impl Swim {
     /// Forgets a stranger, because a member has joined from its address.
     pub(crate) fn forget_key_mismatch(&mut self, at: IpAddr) {
         self.key_mismatches.heard.remove(&at.to_canonical());
+        self.encryption_mismatches.keyless.remove(&at.to_canonical());
     }
 
     /// Hosts that go on sending what no key of this node decrypts.

@@ -165,7 +165,7 @@ impl Children {
             return self.queue_check(id, addr, Exchange::new(request, false), *longest);
         }
         let probe = probe.clone();
-        self.start_probe(id, move || probe::perform(&probe))
+        self.start_probe(id, move || probe::perform(&probe).into())
     }
 
     pub(crate) fn probe_url(
@@ -216,20 +216,24 @@ impl Children {
         addr: std::net::SocketAddr,
         longest: Duration,
     ) -> Result<(), String> {
-        self.start_probe(id, move || probe::accepts(addr, longest).map(|()| Vec::new()))
+        self.start_probe(id, move || probe::accepts(addr, longest).map(|()| Vec::new()).into())
     }
 
     fn start_probe(
         &self,
         id: ChildId,
-        probe: impl FnOnce() -> Result<Vec<u8>, String> + Send + 'static,
+        probe: impl FnOnce() -> probe::Probed + Send + 'static,
     ) -> Result<(), String> {
         self.has_room()?;
         let (place, inbox) = (self.places.clone(), self.shared.inbox.clone());
         let job = move || {
             let found = probe();
             drop(place);
-            let _ = inbox.put_blocking(probe::arrival(id, found));
+            if let Some(validity) = found.certificate {
+                let _ = inbox
+                    .queue_blocking(villein_agent::internal::io::Input::ProbeCertificate { id, validity });
+            }
+            let _ = inbox.put_blocking(probe::arrival(id, found.result));
         };
         self.probes.run(job).map_err(|error| os_words(&error))
     }

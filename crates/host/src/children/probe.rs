@@ -7,7 +7,7 @@ use crate::net::{listening, resolve, tls};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
-use villein_agent::internal::io::{ResponseReader, UrlProbe, is_link_local};
+use villein_agent::internal::io::{ResponseReader, UrlProbe, Validity, is_link_local};
 use villein_agent::io::{ChildId, ChildStatus, Probe};
 use villein_rpc::system::os_words;
 
@@ -22,8 +22,29 @@ pub fn perform(probe: &Probe) -> Result<Vec<u8>, String> {
     }
 }
 
-/// The same for a probe that may use TLS.
-pub fn perform_url(probe: &UrlProbe) -> Result<Vec<u8>, String> {
+/// What a probe has found.
+#[derive(Debug)]
+pub struct Probed {
+    /// Its output, or why it has failed.
+    pub result: Result<Vec<u8>, String>,
+    /// The certificate that it has verified, or refused as expired.
+    pub certificate: Option<Validity>,
+}
+
+impl From<Result<Vec<u8>, String>> for Probed {
+    fn from(result: Result<Vec<u8>, String>) -> Probed {
+        Probed { result, certificate: None }
+    }
+}
+
+/// Performs a probe that may use TLS.
+pub fn perform_url(probe: &UrlProbe) -> Probed {
+    let mut certificate = None;
+    let result = request(probe, &mut certificate);
+    Probed { result, certificate }
+}
+
+fn request(probe: &UrlProbe, certificate: &mut Option<Validity>) -> Result<Vec<u8>, String> {
     let end = Instant::now() + probe.longest;
     let mut attempts = probe.hosts.iter().map(|host| connect(host, probe.port, probe.avoids_link_local, end));
     let first = attempts.next().ok_or("the check has no host")?;
@@ -33,7 +54,7 @@ pub fn perform_url(probe: &UrlProbe) -> Result<Vec<u8>, String> {
     }
     let exchange = Exchange::new(&probe.request, true);
     match &probe.tls_name {
-        Some(name) => exchange.run(&mut tls::connect(stream, name, probe.tls_skip_verify)?),
+        Some(name) => exchange.run(&mut tls::connect(stream, name, probe.tls_skip_verify, certificate)?),
         None => exchange.run(&mut stream),
     }
 }
@@ -249,14 +270,16 @@ mod tests {
             longest: Duration::from_mins(3),
             reads_greeting: true,
         };
-        assert_eq!(perform_url(&probe), Ok(Vec::new()));
+        assert_eq!(perform_url(&probe).result, Ok(Vec::new()));
 
         std::thread::spawn(move || {
             listener.incoming().for_each(|stream| drop(stream.and_then(|mut one| one.write(b"hi"))));
         });
         // A thread that is slow to greet looks like a silent server.
         assert!(
-            std::iter::repeat_with(|| perform_url(&probe)).take(100).any(|found| found == Ok(b"hi".to_vec()))
+            std::iter::repeat_with(|| perform_url(&probe).result)
+                .take(100)
+                .any(|found| found == Ok(b"hi".to_vec()))
         );
     }
 

@@ -40,7 +40,11 @@ impl TlsServers {
         let (server, inbox) = (self.of(&files.address)?, self.inbox.clone());
         let load = move || {
             let outcome = server.load(&files);
-            // This fails only when the agent has ended.
+            // These fail only when the agent has ended.
+            if let Some(dates) = server.validity() {
+                let _ = inbox
+                    .queue_blocking(Input::ListenerCertificate { address: files.address.clone(), dates });
+            }
             let _ = inbox.queue_blocking(Input::TlsLoaded { address: files.address, outcome });
         };
         thread::Builder::new().name("tls-files".to_owned()).spawn(load).map(drop)

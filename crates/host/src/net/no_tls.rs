@@ -1,5 +1,12 @@
 //! Replaces `tls.rs` in a build without the feature `tls`.
 
-pub(crate) fn connect<S>(_stream: S, _name: &str, _skip_verify: bool) -> Result<S, String> {
+use villein_agent::internal::io::Validity;
+
+pub(crate) fn connect<S>(
+    _stream: S,
+    _name: &str,
+    _skip_verify: bool,
+    _certificate: &mut Option<Validity>,
+) -> Result<S, String> {
     Err("this build has no TLS: enable the feature 'tls', or use a check without it".to_owned())
 }

@@ -3,22 +3,31 @@
 //! The certificate authorities are those of this host, or of `SSL_CERT_FILE` and `SSL_CERT_DIR`. They are read once, by the
 //! first check that needs them.
 
-use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::{
-    ClientConfig, ClientConnection, DigitallySignedStruct, Error, RootCertStore, SignatureScheme, StreamOwned,
+    CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, Error, RootCertStore,
+    SignatureScheme, StreamOwned,
 };
 use std::io::{Read, Write};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use villein_agent::internal::io::Validity;
 use villein_rpc::system::os_words;
 
-/// Completes a handshake with the server that has this name or address. `Err` is one line.
+/// The first second of the year 10000, which no certificate can name.
+const END_OF_TIME: Duration = Duration::from_secs(253_402_300_800);
+
+/// Completes a handshake with the server that has this name or address. `Err` is one line. `certificate` gets the dates of a
+/// certificate that was verified, or refused as expired.
 pub(crate) fn connect<S: Read + Write>(
     mut stream: S,
     name: &str,
     skip_verify: bool,
+    certificate: &mut Option<Validity>,
 ) -> Result<impl Read + Write + use<S>, String> {
     static CONFIGS: [OnceLock<Arc<ClientConfig>>; 2] = [const { OnceLock::new() }; 2];
     let config = CONFIGS[usize::from(skip_verify)].get_or_init(|| config(skip_verify).into());
@@ -26,6 +35,11 @@ pub(crate) fn connect<S: Read + Write>(
     let mut client = ClientConnection::new(config.clone(), name).map_err(|error| format!("TLS: {error}"))?;
     client.complete_io(&mut stream).map_err(|error| {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
+                *certificate =
+                    Some(Validity { not_before: seconds(*not_after), not_after: seconds(*not_after) });
+                "TLS: the server's certificate has expired; renew it".to_owned()
+            }
             Some(Error::InvalidCertificate(_)) => {
                 format!("TLS: {error}; install its authority on this host, or set tls_skip_verify")
             }
@@ -35,7 +49,35 @@ pub(crate) fn connect<S: Read + Write>(
             _ => format!("TLS: {}", os_words(&error)),
         }
     })?;
+
+    // The rest of a chain may have certificates that no client needs, so only the server's own counts.
+    if !skip_verify {
+        *certificate = client.peer_certificates().and_then(<[_]>::first).and_then(validity);
+    }
     Ok(StreamOwned::new(client, stream))
+}
+
+/// The dates of a certificate. The verifier names them when it refuses a time outside them, which spares a second parser.
+pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<Validity> {
+    let parsed = ParsedCertificate::try_from(certificate).ok()?;
+    let refusal_at = |time: Duration| {
+        let time = UnixTime::since_unix_epoch(time);
+        match verify_server_cert_signed_by_trust_anchor(&parsed, &RootCertStore::empty(), &[], time, &[]) {
+            Err(Error::InvalidCertificate(refusal)) => Some(refusal),
+            _ => None,
+        }
+    };
+
+    let CertificateError::ExpiredContext { not_after, .. } = refusal_at(END_OF_TIME)? else { return None };
+    let not_before = match refusal_at(Duration::ZERO) {
+        Some(CertificateError::NotValidYetContext { not_before, .. }) => seconds(not_before),
+        _ => 0,
+    };
+    Some(Validity { not_before, not_after: seconds(not_after) })
+}
+
+fn seconds(time: UnixTime) -> i64 {
+    i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
 }
 
 #[expect(deprecated, reason = "the provider with a post-quantum key exchange is a much larger build")]

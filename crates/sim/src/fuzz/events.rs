@@ -3,6 +3,7 @@
 use super::isolated::{self, IsolatedAgent};
 use super::twins;
 use villein_agent::internal::features::duties::standbys;
+use villein_agent::internal::features::files::wanted_services;
 use villein_agent::internal::features::handlers::events_file;
 use villein_agent::internal::io::Input;
 use villein_agent::internal::model::{alerts, leaders, marker, trailer};
@@ -28,6 +29,8 @@ pub fn events(bytes: &[u8]) {
     assert_eq!(terms.as_deref().and_then(leaders::rewrite), terms);
     let peers = standbys::rewrite(&[b"villein standbys 1\n", bytes].concat());
     assert_eq!(peers.as_deref().and_then(standbys::rewrite), peers);
+    let wanted = wanted_services::rewrite(&[b"villein file-services 1\n", bytes].concat());
+    assert_eq!(wanted.as_deref().and_then(wanted_services::rewrite), wanted);
     marker::verify_round_trip(bytes);
     let ledger = alerts::rewrite(&[b"villein alerts 1\n", bytes].concat());
     assert_eq!(ledger.as_deref().and_then(alerts::rewrite), ledger);

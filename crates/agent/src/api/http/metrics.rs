@@ -1,6 +1,6 @@
 //! Prometheus metrics of this agent and its cluster, in the text format or as `OpenMetrics`.
 //!
-//! All series except those of services and duties exist from the start, and none is about a single member. Invariant: each
+//! All series except those of services, duties, sites and certificates exist from the start, and none is about a single member. Invariant: each
 //! metric appears once, with its `HELP` and `TYPE` before its first sample.
 
 use crate::api::rpc::stats;
@@ -12,8 +12,9 @@ use crate::model::problem::kind;
 use crate::model::service::{Health, Instance, ServiceName};
 use crate::model::voters::may_work;
 use crate::ops::View;
+use crate::ops::sites::Verdict;
 use crate::ops::status::services::Services;
-use crate::ops::status::{flapping_members, local};
+use crate::ops::status::{certificates, flapping_members, local};
 use crate::text::escape;
 use std::fmt::Write as _;
 use villein_core::internal::store::{Leadership, Link, VoterList};
@@ -49,6 +50,15 @@ impl Page {
             let labels = label.split_once('=').map(|(name, value)| format!("{{{name}=\"{value}\"}}"));
             let labels = labels.unwrap_or_default();
             writeln!(self.text, "villein_{name}{total}{labels} {value}").expect("a String takes everything");
+        }
+    }
+
+    /// Writes a gauge whose series come and go, unless it has none.
+    fn put_any(&mut self, name: &str, help: &str, values: &[(String, f64)]) {
+        let values: Vec<(&str, f64)> =
+            values.iter().map(|(labels, value)| (labels.as_str(), *value)).collect();
+        if !values.is_empty() {
+            self.put(name, "gauge", help, &values);
         }
     }
 }
@@ -117,6 +127,8 @@ pub(super) fn text(is_open: bool, view: View<'_>, cx: &Cx<'_>) -> Vec<u8> {
     of_duties(&mut page, view, cx);
     of_store(&mut page, view, cx);
     of_moves(&mut page, view, cx);
+    of_certificates(&mut page, view);
+    of_sites(&mut page, view, cx);
     if is_open {
         page.text.push_str("# EOF\n");
     }
@@ -245,7 +257,9 @@ fn of_duties(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
         held.push((label.as_str(), f64::from(matches!(leases.get(name), Some(LeaseState::Held(_))))));
         if configured.contains(name) {
             offered.push((label.as_str(), 1.0));
-            let is_able = view.features.health.report().is_in_service() && !blocked.contains_key(name);
+            let is_able = view.features.health.report().is_in_service()
+                && !blocked.contains_key(name)
+                && !report.is_failing_standby(name);
             unable.push((label.as_str(), f64::from(!is_able && !is_drained)));
             standby.push((
                 label.as_str(),
@@ -272,6 +286,33 @@ fn of_duties(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
         "1 while this agent sees a majority of the voters alive.",
         &[("", f64::from(has_quorum))],
     );
+}
+
+fn of_certificates(page: &mut Page, view: View<'_>) {
+    let mut dates = Vec::new();
+    for ((source, name), validity) in certificates::all(view) {
+        let labels = format!("{}\",certificate_source=\"{}", label("certificate", &name), source.word());
+        dates.push((labels, validity.not_after as f64));
+    }
+    let help =
+        "Expiry of a certificate that this agent presents or verifies, in seconds since the Unix epoch.";
+    page.put_any("certificate_expiry_time_seconds", help, &dates);
+}
+
+fn of_sites(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
+    let value = |verdict| f64::from(!matches!(verdict, Verdict::Down { .. }));
+    let (mut sites, mut hosts) = (Vec::new(), Vec::new());
+    for site in view.sites.iter() {
+        // `site` is a common tag of hosts, which become labels of targets.
+        let name = label("site_name", site.name());
+        sites.extend(site.verdict().map(|verdict| (name.clone(), value(verdict))));
+        for (member, verdict) in site.host_verdicts(cx) {
+            let host = label("site_host", &member.name.to_string()).replacen('=', "=\"", 1);
+            hosts.push((format!("{name}\",{host}"), value(verdict)));
+        }
+    }
+    page.put_any("site_up", "1 if this agent's site check passes, 0 if the site is down.", &sites);
+    page.put_any("site_host_up", "The same on each host of the site's duty that is in service.", &hosts);
 }
 
 /// Writes the state of managed voters.

@@ -16,6 +16,8 @@ pub struct Targets {
     pub missing: Vec<(Text, String)>,
     /// Members that are left out, with the reason.
     pub skipped: Vec<(Text, String)>,
+    /// Those of them that are drained.
+    pub drained: Vec<Text>,
     /// Whether drained members are asked too.
     pub all: bool,
     /// The services whose hosts are meant; empty for all hosts.
@@ -44,7 +46,12 @@ impl Targets {
         match self.fate(&member) {
             Decision::Asked => self.asked.push(member.name),
             Decision::Missing(why) => self.missing.push((member.name, why)),
-            Decision::Skipped(why) => self.skipped.push((member.name, why)),
+            Decision::Skipped(why) => {
+                if member.status == "alive" {
+                    self.drained.push(member.name.clone());
+                }
+                self.skipped.push((member.name, why));
+            }
         }
     }
 

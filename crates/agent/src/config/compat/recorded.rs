@@ -182,6 +182,7 @@ impl Value {
             Slot::Duties(duties) => Value::records(duties)?,
             Slot::KvTokens(tokens) => Value::records(tokens)?,
             Slot::Tls(list) => Value::records(list)?,
+            Slot::SiteChecks(list) => Value::records(list)?,
             Slot::Services(services) => Value::records(services)?,
             Slot::ServiceChecks(checks) => Value::records(checks)?,
         })
@@ -218,6 +219,7 @@ impl Value {
             (Slot::Duties(place), Value::Records(records)) => return put_records(place, records),
             (Slot::KvTokens(place), Value::Records(records)) => return put_records(place, records),
             (Slot::Tls(place), Value::Records(records)) => return put_records(place, records),
+            (Slot::SiteChecks(place), Value::Records(records)) => return put_records(place, records),
             (Slot::Services(place), Value::Records(records)) => return put_records(place, records),
             (Slot::ServiceChecks(place), Value::Records(records)) => return put_records(place, records),
             _ => return false,

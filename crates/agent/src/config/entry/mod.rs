@@ -14,6 +14,7 @@ pub(crate) mod registration;
 pub(crate) mod registration_json;
 pub(crate) mod service;
 pub(crate) mod several;
+pub(crate) mod site_check;
 pub(crate) mod tls;
 
 use super::diagnostic::Diagnostic;

@@ -208,7 +208,7 @@ fn checks(spec: &RawService, endpoint: &Endpoint) -> Result<Vec<CheckRule>, Diag
     Ok(all)
 }
 
-fn require_http(
+pub(super) fn require_http(
     headers: &[(Text, Text)],
     statuses: Option<&Text>,
     rules: &[CheckRule],

@@ -11,7 +11,7 @@ use crate::config::entry::check::{self, CheckRule};
 use crate::config::entry::duty::{self, LeaseScope};
 use crate::config::entry::handler::Handler;
 use crate::config::entry::join::Target;
-use crate::config::entry::service;
+use crate::config::entry::{service, site_check};
 use crate::config::origins::Origins;
 use crate::config::raw::{RawConfig, Record, Setting, Slot};
 use crate::config::values;
@@ -84,6 +84,14 @@ pub(crate) fn unmet_needs(config: &RawConfig) -> Vec<Diagnostic> {
     }
     for (at, spec) in config.kv_tokens.iter().enumerate() {
         found.extend(of_record(spec, &format!("kv_tokens[{at}]."), top));
+    }
+    for (at, spec) in config.site_checks.iter().enumerate() {
+        let Ok(site) = site_check::parse(spec) else { continue };
+        found.extend(of_record(
+            spec,
+            &format!("site_checks[{at}]."),
+            Context { checks: &[site.rule], ..top },
+        ));
     }
     for (at, spec) in config.checks.iter().enumerate() {
         let Ok(rule) = check::parse(spec) else { continue };

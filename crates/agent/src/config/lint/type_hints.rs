@@ -27,6 +27,7 @@ pub(crate) fn of(key: &str, slot: &Slot<'_>, value: &Json) -> Option<String> {
         // A hint would repeat the token.
         Slot::KvTokens(_) => return None,
         Slot::Tls(_) => r#"[{"address": "HOST:PORT", "cert_file": "PATH", "key_file": "PATH"}]"#.to_owned(),
+        Slot::SiteChecks(_) => r#"[{"name": "www", "check": "http://ADDRESS/"}]"#.to_owned(),
         Slot::Duties(_) => records::<RawDuty>(value, "run")?,
         Slot::Services(_) if matches!(value, Json::Text(_)) => {
             return Some(format!("{} in a list", of_object(key, value)));

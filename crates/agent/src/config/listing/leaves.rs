@@ -59,6 +59,7 @@ pub(super) fn leaves(config: &mut RawConfig) -> Vec<(String, Value)> {
             | Slot::Services(_)
             | Slot::ServiceChecks(_)
             | Slot::Tls(_)
+            | Slot::SiteChecks(_)
             | Slot::KvTokens(_) => {
                 unreachable!("the walk visits the keys of entries, and not their lists")
             }

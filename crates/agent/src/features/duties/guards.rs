@@ -2,14 +2,15 @@
 //!
 //! Invariant: a guard's report counts for as long as its connection is open.
 
-use super::guard::protocol::{self, EndedTerm, GuardOrder, GuardStatus, REVISION_0_7};
-use super::{Duties, launch};
+use super::guard::protocol::{self, EndedTerm, GuardOrder, GuardStatus, REVISION_0_7, REVISION_0_8};
+use super::{Duties, LeaseState, launch};
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
 use crate::cx::request::{RequestId, Response};
 use crate::io::Conn;
-use crate::limits::{DUTY_ADDRESSES, GUARD_SILENCE};
+use crate::io::tls::Validity;
+use crate::limits::{DUTY_ADDRESSES, GUARD_PING, GUARD_PINGS_MISSED, GUARD_SILENCE};
 use crate::model::floating::mac_text;
 use crate::model::leaders::Table;
 use crate::model::peer::PeerMessage;
@@ -24,12 +25,17 @@ use villein_rpc::request::{Ability, LockState};
 use villein_rpc::response::LeaseRecord;
 use villein_sorted::internal::SortedMap;
 
+/// Why a standby whose guard is frozen cannot take over.
+pub(super) const FROZEN: &str = "its lock-guard process does not respond; send it SIGCONT, or else SIGKILL";
+
 /// The last reports of each guard, by its connection.
 #[derive(Debug, Default)]
 pub(super) struct Guards {
     states: SortedMap<Conn, (RequestId, LockState)>,
     /// Guards of locks and of releases before 0.5 are missing here.
     subscribers: SortedMap<Conn, Subscriber>,
+    /// Set while a guard stands by.
+    next_ping: Option<Instant>,
 }
 
 /// A guard that reports its status and takes orders.
@@ -41,6 +47,8 @@ struct Subscriber {
     sent: Sent,
     /// Time of the first grant since its last status.
     silent_since: Option<Instant>,
+    /// Pings since its last status.
+    missed_pings: u32,
 }
 
 /// What a guard was sent last.
@@ -114,7 +122,10 @@ impl Guards {
                 &format!("another host ({mac}) answers for {ip}, which belongs to duty {name}"),
             );
         }
-        self.subscribers.insert(request.conn, Subscriber { request, name, status, sent, silent_since: None });
+        self.subscribers.insert(
+            request.conn,
+            Subscriber { request, name, status, sent, silent_since: None, missed_pings: 0 },
+        );
     }
 
     /// Sends the guards their settings, if those may have changed. Returns the duties whose guards are too old for them.
@@ -230,7 +241,37 @@ impl Guards {
         }
     }
 
-    /// The duties whose guards have not done so for too long.
+    /// Asks the guards of standbys for their status. Nothing else would show that one is frozen, before it has to take over.
+    pub(super) fn ping_standbys(&mut self, leases: &SortedMap<Text, LeaseState>, cx: &mut Cx<'_>) {
+        let now = cx.clock.now;
+        let is_due = self.next_ping.take_if(|at| *at <= now).is_some();
+        let standbys = self.subscribers.values_mut().filter(|guard| {
+            guard.status.revision >= REVISION_0_8
+                && guard.status.work != 0
+                && guard.missed_pings < GUARD_PINGS_MISSED
+                && !matches!(leases.get(&guard.name), Some(LeaseState::Held(_) | LeaseState::Stopping(_)))
+        });
+
+        for guard in standbys {
+            self.next_ping.get_or_insert(now + GUARD_PING);
+            if is_due {
+                guard.missed_pings += 1;
+                guard.send(&GuardOrder::Ping, cx);
+            }
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.next_ping
+    }
+
+    /// The duties whose guards no longer answer those pings.
+    pub(super) fn frozen(&self) -> impl Iterator<Item = &Text> {
+        let frozen = self.subscribers.values().filter(|guard| guard.missed_pings >= GUARD_PINGS_MISSED);
+        frozen.map(|guard| &guard.name)
+    }
+
+    /// The duties whose guards have not answered a grant for too long.
     pub(super) fn hung(&self, now: Instant) -> impl Iterator<Item = &Text> {
         let is_hung =
             move |guard: &&Subscriber| guard.silent_since.is_some_and(|since| now >= since + GUARD_SILENCE);
@@ -281,6 +322,16 @@ impl Guards {
     /// The duties whose check is a preference and fails, with the reason.
     pub(super) fn degraded(&self) -> impl Iterator<Item = (&Text, &str)> {
         self.subscribers.values().filter_map(|guard| Some((&guard.name, guard.status.degraded.as_deref()?)))
+    }
+
+    /// The runs that a duty's check with `may_fail` has passed in a row.
+    pub(super) fn passes(&self, duty: &Text) -> u32 {
+        let guards = self.subscribers.values().filter(|guard| guard.name == *duty);
+        guards.map(|guard| guard.status.passes).max().unwrap_or(0)
+    }
+
+    pub(super) fn certificates(&self) -> impl Iterator<Item = (&Text, Validity)> {
+        self.subscribers.values().filter_map(|guard| Some((&guard.name, guard.status.certificate?)))
     }
 
     fn record(&mut self, client: RequestId, reported: LockState, cx: &mut Cx<'_>) {

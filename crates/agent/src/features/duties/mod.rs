@@ -23,6 +23,7 @@ mod offers;
 mod reasons;
 mod report;
 mod routes;
+mod shared_checks;
 mod shutdown;
 pub(crate) mod standbys;
 mod start_watch;
@@ -402,7 +403,6 @@ impl Duties {
         for name in self.guards.configure(cx) {
             self.supervisor.renew(&name, cx);
         }
-        self.send_offers(self.is_in_service, cx);
         if self.missing_voters.deadline().is_some_and(|due| due <= cx.clock.now) {
             self.missing_voters.poll(cx);
         }
@@ -410,7 +410,9 @@ impl Duties {
         self.broadcast.on_tick(cx);
         self.tick_terms(cx);
         self.offers.table.on_tick(cx);
-        self.standbys.on_tick(&self.offers.table, cx);
+        self.standbys.on_tick(&self.offers.table, &self.guards, cx);
+        self.guards.ping_standbys(&self.states, cx);
+        self.send_offers(self.is_in_service, cx);
         self.guards.observe_leaders(&self.leaders.table, cx);
         self.handovers.on_tick(&self.leaders.table, &self.guards, cx);
     }
@@ -429,6 +431,7 @@ impl Duties {
             self.handovers.deadline(),
             self.offers.table.deadline(),
             self.standbys.deadline(),
+            self.guards.deadline(),
             self.shutdown_deadline(),
         ];
         own.into_iter().chain([leases]).flatten().min()

@@ -4,6 +4,7 @@ use super::listing::Listing;
 use super::offers::AddressSet;
 use super::{Duties, MoveCounts, Unreachable};
 use crate::cx::Cx;
+use crate::io::tls::Validity;
 use crate::model::elections::ElectionView;
 use crate::model::leaders::Table;
 use crate::model::peer::{KnownLeases, Offer, PeerMessage};
@@ -46,7 +47,7 @@ pub(crate) struct Blocked<'a> {
 pub(crate) enum Cause {
     /// The duty's check fails. That may be its way of choosing among hosts.
     CheckFails,
-    /// A command has failed, or has exited at once.
+    /// A command has failed or has exited at once, or the guard is frozen.
     CommandFails,
     /// The guard cannot stop what it has started, and keeps the lease.
     Stuck,
@@ -80,6 +81,10 @@ impl<'a> Report<'a> {
                 () => Cause::CommandFails,
             };
             all.insert(&state.name, Blocked { cause, why: &state.why });
+        }
+        for duty in self.0.guards.frozen() {
+            all.entry(duty)
+                .or_insert(Blocked { cause: Cause::CommandFails, why: super::guards::FROZEN.as_bytes() });
         }
         all
     }
@@ -117,6 +122,16 @@ impl<'a> Report<'a> {
             .guards
             .degraded()
             .filter(move |(duty, _)| matches!(self.leases().get(*duty), Some(LeaseState::Held(_))))
+    }
+
+    /// Whether this host is a standby that fails a check with `may_fail`, although a standby can pass it.
+    pub(crate) fn is_failing_standby(self, duty: &Text) -> bool {
+        self.0.standby_failure(duty).is_some()
+    }
+
+    /// The certificates that the checks of duties have seen.
+    pub(crate) fn certificates(self) -> impl Iterator<Item = (&'a Text, Validity)> {
+        self.0.guards.certificates()
     }
 
     /// What a change of voters must know of this host.
@@ -157,6 +172,11 @@ impl<'a> Report<'a> {
     /// This host's views of its duties without a quorum.
     pub(crate) fn elections(self, cx: &Cx<'_>) -> Vec<ElectionView> {
         self.0.election_views(cx)
+    }
+
+    /// The hosts whose lists offer a duty, in the order of their names.
+    pub(crate) fn hosts(self, duty: &Text) -> impl Iterator<Item = &'a Text> + use<'a> {
+        self.0.offers.table.listed_hosts(duty)
     }
 
     /// A number that grows whenever the addresses of a duty may have changed.

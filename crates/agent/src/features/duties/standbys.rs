@@ -6,7 +6,9 @@
 //!
 //! Invariant: neither time nor a restart makes this host forget a host that is gone.
 
+use super::guards::Guards;
 use super::offers::OfferTable;
+use super::shared_checks::{Proofs, SharedChecks};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ListPart};
 use crate::cx::state_file::{Outcome, StateFile};
@@ -28,11 +30,17 @@ use villein_core::wire::native;
 use villein_rpc::response::Duty;
 use villein_sorted::internal::{SortedMap, SortedSet};
 
-/// First bytes of the file. A [`Saved`] follows in postcard.
+/// First bytes of the file. The [`Peers`] follow in postcard, and since 0.8 the [`Proofs`], which earlier releases ignore.
 const MAGIC: &[u8] = b"villein standbys 1\n";
 
 /// Each entry has the names of a duty and of one of its hosts.
-type Saved = Vec<(Text, Text, Peer)>;
+type Peers = Vec<(Text, Text, Peer)>;
+
+#[derive(Debug, Default)]
+struct Saved {
+    peers: Peers,
+    proofs: Proofs,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Standbys {
@@ -42,6 +50,7 @@ pub(super) struct Standbys {
     peers: SortedMap<Text, SortedMap<Text, Peer>>,
     /// The hosts that an operator has removed through this agent, the oldest first.
     removals: Vec<Removal>,
+    pub(super) shared_checks: SharedChecks,
     published: Vec<Marker>,
     /// The state of the member list at the last review; `None` if something else has changed since.
     reviewed: Option<(u64, usize, u64)>,
@@ -84,7 +93,9 @@ impl Standbys {
         cx: &mut Cx<'_>,
     ) {
         let Some(Outcome::Read(file)) = StateFile::Standbys.on_file(id, result, cx) else { return };
-        for (duty, host, peer) in file.and_then(decode).unwrap_or_default() {
+        let saved = file.and_then(decode).unwrap_or_default();
+        self.shared_checks.restore(saved.proofs);
+        for (duty, host, peer) in saved.peers {
             self.peers.entry(duty).or_default().entry(host).or_insert(peer);
         }
         self.is_read = true;
@@ -134,7 +145,11 @@ impl Standbys {
         }
     }
 
-    pub(super) fn on_tick(&mut self, offers: &OfferTable, cx: &mut Cx<'_>) {
+    pub(super) fn on_tick(&mut self, offers: &OfferTable, guards: &Guards, cx: &mut Cx<'_>) {
+        if self.shared_checks.count_passes(guards) {
+            self.reviewed = None;
+        }
+
         let now = cx.clock.now;
         if self.reviewed == Some(membership(cx.node)) && self.review_at.is_none_or(|at| now < at) {
             return;
@@ -266,6 +281,8 @@ impl Standbys {
             markers.extend(self.removals.iter().map(|removal| Marker::RemovedHost(removal.host.clone())));
         }
 
+        markers.extend(self.shared_checks.review(offers, cx));
+
         if markers != self.published {
             self.published.clone_from(&markers);
             cx.emit(Effect::Announce(ListPart::Standbys(markers)));
@@ -276,12 +293,12 @@ impl Standbys {
         if !self.is_read {
             return;
         }
-        let mut saved = Saved::new();
+        let mut saved = Saved { peers: Peers::new(), proofs: self.shared_checks.proofs() };
         for (duty, peers) in &self.peers {
-            saved.extend(peers.iter().map(|(host, peer)| (duty.clone(), host.clone(), *peer)));
+            saved.peers.extend(peers.iter().map(|(host, peer)| (duty.clone(), host.clone(), *peer)));
         }
 
-        if saved.is_empty() {
+        if saved.peers.is_empty() && saved.proofs.is_empty() {
             StateFile::Standbys.remove(cx);
         } else {
             StateFile::Standbys.write(encode(&saved), cx);
@@ -337,12 +354,16 @@ fn present(host: &[u8], cx: &Cx<'_>) -> Option<Member> {
 }
 
 fn decode(file: &[u8]) -> Option<Saved> {
-    postcard::from_bytes(file.strip_prefix(MAGIC)?).ok()
+    let (peers, rest) = postcard::take_from_bytes(file.strip_prefix(MAGIC)?).ok()?;
+    Some(Saved { peers, proofs: postcard::from_bytes(rest).unwrap_or_default() })
 }
 
 fn encode(saved: &Saved) -> Vec<u8> {
     let mut file = MAGIC.to_vec();
-    native::append(saved, &mut file);
+    native::append(&saved.peers, &mut file);
+    if !saved.proofs.is_empty() {
+        native::append(&saved.proofs, &mut file);
+    }
     file
 }
 
@@ -359,7 +380,8 @@ mod tests {
     proptest! {
         #[test]
         fn damaged_file_is_refused_or_stable(drained_until: Option<i64>, index: prop::sample::Index, byte: u8) {
-            let mut file = encode(&vec![("www".into(), "lb2".into(), Peer { drained_until, list_due: None })]);
+            let peers = vec![("www".into(), "lb2".into(), Peer { drained_until, list_due: None })];
+            let mut file = encode(&Saved { peers, proofs: vec![("www".into(), 7)] });
             prop_assert_eq!(rewrite(&file), Some(file.clone()));
 
             *index.get_mut(&mut file) = byte;

@@ -10,6 +10,7 @@ use super::lookups::{Lack, Lookups};
 use super::provenance::Provenance;
 use super::report::{Blocker, FileReport, FileState, HoldReason, summary};
 use super::round::{Change, End, fingerprint};
+use super::wanted_services::ServiceLookups;
 use super::{Lost, departed, shortage};
 use crate::config::entry::file::{FileRule, Source};
 use crate::cx::Cx;
@@ -71,6 +72,8 @@ pub(super) struct GeneratedFile {
     loaded: Loaded,
     /// The services that its template has read last. The next render begins with those.
     names: Names,
+    /// Which of them were offered then; `None` unless that render has seen the present state of the cluster.
+    pub(super) service_lookups: Option<ServiceLookups>,
     /// What the last render has depended on; `None` if any change may matter.
     dependencies: Option<Dependencies>,
     progress: Progress,
@@ -127,6 +130,7 @@ impl GeneratedFile {
             written: None,
             loaded: Loaded::default(),
             names: Names::default(),
+            service_lookups: None,
             dependencies: None,
             progress: Progress::Outdated,
             has_news: false,
@@ -219,6 +223,10 @@ impl GeneratedFile {
         }
     }
 
+    pub(super) fn is_from_template(&self) -> bool {
+        matches!(self.rule.source, Source::Template(_))
+    }
+
     /// Whether its template was ever read, if it needs one.
     pub(super) fn has_template(&self) -> bool {
         self.template.is_some() || self.unread_template().is_none()
@@ -240,6 +248,7 @@ impl GeneratedFile {
     pub(super) fn make(&mut self, now: Option<&[u8]>, cx: &mut Cx<'_>) -> Result<Vec<u8>, String> {
         self.lack = None;
         self.dependencies = None;
+        self.service_lookups = None;
         self.progress = Progress::Rendered;
         self.made_stale = self.basis.stale();
         if let Some(reason) = self.made_stale.filter(|_| !self.follows_own_host(cx)) {
@@ -287,6 +296,10 @@ impl GeneratedFile {
         self.made = Some(fingerprint(&contents.bytes));
 
         if let Form::Template(template) = &form {
+            if self.made_stale.is_none() && cx.stale_services().is_none() {
+                self.service_lookups = Some(ServiceLookups::new(template, &self.names, cx.services));
+            }
+
             // No timer refreshes the distances in whole members that a template prints, so any change does.
             if !template.text.contains("rtt_ms") && mentions(&contents.bytes, b"rtt_ms") {
                 self.dependencies = None;

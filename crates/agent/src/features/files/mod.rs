@@ -25,6 +25,7 @@ pub(crate) mod round;
 mod schedule;
 mod shortage;
 pub(crate) mod values;
+pub(crate) mod wanted_services;
 
 pub(crate) use self::basis::Proposal;
 pub(crate) use self::preview::{Fate, FileEffect, FilePreview};
@@ -37,6 +38,7 @@ use self::groups::Groups;
 use self::manifest::Manifest;
 use self::mounts::Mounts;
 use self::schedule::Urgency;
+use self::wanted_services::WantedServices;
 use crate::cx::Cx;
 use crate::cx::file_stamps::{FileKey, FileStamps};
 use crate::io::mounts::FoundMounts;
@@ -62,6 +64,7 @@ pub(crate) struct Files {
     manifest: Manifest,
     mounts: Mounts,
     values: values::Cache,
+    wanted_services: WantedServices,
     /// Whether the agent runs: it has started, and does not leave.
     is_running: bool,
     /// Why no file may be written from the member list.
@@ -204,6 +207,7 @@ impl Files {
         if self.has_files() {
             self.manifest.begin(cx);
         }
+        self.wanted_services.on_reload(self.groups.files(), cx);
     }
 
     /// Begins the rounds that are due.
@@ -212,6 +216,7 @@ impl Files {
         self.mounts.on_tick(&self.groups, cx);
         self.values.on_tick(&mut self.groups, cx);
         self.values.save(cx);
+        self.wanted_services.on_tick(cx);
         if self.may_begin() {
             self.choose_basis(cx);
             self.expire(cx);
@@ -327,7 +332,12 @@ impl Files {
         let may_begin = self.may_begin();
         let recall = self.memory.deadline().filter(|_| self.knows_own_instances);
         let own = [self.glance, self.expiry, recall].into_iter().flatten().filter(|_| may_begin);
-        let parts = [self.groups.deadline(may_begin), self.values.deadline(), self.mounts.deadline()];
+        let parts = [
+            self.groups.deadline(may_begin),
+            self.values.deadline(),
+            self.mounts.deadline(),
+            self.wanted_services.deadline(),
+        ];
         parts.into_iter().flatten().chain(own).min()
     }
 
@@ -335,6 +345,7 @@ impl Files {
     fn on_file(&mut self, id: FileId, result: Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
         self.manifest.on_file(id, &result, cx);
         self.values.on_file(id, &result, cx);
+        self.wanted_services.on_file(id, &result, self.groups.files(), cx);
         let result = result.map(|held| held.map(|held| held.0)).map_err(str::to_owned);
         self.advance(cx, |group, manifest, cx| group.on_file(id, &result, manifest, cx));
     }
@@ -344,6 +355,7 @@ impl Files {
         self.groups.advance(|group| act(group, &mut self.manifest, cx));
         for file in self.groups.take_ended() {
             self.mounts.on_round_ended(file, cx);
+            self.wanted_services.on_round_ended(file, cx);
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::Files;
 use super::file::GeneratedFile;
+use super::wanted_services::Supply;
 use crate::config::entry::file::{FileRule, Source};
 use crate::io::Clock;
 use crate::io::mounts::{MountGap, MountedCopy};
@@ -102,6 +103,16 @@ impl<'a> Report<'a> {
     /// Whether a template looks this service up by its name.
     pub(crate) fn names_service(self, service: &str) -> bool {
         self.0.groups.files().any(|file| file.names_service(service))
+    }
+
+    /// The services that no host offers, and without which a file has lost its instances.
+    pub(crate) fn lost_services(self) -> impl Iterator<Item = &'a str> {
+        self.0.wanted_services.with(Supply::Lost).map(|(_, service)| service)
+    }
+
+    /// The other services that a template reads and no host offers, each after the path of its file.
+    pub(crate) fn unknown_services(self) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.0.wanted_services.with(Supply::Unknown)
     }
 
     /// Whether the agent has started, and does not stop.

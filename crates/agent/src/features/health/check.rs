@@ -12,6 +12,7 @@ use crate::config::entry::service::ReportedState;
 use crate::cx::Cx;
 use crate::cx::child::{Command, log_unredacted};
 use crate::cx::ids::ChildOwner;
+use crate::io::tls::Validity;
 use crate::io::{ChildId, ChildStatus, Clock, http_response};
 use crate::limits::{
     CHECK_AWAITED, CHECK_FLAPPING, INSTANCE_WARM_UP, INSTANCE_WARM_UP_PAUSE, UNVERIFIED_CHECK,
@@ -64,6 +65,8 @@ pub(super) struct Check {
     /// Whether its instance has other checks, so that messages must name it.
     pub(super) has_siblings: bool,
     pub(super) last: Option<CheckResult>,
+    /// The certificate that it has seen last. It is forgotten when the check fails without seeing one.
+    pub(super) certificate: Option<Validity>,
 }
 
 /// The result of one run of a check.
@@ -122,6 +125,7 @@ impl Check {
             unverified_since: None,
             has_siblings: false,
             last: None,
+            certificate: None,
         }
     }
 
@@ -252,6 +256,7 @@ impl Check {
             self.abandon(abandoned);
             self.rule = rule;
             self.is_banned = false;
+            self.certificate = None;
             self.forget_runs(now);
             if !self.rule.method.runs() {
                 self.restart(abandoned, now);
@@ -329,6 +334,12 @@ impl Check {
         self.running.as_ref().map_or(next, Run::deadline)
     }
 
+    pub(super) fn on_certificate(&mut self, probe: ChildId, validity: Validity) {
+        if let Some(running) = &mut self.running {
+            running.on_certificate(probe, validity);
+        }
+    }
+
     /// Handles the exit of a child, which may be its run. Returns whether the state has changed.
     pub(super) fn on_child(
         &mut self,
@@ -357,7 +368,11 @@ impl Check {
 
     /// Takes the result of a run. Returns whether the state has changed.
     fn end(&mut self, result: Result<(), String>, cx: &mut Cx<'_>) -> bool {
-        self.running = None;
+        let seen = self.running.take().and_then(|run| run.certificate());
+        if seen.is_some() || self.is_failing || result.is_ok() {
+            self.certificate = seen;
+        }
+
         if std::mem::take(&mut self.is_outdated) || self.awaits_docker() {
             self.next = cx.clock.now;
             return false;

@@ -42,6 +42,7 @@ use crate::config::entry::service::ServiceRule;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RequestId, Response};
 use crate::cx::{Cx, child};
+use crate::io::tls::Validity;
 use crate::io::{ChildId, ChildStatus, Clock, FileContents, FileId};
 use crate::limits::{HEALTH_PUBLISH_RETRY, INSTANCE_CHECKS};
 use crate::model::drain::{Drain, DrainReason, INSTANCE_MARK, Removal};
@@ -127,6 +128,8 @@ pub(crate) enum Input<'a> {
     Awaited(bool),
     /// A check has exited with this output.
     Child(ChildId, &'a ChildStatus, &'a [u8]),
+    /// The probe of a check has seen a certificate.
+    Certificate(ChildId, Validity),
     /// The tags of this node have changed, and with them the room for services.
     TagsChanged,
     /// The node's reply to a change of the health tags.
@@ -217,6 +220,9 @@ impl Health {
             }
             Input::Awaited(is_awaited) => self.is_awaited = is_awaited,
             Input::Child(id, status, output) => self.on_child(id, status, output, cx),
+            Input::Certificate(id, validity) => {
+                self.all_checks().for_each(|check| check.on_certificate(id, validity));
+            }
             Input::TagsChanged => {
                 if self.is_running && self.retry.is_none() && !cx.settings.dynamic.services.is_empty() {
                     self.publish(cx);

@@ -10,6 +10,7 @@ use crate::cx::Cx;
 use crate::cx::child::Command;
 use crate::cx::ids::ChildOwner;
 use crate::io::http_response;
+use crate::io::tls::Validity;
 use crate::io::{ChildId, ChildStatus, Probe, UrlProbe};
 use crate::limits::CHECK_REDIRECTS;
 use crate::model::mysql;
@@ -28,6 +29,8 @@ pub(super) enum Run {
         longest: Duration,
         /// The number of redirects so far, and where the last one has led.
         redirected: Option<(u8, Box<Url>)>,
+        /// Of the certificates that its requests have seen, the one that expires first.
+        certificate: Option<Validity>,
     },
 }
 
@@ -56,7 +59,13 @@ impl Run {
                 id
             }),
         };
-        Run::Probe { id, until: cx.clock.now + rule.timeout, longest: rule.timeout, redirected: None }
+        Run::Probe {
+            id,
+            until: cx.clock.now + rule.timeout,
+            longest: rule.timeout,
+            redirected: None,
+            certificate: None,
+        }
     }
 
     /// Goes on with the next request if `output` is a redirect to follow, and returns whether it has. `Err` ends the run.
@@ -103,6 +112,22 @@ impl Run {
             (_, ChildStatus::NotStarted(why)) => Err(why.clone()),
             (_, ChildStatus::Exited(0)) => rule.method.judge(output, own),
             _ => Err(escape::line(output).into_owned()),
+        }
+    }
+
+    /// Takes a certificate, if this run's probe has seen it.
+    pub(super) fn on_certificate(&mut self, probe: ChildId, validity: Validity) {
+        if let Run::Probe { id, certificate, .. } = self
+            && *id == probe
+        {
+            *certificate = Validity::earliest(*certificate, Some(validity));
+        }
+    }
+
+    pub(super) fn certificate(&self) -> Option<Validity> {
+        match self {
+            Run::Command(_) => None,
+            Run::Probe { certificate, .. } => *certificate,
         }
     }
 

@@ -6,6 +6,7 @@ use super::services::has_own_socket;
 use crate::config::entry::check::CheckTarget;
 use crate::config::entry::service::Source;
 use crate::io::Clock;
+use crate::io::tls::Validity;
 use crate::limits::CLOCK_STEP;
 use crate::model::drain::{Drain, DrainReason};
 use crate::model::marker;
@@ -105,6 +106,18 @@ impl<'a> Report<'a> {
         self.0.services.drains.iter().map(|(target, saved)| (target, saved.drain))
     }
 
+    /// The drains without an expiry, each with the time of day at which it began. The host's name is empty.
+    pub(crate) fn open_ended_drains(self) -> impl Iterator<Item = (String, i64)> {
+        let Health { drain, services, .. } = self.0;
+        let named = services
+            .drains
+            .iter()
+            .filter_map(|(target, saved)| Some((services.name_of(&target)?.to_owned(), saved)));
+        let all = drain.iter().map(|saved| (String::new(), saved.clone())).chain(named);
+        all.filter(|(_, saved)| saved.drain.until.is_none())
+            .filter_map(|(name, saved)| Some((name, saved.since?)))
+    }
+
     /// The reasons for drains, by the names of [`drained_services`](Report::drained_services). The host's name is empty.
     pub(crate) fn drain_reasons(self) -> impl Iterator<Item = (String, DrainReason)> {
         let Health { drain, services, .. } = self.0;
@@ -173,6 +186,12 @@ impl<'a> Report<'a> {
                 is_http_path: check.is_http_path,
             })
         })
+    }
+
+    /// The certificates that HTTPS checks have seen, each with the name of its check or instance.
+    pub(crate) fn certificates(self) -> impl Iterator<Item = (CheckTarget, &'a str, Validity)> {
+        let all = self.0.checks.0.iter().chain(self.0.services.checks());
+        all.filter_map(|check| Some((check.rule.target, &*check.rule.name, check.certificate?)))
     }
 
     /// The checks whose server has banned this host, by their names. A drain does not end that.

@@ -1,4 +1,4 @@
-//! One run of a check that is not in effect yet, for the preview of a reload. Its result changes nothing.
+//! One run of a check whose result takes nothing out of service: for the preview of a reload, or for a site check.
 
 use super::listeners::Listeners;
 use super::probe::Run;
@@ -6,20 +6,25 @@ use crate::config::entry::check::{CheckRule, Method};
 use crate::cx::Cx;
 use crate::cx::child::Command;
 use crate::cx::ids::ChildOwner;
+use crate::io::tls::Validity;
 use crate::io::{ChildId, ChildStatus, Spawn};
 use villein_core::time::Instant;
 
-const OWNER: ChildOwner = ChildOwner::Reload;
-
 #[derive(Debug)]
 pub(crate) struct Trial {
+    owner: ChildOwner,
     rule: CheckRule,
     run: Run,
 }
 
 impl Trial {
     /// A command gets these variables, beside those of the agent.
-    pub(crate) fn start(rule: CheckRule, env: Vec<(Vec<u8>, Vec<u8>)>, cx: &mut Cx<'_>) -> Trial {
+    pub(crate) fn start(
+        owner: ChildOwner,
+        rule: CheckRule,
+        env: Vec<(Vec<u8>, Vec<u8>)>,
+        cx: &mut Cx<'_>,
+    ) -> Trial {
         debug_assert!(rule.method.runs(), "only a check that runs can be tried");
 
         // The running checks share a query for their ports, which may lack this one.
@@ -31,11 +36,11 @@ impl Trial {
         let run = if let Method::Command(line) = &rule.method {
             let spawn =
                 Spawn { command: line.to_vec(), env, unset: Vec::new(), stdin: [].into(), own_group: true };
-            Run::Command(Command::spawn(OWNER, spawn, rule.timeout, cx))
+            Run::Command(Command::spawn(owner, spawn, rule.timeout, cx))
         } else {
-            Run::start(OWNER, &rule, &mut listeners, cx)
+            Run::start(owner, &rule, &mut listeners, cx)
         };
-        Trial { rule, run }
+        Trial { owner, rule, run }
     }
 
     /// Handles the exit of a child, which may be its run. Returns the result once there is one.
@@ -49,11 +54,20 @@ impl Trial {
         if self.run.id() != id {
             return None;
         }
-        match self.run.follow_redirect(OWNER, &self.rule, output, cx) {
+        match self.run.follow_redirect(self.owner, &self.rule, output, cx) {
             Ok(true) => None,
             Ok(false) => Some(self.run.result(&self.rule, status, output, cx.settings.node.addr.ip())),
             Err(why) => Some(Err(why)),
         }
+    }
+
+    pub(crate) fn on_certificate(&mut self, probe: ChildId, validity: Validity) {
+        self.run.on_certificate(probe, validity);
+    }
+
+    /// The certificate that it has seen.
+    pub(crate) fn certificate(&self) -> Option<Validity> {
+        self.run.certificate()
     }
 
     /// Returns the result of a run that has taken too long.

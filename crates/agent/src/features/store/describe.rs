@@ -158,6 +158,10 @@ fn why_down(seat: &Seat, outcome: &Outcome, cx: &Cx<'_>) -> Option<String> {
         Outcome::Leaderless(agents) if agents.contains_key(&seat.name) => {
             (agents[&seat.name] != Some(seat.id)).then(|| "its replica is not running".to_owned())
         }
+        // Otherwise a host that is locked out would take the voters for lost.
+        _ if cx.node.strangers().any(|ip| ip == seat.addr.ip().to_canonical()) => {
+            Some("it has no encryption key in common with this host; run 'villein doctor' first".to_owned())
+        }
         _ if Presence::of(&seat.name, cx.node).is_alive() => Some("its agent does not answer".to_owned()),
         _ => Some(of_member(&seat.name, cx).why.to_string()),
     }

@@ -8,7 +8,8 @@ use villein_core::text::Text;
 pub(crate) enum Dependency {
     /// A service of which a generated file has too few healthy instances.
     Service(String),
-    /// A member that a generated file would list if that member were in service.
+    /// A member that a generated file would list if that member were in service; or the member about which a host reports
+    /// what it has observed.
     Member(Text),
     /// The creation of the store, while it is not overdue.
     Bootstrap,

@@ -59,6 +59,7 @@ pub(crate) mod kind {
     pub(crate) const QUORUM: &str = "quorum";
     pub(crate) const ROUTE: &str = "route";
     pub(crate) const SILENT: &str = "silent";
+    pub(crate) const SITE: &str = "site";
     pub(crate) const STANDBY: &str = "standby";
     pub(crate) const STORE: &str = "store";
     pub(crate) const STOPPED: &str = "stopped";
@@ -68,8 +69,9 @@ pub(crate) mod kind {
     /// The findings of `doctor` have no kind.
     pub(crate) const NONE: &str = "";
 
-    /// Problems of a service, a duty or the voters as a whole, which belong to no host.
-    pub(crate) const OF_CLUSTER: [&str; 7] = [QUORUM, STOPPED, UNAVAILABLE, ROUTE, NO_HOLDER, STANDBY, MOVES];
+    /// Problems of a service, a site, a duty or the voters as a whole, which belong to no host.
+    pub(crate) const OF_CLUSTER: [&str; 8] =
+        [QUORUM, STOPPED, UNAVAILABLE, ROUTE, NO_HOLDER, SITE, STANDBY, MOVES];
 }
 
 /// Beginning of a finding of `doctor` that is about no host. Its record still has the name of the agent that found it.
@@ -204,6 +206,11 @@ impl Problem {
 
     pub(crate) fn is_fault(&self) -> bool {
         self.severity != Severity::Info
+    }
+
+    /// Whether it is a note that would only clutter `status`.
+    pub(crate) fn is_only_for_doctor(&self) -> bool {
+        !self.is_fault() && self.kind() == kind::NONE
     }
 
     pub(crate) fn row(&self) -> &'static Row {

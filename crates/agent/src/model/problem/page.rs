@@ -58,6 +58,7 @@ fn subject(subject: Subject) -> &'static str {
     match subject {
         Subject::Host => "the host",
         Subject::Part(label) => label,
+        Subject::Certificate => "the listener's address, or the name of the check, instance, duty or site",
         Subject::Check => "the check",
         Subject::Container => "the container",
         Subject::Duty | Subject::DutyOfHost => "the duty",
@@ -68,6 +69,7 @@ fn subject(subject: Subject) -> &'static str {
         Subject::Listener => "the address",
         Subject::Route => "the object of Traefik",
         Subject::Service => "the service",
+        Subject::Site => "the site check",
         Subject::Described => "as `villein status` shows it",
     }
 }

@@ -50,6 +50,8 @@ pub(crate) enum Subject {
     Host,
     /// Something that exists only once, with its label. The name is empty.
     Part(&'static str),
+    /// The listener, check, instance, duty or site with a certificate, in a sentence that names it by itself.
+    Certificate,
     Check,
     Container,
     Duty,
@@ -68,6 +70,8 @@ pub(crate) enum Subject {
     /// A router, service or middleware of Traefik.
     Route,
     Service,
+    /// The name of a site check.
+    Site,
     /// Anything else, as people read it.
     Described,
 }
@@ -85,12 +89,17 @@ impl Subject {
     /// What precedes the name in a label; `None` if the label has no name.
     pub(super) fn prefix(self) -> Option<&'static str> {
         match self {
-            Subject::Host | Subject::Part(_) | Subject::FileContents | Subject::Listener => None,
+            Subject::Host
+            | Subject::Part(_)
+            | Subject::FileContents
+            | Subject::Listener
+            | Subject::Certificate => None,
             Subject::Check => Some("check "),
             Subject::Container => Some("container "),
             Subject::DutyOfHost => Some("duty "),
             Subject::Handler => Some("handler "),
             Subject::Instance => Some("service "),
+            Subject::Site => Some("site "),
             Subject::Duty
             | Subject::Engine
             | Subject::File
@@ -169,4 +178,8 @@ pub(crate) enum Repair {
     DutyHasStandby,
     QuorumAvailable,
     StoreCommits,
+    /// A host reports that its site check passes.
+    SiteAnswers,
+    /// A check that fails sees no certificate, so its host must report no failing check either.
+    CertificateRenewed,
 }

@@ -75,6 +75,9 @@ const NO_KEYS: &[Cause] = &[
 const NO_STORE: &[Cause] = NO_KEYS.split_at(7).0;
 const NO_QUORUM: &[Cause] = NO_KEYS.split_at(3).0;
 
+/// A host without the cluster's key sees all others as down.
+const LOCKED_OUT: &[Cause] = &[SameHost(Code::KeyMismatch)];
+
 const NO_STANDBY: &[Cause] = &[
     Anywhere(Code::QuorumLost),
     Anywhere(Code::QuorumBlocked),
@@ -86,7 +89,7 @@ problems! {
     "Hosts" {
         /// A host does not answer, or is not back in time after a restart or reboot. Gossip forgets a failed host after
         /// `reconnect_timeout`.
-        HostFailed = "host-failed": Critical, FAILED, Host, [failed_host, failed_hosts],
+        HostFailed = "host-failed": Critical, FAILED, Host, [failed_host, failed_hosts, reinstalled_host],
             scope: Remote, maintenance: Never, repair: Repair::HostAlive;
         /// A host has failed and recovered three times in the last hour.
         HostFlapping = "host-flapping": Warning, FLAPPING, Host, [flapping_host],
@@ -99,9 +102,10 @@ problems! {
         HostIsolated = "host-isolated": Critical, CONTACT, Host, [
             partitioned, rejoining, no_seed, unanswered_join, rejected_join, unresolved_seed, refusing_seed, unrouted_seed,
             silent_seed, seed_behind_nat, missing_members, silent_members
-        ], maintenance: OfRestart, repair: Repair::MemberReached;
+        ], causes: LOCKED_OUT, maintenance: OfRestart, repair: Repair::MemberReached;
         /// All other hosts have become unreachable, one by one. This host may be the partitioned one, so it blames none.
-        HostAlone = "host-alone": Critical, CONTACT, Host, [minority], maintenance: OfRestart, repair: Repair::MemberReached;
+        HostAlone = "host-alone": Critical, CONTACT, Host, [minority],
+            causes: LOCKED_OUT, maintenance: OfRestart, repair: Repair::MemberReached;
         /// A host reaches at most half of the members, so it may be the partitioned one. This is critical if the host cannot
         /// deliver its notifications either.
         HostInMinority = "host-in-minority": Warning | Critical, CONTACT, Host, [minority], repair: Repair::MajorityReached;
@@ -123,6 +127,12 @@ problems! {
         TlsUnavailable = "tls-unavailable": Critical, PORT, Listener, [tls_files, hung_disk], has_own_alert: true;
         /// A file for [TLS](../guides/tls.md) has become unusable. The address keeps the file's previous contents, but only until the agent restarts.
         TlsOutdated = "tls-outdated": Warning, PORT, Listener, [tls_files, hung_disk], has_own_alert: true;
+        /// The certificate of a listener, or one that an HTTPS check verifies, [is about to expire](../guides/tls.md#expiry). This is
+        /// critical once it has expired.
+        CertificateExpiry = "certificate-expiry": Warning | Critical, PORT, Certificate, [own_certificate, checked_certificate],
+            maintenance: Never, has_own_alert: true, repair: Repair::CertificateRenewed;
+        /// A host or a service has been drained for more than a week, and the drain has no expiry.
+        DrainForgotten = "drain-forgotten": Info, SETTINGS, Host, [forgotten_drain], has_own_alert: true;
         /// A recent write of the snapshot, the keyring, the tags or a voter's state has failed.
         StateWriteFailed = "state-write-failed": Warning, WRITE, Described, [write_failure], repair: Repair::Unknowable;
         /// A [state file](state-files.md#write-failures) cannot be written.
@@ -148,6 +158,9 @@ problems! {
         /// Two members have no encryption key in common.
         KeyMismatch = "key-mismatch": Critical, KEY, Host, [missed_rotation, other_key],
             has_own_alert: true, repair: Repair::Unknowable;
+        /// An agent is alone and has no key, while an encrypted cluster keeps calling it. Its host was probably reinstalled. That
+        /// cluster reports the host as failed.
+        KeyMissing = "key-missing": Warning | Info, KEY, Host, [missing_key, reinstalled_host], has_own_alert: true;
         /// A host that is not a member sends packets with another key.
         KeyLockedOut = "key-locked-out": Info, KEY, Host, [locked_out], has_own_alert: true;
         /// `encrypt_key` is not the key that the cluster uses, and the host has no keyring file.
@@ -167,7 +180,7 @@ problems! {
         /// The last instance of a service has gone. The service is forgotten after 10 minutes.
         ServiceVanished = "service-vanished": Critical, UNAVAILABLE, Service, [vanished_service],
             scope: Cluster, maintenance: OfInstances, repair: Repair::ServiceAvailable;
-        /// A generated file needs a service that no host offers.
+        /// A generated file [needs a service that no host offers](templates.md#services-that-no-host-offers).
         ServiceMissing = "service-missing": Critical, UNAVAILABLE, Service, [unknown_service],
             scope: Cluster, maintenance: OfInstances, repair: Repair::ServiceAvailable;
         /// Hosts spell the name of one service with different capitals.
@@ -208,6 +221,16 @@ problems! {
         /// The Consul API has refused a request.
         ConsulRequestRefused = "consul-request-refused": Info, SETTINGS, Part("the Consul API"), [], has_own_alert: true;
     }
+    "Sites" {
+        /// A [site check](../guides/monitoring.md#check-the-site-itself) fails. This is a warning while it fails only intermittently.
+        SiteDown = "site-down": Critical | Warning, SITE, Site, [failing_site],
+            scope: Cluster, maintenance: Never, repair: Repair::SiteAnswers;
+        /// A site answers at its address, but not on one host of its duty. A failover to that host would take the site down.
+        SiteHostFailing = "site-host-failing": Warning, SITE, Site, [failing_site_host],
+            scope: Remote, repair: Repair::SiteAnswers;
+        /// A site check names a duty that no host offers, so it requests no load balancer at its own address.
+        SiteDutyUnknown = "site-duty-unknown": Warning, SETTINGS, Site, [unknown_site_duty];
+    }
     "Containers" {
         /// Docker or Podman does not answer.
         DockerUnreachable = "docker-unreachable": Warning, SETTINGS, Engine, [silent_docker];
@@ -238,6 +261,9 @@ problems! {
         FileRejoining = "file-rejoining": Warning, FILE, File, [rejoining];
         /// A generated file cannot read its keys, or has not followed them for 15 s. This is critical if it cannot be rendered.
         FileKeysUnreadable = "file-keys-unreadable": Warning | Critical, FILE, File, [unreadable_keys], causes: NO_KEYS;
+        /// A template reads a service that no host offers, and another service has a similar name.
+        FileServiceMisspelled = "file-service-misspelled": Warning, FILE, FileContents, [misspelled_service],
+            maintenance: OfSources, has_own_alert: true;
         /// A template skips a key whose value is invalid.
         FileInvalidValue = "file-invalid-value": Warning, FILE, File, [invalid_value];
         /// A generated file has waited 20 s for its disk, or for its check or reload command.
@@ -266,7 +292,7 @@ problems! {
         /// A duty has had three unplanned [moves](../guides/monitoring.md#moves-of-duties) within 30 minutes.
         DutyFlapping = "duty-flapping": Warning, MOVES, Duty, [flapping_duty],
             scope: Cluster, maintenance: Never, repair: Repair::DutyHasLeader;
-        /// A host cannot run a duty. A failing command is a warning, and a failing check is only information.
+        /// A host cannot run a duty. A failing command or a frozen guard is a warning, and a failing check is only information.
         DutyCannotRun = "duty-cannot-run": Warning | Info, DUTY, Duty, [blocked_duty],
             hidden_by: &[Code::DutyStuck], repair: Repair::HostInService;
         /// The leader of a duty fails a `may_fail` check, and no other host passes it.
@@ -386,6 +412,11 @@ problems! {
         HostUnknown = "host-unknown": Warning, NONE, Host, [unknown_member];
         /// A host is drained, fails a host check, or is expected back from a restart or reboot.
         HostOutOfService = "host-out-of-service": Info, NONE, Host, [drained_host];
+        /// A template reads a service that no host offers, so that list is empty.
+        ServiceNotOffered = "service-not-offered": Info, NONE, Host, [unoffered_service];
+        /// A host expects a store, and has not heard from it yet. Until this agent has, `status` says that it does not know, and
+        /// exits with status 2.
+        StoreUnconfirmed = "store-unconfirmed": Info, NONE, Host, [rejoining];
         /// The configuration in effect has a warning. Edit the setting that it names, and reload the agent.
         ConfigWarning = "config-warning": Info, NONE, Host, [];
         /// The encryption key has been used for half of its safe number of packets. Past that number, this is a warning.

@@ -1,6 +1,10 @@
 //! Why a service has no instance on purpose. A host says so with a [marker](crate::model::marker) in its list.
 
+use super::ServiceName;
+use crate::model::marker::Marker;
 use serde::{Deserialize, Serialize};
+use villein_core::internal::catalog::Lists;
+use villein_sorted::internal::SortedMap;
 
 /// Why nobody need miss a service. The value is the state of its marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -15,5 +19,16 @@ pub(crate) enum Retirement {
 impl Retirement {
     pub(crate) fn of_state(state: u8) -> Option<Retirement> {
         [Retirement::Stopped, Retirement::Dismissed].into_iter().find(|why| *why as u8 == state)
+    }
+
+    /// The services that some host has declared as removed on purpose.
+    pub(crate) fn all_in(lists: &Lists) -> SortedMap<ServiceName, Retirement> {
+        let mut all = SortedMap::new();
+        for marker in lists.iter().flat_map(|(_, list)| Marker::all_in(list)) {
+            if let Marker::Retired { service, why } = marker {
+                all.entry(ServiceName(service)).and_modify(|known| *known = why.max(*known)).or_insert(why);
+            }
+        }
+        all
     }
 }

@@ -13,9 +13,11 @@ use crate::model::presence::Presence;
 use crate::model::problem::{Acceptance, CLUSTER_PREFIX, Code, Problem, Severity, kind, listed};
 use crate::model::remedy::{self, Remedy, argument};
 use crate::ops::View;
+use crate::ops::status::RUNS_WITHOUT_KEY;
 use crate::ops::why::absence;
 use std::net::SocketAddr;
 use villein_core::exchange_error::ExchangeError;
+use villein_core::internal::keyless_peers;
 use villein_core::member::{Absence, Member};
 use villein_core::text::Text;
 use villein_rpc::internal::problems::Finding;
@@ -245,6 +247,15 @@ fn unanswered(test: &Test, view: View<'_>, cx: &Cx<'_>) -> Diagnosis {
             Code::KeyMismatch,
             "has no encryption key in common with this host".to_owned(),
             remedy::missed_rotation(argument(&test.name)),
+        );
+    }
+    // The record alone may be minutes old, and the host may be down again.
+    let has_answered = matches!(why.0, Some(ExchangeError::Malformed(_)));
+    if has_answered && keyless_peers(cx.node).any(|host| host == ip.to_canonical()) {
+        return critical(
+            Code::HostFailed,
+            RUNS_WITHOUT_KEY.to_owned(),
+            remedy::reinstalled_host(argument(&test.name)),
         );
     }
     if let Some(failure) = absence::failure(&test.name, cx) {

@@ -4,6 +4,7 @@
 
 use super::findings::{Action, Findings, HarmKind, Kind};
 use crate::config::Dynamic;
+use crate::config::entry::file::FileRule;
 use crate::features::files::{Fate, FileEffect, HoldReason, Proposal};
 use crate::limits::PREVIEW_BYTES;
 use crate::text::escape;
@@ -58,6 +59,19 @@ pub(super) fn evaluate(
     {
         let path = escape::line(old.plan.path.as_os_str().as_encoded_bytes());
         findings.change(Kind::File, &path, Action::Removed, "it stays on the disk, and is no longer updated");
+
+        // Its reader would keep the old file, while the same reload command goes on succeeding.
+        let is_new = |rule: &&FileRule| !current.files.iter().any(|other| other.plan.path == rule.plan.path);
+        let mut successors = effects.iter().zip(&proposed.files).filter(|(_, rule)| is_new(rule));
+        if let Some((effect, _)) =
+            successors.find(|(effect, rule)| rule.source == old.source && effect.old.is_none())
+        {
+            let text = format!(
+                "{path} would no longer be updated, because its entry has the new path {}",
+                effect.path
+            );
+            findings.harm(HarmKind::FileAbandoned, &path, text);
+        }
     }
 }
 

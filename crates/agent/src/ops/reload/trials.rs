@@ -8,6 +8,7 @@ use crate::config::entry::check::{CheckRule, Method, ProbeOptions};
 use crate::config::entry::duty::DutyRule;
 use crate::config::entry::service::{ServiceRule, Source};
 use crate::cx::Cx;
+use crate::cx::ids::ChildOwner;
 use crate::features::duties::check_environment;
 use crate::features::health::{Trial, Verdicts};
 use crate::io::{ChildId, ChildStatus};
@@ -134,7 +135,12 @@ impl Trials {
                 Subject::Duty(name) => check_environment(name, cx),
                 Subject::Instance { .. } | Subject::Host | Subject::Port { .. } => Vec::new(),
             };
-            candidate.progress = Progress::Running(Box::new(Trial::start(candidate.rule.clone(), env, cx)));
+            candidate.progress = Progress::Running(Box::new(Trial::start(
+                ChildOwner::Reload,
+                candidate.rule.clone(),
+                env,
+                cx,
+            )));
             running += 1;
         }
         running == 0

@@ -5,7 +5,7 @@
 use super::explanation::{Explainer, Explanation};
 use super::report::Gathered;
 use super::services::Services;
-use super::{cluster, local, voters};
+use super::{cluster, local, sites, voters};
 use crate::cx::Cx;
 use crate::model::alerts::AlertId;
 use crate::model::contact::StaleReason;
@@ -23,6 +23,7 @@ pub(crate) struct Assessment<'a> {
     /// The answers of the other hosts; `None` if this agent knows only its own host.
     pub(super) gathered: Option<&'a Gathered>,
     pub(super) services: Services<'a>,
+    pub(super) sites: sites::Results,
     /// The warnings that the operator has accepted.
     pub(super) accepted: SortedSet<AlertId>,
     /// All that hosts report of themselves, including notes and what the line of another problem has absorbed.
@@ -61,7 +62,8 @@ impl<'a> Assessment<'a> {
             reported.extend(problems.map(|problem| problem.alert_id(host)));
         }
 
-        Assessment { findings, gathered, services, accepted, reported, codes }
+        let sites = sites::Results::new(gathered, view, cx);
+        Assessment { findings, gathered, services, sites, accepted, reported, codes }
     }
 
     /// For how many seconds the agent of another host has run, if it has said so.

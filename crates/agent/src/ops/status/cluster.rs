@@ -99,6 +99,8 @@ fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Pla
     super::voters::complete(&mut found, &gathered.summary.duties.voters, cx);
     super::store::complete(&mut found, gathered, cx);
     found.extend(duties::flapping(view, cx));
+    super::sites::merge(&mut found, cx);
+    super::keyless::merge(&mut found);
 
     // Last, because they withdraw conclusions of the steps above.
     connectivity::doubt_own_tcp(&mut found, gathered, cx);

@@ -39,7 +39,8 @@ impl Line {
         };
 
         // This agent finds the problems of the cluster, but is not to blame for them.
-        let names_hosts = !is_of_cluster || problem.code == Code::DutyNoStandby;
+        let names_hosts =
+            !is_of_cluster || matches!(problem.code, Code::DutyNoStandby | Code::SiteHostFailing);
         let record = StatusFault {
             weight: problem.severity.word().into(),
             kind: problem.kind().into(),

@@ -7,7 +7,7 @@ use crate::cx::Cx;
 use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::state_file::Failure;
 use crate::features::duties::{Blocked, Cause, stateless_voter_warning};
-use crate::limits::{HANDLER_STILL_RUNNING, PROBLEM_NAMES, STEP_OVERDUE, WRITABLE_RETRY};
+use crate::limits::{DRAIN_FORGOTTEN, HANDLER_STILL_RUNNING, PROBLEM_NAMES, STEP_OVERDUE, WRITABLE_RETRY};
 use crate::model::presence::Presence;
 use crate::model::problem::{Age, Code, Problem, Severity, listed};
 use crate::model::remedy::{self, argument};
@@ -110,7 +110,10 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
 
     all.extend(connectivity::problems(view, cx));
     all.extend(view.local.tls.problems(now));
+    all.extend(super::certificates::problems(view, cx));
+    all.extend(super::sites::of_host(view, cx));
     all.extend(of_keys(cx));
+    all.extend(super::keyless::problems(cx));
     all.extend(of_duties(view, cx));
     all.extend(voters::of_host(view, cx));
     all.extend(duties::of_leader(view, cx));
@@ -118,7 +121,9 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(duties::of_single_voter(view, cx));
     all.extend(super::store::of_host(view, cx));
     all.extend(files::warnings(view));
+    all.extend(super::unknown_services::problems(view, cx));
     all.extend(slow_handler(view, now));
+    all.extend(forgotten_drain(view, cx));
 
     for problem in &mut all {
         problem.accept(&cx.settings.dynamic.accepted_warnings, cx.node.name());
@@ -193,6 +198,23 @@ fn slow_handler(view: View<'_>, now: Instant) -> Option<Problem> {
     (now.since(since) >= HANDLER_STILL_RUNNING[0]).then(|| problem.of(program).aged(lasting(since, now)))
 }
 
+/// The note about the oldest drain that nobody has ended.
+fn forgotten_drain(view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
+    let (name, since) = view.features.health.report().open_ended_drains().min_by_key(|(_, since)| *since)?;
+    let seconds = u64::try_from(cx.clock.unix_seconds.saturating_sub(since)).ok()?;
+    if seconds <= DRAIN_FORGOTTEN.as_secs() {
+        return None;
+    }
+
+    let what = if name.is_empty() {
+        "has been drained".to_owned()
+    } else {
+        format!("has had service {name} drained")
+    };
+    let problem = Problem::new(Code::DrainForgotten, &what, remedy::forgotten_drain());
+    Some(problem.aged(Age::For(seconds)).because("the drain has no expiry, and may have been forgotten"))
+}
+
 /// Hosts without a common key. That is critical only if it keeps a member out, or this agent. Any other sender was removed,
 /// or never belonged here, and must not be able to raise an alert.
 fn of_key_mismatches(cx: &Cx<'_>) -> Vec<Problem> {
@@ -210,7 +232,9 @@ fn of_key_mismatches(cx: &Cx<'_>) -> Vec<Problem> {
     let (members, others): (Vec<IpAddr>, Vec<IpAddr>) =
         cx.node.strangers().partition(|ip| cx.stale.is_some() || missed.contains_key(ip));
     let critical = members.first().map(|first| {
-        let remedy = match missed.get(first).filter(|_| cx.stale.is_none()) {
+        // A host that has lost several others, and all of them, is the one that is locked out.
+        let is_locked_out = cx.stale.is_some() || members.len() > 1 && !cx.node.others_live();
+        let remedy = match missed.get(first).filter(|_| !is_locked_out) {
             Some(name) => remedy::missed_rotation(argument(name)),
             None => remedy::other_key(),
         };

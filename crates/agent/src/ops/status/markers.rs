@@ -22,6 +22,7 @@ fn describe(marker: &Marker) -> String {
     match marker {
         Marker::Election { duty } | Marker::Offer { duty } => format!("its duty {duty}"),
         Marker::Addresses { duty, .. } => format!("the addresses of {duty}"),
+        Marker::Check { duty, .. } => format!("how it passes the check of {duty}"),
         Marker::LostStandby { duty, host } => format!("that {duty} has lost its standby {host}"),
         Marker::RemovedHost(host) => format!("the removal of {host}"),
         Marker::Notifier(_) => "that it sends notifications".to_owned(),

@@ -9,6 +9,7 @@
 //! changes; what this agent sees itself is always current.
 
 mod assessment;
+pub(crate) mod certificates;
 mod checks;
 mod cluster;
 mod config;
@@ -17,7 +18,7 @@ mod containers;
 pub(crate) mod departures;
 pub(crate) mod details;
 mod differing_addresses;
-mod drain_reasons;
+pub(crate) mod drain_reasons;
 mod duties;
 mod duty_traffic;
 mod explanation;
@@ -25,6 +26,7 @@ mod files;
 pub(crate) mod history;
 pub(crate) mod instances;
 mod json;
+mod keyless;
 mod lines;
 pub(crate) mod local;
 mod maintenance;
@@ -38,8 +40,10 @@ mod overview;
 mod report;
 mod routes;
 pub(crate) mod services;
+mod sites;
 mod store;
 mod tls;
+mod unknown_services;
 mod voters;
 
 pub(crate) use self::assessment::{Assessment, Finding};
@@ -47,13 +51,15 @@ pub(crate) use self::cluster::flapping_members;
 pub(crate) use self::connectivity::may_be_partitioned;
 pub use self::details::is_failure;
 pub use self::json::{json, problems_json, severity_name};
+pub(crate) use self::keyless::RUNS_WITHOUT_KEY;
 pub use self::lines::with_codes;
 pub(crate) use self::local::LocalState;
 pub(crate) use self::notifiers::Candidates;
 pub use self::overview::service_counts;
+pub(crate) use self::report::can_report;
 
 use self::outages::{ReportedOutages, Witnesses};
-use self::report::{Decoder, Gathered, can_report};
+use self::report::{Decoder, Gathered};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::fanout::Answers;

@@ -78,6 +78,17 @@ impl Assessment<'_> {
             Repair::ServiceAvailable => {
                 Some(repaired_if(self.services.get(&problem.name).is_some_and(Service::is_available)))
             }
+            Repair::SiteAnswers => match self.sites.is_up(&problem.name, host) {
+                Some(is_up) => is_up.then_some(End::Repaired),
+                None => Some(End::Unobservable),
+            },
+            Repair::CertificateRenewed => {
+                let failures = [Code::CheckFailing, Code::InstanceFailing, Code::DutyCannotRun];
+                let may_be_blind =
+                    failures.iter().any(|code| self.codes.contains(&(*code, observer.clone())))
+                        || self.sites.is_up(&problem.name, &Text::default()) == Some(false);
+                Some(repaired_if(!may_be_blind))
+            }
             Repair::QuorumAvailable if !cx.voters.exist() => Some(End::Unobservable),
             Repair::QuorumAvailable => has_quorum(self.gathered?).then_some(End::Repaired),
             Repair::StoreCommits if cx.voters.managed().is_none() => Some(End::Unobservable),

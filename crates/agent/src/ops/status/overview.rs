@@ -5,7 +5,7 @@ use super::history::History;
 use super::lines::{self, Line};
 use super::report::Gathered;
 use super::services::{Service, Services};
-use super::{store, title};
+use super::{sites, store, title};
 use crate::cx::Cx;
 use crate::features::duties::LeaseState;
 use crate::limits::{HISTORY_SHOWN, HISTORY_TOGETHER};
@@ -28,6 +28,9 @@ use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 /// Changes that `Last` names.
 const LAST: usize = 3;
 
+const STORE_UNCONFIRMED: &str =
+    "This agent has not heard from the store yet, so the cluster's health is unknown.";
+
 pub(super) fn of_cluster(
     (findings, services): (Vec<Placed>, Services),
     gathered: Option<&Gathered>,
@@ -43,6 +46,10 @@ pub(super) fn of_cluster(
     let total = hosts.len() + gathered.map_or(0, |gathered| gathered.outages.failed(cx).count());
     let alive = hosts.iter().filter(|host| host.status == State::Alive).count();
 
+    // Only the voters' list shows that the store is there, and that the hosts which expect it will find it.
+    let awaits_store = cx.voters.managed().is_none()
+        && findings.iter().any(|(_, problem)| problem.code == Code::StoreUnconfirmed);
+
     let explainer = Explainer::new(&services, gathered, view, cx);
     let members = hosts.iter().filter_map(|host| cx.node.member(host.name));
     let (faults, notes) = problem_lines(findings, members, &explainer, cx);
@@ -52,6 +59,7 @@ pub(super) fn of_cluster(
     let problems = counted(faults.iter().filter(|fault| fault.cause == 0).map(severity));
     let (verdict, headline) = match cx.stale {
         Some(stale) => (verdict::UNSURE, unsure(stale, view, cx)),
+        None if awaits_store && faults.is_empty() => (verdict::UNSURE, STORE_UNCONFIRMED.to_owned()),
         None => (
             if faults.is_empty() { verdict::WELL } else { verdict::FAULTS },
             format!("{problems} {}", alive_of(alive, total)),
@@ -79,6 +87,7 @@ pub(super) fn of_cluster(
     let lists = [
         (title::OUT_OF_SERVICE, out),
         (title::SERVICES, services.0.iter().map(service_item).collect()),
+        (sites::TITLE, sites::Results::new(gathered, view, cx).items()),
         (title::DUTIES, gathered.map_or_else(|| held_here(view, cx), held)),
         ("Voters", Vec::from_iter(store::summary(gathered, view, cx))),
         ("Store", Vec::from_iter(gathered.and_then(store::last_commit))),
@@ -99,8 +108,10 @@ fn problem_lines(
     explainer: &Explainer<'_, '_>,
     cx: &Cx<'_>,
 ) -> (Vec<StatusFault>, Vec<StatusItem>) {
-    let (failed, others): (Vec<Placed>, Vec<Placed>) =
-        problems.into_iter().partition(|(_, problem)| problem.code == Code::HostFailed);
+    let (failed, others): (Vec<Placed>, Vec<Placed>) = problems
+        .into_iter()
+        .filter(|(_, problem)| !problem.is_only_for_doctor())
+        .partition(|(_, problem)| problem.code == Code::HostFailed);
     let mut all = lines::of_failed(failed, hosts);
     all.extend(
         folded(others).into_iter().map(|(hosts, problem)| Line::explained(hosts, problem, explainer, cx)),
@@ -111,7 +122,7 @@ fn problem_lines(
     // Causes come first, and then what users notice.
     faults.stable_sort_by_key(|Line { problem, .. }| {
         let rank = kind::OF_CLUSTER.iter().position(|kind| problem.kind() == *kind);
-        (problem.severity, rank.unwrap_or(usize::MAX))
+        (problem.severity, problem.code != Code::KeyMismatch, rank.unwrap_or(usize::MAX))
     });
 
     let notes = notes.into_iter().map(|note| item(note.record.subject, note.record.text));

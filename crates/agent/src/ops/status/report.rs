@@ -28,7 +28,9 @@ impl HostReport {
     pub(crate) fn new(has_details: bool, view: View<'_>, cx: &Cx<'_>) -> HostReport {
         let mut findings = local::problems(view, cx);
         let has_departures = view.departures.services(cx.clock.now).next().is_some();
-        if cx.settings.dynamic.files.iter().any(|rule| has_departures || rule.choice.service().is_some()) {
+        let may_miss_service =
+            has_departures || view.features.files.report().lost_services().next().is_some();
+        if cx.settings.dynamic.files.iter().any(|rule| may_miss_service || rule.choice.service().is_some()) {
             findings.extend(Services::new(view, cx).of_own_files());
         }
         // An agent that has just started finds its cluster within moments.
@@ -36,6 +38,7 @@ impl HostReport {
         findings.retain(|finding| !(is_starting && finding.kind() == kind::CONTACT));
 
         let mut details = super::drain_reasons::details(view);
+        details.extend(super::sites::details(view, cx));
         if has_details {
             for (title, lines) in [
                 (title::CHECKS, details::checks(view)),
@@ -66,7 +69,7 @@ impl HostReport {
     }
 
     /// Reads the answer of another agent, or says why there is none.
-    pub(super) fn read(answer: &Result<Box<[u8]>, NoAnswer>) -> Result<HostReport, NoAnswer> {
+    pub(crate) fn read(answer: &Result<Box<[u8]>, NoAnswer>) -> Result<HostReport, NoAnswer> {
         let report =
             HostReport::decode(answer.as_ref().map_err(NoAnswer::clone)?).ok_or(NoAnswer::Unknown)?;
         Ok(HostReport { voter: None, ..report }.bounded())
@@ -103,7 +106,7 @@ fn seconds_since(unix_seconds: i64, cx: &Cx<'_>) -> u64 {
 }
 
 /// Whether a member can be asked for a report now.
-pub(super) fn can_report(member: &Member, cx: &Cx<'_>) -> bool {
+pub(crate) fn can_report(member: &Member, cx: &Cx<'_>) -> bool {
     matches!(Presence::of_member(member, cx.node), Presence::Running | Presence::Unconfirmed)
         && member.versions.can_heed()
         && *member.name != *cx.node.name()
@@ -146,8 +149,10 @@ impl Decoder {
 
     /// Decodes the next slice. Returns whether that was the last one.
     pub(super) fn advance(&mut self, cx: &Cx<'_>) -> bool {
-        let brief =
-            |report: HostReport| HostReport { details: super::drain_reasons::kept(&report), ..report };
+        let brief = |report: HostReport| {
+            let details = [super::drain_reasons::kept(&report), super::sites::kept(&report)].concat();
+            HostReport { details, ..report }
+        };
 
         for (name, answer) in std::iter::from_fn(|| self.remaining.pop_first()).take(REPORTS_AT_ONCE) {
             if let Some(digest) = answer.as_deref().ok().and_then(trailer::outage_digest) {

@@ -1,13 +1,12 @@
 //! Judges each service as a whole: it is unavailable while it has no healthy instance, for whatever reason.
 //!
 //! A service counts while a member offers it, for a while after its last instance has gone (unless that was on purpose), and
-//! while a generated file names it.
+//! while the entry of a generated file names it, or a file has lost its instances without it.
 //!
 //! Only the host of that file knows of it, so that host reports it. Invariant: a service makes at most one problem here.
 
 use super::outages::ReportedOutages;
 use crate::cx::Cx;
-use crate::model::marker::Marker;
 use crate::model::problem::row::Subject;
 use crate::model::problem::{Age, Code, Dependency, Placed, Problem, listed};
 use crate::model::remedy;
@@ -79,12 +78,24 @@ impl<'a> Services<'a> {
                 continue;
             }
 
-            match retirements.get_or_insert_with(|| retired(cx)).get(&ServiceName(name.to_owned())) {
+            match retirements
+                .get_or_insert_with(|| Retirement::all_in(cx.lists))
+                .get(&ServiceName(name.to_owned()))
+            {
                 None => services.add_departed(name, age),
                 Some(Retirement::Stopped) if is_in_file => {
                     services.entry(name).wanted_by = vec![cx.node.name().into()];
                 }
                 Some(_) => {}
+            }
+        }
+
+        for name in view.features.files.report().lost_services() {
+            let retired = retirements.get_or_insert_with(|| Retirement::all_in(cx.lists));
+            let is_dismissed = retired.get(&ServiceName(name.to_owned())) == Some(&Retirement::Dismissed);
+            // A service that has only just gone is reported as vanished, with the remedy for that.
+            if !is_dismissed && services.get(name).is_none_or(Service::is_unknown) {
+                services.entry(name).wanted_by = vec![cx.node.name().into()];
             }
         }
         services
@@ -95,7 +106,7 @@ impl<'a> Services<'a> {
         for name in outages.failed(cx).flat_map(|(host, _)| &host.services) {
             self.entry(name).reported_failed += 1;
         }
-        let retired = retired(cx);
+        let retired = Retirement::all_in(cx.lists);
         for (name, age) in outages
             .departed(cx.clock.now)
             .filter(|(name, _)| !retired.contains_key(&ServiceName((*name).to_owned())))
@@ -198,15 +209,4 @@ impl<'a> Services<'a> {
         problem(Code::ServiceMissing, "no instance", remedy::unknown_service())
             .because(&format!("a generated file on {} needs it{meant}", listed(&service.wanted_by)))
     }
-}
-
-/// The services that some host has declared as removed on purpose.
-fn retired(cx: &Cx<'_>) -> SortedMap<ServiceName, Retirement> {
-    let mut all = SortedMap::new();
-    for marker in cx.lists.iter().flat_map(|(_, list)| Marker::all_in(list)) {
-        if let Marker::Retired { service, why } = marker {
-            all.entry(ServiceName(service)).and_modify(|known| *known = why.max(*known)).or_insert(why);
-        }
-    }
-    all
 }

@@ -19,7 +19,7 @@ use villein_rpc::response::StatusItem;
 
 /// What this host knows without asking.
 pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> impl Iterator<Item = Problem> {
-    [of_reach(view, cx), of_change(view, cx)].into_iter().flatten()
+    [of_reach(view, cx), of_change(view, cx), unconfirmed(view, cx)].into_iter().flatten()
 }
 
 fn of_reach(view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
@@ -45,6 +45,16 @@ fn of_reach(view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
         }
     };
     Some(problem.aged(Age::For(now.since(since).as_secs())))
+}
+
+/// The first seconds of a host that expects a store. If the store is lost, a problem follows.
+fn unconfirmed(view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
+    let report = view.features.store.report();
+    let link = report.link?;
+    let is_expected = !link.allows_static_list() || link.unowned_log().is_some();
+    (is_expected && link.list().is_none() && report.obstacle(cx.clock.now).is_none()).then(|| {
+        Problem::new(Code::StoreUnconfirmed, "has not heard from the store yet", remedy::rejoining())
+    })
 }
 
 /// Only the leader reports it, so that it appears once.

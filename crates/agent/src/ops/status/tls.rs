@@ -3,7 +3,7 @@
 //! Invariant: a listener has at most one read under way, so results arrive in order, and a hung disk holds one thread.
 
 use crate::cx::Cx;
-use crate::io::tls::TlsOutcome;
+use crate::io::tls::{TlsOutcome, Validity};
 use crate::limits::{STEP_OVERDUE, TLS_RETRY};
 use crate::model::problem::{Code, Problem};
 use crate::model::remedy;
@@ -24,6 +24,7 @@ struct Listener {
     next_read: Option<Instant>,
     is_serving: bool,
     error: Option<String>,
+    certificate: Option<Validity>,
 }
 
 impl TlsListeners {
@@ -54,6 +55,17 @@ impl TlsListeners {
                 listener.next_read = Some(cx.clock.now);
             }
         }
+    }
+
+    pub(crate) fn on_dates(&mut self, address: &str, validity: Validity) {
+        if let Some(listener) = self.0.iter_mut().find(|listener| listener.address == address) {
+            listener.certificate = Some(validity);
+        }
+    }
+
+    /// The certificates in use, each with the address of its listener.
+    pub(super) fn certificates(&self) -> impl Iterator<Item = (&str, Validity)> {
+        self.0.iter().filter_map(|listener| Some((&*listener.address, listener.certificate?)))
     }
 
     pub(crate) fn on_loaded(&mut self, address: &str, outcome: &TlsOutcome, cx: &mut Cx<'_>) {

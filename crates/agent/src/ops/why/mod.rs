@@ -4,6 +4,7 @@
 //! are queried too, starting with those that suspected the member.
 
 pub(crate) mod absence;
+mod drain;
 mod duty;
 pub(crate) mod journal;
 mod service;
@@ -77,6 +78,7 @@ impl Why {
         }
         let (question, others) = self.question(node, view, cx);
         let questions = others.into_iter().map(|other| (other, PeerMessage::Recall { node }));
+        let questions = questions.chain(drain::question(node, cx));
         self.pending.insert(cx.fan_out(FanOutOwner::Why, questions), (client, question));
     }
 
@@ -84,6 +86,7 @@ impl Why {
     pub(crate) fn on_answers(&mut self, number: u64, answers: &Answers, view: View<'_>, cx: &mut Cx<'_>) {
         if let Some((client, question)) = self.pending.remove(&number) {
             let mut account = question.account(answers, view, cx);
+            account.traces.extend(drain::traces(&account.node, answers, view, cx));
             // A duty may have the name of a member.
             account.traces.extend(duty::traces(&account.node, view.features.duties.report().terms(), cx));
             account.traces.stable_sort_by_key(|trace| trace.at);

@@ -78,12 +78,14 @@ impl Template {
 
     /// Whether it looks this service up by its name.
     pub(crate) fn names_service(&self, service: &str) -> bool {
-        self.compile().is_ok_and(|compiled| {
-            SERVICE_LISTS
-                .iter()
-                .flat_map(|variable| compiled.keys_of(variable))
-                .any(|(name, _)| ServiceName(name).is(service))
-        })
+        self.named_services().contains(&service.to_ascii_lowercase())
+    }
+
+    /// The services that its text names, as in `services.web`, in lower case.
+    pub(crate) fn named_services(&self) -> SortedSet<String> {
+        let Ok(compiled) = self.compile() else { return SortedSet::new() };
+        let keys = SERVICE_LISTS.iter().flat_map(|variable| compiled.keys_of(variable));
+        keys.map(|(name, _)| name.to_ascii_lowercase()).collect()
     }
 
     /// Whether nothing is left of the text. After a crash a file may hold only zeros.

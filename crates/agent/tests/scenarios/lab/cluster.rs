@@ -184,7 +184,7 @@ impl Cluster {
         bytes
     }
 
-    pub(super) fn clock(&self) -> Clock {
+    pub(crate) fn clock(&self) -> Clock {
         self.world.clock(self.id(0))
     }
 

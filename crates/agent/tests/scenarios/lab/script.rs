@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use villein_agent::internal::io::{Action, FoundMounts, Input};
+use villein_agent::internal::io::{Action, FoundMounts, Input, Validity};
 use villein_agent::internal::recording::put_input;
 use villein_agent::io::{
     ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Kill, Lookup, Outbox, Probe, Process, Program, ResolveId,
@@ -31,6 +31,10 @@ pub(crate) struct Script {
     pub(crate) prints: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Command lines that fail.
     pub(crate) failing: BTreeSet<String>,
+    /// Hosts and ports that refuse the probes of all agents.
+    pub(crate) refusing: BTreeSet<(String, u16)>,
+    /// The certificate of every server that a probe reaches with TLS.
+    pub(crate) certificate: Option<Validity>,
     /// Pieces of streams that still arrive. Later ones gather in `stalled`, as in the socket of a frozen agent.
     pub(crate) stalls_after: Option<usize>,
     pub(crate) stalled: BTreeMap<(usize, StreamId), Vec<u8>>,
@@ -103,6 +107,12 @@ impl Environment for Script {
     }
 
     fn perform(world: &mut World<Script>, host: HostId, action: Action<'_>) {
+        if let (Action::ProbeUrl { id, probe }, Some(validity)) = (action, world.env.certificate)
+            && probe.tls_name.is_some()
+        {
+            world.post(host, Duration::ZERO, Input::ProbeCertificate { id, validity });
+        }
+
         let (now, machine) = (world.now, &mut world.hosts[host.index()]);
         let answer = match action {
             Action::Send { socket: socket @ Socket::Gossip, to, .. } if machine.unreachable.contains(&to) => {
@@ -204,6 +214,11 @@ impl Machine {
                 }
                 self.ran.push(line);
                 Message::Exited(id, status, script.prints.get(&spawn.command).cloned().unwrap_or_default())
+            }
+            Action::Probe { id, probe: Probe::Connect { host, port, .. } }
+                if script.refusing.contains(&(host.clone(), *port)) =>
+            {
+                Message::Exited(id, ChildStatus::Exited(1), "connection refused".into())
             }
             Action::Probe {
                 id,

@@ -14,7 +14,7 @@ pub(super) enum GuardEvent {
     /// There is a connection to an agent again. The flag says whether that knows `guard-status`.
     Connected(Box<Client>, bool),
     /// The probe with this number has ended.
-    Probed(u64, Result<Vec<u8>, String>),
+    Probed(u64, villein_host::internal::Probed),
     /// The guard has locked its state file, which shows others that it is alive.
     Kept,
 }

@@ -31,7 +31,7 @@ use villein_agent::internal::features::duties::guard::{
 use villein_agent::internal::io::UrlProbe;
 use villein_agent::internal::text::escape;
 use villein_agent::io::Probe;
-use villein_host::internal::{probe, probe_url};
+use villein_host::internal::{Probed, probe, probe_url};
 use villein_rpc::request::Ability;
 use villein_rpc::response::Parting;
 use villein_rpc::{Client, Text};
@@ -235,9 +235,11 @@ impl Guard {
                 GuardEvent::Input(input) => self.drive(input),
                 GuardEvent::Kept => self.is_kept = true,
                 GuardEvent::Connected(client, takes_status) => self.take_up(*client, takes_status),
-                GuardEvent::Probed(number, result) if self.probe == (number, true) => {
+                GuardEvent::Probed(number, Probed { result, certificate })
+                    if self.probe == (number, true) =>
+                {
                     self.probe.1 = false;
-                    self.drive(GuardInput::Probed(result));
+                    self.drive(GuardInput::Probed(result, certificate));
                 }
                 GuardEvent::Probed(..) => {}
             }
@@ -425,8 +427,9 @@ impl Guard {
                     let (host, port, request, longest) =
                         (host.clone(), *port, request.clone(), Duration::from_nanos(timeout));
                     let Some(Tls { name, skip_verify }) = tls.clone() else {
-                        return self
-                            .start_probe(move || probe(&Probe::Connect { host, port, request, longest }));
+                        return self.start_probe(move || {
+                            probe(&Probe::Connect { host, port, request, longest }).into()
+                        });
                     };
                     let url = UrlProbe {
                         hosts: vec![host],
@@ -470,7 +473,7 @@ impl Guard {
     }
 
     /// Runs a check in a thread, because connecting and resolving can block.
-    fn start_probe(&mut self, perform: impl FnOnce() -> Result<Vec<u8>, String> + Send + 'static) {
+    fn start_probe(&mut self, perform: impl FnOnce() -> Probed + Send + 'static) {
         let number = self.probe.0 + 1;
         self.probe = (number, true);
         let started = self.sender.try_clone().and_then(|sender| {
@@ -478,7 +481,8 @@ impl Guard {
             thread::Builder::new().name("probe".to_owned()).spawn(run)
         });
         if let Err(error) = started {
-            self.sender.send(GuardEvent::Probed(number, Err(villein_host::internal::os_words(&error))));
+            self.sender
+                .send(GuardEvent::Probed(number, Err(villein_host::internal::os_words(&error)).into()));
         }
     }
 

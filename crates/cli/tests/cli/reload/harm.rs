@@ -34,6 +34,7 @@ fn change_that_breaks_a_file_is_refused() {
         ("{% for".to_owned(), json!({}), "file-fails"),
         (TEMPLATE.to_owned(), json!({"template": "DIR/missing.j2"}), "file-fails"),
         (TEMPLATE.to_owned(), json!({"check": "grep -q frontend {}"}), "file-check-fails"),
+        (TEMPLATE.to_owned(), json!({"path": "DIR/mistyped.cfg"}), "file-abandoned"),
     ] {
         write(&site.lb, "lb.j2", &template);
         configure(&site.lb, &json!({"files": [entry(&keys)]}));

@@ -45,6 +45,7 @@ fn exec_reports_every_host_with_its_outcome(runtime: Runtime) {
         (some.stdout.as_str(), some.status),
         ("web1 web2 (2): (no output)\nnot asked: web3 (drained)\n", Some(0))
     );
+    assert!(some.stderr.starts_with("Skipped 1 drained host: web3."), "{some:?}");
     let json = hosts.exec(&["-format=json", "-node=web2", "--", "sh", "-c", "echo a; exit 4"]).stdout;
     let line: serde_json::Value = serde_json::from_str(&json).expect("it is one line of JSON");
     assert_eq!((&line["node"], &line["status"], &line["stdout"]), (&"web2".into(), &4.into(), &"a\n".into()));

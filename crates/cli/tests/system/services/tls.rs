@@ -280,3 +280,58 @@ fn stalled_handshakes_disturb_neither_a_duty_nor_loopback(runtime: Runtime) {
         assert!(is_running(Pid::from_raw(first_run.trim().parse().expect("it is a process ID"))));
     });
 }
+
+/// Replaces the certificate `server` by one that was valid from and until these many days from now.
+fn reissue(authority: &Authority, from: i32, until: i32) {
+    authority.shell(&format!(
+        "printf '[ca]\\ndefault_ca=c\\n[c]\\ndatabase=index\\nnew_certs_dir=.\\nrand_serial=yes\\ndefault_md=sha256\\n\
+         policy=p\\ncopy_extensions=copy\\n[p]\\ncommonName=supplied\\n' >ca.cnf && : >index && \
+         openssl req -new -key server.key -subj /CN=server -addext subjectAltName=IP:127.0.0.1 -out csr && \
+         openssl ca -batch -notext -config ca.cnf -cert root.pem -keyfile root.key -in csr -out server.pem \
+         -startdate $(date -ud '{from} days' +%Y%m%d%H%M%SZ) -enddate $(date -ud '{until} days' +%Y%m%d%H%M%SZ)"
+    ));
+}
+
+#[test]
+fn expiry_is_reported_for_a_listener_and_for_the_checks_that_verify_it() {
+    with_authority(|authority| {
+        reissue(authority, -365, -1);
+        let url = format!("https://{API}/livez");
+        let mut host = Host::new("n1", "127.0.0.1", Runtime::Smol, |dir| {
+            json!({
+                "http_addr": [API], "tls": [authority.entry(API, "server")], "run_dir": dir.root(),
+                "services": [{"name": "web", "port": 7381, "check": url, "every": "1s"}],
+                "duties": [{"name": "job", "run": "sleep 999", "quorum": false, "check": url, "every": "1s"}],
+                "site_checks": [{"name": "www", "check": url, "every": "1s"}],
+            })
+        });
+        // A guard would outlive the agent, and keep its environment.
+        succeeds(&host, "drain");
+        let mut command = Kind::from(Runtime::Smol).command();
+        command.env("SSL_CERT_FILE", authority.dir.path("root.pem"));
+        host.replace("INT", command);
+        villein(&host, "drain -off -timeout=1s");
+
+        let status = || villein(&host, "status").stdout;
+        let wait_for = |words: &str| {
+            for subject in ["TLS on 127.0.0.1:7381", "service web", "duty job", "site www"] {
+                let text = format!("the certificate of {subject} {words}");
+                wait_until(&text, || status().contains(&text), status);
+            }
+        };
+        wait_for("expired");
+
+        reissue(authority, -355, 10);
+        host.agent.signal("HUP");
+        wait_for("expires in");
+        let end =
+            authority.shell("date -d \"$(openssl x509 -in server.pem -noout -enddate | cut -d= -f2)\" +%s");
+        let metrics = host.http("GET /metrics", "").1;
+        let series = format!("{{certificate=\"{API}\",certificate_source=\"listener\"}} {end}");
+        assert!(metrics.contains(&series), "{metrics}");
+
+        reissue(authority, -1, 20);
+        host.agent.signal("HUP");
+        wait_until("status is green", || villein(&host, "status").status == Some(0), status);
+    });
+}

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
-use villein_agent::internal::io::{TlsFiles, TlsOutcome};
+use villein_agent::internal::io::{TlsFiles, TlsOutcome, Validity};
 
 const NO_TLS: &str = "this build has no TLS: enable the feature 'tls'";
 
@@ -25,6 +25,10 @@ impl TlsServer {
     }
 
     pub(crate) fn load(&self, _: &TlsFiles) -> TlsOutcome {
+        match *self {}
+    }
+
+    pub(crate) fn validity(&self) -> Option<Validity> {
         match *self {}
     }
 

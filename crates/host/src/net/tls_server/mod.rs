@@ -15,7 +15,7 @@ pub(crate) use self::session::Session;
 
 use self::pem::Authorities;
 use crate::limits;
-use crate::net::tls::provider;
+use crate::net::tls::{provider, validity};
 use crate::os::priority::at_original_level;
 use async_channel::{Receiver, Sender};
 use rustls::ServerConfig;
@@ -24,7 +24,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{io, thread};
-use villein_agent::internal::io::{TlsFiles, TlsOutcome};
+use villein_agent::internal::io::{TlsFiles, TlsOutcome, Validity};
 
 /// TLS for one address.
 #[derive(Debug)]
@@ -124,6 +124,12 @@ impl TlsServer {
         } else {
             TlsOutcome::Unchanged
         }
+    }
+
+    /// The dates of the certificate that it presents.
+    pub(crate) fn validity(&self) -> Option<Validity> {
+        let pair = self.state().pair.clone()?;
+        validity(pair.cert.first()?)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -6,6 +6,7 @@
 use super::protocol::{CheckMethod, GuardSettings};
 use super::{Action, Job, Nanos, SECOND};
 use crate::config::entry::check::{CheckTarget, NOT_FOUND_STATUS, http_path_hint, resembles_http_path};
+use crate::io::tls::Validity;
 use crate::limits::CHECK_FIRST_RETRY;
 use std::fmt;
 
@@ -54,6 +55,10 @@ struct Check {
     contrary: u32,
     /// The shortened interval after its next failure; `None` once it has passed.
     retry: Option<Nanos>,
+    /// Runs that have passed since the last failure. Unlike the verdict, this tolerates none.
+    passes: u32,
+    /// The certificate that it has seen last. It is forgotten when the check fails without seeing one.
+    certificate: Option<Validity>,
 }
 
 impl Check {
@@ -93,7 +98,7 @@ impl Checks {
     pub(super) fn enable(&mut self, kind: CheckKind, due: Nanos, is_working: bool) {
         let verdict = if is_working { Some(Ok(())) } else { None };
         let retry = Some(CHECK_FIRST_RETRY.as_nanos() as Nanos);
-        self.by_kind[kind as usize].get_or_insert(Check { due, verdict, contrary: 0, retry });
+        self.by_kind[kind as usize].get_or_insert(Check { due, verdict, retry, ..Check::default() });
     }
 
     /// Forgets a check and its verdict.
@@ -106,6 +111,8 @@ impl Checks {
         self.cancel(out);
         for check in self.by_kind.iter_mut().flatten().filter(|check| check.due != Nanos::MAX) {
             check.due = 0;
+            check.passes = 0;
+            check.certificate = None;
             check.retry = check.retry.and(Some(CHECK_FIRST_RETRY.as_nanos() as Nanos));
         }
     }
@@ -117,6 +124,26 @@ impl Checks {
 
     pub(super) fn has_passed(&self, kind: CheckKind) -> bool {
         self.by_kind[kind as usize].as_ref().is_some_and(|check| check.verdict == Some(Ok(())))
+    }
+
+    /// The runs of `check` that have passed since its last failure.
+    pub(super) fn passes(&self) -> u32 {
+        self.by_kind[CheckKind::Host as usize].as_ref().map_or(0, |check| check.passes)
+    }
+
+    /// Of the certificates that the checks have seen, the one that expires first.
+    pub(super) fn certificate(&self) -> Option<Validity> {
+        self.by_kind.iter().flatten().map(|check| check.certificate).fold(None, Validity::earliest)
+    }
+
+    /// Takes what the probe that runs has seen, before its result.
+    pub(super) fn on_certificate(&mut self, seen: Option<Validity>) {
+        let Some(run) = self.running.filter(|run| run.killed.is_none()) else { return };
+        if let Some(check) = &mut self.by_kind[run.kind as usize]
+            && (seen.is_some() || matches!(check.verdict, Some(Err(_))))
+        {
+            check.certificate = seen;
+        }
     }
 
     pub(super) fn is_running(&self, kind: CheckKind) -> bool {
@@ -199,6 +226,7 @@ impl Checks {
             check.retry = None;
         }
 
+        check.passes = if result.is_ok() { check.passes.saturating_add(1) } else { 0 };
         check.due = started_at + settings.every;
         let is_contrary = check.verdict.as_ref().is_some_and(|verdict| verdict.is_ok() != result.is_ok());
         check.contrary += 1;

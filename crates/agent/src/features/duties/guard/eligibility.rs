@@ -342,6 +342,7 @@ impl GuardState {
             GuardOrder::Observe(has_leader) => self.reachability.restart(has_leader),
             GuardOrder::Ended(terms) => self.overlaps.record(terms),
             GuardOrder::Reloaded => self.candidacy.end_failure_report(),
+            GuardOrder::Ping => {}
             GuardOrder::Yield => {
                 if self.phase.is_active() {
                     self.lose_lease(out);

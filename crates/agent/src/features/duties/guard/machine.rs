@@ -2,8 +2,9 @@
 
 use super::checks::{CheckFailure, CheckKind};
 use super::phase::Command;
-use super::protocol::{CheckMethod, DutySpec, GuardOrder, GuardSettings, GuardStatus, REVISION_0_7};
+use super::protocol::{CheckMethod, DutySpec, GuardOrder, GuardSettings, GuardStatus, REVISION_0_8};
 use super::{Action, AddressHolder, GuardSpec, GuardState, Input, Nanos};
+use crate::io::tls::Validity;
 use crate::model::floating::{KernelEvent, KernelRequest};
 use villein_core::text::Text;
 use villein_rpc::request::{Ability, Lock, LockState};
@@ -16,8 +17,9 @@ pub enum GuardInput {
     Basic(Input),
     /// A report of the kernel.
     Kernel(KernelEvent),
-    /// A [`CheckMethod::Connect`] has ended, with the status line of the response or an error.
-    Probed(Result<Vec<u8>, String>),
+    /// A [`CheckMethod::Connect`] has ended, with the status line of the response or an error, and the certificate that it
+    /// has seen.
+    Probed(Result<Vec<u8>, String>, Option<Validity>),
     /// An order of the agent.
     Order(GuardOrder),
 }
@@ -80,7 +82,7 @@ impl GuardMachine {
     /// Handles an input, and returns the actions in their order.
     pub fn handle(&mut self, now: Nanos, input: impl Into<GuardInput>) -> Vec<GuardAction> {
         let input = input.into();
-        if matches!(input, GuardInput::Basic(Input::Connected)) {
+        if matches!(input, GuardInput::Basic(Input::Connected) | GuardInput::Order(GuardOrder::Ping)) {
             self.reported = None;
         }
         self.grants += u64::from(matches!(input, GuardInput::Basic(Input::Lease(LeaseRecord::Held(_)))));
@@ -164,8 +166,10 @@ impl GuardMachine {
             occupied: state.addresses.occupied(),
             has_no_quorum: state.has_no_quorum,
             grants: Some(self.grants),
-            revision: REVISION_0_7,
+            revision: REVISION_0_8,
             unreachable: state.reachability.unreachable(),
+            passes: if state.settings.may_fail { state.checks.passes() } else { 0 },
+            certificate: state.checks.certificate(),
             started: if has_started { state.held().map(|lease| lease.number) } else { None },
         })
     }

@@ -5,6 +5,7 @@
 
 use super::{Nanos, Wishes};
 use crate::config::entry::http_check::HttpCheck;
+use crate::io::tls::Validity;
 use crate::model::floating::AddressGroup;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
@@ -16,6 +17,9 @@ pub const DUTY: &str = "VILLEIN_GUARD_DUTY";
 
 /// The [`GuardStatus::revision`] of release 0.7.
 pub(crate) const REVISION_0_7: u32 = 1;
+
+/// The same for release 0.8.
+pub(crate) const REVISION_0_8: u32 = 2;
 
 /// What the guard of a duty gets at its start, in addition to its [`GuardSpec`](super::GuardSpec).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -123,6 +127,8 @@ pub enum GuardOrder {
     Ended(Vec<EndedTerm>),
     /// An operator has reloaded the agent, and may have repaired a command that has failed.
     Reloaded,
+    /// Send the status again, to show that the guard runs. Since release 0.8.
+    Ping,
 }
 
 /// A term without a quorum that its host no longer claims.
@@ -162,6 +168,17 @@ pub struct GuardStatus {
     pub unreachable: Vec<IpAddr>,
     /// The number of the lease under which the work has finished starting.
     pub started: Option<u64>,
+    /// The runs of a check with `may_fail` that have passed since its last failure. Like the next field, since release 0.8.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub passes: u32,
+    /// Of the certificates that its checks have seen, the one that expires first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<Validity>,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 impl GuardStatus {

@@ -132,7 +132,10 @@ impl GuardState {
                 self.reachability.on_event(&event);
                 self.addresses.on_event(now, event);
             }
-            GuardInput::Probed(result) => self.on_probed(now, result, out),
+            GuardInput::Probed(result, certificate) => {
+                self.checks.on_certificate(certificate);
+                self.on_probed(now, result, out);
+            }
             GuardInput::Order(order) => self.on_order(now, order, out),
         }
         // The deadlines of a grant may be outdated, because further extensions can be queued behind it. So a grant fires

@@ -10,6 +10,7 @@ mod table;
 
 pub(crate) use self::table::AddressSet;
 pub(super) use self::table::OfferTable;
+use super::guards::FROZEN;
 use super::{Duties, LEASE_MARK, address};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
@@ -112,7 +113,11 @@ impl Duties {
             let (why, is_stuck) = match self.guards.blocker(name) {
                 Some(hindrance) => hindrance,
                 None if !takes_work => (&b"the host is out of service (drain or host check)"[..], false),
-                None => (refused().unwrap_or_default(), false),
+                None if self.guards.frozen().any(|duty| duty == name) => (FROZEN.as_bytes(), false),
+                None => (
+                    refused().or_else(|| self.standby_failure(name).map(str::as_bytes)).unwrap_or_default(),
+                    false,
+                ),
             };
             Offer { name: name.clone(), why: why[..why.len().min(OFFER_REASON)].into(), is_stuck }
         };

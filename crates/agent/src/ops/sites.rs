@@ -1,0 +1,273 @@
+//! Site checks: requests that this host sends to a site as its clients do, and to each host of the site's duty.
+//!
+//! They catch what no agent can know, such as a load balancer that listens on the wrong port. `status/sites.rs` makes the
+//! problems. Invariants: a result changes nothing but reports. A host that is not expected to serve has no result.
+
+use crate::config::entry::check::CheckRule;
+use crate::config::entry::site_check::SiteCheck;
+use crate::cx::Cx;
+use crate::cx::ids::ChildOwner;
+use crate::features::health::Trial;
+use crate::features::{Features, duties};
+use crate::io::tls::Validity;
+use crate::io::{ChildId, ChildStatus};
+use crate::limits::{CHECK_FLAPPING, SITE_HOSTS};
+use crate::model::out_of_service;
+use crate::model::presence::Presence;
+use crate::ops::Input;
+use crate::text::escape;
+use std::net::IpAddr;
+use villein_core::member::Member;
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_core::time::Instant;
+use villein_sorted::internal::SortedMap;
+
+#[derive(Debug, Default)]
+pub(crate) struct Sites {
+    all: Vec<Site>,
+    /// When the next round or timeout is due. Every input of the agent asks for it.
+    due: Option<Instant>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Site {
+    pub(crate) check: SiteCheck,
+    next_round: Instant,
+    /// The request to the URL as it is written.
+    address: Target,
+    /// The requests to the hosts of its duty.
+    hosts: SortedMap<Text, Target>,
+}
+
+/// The results of one request.
+#[derive(Debug, Default)]
+struct Target {
+    running: Option<Trial>,
+    /// Failures since the last success.
+    failures: u32,
+    has_passed: bool,
+    /// A bit for each recent run, the latest lowest. It is set if the run failed right after a success.
+    onsets: u64,
+    /// The beginning of the latest failures, and the last error.
+    last_failure: Option<(Instant, String)>,
+    certificate: Option<Validity>,
+}
+
+/// What the results of a request add up to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict<'a> {
+    Up,
+    /// It keeps failing and recovering, as when one of several backends is broken.
+    Intermittent {
+        why: &'a str,
+    },
+    Down {
+        since: Instant,
+        why: &'a str,
+    },
+}
+
+impl Sites {
+    #[inline]
+    pub(super) fn handle(&mut self, input: Input, features: &Features, cx: &mut Cx<'_>) {
+        match input {
+            Input::Start | Input::Reload => self.configure(cx),
+            Input::Tick if self.due.is_some_and(|due| due <= cx.clock.now) => {
+                for site in &mut self.all {
+                    site.on_tick(features.duties.report(), cx);
+                }
+            }
+            _ => return,
+        }
+        self.schedule();
+    }
+
+    pub(crate) fn on_child(&mut self, id: ChildId, status: &ChildStatus, output: &[u8], cx: &mut Cx<'_>) {
+        for site in &mut self.all {
+            site.collect(cx, |trial, cx| trial.on_child(id, status, output, cx));
+        }
+        self.schedule();
+    }
+
+    pub(crate) fn on_certificate(&mut self, probe: ChildId, validity: Validity) {
+        let targets = self.all.iter_mut().flat_map(|site| site.hosts.values_mut().chain([&mut site.address]));
+        for trial in targets.filter_map(|target| target.running.as_mut()) {
+            trial.on_certificate(probe, validity);
+        }
+    }
+
+    #[inline]
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.due
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Site> {
+        self.all.iter()
+    }
+
+    /// The certificates that the requests have seen, each with the name of its site.
+    pub(crate) fn certificates(&self) -> impl Iterator<Item = (&str, Validity)> {
+        self.all
+            .iter()
+            .flat_map(|site| site.targets().filter_map(|target| Some((site.name(), target.certificate?))))
+    }
+
+    /// A site whose entry is unchanged keeps its results.
+    fn configure(&mut self, cx: &Cx<'_>) {
+        let mut before = std::mem::take(&mut self.all);
+        for check in &cx.settings.dynamic.site_checks {
+            self.all.push(match before.iter().position(|site| site.check == *check) {
+                Some(at) => before.remove(at),
+                None => Site::new(check.clone(), cx.clock.now),
+            });
+        }
+    }
+
+    fn schedule(&mut self) {
+        let targets = self.all.iter().flat_map(Site::targets);
+        let timeouts = targets.filter_map(|target| target.running.as_ref()?.deadline());
+        self.due = self.all.iter().map(|site| site.next_round).chain(timeouts).min();
+    }
+}
+
+impl Site {
+    fn new(check: SiteCheck, now: Instant) -> Site {
+        Site { check, next_round: now, address: Target::default(), hosts: SortedMap::new() }
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.check.rule.name
+    }
+
+    /// `None` until there is a result.
+    pub(crate) fn verdict(&self) -> Option<Verdict<'_>> {
+        self.address.verdict(&self.check.rule)
+    }
+
+    /// The hosts of its duty that are expected to serve, and have a result.
+    pub(crate) fn host_verdicts(&self, cx: &Cx<'_>) -> Vec<(Member, Verdict<'_>)> {
+        let verdicts =
+            self.hosts.iter().filter_map(|(host, target)| Some((host, target.verdict(&self.check.rule)?)));
+        verdicts.filter_map(|(host, verdict)| Some((serving_member(host, cx)?, verdict))).collect()
+    }
+
+    fn targets(&self) -> impl Iterator<Item = &Target> {
+        self.hosts.values().chain([&self.address])
+    }
+
+    fn on_tick(&mut self, duties: duties::Report<'_>, cx: &mut Cx<'_>) {
+        self.collect(cx, Trial::on_tick);
+        if cx.clock.now < self.next_round {
+            return;
+        }
+        self.next_round = cx.clock.now + self.check.rule.every;
+
+        // A host without its cluster has probably lost its own network, and must not blame the site.
+        if cx.stale.is_some() {
+            self.address = Target::default();
+            self.hosts.clear();
+            return;
+        }
+        self.address.start(&self.check.rule, None, cx);
+
+        // A host that returns begins without results, so that it has some runs in which to start its load balancer.
+        let mut before = std::mem::take(&mut self.hosts);
+        let hosts = self.check.duty.iter().flat_map(|duty| duties.hosts(duty));
+        let members: Vec<Member> =
+            hosts.filter_map(|host| serving_member(host, cx)).take(SITE_HOSTS).collect();
+        for member in members {
+            let mut target = before.remove(&member.name).unwrap_or_default();
+            target.start(&self.check.rule, Some(member.addr.ip()), cx);
+            self.hosts.insert(member.name, target);
+        }
+    }
+
+    /// Offers an event to each run, and counts the runs that it ends.
+    fn collect(
+        &mut self,
+        cx: &mut Cx<'_>,
+        mut result_of: impl FnMut(&mut Trial, &mut Cx<'_>) -> Option<Result<(), String>>,
+    ) {
+        let rule = &self.check.rule;
+        let hosts = self.hosts.iter_mut().map(|(host, target)| (Some(host), target));
+        for (host, target) in hosts.chain([(None, &mut self.address)]) {
+            let Some(result) = target.running.as_mut().and_then(|trial| result_of(trial, cx)) else {
+                continue;
+            };
+            let was_down = target.is_down(rule);
+            target.count(result, rule, cx.clock.now);
+            if target.is_down(rule) != was_down {
+                log(&rule.name, host, target.verdict(rule), cx);
+            }
+        }
+    }
+}
+
+impl Target {
+    /// With an `ip`, the request goes there, and keeps the header `Host` and the name for TLS of the URL.
+    fn start(&mut self, rule: &CheckRule, ip: Option<IpAddr>, cx: &mut Cx<'_>) {
+        if self.running.is_some() {
+            return;
+        }
+        let mut rule = rule.clone();
+        if let Some((url, ip)) = rule.method.url_mut().zip(ip) {
+            url.host = ip.to_string();
+        }
+        self.running = Some(Trial::start(ChildOwner::Sites, rule, Vec::new(), cx));
+    }
+
+    fn count(&mut self, result: Result<(), String>, rule: &CheckRule, now: Instant) {
+        let seen = self.running.take().and_then(|trial| trial.certificate());
+        if seen.is_some() || self.is_down(rule) {
+            self.certificate = seen;
+        }
+
+        self.onsets = self.onsets << 1 | u64::from(result.is_err() && self.failures == 0 && self.has_passed);
+        match result {
+            Ok(()) => {
+                self.failures = 0;
+                self.has_passed = true;
+            }
+            Err(why) => {
+                let since = match &self.last_failure {
+                    Some((since, _)) if self.failures > 0 => *since,
+                    _ => now,
+                };
+                self.failures = self.failures.saturating_add(1);
+                self.last_failure = Some((since, why));
+            }
+        }
+    }
+
+    fn is_down(&self, rule: &CheckRule) -> bool {
+        self.failures >= rule.failures
+    }
+
+    fn verdict(&self, rule: &CheckRule) -> Option<Verdict<'_>> {
+        let (onsets, runs) = CHECK_FLAPPING;
+        let is_intermittent = (self.onsets & ((1 << runs) - 1)).count_ones() >= onsets;
+        match &self.last_failure {
+            Some((since, why)) if self.is_down(rule) => Some(Verdict::Down { since: *since, why }),
+            Some((_, why)) if is_intermittent => Some(Verdict::Intermittent { why }),
+            _ => self.has_passed.then_some(Verdict::Up),
+        }
+    }
+}
+
+/// The member, unless it is down, rebooting, drained, or out of service for a reason that has a problem of its own.
+pub(crate) fn serving_member(host: &Text, cx: &Cx<'_>) -> Option<Member> {
+    let member = cx.node.member(host)?;
+    let is_up = matches!(Presence::of_member(&member, cx.node), Presence::Running | Presence::Restarting);
+    (is_up && out_of_service::is_in_service(&member.tags)).then_some(member)
+}
+
+fn log(site: &str, host: Option<&Text>, verdict: Option<Verdict<'_>>, cx: &mut Cx<'_>) {
+    let place = host.map(|host| format!(" on {}", escape::line(host))).unwrap_or_default();
+    match verdict {
+        Some(Verdict::Down { why, .. }) => {
+            cx.log(Level::Warn, "agent", &format!("site '{site}' is failing{place}: {why}"));
+        }
+        _ => cx.log(Level::Info, "agent", &format!("site '{site}' answers{place} again")),
+    }
+}

@@ -1,0 +1,131 @@
+//! The certificates that this host presents or verifies, and the problems of those that expire.
+//!
+//! Only the dates are kept, and they are compared with the clock on demand. So an expiry needs no timer.
+
+use crate::config::entry::check::CheckTarget;
+use crate::cx::Cx;
+use crate::io::tls::Validity;
+use crate::limits::{CERTIFICATE_NOTICE, CERTIFICATE_NOTICE_DIVISOR};
+use crate::model::problem::{Age, Code, Problem, Severity};
+use crate::model::remedy;
+use crate::ops::View;
+use crate::text::escape;
+use crate::text::time::{civil_date, span};
+use villein_core::time::Duration;
+use villein_sorted::internal::SortedMap;
+
+const DAY: i64 = 24 * 3600;
+
+/// What has seen a certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Source {
+    Listener,
+    Check,
+    Service,
+    Duty,
+    Site,
+}
+
+impl Source {
+    /// Its word in sentences and in the labels of metrics.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Source::Listener => "listener",
+            Source::Check => "check",
+            Source::Service => "service",
+            Source::Duty => "duty",
+            Source::Site => "site",
+        }
+    }
+}
+
+/// For each source and name, the certificate that expires first.
+pub(crate) fn all(view: View<'_>) -> SortedMap<(Source, String), Validity> {
+    let mut all = SortedMap::<(Source, String), Validity>::new();
+    let mut add = |source, name: &[u8], validity: Validity| {
+        let known = all.entry((source, escape::line(name).into_owned())).or_insert(validity);
+        if validity.not_after < known.not_after {
+            *known = validity;
+        }
+    };
+
+    for (address, validity) in view.local.tls.certificates() {
+        add(Source::Listener, address.as_bytes(), validity);
+    }
+    for (target, name, validity) in view.features.health.report().certificates() {
+        let source = if target == CheckTarget::Host { Source::Check } else { Source::Service };
+        add(source, name.as_bytes(), validity);
+    }
+    for (duty, validity) in view.features.duties.report().certificates() {
+        add(Source::Duty, duty, validity);
+    }
+    for (site, validity) in view.sites.certificates() {
+        add(Source::Site, site.as_bytes(), validity);
+    }
+    all
+}
+
+pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
+    // A service and a duty of one name share an alert, so only the earlier expiry is reported.
+    let mut by_name = SortedMap::<String, (Source, Validity)>::new();
+    for ((source, name), validity) in all(view) {
+        let known = by_name.entry(name).or_insert((source, validity));
+        if validity.not_after < known.1.not_after {
+            *known = (source, validity);
+        }
+    }
+
+    let now = cx.clock.unix_seconds;
+    by_name
+        .into_iter()
+        .filter_map(|(name, (source, validity))| problem(source, name, validity, now))
+        .collect()
+}
+
+fn problem(source: Source, name: String, validity: Validity, now: i64) -> Option<Problem> {
+    let left = validity.not_after.saturating_sub(now);
+    let life = validity.not_after.saturating_sub(validity.not_before);
+    if left > (life / CERTIFICATE_NOTICE_DIVISOR).min(CERTIFICATE_NOTICE.as_secs() as i64) {
+        return None;
+    }
+
+    let (subject, remedy) = match source {
+        Source::Listener => (format!("the certificate of TLS on {name}"), remedy::own_certificate()),
+        _ => (format!("the certificate of {} {name}", source.word()), remedy::checked_certificate()),
+    };
+    let problem = if left <= 0 {
+        Problem::new(Code::CertificateExpiry, &format!("{subject} expired"), remedy)
+            .with_severity(Severity::Critical)
+            .aged(Age::Ago(left.unsigned_abs()))
+    } else {
+        let (year, month, day) = civil_date(validity.not_after.div_euclid(DAY));
+        let time = span(Duration::from_secs(left.unsigned_abs()));
+        let what = format!("{subject} expires in {time}, on {year:04}-{month:02}-{day:02} (UTC)");
+        Problem::new(Code::CertificateExpiry, &what, remedy)
+    };
+    Some(problem.of(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warning_begins_two_weeks_or_a_tenth_of_the_validity_before_the_expiry() {
+        let hour = DAY / 24;
+        for (life, left, expected) in [
+            (365 * DAY, 14 * DAY + 1, None),
+            (365 * DAY, 14 * DAY, Some(Severity::Warning)),
+            (90 * DAY, 9 * DAY + 1, None),
+            (90 * DAY, 9 * DAY, Some(Severity::Warning)),
+            (10 * hour, hour + 1, None),
+            (10 * hour, 1, Some(Severity::Warning)),
+            (10 * hour, 0, Some(Severity::Critical)),
+            (0, -DAY, Some(Severity::Critical)),
+        ] {
+            let validity = Validity { not_before: 0, not_after: life };
+            let found = problem(Source::Listener, ":1".to_owned(), validity, life - left);
+            assert_eq!(found.map(|problem| problem.severity), expected, "{life} {left}");
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! A member whose agent runs again without the cluster's key, as after a reinstallation. Both sides learn of it when the
+//! cluster tries to reconnect.
+//!
+//! Invariant: a host that is no member cannot raise a problem in a cluster.
+
+use crate::cx::Cx;
+use crate::limits::PROBLEM_NAMES;
+use crate::model::presence::Presence;
+use crate::model::problem::{Code, Dependency, Placed, Problem, Severity};
+use crate::model::remedy::{self, argument};
+use crate::text::escape;
+use std::net::IpAddr;
+use villein_core::internal::{MemberHead, encrypted_callers, keyless_peers};
+use villein_sorted::internal::{SortedMap, SortedSet};
+
+/// What the cluster says of such a member.
+pub(crate) const RUNS_WITHOUT_KEY: &str =
+    "its agent runs without the encryption key, as after a reinstallation";
+
+/// The warning of the host without the key, or the notes of a member that has met such hosts.
+pub(super) fn problems(cx: &Cx<'_>) -> Vec<Problem> {
+    if cx.node.keyring().is_none() {
+        return Vec::from_iter(of_keyless_host(cx));
+    }
+
+    let addresses: SortedSet<IpAddr> = keyless_peers(cx.node).collect();
+    if addresses.is_empty() {
+        return Vec::new();
+    }
+    let members = MemberHead::all(cx.node).filter(|member| {
+        addresses.contains(&member.addr.ip().to_canonical())
+            && Presence::of_member(*member, cx.node) == Presence::Failed
+    });
+    members.take(PROBLEM_NAMES).map(|member| note(member.name)).collect()
+}
+
+fn of_keyless_host(cx: &Cx<'_>) -> Option<Problem> {
+    let caller = encrypted_callers(cx.node).next().filter(|_| cx.node.stats().members == 1)?;
+    let what = format!(
+        "runs without an encryption key, but an encrypted cluster at {caller} still has it as a member"
+    );
+    Some(Problem::new(Code::KeyMissing, &what, remedy::missing_key(caller)))
+}
+
+fn note(member: &[u8]) -> Problem {
+    let what = format!("cannot reconnect to {}", escape::line(member));
+    Problem::new(Code::KeyMissing, &what, remedy::reinstalled_host(argument(member)))
+        .with_severity(Severity::Info)
+        .because(RUNS_WITHOUT_KEY)
+        .depending_on([Dependency::Member(member.into())])
+}
+
+/// Makes those notes the reason and the remedy of the hosts' failures.
+pub(super) fn merge(found: &mut Vec<Placed>) {
+    let mut notes = SortedMap::new();
+    for (_, note) in
+        found.extract_if(.., |(_, problem)| problem.code == Code::KeyMissing && !problem.is_fault())
+    {
+        if let [Dependency::Member(host)] = &note.dependencies[..] {
+            notes.insert(host.clone(), note);
+        }
+    }
+
+    for (host, failure) in found.iter_mut().filter(|(_, problem)| problem.code == Code::HostFailed) {
+        if let Some(note) = notes.remove(host) {
+            failure.why = note.why;
+            failure.remedy = note.remedy;
+        }
+    }
+}

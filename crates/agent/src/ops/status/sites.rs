@@ -1,0 +1,205 @@
+//! The problems of sites, from the [site checks](crate::ops::sites) of all hosts.
+//!
+//! Each host reports what it has seen, also that a request passes: only that proves a repair. Invariant: however many hosts
+//! check a site, it has either one problem, or one for each failing host of its duty.
+
+use super::local::lasting;
+use super::overview::item;
+use super::report::Gathered;
+use crate::config::entry::check::Method;
+use crate::cx::Cx;
+use crate::limits::{CHECK_FLAPPING, PROBLEM_TEXT, SITE_CHECKS, SITE_HOSTS};
+use crate::model::peer::HostReport;
+use crate::model::problem::{Code, Dependency, Placed, Problem, Severity, listed};
+use crate::model::remedy::{self, Remedy};
+use crate::ops::View;
+use crate::ops::sites::{Site, Verdict, serving_member};
+use crate::text::escape;
+use villein_core::member::Member;
+use villein_core::text::Text;
+use villein_rpc::response::StatusItem;
+use villein_sorted::internal::{SortedMap, SortedSet};
+
+/// The results travel among the details of a report, under a title that older releases do not show. Their names are `SITE`
+/// and `SITE:HOST`.
+pub(super) const TITLE: &str = "Sites";
+const UP: &str = "up";
+const DOWN: &str = "down";
+
+/// Whether each request passes for all hosts that send it, by the name of its result.
+#[derive(Debug, Default)]
+pub(super) struct Results(SortedMap<String, bool>);
+
+/// What the checks of this host have found.
+pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
+    let mut all = Vec::new();
+    for site in view.sites.iter() {
+        let hosts = site.host_verdicts(cx);
+        if let Some(problem) = of_address(site, &hosts, cx) {
+            all.push(problem);
+            continue;
+        }
+        all.extend(hosts.iter().filter_map(|(member, verdict)| of_member(site, member, *verdict, cx)));
+        all.extend(of_unknown_duty(site, view, cx));
+    }
+    all
+}
+
+/// A site that does not answer may not have been set up yet, so only one that answers must have its duty.
+fn of_unknown_duty(site: &Site, view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
+    let duty = site.check.duty.as_ref()?;
+    let is_offered = view.features.duties.report().hosts(duty).next().is_some();
+    if is_offered || site.verdict() != Some(Verdict::Up) || cx.stale_services().is_some() {
+        return None;
+    }
+
+    let what = format!("names the duty {}, which no host offers", escape::line(duty));
+    Some(Problem::new(Code::SiteDutyUnknown, &what, remedy::unknown_site_duty()).of(site.name()))
+}
+
+fn of_address(site: &Site, hosts: &[(Member, Verdict<'_>)], cx: &Cx<'_>) -> Option<Problem> {
+    let (Method::Http(url, _) | Method::Tcp(url)) = &site.check.rule.method else {
+        unreachable!("a site check has a URL")
+    };
+    let verdict = site.verdict()?;
+    let problem =
+        failure(Code::SiteDown, &format!("at {}", url.authority), verdict, remedy::failing_site(), cx)?;
+
+    // Hosts that answer by themselves point to the address, and otherwise the cause is in the load balancers.
+    let answering: Vec<Text> = hosts
+        .iter()
+        .filter(|(_, verdict)| *verdict == Verdict::Up)
+        .map(|(member, _)| member.name.clone())
+        .collect();
+    let others = match (hosts.is_empty(), answering.is_empty()) {
+        (true, _) => String::new(),
+        (false, true) => "; it also fails on each host of its duty".to_owned(),
+        (false, false) => format!("; it answers on {}", listed(&answering)),
+    };
+
+    let severity =
+        if matches!(verdict, Verdict::Down { .. }) { Severity::Critical } else { Severity::Warning };
+    let why = format!("{}{others}", problem.why);
+    Some(problem.because(&why).with_severity(severity).of(site.name()))
+}
+
+fn of_member(site: &Site, member: &Member, verdict: Verdict<'_>, cx: &Cx<'_>) -> Option<Problem> {
+    let place = format!("on {}", escape::line(&member.name));
+    let remedy = remedy::failing_site_host(escape::line(&member.name));
+    let problem = failure(Code::SiteHostFailing, &place, verdict, remedy, cx)?;
+    Some(problem.of(site.name()).depending_on([Dependency::Member(member.name.clone())]))
+}
+
+fn failure(code: Code, place: &str, verdict: Verdict<'_>, remedy: Remedy, cx: &Cx<'_>) -> Option<Problem> {
+    let own = escape::line(cx.node.name());
+    match verdict {
+        Verdict::Up => None,
+        Verdict::Intermittent { why } => {
+            let (onsets, runs) = CHECK_FLAPPING;
+            let why = format!("at least {onsets} of the last {runs} requests from {own} failed: {why}");
+            Some(Problem::new(code, &format!("failing intermittently {place}"), remedy).because(&why))
+        }
+        Verdict::Down { since, why } => {
+            let problem = Problem::new(code, &format!("failing {place}"), remedy);
+            Some(problem.because(&format!("{why} (seen from {own})")).aged(lasting(since, cx.clock.now)))
+        }
+    }
+}
+
+/// Replaces what the observers have reported by one problem for each site, or for each of its hosts.
+pub(super) fn merge(found: &mut Vec<Placed>, cx: &Cx<'_>) {
+    let mut of_sites = SortedMap::<String, Problem>::new();
+    let mut of_hosts = SortedMap::<(String, Text), Problem>::new();
+    let is_of_site =
+        |(_, problem): &mut Placed| matches!(problem.code, Code::SiteDown | Code::SiteHostFailing);
+    for (_, problem) in found.extract_if(.., is_of_site) {
+        if let [Dependency::Member(host)] = &problem.dependencies[..] {
+            of_hosts.entry((problem.name.clone(), host.clone())).or_insert(problem);
+        } else if of_sites.get(&problem.name).is_none_or(|known| problem.severity < known.severity) {
+            of_sites.insert(problem.name.clone(), problem);
+        }
+    }
+
+    // The duty's own check may have noticed the same, and a drain may have begun since the report.
+    let lost_standbys: SortedSet<&Text> = found
+        .iter()
+        .filter(|(_, problem)| problem.code == Code::DutyNoStandby)
+        .map(|(host, _)| host)
+        .collect();
+    of_hosts.retain(|(site, host), _| {
+        !of_sites.contains_key(site) && !lost_standbys.contains(host) && serving_member(host, cx).is_some()
+    });
+
+    found.extend(of_sites.into_values().map(|problem| (cx.node.name().into(), problem)));
+    found.extend(of_hosts.into_iter().map(|((_, host), problem)| (host, problem)));
+}
+
+/// The details that this host reports.
+pub(super) fn details(view: View<'_>, cx: &Cx<'_>) -> Vec<(String, String, String)> {
+    let mut all = Vec::new();
+    let mut add = |name: String, verdict: Verdict<'_>| {
+        all.push((TITLE.to_owned(), name, if verdict == Verdict::Up { UP } else { DOWN }.to_owned()));
+    };
+    for site in view.sites.iter() {
+        if let Some(verdict) = site.verdict() {
+            add(site.name().to_owned(), verdict);
+        }
+        for (member, verdict) in site.host_verdicts(cx) {
+            add(format!("{}:{}", site.name(), member.name), verdict);
+        }
+    }
+    all
+}
+
+/// The details that are kept of another host's report.
+pub(super) fn kept(report: &HostReport) -> Vec<(String, String, String)> {
+    let is_result = |(title, name, state): &&(String, String, String)| {
+        title == TITLE && name.len() <= PROBLEM_TEXT && [UP, DOWN].contains(&&**state)
+    };
+    report.details.iter().filter(is_result).take(SITE_CHECKS * (SITE_HOSTS + 1)).cloned().collect()
+}
+
+impl Results {
+    pub(super) fn new(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Results {
+        let reports = gathered.into_iter().flat_map(|gathered| gathered.reports.values().flatten());
+        let own = details(view, cx);
+        let mut results = SortedMap::new();
+        for (_, name, state) in
+            reports.flat_map(|report| &report.details).chain(&own).filter(|(title, ..)| title == TITLE)
+        {
+            *results.entry(name.clone()).or_insert(true) &= state == UP;
+        }
+        Results(results)
+    }
+
+    /// Whether a site answers, on this host unless that is empty; `None` if nobody checks that.
+    pub(super) fn is_up(&self, site: &str, host: &Text) -> Option<bool> {
+        let name = if host.is_empty() { site.to_owned() } else { format!("{site}:{host}") };
+        self.0.get(&name).copied()
+    }
+
+    /// A line for each site that answers, with the hosts that answer too. It shows that the checks run.
+    pub(super) fn items(&self) -> Vec<StatusItem> {
+        let mut sites = SortedMap::<&str, Vec<Text>>::new();
+        for (name, _) in self.0.iter().filter(|(_, is_up)| **is_up) {
+            match name.split_once(':') {
+                None => _ = sites.insert(name, Vec::new()),
+                // A name sorts before the names that begin with it.
+                Some((site, host)) => {
+                    if let Some(hosts) = sites.get_mut(site) {
+                        hosts.push(host.into());
+                    }
+                }
+            }
+        }
+
+        let describe = |hosts: &[Text]| {
+            if hosts.is_empty() {
+                "answers".to_owned()
+            } else {
+                format!("answers, also on {}", listed(hosts))
+            }
+        };
+        sites.into_iter().map(|(site, hosts)| item(site, describe(&hosts))).collect()
+    }
+}

@@ -1,0 +1,84 @@
+//! Two hosts request a site, at its address and on the two hosts of its duty.
+
+use crate::lab::cluster::Cluster;
+use crate::voters::{CLIENT, assert_has, cluster, codes, kill, problems, seconds};
+use serde_json::json;
+use villein_rpc::Request;
+use villein_rpc::request::Drain;
+
+const FLOATING: &str = "192.0.2.100";
+/// The address and the place of the load balancer `n4`.
+const STANDBY: (&str, usize) = ("127.0.0.4", 3);
+
+fn site(duty: &str) -> Cluster {
+    let check = json!({"name": "www", "check": format!("http://{FLOATING}/"), "duty": duty});
+    let observer = json!({"site_checks": [check], "event_handlers": ["problem=notify"]});
+    let load_balancer = json!({"duties": [{"name": "vip", "run": "job", "quorum": false}]});
+    let mut cluster = cluster(&[observer.clone(), observer, load_balancer.clone(), load_balancer]);
+    for at in 0..2 {
+        cluster.hosts[at].ports.insert(80, "HTTP/1.1 200 OK");
+    }
+    cluster.pass(seconds(70));
+    cluster
+}
+
+fn refuse(cluster: &mut Cluster, hosts: &[&str], time: u64) -> String {
+    cluster.env.refusing = hosts.iter().map(|host| ((*host).to_owned(), 80)).collect();
+    cluster.pass(seconds(time));
+
+    // No test plays the guards, so the duty has a problem of its own.
+    let all = codes(cluster, 2);
+    all.split(", ").filter(|code| code.contains("site")).collect::<Vec<_>>().join(", ")
+}
+
+fn messages(cluster: &Cluster) -> Vec<&String> {
+    let all = (0..2).flat_map(|at| &cluster.hosts[at].alerts).map(|(_, input)| input);
+    all.filter(|input| input.contains("site-down")).collect()
+}
+
+#[test]
+fn outage_is_one_critical_problem_and_one_alert_that_resolves() {
+    let mut cluster = site("vip");
+    assert_eq!(refuse(&mut cluster, &[FLOATING], 7), "", "a failover is no outage");
+    assert_eq!(refuse(&mut cluster, &[FLOATING, STANDBY.0], 70), "bad site-down");
+    assert_has(&problems(&mut cluster, 2), "connection refused (seen from n1); it answers on n3");
+    assert_eq!(messages(&cluster).len(), 1);
+
+    assert_eq!(refuse(&mut cluster, &[], 70), "");
+    let all = messages(&cluster);
+    assert!(all.len() == 2 && all[1].contains("repaired"), "{all:?}");
+}
+
+#[test]
+fn failing_load_balancer_is_a_warning_unless_it_is_drained_or_down() {
+    for is_drained in [true, false] {
+        let mut cluster = site("vip");
+        assert_eq!(refuse(&mut cluster, &[STANDBY.0], 20), "odd site-host-failing");
+        assert_has(&problems(&mut cluster, 0), "odd site www: failing on n4");
+
+        if is_drained {
+            cluster.local_client(STANDBY.1, CLIENT + 1);
+            cluster.request(STANDBY.1, CLIENT + 1, 1, &Request::Drain(Drain::default()));
+        } else {
+            kill(&mut cluster, STANDBY.1);
+        }
+        assert_eq!(refuse(&mut cluster, &[STANDBY.0], 20), "");
+    }
+}
+
+#[test]
+fn site_that_fails_now_and_then_is_a_warning() {
+    let mut cluster = site("vip");
+    let mut seen = Vec::new();
+    for _ in 0..3 {
+        refuse(&mut cluster, &[FLOATING], 5);
+        seen.push(refuse(&mut cluster, &[], 10));
+    }
+    assert_eq!(seen, ["", "", "odd site-down"]);
+    assert_eq!(refuse(&mut cluster, &[], 150), "");
+}
+
+#[test]
+fn duty_that_no_host_offers_is_a_warning() {
+    assert_eq!(refuse(&mut site("vpi"), &[], 1), "odd site-duty-unknown");
+}
