@@ -13,6 +13,7 @@ use std::{fs, thread};
 /// The tests and modules of the quiet phase, longest first.
 const QUIET: &[&str] = &[
     "packaging::tutorial::tutorial_builds_a_site_that_survives_failures",
+    "failover::outages",
     "services::availability",
     "docker::compose::guide_loses_no_request",
     "older::restarts",

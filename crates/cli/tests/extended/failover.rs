@@ -1,5 +1,7 @@
 //! Routine operations on seven booted hosts, under clients of a floating address that every host offers.
 
+mod outages;
+
 use crate::harness::booted::can_boot;
 use crate::harness::clients::{self, Page};
 use crate::harness::provisioned;

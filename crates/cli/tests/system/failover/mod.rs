@@ -8,6 +8,7 @@ mod floating_address;
 mod hold_address;
 mod leases;
 mod lock;
+mod outages;
 mod pair;
 mod priority;
 mod redis;

@@ -6,6 +6,7 @@ pub(crate) mod clients;
 pub(crate) mod gateways;
 pub(crate) mod machine;
 pub(crate) mod namespaces;
+pub(crate) mod outages;
 pub(crate) mod provisioned;
 pub(crate) mod releases;
 mod runtime;

@@ -1,0 +1,71 @@
+//! Every mistake and fault that follows from a site's files and processes; see [`outages`](crate::harness::outages).
+//!
+//! `VILLEIN_OUTAGE_CASES` selects the cases whose names contain its text, also outside the sample. `VILLEIN_OUTAGE_BINARY`
+//! names an earlier release, whose silent cases are only counted. `target/tmp/outages-KIND.txt` gets the outcome of each case.
+
+use crate::harness::outages::{Lab, Outcome};
+use crate::support::Program;
+use std::io::Write;
+use std::{env, fs, io};
+
+/// Sites of one test. They mostly wait, and three tests run at a time.
+const SITES: usize = 5;
+
+fn assert_no_silent_outage(kind: &str) {
+    let other_binary = env::var("VILLEIN_OUTAGE_BINARY").ok();
+    let binary = other_binary.as_deref().unwrap_or(Program::Villein.path());
+    let Some(lab) = Lab::new(binary, other_binary.is_none()) else { return };
+
+    let selection = env::var("VILLEIN_OUTAGE_CASES").ok();
+    let mut cases = lab.cases();
+    cases.retain(|case| {
+        let name = case.to_string();
+        name.starts_with(kind) && selection.as_ref().map_or(case.is_in_sample, |text| name.contains(text))
+    });
+    let outcomes = lab.run(&cases, SITES);
+
+    let lines = |is_wanted: fn(&Outcome) -> bool| -> Vec<String> {
+        let all = cases.iter().zip(&outcomes).filter(|(_, outcome)| is_wanted(outcome));
+        all.map(|(case, outcome)| format!("{case}: {outcome}\n")).collect()
+    };
+    let path = format!("{}/outages-{kind}.txt", env!("CARGO_TARGET_TMPDIR"));
+    fs::write(path, lines(|_| true).concat()).expect("the target directory is writable");
+
+    let failed = lines(|outcome| matches!(outcome, Outcome::Silent(_) | Outcome::Broken));
+    let backstop = lines(|outcome| matches!(outcome, Outcome::Backstop(_)));
+    let outages = lines(|outcome| !matches!(outcome, Outcome::Harmless(_))).len();
+    let summary = format!(
+        "{kind}: {} cases, {outages} outages, {} silent or broken, {} reported only by the backstop\n{}",
+        cases.len(),
+        failed.len(),
+        backstop.len(),
+        backstop.concat()
+    );
+    // This bypasses the runner's capture, which hides the output of a test that passes.
+    io::stderr().write_all(summary.as_bytes()).expect("stderr is open");
+
+    if other_binary.is_none() {
+        assert!(failed.is_empty(), "{}", failed.concat());
+        assert!(selection.is_some() || lab.has_notified(), "no case has waited for its notification");
+    }
+}
+
+#[test]
+fn mistake_in_a_setting_causes_no_silent_outage() {
+    assert_no_silent_outage("setting");
+}
+
+#[test]
+fn mistake_in_the_template_causes_no_silent_outage() {
+    assert_no_silent_outage("template");
+}
+
+#[test]
+fn killed_or_frozen_process_causes_no_silent_outage() {
+    assert_no_silent_outage("process");
+}
+
+#[test]
+fn damaged_file_causes_no_silent_outage() {
+    assert_no_silent_outage("file");
+}

@@ -1,0 +1,213 @@
+//! The mistakes and faults that strike a site.
+//!
+//! Invariant: an edit changes only the last word of a value, so a path stays in the site's directory.
+
+use super::site::{CONFIG_FILE, Site, TEMPLATE_FILE};
+use nix::sys::signal::Signal;
+use serde_json::Value;
+use std::fmt;
+use std::fs::{self, Permissions};
+use std::ops::Range;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+
+#[derive(Clone, Debug)]
+pub(super) enum Fault {
+    /// `pointer` is a JSON pointer, and `entry` the name of the service or duty that it is in.
+    Setting {
+        pointer: String,
+        entry: String,
+        edit: Edit,
+    },
+    /// A word of the template. A keyword is one of HAProxy's, and not of the template's language.
+    Word {
+        place: Range<usize>,
+        word: String,
+        line: usize,
+        is_keyword: bool,
+        edit: Edit,
+    },
+    Process {
+        label: String,
+        signal: Signal,
+    },
+    File {
+        path: String,
+        damage: Damage,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Edit {
+    Misspell,
+    Change,
+    Remove,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Damage {
+    Delete,
+    Empty,
+    MakeUnreadable,
+}
+
+/// The files that a fault has changed, as they were.
+#[derive(Default)]
+pub(super) struct Backup(Vec<(PathBuf, Vec<u8>, Permissions)>);
+
+impl Edit {
+    pub(super) const ALL: [Edit; 3] = [Edit::Misspell, Edit::Change, Edit::Remove];
+
+    /// Keeps the unit of a number such as `5s`.
+    fn of_word(self, word: &str) -> String {
+        let (digits, unit) =
+            word.split_at(word.find(|next: char| !next.is_ascii_digit()).unwrap_or(word.len()));
+        match (self, digits.parse::<u64>()) {
+            (Edit::Remove, _) => String::new(),
+            (Edit::Misspell, Ok(number)) => format!("{number}{}{unit}", number % 10),
+            (Edit::Change, Ok(number)) => format!("{}{unit}", number + 1),
+            (Edit::Change, Err(_)) => "other".to_owned(),
+            (Edit::Misspell, Err(_)) => match word.as_bytes() {
+                [head @ .., before, last] if before != last => {
+                    String::from_utf8_lossy(&[head, &[*last, *before]].concat()).into_owned()
+                }
+                _ => format!("{word}x"),
+            },
+        }
+    }
+
+    fn of_value(self, value: &Value) -> Value {
+        match value {
+            Value::Bool(flag) if self == Edit::Change => Value::Bool(!flag),
+            Value::String(text) => {
+                let mut text = text.clone();
+                let last = words(&text).pop().expect("no value of the site is empty");
+                text.replace_range(last.clone(), &self.of_word(&text[last]));
+                Value::String(text)
+            }
+            other => {
+                let word = self.of_word(&other.to_string());
+                serde_json::from_str(&word).unwrap_or(Value::String(word))
+            }
+        }
+    }
+}
+
+impl Damage {
+    pub(super) const ALL: [Damage; 3] = [Damage::Delete, Damage::Empty, Damage::MakeUnreadable];
+}
+
+impl Fault {
+    /// A problem that leads to this fault has one of these texts, or the name of a host that it has struck.
+    pub(super) fn clues(&self) -> Vec<String> {
+        match self {
+            Fault::Setting { entry, .. } if !entry.is_empty() => vec![entry.clone()],
+            Fault::Setting { .. } | Fault::Process { .. } => Vec::new(),
+            Fault::Word { .. } => vec!["haproxy.cfg".to_owned()],
+            Fault::File { path, .. } => vec![path.clone()],
+        }
+    }
+}
+
+/// Applies a fault to those of the hosts that have its subject.
+pub(super) fn strike(site: &Site<'_>, fault: &Fault, hosts: &[&'static str]) -> Backup {
+    let mut backup = Backup::default();
+    let mut struck = 0;
+    for &host in hosts {
+        let has_struck = match fault {
+            Fault::Setting { pointer, edit, .. } => {
+                let config = edited(&site.read(host, CONFIG_FILE), pointer, *edit);
+                config.map(|config| backup.reload_with(site, host, CONFIG_FILE, &config)).is_some()
+            }
+            Fault::Word { place, word, edit, .. } => {
+                let template = site.read(host, TEMPLATE_FILE);
+                let parts = template.get(..place.start).zip(template.get(place.end..));
+                let template = parts.map(|(before, after)| [before, &edit.of_word(word), after].concat());
+                template.map(|template| backup.reload_with(site, host, TEMPLATE_FILE, &template)).is_some()
+            }
+            Fault::Process { label, signal } => site.signal(host, |other| other == label, *signal) > 0,
+            Fault::File { path, damage } => backup.damage(site.path(host, path), *damage),
+        };
+        struck += usize::from(has_struck);
+    }
+    assert!(struck > 0, "no host has the subject of this fault");
+    backup
+}
+
+/// `None` if the configuration lacks the setting.
+fn edited(config: &str, pointer: &str, edit: Edit) -> Option<String> {
+    let mut config: Value = serde_json::from_str(config).expect("it is JSON");
+    let value = config.pointer_mut(pointer)?;
+    if edit == Edit::Remove {
+        let (parent, key) = pointer.rsplit_once('/').expect("a pointer begins with a slash");
+        match config.pointer_mut(parent)? {
+            Value::Array(items) => drop(items.remove(key.parse().expect("it is an index"))),
+            parent => drop(parent.as_object_mut()?.remove(key)),
+        }
+    } else {
+        *value = edit.of_value(value);
+    }
+    Some(config.to_string())
+}
+
+/// The places of all names and numbers in a text.
+pub(super) fn words(text: &str) -> Vec<Range<usize>> {
+    let is_in_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
+    let mut places = Vec::new();
+    let mut start = 0;
+    for run in text.as_bytes().chunk_by(|one, next| is_in_word(one) == is_in_word(next)) {
+        if is_in_word(&run[0]) {
+            places.push(start..start + run.len());
+        }
+        start += run.len();
+    }
+    places
+}
+
+impl Backup {
+    /// Returns whether there is such a file.
+    fn save(&mut self, path: PathBuf) -> bool {
+        let (Ok(bytes), Ok(metadata)) = (fs::read(&path), fs::metadata(&path)) else { return false };
+        self.0.push((path, bytes, metadata.permissions()));
+        true
+    }
+
+    fn reload_with(&mut self, site: &Site<'_>, host: &'static str, file: &str, text: &str) {
+        self.save(site.path(host, file));
+        fs::write(site.path(host, file), text).expect("the file is ours");
+        site.reload(host);
+    }
+
+    fn damage(&mut self, path: PathBuf, damage: Damage) -> bool {
+        if !self.save(path.clone()) {
+            return false;
+        }
+        let result = match damage {
+            Damage::Delete => fs::remove_file(path),
+            Damage::Empty => fs::write(path, ""),
+            Damage::MakeUnreadable => fs::set_permissions(path, Permissions::from_mode(0o000)),
+        };
+        result.expect("the file is ours");
+        true
+    }
+
+    pub(super) fn restore(self) {
+        for (path, bytes, permissions) in self.0 {
+            fs::write(&path, bytes)
+                .and_then(|()| fs::set_permissions(&path, permissions))
+                .expect("it is ours");
+        }
+    }
+}
+
+/// The first word is the kind of fault.
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Fault::Setting { pointer, edit, .. } => write!(f, "setting {pointer}: {edit:?}"),
+            Fault::Word { word, line, edit, .. } => write!(f, "template {word} in line {line}: {edit:?}"),
+            Fault::Process { label, signal } => write!(f, "process {label}: {signal}"),
+            Fault::File { path, damage } => write!(f, "file {path}: {damage:?}"),
+        }
+    }
+}

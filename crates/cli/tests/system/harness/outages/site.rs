@@ -1,0 +1,468 @@
+//! Three hosts with an agent and a backend each. Two of them also run HAProxy, behind a floating address.
+//!
+//! The client is on the bridge. It requests the site over TLS, at the floating address and at the duty's name in DNS.
+
+use super::cases::Target;
+use super::{Lab, pause_unless};
+use crate::harness::namespaces::{GUESTS, Hosts, ip};
+use crate::support::{Printed, Spawned, TempDir, parent, run, wait_until};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+/// The site's name in its certificate, and in the key that the template reads.
+pub(super) const NAME: &str = "www.example.test";
+const FLOATING: &str = "10.60.0.100";
+
+const CLIENT: &str = "host";
+const LOAD_BALANCERS: [&str; 2] = ["node1", "node2"];
+/// The host without a load balancer.
+pub(super) const UNRELATED: &str = "node3";
+
+pub(super) const CONFIG_FILE: &str = "etc/agent.json";
+pub(super) const TEMPLATE_FILE: &str = "etc/haproxy.cfg.j2";
+const GENERATED_FILE: &str = "etc/haproxy.cfg";
+
+/// How long the client keeps trying. That covers a failover.
+const CLIENT_PATIENCE: Duration = Duration::from_secs(15);
+
+/// The certificate's path is relative to the host's directory, in which all its programs run.
+const TEMPLATE: &str = "\
+global
+    nbthread 1
+    maxconn 100
+defaults
+    mode http
+    option redispatch 1
+    timeout connect 1s
+    timeout client 5s
+    timeout server 5s
+frontend web
+    bind :443 ssl crt etc/site.pem
+    monitor-uri /haproxy-health
+    use_backend web if { hdr(host) -i {{ kv('site/host') | word }} }
+backend web
+    balance roundrobin
+{% for host in services.web %}
+    server {{ host.name | word }} {{ host.addr | ipwrap }}:{{ host.port }} check
+{% endfor %}
+";
+
+/// Like `systemctl try-reload-or-restart`, it succeeds if HAProxy does not run.
+const RELOAD: &str = "#!/bin/sh\necho reload | busybox nc -w 5 127.0.0.1 9999 || true\n";
+const NOTIFY: &str = "#!/bin/sh\ncat >>notifications\n";
+
+/// The programs that a service manager would run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Unit {
+    Agent,
+    Backend,
+    LoadBalancer,
+}
+
+pub(super) struct Site<'a> {
+    lab: &'a Lab,
+    units: BTreeMap<(&'static str, Unit), Spawned>,
+    /// The load balancer that has led before the strike.
+    pub(super) leader: &'static str,
+    hosts: Hosts,
+    dir: TempDir,
+}
+
+/// What `villein status` says.
+pub(super) enum Health {
+    Known(Vec<Problem>),
+    Unknown(Vec<Problem>),
+    NoAgent,
+}
+
+pub(super) struct Problem {
+    pub(super) code: String,
+    remedy: String,
+    /// All its fields.
+    text: String,
+}
+
+impl Problem {
+    /// The command says itself that it reaches no agent.
+    pub(super) fn of_missing_agent() -> Problem {
+        Problem { code: "no-agent".to_owned(), remedy: String::new(), text: String::new() }
+    }
+
+    /// Whether it names the struck host or thing, and its remedy has a command.
+    pub(super) fn leads_to(&self, clues: &[String]) -> bool {
+        self.remedy.contains('\'') && clues.iter().any(|clue| self.text.contains(clue))
+    }
+
+    pub(super) fn is_of_site_check(&self) -> bool {
+        self.code.starts_with("site-")
+    }
+}
+
+impl<'a> Site<'a> {
+    /// Returns once the site is served, has a standby and three voters, and `status` is green.
+    pub(super) fn build(lab: &'a Lab, has_backstop: bool) -> Site<'a> {
+        static BUILT: AtomicUsize = AtomicUsize::new(0);
+        let hosts = Hosts::new(&format!("outage{}", BUILT.fetch_add(1, Ordering::Relaxed)));
+        let dir = TempDir::new("outage");
+        let mut site = Site { lab, units: BTreeMap::new(), leader: LOAD_BALANCERS[0], hosts, dir };
+        for host in GUESTS {
+            site.install(host);
+            site.start(host, Unit::Backend);
+            site.start(host, Unit::Agent);
+        }
+        site.form_cluster();
+
+        for host in LOAD_BALANCERS {
+            site.start_load_balancer(host);
+        }
+        site.wait_for(UNRELATED, "duties", "waiting:");
+        if has_backstop {
+            site.add_backstop();
+        }
+        site.wait_for(UNRELATED, "status", "Nothing is wrong");
+        assert!(site.is_served(), "the new site does not answer: {}", site.describe());
+        site.leader = site.holder().expect("a host has the floating address");
+        site
+    }
+
+    fn install(&self, host: &str) {
+        for directory in ["etc", "lib", "run", "www"] {
+            fs::create_dir_all(self.path(host, directory)).expect("the directory is writable");
+        }
+        let [certificate, key] = ["site.crt", "site.key"].map(|file| self.lab.authority.dir.read(file));
+        let mut files = vec![
+            (CONFIG_FILE, self.config(host).to_string()),
+            ("etc/agent.crt", certificate.clone()),
+            ("etc/agent.key", key.clone()),
+            ("etc/notify", NOTIFY.to_owned()),
+            ("www/health", "ok".to_owned()),
+            ("www/index.html", NAME.to_owned()),
+        ];
+        if LOAD_BALANCERS.contains(&host) {
+            files.push((TEMPLATE_FILE, TEMPLATE.to_owned()));
+            files.push(("etc/reload", RELOAD.to_owned()));
+            files.push(("etc/site.pem", certificate + &key));
+        }
+
+        for (file, text) in files {
+            let path = self.path(host, file);
+            let mode = if text.starts_with("#!") { 0o700 } else { 0o600 };
+            fs::write(&path, text).expect("the directory is writable");
+            fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("the file is ours");
+        }
+    }
+
+    fn config(&self, host: &str) -> Value {
+        let path = |file: &str| self.path(host, file).display().to_string();
+        let mut config = json!({
+            "node_name": host, "bind": address(host), "snapshot_path": path("lib/snapshot"), "run_dir": path("run"),
+            "lease_time": "3s", "reconnect_interval": "2s", "dns_addr": format!("{}:53", address(host)),
+            "http_addr": ["127.0.0.1:7381"],
+            "tls": [{"address": "127.0.0.1:7381", "cert_file": path("etc/agent.crt"), "key_file": path("etc/agent.key")}],
+            "event_handlers": ["problem=etc/notify"],
+            "services": [{"name": "web", "port": 8080, "check": "http://:8080/health", "every": "1s", "timeout": "2s", "failures": 2}],
+        });
+        if LOAD_BALANCERS.contains(&host) {
+            config["files"] = json!([{
+                "path": path(GENERATED_FILE), "template": path(TEMPLATE_FILE), "keep_last": true,
+                "check": "haproxy -c -f {}", "reload": path("etc/reload"),
+            }]);
+
+            // The duty is the shipped one, with this site's address and TLS.
+            let example = include_str!("../../../../../dist/examples/duties/address.json");
+            let json: String = example.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
+            let json =
+                json.replace("10.0.0.100", FLOATING).replace("http://127.0.0.1:80", "https://127.0.0.1:443");
+            config["duties"] = serde_json::from_str::<Value>(&json).expect("it is JSON")["duties"].take();
+            config["duties"][0]["tls_skip_verify"] = true.into();
+        }
+        config
+    }
+
+    fn form_cluster(&self) {
+        for host in GUESTS {
+            self.wait_for(host, "members", host);
+        }
+        let printed = self.succeeds(UNRELATED, "init");
+        let token = self.dir.path("token");
+        fs::write(&token, printed.split_whitespace().last().expect("it prints a token"))
+            .expect("it is writable");
+        for host in LOAD_BALANCERS {
+            self.succeeds(host, &format!("join -token-file={}", token.display()));
+        }
+
+        self.wait_for(UNRELATED, "voters", "tolerates 1");
+        self.succeeds(UNRELATED, &format!("kv put site/host {NAME}"));
+    }
+
+    /// It is in a file of its own, so no case changes it.
+    fn add_backstop(&self) {
+        let check = json!({"site_checks": [{
+            "name": "www", "check": format!("https://{FLOATING}/"), "headers": {"Host": NAME}, "duty": "address",
+            "every": "1s", "timeout": "3s",
+        }]});
+        fs::write(self.path(UNRELATED, "etc/site-check.json"), check.to_string()).expect("it is writable");
+        self.reload(UNRELATED);
+        self.wait_for(UNRELATED, "status", "www answers, also on node1 and node2");
+    }
+
+    fn start(&mut self, host: &'static str, unit: Unit) {
+        let config = format!("-config-dir={}", self.path(host, "etc").display());
+        let words = match unit {
+            Unit::Agent => vec![&*self.lab.binary, "agent", &config],
+            Unit::Backend => vec!["busybox", "httpd", "-f", "-p", "8080", "-h", "www"],
+            Unit::LoadBalancer => vec!["haproxy", "-W", "-S", "127.0.0.1:9999", "-f", GENERATED_FILE],
+        };
+
+        // Without these capabilities, the mode of a file binds root too.
+        let mut command = self.hosts.command(host, "setpriv");
+        command.args(["--bounding-set=-dac_override,-dac_read_search", "--inh-caps=-all"]).args(words);
+        command
+            .current_dir(self.path(host, ""))
+            .env("SSL_CERT_FILE", self.lab.authority.dir.path("root.pem"));
+        let log = || {
+            File::options().create(true).append(true).open(self.path(host, "log")).expect("it is writable")
+        };
+        command.stdin(Stdio::null()).stdout(log()).stderr(log());
+        self.units.insert((host, unit), Spawned::of(&mut command));
+    }
+
+    /// Starts or restarts HAProxy, once its file is complete.
+    fn start_load_balancer(&mut self, host: &'static str) {
+        let is_complete = || {
+            let file = self.read(host, GENERATED_FILE);
+            let lines = TEMPLATE.lines().filter(|line| !line.contains('{')).map(str::to_owned);
+            let servers = GUESTS.map(|guest| format!("    server {guest} {}:8080 check", address(guest)));
+            let route = format!("    use_backend web if {{ hdr(host) -i {NAME} }}");
+            lines.chain(servers).chain([route]).all(|line| file.lines().any(|written| written == line))
+        };
+        wait_until("HAProxy's file is complete", is_complete, || self.describe());
+
+        self.signal(host, |label| label.starts_with("haproxy"), Signal::SIGKILL);
+        self.units.remove(&(host, Unit::LoadBalancer));
+        self.start(host, Unit::LoadBalancer);
+    }
+
+    /// Does what an operator would once the files are right again: plugs in, thaws, starts and reloads everything.
+    pub(super) fn repair(&mut self) {
+        for host in GUESTS {
+            self.set_cable(host, "up");
+            self.signal(host, |_| true, Signal::SIGCONT);
+            for unit in [Unit::Backend, Unit::Agent] {
+                let process = &mut self.units.get_mut(&(host, unit)).expect("it was started").0;
+                if process.try_wait().expect("it is our child").is_some() {
+                    self.start(host, unit);
+                }
+            }
+            self.wait_for(host, "info", host);
+            self.reload(host);
+        }
+
+        // It fails while a load balancer is down, but ends the drain all the same.
+        self.villein(UNRELATED, "drain -off");
+        for host in LOAD_BALANCERS {
+            self.start_load_balancer(host);
+        }
+    }
+
+    /// Follows the remedy for a service that existed only as a misspelling.
+    pub(super) fn dismiss(&self, problem: &Problem) {
+        let command = problem.remedy.split('\'').find_map(|part| part.strip_prefix("villein "));
+        if let Some(command) =
+            command.filter(|command| problem.code == "service-vanished" && !command.ends_with(" web"))
+        {
+            self.villein(UNRELATED, command);
+        }
+    }
+
+    pub(super) fn reload(&self, host: &'static str) {
+        crate::support::signal(&self.units[&(host, Unit::Agent)].0, "HUP");
+    }
+
+    pub(super) fn hosts_of(&self, target: Target) -> Vec<&'static str> {
+        match target {
+            Target::Leader => vec![self.leader],
+            Target::Standby => LOAD_BALANCERS.into_iter().filter(|host| *host != self.leader).collect(),
+            Target::All => GUESTS.into(),
+        }
+    }
+
+    /// The processes of a host, each with a label such as `villein agent` or `haproxy (child)`.
+    pub(super) fn processes(&self, host: &str) -> Vec<(Pid, String)> {
+        let listed = run(Command::new("ip").args(["netns", "pids", &self.hosts.namespace(host)])).stdout;
+        let pids = listed.lines().filter_map(|pid| pid.parse().ok()).map(Pid::from_raw);
+        let labelled = |pid| {
+            let name = program_name(pid)?;
+            let is_child = parent(pid).and_then(program_name).as_ref() == Some(&name);
+            Some((pid, if is_child { name + " (child)" } else { name }))
+        };
+        pids.filter_map(labelled).collect()
+    }
+
+    /// Returns the number of processes whose label has matched.
+    pub(super) fn signal(&self, host: &str, matches: impl Fn(&str) -> bool, signal: Signal) -> usize {
+        let matching = self.processes(host).into_iter().filter(|(_, label)| matches(label));
+        matching.filter(|(pid, _)| kill(*pid, signal).is_ok()).count()
+    }
+
+    /// Whether the client soon gets the page from every backend in turn, by both ways.
+    pub(super) fn is_served(&self) -> bool {
+        let start = Instant::now();
+        while start.elapsed() < CLIENT_PATIENCE {
+            let is_served =
+                self.serves(FLOATING) && self.resolve().is_some_and(|leader| self.serves(&leader));
+            if pause_unless(is_served) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Pulls the cable of the host that has the address.
+    pub(super) fn is_served_after_failover(&self) -> bool {
+        self.holder().is_some_and(|holder| {
+            self.set_cable(holder, "down");
+            self.is_served()
+        })
+    }
+
+    fn serves(&self, ip: &str) -> bool {
+        let mut curl = self.hosts.command(CLIENT, "curl");
+        curl.args([
+            "--silent",
+            "--fail",
+            "--fail-early",
+            "--noproxy",
+            "*",
+            "--connect-timeout",
+            "1",
+            "--max-time",
+            "3",
+        ]);
+        curl.arg("--cacert").arg(self.lab.authority.dir.path("root.pem"));
+        curl.args(["--resolve", &format!("{NAME}:443:{ip}")])
+            .args(GUESTS.map(|_| format!("https://{NAME}/")));
+        run(&mut curl).stdout == NAME.repeat(GUESTS.len())
+    }
+
+    /// Asks the agents in turn, as a resolver asks its servers.
+    fn resolve(&self) -> Option<String> {
+        GUESTS.into_iter().rev().find_map(|host| {
+            let mut dig = self.hosts.command(CLIENT, "dig");
+            dig.args([
+                "+short",
+                "+time=1",
+                "+tries=1",
+                &format!("@{}", address(host)),
+                "address.duty.cluster.internal",
+            ]);
+            Some(run(&mut dig).stdout.trim().parse::<std::net::IpAddr>().ok()?.to_string())
+        })
+    }
+
+    fn holder(&self) -> Option<&'static str> {
+        LOAD_BALANCERS.into_iter().find(|host| {
+            let addresses =
+                run(Command::new("ip").args(["-n", &self.hosts.namespace(host), "address"])).stdout;
+            addresses.contains(&format!(" {FLOATING}/"))
+        })
+    }
+
+    fn set_cable(&self, host: &str, state: &str) {
+        ip(&["-n", &self.hosts.namespace(CLIENT), "link", "set", &format!("port{}", index(host)), state]);
+    }
+
+    /// The status on the first host whose agent answers.
+    pub(super) fn health(&self) -> Health {
+        let ask =
+            |host| serde_json::from_str::<Value>(&self.villein(host, "status -format=json").stdout).ok();
+        let Some(status) = GUESTS.into_iter().rev().find_map(ask) else { return Health::NoAgent };
+
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let faults = status["faults"].as_array().into_iter().flatten();
+        let problems = faults
+            .map(|fault| Problem {
+                code: text(&fault["code"]),
+                remedy: text(&fault["remedy"]),
+                text: fault.to_string(),
+            })
+            .collect();
+        if status["verdict"] == "unsure" { Health::Unknown(problems) } else { Health::Known(problems) }
+    }
+
+    /// All that the handlers of `problem` have been given.
+    pub(super) fn notifications(&self) -> String {
+        GUESTS.map(|host| self.read(host, "notifications")).concat()
+    }
+
+    /// The status and the end of each log, for a failure.
+    pub(super) fn describe(&self) -> String {
+        let mut text = format!("{:?}", self.villein(UNRELATED, "status")).replace("\\n", "\n");
+        for host in GUESTS {
+            let log = self.read(host, "log");
+            let lines: Vec<&str> = log.lines().filter(|line| !line.contains("Accepted client")).collect();
+            text += &["\n--- ", host, "\n", &lines[lines.len().saturating_sub(25)..].join("\n")].concat();
+        }
+        text
+    }
+
+    /// A frozen agent never answers, so the command has a time limit.
+    fn villein(&self, host: &str, args: &str) -> Printed {
+        let seconds = if args.starts_with("status") { "10" } else { "60" };
+        run(self.hosts.command(host, "timeout").args([seconds, &self.lab.binary]).args(args.split(' ')))
+    }
+
+    #[track_caller]
+    pub(super) fn succeeds(&self, host: &str, args: &str) -> String {
+        let printed = self.villein(host, args);
+        assert_eq!(printed.status, Some(0), "{args} on {host}: {printed:?}\n{}", self.describe());
+        printed.stdout
+    }
+
+    fn wait_for(&self, host: &str, args: &str, text: &str) {
+        let has_text = || pause_unless(self.villein(host, args).stdout.contains(text));
+        wait_until(&format!("{args} on {host} prints {text:?}"), has_text, || self.describe());
+    }
+
+    pub(super) fn path(&self, host: &str, file: &str) -> PathBuf {
+        self.dir.path(host).join(file)
+    }
+
+    pub(super) fn read(&self, host: &str, file: &str) -> String {
+        self.dir.read(&format!("{host}/{file}"))
+    }
+}
+
+impl Drop for Site<'_> {
+    /// Guards, replicas and workers outlive their parents, and may be frozen.
+    fn drop(&mut self) {
+        self.units.clear();
+        for host in GUESTS {
+            while self.signal(host, |_| true, Signal::SIGKILL) > 0 {}
+        }
+    }
+}
+
+fn index(host: &str) -> usize {
+    GUESTS.iter().position(|guest| *guest == host).expect("it is a host of the site")
+}
+
+fn address(host: &str) -> String {
+    format!("10.60.0.{}", 11 + index(host))
+}
+
+/// The program of a process, with its subcommand; `None` once it has exited.
+fn program_name(pid: Pid) -> Option<String> {
+    let program = fs::read_link(format!("/proc/{pid}/exe")).ok()?.file_name()?.to_str()?.to_owned();
+    let arguments = fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()?;
+    let subcommand = arguments.split('\0').nth(1).filter(|word| word.starts_with(char::is_alphabetic));
+    Some(subcommand.map_or(program.clone(), |word| format!("{program} {word}")))
+}
