@@ -28,7 +28,13 @@ lb:
           check: haproxy -c -f {}
           reload: systemctl try-reload-or-restart haproxy
       duties:
-        - {name: address, addresses: [10.1.0.100], check: "tcp://127.0.0.1:80", every: 1s, failures: 2}
+        - name: address
+          addresses: [10.1.0.100]
+          check: http://127.0.0.1:80/haproxy-health
+          statuses: 200-599
+          every: 1s
+          timeout: 2s
+          failures: 2
 
 web:
   hosts: {web1: , web2: , web3: }
@@ -46,5 +52,9 @@ monitoring:
   hosts: {mon: }
   vars:
     site_packages: [prometheus]
+    villein_reloadable:
+      # Requests the site as its clients do, and then on each load balancer.
+      site_checks:
+        - {name: www, check: "http://10.1.0.100/", duty: address}
     # The other agents need root, to reload HAProxy and to restart the application.
     villein_hardening: true

@@ -11,6 +11,21 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "Service {{ $labels.service_name }} has no healthy instance. Run 'villein services {{ $labels.service_name }}' for the reasons."}
 
+      - alert: VilleinSiteDown
+        expr: min by (site_name) (villein_site_up) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "Site {{ $labels.site_name }} fails its check. Run 'villein status' for the reason."}
+
+      - alert: VilleinSiteHostFailing
+        expr: |
+          min by (site_name, site_host) (villein_site_host_up) == 0
+            unless on (site_name) villein_site_up == 0
+            unless on (site_host) label_replace(villein_duty_unable == 1, "site_host", "$1", "name", "(.*)")
+        for: 3m
+        labels: {severity: warning}
+        annotations: {summary: "Site {{ $labels.site_name }} fails on {{ $labels.site_host }}, so it would not survive a failover to that host. Run 'villein status' for the reason."}
+
       - alert: VilleinQuorumLost
         expr: max(villein_quorum) == 0
         for: 1m

@@ -31,7 +31,6 @@ pub(super) fn config(number: u8, dir: &TempDir) -> Value {
     );
     let template = TEMPLATE
         .replace("    user haproxy\n    group haproxy", &stats)
-        .replace(", 'api': 81", "")
         .replace(":{{ port }}", &front(number));
     fs::write(dir.path("haproxy.j2"), template).expect("the directory is writable");
     json!({"files": [{

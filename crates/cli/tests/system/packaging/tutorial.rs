@@ -102,9 +102,9 @@ fn form_cluster(site: &Site, reader: &mut Reader) {
     reader.run_up_to("villein init");
     let token = reader.run("villein init", 0);
     reader.paste("-token-file=-", &format!("-token-file=- <<EOF\n{token}EOF"));
-    reader.run_up_to("villein members");
+    reader.run_up_to("systemctl enable");
     site.until("mon", "villein wait -count=6 -timeout=5s");
-    assert_eq!(reader.run("villein members", 0).matches(" alive").count(), 6);
+    assert_eq!(site.on("mon", "villein members").matches(" alive").count(), 6);
     site.on("mon", "villein info | grep 'encrypted = true'");
 
     reader.run_up_to("villein services");
@@ -124,6 +124,7 @@ fn add_load_balancers(site: &Site, reader: &mut Reader) {
     reader.leave_running("while ", CLIENT);
     wait_for_client(site, 1, &["web1", "web2", "web3"]);
     site.on(reader.balancers[0], &has_address(site));
+    site.until("mon", "villein status | grep 'Sites: www answers, also on lb1 and lb2'");
 }
 
 /// Steps 5 and 6.
@@ -150,6 +151,7 @@ fn deploy(site: &Site, reader: &mut Reader) {
     let tally = clients::fetching("the tutorial's deployment", page, || drop(reader.run("villein exec", 0)));
     assert_nothing_is_lost(&[tally]);
     wait_for_client(site, 2, &["web1", "web2", "web3"]);
+    site.until("mon", "villein status");
 }
 
 /// Goes from three voters to five and back, and replaces each in turn, under a client of the floating address.
