@@ -104,6 +104,7 @@ remedies! {
     tls_files() = "install valid PEM files that the agent may read, and check them with 'villein validate /etc/villein'; the agent keeps trying";
     own_certificate() = "install a renewed certificate on that host, and run 'villein reload' there";
     checked_certificate() = "renew the certificate of the server that the check connects to, and reload that server; 'villein config' on that host shows the check's URL";
+    site_certificate() = "renew the certificate on the site's load balancers, and reload them; 'villein duties' lists their hosts";
     lost_address() = "see 'ip address'; if the change is permanent, replace the old address in 'bind' and 'advertise', and run 'systemctl restart villein'";
     rejoining() = "wait some seconds, and run 'villein status' again";
     lost_tcp() = "run 'villein doctor' on that host to find the blocked direction, and 'villein status' on another one";

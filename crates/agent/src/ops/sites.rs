@@ -106,11 +106,21 @@ impl Sites {
         self.all.iter()
     }
 
-    /// The certificates that the requests have seen, each with the name of its site.
-    pub(crate) fn certificates(&self) -> impl Iterator<Item = (&str, Validity)> {
-        self.all
-            .iter()
-            .flat_map(|site| site.targets().filter_map(|target| Some((site.name(), target.certificate?))))
+    /// The certificate of each site, by its name. A host whose certificate expires earlier follows as `SITE:HOST`.
+    pub(crate) fn certificates(&self) -> Vec<(String, Validity)> {
+        let mut all = Vec::new();
+        for site in &self.all {
+            let served = site.address.certificate;
+            all.extend(served.map(|validity| (site.name().to_owned(), validity)));
+
+            for (host, target) in &site.hosts {
+                let is_earlier =
+                    |own: &Validity| served.is_none_or(|served| own.not_after < served.not_after);
+                let earlier = target.certificate.filter(is_earlier);
+                all.extend(earlier.map(|validity| (format!("{}:{host}", site.name()), validity)));
+            }
+        }
+        all
     }
 
     /// A site whose entry is unchanged keeps its results.

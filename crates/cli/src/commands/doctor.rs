@@ -137,7 +137,8 @@ fn lines(findings: &[Finding], terminal: Option<Terminal>) -> String {
             _ => None,
         };
         let node = terminal.map_or_else(|| node.to_owned(), |terminal| terminal.paint(node, colour));
-        let remedy = if remedy.is_empty() { String::new() } else { format!(". Remedy: {remedy}") };
+        let stop = if what.ends_with('?') { "" } else { "." };
+        let remedy = if remedy.is_empty() { String::new() } else { format!("{stop} Remedy: {remedy}") };
         let code = if code.is_empty() { String::new() } else { format!(" [{}]", escape::line(code)) };
         text.push_str(&[&node, ": ", what, &remedy, &code, "\n"].concat());
     }

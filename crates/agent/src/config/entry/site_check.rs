@@ -13,7 +13,7 @@ use villein_core::text::Text;
 /// The default of `every` and of `timeout`, in nanoseconds. Three failures then outlast a failover.
 const CHECK_TIME: i64 = 5_000_000_000;
 
-const NO_URL: &str = "must be a URL with the address that clients use, such as \"http://10.0.0.100/\"";
+const NO_URL: &str = "must be a URL with the address and port that clients use, and without credentials or spaces, such as \"http://10.0.0.100/\"";
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct SiteCheck {
@@ -52,11 +52,12 @@ pub(crate) fn parse(spec: &RawSiteCheck) -> Result<SiteCheck, Diagnostic> {
     }
 
     let check = given(&spec.check).ok_or_else(|| Diagnostic::missing("check", NO_URL))?;
-    let method = match Method::of_duty(&check).map_err(|why| Diagnostic::fatal("check", why))? {
-        Method::Http(url, _) if !url.host.is_empty() => {
+    let method = match Method::of_duty(&check) {
+        Ok(Method::Http(url, _)) if !url.host.is_empty() => {
             Method::Http(url, HttpCheck::new(&spec.headers, spec.statuses.as_ref())?)
         }
-        Method::Tcp(url) if !url.host.is_empty() => Method::Tcp(url),
+        Ok(Method::Tcp(url)) if !url.host.is_empty() => Method::Tcp(url),
+        // The hints of other checks suggest URLs without a host.
         _ => return Err(Diagnostic::fatal("check", NO_URL)),
     };
 

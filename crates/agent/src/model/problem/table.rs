@@ -129,7 +129,8 @@ problems! {
         TlsOutdated = "tls-outdated": Warning, PORT, Listener, [tls_files, hung_disk], has_own_alert: true;
         /// The certificate of a listener, or one that an HTTPS check verifies, [is about to expire](../guides/tls.md#expiry). This is
         /// critical once it has expired.
-        CertificateExpiry = "certificate-expiry": Warning | Critical, PORT, Certificate, [own_certificate, checked_certificate],
+        CertificateExpiry = "certificate-expiry": Warning | Critical, PORT, Certificate,
+            [own_certificate, checked_certificate, site_certificate],
             maintenance: Never, has_own_alert: true, repair: Repair::CertificateRenewed;
         /// A host or a service has been drained for more than a week, and the drain has no expiry.
         DrainForgotten = "drain-forgotten": Info, SETTINGS, Host, [forgotten_drain], has_own_alert: true;

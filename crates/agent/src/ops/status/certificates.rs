@@ -91,6 +91,9 @@ fn problem(source: Source, name: String, validity: Validity, now: i64) -> Option
 
     let (subject, remedy) = match source {
         Source::Listener => (format!("the certificate of TLS on {name}"), remedy::own_certificate()),
+        Source::Site => {
+            (format!("the certificate of site {}", name.replacen(':', " on ", 1)), remedy::site_certificate())
+        }
         _ => (format!("the certificate of {} {name}", source.word()), remedy::checked_certificate()),
     };
     let problem = if left <= 0 {

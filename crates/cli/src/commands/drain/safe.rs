@@ -1,4 +1,4 @@
-//! `drain -safe`: refuses where `drain` would warn, and where a floating address would be lost.
+//! `drain -safe`: refuses where `drain` would warn, and where a floating address would be lost or would not be served.
 //!
 //! The store's leader orders such commands, and each allows for the earlier ones. Without a leader, two at once may both pass the
 //! check. So each checks again once all members know of its drain, and then ends it. Invariant: after a refusal, the same
@@ -13,6 +13,9 @@ use crate::commands::catalog::Catalog;
 use crate::commands::{Failure, Outcome, failed, margin};
 
 const CHECKING: &str = "Error checking whether the drain is safe";
+
+/// The code of the problem of a load balancer that does not serve its site.
+const SITE_HOST_FAILING: &str = "site-host-failing";
 
 /// A check that has passed.
 pub(super) struct Reservation {
@@ -59,14 +62,20 @@ fn evaluate(client: &mut Client, margin: &Margin, targets: &[Target]) -> Result<
     let duties = if leaves_duties { margin.duties.clone() } else { Vec::new() };
     if !duties.is_empty() {
         let listed = internal::duties(client).map_err(failed(CHECKING))?;
-        reasons.extend(drain::last_candidate(&listed, &duties, &host, &margin.earlier).iter().map(last_host));
+        let vacated = drain::last_candidate(&listed, &duties, &host, &margin.earlier);
+        reasons.extend(vacated.iter().map(last_host));
 
+        let status = problems::status(client, Text::default()).map_err(failed(CHECKING))?;
         let losses = AddressLoss::all(&listed, &host, &margin.earlier);
-        if !losses.is_empty() {
-            let status = problems::status(client, Text::default()).map_err(failed(CHECKING))?;
-            let refused = losses.iter().filter(|loss| !loss.is_accepted(&status));
-            reasons.extend(refused.map(|loss| escape::line(loss.describe().as_bytes()).into_owned()));
-        }
+        let refused = losses.iter().filter(|loss| !loss.is_accepted(&status));
+        reasons.extend(refused.map(|loss| escape::line(loss.describe().as_bytes()).into_owned()));
+
+        // Such a standby passes the duty's own check, so it would take over.
+        let failing = status.faults.iter().filter(|fault| fault.code == SITE_HOST_FAILING);
+        let unfit: Vec<Text> =
+            failing.flat_map(|fault| &fault.hosts).chain(&margin.earlier).cloned().collect();
+        let unserved = drain::last_candidate(&listed, &duties, &host, &unfit);
+        reasons.extend(unserved.iter().filter(|duty| !vacated.contains(duty)).map(failing_standbys));
     }
     reasons.extend((!margin.warning.is_empty()).then(|| escape::line(&margin.warning).into_owned()));
     if !reasons.is_empty() {
@@ -114,6 +123,10 @@ fn last_instance(service: &String) -> String {
 
 fn last_host(duty: &Text) -> String {
     format!("no other host can run the duty {}.", escape::line(duty))
+}
+
+fn failing_standbys(duty: &Text) -> String {
+    format!("a site check fails on each other host of the duty {}; see 'villein status'.", escape::line(duty))
 }
 
 fn refusal(reasons: &[String], earlier: &[Text]) -> Failure {

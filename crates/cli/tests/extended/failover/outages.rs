@@ -1,15 +1,16 @@
 //! Every mistake and fault that follows from a site's files and processes; see [`outages`](crate::harness::outages).
 //!
-//! `VILLEIN_OUTAGE_CASES` selects the cases whose names contain its text, also outside the sample. `VILLEIN_OUTAGE_BINARY`
-//! names an earlier release, whose silent cases are only counted. `target/tmp/outages-KIND.txt` gets the outcome of each case.
+//! `VILLEIN_OUTAGE_CASES` selects the cases whose names contain one of its texts, which `|` separates, also outside the sample.
+//! `VILLEIN_OUTAGE_BINARY` names an earlier release, whose silent cases are only counted. `target/tmp/outages-KIND.txt` gets the
+//! outcome of each case.
 
 use crate::harness::outages::{Lab, Outcome};
 use crate::support::Program;
 use std::io::Write;
 use std::{env, fs, io};
 
-/// Sites of one test. They mostly wait, and three tests run at a time.
-const SITES: usize = 5;
+/// Sites of one test. Three tests run at a time, and two cores cannot keep many more sites responsive.
+const SITES: usize = 4;
 
 fn assert_no_silent_outage(kind: &str) {
     let other_binary = env::var("VILLEIN_OUTAGE_BINARY").ok();
@@ -20,7 +21,8 @@ fn assert_no_silent_outage(kind: &str) {
     let mut cases = lab.cases();
     cases.retain(|case| {
         let name = case.to_string();
-        name.starts_with(kind) && selection.as_ref().map_or(case.is_in_sample, |text| name.contains(text))
+        let is_selected = |texts: &String| texts.split('|').any(|text| name.contains(text));
+        name.starts_with(kind) && selection.as_ref().map_or(case.is_in_sample, is_selected)
     });
     let outcomes = lab.run(&cases, SITES);
 

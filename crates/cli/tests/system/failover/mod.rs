@@ -13,3 +13,4 @@ mod pair;
 mod priority;
 mod redis;
 mod reload;
+mod site_checks;
