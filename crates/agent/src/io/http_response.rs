@@ -1,7 +1,7 @@
 //! Finds the end of the response to an HTTP check (RFC 9112 6.3), and keeps its final status line.
 //!
-//! A driver feeds it what it reads from the connection. The agent judges the status line. Invariant: memory is constant,
-//! and the reader finishes after [`CHECK_RESPONSE`] bytes at the latest.
+//! A driver feeds it what it reads from the connection. The agent judges the status line. Invariant: the reader finishes
+//! after [`CHECK_RESPONSE`] bytes at the latest. It keeps the body only if it must search it.
 
 use super::PROBE_ANSWER;
 use crate::limits::{CHECK_HEADER, CHECK_RESPONSE};
@@ -21,6 +21,20 @@ pub struct ResponseReader {
     length: Option<u64>,
     is_chunked: bool,
     total: usize,
+    search: Option<Box<Search>>,
+}
+
+/// A text that the body must contain, and the body so far.
+#[derive(Debug)]
+struct Search {
+    text: String,
+    body: Vec<u8>,
+}
+
+impl Search {
+    fn is_found(&self) -> bool {
+        String::from_utf8_lossy(&self.body).contains(&self.text)
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,6 +58,13 @@ impl ResponseReader {
         ResponseReader { is_head: request.starts_with("HEAD "), ..ResponseReader::default() }
     }
 
+    /// Makes it search the body for this text, unless that is empty.
+    #[must_use]
+    pub fn expecting(self, text: &str) -> ResponseReader {
+        let search = (!text.is_empty()).then(|| Box::new(Search { text: text.to_owned(), body: Vec::new() }));
+        ResponseReader { search, ..self }
+    }
+
     /// The header `Location`; empty if there is none.
     pub fn location(&self) -> &[u8] {
         &self.location
@@ -52,6 +73,9 @@ impl ResponseReader {
     /// Takes the next bytes. Returns whether more are needed.
     pub fn feed(&mut self, bytes: &[u8]) -> bool {
         for &byte in bytes {
+            if let (Some(search), Part::Data(_) | Part::UntilClose) = (&mut self.search, self.part) {
+                search.body.push(byte);
+            }
             self.part = match self.part {
                 Part::Done | Part::Failed(_) => break,
                 Part::StatusLine | Part::Headers if self.total == CHECK_RESPONSE => {
@@ -75,13 +99,18 @@ impl ResponseReader {
     }
 
     /// Returns the final status line, or the first line of a response that is not HTTP. Call it when no more bytes are
-    /// needed or the connection has closed. `Err` says why the response is incomplete.
-    pub fn finish(self) -> Result<Vec<u8>, &'static str> {
+    /// needed or the connection has closed. `Err` says why the response is incomplete, or that it lacks the expected text.
+    pub fn finish(self) -> Result<Vec<u8>, String> {
         match self.part {
-            Part::Done | Part::UntilClose => Ok(self.status_line),
-            Part::Failed(why) => Err(why),
+            Part::Done | Part::UntilClose => match status(&self.status_line) {
+                Some(code) if self.search.is_some_and(|search| !search.is_found()) => {
+                    Err(format!("the response has the status {code}, and lacks the text of 'contains'"))
+                }
+                _ => Ok(self.status_line),
+            },
+            Part::Failed(why) => Err(why.to_owned()),
             Part::StatusLine if !self.line.starts_with(b"HTTP/") => Ok(self.line),
-            _ => Err(CUT_OFF),
+            _ => Err(CUT_OFF.to_owned()),
         }
     }
 
@@ -156,7 +185,22 @@ mod tests {
             let mut reader = ResponseReader::default();
             reader.feed(head.as_bytes());
             while reader.feed(endless.as_bytes()) {}
-            assert_eq!(reader.finish(), expected);
+            assert_eq!(reader.finish(), expected.map_err(str::to_owned));
+        }
+    }
+
+    #[test]
+    fn expected_text_counts_only_in_the_body() {
+        for (response, is_found) in [
+            ("HTTP/1.1 200 OK|Content-Length: 9||a Welcome", true),
+            ("HTTP/1.0 200 OK||Welcome home", true),
+            ("HTTP/1.1 200 OK|Transfer-Encoding: chunked||3|Wel|4|come|0||", true),
+            ("HTTP/1.1 200 OK|Content-Length: 0||Welcome", false),
+            ("HTTP/1.1 200 Welcome|Server: Welcome||welcome", false),
+        ] {
+            let mut reader = ResponseReader::default().expecting("Welcome");
+            reader.feed(response.replace('|', "\r\n").as_bytes());
+            assert_eq!(reader.finish().is_ok(), is_found, "{response}");
         }
     }
 

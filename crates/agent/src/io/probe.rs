@@ -51,6 +51,9 @@ pub struct UrlProbe {
     /// Whether to send nothing, and to report the first bytes that the server sends within a moment, if any.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub reads_greeting: bool,
+    /// Text that the body of the response must contain; may be empty.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub expected_text: String,
 }
 
 /// Whether an address means something else on each host, as a cloud's metadata service does.

@@ -162,7 +162,7 @@ impl Children {
         if let villein_agent::io::Probe::Connect { host, port, request, longest } = probe
             && let Some(addr) = probe::literal(host, *port)
         {
-            return self.queue_check(id, addr, Exchange::new(request, false), *longest);
+            return self.queue_check(id, addr, Exchange::new(request), *longest);
         }
         let probe = probe.clone();
         self.start_probe(id, move || probe::perform(&probe).into())
@@ -174,7 +174,7 @@ impl Children {
         probe: villein_agent::internal::io::UrlProbe,
     ) -> Result<(), String> {
         match probe::plain_address(&probe) {
-            Some(addr) => self.queue_check(id, addr, Exchange::new(&probe.request, true), probe.longest),
+            Some(addr) => self.queue_check(id, addr, Exchange::of_url(&probe), probe.longest),
             None => self.start_probe(id, move || probe::perform_url(&probe)),
         }
     }

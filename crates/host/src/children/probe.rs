@@ -17,7 +17,7 @@ pub fn perform(probe: &Probe) -> Result<Vec<u8>, String> {
         Probe::Listeners { port } => listeners(&[*port], |addr| addr.ip().to_string()),
         Probe::Connect { host, port, request, longest } => {
             let mut stream = connect(host, *port, false, Instant::now() + *longest)?;
-            Exchange::new(request, false).run(&mut stream)
+            Exchange::new(request).run(&mut stream)
         }
     }
 }
@@ -52,7 +52,7 @@ fn request(probe: &UrlProbe, certificate: &mut Option<Validity>) -> Result<Vec<u
     if probe.reads_greeting {
         return Ok(stream.greeting());
     }
-    let exchange = Exchange::new(&probe.request, true);
+    let exchange = Exchange::of_url(probe);
     match &probe.tls_name {
         Some(name) => exchange.run(&mut tls::connect(stream, name, probe.tls_skip_verify, certificate)?),
         None => exchange.run(&mut stream),
@@ -109,9 +109,14 @@ pub(super) struct Exchange {
 }
 
 impl Exchange {
-    pub(super) fn new(request: &str, wants_location: bool) -> Exchange {
+    pub(super) fn new(request: &str) -> Exchange {
         let response = ResponseReader::new(request);
-        Exchange { request: request.into(), sent: 0, response, has_data: false, wants_location }
+        Exchange { request: request.into(), sent: 0, response, has_data: false, wants_location: false }
+    }
+
+    pub(super) fn of_url(probe: &UrlProbe) -> Exchange {
+        let response = ResponseReader::new(&probe.request).expecting(&probe.expected_text);
+        Exchange { response, wants_location: true, ..Exchange::new(&probe.request) }
     }
 
     pub(super) fn has_request(&self) -> bool {
@@ -269,6 +274,7 @@ mod tests {
             avoids_link_local: false,
             longest: Duration::from_mins(3),
             reads_greeting: true,
+            expected_text: String::new(),
         };
         assert_eq!(perform_url(&probe).result, Ok(Vec::new()));
 

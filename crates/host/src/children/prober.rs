@@ -184,7 +184,7 @@ mod tests {
     const LONG: Duration = Duration::from_mins(3);
 
     fn begin(prober: &mut Prober, id: u64, addr: SocketAddr, request: &str, time: Duration) {
-        let (exchange, end) = (Exchange::new(request, false), Instant::now() + time);
+        let (exchange, end) = (Exchange::new(request), Instant::now() + time);
         push(prober, id, Task::Connect(Check { addr, exchange, end }));
     }
 

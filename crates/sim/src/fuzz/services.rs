@@ -26,7 +26,7 @@ pub fn services(bytes: &[u8]) {
     for method in [plain, Method::Listens(1)] {
         assert!(!method.judge(bytes, own).is_err_and(|why| why.contains('\n')));
     }
-    let (mut whole, mut split) = (ResponseReader::default(), ResponseReader::default());
+    let [mut whole, mut split] = [(); 2].map(|()| ResponseReader::default().expecting("ok"));
     whole.feed(bytes);
     for part in bytes.chunks(3) {
         split.feed(part);

@@ -312,6 +312,8 @@ pub(crate) struct ProbeOptions {
     pub(crate) is_untrusted: bool,
     /// Whether the address of this host is tried if the target accepts no connection.
     pub(crate) falls_back: bool,
+    /// Text that the body of the response must contain; may be empty.
+    pub(crate) expected_text: String,
 }
 
 impl CheckRule {

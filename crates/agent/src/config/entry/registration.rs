@@ -161,6 +161,7 @@ fn consul_probe(name: String, probe: &ProbeSpec) -> Result<CheckRule, Diagnostic
         warns_when_busy: true,
         is_untrusted: true,
         falls_back: false,
+        expected_text: String::new(),
     };
     Ok(CheckRule { options, ..CheckRule::new(CheckTarget::Host, name, method, timing.map(Some))? })
 }

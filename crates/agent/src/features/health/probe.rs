@@ -206,6 +206,7 @@ fn connect(
         avoids_link_local: options.is_untrusted,
         longest,
         reads_greeting,
+        expected_text: options.expected_text.clone(),
     };
     cx.out.probe_url(id, probe);
     id

@@ -439,6 +439,7 @@ impl Guard {
                         request,
                         avoids_link_local: false,
                         reads_greeting: false,
+                        expected_text: String::new(),
                         longest,
                     };
                     return self.start_probe(move || probe_url(&url));

@@ -22,8 +22,7 @@ fn safe_drain_is_refused_until_the_standby_serves_the_site() {
 
     let file = format!("{NEIGHBOUR}.json");
     let mut config: Value = serde_json::from_str(&site.dir.read(&file)).expect("it is JSON");
-    config["site_checks"] =
-        json!([{"name": "www", "check": format!("http://{V4}/"), "duty": "gateway", "every": "1s"}]);
+    config["site_checks"] = json!([{"name": "www", "check": format!("http://{V4}/"), "contains": "ok", "duty": "gateway", "every": "1s"}]);
     site.write(&file, &config.to_string());
     assert_eq!(site.villein(NEIGHBOUR, "reload").status, Some(0));
 
@@ -39,4 +38,8 @@ fn safe_drain_is_refused_until_the_standby_serves_the_site() {
     site.wait_for_output(FIRST, "status", &format!("also on {FIRST} and {SECOND}"));
     let drained = site.villein(FIRST, "drain -safe");
     assert_eq!(drained.status, Some(0), "{drained:?}");
+
+    // An empty page has the status 200 too.
+    site.write("index.html", "");
+    site.wait_for_output(FIRST, "status", "lacks the text of 'contains'");
 }

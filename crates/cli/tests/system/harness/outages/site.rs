@@ -96,9 +96,10 @@ impl Problem {
         Problem { code: "no-agent".to_owned(), remedy: String::new(), text: String::new() }
     }
 
-    /// Whether it names the struck host or thing, and its remedy has a command.
+    /// Whether it names the struck host or thing, and its remedy has a command. A site check can only name the site.
     pub(super) fn leads_to(&self, clues: &[String]) -> bool {
-        self.remedy.contains('\'') && clues.iter().any(|clue| self.text.contains(clue))
+        let is_named = self.is_of_site_check() || clues.iter().any(|clue| self.text.contains(clue));
+        is_named && self.remedy.contains('\'')
     }
 
     pub(super) fn is_of_site_check(&self) -> bool {
@@ -207,7 +208,7 @@ impl<'a> Site<'a> {
     fn add_backstop(&self) {
         let check = json!({"site_checks": [{
             "name": "www", "check": format!("https://{FLOATING}/"), "headers": {"Host": NAME}, "duty": "address",
-            "every": "1s", "timeout": "3s",
+            "contains": NAME, "every": "1s", "timeout": "3s",
         }]});
         fs::write(self.path(UNRELATED, "etc/site-check.json"), check.to_string()).expect("it is writable");
         self.reload(UNRELATED);
@@ -317,9 +318,7 @@ impl<'a> Site<'a> {
     pub(super) fn is_served(&self) -> bool {
         let start = Instant::now();
         while start.elapsed() < CLIENT_PATIENCE {
-            let is_served =
-                self.serves(FLOATING) && self.resolve().is_some_and(|leader| self.serves(&leader));
-            if pause_unless(is_served) {
+            if pause_unless(self.visit().is_ok()) {
                 return true;
             }
         }
@@ -334,10 +333,16 @@ impl<'a> Site<'a> {
         })
     }
 
-    fn serves(&self, ip: &str) -> bool {
+    fn visit(&self) -> Result<(), String> {
+        self.request(FLOATING)?;
+        self.request(&self.resolve().ok_or("no agent resolves the duty's name")?)
+    }
+
+    fn request(&self, ip: &str) -> Result<(), String> {
         let mut curl = self.hosts.command(CLIENT, "curl");
         curl.args([
             "--silent",
+            "--show-error",
             "--fail",
             "--fail-early",
             "--noproxy",
@@ -350,7 +355,8 @@ impl<'a> Site<'a> {
         curl.arg("--cacert").arg(self.lab.authority.dir.path("root.pem"));
         curl.args(["--resolve", &format!("{NAME}:443:{ip}")])
             .args(GUESTS.map(|_| format!("https://{NAME}/")));
-        run(&mut curl).stdout == NAME.repeat(GUESTS.len())
+        let printed = run(&mut curl);
+        if printed.stdout == NAME.repeat(GUESTS.len()) { Ok(()) } else { Err(format!("{ip}: {printed:?}")) }
     }
 
     /// Asks the agents in turn, as a resolver asks its servers.
@@ -403,9 +409,11 @@ impl<'a> Site<'a> {
         GUESTS.map(|host| self.read(host, "notifications")).concat()
     }
 
-    /// The status and the end of each log, for a failure.
+    /// The status, what the client gets, and the end of each log, for a failure.
     pub(super) fn describe(&self) -> String {
         let mut text = format!("{:?}", self.villein(UNRELATED, "status")).replace("\\n", "\n");
+        let neighbours = run(self.hosts.command(CLIENT, "ip").arg("neighbour")).stdout;
+        text += &["\n--- client\n", &neighbours, &format!("{:?}", self.visit())].concat();
         for host in GUESTS {
             let log = self.read(host, "log");
             let lines: Vec<&str> = log.lines().filter(|line| !line.contains("Accepted client")).collect();
