@@ -49,15 +49,17 @@ impl Server {
 
 /// Starts an agent with the examples of the package: HAProxy has `web` at 80 and `api` at 81, nginx at 90 and 91.
 fn start_proxies(net: &Net, dir: &TempDir) -> (Agent, Spawned) {
-    let nginx =
-        include_str!("../../../../dist/examples/services/nginx-services.conf.j2").replace(": 8", ": 9");
+    let with_api = |example: &str| example.replace("{'web': 80}", "{'web': 80, 'api': 81}");
+    let haproxy = with_api(include_str!("../../../../dist/examples/services/haproxy.cfg.j2"));
+    let nginx = with_api(include_str!("../../../../dist/examples/services/nginx-services.conf.j2"));
+    let nginx = nginx.replace(": 8", ": 9");
     let config = json!({"encrypt_key": KEY, "dns_addr": "127.0.0.1:53", "failure_after": "1m", "files": [
         {"path": "DIR/haproxy.cfg", "template": "DIR/haproxy.j2", "check": "haproxy -c -f {}", "reload": HAPROXY_RELOAD},
         {"path": "DIR/nginx.conf", "template": "DIR/nginx.j2", "reload": NGINX_RELOAD},
         {"path": "DIR/targets.json", "format": "prometheus", "service": "web"},
     ]});
     for (file, text) in [
-        ("haproxy.j2", include_str!("../../../../dist/examples/services/haproxy.cfg.j2")),
+        ("haproxy.j2", &*haproxy),
         ("nginx.j2", &NGINX_AROUND.join(&nginx)),
         (
             "prometheus.yml",

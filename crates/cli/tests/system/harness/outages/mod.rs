@@ -157,7 +157,9 @@ impl Lab {
         site.repair();
         let is_green = || match site.health() {
             Health::Known(problems) => {
-                problems.iter().for_each(|problem| site.dismiss(problem));
+                for problem in &problems {
+                    site.dismiss(problem);
+                }
                 problems.iter().all(|problem| HISTORY.contains(&&*problem.code))
             }
             Health::Unknown(_) | Health::NoAgent => false,
