@@ -238,7 +238,9 @@ fn reboot(site: &Site, control: &Control<'_>) {
     // The first drain is an operator's, and the second is what an interrupted run leaves.
     site.on("web2", "villein drain -reason='bad disk' -for=24h");
     site.on("lb1", "villein drain -reason='reboot by Ansible'");
-    control.play("reboot.yml --limit lb,web2", &["lb1", "lb2", "web2"]);
+    site.assert_no_false_outage("mon", || {
+        control.play("reboot.yml --limit lb,web2", &["lb1", "lb2", "web2"])
+    });
     site.until("web2", "villein status -format=json web2 | grep ' UTC (reason: bad disk)'");
     site.on("web2", "villein drain -off");
 

@@ -4,7 +4,9 @@ use super::booted::{Host, docker, docker_output, packaged};
 use crate::support::{TempDir, wait_until};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
+use std::time::Duration;
 
 pub(crate) fn has_status(name: &str, status: &str) -> String {
     format!("villein members -status={status} | grep '^{name} '")
@@ -210,6 +212,33 @@ impl Site {
     /// Runs a script on these hosts at the same time.
     pub(crate) fn on_all(&self, names: &[&str], script: &str) {
         thread::scope(|scope| names.iter().for_each(|name| drop(scope.spawn(|| self.on(name, script)))));
+    }
+
+    /// Reads `status` on a host during planned work. The site stays up, so neither its check nor a file may report otherwise.
+    pub(crate) fn assert_no_false_outage<T>(&self, observer: &str, work: impl FnOnce() -> T) -> T {
+        const CODES: [&str; 4] = ["site-", "service-missing", "file-service-misspelled", "key-missing"];
+        let (is_working, ended) = mpsc::channel::<()>();
+        let watch = move || {
+            let mut seen = Vec::new();
+            loop {
+                seen.push(self.host(observer).run("villein status -format=json").stdout);
+                if ended.recv_timeout(Duration::from_secs(1)) != Err(RecvTimeoutError::Timeout) {
+                    return seen;
+                }
+            }
+        };
+
+        let (result, seen) = thread::scope(move |scope| {
+            let watcher = scope.spawn(watch);
+            let result = work();
+            drop(is_working);
+            (result, watcher.join().expect("the observer stays up"))
+        });
+        assert!(seen.iter().any(|status| status.contains("answers")), "no site check has run: {seen:?}");
+        for status in seen {
+            assert!(!CODES.iter().any(|code| status.contains(&format!("\"{code}"))), "{status}");
+        }
+        result
     }
 
     /// Runs a script until it succeeds.

@@ -148,7 +148,9 @@ fn deploy(site: &Site, reader: &mut Reader) {
     reader.run_up_to("villein exec");
     let address: SocketAddr = format!("{}100:80", site.subnet()).parse().expect("it is an address");
     let page = Page { address, path: "/health", body: "ok\n" };
-    let tally = clients::fetching("the tutorial's deployment", page, || drop(reader.run("villein exec", 0)));
+    let tally = site.assert_no_false_outage("mon", || {
+        clients::fetching("the tutorial's deployment", page, || drop(reader.run("villein exec", 0)))
+    });
     assert_nothing_is_lost(&[tally]);
     wait_for_client(site, 2, &["web1", "web2", "web3"]);
     site.until("mon", "villein status");
