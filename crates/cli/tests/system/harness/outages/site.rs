@@ -31,7 +31,7 @@ pub(super) const TEMPLATE_FILE: &str = "etc/haproxy.cfg.j2";
 const GENERATED_FILE: &str = "etc/haproxy.cfg";
 
 /// How long the client keeps trying. That covers a failover.
-const CLIENT_PATIENCE: Duration = Duration::from_secs(15);
+const CLIENT_PATIENCE: Duration = Duration::from_secs(20);
 
 /// The certificate's path is relative to the host's directory, in which all its programs run.
 const TEMPLATE: &str = "\
@@ -340,18 +340,9 @@ impl<'a> Site<'a> {
 
     fn request(&self, ip: &str) -> Result<(), String> {
         let mut curl = self.hosts.command(CLIENT, "curl");
-        curl.args([
-            "--silent",
-            "--show-error",
-            "--fail",
-            "--fail-early",
-            "--noproxy",
-            "*",
-            "--connect-timeout",
-            "1",
-            "--max-time",
-            "3",
-        ]);
+        curl.args(["--silent", "--show-error", "--fail", "--fail-early", "--noproxy", "*"]);
+        // The first limit includes the handshake, for which a busy machine needs more than a second.
+        curl.args(["--connect-timeout", "3", "--max-time", "4"]);
         curl.arg("--cacert").arg(self.lab.authority.dir.path("root.pem"));
         curl.args(["--resolve", &format!("{NAME}:443:{ip}")])
             .args(GUESTS.map(|_| format!("https://{NAME}/")));
