@@ -239,7 +239,7 @@ fn reboot(site: &Site, control: &Control<'_>) {
     site.on("web2", "villein drain -reason='bad disk' -for=24h");
     site.on("lb1", "villein drain -reason='reboot by Ansible'");
     site.assert_no_false_outage("mon", || {
-        control.play("reboot.yml --limit lb,web2", &["lb1", "lb2", "web2"])
+        control.play("reboot.yml --limit lb,web2", &["lb1", "lb2", "web2"]);
     });
     site.until("web2", "villein status -format=json web2 | grep ' UTC (reason: bad disk)'");
     site.on("web2", "villein drain -off");
