@@ -470,7 +470,7 @@ pub(crate) const DRAIN_FORGOTTEN: Duration = Duration::from_hours(7 * 24);
 pub(crate) const SITE_CHECKS: usize = 16;
 pub(crate) const SITE_HOSTS: usize = 8;
 
-/// Pause between two looks for a dismissal, while a generated file has lost a service. It is well below [`SERVICE_MISSED`], for
+/// Interval between checks for a dismissal, while a generated file has lost a service. It is well below [`SERVICE_MISSED`], for
 /// which a dismissal is announced.
 pub(crate) const LOST_SERVICE_REVIEW: Duration = Duration::from_mins(1);
 

@@ -468,7 +468,7 @@ macro_rules! table {
                 headers: Tags {} needs HTTP_CHECK_TO_START,
                 /// Status codes that an HTTP check accepts, such as "200-399,401"
                 statuses: Text { default: "200-299" } needs HTTP_CHECK_TO_START,
-                /// Text that the page must contain
+                /// Text that the response body must contain
                 contains: Text {} needs HTTP_CHECK,
                 /// Accept any certificate in an HTTPS check
                 tls_skip_verify: Flag { default: "false" } needs HTTPS_CHECK,

@@ -314,7 +314,7 @@ impl<'a> Site<'a> {
         matching.filter(|(pid, _)| kill(*pid, signal).is_ok()).count()
     }
 
-    /// Whether the client soon gets the page from every backend in turn, by both ways.
+    /// Whether the client soon gets a response from every backend, at the floating address and through DNS.
     pub(super) fn is_served(&self) -> bool {
         let start = Instant::now();
         while start.elapsed() < CLIENT_PATIENCE {
