@@ -126,6 +126,7 @@ impl Serf {
             return cx.note(note);
         }
         self.changing(absent.node, cx, |serf, cx| serf.on_announcement(absent, Phase::Going, cx));
+        self.repeat_force_leave(absent.node, cx);
         let noted = JoinIntent { ltime: absent.ltime, node: &self.home.name };
         send_to_native(from, &Message::Serf(SerfMessage::Noted(noted)), cx);
     }

@@ -15,6 +15,7 @@ use crate::member::{Status, Tags};
 use crate::note::Note;
 use crate::swim::Swim;
 use crate::text::Text;
+use crate::time::Instant;
 use crate::wire::message::{LeaveIntent, SerfMessage};
 use crate::wire::serf::encode_meta;
 use villein_sorted::internal::SortedMap;
@@ -44,11 +45,13 @@ pub(super) struct Leaving {
     stage: Stage,
     leavers: Vec<CommandId>,
     waits: SortedMap<Token, Wait>,
+    /// The members that this node has forced out while they seemed alive, each with the end of its race with their announcement.
+    forced: SortedMap<Text, Instant>,
 }
 
 impl Leaving {
     pub(super) fn new() -> Leaving {
-        Leaving { stage: Stage::Here, leavers: Vec::new(), waits: SortedMap::new() }
+        Leaving { stage: Stage::Here, leavers: Vec::new(), waits: SortedMap::new(), forced: SortedMap::new() }
     }
 
     /// Whether neither a leave nor an absence has begun.
@@ -116,6 +119,11 @@ impl Serf {
             return Err(CommandError::Busy);
         }
 
+        self.leaving.forced.retain(|_, until| cx.now < *until);
+        if self.members.status(name) == Status::Alive && !self.members.phase(name).is_open() {
+            self.leaving.forced.insert(name.clone(), cx.now + self.settings.probe_interval);
+        }
+
         // A member that only the snapshot names is not probed, so nothing else would complete its leave.
         self.give_up(name, false, cx);
         let intent = LeaveIntent { ltime: self.members.clock.tick(), node: name, prune };
@@ -124,6 +132,15 @@ impl Serf {
             None => cx.out.reply(id, Reply::Done),
         }
         Ok(())
+    }
+
+    /// Repeats a force-leave that has crossed the member's announcement of an absence, which would otherwise outrank it.
+    /// A script that stops an agent and removes it at once sends the two within milliseconds.
+    pub(super) fn repeat_force_leave(&mut self, name: &[u8], cx: &mut Cx<'_>) {
+        if self.leaving.forced.remove(name).is_some_and(|until| cx.now < until) {
+            let intent = LeaveIntent { ltime: self.members.clock.tick(), node: name, prune: false };
+            self.on_leave_intent(&intent, Source::Message, cx);
+        }
     }
 
     /// Replaces the tags of this node.

@@ -348,6 +348,26 @@ fn a_node_that_missed_a_forced_leave_gets_it_from_others() {
 }
 
 #[test]
+fn force_leave_that_crosses_the_announcement_of_a_restart_wins() {
+    for head_start in [Duration::ZERO, SECOND / 2] {
+        let mut lab = cluster(&[Current; 3]);
+        lab.start(0, Command::ForceLeave { name: "node2".into(), prune: false });
+        lab.run_for(head_start);
+        end(&mut lab, 2, Outage::Restart, false);
+        becomes(&mut lab, &[0, 1], ("node2", Status::Left), 10 * SECOND);
+    }
+}
+
+#[test]
+fn force_leave_of_a_live_member_does_not_affect_its_later_restart() {
+    let mut lab = cluster(&[Current; 3]);
+    assert_eq!(lab.command(0, Command::ForceLeave { name: "node2".into(), prune: false }), Reply::Done);
+    lab.run_for(3 * SECOND);
+    end(&mut lab, 2, Outage::Restart, false);
+    stays(&mut lab, &[0, 1], ("node2", Status::Alive), 20 * SECOND);
+}
+
+#[test]
 fn a_leave_after_a_restart_is_a_leave() {
     let mut lab = cluster(&[Current, Current, Serf]);
     end(&mut lab, 1, Outage::Restart, true);
