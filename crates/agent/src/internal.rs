@@ -12,8 +12,8 @@ pub mod agent {
 }
 
 pub mod api {
-    pub use crate::api::consul::CONSUL_CONN;
     pub use crate::api::consul::translate::{Translation, translate};
+    pub use crate::api::consul::{CONSUL_CONN, verify_filter};
 }
 
 pub mod client {
@@ -183,7 +183,7 @@ pub mod io {
     pub use crate::io::outbox::all_actions;
     pub use crate::io::ownership::Ownership;
     pub use crate::io::preflight::{AddressObstacle, Preflight, PreflightRequest, SettingError};
-    pub use crate::io::probe::{Aliases, UrlProbe, is_link_local};
+    pub use crate::io::probe::{Aliases, GrpcCall, UrlProbe, is_link_local};
     pub use crate::io::secret_files::{ExposedFiles, SecretFiles};
     pub use crate::io::tls::{TlsFiles, TlsOutcome, Validity};
 }

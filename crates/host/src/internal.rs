@@ -96,6 +96,10 @@ pub mod testing {
     pub use crate::children::program::run_to_end;
     pub use crate::os::alone::alone;
 
+    pub mod grpc {
+        pub use crate::children::grpc::fuzz::{check, seed};
+    }
+
     pub mod mounts {
         pub use crate::os::mount_table::{SAMPLE, check};
     }

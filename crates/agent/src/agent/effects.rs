@@ -3,6 +3,7 @@
 //! Invariant: effects are applied in their order, and an exit is the last one.
 
 use super::Agent;
+use crate::config::entry::service::ServiceRule;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
 use crate::cx::file_stamps::FileKey;
 use crate::cx::request::{KvAnswer, KvClient, Response};
@@ -46,7 +47,10 @@ impl Agent {
                     self.send(instances::Input::Request(client, change), out);
                 }
                 Effect::Removed(removal) => self.send(health::Input::Removed(&removal), out),
-                Effect::Discovered(rules) => self.send(health::Input::Discovered(&rules), out),
+                Effect::Maintenance(client, request) => {
+                    self.send(health::Input::Maintenance(client, &request), out);
+                }
+                Effect::Discovered(rules) => self.on_discovered(&rules, out),
                 Effect::HostChecks(rules) => self.send(health::Input::HostChecks(&rules), out),
                 Effect::CheckStates(states) => self.on_check_states(states, out),
                 Effect::Announce(part) => self.announce(part, unix_seconds, out),
@@ -119,6 +123,11 @@ impl Agent {
         self.send(cluster::Input::ForcedOut, out);
         self.send(duties::Input::ForcedOut(&name), out);
         self.send(store::Input::ForcedOut(name), out);
+    }
+
+    fn on_discovered(&mut self, rules: &[ServiceRule], out: &mut Outbox) {
+        self.send(health::Input::Discovered(rules), out);
+        self.consul.on_instances_changed(self.clock.now);
     }
 
     fn on_check_states(&mut self, states: Vec<CheckState>, out: &mut Outbox) {

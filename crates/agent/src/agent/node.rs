@@ -38,6 +38,10 @@ impl Agent {
                     }
                 }
                 node_io::Action::Event(event @ Event::User { .. }) => {
+                    // The response to the client that has fired it needs its Lamport time.
+                    if self.settings.answers_consul {
+                        self.consul.on_event(event, self.clock.now);
+                    }
                     self.undelivered_events.push_back(event.clone());
                 }
                 // Anybody could have sent it (store.md 6).

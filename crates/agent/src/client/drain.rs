@@ -63,7 +63,7 @@ impl Target {
     pub fn covers(&self, one: &Instance<'_>) -> bool {
         match self {
             Target::Service(name) => one.service().is(name),
-            Target::Instance(id) => *id == *one.id(),
+            Target::Instance(id) => one.answers_to(id),
             Target::Host | Target::Shutdown => true,
         }
     }

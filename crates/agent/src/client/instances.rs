@@ -51,7 +51,8 @@ pub fn lists(listed: &[Listed]) -> Lists {
         let address = one.address.to_string();
         let (address, host_name) =
             (address.parse().ok(), Some(address).filter(|name| endpoint::is_host_name(name)));
-        Endpoint { id: one.id.to_string(), address, host_name, service, failure: None }.listed()
+        Endpoint { id: one.id.to_string(), address, host_name, sent_address: None, service, failure: None }
+            .listed()
     };
     let hosts = listed.chunk_by(|one, other| one.node == other.node);
     hosts

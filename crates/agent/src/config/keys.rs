@@ -257,6 +257,14 @@ macro_rules! table {
                 }
             }
             since "0.8" {
+                "Addresses": {
+                    /// Let clients of the Consul API on loopback add host checks and begin any maintenance without a token; they can end only their own
+                    consul_maintenance_loopback: Flag { default: "false", reload: true } needs CONSUL_PORT,
+                }
+                "Service discovery": {
+                    /// Keep registrations of the Consul API that share an address and port, and return their Address as it was sent, as Consul does
+                    exact_registrations: Flag { default: "false", reload: true } needs CONSUL,
+                }
                 "Logging and metrics": {
                     /// Requests that this host sends to a site as its clients do; a failure is reported, and changes nothing
                     site_checks: SiteChecks { reload: true },
@@ -363,7 +371,7 @@ macro_rules! table {
                     port: Positive {},
                     /// Tags of the service; they override the host's tags
                     tags: Tags {},
-                    /// Health check: a command, http://HOST:PORT/PATH, the same with https, tcp://HOST:PORT, tcp, or none; an empty HOST means this host. By default the service is healthy while something listens on its port
+                    /// Health check: a command, http://HOST:PORT/PATH, the same with https, grpc://HOST:PORT/SERVICE, the same with grpcs, tcp://HOST:PORT, tcp, or none; an empty HOST means this host. By default the service is healthy while something listens on its port
                     check: Text {},
                     /// Interval between checks
                     every_ns: Duration { key: "every", default: "10s" } needs CHECK,

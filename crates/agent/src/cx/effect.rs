@@ -6,7 +6,9 @@
 use super::fanout::FanOut;
 use super::file_stamps::FileKey;
 use super::ids::CallOwner;
-use super::request::{InstanceChange, KvAnswer, KvAsk, KvClient, Request, RequestId, RequestKind, Response};
+use super::request::{
+    InstanceChange, KvAnswer, KvAsk, KvClient, Maintenance, Request, RequestId, RequestKind, Response,
+};
 use crate::config::entry::check::CheckRule;
 use crate::config::entry::service::ServiceRule;
 use crate::io::Conn;
@@ -48,6 +50,8 @@ pub(crate) enum Effect {
     PublishHealth(ReplyTo, TagChange),
     /// Change a registration for a client.
     ChangeInstance(RequestId, InstanceChange),
+    /// Begin or end a drain for a client of the Consul API.
+    Maintenance(RequestId, Maintenance),
     /// These are the registrations and containers of this host now.
     Discovered(Vec<ServiceRule>),
     /// These are the checks of the host that clients have registered now.

@@ -5,6 +5,7 @@
 
 use crate::io::Conn;
 use crate::model::account::Account;
+use crate::model::drain::{DrainKind, DrainReason};
 use crate::model::service::consul_check::{ConsulCheck, Heartbeat};
 use std::sync::Arc;
 use villein_core::internal::store::kv;
@@ -100,17 +101,55 @@ impl KvAsk {
 #[derive(Debug)]
 pub(crate) enum InstanceChange {
     Register(Box<Register>, Vec<ConsulCheck>, KeptChecks, Option<Box<AsSent>>),
+    /// Removes an instance, with all the twins that it stands for.
     Deregister(Text),
+    /// Removes only the registration with this ID.
+    DeregisterOne(String),
     /// Declares that this service has vanished on purpose.
     Dismiss(Text),
     /// Adds a check to the registration with this ID, or else to the host.
-    AddCheck(Option<String>, Box<ConsulCheck>),
-    /// Changes the check with this ID. One of the host needs `has_full_access`.
+    AddCheck {
+        instance: Option<String>,
+        check: Box<ConsulCheck>,
+        access: CheckAccess,
+    },
+    /// Changes the check with this ID.
     Check {
         id: String,
         change: CheckChange,
-        has_full_access: bool,
+        access: CheckAccess,
     },
+}
+
+/// The checks that a client of the Consul API may add and change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CheckAccess {
+    pub(crate) of_registrations: bool,
+    pub(crate) of_host: HostChecks,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HostChecks {
+    None,
+    /// Those that clients on loopback have added without a token.
+    OfLoopback,
+    All,
+}
+
+impl HostChecks {
+    /// Ends the refusal of a client that has none.
+    pub(crate) const REQUIREMENT: &str =
+        "needs rpc_auth or the Unix socket; or set consul_maintenance_loopback to trust all local users";
+}
+
+/// The start or the end of a drain, as the Consul API asks for it.
+#[derive(Debug)]
+pub(crate) struct Maintenance {
+    /// The instance, as a drain names it; `None` for the host.
+    pub(crate) target: Option<Text>,
+    pub(crate) begins: bool,
+    pub(crate) reason: DrainReason,
+    pub(crate) kind: DrainKind,
 }
 
 /// The keys of a registration that the catalog normalises. Ansible and Nomad register again unless they read them back unchanged.

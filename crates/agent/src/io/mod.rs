@@ -25,7 +25,7 @@ pub use self::file::FileContents as Held;
 pub use self::file::{Contents, FileContents, FileOp, OwnedFileOp};
 pub use self::inner::frozen::{Action, Input};
 pub use self::outbox::Outbox;
-pub(crate) use self::probe::{Aliases, UrlProbe, is_link_local};
+pub(crate) use self::probe::{Aliases, GrpcCall, UrlProbe, is_link_local};
 pub use self::probe::{PROBE_ANSWER, Probe};
 #[doc(hidden)] // Its name in release 0.3.0.
 pub use self::process_env::ProcessEnv as Surroundings;

@@ -54,6 +54,23 @@ pub struct UrlProbe {
     /// Text that the body of the response must contain; may be empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub expected_text: String,
+    /// If set, it makes this call instead of sending `request`, and reports the serving status by its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub grpc: Option<GrpcCall>,
+}
+
+/// A call of `grpc.health.v1.Health/Check`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct GrpcCall {
+    /// Host and port that it asks the server for.
+    pub authority: String,
+    /// The service whose health it asks about; empty for the whole server.
+    pub service: String,
+}
+
+impl GrpcCall {
+    /// The only status with which a check passes.
+    pub const SERVING: &str = "SERVING";
 }
 
 /// Whether an address means something else on each host, as a cloud's metadata service does.

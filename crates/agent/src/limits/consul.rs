@@ -21,6 +21,25 @@ pub(crate) const CONSUL_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of one check as JSON. That leaves room for a long token in a header.
 pub(crate) const CONSUL_CHECK_BYTES: usize = 16 << 10;
 
+/// Bytes of one filter expression. Percent-encoded, a longer one would hardly fit in the head of a request.
+pub(crate) const CONSUL_FILTER_BYTES: usize = 8 << 10;
+
+/// Comparisons in one filter expression. Each may run for every instance of the cluster.
+pub(crate) const CONSUL_FILTER_TERMS: usize = 128;
+
+/// Levels of parentheses and negations in a filter expression, each of which takes room on the stack.
+pub(crate) const CONSUL_FILTER_DEPTH: usize = 32;
+
+/// User events that `event/list` has. It is Consul's number.
+pub(crate) const CONSUL_EVENTS: usize = 256;
+
+/// Replaced registrations that `doctor` names, and for how long.
+pub(crate) const REPLACED: usize = 16;
+pub(crate) const REPLACED_MEMORY: Duration = Duration::from_hours(24);
+
+/// Bytes of the host, port and service name of a gRPC check, so that its request fits in one frame.
+pub(crate) const GRPC_TARGET: usize = 1024;
+
 /// Kinds of refused requests that `doctor` lists, and for how long.
 pub(crate) const REFUSALS: usize = 12;
 pub(crate) const REFUSAL_MEMORY: Duration = Duration::from_hours(1);

@@ -44,11 +44,24 @@ impl DrainReason {
     }
 }
 
+/// What sets a drain from the Consul API apart from an operator's.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum DrainKind {
+    #[default]
+    Ordinary,
+    /// A client on loopback has begun it without a token. Such a client can end no other kind.
+    ByLoopback,
+    /// It covers only the registration with its ID, and not the twins of that.
+    OneRegistration,
+}
+
 /// A deliberate removal of instances, which ends their drains.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Removal {
-    /// The registration with this ID.
+    /// The last registration of the instance with this ID.
     Registration(String),
+    /// The registration with this ID, whose twins may remain.
+    Twin(String),
     /// The container whose ID has this [`fingerprint`].
     Container(u64),
 }

@@ -115,6 +115,20 @@ fn bodies_are_read_as_consul_reads_them() {
 }
 
 #[test]
+fn session_that_would_get_an_unwanted_check_is_refused() {
+    let cluster = &mut initialized(&[json!({})]);
+    for (body, status) in [
+        (r#"{"NodeChecks": []}"#, 400),
+        (r#"{"checks": []}"#, 400),
+        (r#"{"NodeChecks": [], "TTL": "10s"}"#, 200),
+        (r#"{"Checks": [], "NodeChecks": ["serfHealth"]}"#, 200),
+        (r#"{"Checks": null}"#, 200),
+    ] {
+        assert_eq!(ask(cluster, 0, "PUT session/create", body).status, status, "{body}");
+    }
+}
+
+#[test]
 fn invalid_value_is_named_and_not_shown() {
     for (filter, contents) in [("as_integer(7)", "7"), ("as_integer", "5")] {
         let cluster =

@@ -131,3 +131,37 @@ fn file_that_waits_for_a_hung_disk_is_a_problem() {
     cluster.pass(seconds(15));
     assert_eq!(problems(cluster, 0), "");
 }
+
+#[test]
+fn consul_status_names_the_leader_only_while_the_store_has_a_quorum() {
+    let cluster = &mut site();
+    let answer =
+        |cluster: &mut Cluster, at, what: &str| ask(cluster, at, &format!("GET status/{what}"), "").json();
+    let mut peers: Vec<String> = serde_json::from_value(answer(cluster, 3, "peers")).unwrap();
+    peers.sort();
+    assert_eq!(peers, ["127.0.0.1:8300", "127.0.0.2:8300", "127.0.0.3:8300"]);
+    for at in 0..4 {
+        assert_eq!(answer(cluster, at, "leader"), "127.0.0.1:8300");
+    }
+
+    kill(cluster, 0);
+    cluster.pass(seconds(15));
+    let second = answer(cluster, 3, "leader");
+    let survivor = [1, 2].into_iter().find(|at| second == *peers[*at]).expect("another voter leads");
+    kill(cluster, 3 - survivor);
+    cluster.pass(seconds(15));
+    for at in [survivor, 3] {
+        assert_eq!(answer(cluster, at, "leader"), "");
+        assert_eq!(answer(cluster, at, "peers").as_array().map(Vec::len), Some(3));
+    }
+}
+
+#[test]
+fn consul_status_names_no_leader_while_a_store_is_expected() {
+    for (keys, leader) in
+        [(json!({}), "127.0.0.1:7946"), (json!({"bootstrap_expect": 3, "retry_join": ["127.0.0.1"]}), "")]
+    {
+        let cluster = &mut crate::voters::cluster(&[keys]);
+        assert_eq!(ask(cluster, 0, "GET status/leader", "").json(), leader);
+    }
+}

@@ -57,7 +57,7 @@ pub(crate) struct RegisterArgs {
     /// Remove the instance after this time, such as 30s, unless it is registered again
     #[arg(long, text = "DURATION", default_value = "")]
     pub(crate) ttl: Text,
-    /// Health check: an HTTP path such as /health, a URL such as https://:8443/health, tcp, or none. May be repeated, and all must pass [default: something listens on the port]
+    /// Health check: an HTTP path such as /health, a URL such as https://:8443/health, tcp, grpc, or none. May be repeated, and all must pass [default: something listens on the port]
     #[arg(long = "check", text = "CHECK")]
     pub(crate) checks: Vec<Text>,
     /// Interval of the check [default: 5s]

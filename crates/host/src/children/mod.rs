@@ -12,6 +12,7 @@
 //! usually the shell, which exits at once while the script still cleans up.
 
 pub(crate) mod events_file;
+pub(crate) mod grpc;
 mod next;
 mod orphans;
 mod output;

@@ -1,9 +1,10 @@
 //! Runs service probes: a connection attempt, or a lookup in the kernel's socket tables. The functions here block, so each
 //! needs its own thread. [`prober`](super::prober) runs the common probes without blocking.
 
+use super::grpc::HealthCall;
 use crate::inbox::Arrival;
 use crate::limits;
-use crate::net::{listening, resolve, tls};
+use crate::net::{TlsOptions, listening, resolve, tls};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
@@ -54,7 +55,10 @@ fn request(probe: &UrlProbe, certificate: &mut Option<Validity>) -> Result<Vec<u
     }
     let exchange = Exchange::of_url(probe);
     match &probe.tls_name {
-        Some(name) => exchange.run(&mut tls::connect(stream, name, probe.tls_skip_verify, certificate)?),
+        Some(name) => {
+            let options = TlsOptions { skip_verify: probe.tls_skip_verify, is_http2: probe.grpc.is_some() };
+            exchange.run(&mut tls::connect(stream, name, options, certificate)?)
+        }
         None => exchange.run(&mut stream),
     }
 }
@@ -101,22 +105,34 @@ pub(crate) fn listeners(ports: &[u16], line: fn(&SocketAddr) -> String) -> Resul
 /// A request, if there is one, and its response.
 #[derive(Debug)]
 pub(super) struct Exchange {
+    /// All that is to be sent so far. A gRPC call adds its acknowledgements.
     request: Vec<u8>,
     sent: usize,
-    response: ResponseReader,
+    response: Reader,
     has_data: bool,
-    wants_location: bool,
+}
+
+#[derive(Debug)]
+enum Reader {
+    Http { reader: Box<ResponseReader>, wants_location: bool },
+    Grpc(Box<HealthCall>),
 }
 
 impl Exchange {
     pub(super) fn new(request: &str) -> Exchange {
-        let response = ResponseReader::new(request);
-        Exchange { request: request.into(), sent: 0, response, has_data: false, wants_location: false }
+        let response = Reader::Http { reader: ResponseReader::new(request).into(), wants_location: false };
+        Exchange { request: request.into(), sent: 0, response, has_data: false }
     }
 
     pub(super) fn of_url(probe: &UrlProbe) -> Exchange {
-        let response = ResponseReader::new(&probe.request).expecting(&probe.expected_text);
-        Exchange { response, wants_location: true, ..Exchange::new(&probe.request) }
+        let (request, response) = if let Some(call) = &probe.grpc {
+            let (call, request) = HealthCall::new(call, probe.tls_name.is_some());
+            (request, Reader::Grpc(call.into()))
+        } else {
+            let reader = ResponseReader::new(&probe.request).expecting(&probe.expected_text);
+            (probe.request.as_str().into(), Reader::Http { reader: reader.into(), wants_location: true })
+        };
+        Exchange { request, sent: 0, response, has_data: false }
     }
 
     pub(super) fn has_request(&self) -> bool {
@@ -151,13 +167,21 @@ impl Exchange {
         let mut buffer = [0; 4096];
         let length = stream.read(&mut buffer)?;
         self.has_data |= length > 0;
-        Ok(length > 0 && self.response.feed(&buffer[..length]))
+        Ok(length > 0
+            && match &mut self.response {
+                Reader::Http { reader, .. } => reader.feed(&buffer[..length]),
+                Reader::Grpc(call) => call.feed(&buffer[..length], &mut self.request),
+            })
     }
 
-    /// The status line, and a second line with the target of a redirect if that is wanted.
+    /// The status line, and a second line with the target of a redirect if that is wanted. For gRPC, the serving status.
     pub(super) fn finish(self) -> Result<Vec<u8>, String> {
-        let location = if self.wants_location { self.response.location().to_vec() } else { Vec::new() };
-        let status = self.response.finish()?;
+        let (reader, wants_location) = match self.response {
+            Reader::Http { reader, wants_location } => (reader, wants_location),
+            Reader::Grpc(call) => return call.finish(),
+        };
+        let location = if wants_location { reader.location().to_vec() } else { Vec::new() };
+        let status = reader.finish()?;
         Ok(if location.is_empty() { status } else { [status, location].join(&b'\n') })
     }
 
@@ -275,6 +299,7 @@ mod tests {
             longest: Duration::from_mins(3),
             reads_greeting: true,
             expected_text: String::new(),
+            grpc: None,
         };
         assert_eq!(perform_url(&probe).result, Ok(Vec::new()));
 

@@ -30,3 +30,12 @@ pub(crate) mod tls;
 #[cfg_attr(not(feature = "tls"), path = "tls_server/disabled.rs")]
 pub(crate) mod tls_server;
 pub(crate) mod unix_requests;
+
+/// How a check sets up TLS.
+#[derive(Clone, Copy, Debug)]
+#[cfg_attr(not(feature = "tls"), expect(dead_code, reason = "a build without TLS refuses every such check"))]
+pub(crate) struct TlsOptions {
+    pub(crate) skip_verify: bool,
+    /// Whether it asks for HTTP/2, without which gRPC servers close the connection.
+    pub(crate) is_http2: bool,
+}

@@ -5,7 +5,7 @@ use villein_agent::internal::io::Validity;
 pub(crate) fn connect<S>(
     _stream: S,
     _name: &str,
-    _skip_verify: bool,
+    _options: super::TlsOptions,
     _certificate: &mut Option<Validity>,
 ) -> Result<S, String> {
     Err("this build has no TLS: enable the feature 'tls', or use a check without it".to_owned())

@@ -3,6 +3,7 @@
 //! The certificate authorities are those of this host, or of `SSL_CERT_FILE` and `SSL_CERT_DIR`. They are read once, by the
 //! first check that needs them.
 
+use super::TlsOptions;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, ring};
@@ -26,13 +27,17 @@ const END_OF_TIME: Duration = Duration::from_secs(253_402_300_800);
 pub(crate) fn connect<S: Read + Write>(
     mut stream: S,
     name: &str,
-    skip_verify: bool,
+    TlsOptions { skip_verify, is_http2 }: TlsOptions,
     certificate: &mut Option<Validity>,
 ) -> Result<impl Read + Write + use<S>, String> {
     static CONFIGS: [OnceLock<Arc<ClientConfig>>; 2] = [const { OnceLock::new() }; 2];
-    let config = CONFIGS[usize::from(skip_verify)].get_or_init(|| config(skip_verify).into());
+    let mut config = CONFIGS[usize::from(skip_verify)].get_or_init(|| config(skip_verify).into()).clone();
+    if is_http2 {
+        Arc::make_mut(&mut config).alpn_protocols = vec![b"h2".to_vec()];
+    }
+
     let name = ServerName::try_from(name.to_owned()).map_err(|_| "TLS: the server name is invalid")?;
-    let mut client = ClientConnection::new(config.clone(), name).map_err(|error| format!("TLS: {error}"))?;
+    let mut client = ClientConnection::new(config, name).map_err(|error| format!("TLS: {error}"))?;
     client.complete_io(&mut stream).map_err(|error| {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
@@ -44,7 +49,10 @@ pub(crate) fn connect<S: Read + Write>(
                 format!("TLS: {error}; install its authority on this host, or set tls_skip_verify")
             }
             Some(Error::InvalidMessage(_)) => {
-                "TLS: the server speaks another protocol; try http://".to_owned()
+                format!(
+                    "TLS: the server speaks another protocol; try {}://",
+                    if is_http2 { "grpc" } else { "http" }
+                )
             }
             _ => format!("TLS: {}", os_words(&error)),
         }

@@ -24,8 +24,7 @@ struct Entry {
 impl Cache {
     /// The response at this index, which `render` encodes if necessary.
     pub(super) fn get(&mut self, read: &Read, index: u64, render: impl FnOnce() -> Vec<u8>) -> Arc<[u8]> {
-        // Distances change without an index.
-        if read.filter.near.is_some() {
+        if read.depends_on_coordinates() {
             return render().into();
         }
         if let Some(entry) = self.entries.get_mut(read).filter(|entry| entry.index == index) {

@@ -1,6 +1,7 @@
-//! The routes below `catalog/` and `health/`: the members and instances of the whole cluster.
+//! The routes below `catalog/`, `health/` and `coordinate/`: the members and instances of the whole cluster.
 
-use super::json::{Array, Context, Entry, encode};
+use super::filter::{Element, Expression, Shape};
+use super::json::{self, Array, Check, Context, Entry, encode};
 use super::tags;
 use crate::cx::Cx;
 use crate::model::service::check_state::Status;
@@ -38,6 +39,8 @@ pub(super) enum Resource {
     NodeChecks(Text),
     /// The checks with this status, or all.
     Checks(Option<Status>),
+    Coordinates,
+    NodeCoordinate(Text),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,6 +52,7 @@ pub(super) struct Filter {
     pub(super) node_meta: Vec<(Text, Text)>,
     /// Sorts by the distance from this member.
     pub(super) near: Option<Text>,
+    pub(super) expression: Option<Expression>,
 }
 
 impl Resource {
@@ -58,8 +62,20 @@ impl Resource {
                 Topic::service(&name.0)
             }
             Resource::Services | Resource::Node(_) | Resource::NodeServices(_) => Topic::Catalog,
-            Resource::Nodes => Topic::Nodes,
+            Resource::Nodes | Resource::Coordinates | Resource::NodeCoordinate(_) => Topic::Nodes,
             Resource::NodeChecks(_) | Resource::Checks(_) => Topic::All,
+        }
+    }
+
+    /// What a filter expression selects from; `None` if it takes none.
+    pub(super) fn shape(&self) -> Option<Shape> {
+        match self {
+            Resource::Services | Resource::Service(_) => Some(Shape::CatalogEntry),
+            Resource::Nodes => Some(Shape::Node),
+            Resource::Node(_) | Resource::NodeServices(_) => Some(Shape::Service),
+            Resource::ServiceHealth(_) => Some(Shape::HealthEntry),
+            Resource::ServiceChecks(_) | Resource::NodeChecks(_) | Resource::Checks(_) => Some(Shape::Check),
+            Resource::Coordinates | Resource::NodeCoordinate(_) => None,
         }
     }
 
@@ -70,18 +86,28 @@ impl Resource {
 }
 
 impl Read {
+    /// Whether its response changes without a new index.
+    pub(super) fn depends_on_coordinates(&self) -> bool {
+        self.filter.near.is_some()
+            || matches!(self.resource, Resource::Coordinates | Resource::NodeCoordinate(_))
+    }
+
     /// Bytes that it takes, roughly.
     pub(super) fn size(&self) -> usize {
         let name = match &self.resource {
             Resource::Service(name) | Resource::ServiceHealth(name) | Resource::ServiceChecks(name) => {
                 name.0.len()
             }
-            Resource::Node(name) | Resource::NodeServices(name) | Resource::NodeChecks(name) => name.len(),
-            Resource::Services | Resource::Nodes | Resource::Checks(_) => 0,
+            Resource::Node(name)
+            | Resource::NodeServices(name)
+            | Resource::NodeChecks(name)
+            | Resource::NodeCoordinate(name) => name.len(),
+            Resource::Services | Resource::Nodes | Resource::Checks(_) | Resource::Coordinates => 0,
         };
         let tags = self.filter.tags.iter().map(String::len);
         let meta = self.filter.node_meta.iter().map(|(key, value)| key.len() + value.len());
-        tags.chain(meta).chain([name]).map(|bytes| bytes + size_of::<Read>()).sum()
+        let expression = self.filter.expression.iter().map(Expression::size);
+        tags.chain(meta).chain(expression).chain([name]).map(|bytes| bytes + size_of::<Read>()).sum()
     }
 }
 
@@ -106,6 +132,10 @@ impl Filter {
         hosts
     }
 
+    fn selects(&self, element: Element<'_>) -> bool {
+        self.expression.as_ref().is_none_or(|expression| expression.selects(element))
+    }
+
     fn has_tags(&self, endpoint: &Endpoint) -> bool {
         self.tags.is_empty() || {
             let own = tags::list(&endpoint.service.tags);
@@ -118,6 +148,51 @@ impl Filter {
 pub(super) fn render(read: &Read, index: &Index, cx: &Cx<'_>) -> Vec<u8> {
     let Read { resource, filter, is_pretty } = read;
     let (context, mut array) = (Context::new(&index.entries, cx), Array::new(*is_pretty));
+    let hosts = hosts(read, index, cx);
+    match resource {
+        Resource::Services => return encode(&services(&hosts, filter, context), *is_pretty),
+        Resource::Node(_) | Resource::NodeServices(_) => {
+            return encode(&hosts.first().map(|host| node(host, read, context)), *is_pretty);
+        }
+        Resource::Nodes => {
+            let nodes = hosts.iter().map(|host| context.node(&host.member));
+            nodes
+                .filter(|node| filter.selects(Element { node: Some(node), ..Element::default() }))
+                .for_each(|node| array.push(&node));
+        }
+        Resource::Service(name) | Resource::ServiceHealth(name) | Resource::ServiceChecks(name) => {
+            let all = hosts.iter().flat_map(|host| host.consul_instances());
+            for one in all.filter(|one| one.service().is(&name.0)) {
+                push_instance(one, read, context, &mut array);
+            }
+        }
+        Resource::NodeChecks(_) | Resource::Checks(_) => {
+            for host in &hosts {
+                push_checks(context.node_checks(&host.member), read, &mut array);
+                for endpoint in host.consul_instances().map(Instance::endpoint) {
+                    push_checks(context.service_checks(&host.member, &endpoint), read, &mut array);
+                }
+            }
+        }
+        Resource::Coordinates | Resource::NodeCoordinate(_) => {
+            for name in hosts.iter().map(|host| &host.member.name) {
+                if let Some(coordinate) = cx.node.coordinate(name).map(json::coordinate) {
+                    array.push(&json!({"Node": name.to_string(), "Segment": "", "Coord": coordinate}));
+                }
+            }
+        }
+    }
+    array.finish()
+}
+
+/// Whether Consul would answer with status 404. It does so only for the coordinate of a node.
+pub(super) fn is_missing(read: &Read, index: &Index, cx: &Cx<'_>) -> bool {
+    matches!(read.resource, Resource::NodeCoordinate(_))
+        && hosts(read, index, cx).iter().all(|host| cx.node.coordinate(&host.member.name).is_none())
+}
+
+/// The hosts that a response is about, in its order.
+fn hosts(Read { resource, filter, .. }: &Read, index: &Index, cx: &Cx<'_>) -> Vec<Arc<Provider>> {
     // Consul's nodes include the hosts without an instance.
     let host = |name: &[u8]| {
         cx.services
@@ -125,91 +200,96 @@ pub(super) fn render(read: &Read, index: &Index, cx: &Cx<'_>) -> Vec<u8> {
             .cloned()
             .or_else(|| Some(Arc::new(Provider::new(cx.node.member(name)?, None))))
     };
-    let (hosts, service) = match resource {
+    match resource {
         Resource::Service(name) | Resource::ServiceHealth(name) | Resource::ServiceChecks(name) => {
-            (filter.hosts(cx.services.providers_of(name.0.as_bytes()).cloned(), cx.node), &*name.0)
+            filter.hosts(cx.services.providers_of(name.0.as_bytes()).cloned(), cx.node)
         }
-        Resource::Services => (filter.hosts(cx.services.providers().cloned(), cx.node), ""),
-        Resource::Node(name) | Resource::NodeServices(name) | Resource::NodeChecks(name) => {
+        Resource::Services => filter.hosts(cx.services.providers().cloned(), cx.node),
+        Resource::Node(name)
+        | Resource::NodeServices(name)
+        | Resource::NodeChecks(name)
+        | Resource::NodeCoordinate(name) => {
             let in_any_case =
                 || host(&name.to_ascii_lowercase()).or_else(|| host(index.with_capitals(name)?));
-            (filter.hosts(host(name).or_else(in_any_case), cx.node), "")
+            filter.hosts(host(name).or_else(in_any_case), cx.node)
         }
-        Resource::Nodes | Resource::Checks(_) => {
-            (filter.hosts(MemberHead::all(cx.node).filter_map(|member| host(member.name)), cx.node), "")
+        Resource::Nodes | Resource::Checks(_) | Resource::Coordinates => {
+            filter.hosts(MemberHead::all(cx.node).filter_map(|member| host(member.name)), cx.node)
         }
-    };
-    let instances =
-        hosts.iter().flat_map(|host| host.all_instances()).filter(|one| one.service().is(service));
-    let instances =
-        instances.map(|one| (one, one.endpoint())).filter(|(_, endpoint)| filter.has_tags(endpoint));
-    match resource {
-        Resource::Services => return encode(&services(&hosts), *is_pretty),
-        Resource::Node(_) | Resource::NodeServices(_) => {
-            let is_list = matches!(resource, Resource::NodeServices(_));
-            return encode(&hosts.first().map(|host| node(host, is_list, context)), *is_pretty);
-        }
-        Resource::Nodes => hosts.iter().for_each(|host| array.push(&context.node(&host.member))),
-        Resource::Service(_) => {
-            instances.for_each(|(one, endpoint)| array.push(&context.catalog_entry(one.host(), &endpoint)));
-        }
-        Resource::ServiceHealth(_) => {
-            for (one, endpoint) in instances {
-                // Consul's `passing` also leaves out an instance with a warning.
-                if !filter.only_passing
-                    || one.health.gets_traffic() && endpoint.verdict().0 == Status::Passing
-                {
-                    let member = one.host();
-                    let checks =
-                        [context.node_checks(member), context.service_checks(member, &endpoint)].concat();
-                    array.push(&Entry {
-                        node: context.node(member),
-                        service: context.service(member, &endpoint),
-                        checks,
-                    });
-                }
-            }
-        }
-        Resource::ServiceChecks(_) => {
-            for (one, endpoint) in instances {
-                context.service_checks(one.host(), &endpoint).iter().for_each(|check| array.push(check));
-            }
-        }
-        Resource::NodeChecks(_) => push_checks(&hosts, None, context, &mut array),
-        Resource::Checks(status) => push_checks(&hosts, *status, context, &mut array),
     }
-    array.finish()
 }
 
-fn node(host: &Provider, is_list: bool, context: Context<'_>) -> Value {
-    let endpoints: Vec<_> = host.all_instances().map(Instance::endpoint).collect();
-    let by_id: SortedMap<_, _> =
+/// Adds what one instance contributes to a response about its service.
+fn push_instance(one: Instance<'_>, read: &Read, context: Context<'_>, array: &mut Array) {
+    let (member, endpoint, filter) = (one.host(), one.endpoint(), &read.filter);
+    // Consul's `passing` also leaves out an instance with a warning.
+    let is_passing = one.health.gets_traffic() && endpoint.verdict().0 == Status::Passing;
+    if !filter.has_tags(&endpoint) || filter.only_passing && !is_passing {
+        return;
+    }
+    if let Resource::ServiceChecks(_) = read.resource {
+        return push_checks(context.service_checks(member, &endpoint), read, array);
+    }
+
+    let (node, service) = (context.node(member), context.service(member, &endpoint));
+    if let Resource::Service(_) = read.resource {
+        if filter.selects(Element { node: Some(&node), service: Some(&service), checks: &[] }) {
+            array.push(&Context::catalog_entry(&node, &service));
+        }
+        return;
+    }
+
+    let checks = [context.node_checks(member), context.service_checks(member, &endpoint)].concat();
+    if filter.selects(Element { node: Some(&node), service: Some(&service), checks: &checks }) {
+        array.push(&Entry { node, service, checks });
+    }
+}
+
+fn push_checks(checks: Vec<Check<'_>>, read: &Read, array: &mut Array) {
+    for check in checks {
+        let has_other_status =
+            matches!(read.resource, Resource::Checks(Some(status)) if status != check.status);
+        let element = Element { checks: std::slice::from_ref(&check), ..Element::default() };
+        if !has_other_status && read.filter.selects(element) {
+            array.push(&check);
+        }
+    }
+}
+
+fn node(host: &Provider, read: &Read, context: Context<'_>) -> Value {
+    let endpoints: Vec<_> = host.consul_instances().map(Instance::endpoint).collect();
+    let mut by_id: SortedMap<_, _> =
         endpoints.iter().map(|one| (tags::id(one), context.service(&host.member, one))).collect();
+    by_id.retain(|_, service| read.filter.selects(Element { service: Some(service), ..Element::default() }));
+
+    let is_list = matches!(read.resource, Resource::NodeServices(_));
     let services = if is_list { json!(by_id.values().collect::<Vec<_>>()) } else { json!(by_id) };
     json!({"Node": context.node(&host.member), "Services": services})
 }
 
-/// Each service with the tags of all its instances.
-fn services(hosts: &[Arc<Provider>]) -> SortedMap<&str, SortedSet<String>> {
+/// Each service with the tags of all its instances that the filter selects.
+fn services<'a>(
+    hosts: &'a [Arc<Provider>],
+    filter: &Filter,
+    context: Context<'_>,
+) -> SortedMap<&'a str, SortedSet<String>> {
+    let is_selected = |one: &Instance<'_>| {
+        filter.expression.as_ref().is_none_or(|expression| {
+            let endpoint = one.endpoint();
+            let (node, service) = (context.node(one.host()), context.service(one.host(), &endpoint));
+            expression.selects(Element { node: Some(&node), service: Some(&service), checks: &[] })
+        })
+    };
+
     let mut services = SortedMap::<_, SortedSet<_>>::new();
     // Replicas share a definition, whose tags are decoded once. Only a tag for Traefik's port can differ among them.
     let mut has_port_tag = SortedMap::<&Definition, bool>::new();
-    for one in hosts.iter().flat_map(|host| host.all_instances()) {
-        if has_port_tag.get(&one.definition()) != Some(&false) {
+    for one in hosts.iter().flat_map(|host| host.consul_instances()) {
+        if has_port_tag.get(&one.definition()) != Some(&false) && is_selected(&one) {
             let own = one.endpoint().service.tags;
             has_port_tag.insert(one.definition(), own.keys().any(|name| is_port_tag(name)));
             one.service().entry(&mut services).extend(tags::list(&own));
         }
     }
     services.into_iter().map(|(name, tags)| (name.0, tags)).collect()
-}
-
-fn push_checks(hosts: &[Arc<Provider>], status: Option<Status>, context: Context<'_>, array: &mut Array) {
-    for host in hosts {
-        let endpoints: Vec<_> = host.all_instances().map(Instance::endpoint).collect();
-        let of_services = endpoints.iter().flat_map(|one| context.service_checks(&host.member, one));
-        let all = context.node_checks(&host.member).into_iter().chain(of_services);
-        all.filter(|check| status.is_none_or(|status| check.status == status))
-            .for_each(|check| array.push(&check));
-    }
 }

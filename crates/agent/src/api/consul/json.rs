@@ -5,16 +5,18 @@ use crate::config::entry::registration::REGISTERED_CHECK;
 use crate::cx::Cx;
 use crate::model::out_of_service::{OutOfService, Reason};
 use crate::model::records;
-use crate::model::service::State;
 use crate::model::service::check_state::{CheckState, Status};
 use crate::model::service::endpoint::Endpoint;
+use crate::model::service::{self, State};
 use crate::model::tags::is_reserved;
 use crate::ops::discovery::entries::{Entries, Part};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::net::IpAddr;
-use villein_core::member::{self, Member};
+use villein_core::coordinate::Coordinate;
+use villein_core::gotext::duration;
+use villein_core::member::{self, Member, Versions, WireAddr};
 use villein_sorted::internal::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
@@ -36,11 +38,11 @@ pub(super) struct Context<'a> {
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Node<'a> {
     #[serde(rename = "ID")]
-    id: String,
+    pub(super) id: String,
     #[serde(rename = "Node")]
-    name: Cow<'a, str>,
-    address: IpAddr,
-    datacenter: &'a str,
+    pub(super) name: Cow<'a, str>,
+    pub(super) address: IpAddr,
+    pub(super) datacenter: &'a str,
     tagged_addresses: Addresses,
     pub(super) meta: SortedMap<Cow<'a, str>, Cow<'a, str>>,
     create_index: u64,
@@ -59,16 +61,16 @@ pub(super) struct Service<'a> {
     #[serde(rename = "ID")]
     pub(super) id: Cow<'a, str>,
     #[serde(rename = "Service")]
-    name: &'a str,
+    pub(super) name: &'a str,
     pub(super) tags: Vec<String>,
-    /// Never empty in the catalog, although Consul's may be: many programs do not fall back on the node's.
+    /// Empty in the catalog only with `exact_registrations`, because some programs do not fall back on the node's.
     pub(super) address: String,
     #[serde(skip_serializing_if = "SortedMap::is_empty")]
-    tagged_addresses: TaggedAddresses,
-    meta: SortedMap<String, String>,
-    port: u16,
-    weights: Weights,
-    enable_tag_override: bool,
+    pub(super) tagged_addresses: TaggedAddresses,
+    pub(super) meta: SortedMap<String, String>,
+    pub(super) port: u16,
+    pub(super) weights: Weights,
+    pub(super) enable_tag_override: bool,
     create_index: u64,
     modify_index: u64,
 }
@@ -79,7 +81,7 @@ pub(super) struct Weights {
     #[serde(alias = "passing")]
     pub(super) passing: u16,
     #[serde(alias = "warning")]
-    warning: u16,
+    pub(super) warning: u16,
 }
 
 impl Default for Weights {
@@ -94,27 +96,32 @@ pub(super) type TaggedAddresses = SortedMap<String, TaggedAddress>;
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct TaggedAddress {
     #[serde(alias = "address")]
-    address: String,
+    pub(super) address: String,
     #[serde(alias = "port")]
-    port: u16,
+    pub(super) port: u16,
 }
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Check<'a> {
-    node: Cow<'a, str>,
+    pub(super) node: Cow<'a, str>,
     #[serde(rename = "CheckID")]
     pub(super) id: String,
-    name: Cow<'a, str>,
+    pub(super) name: Cow<'a, str>,
     pub(super) status: Status,
-    notes: Cow<'a, str>,
+    pub(super) notes: Cow<'a, str>,
     pub(super) output: &'a str,
     #[serde(rename = "ServiceID")]
-    service_id: Cow<'a, str>,
-    service_name: &'a str,
-    service_tags: Vec<String>,
+    pub(super) service_id: Cow<'a, str>,
+    pub(super) service_name: &'a str,
+    pub(super) service_tags: Vec<String>,
     #[serde(rename = "Type")]
-    kind: &'static str,
+    pub(super) kind: &'static str,
+    /// Only the check's own agent knows these.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    interval: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timeout: Option<String>,
     create_index: u64,
     modify_index: u64,
 }
@@ -169,7 +176,7 @@ impl<'a> Context<'a> {
             id: tags::id(endpoint),
             name: &endpoint.service.name,
             tags: tags::list(&endpoint.service.tags),
-            address: endpoint.address_text(member.addr.ip()),
+            address: endpoint.sent_address.clone().unwrap_or_else(|| endpoint.address_text(member.addr.ip())),
             tagged_addresses: tags::echoed(endpoint, tags::ADDRESSES),
             meta: tags::meta(&endpoint.service.tags),
             port: endpoint.service.port,
@@ -181,8 +188,7 @@ impl<'a> Context<'a> {
     }
 
     /// An element of `catalog/service`, which has the fields of both.
-    pub(super) fn catalog_entry(self, member: &'a Member, endpoint: &'a Endpoint) -> Value {
-        let (node, service) = (self.node(member), self.service(member, endpoint));
+    pub(super) fn catalog_entry(node: &Node<'_>, service: &Service<'_>) -> Value {
         json!({
             "ID": node.id, "Node": node.name, "Address": node.address, "Datacenter": node.datacenter,
             "TaggedAddresses": node.tagged_addresses, "NodeMeta": node.meta,
@@ -208,6 +214,8 @@ impl<'a> Context<'a> {
             service_name: instance.map_or("", |one| &one.service.name),
             service_tags: instance.map(|one| tags::list(&one.service.tags)).unwrap_or_default(),
             kind: "",
+            interval: None,
+            timeout: None,
             create_index: 1,
             modify_index: index.max(instance.map_or(1, |one| self.index(member, Part::Instance(&one.id)))),
         }
@@ -218,11 +226,22 @@ impl<'a> Context<'a> {
         if *member.name != *self.own_name {
             return Vec::new();
         }
-        let check = |(CheckState { identity, kind, status, output, .. }, index): (&'a CheckState, u64)| {
+        let check = |(state, index): (&'a CheckState, u64)| {
+            let CheckState { identity, kind, status, output, schedule, .. } = state;
             let id = identity.id_for(&instance.map(tags::id).unwrap_or_default());
             let plain = self.check(member, instance, id, if self.has_indexes { index } else { 1 });
             let name = if identity.name.is_empty() { plain.name } else { (&identity.name).into() };
-            Check { name, status: *status, notes: (&identity.notes).into(), output, kind, ..plain }
+            let (interval, timeout) = schedule.map(|it| (duration(it.every), duration(it.timeout))).unzip();
+            Check {
+                name,
+                status: *status,
+                notes: (&identity.notes).into(),
+                output,
+                kind,
+                interval,
+                timeout,
+                ..plain
+            }
         };
         let all = self.entries.own_checks(instance.map_or("", |one| &one.id));
         all.filter(|(state, _)| state.kind != CheckState::MAINTENANCE).map(check).collect()
@@ -308,6 +327,27 @@ impl<'a> Context<'a> {
             "DelegateMin": member.delegate_min, "DelegateMax": member.delegate_max, "DelegateCur": member.delegate_cur,
         })
     }
+}
+
+/// A network coordinate, from which `consul rtt` computes a round trip.
+pub(super) fn coordinate(coordinate: &Coordinate) -> Value {
+    let Coordinate { vec, error, adjustment, height } = coordinate;
+    json!({"Vec": vec, "Error": error, "Adjustment": adjustment, "Height": height})
+}
+
+/// A host with an unhealthy instance, on which the fuzzer and the tests evaluate filters.
+pub(super) fn sample() -> (Member, Endpoint) {
+    let member = Member {
+        name: "n1".into(),
+        addr: WireAddr::from_ip([10, 0, 0, 1].into()),
+        port: 7946,
+        tags: [("zone".into(), "a".into())].into(),
+        status: member::Status::Alive,
+        versions: Versions::ours(5),
+    };
+    let tags = [("v1".into(), "".into()), ("meta.env".into(), "prod".into())].into();
+    let service = service::Service { name: "web".to_owned(), port: 80, tags, state: State::Ill };
+    (member, Endpoint { id: "a".to_owned(), ..service.into() })
 }
 
 /// A UUID (version 8) that all agents derive alike. Traefik keys health by it and the instance's ID, which hosts may share.

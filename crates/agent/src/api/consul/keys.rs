@@ -92,9 +92,8 @@ impl Keys {
                 "token" => return None,
                 "namespace" | "partition" if value == "default" => return None,
                 known if harmless.contains(&known) => return None,
-                "args" | "script" | "scriptargs" | "dockercontainerid" => Some("script checks are refused; use HTTP, TCP or TTL, or put the service in a configuration file"),
-                "grpc" => Some("use a TCP check of the same port, a TTL check, or the command grpc_health_probe in a configuration file"),
-                "h2ping" | "udp" | "aliasnode" | "aliasservice" | "osservice" => Some("use an HTTP, TCP or TTL check"),
+                "args" | "script" | "scriptargs" | "dockercontainerid" => Some("script checks are refused; use HTTP, TCP, GRPC or TTL, or put the service in a configuration file"),
+                "h2ping" | "udp" | "aliasnode" | "aliasservice" | "osservice" => Some("use an HTTP, TCP, gRPC or TTL check"),
                 "kind" | "proxy" | "connect" => Some("Villein has no service mesh"),
                 _ => None,
             };

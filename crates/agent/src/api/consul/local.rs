@@ -1,9 +1,12 @@
-//! The routes below `agent/` and `status/` that read: what this agent knows first hand. None of them blocks.
+//! The routes below `agent/` and `status/` that read: what this agent knows first hand. Only [`hashed_service`] can block.
 
-use super::json::{Check, Context, Service, VERSION, encode, node_id};
-use super::{Sources, refuse, tags};
+use super::filter::{Element, Expression, Shape};
+use super::json::{self, Check, Context, Service, VERSION, encode, node_id};
+use super::leader::Servers;
+use super::{Sources, params, refuse, tags};
 use crate::api::http::request::Request;
 use crate::api::http::response::{JSON, Response};
+use crate::config::entry::service::Source;
 use crate::cx::Cx;
 use crate::model::contact::StaleReason;
 use crate::model::service::ServiceName;
@@ -13,6 +16,7 @@ use crate::ops::View;
 use serde_json::{Value, json};
 use villein_core::member::Member;
 use villein_sorted::internal::SortedMap;
+use xxhash_rust::xxh64::xxh64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Local {
@@ -21,7 +25,6 @@ pub(super) enum Local {
     /// There are no servers, and so no pool of them.
     WanMembers,
     Services,
-    Service(String),
     Checks,
     /// The health of the instance with this ID, or of all that have this name.
     HealthById(String),
@@ -31,44 +34,84 @@ pub(super) enum Local {
     Datacenters,
 }
 
-/// `Err` is a refusal.
+/// The response of `agent/service/ID`, with the hash by which a client waits for the next one.
+#[derive(Debug)]
+pub(super) struct HashedService {
+    body: Value,
+    pub(super) hash: String,
+}
+
+impl HashedService {
+    pub(super) fn response(&self, is_pretty: bool) -> Response {
+        let headers = format!("X-Consul-ContentHash: {}\r\n", self.hash).into();
+        Response { headers, ..Response::new(JSON, encode(&self.body, is_pretty)) }
+    }
+}
+
+/// The filter expression of a request. `Err` is a refusal.
+pub(super) fn expression(what: &Local, request: &Request) -> Result<Option<Expression>, Response> {
+    match what {
+        Local::Services => params::expression(request, Shape::Service),
+        Local::Checks => params::expression(request, Shape::Check),
+        _ => Ok(None),
+    }
+}
+
+/// `Err` is a response with another status than 200.
 pub(super) fn respond(
     what: &Local,
     request: &Request,
+    filter: Option<&Expression>,
     from: &Sources<'_>,
     cx: &Cx<'_>,
 ) -> Result<Response, Response> {
     let context = Context { has_indexes: false, ..Context::new(&from.discovery.index.entries, cx) };
     let (own, view) = (cx.node.local_member(), from.view);
     let is_known = || cx.stale_services().map_or(Ok(()), |reason| Err(refuse(503, reason.text())));
+    // An agent that does not know its cluster cannot know that it has no store.
+    let servers =
+        || Servers::of_store(view, cx).map_or_else(|| is_known().map(|()| Servers::this_agent(cx)), Ok);
+    let selects = |element: Element<'_>| filter.is_none_or(|filter| filter.selects(element));
+
     let body = match what {
-        Local::Agent => agent(&own, context, cx),
+        Local::Agent => agent(&own, context, view, cx),
         Local::Datacenters => json!([context.datacenter]),
-        Local::Leader => is_known().map(|()| json!(cx.settings.advertised()))?,
-        Local::Peers => is_known().map(|()| json!([cx.settings.advertised()]))?,
+        Local::Leader => json!(servers()?.leader_text()),
+        Local::Peers => json!(servers()?.peers),
         Local::WanMembers => json!([]),
         Local::HealthById(_) | Local::HealthByName(_) => return health(what, request, (&own, context), view),
         Local::Members => {
             is_known()?;
             cx.node.members().map(|member| context.member(&member)).collect()
         }
-        Local::Services => json!(
-            endpoints(view)?
-                .iter()
-                .map(|one| (tags::id(one), service(one, (&own, context), view)))
-                .collect::<SortedMap<_, _>>()
-        ),
-        Local::Service(id) => {
-            let found = endpoints(view)?.into_iter().find(|one| one.id == native_id(id));
-            json!(service(&found.ok_or_else(|| unknown(id))?, (&own, context), view))
+        Local::Services => {
+            let endpoints = endpoints(view)?;
+            let mut all: SortedMap<_, _> =
+                endpoints.iter().map(|one| (tags::id(one), service(one, (&own, context), view))).collect();
+            all.retain(|_, service| selects(Element { service: Some(service), ..Element::default() }));
+            json!(all)
         }
         Local::Checks => {
             let endpoints = endpoints(view)?;
-            let all = checks(endpoints.iter().map(Some).chain([None]), (&own, context), view);
+            let mut all = checks(endpoints.iter().map(Some).chain([None]), (&own, context), view);
+            all.retain(|check| {
+                selects(Element { checks: std::slice::from_ref(check), ..Element::default() })
+            });
             json!(all.into_iter().map(|check| (check.id.clone(), check)).collect::<SortedMap<_, _>>())
         }
     };
     Ok(Response::new(JSON, encode(&body, request.parameter("pretty").is_some())))
+}
+
+/// The instance with this ID. `Err` says that there is none.
+pub(super) fn hashed_service(id: &str, from: &Sources<'_>, cx: &Cx<'_>) -> Result<HashedService, Response> {
+    let context = Context { has_indexes: false, ..Context::new(&from.discovery.index.entries, cx) };
+    let (endpoint, _) = find(id, from.view)?.ok_or_else(|| unknown(id))?;
+
+    let mut body = json!(service(&endpoint, (&cx.node.local_member(), context), from.view));
+    let hash = format!("{:016x}", xxh64(&encode(&body, false), 0));
+    body["ContentHash"] = hash.as_str().into();
+    Ok(HashedService { body, hash })
 }
 
 /// A registration reads back as it was sent.
@@ -151,7 +194,16 @@ fn endpoints(view: View<'_>) -> Result<Vec<Endpoint>, Response> {
     Ok(all.map(|(endpoint, _)| endpoint).collect())
 }
 
-pub(super) fn starting() -> Response {
+/// The instance with this ID and its source, if this host has it.
+pub(super) fn find<'a>(id: &str, view: View<'a>) -> Result<Option<(Endpoint, &'a Source)>, Response> {
+    let health = view.features.health.report();
+    if !health.knows_instances() {
+        return Err(starting());
+    }
+    Ok(health.instance(&native_id(id)))
+}
+
+fn starting() -> Response {
     refuse(503, StaleReason::AwaitingInstances.text())
 }
 
@@ -159,10 +211,11 @@ pub(super) fn unknown(id: &str) -> Response {
     refuse(404, &format!("this host has no instance with the ID '{id}'"))
 }
 
-fn agent(own: &Member, context: Context<'_>, cx: &Cx<'_>) -> Value {
+fn agent(own: &Member, context: Context<'_>, view: View<'_>, cx: &Cx<'_>) -> Value {
+    let servers = Servers::of_store(view, cx).unwrap_or_else(|| Servers::this_agent(cx));
     let stats = json!({
         "build": {"version": VERSION, "villein": env!("CARGO_PKG_VERSION")},
-        "consul": {"acl": "disabled", "server": "false", "leader_addr": cx.settings.advertised()},
+        "consul": {"acl": "disabled", "server": "false", "leader_addr": servers.leader_text()},
         "serf_lan": {"members": cx.node.stats().members.to_string()},
     });
     json!({
@@ -171,6 +224,7 @@ fn agent(own: &Member, context: Context<'_>, cx: &Cx<'_>) -> Value {
             "NodeID": node_id(cx.node.name()), "Revision": "", "Server": false, "Version": VERSION,
         },
         "DebugConfig": {"ConnectEnabled": false, "GRPCPort": -1},
+        "Coord": cx.node.coordinate(&own.name).map(json::coordinate),
         "Member": context.member(own),
         "Stats": stats,
         "Meta": context.node(own).meta,

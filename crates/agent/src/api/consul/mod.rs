@@ -5,8 +5,11 @@
 
 mod cache;
 mod catalog;
+mod events;
+mod filter;
 mod json;
 mod keys;
+mod leader;
 mod local;
 mod params;
 mod register;
@@ -14,19 +17,23 @@ mod routes;
 mod store;
 mod tags;
 pub(crate) mod translate;
+mod watches;
 
+pub use self::filter::verify_filter;
 pub(super) use self::store::responses::KeyList;
 
 use self::cache::Cache;
+use self::events::{Events, UserEvent};
 use self::routes::{Next, Query};
+use self::watches::Watches;
 use super::http::permit::Permit;
 use super::http::response::{JSON, Response};
 use super::http::session::{Activity, Incoming, Session, of_largest_account};
 use super::http::transfer::Transfer;
 use crate::cx::Cx;
-use crate::cx::effect::Effect;
+use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::refusals::Refusals;
-use crate::cx::request::{KvClient, RegisterError, RequestId, Response as Outcome};
+use crate::cx::request::{KvClient, RegisterError, RequestId, RequestKind, Response as Outcome};
 use crate::io::{Conn, ConnEvent, ConnOp};
 use crate::limits::{CONSUL_CONNECTIONS, HTTP_SWEEP};
 use crate::model::problem::listed;
@@ -36,6 +43,7 @@ use crate::ops::discovery::index::Topic;
 use crate::ops::discovery::readers::Client;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use villein_core::member::Event;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
@@ -56,6 +64,8 @@ pub(crate) struct Consul {
     changing: SortedMap<u64, (Client, String)>,
     /// The requests that wait for the store.
     asking: SortedMap<u64, store::Call>,
+    watches: Watches,
+    events: Events,
     cache: Cache,
     /// Time at which idle connections and absent readers are looked for.
     sweep: Option<Instant>,
@@ -87,7 +97,9 @@ impl Consul {
     }
 
     fn is_blocked(&self, conn: u64) -> bool {
-        self.blocked.contains_key(&conn) || self.asking.get(&conn).is_some_and(|call| call.blocks)
+        self.blocked.contains_key(&conn)
+            || self.watches.contains(conn)
+            || self.asking.get(&conn).is_some_and(|call| call.blocks)
     }
 
     fn accept(&mut self, conn: u64, peer: SocketAddr, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
@@ -130,6 +142,16 @@ impl Consul {
             match next.inspect_err(|refusal| record(&origin(), refusal, cx)).unwrap_or_else(Next::Answer) {
                 Next::Answer(response) => self.answer(conn, response, has_body, from, cx),
                 Next::Read(query) => self.read(conn, query, from, cx),
+                Next::Watch(watch) if watch.is_current(&self.events, from, cx) => {
+                    self.watches.insert(conn, watch, cx.clock.now);
+                }
+                Next::Watch(watch) => {
+                    self.answer(conn, watch.response(&self.events, from, cx), has_body, from, cx);
+                }
+                Next::Fire(event) => {
+                    self.changing.insert(conn, origin());
+                    cx.command(ReplyTo::Client(client, RequestKind::Event), self.events.fire(conn, event));
+                }
                 Next::Store(request, call) => {
                     self.asking.insert(conn, call);
                     cx.emit(Effect::AskStore(KvClient::Api(client), Some(request)));
@@ -173,6 +195,11 @@ impl Consul {
             }
             // After an error, clients keep their lists. After an empty list, they drop everything.
             refuse(503, reason.text())
+        } else if catalog::is_missing(&query.read, index, cx) {
+            refuse(
+                404,
+                "this agent has no coordinate of that node: it is no member, or has not been probed yet",
+            )
         } else {
             let current = index.of(&query.topic);
             let body = self.cache.get(&query.read, current, || catalog::render(&query.read, index, cx));
@@ -200,14 +227,18 @@ impl Consul {
                 self.answer(conn, call.response(&outcome), call.has_body, from, cx);
                 return self.run(conn, from, cx);
             }
+            Outcome::Node(_, reply) => {
+                let Some(response) = self.events.on_fired(conn, &reply, cx.node.stats().event_time) else {
+                    return;
+                };
+                response
+            }
             Outcome::Done(Ok(())) => done(),
             Outcome::Unregistered(
                 RegisterError::Invalid | RegisterError::Conflict | RegisterError::Full,
                 why,
             ) => refuse(400, &why),
-            Outcome::Unregistered(RegisterError::Denied, why) => {
-                refuse(403, &format!("Permission denied: {why}"))
-            }
+            Outcome::Unregistered(RegisterError::Denied, why) => routes::denied(&why),
             Outcome::Unregistered(RegisterError::Unknown, why) => refuse(404, &why),
             Outcome::Unregistered(RegisterError::NotStored, why) | Outcome::Done(Err(why)) => {
                 refuse(500, &why)
@@ -221,8 +252,23 @@ impl Consul {
         self.run(conn, from, cx);
     }
 
+    /// Keeps a user event for `event/list`.
+    pub(crate) fn on_event(&mut self, event: &Event, now: Instant) {
+        if let Event::User { ltime, name, payload, .. } = event {
+            let event = UserEvent { name: name.clone(), payload: payload.clone().unwrap_or_default() };
+            self.events.on_event(event, *ltime);
+            self.watches.on_change(now);
+        }
+    }
+
+    /// Takes note that a registration or a container of this host may have changed.
+    pub(crate) fn on_instances_changed(&mut self, now: Instant) {
+        self.watches.on_change(now);
+    }
+
     /// Ends the requests and unfinished responses that the new settings do not allow.
     pub(crate) fn on_reload(&mut self, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
+        self.watches.on_change(cx.clock.now);
         let revoked = self.sessions.values().filter(|session| session.is_revoked(cx));
         for conn in revoked.map(|session| session.conn).collect::<Vec<_>>() {
             // A write gets no refusal, because it may still take effect.
@@ -245,6 +291,11 @@ impl Consul {
         if self.deadline(from.discovery).is_none_or(|due| due > now) {
             return;
         }
+        for (conn, watch) in self.watches.take_due(&self.events, from, cx) {
+            self.answer(conn, watch.response(&self.events, from, cx), watch.has_body, from, cx);
+            self.run(conn, from, cx);
+        }
+
         let index = &mut from.discovery.index;
         let changed = index.take_changed(cx);
         let mut due: Vec<u64> = self.by_timeout.range(..=(now, u64::MAX)).map(|(_, conn)| *conn).collect();
@@ -280,7 +331,7 @@ impl Consul {
             .by_timeout
             .first()
             .map(|(until, _)| discovery.index.deadline().map_or(*until, |due| due.min(*until)));
-        watched.into_iter().chain(self.sweep).min()
+        [watched, self.watches.deadline(), self.sweep].into_iter().flatten().min()
     }
 
     /// The section of `villein info`.
@@ -332,6 +383,7 @@ impl Consul {
             session.release(cx);
         }
         self.changing.remove(&conn);
+        self.watches.remove(conn);
         let blocked = self.unblock(conn).and_then(|query| query.subscription);
         from.discovery.readers.on_closed(conn, blocked.as_ref());
     }

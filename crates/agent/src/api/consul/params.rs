@@ -3,6 +3,7 @@
 //! Invariant: one that would change Consul's response is honoured or refused. Consul ignores all others, and so does this.
 
 use super::catalog::Filter;
+use super::filter::{Expression, Shape};
 use super::refuse;
 use crate::api::http::request::Request;
 use crate::api::http::response::Response;
@@ -32,11 +33,8 @@ pub(super) fn check(request: &mut Request, known: &[&str], cx: &Cx<'_>) -> Resul
                 (501, "Villein has no namespaces or partitions: use tags".to_owned())
             }
             b"filter" | b"peer" if value.is_empty() => continue,
-            b"filter" if known.is_empty() => {
-                (501, "Villein has no filter expressions: filter in the client".to_owned())
-            }
-            b"filter" => {
-                (501, format!("Villein has no filter expressions: this endpoint takes {}", known.join(", ")))
+            b"filter" if !known.contains(&"filter") => {
+                (501, "this endpoint takes no filter expression: filter in the client".to_owned())
             }
             b"segment" if !value.is_empty() && *value != "_all" => {
                 (501, "Villein has no network segments: use tags".to_owned())
@@ -78,7 +76,14 @@ pub(super) fn blocking(request: &Request) -> Result<(Option<u64>, Duration), Res
     Ok((index.transpose()?, wait.min(CONSUL_WAIT_MAX)))
 }
 
-pub(super) fn filter(request: &Request, cx: &Cx<'_>) -> Result<Filter, Response> {
+/// The parameter `filter`, for a response with elements of this shape. As in Consul, only the first one counts.
+pub(super) fn expression(request: &Request, shape: Shape) -> Result<Option<Expression>, Response> {
+    let text = request.parameters("filter").next().filter(|text| !text.is_empty());
+    let parsed = text.map(|text| Expression::parse(text, shape)).transpose();
+    parsed.map_err(|why| refuse(400, &format!("invalid filter: {why}")))
+}
+
+pub(super) fn filter(request: &Request, shape: Option<Shape>, cx: &Cx<'_>) -> Result<Filter, Response> {
     let pair = |text: &Text| {
         let mut parts = text.splitn(2, |byte| *byte == b':').map(Text::from);
         (parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
@@ -91,6 +96,7 @@ pub(super) fn filter(request: &Request, cx: &Cx<'_>) -> Result<Filter, Response>
         tags: request.parameters("tag").filter(|tag| !tag.is_empty()).map(Text::to_string).collect(),
         node_meta: request.parameters("node-meta").map(pair).collect(),
         near,
+        expression: shape.map(|shape| expression(request, shape)).transpose()?.flatten(),
     })
 }
 

@@ -25,8 +25,8 @@ use villein_rpc::internal::Register;
 use villein_sorted::internal::SortedMap;
 
 /// Keys of a check that make no difference here. Clients send those of other kinds of checks along.
-pub(super) const HARMLESS: [&str; 6] =
-    ["outputmaxsize", "shell", "grpcusetls", "h2pingusetls", "failuresbeforewarning", "serviceid"];
+pub(super) const HARMLESS: [&str; 5] =
+    ["outputmaxsize", "shell", "h2pingusetls", "failuresbeforewarning", "serviceid"];
 
 pub(super) fn status(name: &str) -> Option<Status> {
     match name {
@@ -111,11 +111,11 @@ fn consul_key(key: &str) -> &str {
     }
 }
 
-/// Parses the body of `agent/check/register`.
-pub(super) fn added_check(body: &[u8]) -> Result<InstanceChange, String> {
+/// Parses the body of `agent/check/register`. Returns the ID of the check's instance too, unless it belongs to the host.
+pub(super) fn added_check(body: &[u8]) -> Result<(Option<String>, ConsulCheck), String> {
     let mut keys = Keys::parse(body)?;
     let instance = keys.take::<Option<String>>("ServiceID")?.map(|id| native_id(&id));
-    Ok(InstanceChange::AddCheck(instance, ConsulCheck { is_added: true, ..check(keys, None)? }.into()))
+    Ok((instance, ConsulCheck { is_added: true, ..check(keys, None)? }))
 }
 
 /// Without a default, its ID is its name.
@@ -151,25 +151,31 @@ fn check(mut keys: Keys, default_id: Option<String>) -> Result<ConsulCheck, Stri
     Ok(check)
 }
 
-const ONE_KIND: &str = "the check needs exactly one of 'HTTP', 'TCP' and 'TTL'";
+const ONE_KIND: &str = "the check needs exactly one of 'HTTP', 'TCP', 'GRPC' and 'TTL'";
 
-/// Takes the keys of an HTTP or TCP check. The URL is empty if it is neither.
+/// Takes the keys of an HTTP, TCP or gRPC check. The URL is empty if it is none of them.
 pub(super) fn probe(keys: &mut Keys) -> Result<ProbeSpec, String> {
     let (method, mut headers): (String, SortedMap<String, Vec<String>>) =
         (keys.take("Method")?, keys.take("Header")?);
     let is_head = method.eq_ignore_ascii_case("HEAD");
-    let url = match (keys.take::<Option<String>>("HTTP")?, keys.take::<Option<String>>("TCP")?) {
-        (Some(_), Some(_)) => return Err(ONE_KIND.to_owned()),
-        (Some(_), None) if !(is_head || method.is_empty() || method.eq_ignore_ascii_case("GET")) => {
+    let grpc_scheme = if keys.take("GRPCUseTLS")? { "grpcs" } else { "grpc" };
+    let [http, tcp, grpc] = ["HTTP", "TCP", "GRPC"].map(|key| keys.take::<Option<String>>(key));
+    let http = http?;
+    if http.is_none() {
+        headers.clear();
+    }
+
+    let url = match (http, tcp?, grpc?) {
+        (Some(_), None, None) if !(is_head || method.is_empty() || method.eq_ignore_ascii_case("GET")) => {
             return Err(
                 "'Method' must be GET or HEAD: for another one, use curl in a configuration file".to_owned()
             );
         }
-        (Some(url), None) => without_credentials(url, &mut headers),
-        (None, address) => {
-            headers.clear();
-            address.map(|address| format!("tcp://{address}")).unwrap_or_default()
-        }
+        (Some(url), None, None) => without_credentials(url, &mut headers),
+        (None, Some(address), None) => format!("tcp://{address}"),
+        (None, None, Some(target)) => format!("{grpc_scheme}://{target}"),
+        (None, None, None) => String::new(),
+        _ => return Err(ONE_KIND.to_owned()),
     };
     // A check always closes its connection.
     headers.retain(|name, _| !name.eq_ignore_ascii_case("Connection"));
@@ -268,7 +274,9 @@ mod tests {
                 r#", "Check": {"Args": ["true"], "Interval": "1s"}"#,
                 "'Args' is not supported: script checks are refused",
             ),
-            (r#", "Check": {"GRPC": ":80"}"#, "'GRPC' is not supported: use a TCP check"),
+            (r#", "Check": {"GRPC": ":80"}"#, r#"url: "grpc://:80""#),
+            (r#", "Check": {"GRPC": "a:80/b.C", "GRPCUseTLS": true}"#, r#"url: "grpcs://a:80/b.C""#),
+            (r#", "Check": {"GRPC": ":80", "TCP": ":80"}"#, "the check needs exactly one of"),
             (r#", "Check": {"HTTP": "http://localhost/", "Method": "POST"}"#, "'Method' must be GET or HEAD"),
             (r#", "Check": {"HTTP": "http://localhost/", "Body": "a"}"#, "'Body' is not supported"),
             (
@@ -290,12 +298,12 @@ mod tests {
     proptest! {
         #[test]
         fn checks_cannot_run_commands(
-            key in "HTTP|TCP|Args|Script",
+            key in "HTTP|TCP|GRPC|Args|Script",
             value in "(http://|tcp://|sh )?(localhost|10.0.0.9)?(:80|:81)?[a-z0-9:/@.#? ]{0,6}",
         ) {
             let checks = registration(&format!(r#", "Check": {{"{key}": "{value}"}}"#)).unwrap_or_default().1;
             for rule in checks.iter().filter_map(|check| registration::consul_check(check, None).ok()) {
-                prop_assert!(matches!(rule.method, Method::Http(..) | Method::Tcp(_)) && rule.options.is_untrusted);
+                prop_assert!(matches!(rule.method, Method::Http(..) | Method::Tcp(_) | Method::Grpc(_)) && rule.options.is_untrusted);
             }
         }
     }

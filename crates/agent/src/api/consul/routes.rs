@@ -1,19 +1,22 @@
 //! What a request means: its route, the permission that it needs, and what is refused.
 
 use super::catalog::{Read, Resource};
+use super::events::UserEvent;
 use super::local::{self, Local};
+use super::watches::{Subject, Watch};
 use super::{Sources, done, params, refuse, register, store};
 use crate::api::access::Need;
 use crate::api::http::access;
 use crate::api::http::permit::Right;
 use crate::api::http::request::{Method, Request};
 use crate::api::http::response::Response;
-use crate::client::drain::Target;
 use crate::config::entry::service::Source;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
-use crate::cx::request::{self, CheckChange, InstanceChange, KeptChecks, RequestId};
-use crate::model::drain::DrainReason;
+use crate::cx::request::{
+    CheckAccess, CheckChange, HostChecks, InstanceChange, KeptChecks, Maintenance, RequestId,
+};
+use crate::model::drain::{DrainKind, DrainReason, INSTANCE_MARK};
 use crate::model::service::ServiceName;
 use crate::model::service::check_state::Status;
 use crate::model::service::endpoint::native_id;
@@ -30,6 +33,9 @@ use villein_core::time::Duration;
 pub(super) enum Next {
     Answer(Response),
     Read(Query),
+    Watch(Watch),
+    /// Answer when the node has fired this.
+    Fire(UserEvent),
     /// Answer when the agent has applied this.
     Change(Effect),
     /// Answer when the store has.
@@ -40,11 +46,12 @@ impl Next {
     /// The right on which the client gets data; `None` if it only learns the outcome of its change.
     pub(super) fn right(&self) -> Option<Right> {
         match self {
-            Next::Change(_) => None,
+            Next::Change(_) | Next::Fire(_) => None,
+            Next::Watch(Watch { subject: Subject::Events { .. }, .. }) => Some(Right::Events),
             Next::Store(ask, call) if !call.grant.is_empty() => {
                 Some(Right::Keys(call.grant.used_by(&ask.request)))
             }
-            Next::Answer(_) | Next::Read(_) | Next::Store(..) => Some(Right::Catalog),
+            Next::Answer(_) | Next::Read(_) | Next::Watch(_) | Next::Store(..) => Some(Right::Catalog),
         }
     }
 }
@@ -66,6 +73,10 @@ pub(super) struct Query {
 enum Route {
     Cluster(Resource),
     Local(Local),
+    /// The instance of this host with this ID.
+    Service(String),
+    ListEvents,
+    FireEvent,
     Register,
     Deregister(String),
     RegisterCheck,
@@ -80,32 +91,37 @@ enum Route {
 fn route(path: &[&str]) -> Option<(Route, &'static [&'static str])> {
     use Route::{Cluster, Heartbeat};
     let service = |name: &str| ServiceName(name.to_owned());
-    let checks = |status| (Cluster(Resource::Checks(status)), &["node-meta", "near"][..]);
+    let checks = |status| (Cluster(Resource::Checks(status)), &["filter", "node-meta", "near"][..]);
     Some(match *path {
+        ["event", "fire", _, ..] => (Route::FireEvent, &["node", "service", "tag"]),
         [.., ""] => return None,
-        ["catalog", "services"] => (Cluster(Resource::Services), &["node-meta"]),
+        ["event", "list"] => (Route::ListEvents, &["name"]),
+        ["coordinate", "nodes"] => (Cluster(Resource::Coordinates), &["node-meta"]),
+        ["coordinate", "node", name] => (Cluster(Resource::NodeCoordinate(name.into())), &[]),
+        ["catalog", "services"] => (Cluster(Resource::Services), &["filter", "node-meta"]),
         ["catalog", "service", name] => {
-            (Cluster(Resource::Service(service(name))), &["tag", "node-meta", "near"])
+            (Cluster(Resource::Service(service(name))), &["filter", "tag", "node-meta", "near"])
         }
-        ["catalog", "nodes"] => (Cluster(Resource::Nodes), &["node-meta", "near"]),
-        ["catalog", "node", name] => (Cluster(Resource::Node(name.into())), &[]),
-        ["catalog", "node-services", name] => (Cluster(Resource::NodeServices(name.into())), &[]),
+        ["catalog", "nodes"] => (Cluster(Resource::Nodes), &["filter", "node-meta", "near"]),
+        ["catalog", "node", name] => (Cluster(Resource::Node(name.into())), &["filter"]),
+        ["catalog", "node-services", name] => (Cluster(Resource::NodeServices(name.into())), &["filter"]),
         ["catalog", "datacenters"] => (Route::Local(Local::Datacenters), &[]),
-        ["health", "service", name] => {
-            (Cluster(Resource::ServiceHealth(service(name))), &["passing", "tag", "node-meta", "near"])
-        }
+        ["health", "service", name] => (
+            Cluster(Resource::ServiceHealth(service(name))),
+            &["filter", "passing", "tag", "node-meta", "near"],
+        ),
         ["health", "checks", name] => {
-            (Cluster(Resource::ServiceChecks(service(name))), &["node-meta", "near"])
+            (Cluster(Resource::ServiceChecks(service(name))), &["filter", "node-meta", "near"])
         }
-        ["health", "node", name] => (Cluster(Resource::NodeChecks(name.into())), &[]),
+        ["health", "node", name] => (Cluster(Resource::NodeChecks(name.into())), &["filter"]),
         ["health", "state", "any"] => checks(None),
         ["health", "state", status] => checks(Some(register::status(status)?)),
         ["status", "leader"] => (Route::Local(Local::Leader), &[]),
         ["status", "peers"] => (Route::Local(Local::Peers), &[]),
         ["agent", "self"] => (Route::Local(Local::Agent), &[]),
         ["agent", "members"] => (Route::Local(Local::Members), &["wan"]),
-        ["agent", "services"] => (Route::Local(Local::Services), &[]),
-        ["agent", "checks"] => (Route::Local(Local::Checks), &[]),
+        ["agent", "services"] => (Route::Local(Local::Services), &["filter"]),
+        ["agent", "checks"] => (Route::Local(Local::Checks), &["filter"]),
         ["agent", "maintenance"] => (Route::Maintenance(None), &["enable", "reason"]),
         ["agent", "health", "service", "id", _, ..] => {
             (Route::Local(Local::HealthById(path[4..].join("/"))), &["format"])
@@ -120,7 +136,7 @@ fn route(path: &[&str]) -> Option<(Route, &'static [&'static str])> {
         ["agent", "service", "maintenance", _, ..] => {
             (Route::Maintenance(Some(path[3..].join("/"))), &["enable", "reason"])
         }
-        ["agent", "service", _, ..] => (Route::Local(Local::Service(path[2..].join("/"))), &[]),
+        ["agent", "service", _, ..] => (Route::Service(path[2..].join("/")), &["hash"]),
         ["agent", "check", "pass", _, ..] => {
             (Heartbeat(path[3..].join("/"), Some(Status::Passing)), &["note"])
         }
@@ -141,9 +157,6 @@ fn unsupported(path: &[&str]) -> Option<&'static str> {
         ["catalog", "register" | "deregister"] => {
             "each host owns its instances: use /v1/agent/service/register there, with an Address for an external service"
         }
-        ["event", ..] => {
-            "Villein has events of its own: use 'villein event', or POST /v1/events/NAME at http_addr"
-        }
         ["query", ..] => {
             "Villein has no prepared queries: use /v1/health/service/NAME with tag and near, or DNS"
         }
@@ -157,7 +170,9 @@ fn unsupported(path: &[&str]) -> Option<&'static str> {
         ["operator" | "snapshot", ..] => {
             "Villein has no dedicated servers: see 'villein voters', and 'villein kv export' for a backup"
         }
-        ["coordinate", ..] => "use 'villein rtt', or the parameter near",
+        ["coordinate", "datacenters" | "update"] => {
+            "Villein has one datacenter, whose agents compute their own coordinates: use /v1/coordinate/nodes"
+        }
         ["agent", "join" | "leave" | "force-leave" | "reload" | "monitor" | "metrics", ..] => {
             "manage this agent with the 'villein' command; its metrics are at http_addr"
         }
@@ -180,6 +195,11 @@ pub(super) fn next(
     }
     let parts: Vec<String> = request.path.iter().map(Text::to_string).collect();
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
+    if parts == [""] {
+        // Load balancers probe this path, and need no token for it.
+        check_method(true, request.method)?;
+        return Ok(Next::Answer(refuse(200, "Consul Agent API, served by Villein\n")));
+    }
     let path = parts.strip_prefix(&["v1"]).unwrap_or_default();
     let (route, parameters) = route(path).ok_or_else(|| match unsupported(path) {
         Some(why) => refuse(501, why),
@@ -188,19 +208,51 @@ pub(super) fn next(
         }
         None => refuse(404, "no such endpoint in Villein's Consul API"),
     })?;
-    let is_read = matches!(route, Route::Cluster(_) | Route::Local(_));
-    // Clients send no token there even if they have one, and learn only this agent's address.
-    if !matches!(route, Route::Local(Local::Leader | Local::Peers)) {
-        permit(if is_read { Need::Read } else { Need::Register }, request, peer, cx)?;
-    }
+    authorize(&route, request, peer, cx)?;
+    let is_read =
+        matches!(route, Route::Cluster(_) | Route::Local(_) | Route::Service(_) | Route::ListEvents);
     check_method(is_read, request.method)?;
     params::check(request, parameters, cx)?;
     follow(route, request, body, (client, peer), from, cx)
 }
 
+/// Checks what the route alone says of the permission. For checks and maintenance, the rest depends on their subject.
+fn authorize(route: &Route, request: &Request, peer: SocketAddr, cx: &Cx<'_>) -> Result<(), Response> {
+    match route {
+        // Clients send no token there even if they have one, and learn only a few addresses.
+        Route::Local(Local::Leader | Local::Peers) => Ok(()),
+        Route::Cluster(_) | Route::Local(_) | Route::Service(_) => permit(Need::Read, request, peer, cx),
+        Route::ListEvents => access::check_events(request, peer, cx.settings).map_err(|why| denied(&why)),
+        Route::FireEvent => permit(Need::Change, request, peer, cx).map_err(|_| {
+            denied("an event runs handlers on all hosts, so it needs rpc_auth or the Unix socket")
+        }),
+        Route::RegisterCheck | Route::DeregisterCheck(_) | Route::Heartbeat(..) | Route::Maintenance(_)
+            if access::may_maintain(request, peer, cx.settings) =>
+        {
+            Ok(())
+        }
+        _ => permit(Need::Register, request, peer, cx),
+    }
+}
+
 pub(super) fn permit(need: Need, request: &Request, peer: SocketAddr, cx: &Cx<'_>) -> Result<(), Response> {
-    access::check_consul(request, peer, need, cx.settings)
-        .map_err(|why| refuse(403, &format!("Permission denied: {why}")))
+    access::check_consul(request, peer, need, cx.settings).map_err(|why| denied(&why))
+}
+
+pub(super) fn denied(why: &str) -> Response {
+    refuse(403, &format!("Permission denied: {why}"))
+}
+
+/// The checks that a client may add and change. It may begin the maintenance of the same subjects.
+fn check_access(request: &Request, peer: SocketAddr, cx: &Cx<'_>) -> CheckAccess {
+    let of_host = if permit(Need::Change, request, peer, cx).is_ok() {
+        HostChecks::All
+    } else if access::may_maintain(request, peer, cx.settings) {
+        HostChecks::OfLoopback
+    } else {
+        HostChecks::None
+    };
+    CheckAccess { of_registrations: permit(Need::Register, request, peer, cx).is_ok(), of_host }
 }
 
 fn follow(
@@ -211,55 +263,90 @@ fn follow(
     from: &Sources<'_>,
     cx: &Cx<'_>,
 ) -> Result<Next, Response> {
-    let (view, full_access) = (from.view, || permit(Need::Change, request, peer, cx));
+    let access = || check_access(request, peer, cx);
     let change = |change| Next::Change(Effect::ChangeInstance(client, change));
-    let change_check =
-        |id, how| change(InstanceChange::Check { id, change: how, has_full_access: full_access().is_ok() });
+    let change_check = |id, how| change(InstanceChange::Check { id, change: how, access: access() });
     let invalid = |why: String| refuse(400, &why);
     Ok(match route {
         Route::Cluster(resource) => Next::Read(query(resource, request, peer, cx)?),
         Route::Local(what) => {
             let is_wan = request.parameter("wan").is_some_and(|value| !value.is_empty());
             let what = if is_wan { Local::WanMembers } else { what };
+            let filter = local::expression(&what, request)?;
             // That an instance is missing or unhealthy is an answer, and no refusal.
-            Next::Answer(local::respond(&what, request, from, cx).unwrap_or_else(|response| response))
+            Next::Answer(
+                local::respond(&what, request, filter.as_ref(), from, cx).unwrap_or_else(|other| other),
+            )
         }
+        Route::Service(id) => {
+            let hash = request.parameter("hash").cloned();
+            let wait = if hash.is_some() { params::blocking(request)?.1 } else { Duration::ZERO };
+            watch(Subject::Service { id, hash }, wait, request)
+        }
+        Route::ListEvents => {
+            let (index, wait) = params::blocking(request)?;
+            let name = request.parameter("name").cloned().unwrap_or_default();
+            watch(Subject::Events { name, index }, wait, request)
+        }
+        Route::FireEvent => Next::Fire(UserEvent::of(request, body)?),
         Route::Register => {
             let replaces = params::flag(request, "replace-existing-checks")? == Some(true);
             let kept = if replaces { KeptChecks::None } else { KeptChecks::All };
             change(register::service(body, kept, cx.settings.node.addr.ip()).map_err(invalid)?)
         }
-        Route::RegisterCheck => match register::added_check(body).map_err(invalid)? {
-            InstanceChange::AddCheck(None, _) if full_access().is_err() => {
-                return Err(refuse(
-                    403,
-                    "Permission denied: a check without a ServiceID takes the whole host out of service, so it needs rpc_auth or the Unix socket",
-                ));
-            }
-            added => change(added),
-        },
+        Route::RegisterCheck => {
+            let (instance, check) = register::added_check(body).map_err(invalid)?;
+            change(InstanceChange::AddCheck { instance, check: check.into(), access: access() })
+        }
         Route::DeregisterCheck(id) => change_check(id, CheckChange::Remove),
         Route::Heartbeat(id, status) => {
             let note = request.parameter("note").map(Text::to_string).unwrap_or_default();
             change_check(id, register::heartbeat(status, note, body).map_err(invalid)?)
         }
         // As in Consul, removing what is not there succeeds.
-        Route::Deregister(id) if source(&id, view)?.is_none() => Next::Answer(done()),
-        Route::Deregister(id) => change(InstanceChange::Deregister(native_id(&id).into())),
+        Route::Deregister(id) if local::find(&id, from.view)?.is_none() => Next::Answer(done()),
+        Route::Deregister(id) => change(InstanceChange::DeregisterOne(native_id(&id))),
         Route::Maintenance(id) => {
-            let off = !params::flag(request, "enable")?
-                .ok_or_else(|| refuse(400, "add enable=true or enable=false"))?;
-            let found =
-                id.as_ref().map(|id| source(id, view)?.ok_or_else(|| local::unknown(id))).transpose()?;
-            if found != Some(&Source::Registration) {
-                full_access()?;
-            }
-            let target = id.map_or(Target::Host, |id| Target::Instance(native_id(&id).into()));
-            let reason = request.parameter("reason").map(|text| DrainReason::new(text));
-            let body = target.request(off, 0, &reason.unwrap_or_default());
-            Next::Change(Effect::Request(Box::new(request::Request { id: client, may_change: false, body })))
+            let maintenance = maintenance(id.as_deref(), request, access(), from.view, cx)?;
+            Next::Change(Effect::Maintenance(client, maintenance))
         }
     })
+}
+
+fn watch(subject: Subject, wait: Duration, request: &Request) -> Next {
+    let is_pretty = request.parameter("pretty").is_some();
+    Next::Watch(Watch { subject, wait, is_pretty, has_body: request.wants_body() })
+}
+
+/// The maintenance of the instance with this ID, or of the host.
+fn maintenance(
+    id: Option<&str>,
+    request: &Request,
+    access: CheckAccess,
+    view: View<'_>,
+    cx: &Cx<'_>,
+) -> Result<Maintenance, Response> {
+    let begins =
+        params::flag(request, "enable")?.ok_or_else(|| refuse(400, "add enable=true or enable=false"))?;
+    let found = id.map(|id| local::find(id, view)?.ok_or_else(|| local::unknown(id))).transpose()?;
+
+    let is_registration = matches!(found, Some((_, Source::Registration))) && access.of_registrations;
+    let kind = match access.of_host {
+        _ if is_registration && cx.settings.dynamic.has_exact_registrations => DrainKind::OneRegistration,
+        _ if is_registration => DrainKind::Ordinary,
+        HostChecks::All => DrainKind::Ordinary,
+        HostChecks::OfLoopback => DrainKind::ByLoopback,
+        HostChecks::None => {
+            return Err(denied(&format!(
+                "maintenance of the host, a container or a configured service {}",
+                HostChecks::REQUIREMENT
+            )));
+        }
+    };
+
+    let target = found.map(|(endpoint, _)| format!("{INSTANCE_MARK}{}", endpoint.id).into());
+    let reason = request.parameter("reason").map(|text| DrainReason::new(text)).unwrap_or_default();
+    Ok(Maintenance { target, begins, reason, kind })
 }
 
 pub(super) fn check_method(is_read: bool, method: Method) -> Result<(), Response> {
@@ -271,13 +358,6 @@ pub(super) fn check_method(is_read: bool, method: Method) -> Result<(), Response
     Err(Response { headers: allowed.into(), ..refuse(405, why) })
 }
 
-/// Where the instance with this ID comes from, if this host has it.
-fn source<'a>(id: &str, view: View<'a>) -> Result<Option<&'a Source>, Response> {
-    let (mut all, id) =
-        (view.features.health.report().instances().ok_or_else(local::starting)?, native_id(id));
-    Ok(all.find(|(endpoint, _)| endpoint.id == id).map(|(_, source)| source))
-}
-
 fn query(resource: Resource, request: &Request, peer: SocketAddr, cx: &Cx<'_>) -> Result<Query, Response> {
     let ((index, wait), topic) = (params::blocking(request)?, resource.topic());
     let subscription = resource.shows_drains().then(|| Subscription {
@@ -286,11 +366,8 @@ fn query(resource: Resource, request: &Request, peer: SocketAddr, cx: &Cx<'_>) -
         shape: params::shape(request),
         is_watch: index.is_some() || request.parameter("wait").is_some(),
     });
-    let read = Read {
-        resource,
-        filter: params::filter(request, cx)?,
-        is_pretty: request.parameter("pretty").is_some(),
-    };
+    let filter = params::filter(request, resource.shape(), cx)?;
+    let read = Read { resource, filter, is_pretty: request.parameter("pretty").is_some() };
     Ok(Query { read, topic, index, wait, has_body: request.wants_body(), subscription })
 }
 

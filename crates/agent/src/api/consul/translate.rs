@@ -312,13 +312,19 @@ impl Translator {
         keys.finish(&[&HARMLESS[..], &["notes"]].concat())?;
         let mut entry = match (&command, service) {
             _ if command.is_none() == probe.url.is_empty() => {
-                return Err("it needs exactly one of args, http and tcp".to_owned());
+                return Err("it needs exactly one of args, http, tcp and grpc".to_owned());
             }
             (Some(line), Some(_)) => json!({"id": id, "name": name, "check": line}),
             (None, Some(_)) => url_check(&probe, json!({"id": id, "name": name})),
-            (None, None) if probe.url.starts_with("tcp://") => {
+            (None, None)
+                if probe.url.starts_with("grpcs://")
+                    && (probe.tls_skip_verify || !probe.tls_server_name.is_empty()) =>
+            {
+                return Err("a check of the host has no TLS options: make it a check of a service".to_owned());
+            }
+            (None, None) if probe.url.starts_with("tcp://") || probe.url.starts_with("grpc") => {
                 // Without a host, Consul connects to loopback, and Villein to the advertised address.
-                json!({"name": shown, "check": probe.url.replace("tcp://:", "tcp://localhost:")})
+                json!({"name": shown, "check": probe.url.replacen("://:", "://localhost:", 1)})
             }
             (_, None) => {
                 json!({"name": shown, "command": command.clone().unwrap_or_else(|| as_command(&probe))})
@@ -392,14 +398,17 @@ fn watch_alternative(kind: &str) -> &'static str {
 
 fn url_check(probe: &ProbeSpec, mut entry: Value) -> Value {
     entry["check"] = json!(probe.url);
-    if !probe.url.starts_with("tcp://") {
+    if probe.url.starts_with("tcp://") || probe.url.starts_with("grpc://") {
+        return entry;
+    }
+    if !probe.url.starts_with("grpcs://") {
         // A warning counts as healthy.
         entry["statuses"] = json!("200-299,429");
         entry["headers"] = json!(probe.headers);
         entry["follow_redirects"] = json!(probe.follows_redirects);
-        entry["tls_skip_verify"] = json!(probe.tls_skip_verify);
-        entry["tls_server_name"] = json!(probe.tls_server_name);
     }
+    entry["tls_skip_verify"] = json!(probe.tls_skip_verify);
+    entry["tls_server_name"] = json!(probe.tls_server_name);
     entry
 }
 
@@ -502,7 +511,14 @@ mod tests {
                 r#"{"service": {"name": "a", "check": {"ttl": "9s"}}}"#,
                 "f: service 'a': check: left out: a file cannot have a TTL",
             ),
-            (r#"{"check": {"id": "g", "grpc": ":1"}}"#, "f: check 'g': left out: 'grpc' is not supported"),
+            (
+                r#"{"check": {"id": "g", "h2ping": ":1"}}"#,
+                "f: check 'g': left out: 'h2ping' is not supported",
+            ),
+            (
+                r#"check { id = "g" grpc = ":1" grpc_use_tls = true tls_skip_verify = true }"#,
+                "f: check 'g': left out: a check of the host has no TLS options",
+            ),
             (
                 r#"{"check": {"id": "c", "tcp": ":1", "service_id": "x"}}"#,
                 "f: check 'c': left out: no file has its service 'x'",
@@ -534,6 +550,20 @@ mod tests {
     fn host_check_of_a_port_needs_no_program() {
         let (config, _) = run(&[r#"check { name = "ssh" tcp = ":22" }"#]);
         assert_eq!(config["checks"][0]["check"], "tcp://localhost:22");
+    }
+
+    #[test]
+    fn grpc_checks_become_urls() {
+        let (config, result) = run(&[
+            r#"check { name = "sidecar" grpc = ":9001" }"#,
+            r#"service { name = "a" port = 1 check { grpc = "localhost:1/a.B" grpc_use_tls = true tls_skip_verify = true } }"#,
+        ]);
+        assert_eq!(config["checks"][0]["check"], "grpc://localhost:9001");
+        assert_eq!(
+            config["services"][0]["checks"],
+            json!([{"check": "grpcs://localhost:1/a.B", "tls_skip_verify": true, "every": "5s", "failures": 1}])
+        );
+        assert_eq!(result.omitted, [""; 0]);
     }
 
     #[test]
@@ -574,7 +604,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn result_is_always_valid(name in "[aA_. ]{0,3}", id in "[aA/]{0,2}", key in "http|tcp|script|ttl", value in "(http://)?[a:1/@ ]{0,5}") {
+        fn result_is_always_valid(name in "[aA_. ]{0,3}", id in "[aA/]{0,2}", key in "http|tcp|grpc|script|ttl", value in "(http://)?[a:1/@ ]{0,5}") {
             let check = json!({"id": id, key: value});
             let file = json!({"services": [{"name": name, "id": id, "checks": [check, check]}, {"name": "a"}], "checks": [check, check]});
             prop_assert_eq!(validate(&run(&[&file.to_string()]).0), Ok(()));

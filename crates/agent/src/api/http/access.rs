@@ -1,7 +1,7 @@
 //! Permissions of HTTP clients.
 //!
 //! On the Unix socket, the file mode controls access. Over TCP, loopback clients may read as long as no token is configured;
-//! all other reads, and all writes, need a token, except what `http_register_loopback` allows.
+//! all other reads, and all writes, need a token, except what `http_register_loopback` and `consul_maintenance_loopback` allow.
 //!
 //! Any web site can make a browser send requests to this machine. So the
 //! `Host` header must name this host, and cross-origin requests are refused.
@@ -151,6 +151,24 @@ pub(crate) fn check_consul(
         };
         with_loopback_hint(why, peer, need == Need::Read || need == Need::Register)
     })
+}
+
+/// Checks a request for the user events of the Consul API. `Err` is the reason.
+///
+/// Payloads are meant for handlers, so this needs the right to read the agent's own API, and not only the catalog.
+pub(crate) fn check_events(request: &Request, peer: SocketAddr, settings: &Settings) -> Result<(), String> {
+    check_consul(request, peer, Need::Read, settings)?;
+    if is_on_socket(peer) || authorize(request, peer, Need::Read, settings).is_ok() {
+        return Ok(());
+    }
+    Err("listing events needs http_read_token, rpc_auth or the Unix socket".to_owned())
+}
+
+/// Whether a client of the Consul API may take this host out of service without a token.
+pub(crate) fn may_maintain(request: &Request, peer: SocketAddr, settings: &Settings) -> bool {
+    settings.dynamic.consul_maintenance_loopback
+        && is_local_program(request, peer)
+        && check_origin(request, settings).is_ok()
 }
 
 fn may_register_freely(peer: SocketAddr, settings: &Settings) -> bool {

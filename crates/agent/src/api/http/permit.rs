@@ -20,6 +20,8 @@ pub(crate) enum Right {
     Native(Need),
     /// To read the catalog of the Consul API.
     Catalog,
+    /// To list user events there.
+    Events,
     Keys(Grant),
 }
 
@@ -47,6 +49,7 @@ impl Permit {
         match &self.right {
             Right::Native(need) => access::check(request, peer, *need, settings).is_ok(),
             Right::Catalog => access::check_consul(request, peer, Need::Read, settings).is_ok(),
+            Right::Events => access::check_events(request, peer, settings).is_ok(),
             Right::Keys(used) => access::grant(request, peer, settings).includes(used),
         }
     }

@@ -123,6 +123,7 @@ impl Test {
             Method::Accepts(_) | Method::Nothing | Method::Reported(_) => {
                 unreachable!("only registrations and containers have these")
             }
+            Method::Grpc(_) => unreachable!("it has been refused"),
             Method::Tcp(url) => (String::new(), url),
             Method::Http(url, _) => {
                 let (slash, path) = (if url.path.starts_with('/') { "" } else { "/" }, &url.path);

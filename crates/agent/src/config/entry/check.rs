@@ -1,4 +1,4 @@
-//! Parses health checks: a command, an HTTP request, a TCP connection, or a listening port.
+//! Parses health checks: a command, an HTTP request, a gRPC call, a TCP connection, or a listening port.
 //!
 //! The driver only performs the probe. The request and the interpretation of the response are defined here.
 
@@ -6,9 +6,11 @@ use super::Entry;
 use super::http_check::HttpCheck;
 use crate::config::diagnostic::Diagnostic;
 use crate::config::raw::RawCheck;
-use crate::limits::CHECK_PAUSE;
+use crate::io::GrpcCall;
+use crate::limits::{CHECK_PAUSE, GRPC_TARGET};
 use crate::model::service::check_state::CheckIdentity;
 use crate::model::service::consul_check::Heartbeat;
+use crate::text::escape;
 use crate::text::secrets::hide_credentials;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::text::Text;
@@ -23,6 +25,8 @@ pub enum Method {
     Tcp(Url),
     /// Sends a `GET` request.
     Http(Url, HttpCheck),
+    /// Asks for the health of the gRPC service that the path names, or of the whole server.
+    Grpc(Url),
     /// Asks the kernel whether something listens on this port.
     Listens(u16),
     /// Connects to this port, and fails if the connection is closed at once. Docker's proxy accepts every connection, and
@@ -57,11 +61,12 @@ impl Method {
         let Some((scheme, rest)) = url else {
             return Ok(if text.is_empty() { Method::Listens(port) } else { Method::Command(check.into()) });
         };
-        let is_tls = scheme.eq_ignore_ascii_case("https");
-        let is_http = is_tls || scheme.eq_ignore_ascii_case("http");
-        if !is_http && !scheme.eq_ignore_ascii_case("tcp") {
+        let is = |known: &str| scheme.eq_ignore_ascii_case(known);
+        let (is_http, is_grpc) = (is("http") || is("https"), is("grpc") || is("grpcs"));
+        let is_tls = is("https") || is("grpcs");
+        if !is_http && !is_grpc && !is("tcp") {
             return Err(format!(
-                "does not support {scheme}: write http://…, https://…, tcp://…, or a command such as \"curl -fsS URL\""
+                "does not support {scheme}: write http://…, https://…, tcp://…, grpc://…, or a command such as \"curl -fsS URL\""
             ));
         }
         if !rest.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -77,7 +82,10 @@ impl Method {
                     .to_owned(),
             );
         }
-        if !is_http && path.len() > 1 {
+        if is_grpc && rest.len() > GRPC_TARGET {
+            return Err(format!("is too long: a gRPC check has at most {GRPC_TARGET} bytes"));
+        }
+        if !is_http && !is_grpc && path.len() > 1 {
             return Err("has a path, which tcp:// does not support: remove it, or use http://".to_owned());
         }
         let usual = if is_tls { 443 } else { 80 };
@@ -96,7 +104,13 @@ impl Method {
             port,
             path: path.to_owned(),
         };
-        Ok(if is_http { Method::Http(url, HttpCheck::default()) } else { Method::Tcp(url) })
+        Ok(if is_http {
+            Method::Http(url, HttpCheck::default())
+        } else if is_grpc {
+            Method::Grpc(url)
+        } else {
+            Method::Tcp(url)
+        })
     }
 
     /// The method for the word `none` or `tcp`. Without a port, `tcp` is an ordinary command.
@@ -117,14 +131,24 @@ impl Method {
     /// stays a command if a shell could succeed with it.
     pub(crate) fn of_host_command(command: &[u8]) -> Method {
         let has_operator = command.iter().any(|byte| b"&;|".contains(byte));
-        match Method::of_duty(command) {
+        match Method::of_host(command) {
             Ok(method) if !has_operator => method,
             _ => Method::Command(command.into()),
         }
     }
 
-    /// Parses a check of a duty or of the host, which has no default port.
+    /// Parses a check of a duty. Its guard may be of an earlier release, which cannot make a gRPC call.
     pub(crate) fn of_duty(check: &[u8]) -> Result<Method, String> {
+        match Method::of_host(check)? {
+            Method::Grpc(_) => {
+                Err("cannot use gRPC in a duty: write a command such as grpc_health_probe".to_owned())
+            }
+            method => Ok(method),
+        }
+    }
+
+    /// Parses a check that has no default port.
+    pub(crate) fn of_host(check: &[u8]) -> Result<Method, String> {
         if Method::is_none(check) {
             return Ok(Method::Nothing);
         }
@@ -136,13 +160,14 @@ impl Method {
         }
     }
 
-    /// For the released interface, whose probes have no TLS.
+    /// For the released interface, whose probes have neither TLS nor gRPC.
     pub(crate) fn without_tls(self) -> Result<Method, String> {
         match self {
             Method::Http(Url { is_tls: true, .. }, _) => {
                 Err("does not support https: write http://…, tcp://…, or a command such as \"curl -fsS URL\""
                     .to_owned())
             }
+            Method::Grpc(_) => Err("does not support grpc: write tcp://…, or a command".to_owned()),
             method => Ok(method),
         }
     }
@@ -153,13 +178,15 @@ impl Method {
     }
 
     pub(crate) fn url_mut(&mut self) -> Option<&mut Url> {
-        if let Method::Http(url, _) | Method::Tcp(url) = self { Some(url) } else { None }
+        if let Method::Http(url, _) | Method::Tcp(url) | Method::Grpc(url) = self { Some(url) } else { None }
     }
 
     /// Evaluates the output of a probe on the host with the address `own`. `Err` is one line.
     pub fn judge(&self, output: &[u8], own: IpAddr) -> Result<(), String> {
         match self {
             Method::Http(_, http) => http.judge(output),
+            Method::Grpc(_) if output == GrpcCall::SERVING.as_bytes() => Ok(()),
+            Method::Grpc(_) => Err(format!("the gRPC health status is {}", escape::line(output))),
             Method::Listens(port) => {
                 let all = listeners(output, *port);
                 // Another address than `own` may be reached through NAT, so it is only a warning in `status`.
@@ -223,7 +250,7 @@ pub(crate) fn parse(spec: &RawCheck) -> Result<CheckRule, Diagnostic> {
     let given = |text: &Option<Text>| text.clone().filter(|text| !text.is_empty());
     let name = given(&spec.name).ok_or_else(|| Diagnostic::missing("name", "is missing"))?;
     let method = match (given(&spec.check), given(&spec.command)) {
-        (Some(check), None) => Method::of_duty(&check).map_err(|why| Diagnostic::fatal("check", why))?,
+        (Some(check), None) => Method::of_host(&check).map_err(|why| Diagnostic::fatal("check", why))?,
         (None, Some(command)) => Method::of_host_command(&command),
         (None, None) => return Err(Diagnostic::missing("command", "is missing")),
         (Some(_), Some(_)) => {
@@ -299,7 +326,7 @@ pub(crate) struct CheckRule {
     pub(crate) passes_initially: bool,
 }
 
-/// What an HTTP or TCP check does beyond a plain `GET` or connection.
+/// What an HTTP, gRPC or TCP check does beyond a plain `GET` or connection.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ProbeOptions {
     pub(crate) tls_skip_verify: bool,
@@ -370,6 +397,9 @@ mod tests {
             Ok(Method::Command(line)) => format!("runs {line}"),
             Ok(Method::Tcp(url)) => format!("connects to {}:{}", url.host, url.port),
             Ok(Method::Http(url, _)) => format!("gets {}:{}{}", url.host, url.port, url.path),
+            Ok(Method::Grpc(url)) => {
+                format!("calls {}:{}{}, TLS {}", url.host, url.port, url.path, url.is_tls)
+            }
             Ok(other) => format!("{other:?}"),
             Err(error) => format!("{} {}", error.key, error.reason),
         }
@@ -382,6 +412,8 @@ mod tests {
             (r#""port": 81, "address": "db.example", "check": "tcp""#, "connects to db.example:81"),
             (r#""port": 81, "checks": [{"check": "tcp"}]"#, "connects to :81"),
             (r#""port": 81, "check": "none""#, "Nothing"),
+            (r#""port": 81, "check": "grpc://""#, "calls :81, TLS false"),
+            (r#""port": 81, "check": "grpcs://localhost/a.B""#, "calls localhost:81/a.B, TLS true"),
             (r#""port": 81, "check": "tcp 81""#, "runs tcp 81"),
             (r#""port": 81, "check": "/health""#, "runs /health"),
             (r#""portless": true, "check": "tcp""#, "runs tcp"),
@@ -395,6 +427,7 @@ mod tests {
         for (keys, expected) in [
             (r#""check": "http://:81/up?a&b""#, "gets :81/up?a&b"),
             (r#""check": "true""#, "runs true"),
+            (r#""check": "grpc://:81/a""#, "calls :81/a, TLS false"),
             (r#""check": "none""#, "Nothing"),
             (r#""check": "tcp://db""#, "check has no port: add one, as in \"tcp://:80\""),
             (r#""check": "a", "command": "b""#, "check conflicts with 'command': remove one of them"),

@@ -120,7 +120,7 @@ impl fmt::Debug for HttpCheck {
 }
 
 /// Host and port as the URL has them, or those of the instance if it names no host.
-fn authority(url: &Url, own: IpAddr) -> String {
+pub(crate) fn authority(url: &Url, own: IpAddr) -> String {
     match (url.authority.is_empty() || url.authority.starts_with(':'), &*url.host) {
         (true, "") => SocketAddr::new(own, url.port).to_string(),
         (true, name) => format!("{name}:{}", url.port),

@@ -74,7 +74,7 @@ pub(crate) fn parse(
         if is_container && check.method.url_mut().is_some_and(|url| !url.authority.is_empty()) {
             return Err(Diagnostic::fatal(
                 "check",
-                "must be an HTTP path such as /health, or tcp, or none: a container cannot name another address or port",
+                "must be an HTTP path such as /health, or tcp, grpc or none: a container cannot name another address or port",
             ));
         }
     }
@@ -99,15 +99,18 @@ fn further_check(check: &RegisterCheck) -> Result<RawServiceCheck, Diagnostic> {
 
 /// A check as a configuration file would have it. It is never a command.
 fn check_url(check: &[u8]) -> Result<Option<Text>, Diagnostic> {
-    let is_url = ["http://", "https://", "tcp://"].iter().any(|scheme| check.starts_with(scheme.as_bytes()));
+    let is_url = ["http://", "https://", "tcp://", "grpc://", "grpcs://"]
+        .iter()
+        .any(|scheme| check.starts_with(scheme.as_bytes()));
     match check {
         b"" | b"none" => Ok(None),
         b"tcp" => Ok(Some("tcp://".into())),
+        b"grpc" | b"grpcs" => Ok(Some([check, b"://"].concat().into())),
         [b'/', ..] => Ok(Some([b"http://", check].concat().into())),
         _ if is_url => Ok(Some(check.into())),
         _ => Err(Diagnostic::fatal(
             "check",
-            "must be an HTTP path such as /health, a URL, tcp, or none: only a configuration file can name a command",
+            "must be an HTTP path such as /health, a URL, tcp, grpc, or none: only a configuration file can name a command",
         )),
     }
 }
@@ -145,10 +148,11 @@ fn consul_probe(name: String, probe: &ProbeSpec) -> Result<CheckRule, Diagnostic
             url.is_tls = probe.tcp_uses_tls;
             Method::Tcp(url)
         }
+        Ok(grpc @ Method::Grpc(_)) => grpc,
         _ => {
             return Err(Diagnostic::fatal(
                 "check",
-                "has no valid target: write http://HOST:PORT/PATH for HTTP, or HOST:PORT for TCP",
+                "has no valid target: write http://HOST:PORT/PATH for HTTP, HOST:PORT for TCP, or HOST:PORT/SERVICE for GRPC",
             ));
         }
     };
@@ -167,7 +171,7 @@ fn consul_probe(name: String, probe: &ProbeSpec) -> Result<CheckRule, Diagnostic
 }
 
 /// Resolves the names of this host in the target of a registered check. `Err` says why the target is not allowed. A check
-/// without an instance comes from a client with full access, and may name any host.
+/// without an instance may name any host: its client has full access, or can connect from this host itself.
 pub(crate) fn confine(
     rule: &mut CheckRule,
     instance: Option<&Endpoint>,
@@ -268,6 +272,7 @@ mod tests {
             (r#", "checks": [{"name": "a"}]"#, "'checks[0].check' is missing"),
             (r#", "checks": [{"check": "tcp://:81"}]"#, "web None None Tcp("),
             (r#", "portless": true"#, "'portless' contradicts"),
+            (r#", "check": "grpc""#, "web None None Grpc("),
             (r#", "check": "/a\r\nb""#, "'check' "),
             (r#", "address": "169.254.0.1""#, "'address' cannot be reached"),
             (r#", "address": "::ffff:127.0.0.1""#, "'address' cannot be reached"),
@@ -284,7 +289,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_check_runs_a_command_or_leaves_its_host(check in "(http://|tcp://|/|none|sh )?[a-z0-9:/@.#? ]{0,12}") {
+        fn no_check_runs_a_command_or_leaves_its_host(check in "(http://|tcp://|grpc://|/|none|sh )?[a-z0-9:/@.#? ]{0,12}") {
             let checks = vec![RegisterCheck { check: check.as_str().into(), ..RegisterCheck::default() }];
             let request = Register { name: "web".into(), port: 80, check: check.into(), checks, ..Register::default() };
             prop_assert_eq!(from_json(&to_json(&request)), Ok(request.clone()));

@@ -8,6 +8,7 @@ use crate::config::raw::{RawService, RawServiceCheck};
 use crate::limits::CHECKS_PER_INSTANCE;
 use crate::model::service::check_state::CheckIdentity;
 use crate::model::service::endpoint::{Endpoint, is_host_name, is_id};
+use crate::model::service::twin::Twin;
 use crate::model::service::{Service, ServiceName, State, is_name};
 use crate::model::tags::is_reserved;
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,8 @@ pub(crate) struct ServiceRule {
     /// Whether a failing check is normal on this host.
     pub(crate) may_fail: bool,
     pub(crate) source: Source,
+    /// Set for a registration that has or has had twins, so that it is announced under another ID than its own too.
+    pub(crate) twin: Option<Twin>,
 }
 
 /// Where an instance comes from.
@@ -46,6 +49,21 @@ pub(crate) enum Source {
 }
 
 impl ServiceRule {
+    /// The ID by which all but the Consul API know it.
+    pub(crate) fn instance_id(&self) -> &str {
+        self.twin.as_ref().map_or(&self.endpoint.id, |twin| &twin.instance)
+    }
+
+    /// Whether it must give way to one of these entries of the configuration.
+    pub(crate) fn is_shadowed_by(&self, files: &[ServiceRule]) -> bool {
+        files.iter().any(|file| [&*self.endpoint.id, self.instance_id()].contains(&&*file.endpoint.id))
+    }
+
+    /// The IDs under which an operator's drain takes it out of service.
+    pub(crate) fn drain_ids(&self) -> impl Iterator<Item = &str> {
+        [self.instance_id()].into_iter().chain(self.drained_with().skip(1).map(|main| &*main.id))
+    }
+
     /// The instances whose drains take this one out of service.
     pub(crate) fn drained_with(&self) -> impl Iterator<Item = &Endpoint> {
         let main = if let Source::Container { main, .. } = &self.source { main.as_deref() } else { None };
@@ -136,9 +154,16 @@ pub(super) fn parse_any(spec: &RawService) -> Result<ServiceRule, Diagnostic> {
     let (address, host_name) = address(&text(spec.address.as_ref()))?;
     let tags = spec.tags.iter().cloned().collect();
     let service = Service { name: name.to_string(), port, tags, state: State::Unknown };
-    let endpoint = Endpoint { id: id.to_string(), address, host_name, service, failure: None };
+    let endpoint =
+        Endpoint { id: id.to_string(), address, host_name, sent_address: None, service, failure: None };
     let checks = checks(spec, &endpoint)?;
-    Ok(ServiceRule { endpoint, checks, may_fail: spec.may_fail == Some(true), source: Source::File })
+    Ok(ServiceRule {
+        endpoint,
+        checks,
+        may_fail: spec.may_fail == Some(true),
+        source: Source::File,
+        twin: None,
+    })
 }
 
 fn text(value: Option<&Text>) -> String {

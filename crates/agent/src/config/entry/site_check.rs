@@ -52,7 +52,7 @@ pub(crate) fn parse(spec: &RawSiteCheck) -> Result<SiteCheck, Diagnostic> {
     }
 
     let check = given(&spec.check).ok_or_else(|| Diagnostic::missing("check", NO_URL))?;
-    let method = match Method::of_duty(&check) {
+    let method = match Method::of_host(&check) {
         Ok(Method::Http(url, _)) if !url.host.is_empty() => {
             Method::Http(url, HttpCheck::new(&spec.headers, spec.statuses.as_ref())?)
         }

@@ -22,7 +22,7 @@ const NO_OPS: [&str; 5] = [":", "echo", "logger", "printf", "true"];
 const CONTROL: [&str; 7] = ["exec", "exit", "kill", "return", "set", "trap", "wait"];
 
 /// The schemes of the built-in checks.
-const SCHEMES: [&str; 3] = ["http", "https", "tcp"];
+const SCHEMES: [&str; 5] = ["http", "https", "tcp", "grpc", "grpcs"];
 
 /// Rounds of corrections for one remedy. Each removes one mistake.
 const ROUNDS: usize = 8;
@@ -62,12 +62,12 @@ pub(super) fn lint(file: &RawConfig) -> Vec<(String, Flaw)> {
     }
     for (at, spec) in file.checks.iter().enumerate() {
         // What cannot be parsed has an error already.
-        let check = spec.check.as_deref().filter(|text| Method::of_duty(text).is_ok());
+        let check = spec.check.as_deref().filter(|text| Method::of_host(text).is_ok());
         add(format!("checks[{at}].check"), check.and_then(without_port));
         add(format!("checks[{at}].command"), spec.command.as_deref().and_then(of_host_command));
     }
     for (at, spec) in file.duties.iter().enumerate() {
-        add(format!("duties[{at}].check"), spec.check.as_deref().and_then(without_port));
+        add(format!("duties[{at}].check"), spec.check.as_deref().and_then(of_duty));
         add(format!("duties[{at}].leader_check"), spec.leader_check.as_deref().and_then(without_port));
     }
     found
@@ -86,10 +86,20 @@ fn of_service(text: Option<&[u8]>, port: Option<i64>) -> Option<Flaw> {
 }
 
 fn of_host_command(text: &[u8]) -> Option<Flaw> {
-    if Method::of_duty(text).is_ok_and(|method| method != Method::of_host_command(text)) {
+    if Method::of_host(text).is_ok_and(|method| method != Method::of_host_command(text)) {
         return Some(Flaw::new(
             "is run by a shell, because its URL has &, ; or |",
             "rename the key to 'check'",
+        ));
+    }
+    without_port(text)
+}
+
+fn of_duty(text: &[u8]) -> Option<Flaw> {
+    if matches!(Method::of_host(text), Ok(Method::Grpc(_))) {
+        return Some(Flaw::new(
+            "never passes, because a duty has no gRPC checks",
+            "write a command such as grpc_health_probe",
         ));
     }
     without_port(text)
@@ -106,7 +116,7 @@ pub fn flaw(text: &str, port: Option<u16>) -> Option<Flaw> {
         let Some(next) = mistake(&meant, port) else {
             let is_valid = match Method::of_service(meant.as_bytes(), port.unwrap_or(1)) {
                 Ok(Method::Command(_)) => Line::read(&meant).flaw.is_none(),
-                Ok(Method::Http(..) | Method::Tcp(_)) => true,
+                Ok(Method::Http(..) | Method::Tcp(_) | Method::Grpc(_)) => true,
                 _ => false,
             };
             return Some(Flaw::new(reason, if is_valid { proposal(&meant) } else { String::new() }));
@@ -134,7 +144,7 @@ pub fn as_built_in(key: &str, text: &str) -> Option<String> {
         let form = match word.as_str() {
             "none" => word,
             "tcp" if general(key) == "services.check" => word,
-            "tcp" => "tcp://:PORT".to_owned(),
+            "tcp" | "grpc" | "grpcs" => format!("{word}://:PORT"),
             scheme => format!("{scheme}://:PORT/PATH"),
         };
         return Some(format!("for the built-in check, write \"{form}\""));
@@ -183,8 +193,8 @@ fn mistake(text: &str, port: Option<u16>) -> Option<Mistake> {
     let method = match port {
         Some(port) => Method::of_service(text.as_bytes(), port),
         // The keyword lacks a port, as this URL does.
-        None if text == "tcp" => Method::of_duty(b"tcp://"),
-        None => Method::of_duty(text.as_bytes()),
+        None if text == "tcp" => Method::of_host(b"tcp://"),
+        None => Method::of_host(text.as_bytes()),
     };
     match method {
         Ok(Method::Command(_)) => of_command(text),
@@ -192,6 +202,9 @@ fn mistake(text: &str, port: Option<u16>) -> Option<Mistake> {
             of_url(if url.is_tls { "https" } else { "http" }, &url, port.unwrap_or(url.port))
         }
         Ok(Method::Tcp(url)) => of_url("tcp", &url, port.unwrap_or(url.port)),
+        Ok(Method::Grpc(url)) => {
+            of_url(if url.is_tls { "grpcs" } else { "grpc" }, &url, port.unwrap_or(url.port))
+        }
         Err(why) if port.is_none() => found(&format!("never passes, because it {why}"), String::new()),
         _ => None,
     }

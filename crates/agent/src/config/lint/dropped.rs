@@ -9,13 +9,14 @@ use crate::config::diagnostic::{Diagnostic, Severity};
 use crate::config::raw::{RawConfig, Record, Slot};
 
 /// Settings that grant access. Whoever tries to undo one of them believes that this access has ended.
-pub(super) const GRANTS: [&str; 12] = [
+pub(super) const GRANTS: [&str; 13] = [
     "http_addr",
     "http_hosts",
     "http_read_token",
     "http_register_token",
     "http_register_loopback",
     "consul_addr",
+    "consul_maintenance_loopback",
     "catalog_socket",
     "kv_tokens",
     "docker_image_labels",

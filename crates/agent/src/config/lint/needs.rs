@@ -110,6 +110,11 @@ pub(crate) const HTTP_PORT: Need = Need::new(
     |Context { config, .. }| has_tcp(&config.http_addr) || has_tcp(&config.consul_addr),
 );
 
+pub(crate) const CONSUL: Need =
+    Need::new("'consul_addr' or 'catalog_socket'", "set one of them", |context| {
+        serves_consul(context.config)
+    });
+
 pub(crate) const CONSUL_OR_DNS: Need = Need::new(
     "'consul_addr', 'catalog_socket' or 'dns_addr'",
     "set one of them",
@@ -193,9 +198,10 @@ pub(crate) const HTTP_CHECK: Need = Need::new("an HTTP check", "start 'check' wi
     context.checks.iter().any(|check| matches!(check.method, Method::Http(..)))
 });
 
-pub(crate) const HTTPS_CHECK: Need = Need::new("an HTTPS check", "start 'check' with https://", |context| {
-    context.checks.iter().any(may_use_tls)
-});
+pub(crate) const HTTPS_CHECK: Need =
+    Need::new("a check with TLS", "start 'check' with https:// or grpcs://", |context| {
+        context.checks.iter().any(may_use_tls)
+    });
 
 pub(crate) const DUTY_CHECK: Need =
     Need { what: "'check' or 'leader_check'", remedy: "add a check", ..CHECK };
@@ -256,5 +262,9 @@ fn has_events_file(config: &RawConfig) -> bool {
 
 /// A redirect can lead from HTTP to HTTPS.
 fn may_use_tls(check: &CheckRule) -> bool {
-    matches!(&check.method, Method::Http(url, _) if url.is_tls || check.options.follows_redirects)
+    match &check.method {
+        Method::Http(url, _) => url.is_tls || check.options.follows_redirects,
+        Method::Grpc(url) => url.is_tls,
+        _ => false,
+    }
 }

@@ -128,6 +128,7 @@ fn of_consul_check(entries: &[Entry]) -> String {
     };
     let check = (value("http").and_then(word))
         .or_else(|| Some(format!("tcp://{}", word(value("tcp")?)?)))
+        .or_else(|| Some(format!("grpc://{}", word(value("grpc")?)?)))
         .or_else(|| Some(command_line(&words(value("args")?)?)));
     let Some(check) = check else {
         return "write a command, or a URL that begins with http:// or tcp://".to_owned();
@@ -148,7 +149,7 @@ fn of_consul_check(entries: &[Entry]) -> String {
 fn of_service(value: &Json) -> Vec<String> {
     let port = match word(value).map(|text| (text.parse::<u16>(), Method::of_service(text.as_bytes(), 0))) {
         Some((Ok(port), _)) => return vec![format!("\"port\": {port}")],
-        Some((_, Ok(Method::Http(url, _) | Method::Tcp(url)))) => url.port.to_string(),
+        Some((_, Ok(Method::Http(url, _) | Method::Tcp(url) | Method::Grpc(url)))) => url.port.to_string(),
         _ => "PORT".to_owned(),
     };
     let check = matches!(value, Json::Text(_)).then(|| format!("\"check\": {}", written(value)));

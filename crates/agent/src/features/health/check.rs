@@ -18,7 +18,7 @@ use crate::limits::{
     CHECK_AWAITED, CHECK_FLAPPING, INSTANCE_WARM_UP, INSTANCE_WARM_UP_PAUSE, UNVERIFIED_CHECK,
 };
 use crate::model::mysql;
-use crate::model::service::check_state::{CheckState, Status};
+use crate::model::service::check_state::{CheckState, Schedule, Status};
 use crate::model::service::consul_check::Heartbeat;
 use crate::model::service::endpoint::Endpoint;
 use crate::text::escape;
@@ -200,6 +200,7 @@ impl Check {
             Method::Reported(_) => "ttl",
             Method::Command(_) => "script",
             Method::Http(..) => "http",
+            Method::Grpc(_) => "grpc",
             Method::Tcp(_) | Method::Listens(_) | Method::Accepts(_) => "tcp",
         };
         let output = match self.last.as_ref().map(|last| &last.outcome) {
@@ -211,7 +212,12 @@ impl Check {
         let (service, instance) =
             instance.map(|one| (one.service.name.clone(), one.id.clone())).unwrap_or_default();
         let (identity, status) = (self.rule.identity.clone(), self.status());
-        Some(CheckState { service, instance, identity, kind, status, output: output.to_owned() })
+        let schedule = self
+            .rule
+            .method
+            .runs()
+            .then_some(Schedule { every: self.rule.every, timeout: self.rule.timeout });
+        Some(CheckState { service, instance, identity, kind, schedule, status, output: output.to_owned() })
     }
 
     /// Begins a reason in a message about its instance.

@@ -10,7 +10,7 @@ use crate::cx::child::Command;
 use crate::limits::INSTANCE_FAILURE;
 use crate::model::service::State;
 use crate::model::service::check_state::Status;
-use crate::model::service::endpoint::{Endpoint, WARNING_TAG};
+use crate::model::service::endpoint::{Endpoint, WARNING_TAG, label};
 use std::net::IpAddr;
 use villein_core::time::Instant;
 
@@ -21,6 +21,8 @@ pub(super) struct LocalService {
     pub(super) checks: Vec<Check>,
     /// Whether the end of a drain waits for it: it was not failing when the drain began.
     pub(super) is_expected: bool,
+    /// The label of the one instance that it and its twins are.
+    pub(super) instance_label: String,
 }
 
 impl LocalService {
@@ -43,7 +45,8 @@ impl LocalService {
         for check in &mut checks {
             check.has_siblings = rule.checks.len() > 1;
         }
-        LocalService { is_expected: !checks.iter().any(|check| check.is_failing), rule, checks }
+        let is_expected = !checks.iter().any(|check| check.is_failing);
+        LocalService { is_expected, instance_label: instance_label(&rule), rule, checks }
     }
 
     /// The same instance with another rule. At another place, or in another run of its container, it is new.
@@ -76,7 +79,7 @@ impl LocalService {
             removed.abandon(abandoned);
         }
         self.is_expected |= has_moved && rule.source != Source::File;
-        LocalService { rule, ..self }
+        LocalService { instance_label: instance_label(&rule), rule, ..self }
     }
 
     pub(super) fn follow_reports(&mut self, abandoned: &mut Vec<Command>, cx: &mut Cx<'_>) {
@@ -141,6 +144,10 @@ impl LocalService {
         }
         endpoint
     }
+}
+
+fn instance_label(rule: &ServiceRule) -> String {
+    label(&rule.endpoint.service.name, rule.instance_id())
 }
 
 /// What identifies an instance of a container, whatever its name.

@@ -40,12 +40,12 @@ use crate::config::Settings;
 use crate::config::entry::check::CheckRule;
 use crate::config::entry::service::ServiceRule;
 use crate::cx::effect::{Effect, ReplyTo};
-use crate::cx::request::{RequestId, Response};
+use crate::cx::request::{Maintenance, RegisterError, RequestId, Response};
 use crate::cx::{Cx, child};
 use crate::io::tls::Validity;
 use crate::io::{ChildId, ChildStatus, Clock, FileContents, FileId};
 use crate::limits::{HEALTH_PUBLISH_RETRY, INSTANCE_CHECKS};
-use crate::model::drain::{Drain, DrainReason, INSTANCE_MARK, Removal};
+use crate::model::drain::{Drain, DrainKind, DrainReason, INSTANCE_MARK, Removal};
 use crate::model::service::check_state::CheckState;
 use crate::model::service::{self, SERVICES, State};
 use crate::model::tags::{self, TagChange, UNAVAILABLE_TAG};
@@ -116,6 +116,8 @@ pub(crate) enum Input<'a> {
     DrainService(RequestId, &'a Text, Option<Drain>),
     /// A client begins or renews either kind of drain, and says why. An empty target is the host.
     DrainWithReason(RequestId, &'a Text, Drain, &'a DrainReason),
+    /// A client of the Consul API begins or ends either kind of drain.
+    Maintenance(RequestId, &'a Maintenance),
     /// These are the registrations and containers of this host now.
     Discovered(&'a [ServiceRule]),
     /// These are the checks of the host that clients have registered now.
@@ -165,12 +167,13 @@ impl Health {
         if let Input::DrainHost(client, _)
         | Input::DrainService(client, ..)
         | Input::DrainWithReason(client, ..)
+        | Input::Maintenance(client, _)
         | Input::HostShutsDown(client) = input
             && let Err(why) = cx.node.check_tags(&cx.node.local_member().tags)
         {
             return cx.respond(client, Response::Done(Err(why.to_string())));
         }
-        let none = &DrainReason::default();
+        let (none, ordinary) = (&DrainReason::default(), DrainKind::Ordinary);
         match input {
             Input::Start => {
                 self.is_running = true;
@@ -200,14 +203,17 @@ impl Health {
             Input::Stop => self.is_running = false,
             Input::Tick => self.on_tick(cx),
             Input::BootKnown => self.restore_results(cx),
-            Input::DrainHost(client, drain) => self.drain_host(client, drain, none, cx),
-            Input::DrainService(client, name, drain) => self.drain_service(client, name, drain, none, cx),
+            Input::DrainHost(client, drain) => self.drain_host(client, drain, none, ordinary, cx),
+            Input::DrainService(client, name, drain) => {
+                self.drain_service(client, name, drain, none, ordinary, cx);
+            }
             Input::DrainWithReason(client, name, drain, why) if name.is_empty() => {
-                self.drain_host(client, Some(drain), why, cx);
+                self.drain_host(client, Some(drain), why, ordinary, cx);
             }
             Input::DrainWithReason(client, name, drain, why) => {
-                self.drain_service(client, name, Some(drain), why, cx);
+                self.drain_service(client, name, Some(drain), why, ordinary, cx);
             }
+            Input::Maintenance(client, request) => self.on_maintenance(client, request, cx),
             Input::HostShutsDown(client) => {
                 self.shuts_down = true;
                 cx.log(Level::Info, "agent", "this host is out of service: it is shutting down");
@@ -316,10 +322,42 @@ impl Health {
         }
     }
 
-    fn drain_host(&mut self, client: RequestId, drain: Option<Drain>, reason: &DrainReason, cx: &mut Cx<'_>) {
+    fn on_maintenance(&mut self, client: RequestId, request: &Maintenance, cx: &mut Cx<'_>) {
+        let Maintenance { target, begins, reason, kind } = request;
+        let existing = match target {
+            Some(target) => self.services.drain_kind(&target.to_string()),
+            None => self.drain.as_ref().map(|saved| saved.kind),
+        };
+
+        // A client on loopback must not take over another's drain either, because it could then end it.
+        if *kind == DrainKind::ByLoopback && existing.is_some_and(|existing| existing != *kind) {
+            let response = if *begins && existing == Some(DrainKind::Ordinary) {
+                Response::Done(Ok(()))
+            } else {
+                let why = "a client with more rights has begun this drain: end it with 'villein undrain'";
+                Response::Unregistered(RegisterError::Denied, why.to_owned())
+            };
+            return cx.respond(client, response);
+        }
+
+        let drain = begins.then(Drain::default);
+        match target {
+            Some(target) => self.drain_service(client, target, drain, reason, *kind, cx),
+            None => self.drain_host(client, drain, reason, *kind, cx),
+        }
+    }
+
+    fn drain_host(
+        &mut self,
+        client: RequestId,
+        drain: Option<Drain>,
+        reason: &DrainReason,
+        kind: DrainKind,
+        cx: &mut Cx<'_>,
+    ) {
         let (before, now) = (self.drain.take(), Now::of(cx));
-        self.drain =
-            drain.map(|drain| before.clone().unwrap_or(SavedDrain::new(now)).renewed(drain, reason, now));
+        self.drain = drain
+            .map(|drain| before.clone().unwrap_or(SavedDrain::new(now)).renewed(drain, reason, kind, now));
         if before.is_some() && drain.is_none() {
             self.on_drain_ended(cx);
         }
@@ -358,9 +396,10 @@ impl Health {
         name: &Text,
         drain: Option<Drain>,
         reason: &DrainReason,
+        kind: DrainKind,
         cx: &mut Cx<'_>,
     ) {
-        if let Err(why) = self.services.drain(name, drain, reason, cx) {
+        if let Err(why) = self.services.drain(name, drain, reason, kind, cx) {
             return cx.respond(client, Response::Done(Err(why)));
         }
         self.backup.on_request(name.to_string(), cx);

@@ -5,13 +5,13 @@ use crate::config::entry::check::{
     CheckRule, Method, NOT_EXECUTABLE_STATUS, NOT_FOUND_STATUS, ProbeOptions, Url, http_path_hint,
     resembles_http_path,
 };
-use crate::config::entry::http_check::HttpCheck;
+use crate::config::entry::http_check::{HttpCheck, authority};
 use crate::cx::Cx;
 use crate::cx::child::Command;
 use crate::cx::ids::ChildOwner;
 use crate::io::http_response;
 use crate::io::tls::Validity;
-use crate::io::{ChildId, ChildStatus, Probe, UrlProbe};
+use crate::io::{ChildId, ChildStatus, GrpcCall, Probe, UrlProbe};
 use crate::limits::CHECK_REDIRECTS;
 use crate::model::mysql;
 use crate::text::escape;
@@ -46,7 +46,7 @@ impl Run {
             Method::Command(line) => {
                 return Run::Command(Command::start(owner, line, rule.timeout, cx));
             }
-            Method::Tcp(url) => connect(owner, rule, url, None, rule.timeout, cx),
+            Method::Tcp(url) | Method::Grpc(url) => connect(owner, rule, url, None, rule.timeout, cx),
             Method::Http(url, http) => connect(owner, rule, url, Some(http), rule.timeout, cx),
             Method::Accepts(port) => {
                 let id = cx.ids.new_child(owner);
@@ -173,7 +173,7 @@ fn address(rule: &CheckRule, cx: &Cx<'_>) -> IpAddr {
     rule.address.unwrap_or(cx.settings.node.addr.ip())
 }
 
-/// Starts a TCP or HTTP probe.
+/// Starts a TCP, HTTP or gRPC probe.
 fn connect(
     owner: ChildOwner,
     rule: &CheckRule,
@@ -185,11 +185,16 @@ fn connect(
     let (id, own, options) = (cx.ids.new_child(owner), address(rule, cx), &rule.options);
     let (host, port) = (url.host(own), url.port);
     let mut request = http.map(|http| http.request(url, own)).unwrap_or_default();
+    let grpc = matches!(rule.method, Method::Grpc(_)).then(|| GrpcCall {
+        authority: authority(url, own),
+        service: url.path.strip_prefix('/').unwrap_or(&url.path).to_owned(),
+    });
     // Drivers of all releases can do this much. The address of an instance is never link-local.
     let plain =
         ProbeOptions { is_untrusted: options.is_untrusted && url.host.is_empty(), ..ProbeOptions::default() };
-    let reads_greeting = http.is_none() && port == mysql::PORT && cx.capabilities.all_actions;
-    if !url.is_tls && !reads_greeting && *options == plain {
+    let reads_greeting =
+        matches!(rule.method, Method::Tcp(_)) && port == mysql::PORT && cx.capabilities.all_actions;
+    if !url.is_tls && !reads_greeting && grpc.is_none() && *options == plain {
         cx.out.probe(id, Probe::Connect { host, port, request, longest });
         return id;
     }
@@ -207,6 +212,7 @@ fn connect(
         longest,
         reads_greeting,
         expected_text: options.expected_text.clone(),
+        grpc,
     };
     cx.out.probe_url(id, probe);
     id

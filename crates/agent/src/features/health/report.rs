@@ -98,7 +98,7 @@ impl<'a> Report<'a> {
 
     /// The drained services, each with the time of day at which its drain began.
     pub(crate) fn drained_services(self) -> impl Iterator<Item = (String, i64)> {
-        self.0.services.drains()
+        self.0.services.named_drains().filter_map(|(name, saved)| Some((name, saved.since?)))
     }
 
     /// The drains of services and instances, by the targets that end them.
@@ -109,11 +109,7 @@ impl<'a> Report<'a> {
     /// The drains without an expiry, each with the time of day at which it began. The host's name is empty.
     pub(crate) fn open_ended_drains(self) -> impl Iterator<Item = (String, i64)> {
         let Health { drain, services, .. } = self.0;
-        let named = services
-            .drains
-            .iter()
-            .filter_map(|(target, saved)| Some((services.name_of(&target)?.to_owned(), saved)));
-        let all = drain.iter().map(|saved| (String::new(), saved.clone())).chain(named);
+        let all = drain.iter().map(|saved| (String::new(), saved.clone())).chain(services.named_drains());
         all.filter(|(_, saved)| saved.drain.until.is_none())
             .filter_map(|(name, saved)| Some((name, saved.since?)))
     }
@@ -121,10 +117,7 @@ impl<'a> Report<'a> {
     /// The reasons for drains, by the names of [`drained_services`](Report::drained_services). The host's name is empty.
     pub(crate) fn drain_reasons(self) -> impl Iterator<Item = (String, DrainReason)> {
         let Health { drain, services, .. } = self.0;
-        let named = services
-            .drains
-            .iter()
-            .filter_map(|(target, saved)| Some((services.name_of(&target)?.to_owned(), saved.reason)));
+        let named = services.named_drains().map(|(name, saved)| (name, saved.reason));
         drain.iter().map(|saved| (String::new(), saved.reason.clone())).chain(named)
     }
 
@@ -143,7 +136,10 @@ impl<'a> Report<'a> {
 
     /// The same for the worst check of each instance.
     pub(crate) fn services(self) -> impl Iterator<Item = (&'a str, &'a CheckResult)> {
-        self.0.services.worst_checks().filter_map(|check| Some((&*check.rule.name, check.last.as_ref()?)))
+        self.0
+            .services
+            .instances()
+            .filter_map(|local| Some((&*local.instance_label, local.worst().last.as_ref()?)))
     }
 
     /// The checks of all instances, and those of the host that clients have registered.
@@ -164,18 +160,19 @@ impl<'a> Report<'a> {
 
     /// The checks with a result, except those of what is drained, shuts down, or may fail.
     pub(crate) fn expected_checks(self) -> impl Iterator<Item = ExpectedCheck<'a>> {
-        let services = self.0.services.undrained().filter(|(_, rule)| !rule.may_fail);
-        let services = services.map(|(check, rule)| (check, rule.source != Source::Registration));
+        let services = self.0.services.undrained().filter(|local| !local.rule.may_fail);
+        let services = services
+            .map(|local| (local.worst(), &*local.instance_label, local.rule.source != Source::Registration));
         let all = self
             .0
             .checks
             .0
             .iter()
-            .map(|check| (check, false))
+            .map(|check| (check, &*check.rule.name, false))
             .chain(services)
             .filter(move |_| !self.is_in_maintenance());
-        all.filter_map(|(check, may_be_container): (&'a Check, bool)| {
-            let (target, name, is_flapping) = (check.rule.target, &*check.rule.name, check.is_flapping());
+        all.filter_map(|(check, name, may_be_container): (&'a Check, &'a str, bool)| {
+            let (target, is_flapping) = (check.rule.target, check.is_flapping());
             Some(ExpectedCheck {
                 target,
                 name,
@@ -211,17 +208,27 @@ impl<'a> Report<'a> {
             .0
             .services
             .undrained()
-            .filter(move |(check, rule)| is_healthy(check) && has_own_socket(rule));
-        let all = healthy.map(move |(check, rule)| {
-            let port = rule.endpoint.service.port;
-            (&*check.rule.name, port, self.0.listeners.elsewhere(port, own))
+            .filter(move |local| is_healthy(local.worst()) && has_own_socket(&local.rule));
+        let all = healthy.map(move |local| {
+            let port = local.rule.endpoint.service.port;
+            (&*local.instance_label, port, self.0.listeners.elsewhere(port, own))
         });
         all.filter(|(.., addresses)| !addresses.is_empty())
     }
 
-    /// The instances of this host, each with its source; `None` until all sources have been read.
+    /// The instances of this host, each with its source; `None` until all sources have been read. Each twin is one of them.
     pub(crate) fn instances(self) -> Option<impl Iterator<Item = (Endpoint, &'a Source)>> {
         self.0.services.is_complete().then(|| self.0.services.with_sources())
+    }
+
+    /// The one of them with this ID.
+    pub(crate) fn instance(self, id: &str) -> Option<(Endpoint, &'a Source)> {
+        self.0.services.with_source(id)
+    }
+
+    /// Whether all sources of instances have been read.
+    pub(crate) fn knows_instances(self) -> bool {
+        self.0.services.is_complete()
     }
 
     pub(crate) fn excess(self) -> Option<&'a Excess> {

@@ -11,12 +11,12 @@
 //! outlasts the instances of its service. Releases before 0.4 have no such service, and ignore these.
 //!
 //! Since release 0.5, `since` may be followed by `timer TIMER`, `absent TIMER`, `configured` or `container HASH INDEX`, and
-//! `reason BASE64`. The last parts reveal the [`Author`].
+//! `reason BASE64`; since 0.8 also by `loopback` or `alone` for its [`DrainKind`]. The last parts reveal the [`Author`].
 //!
 //! All releases read it, so the words and their order are fixed. Unknown parts are ignored.
 
 use super::timer::{Now, Timer};
-use crate::model::drain::{Drain, DrainReason};
+use crate::model::drain::{Drain, DrainKind, DrainReason};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use std::fmt;
 use villein_core::time::Duration;
@@ -76,6 +76,7 @@ pub(super) struct SavedDrain {
     pub(super) absence: Option<Timer>,
     pub(super) origin: Origin,
     pub(super) reason: DrainReason,
+    pub(super) kind: DrainKind,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -150,9 +151,9 @@ impl SavedDrain {
     }
 
     /// The same drain after a request, which restarts its timers. It keeps its reason unless the request has one.
-    pub(super) fn renewed(self, drain: Drain, reason: &DrainReason, now: Now) -> SavedDrain {
+    pub(super) fn renewed(self, drain: Drain, reason: &DrainReason, kind: DrainKind, now: Now) -> SavedDrain {
         let reason = if reason.text().is_some() { reason.clone() } else { self.reason };
-        let mut renewed = SavedDrain { drain, timer: None, absence: None, reason, ..self };
+        let mut renewed = SavedDrain { drain, timer: None, absence: None, reason, kind, ..self };
         renewed.advance(now);
         renewed
     }
@@ -207,7 +208,7 @@ pub(crate) fn without_drains() -> String {
 }
 
 fn drain_parts(saved: Option<&SavedDrain>) -> impl Iterator<Item = String> {
-    let parts = |SavedDrain { drain, since, timer, absence, origin, reason }: &SavedDrain| {
+    let parts = |SavedDrain { drain, since, timer, absence, origin, reason, kind }: &SavedDrain| {
         [
             Some(drain.to_string()),
             since.map(|seconds| format!("since {seconds}")),
@@ -219,6 +220,11 @@ fn drain_parts(saved: Option<&SavedDrain>) -> impl Iterator<Item = String> {
                 Origin::Other => None,
             },
             reason.text().map(|text| format!("reason {}", BASE64_STANDARD.encode(text))),
+            match kind {
+                DrainKind::Ordinary => None,
+                DrainKind::ByLoopback => Some("loopback".to_owned()),
+                DrainKind::OneRegistration => Some("alone".to_owned()),
+            },
         ]
     };
     saved.into_iter().flat_map(parts).flatten()
@@ -234,6 +240,8 @@ fn add_detail(drain: &mut Option<SavedDrain>, detail: &str) {
             drain.reason = DrainReason::new(&BASE64_STANDARD.decode(text).unwrap_or_default());
         }
         ("configured", "") => drain.origin = Origin::File,
+        ("loopback", "") => drain.kind = DrainKind::ByLoopback,
+        ("alone", "") => drain.kind = DrainKind::OneRegistration,
         ("container", identity) => {
             let identity =
                 identity.split_once(' ').and_then(|(hash, index)| hash.parse().ok().zip(index.parse().ok()));
@@ -294,14 +302,18 @@ mod tests {
             timer(),
             origin,
             "(.|; service a drained){0,4}",
+            prop::sample::select(
+                &[DrainKind::Ordinary, DrainKind::ByLoopback, DrainKind::OneRegistration][..],
+            ),
         );
-        prop::option::of(drain.prop_map(|(until, since, timer, absence, origin, reason)| SavedDrain {
+        prop::option::of(drain.prop_map(|(until, since, timer, absence, origin, reason, kind)| SavedDrain {
             drain: Drain { until },
             since,
             timer,
             absence,
             origin,
             reason: DrainReason::new(reason.as_bytes()),
+            kind,
         }))
     }
 

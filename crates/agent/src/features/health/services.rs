@@ -1,20 +1,21 @@
 //! The instances of this host, with their checks and drains: those of the configuration first, then the discovered ones.
 //!
-//! An instance is out of service until its checks have passed: after a boot, when it is new, and after a drain.
+//! An instance is out of service until its checks have passed: after a boot, when it is new, and after a drain. Twins have
+//! their own checks, but count as one instance in all that is not meant for the Consul API.
 
 use super::check::Check;
-use super::drains::{Drains, Expiry, covers};
+use super::drains::{Drains, Expiry, applies, covers, target_of};
 use super::forecast::first_state;
 use super::instance::{LocalService, run_of};
-use super::saved::{SavedHealth, SavedService};
+use super::saved::{SavedDrain, SavedHealth, SavedService};
 use super::timer::Now;
 use crate::config::entry::service::{ServiceRule, Source, for_tag};
 use crate::cx::Cx;
 use crate::cx::child::Command;
-use crate::model::drain::{Drain, DrainReason, INSTANCE_MARK};
+use crate::model::drain::{Drain, DrainKind, DrainReason, INSTANCE_MARK};
 use crate::model::problem::listed;
 use crate::model::service::State;
-use crate::model::service::check_state::CheckState;
+use crate::model::service::check_state::{CheckState, Status};
 use crate::model::service::endpoint::Endpoint;
 use villein_core::gotext::quote;
 use villein_core::text::Text;
@@ -75,7 +76,7 @@ impl Services {
         let (files, boot) = (&cx.settings.dynamic.services, Some(&*cx.settings.process_env.boot));
         let known = self.all.iter().map(|local| &local.rule).filter(|rule| rule.source != Source::File);
         let mut others: Vec<ServiceRule> = discovered.map_or_else(|| known.cloned().collect(), <[_]>::to_vec);
-        others.retain(|rule| !files.iter().any(|file| file.endpoint.id == rule.endpoint.id));
+        others.retain(|rule| !rule.is_shadowed_by(files));
         let stored = self.unclaimed.take_if(|_| discovered.is_some()).unwrap_or_default();
         self.follow_renames(&others);
         let mut before: SortedMap<String, LocalService> =
@@ -119,9 +120,24 @@ impl Services {
         self.all.iter_mut().flat_map(|local| &mut local.checks)
     }
 
-    /// The check that decides the health of each instance.
-    pub(super) fn worst_checks(&self) -> impl Iterator<Item = &Check> {
-        self.all.iter().map(LocalService::worst)
+    /// The instances, where one of several twins speaks for them all: the latest healthy one, or else the latest.
+    pub(super) fn instances(&self) -> impl Iterator<Item = &LocalService> {
+        let rank = |local: &LocalService| {
+            let is_healthy = self.state(local) == State::Well;
+            let is_passing = is_healthy && local.worst().status() == Status::Passing;
+            (is_healthy, is_passing, local.rule.twin.as_ref().map(|twin| twin.order))
+        };
+        let mut speakers = SortedMap::<&str, &LocalService>::new();
+        for local in self.all.iter().filter(|local| local.rule.twin.is_some()) {
+            let speaker = speakers.entry(local.rule.instance_id()).or_insert(local);
+            if rank(local) > rank(speaker) {
+                *speaker = local;
+            }
+        }
+
+        self.all.iter().filter(move |local| {
+            local.rule.twin.is_none() || std::ptr::eq(speakers[local.rule.instance_id()], *local)
+        })
     }
 
     pub(super) fn check_states(&self) -> impl Iterator<Item = CheckState> {
@@ -129,16 +145,14 @@ impl Services {
             self.drains.iter().filter(|(_, saved)| saved.reason.text().is_some()).collect();
         self.all.iter().flat_map(move |local| {
             let instance = Some(&local.rule.endpoint);
-            let drain = explained.iter().find(|(target, _)| covers(target, &local.rule));
+            let drain = explained.iter().find(|(target, saved)| applies(target, saved.kind, &local.rule));
             let drain = drain.and_then(|(_, saved)| CheckState::of_drain(instance, &saved.reason));
             local.checks.iter().filter_map(move |check| check.state(instance)).chain(drain)
         })
     }
 
-    /// The instances that are not drained, each with its worst check.
-    pub(super) fn undrained(&self) -> impl Iterator<Item = (&Check, &ServiceRule)> {
-        let undrained = self.all.iter().filter(|local| !self.drains.cover(&local.rule));
-        undrained.map(|local| (local.worst(), &local.rule))
+    pub(super) fn undrained(&self) -> impl Iterator<Item = &LocalService> {
+        self.instances().filter(|local| !self.drains.cover(&local.rule))
     }
 
     /// The ports on which sockets of this host must listen. A container's may be forwarded by the firewall.
@@ -149,7 +163,20 @@ impl Services {
 
     /// All instances as others are to see them.
     pub(super) fn announced(&self) -> impl Iterator<Item = Endpoint> {
-        self.all.iter().map(|local| self.announce(local))
+        self.entries().map(|(endpoint, _)| endpoint)
+    }
+
+    /// The same, each with its rule. Those of single twins come last, so that they are the first to lack room.
+    fn entries(&self) -> impl Iterator<Item = (Endpoint, &ServiceRule)> {
+        let shared = self.instances().map(|local| match &local.rule.twin {
+            Some(twin) => (twin.shared_entry(self.announce(local)), &local.rule),
+            None => (self.announce(local), &local.rule),
+        });
+        let of_twins = self.all.iter().filter_map(|local| {
+            let twin = local.rule.twin.as_ref()?;
+            Some((twin.own_entry(self.announce(local)), &local.rule))
+        });
+        shared.chain(of_twins)
     }
 
     /// The same after a reload with these rules. `verdicts` says by ID whether the checks that were tried have passed.
@@ -180,16 +207,21 @@ impl Services {
             all.push(endpoint);
         }
 
-        let discovered = self.all.iter().filter(|local| local.rule.source != Source::File);
         let kept =
-            discovered.filter(|local| !rules.iter().any(|rule| rule.endpoint.id == local.rule.endpoint.id));
-        all.extend(kept.map(|local| self.announce(local)));
+            self.entries().filter(|(_, rule)| rule.source != Source::File && !rule.is_shadowed_by(rules));
+        all.extend(kept.map(|(endpoint, _)| endpoint));
         all
     }
 
-    /// The same as [`announced`](Services::announced), each with its source.
+    /// The instances with their sources. Each twin is one of its own here.
     pub(super) fn with_sources(&self) -> impl Iterator<Item = (Endpoint, &Source)> {
         self.all.iter().map(|local| (self.announce(local), &local.rule.source))
+    }
+
+    /// The one of them with this ID.
+    pub(super) fn with_source(&self, id: &str) -> Option<(Endpoint, &Source)> {
+        let local = self.all.iter().find(|local| local.rule.endpoint.id == id)?;
+        Some((self.announce(local), &local.rule.source))
     }
 
     /// Those of them that the tag carries if it has room.
@@ -210,29 +242,43 @@ impl Services {
         if self.drains.cover(&local.rule) { State::Drained } else { local.health() }
     }
 
-    /// The drained services and instances with the start of their drains, where that is known.
-    pub(super) fn drains(&self) -> impl Iterator<Item = (String, i64)> {
-        self.drains
-            .iter()
-            .filter_map(|(target, saved)| Some((self.name_of(&target)?.to_owned(), saved.since?)))
-    }
-
-    /// The name of a service, or the label of an instance.
-    pub(super) fn name_of<'a>(&'a self, target: &'a str) -> Option<&'a str> {
-        if target.starts_with(INSTANCE_MARK) {
-            Some(self.meant(target).next()?.label())
-        } else {
-            Some(target)
-        }
+    /// The drains that are in force, each with the name of its service or the label of its instance.
+    pub(super) fn named_drains(&self) -> impl Iterator<Item = (String, SavedDrain)> {
+        let instances: Vec<_> = self.instances().collect();
+        self.drains.iter().filter_map(move |(target, saved)| {
+            if !target.starts_with(INSTANCE_MARK) {
+                return Some((target, saved));
+            }
+            let local = instances.iter().find(|local| applies(&target, saved.kind, &local.rule))?;
+            Some((local.instance_label.clone(), saved))
+        })
     }
 
     /// The service that a target belongs to.
-    pub(super) fn service_of<'a>(&'a self, target: &'a str) -> Option<&'a str> {
+    pub(super) fn service_of(&self, target: &str) -> Option<&str> {
         Some(&self.meant(target).next()?.rule.endpoint.service.name)
     }
 
-    fn meant<'a>(&'a self, target: &str) -> impl Iterator<Item = &'a LocalService> {
-        self.all.iter().filter(move |local| covers(target, &local.rule))
+    /// An operator who names any twin means the instance that they all are.
+    fn resolve(&self, target: &str) -> String {
+        let twin = self.all.iter().find(|local| applies(target, DrainKind::OneRegistration, &local.rule));
+        match twin {
+            Some(twin) if !self.all.iter().any(|local| covers(target, &local.rule)) => {
+                target_of(twin.rule.instance_id())
+            }
+            _ => target.to_owned(),
+        }
+    }
+
+    fn meant(&self, target: &str) -> impl Iterator<Item = &LocalService> + use<'_> {
+        let target = self.resolve(target);
+        self.instances().filter(move |local| covers(&target, &local.rule))
+    }
+
+    /// The kind of the drain that keeps this target out of service, if there is one.
+    pub(super) fn drain_kind(&self, target: &str) -> Option<DrainKind> {
+        let is_covered = || self.meant(target).any(|local| self.drains.cover(&local.rule));
+        self.drains.kind(&self.resolve(target)).or_else(|| is_covered().then_some(DrainKind::Ordinary))
     }
 
     /// Drains a service or an instance, or ends its drain. `Err` says that there is none.
@@ -241,34 +287,68 @@ impl Services {
         target: &Text,
         drain: Option<Drain>,
         reason: &DrainReason,
+        kind: DrainKind,
         cx: &Cx<'_>,
     ) -> Result<(), String> {
         let name = target.to_string();
         if self.meant(&name).next().is_none() && !self.drains.has(&name) {
             return Err(self.unknown(target));
         }
-        let is_new = drain.is_some() && !self.drains.has(&name);
-        let has_ended = drain.is_none() && self.drains.has(&name);
+
         match drain {
-            Some(drain) => self.drains.set(&name, drain, reason, Now::of(cx)),
-            None => self.drains.end(&name),
-        }
-        for local in self.all.iter_mut().filter(|local| covers(&name, &local.rule)) {
-            if has_ended {
-                local.reset(cx.clock.now);
-            } else if is_new && local.rule.source != Source::File {
-                local.is_expected = local.health() != State::Ill;
+            Some(drain) => {
+                let name = if kind == DrainKind::OneRegistration { name } else { self.resolve(&name) };
+                let is_new = !self.drains.has(&name);
+                self.drains.set(&name, drain, reason, kind, Now::of(cx));
+                for local in self.all.iter_mut().filter(|local| is_new && applies(&name, kind, &local.rule)) {
+                    if local.rule.source != Source::File {
+                        local.is_expected = local.health() != State::Ill;
+                    }
+                }
+            }
+            None => {
+                for ended in self.ended_with(&name, kind) {
+                    self.end_drain(&ended, cx.clock.now);
+                }
             }
         }
         self.match_drains(cx);
         Ok(())
     }
 
+    /// The drains that end at a request of this kind. Only an operator ends the maintenance of other twins.
+    fn ended_with(&self, target: &str, kind: DrainKind) -> Vec<String> {
+        let shared = self.resolve(target);
+        let is_alone = |target: &str| self.drains.kind(target) == Some(DrainKind::OneRegistration);
+        match kind {
+            DrainKind::OneRegistration if is_alone(&shared) => vec![target.to_owned()],
+            DrainKind::OneRegistration => vec![target.to_owned(), shared],
+            DrainKind::Ordinary if shared.starts_with(INSTANCE_MARK) => {
+                let twins = self.all.iter().filter(|local| covers(&shared, &local.rule));
+                let mut all: Vec<_> = twins.map(|local| target_of(&local.rule.endpoint.id)).collect();
+                all.retain(|target| is_alone(target));
+                all.push(shared);
+                all
+            }
+            DrainKind::Ordinary | DrainKind::ByLoopback => vec![shared],
+        }
+    }
+
+    /// Services are changed during a drain, so earlier results say nothing.
+    fn end_drain(&mut self, target: &str, now: Instant) {
+        let Some(kind) = self.drains.kind(target) else { return };
+        self.drains.end(target);
+        self.all
+            .iter_mut()
+            .filter(|local| applies(target, kind, &local.rule))
+            .for_each(|local| local.reset(now));
+    }
+
     fn unknown(&self, target: &Text) -> String {
-        let endpoints = self.all.iter().map(|local| &local.rule.endpoint);
+        let rules = self.all.iter().map(|local| &local.rule);
         let (kind, name, known): (_, _, SortedSet<&str>) = match target.strip_prefix(&[INSTANCE_MARK as u8]) {
-            Some(id) => ("instance", id, endpoints.map(|one| &*one.id).collect()),
-            None => ("service", &**target, endpoints.map(|one| &*one.service.name).collect()),
+            Some(id) => ("instance", id, rules.map(ServiceRule::instance_id).collect()),
+            None => ("service", &**target, rules.map(|rule| &*rule.endpoint.service.name).collect()),
         };
         let known: Vec<Text> = known.into_iter().map(Text::from).collect();
         let others = if known.is_empty() { "none".to_owned() } else { listed(&known) };
@@ -295,11 +375,12 @@ impl Services {
     /// The instances that the end of a drain still waits for, with their states. An empty target means the host. A service
     /// needs one healthy instance, and all that did not fail before.
     pub(super) fn unhealthy(&self, target: &str) -> Vec<(&str, State)> {
-        let meant = || self.all.iter().filter(|local| target.is_empty() || covers(target, &local.rule));
+        let target = &*self.resolve(target);
+        let meant = || self.instances().filter(|local| target.is_empty() || covers(target, &local.rule));
         let is_served = target.is_empty() || meant().any(|local| self.state(local) == State::Well);
         let is_awaited =
             |local: &&LocalService| !is_served || local.is_expected && self.state(local) != State::Drained;
-        let states = meant().filter(is_awaited).map(|local| (local.label(), self.state(local)));
+        let states = meant().filter(is_awaited).map(|local| (&*local.instance_label, self.state(local)));
         states.filter(|(_, state)| *state != State::Well).collect()
     }
 

@@ -6,6 +6,7 @@
 use crate::config::entry::service::{ServiceRule, Source};
 use crate::cx::Cx;
 use crate::cx::request::RegisterError;
+use crate::model::marker;
 use crate::model::service::ServiceName;
 use crate::model::service::endpoint::{Endpoint, cluster_limit, host_limit};
 use crate::text::escape;
@@ -38,9 +39,18 @@ pub(super) struct Admission {
 #[derive(Default)]
 struct Taken {
     size: Size,
-    /// The subject that has each ID, and each address of a service.
+    /// The subject that has each ID.
     ids: SortedMap<String, String>,
+    /// The instances by the IDs under which they are announced.
+    instances: SortedMap<String, Announced>,
+    /// The ID of the instance at each address of a service.
     places: SortedMap<(ServiceName, String), String>,
+}
+
+struct Announced {
+    subject: String,
+    /// For twins, the room for the entry that they share. Any of them may come to speak for all.
+    shared: Option<Size>,
 }
 
 fn subject(rule: &ServiceRule) -> String {
@@ -60,6 +70,26 @@ pub(super) fn place(endpoint: &Endpoint, cx: &Cx<'_>) -> (ServiceName, String) {
         (address, port) => format!("{address}:{port}"),
     };
     (ServiceName(endpoint.service.name.clone()), at)
+}
+
+/// The room that a rule takes in the list, without any entry that it shares with twins.
+pub(super) fn own_size(rule: &ServiceRule) -> Size {
+    match &rule.twin {
+        Some(twin) => Size::of(&twin.own_entry(rule.endpoint.clone()).listed()),
+        None => Size::of(&rule.endpoint.listed()),
+    }
+}
+
+/// Whether instances of this size fit, and leave the markers their room. Abandoned twins must not push out a duty.
+pub(super) fn has_room(size: Size, cx: &Cx<'_>) -> bool {
+    let markers = cx.lists.get(cx.node.name()).map(|own| marker::split(own).1).unwrap_or_default();
+    let size = markers.iter().fold(size, |size, marker| size + Size::of(marker));
+    size.fits(Size::HOST) && (elsewhere(cx) + size).fits(Lists::LIMIT)
+}
+
+/// What the other hosts have announced.
+fn elsewhere(cx: &Cx<'_>) -> Size {
+    cx.lists.total() - cx.lists.get(cx.node.name()).map(|own| own.size()).unwrap_or_default()
 }
 
 impl Admission {
@@ -83,19 +113,12 @@ impl Admission {
         candidates.stable_sort_by_key(|candidate| {
             !candidate.as_ref().is_ok_and(|rule| known.contains(&subject(rule)))
         });
-        let elsewhere =
-            cx.lists.total() - cx.lists.get(cx.node.name()).map(|own| own.size()).unwrap_or_default();
+        let elsewhere = elsewhere(cx);
         for candidate in candidates {
             let checked = candidate.and_then(|rule| {
-                let size = taken.size + Size::of(&rule.endpoint.listed());
-                let (id, place) = (&rule.endpoint.id, place(&rule.endpoint, cx));
-                let (error, why) = if let Some(owner) = taken.ids.get(id) {
-                    (RegisterError::Conflict, format!("the {owner} has the same ID: choose another one"))
-                } else if let Some(owner) = taken.places.get(&place) {
-                    (
-                        RegisterError::Conflict,
-                        format!("the {owner} offers {} at {} already", place.0, place.1),
-                    )
+                let size = taken.size + taken.growth(&rule);
+                let (error, why) = if let Some(why) = taken.conflict(&rule, cx) {
+                    (RegisterError::Conflict, why)
                 } else if !size.fits(Size::HOST) {
                     (
                         RegisterError::Full,
@@ -122,6 +145,19 @@ impl Admission {
         }
         next.admitted.stable_sort_by(|one, other| one.endpoint.id.cmp(&other.endpoint.id));
         next
+    }
+
+    /// The room that the registration with this ID needs, together with the configuration and all that is admitted now.
+    pub(super) fn demand(&self, candidates: &[Candidate], id: &str, cx: &Cx<'_>) -> Size {
+        let known: SortedSet<String> = self.admitted.iter().map(subject).collect();
+        let wanted = candidates
+            .iter()
+            .flatten()
+            .filter(|rule| rule.endpoint.id == id || known.contains(&subject(rule)));
+
+        let mut taken = Taken::default();
+        cx.settings.dynamic.services.iter().chain(wanted).for_each(|rule| taken.add(rule, cx));
+        taken.size
     }
 
     pub(super) fn awaits_room(&self) -> bool {
@@ -159,12 +195,40 @@ impl Admission {
 }
 
 impl Taken {
+    /// Why the rule cannot be admitted beside these, with the remedy.
+    fn conflict(&self, rule: &ServiceRule, cx: &Cx<'_>) -> Option<String> {
+        let namesake =
+            self.instances.get(rule.instance_id()).filter(|one| one.shared.is_none() || rule.twin.is_none());
+        if let Some(owner) = self.ids.get(&rule.endpoint.id).or(namesake.map(|one| &one.subject)) {
+            return Some(format!("the {owner} has the same ID: choose another one"));
+        }
+
+        let place = place(&rule.endpoint, cx);
+        let other = self.places.get(&place).filter(|other| *other != rule.instance_id())?;
+        Some(format!("the {} offers {} at {} already", self.instances[other].subject, place.0, place.1))
+    }
+
+    fn growth(&self, rule: &ServiceRule) -> Size {
+        let Some(twin) = &rule.twin else { return own_size(rule) };
+        let needed = Size::of(&twin.shared_entry(rule.endpoint.clone()).listed());
+        let reserved = self.instances.get(&twin.instance).and_then(|one| one.shared).unwrap_or_default();
+        own_size(rule) + (needed - reserved)
+    }
+
     fn add(&mut self, rule: &ServiceRule, cx: &Cx<'_>) {
-        self.size = self.size + Size::of(&rule.endpoint.listed());
+        let growth = self.growth(rule);
+        self.size = self.size + growth;
         self.ids.insert(rule.endpoint.id.clone(), subject(rule));
+
+        let id = rule.instance_id().to_owned();
         // Any number of workers can run on one host.
         if rule.endpoint.service.port > 0 {
-            self.places.insert(place(&rule.endpoint, cx), subject(rule));
+            self.places.insert(place(&rule.endpoint, cx), id.clone());
+        }
+        let announced =
+            self.instances.entry(id).or_insert_with(|| Announced { subject: subject(rule), shared: None });
+        if rule.twin.is_some() {
+            announced.shared = Some(announced.shared.unwrap_or_default() + (growth - own_size(rule)));
         }
     }
 }

@@ -12,8 +12,10 @@ mod release_0_4;
 mod requests;
 mod retired;
 mod saved;
+mod twins;
 
 pub(crate) use self::admission::Rejection;
+pub(crate) use self::twins::{Cause as ReplacementCause, Replacement};
 
 use self::admission::{Admission, Candidate};
 use self::check::{Origin, TimedCheck};
@@ -22,6 +24,7 @@ use self::docker::Docker;
 use self::registration::Registration;
 use self::retired::Retired;
 use self::saved::{Deadlines, Saved};
+use crate::config::entry::service::ServiceRule;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{AsSent, InstanceChange, RegisterError, RequestId, Response};
@@ -31,7 +34,9 @@ use crate::limits::{
     DOCKER_START, INSTANCES_UNREAD, TTL_RESTART_GRACE, TTL_STALL, TTL_STORE_PAUSE, TTL_TICK,
 };
 use crate::model::service::check_state::{CheckState, Status};
+use crate::model::service::endpoint::is_id;
 use crate::model::service::retirement::Retirement;
+use crate::model::service::twin::Twin;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
 use villein_sorted::internal::{SortedMap, SortedSet};
@@ -46,6 +51,8 @@ pub(crate) struct Instances {
     /// The labels of the registrations that a reboot has dropped, until their services are registered again.
     dropped: Vec<String>,
     dropped_at: Instant,
+    /// The latest is last.
+    replacements: Vec<Replacement>,
     docker: Docker,
     retired: Retired,
     admission: Admission,
@@ -121,12 +128,21 @@ pub(crate) struct Report<'a> {
     /// What a reboot has dropped, and nobody has registered since.
     pub(crate) dropped: &'a [String],
     pub(crate) dropped_at: Instant,
+    /// The registrations that others have replaced lately, and that have not come back.
+    pub(crate) replacements: &'a [Replacement],
     feature: &'a Instances,
 }
 
 impl<'a> Report<'a> {
     pub(crate) fn as_sent(self, id: &str) -> Option<&'a AsSent> {
         self.feature.registrations.get(id)?.sent.as_ref()
+    }
+
+    /// The IDs of the registrations that have sent a name of this host, each with that name, if the catalog has its IP address.
+    pub(crate) fn lost_host_names(self, cx: &Cx<'_>) -> Vec<(&'a str, &'a str)> {
+        let all = self.feature.registrations.iter().filter(|_| !cx.settings.dynamic.has_exact_registrations);
+        let rewritten = all.filter_map(|(id, one)| Some((id.as_str(), one.rewritten_address(cx)?)));
+        rewritten.filter(|(_, sent)| !sent.is_empty() && cx.settings.is_own_name(sent)).collect()
     }
 
     /// The output of the last heartbeat of each TTL check, by its ID.
@@ -201,6 +217,7 @@ impl Instances {
             docker: &self.docker,
             dropped: &self.dropped,
             dropped_at: self.dropped_at,
+            replacements: &self.replacements,
             feature: self,
         }
     }
@@ -236,6 +253,7 @@ impl Instances {
         let Saved {
             registrations,
             mut sent,
+            mut twins,
             retired,
             resolved,
             host_checks,
@@ -251,9 +269,14 @@ impl Instances {
                 && checks.into_iter().try_for_each(|check| one.add(check, Origin::Accepted, cx)).is_ok()
             {
                 one.sent = sent.remove(&one.endpoint().id);
+                one.twin = twins
+                    .remove(&one.endpoint().id)
+                    .filter(|twin| is_id(twin.instance.as_bytes()))
+                    .unwrap_or(one.twin);
                 self.registrations.insert(one.endpoint().id.clone(), one);
             }
         }
+        self.separate_moved_twins(cx);
         self.host_checks = host_checks
             .into_iter()
             .filter_map(|spec| TimedCheck::new(spec, None, Origin::Accepted, cx).ok())
@@ -372,8 +395,19 @@ impl Instances {
     }
 
     fn candidates(&self, cx: &Cx<'_>) -> Vec<Candidate> {
-        let registered = self.registrations.values().map(|one| Ok(one.rule()));
+        // Of several twins, at most one has the ID of their instance.
+        let renamed = self.registrations.iter().filter(|(id, one)| **id != one.twin.instance);
+        let shared: SortedSet<&String> = renamed.map(|(_, one)| &one.twin.instance).collect();
+        let registered =
+            self.registrations.values().map(|one| Ok(one.rule(shared.contains(&one.twin.instance), cx)));
         registered.chain(self.docker.instances(cx.settings.node.addr.ip())).collect()
+    }
+
+    /// What [`candidates`](Instances::candidates) has for one registration, or would have.
+    fn rule_of(&self, one: &Registration, cx: &Cx<'_>) -> ServiceRule {
+        let is_renamed = |other: &Registration| other.endpoint().id != other.twin.instance;
+        let mut twins = self.registrations.values().filter(|other| other.twin.instance == one.twin.instance);
+        one.rule(is_renamed(one) || twins.any(is_renamed), cx)
     }
 
     fn adopt(&mut self, admission: Admission, cx: &mut Cx<'_>) {
@@ -479,6 +513,12 @@ impl Instances {
                 .registrations
                 .iter()
                 .filter_map(|(id, one)| Some((id.clone(), one.sent.clone()?)))
+                .collect(),
+            twins: self
+                .registrations
+                .iter()
+                .filter(|(id, one)| one.twin != Twin::first(id))
+                .map(|(id, one)| (id.clone(), one.twin.clone()))
                 .collect(),
             retired: self.retired.all.clone(),
             resolved: self.docker.resolved.clone(),

@@ -9,6 +9,8 @@ use crate::cx::Cx;
 use crate::cx::request::AsSent;
 use crate::model::service::consul_check::{CHECK_ID_TAG, ConsulCheck, ID_TAG};
 use crate::model::service::endpoint::Endpoint;
+use crate::model::service::twin::Twin;
+use std::net::IpAddr;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::internal::Register;
@@ -18,6 +20,8 @@ pub(super) struct Registration {
     pub(super) request: Register,
     /// Set if it has come through the Consul API.
     pub(super) sent: Option<AsSent>,
+    /// The instance that it is, or that it shares with its twins.
+    pub(super) twin: Twin,
     /// What the request alone amounts to.
     base: ServiceRule,
     pub(super) checks: Vec<TimedCheck>,
@@ -38,6 +42,7 @@ impl Registration {
         Ok(Registration {
             request,
             sent: None,
+            twin: Twin::first(&base.endpoint.id),
             base,
             checks: Vec::new(),
             expires: ttl.map(|ttl| Countdown::new(ttl, cx.uptime())),
@@ -62,9 +67,14 @@ impl Registration {
         Ok(())
     }
 
-    /// The instance with all of its checks.
-    pub(super) fn rule(&self) -> ServiceRule {
+    /// The instance with all of its checks. `is_shared` says whether another registration has or has had the same instance.
+    pub(super) fn rule(&self, is_shared: bool, cx: &Cx<'_>) -> ServiceRule {
         let mut rule = self.base.clone();
+        rule.twin = is_shared.then(|| self.twin.clone());
+        if cx.settings.dynamic.has_exact_registrations {
+            rule.endpoint.sent_address = self.rewritten_address(cx).map(str::to_owned);
+        }
+
         rule.checks.retain(|check| self.checks.is_empty() || check.method != Method::Nothing);
         rule.checks.extend(self.checks.iter().map(|check| check.rule.clone()));
         if let [only] = &rule.checks[..]
@@ -76,10 +86,23 @@ impl Registration {
         rule
     }
 
+    /// The `Address` that its client has sent, if the instance has another one. Loopback does not count, because it would
+    /// lead the clients on other hosts to themselves.
+    pub(super) fn rewritten_address(&self, cx: &Cx<'_>) -> Option<&str> {
+        let sent = &*self.sent.as_ref()?.address;
+        let bare = sent.trim_matches(['[', ']']).trim_end_matches('.');
+        let is_loopback = match bare.parse::<IpAddr>().map(|ip| ip.to_canonical()) {
+            Ok(ip) => ip.is_loopback() || ip.is_unspecified(),
+            Err(_) => bare.split('.').next().is_some_and(|first| first.eq_ignore_ascii_case("localhost")),
+        };
+        (!is_loopback && sent != self.endpoint().address_text(cx.settings.node.addr.ip())).then_some(sent)
+    }
+
     /// Whether both would be stored alike.
     pub(super) fn is_like(&self, other: &Registration) -> bool {
         self.request == other.request
             && self.sent == other.sent
+            && self.twin == other.twin
             && self.checks.iter().map(|one| &one.spec).eq(other.checks.iter().map(|one| &one.spec))
     }
 

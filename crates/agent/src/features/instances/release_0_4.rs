@@ -48,7 +48,8 @@ pub(super) fn downgrade(request: &Register, checks: &[ConsulCheck]) -> Option<(R
                     return None;
                 }
                 Method::Http(url, _) => format!("/{}", url.path.trim_start_matches('/')).into(),
-                _ => "tcp".into(),
+                Method::Tcp(_) => "tcp".into(),
+                _ => return None,
             };
             (request.every, request.timeout) = (duration(probe.every).into(), duration(probe.timeout).into());
             (request.failures, request.successes) = (probe.failures.into(), probe.successes.into());

@@ -3,13 +3,13 @@
 //! Invariants: a refused request has changed nothing. The ID of a check is unique on this host.
 
 use super::Instances;
-use super::admission::place;
 use super::check::{Origin, TimedCheck};
 use super::registration::Registration;
+use super::twins::Cause;
 use crate::config::entry::service::Source;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
-use crate::cx::request::{CheckChange, InstanceChange, KeptChecks, RegisterError};
+use crate::cx::request::{CheckAccess, CheckChange, HostChecks, InstanceChange, KeptChecks, RegisterError};
 use crate::cx::state_file::StateFile;
 use crate::limits::CHECKS_PER_INSTANCE;
 use crate::model::drain::Removal;
@@ -34,8 +34,14 @@ impl Instances {
                 self.put(new, cx)
             }
             InstanceChange::Deregister(id) => self.deregister(&id, cx),
+            InstanceChange::DeregisterOne(id) if self.registrations.contains_key(&id) => {
+                self.remove(&[id], cx);
+                Ok(())
+            }
+            InstanceChange::DeregisterOne(id) => Err(self.no_registration(&id.into(), cx)),
             InstanceChange::Dismiss(service) => self.dismiss(&service, cx),
-            InstanceChange::AddCheck(Some(id), check) => {
+            InstanceChange::AddCheck { instance: Some(id), check, access } => {
+                may_change_registrations(access)?;
                 let mut new = self.registrations.get(&id).cloned().ok_or_else(|| {
                     let why = format!("this host has no registration with the ID '{id}': register it first. A container or a configured service has its checks in its own definition");
                     (RegisterError::Unknown, why)
@@ -43,31 +49,52 @@ impl Instances {
                 new.add(*check, Origin::Request, cx).map_err(invalid)?;
                 self.put(new, cx)
             }
-            InstanceChange::AddCheck(None, check) => self.add_host_check(*check, cx),
-            InstanceChange::Check { id, has_full_access: false, .. } if has(&self.host_checks, &id) => Err((
-                RegisterError::Denied,
-                "a check of the whole host needs rpc_auth or the Unix socket".to_owned(),
-            )),
-            InstanceChange::Check { id, change: CheckChange::Remove, .. } => self.remove_check(&id, cx),
-            InstanceChange::Check { id, change: CheckChange::Heartbeat(heartbeat, output), .. } => {
-                let check = self.checks_mut().find(|check| check.spec.id == id && check.spec.ttl().is_some());
-                // Some clients look for these words, and then register again.
-                let why = || {
-                    format!(
-                        "Unknown check ID {}: register the instance with a TTL check",
-                        quote(id.as_bytes())
-                    )
-                };
-                if check.ok_or_else(|| (RegisterError::Unknown, why()))?.on_heartbeat(
-                    heartbeat,
-                    output,
-                    cx.uptime(),
-                ) {
-                    self.adopt(self.admission.next(self.candidates(cx), cx), cx);
+            InstanceChange::AddCheck { instance: None, check, access } => {
+                self.may_change_host_check(&check.id, access)?;
+                let is_by_loopback = access.of_host == HostChecks::OfLoopback;
+                self.add_host_check(ConsulCheck { is_by_loopback, ..*check }, cx)
+            }
+            InstanceChange::Check { id, change, access } => {
+                if has(&self.host_checks, &id) {
+                    self.may_change_host_check(&id, access)?;
+                } else if self.checks().any(|check| check.spec.id == id) {
+                    may_change_registrations(access)?;
                 }
-                Ok(())
+                match change {
+                    CheckChange::Remove => self.remove_check(&id, cx),
+                    CheckChange::Heartbeat(heartbeat, output) => self.heartbeat(&id, heartbeat, output, cx),
+                }
             }
         }
+    }
+
+    /// Whether a client may add the check of the host with this ID, or change the one that has it.
+    fn may_change_host_check(&self, id: &str, access: CheckAccess) -> Outcome {
+        let is_foreign =
+            self.host_checks.iter().any(|check| check.spec.id == id && !check.spec.is_by_loopback);
+        let why = match access.of_host {
+            HostChecks::None => format!("a check without a ServiceID takes the whole host out of service, so it {}", HostChecks::REQUIREMENT),
+            HostChecks::OfLoopback if is_foreign => {
+                "a client with more rights has added this check of the host, so it needs rpc_auth or the Unix socket".to_owned()
+            }
+            HostChecks::OfLoopback | HostChecks::All => return Ok(()),
+        };
+        Err((RegisterError::Denied, why))
+    }
+
+    fn heartbeat(&mut self, id: &str, heartbeat: Heartbeat, output: String, cx: &mut Cx<'_>) -> Outcome {
+        let Some(check) = self.checks_mut().find(|check| check.spec.id == id && check.spec.ttl().is_some())
+        else {
+            // Some clients look for these words, and then register again.
+            let why =
+                format!("Unknown check ID {}: register the instance with a TTL check", quote(id.as_bytes()));
+            return Err((RegisterError::Unknown, why));
+        };
+
+        if check.on_heartbeat(heartbeat, output, cx.uptime()) {
+            self.adopt(self.admission.next(self.candidates(cx), cx), cx);
+        }
+        Ok(())
     }
 
     /// The registration that a request makes, on top of any earlier one with its ID.
@@ -89,21 +116,19 @@ impl Instances {
         Ok(new)
     }
 
-    /// Replaces the registrations with the same ID or at the same place. An application that has crashed may pick a new ID.
-    fn put(&mut self, new: Registration, cx: &mut Cx<'_>) -> Outcome {
-        let (rule, id) = (new.rule(), new.endpoint().id.clone());
+    /// Replaces the registration with the same ID, and those at the same place that do not stay as its twins.
+    fn put(&mut self, mut new: Registration, cx: &mut Cx<'_>) -> Outcome {
+        let mut causes = self.assign_instance(&mut new, cx);
+        let (rule, id) = (self.rule_of(&new, cx), new.endpoint().id.clone());
         if let Some(known) = self.registrations.get_mut(&id).filter(|known| known.is_like(&new))
             && self.admission.admitted.contains(&rule)
         {
             *known = new;
             return Ok(());
         }
-        let own_place = Some(place(&rule.endpoint, cx)).filter(|_| rule.endpoint.service.port > 0);
-        let is_replaced = |old: &Registration| {
-            let old = old.endpoint();
-            old.id == id
-                || old.service.port == rule.endpoint.service.port && own_place == Some(place(old, cx))
-        };
+
+        let is_replaced =
+            |old: &Registration| old.endpoint().id == id || causes.contains_key(&old.endpoint().id);
         within_limit(rule.checks.len())?;
         for check in &new.checks {
             if has(&self.host_checks, &check.spec.id) {
@@ -115,7 +140,8 @@ impl Instances {
             is_free(&check.spec.id, self.registrations.values().filter(|old| !is_replaced(old)))?;
         }
         let is_first = self.registrations.is_empty();
-        let replaced = self.registrations.take_if(|_, old| is_replaced(old));
+        let joins_twins = self.registrations.get(&id).is_none_or(|old| old.twin != new.twin);
+        let mut replaced = self.registrations.take_if(|_, old| is_replaced(old));
         if is_first && StateFile::Instances.path(cx.settings).is_none() {
             cx.log(
                 Level::Warn,
@@ -123,19 +149,24 @@ impl Instances {
                 "registrations will not survive a restart: set snapshot_path or run_dir",
             );
         }
+
         self.registrations.insert(id.clone(), new);
+        if joins_twins {
+            for old in self.make_room(&id, cx) {
+                causes.insert(old.endpoint().id.clone(), Cause::HostFull);
+                replaced.push((old.endpoint().id.clone(), old));
+            }
+        }
         let admission = self.admission.next(self.candidates(cx), cx);
         if let Some(refusal) = admission.refusal(&rule, &self.admission) {
             self.registrations.remove(&id);
             self.registrations.extend(replaced);
             return Err(refusal);
         }
-        for (old, _) in replaced.iter().filter(|(old, _)| *old != id) {
-            cx.log(
-                Level::Info,
-                "agent",
-                &format!("registration {id} replaces {old}, which had the same service, address and port"),
-            );
+
+        self.replacements.retain(|replacement| replacement.old != id);
+        for (old_id, old) in replaced.iter().filter(|(old_id, _)| *old_id != id) {
+            self.record_replacement(old, &id, causes[old_id], cx);
         }
         self.dropped.retain(|label| !ServiceName(service_of(label)).is(&rule.endpoint.service.name));
         self.adopt(admission, cx);
@@ -197,14 +228,41 @@ impl Instances {
         Ok(())
     }
 
+    /// Removes the instance with this ID, or else the twin that has it.
     fn deregister(&mut self, id: &Text, cx: &mut Cx<'_>) -> Outcome {
-        if self.registrations.remove(&id.to_string()).is_some() {
-            self.adopt(self.admission.next(self.candidates(cx), cx), cx);
-            cx.emit(Effect::Removed(Removal::Registration(id.to_string())));
-            return Ok(());
+        let name = id.to_string();
+        let twins = self.registrations.iter().filter(|(_, one)| one.twin.instance == name);
+        let mut ids: Vec<String> = twins.map(|(id, _)| id.clone()).collect();
+        if ids.is_empty() && self.registrations.contains_key(&name) {
+            ids.push(name);
         }
+
+        if ids.is_empty() {
+            return Err(self.no_registration(id, cx));
+        }
+        self.remove(&ids, cx);
+        Ok(())
+    }
+
+    /// Removes registrations of one instance, and ends their drains.
+    fn remove(&mut self, ids: &[String], cx: &mut Cx<'_>) {
+        let removed = self.registrations.take_if(|id, _| ids.contains(id));
+        self.adopt(self.admission.next(self.candidates(cx), cx), cx);
+
+        for (id, Registration { twin, .. }) in removed {
+            let is_last = self.registrations.values().all(|one| one.twin.instance != twin.instance);
+            if !is_last || id != twin.instance {
+                cx.emit(Effect::Removed(Removal::Twin(id)));
+            }
+            if is_last {
+                cx.emit(Effect::Removed(Removal::Registration(twin.instance)));
+            }
+        }
+    }
+
+    fn no_registration(&self, id: &Text, cx: &Cx<'_>) -> Refusal {
         let mut others = cx.settings.dynamic.services.iter().chain(&self.admission.admitted);
-        Err(match others.find(|rule| *id == *rule.endpoint.id).map(|rule| &rule.source) {
+        match others.find(|rule| *id == *rule.endpoint.id).map(|rule| &rule.source) {
             Some(Source::File) => (
                 RegisterError::Conflict,
                 format!("{} is in the configuration: remove it there, and reload", quote(id)),
@@ -213,12 +271,20 @@ impl Instances {
             None => {
                 (RegisterError::Unknown, format!("this host has no registration with the ID {}", quote(id)))
             }
-        })
+        }
     }
 }
 
 fn invalid(why: String) -> Refusal {
     (RegisterError::Invalid, why)
+}
+
+fn may_change_registrations(access: CheckAccess) -> Outcome {
+    if access.of_registrations {
+        return Ok(());
+    }
+    let why = "the checks of a registration need http_register_token or http_register_loopback";
+    Err((RegisterError::Denied, why.to_owned()))
 }
 
 fn has(checks: &[TimedCheck], id: &str) -> bool {

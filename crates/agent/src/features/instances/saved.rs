@@ -10,6 +10,7 @@ use crate::config::entry::registration_json::{from_json, to_json};
 use crate::cx::request::AsSent;
 use crate::model::service::consul_check::ConsulCheck;
 use crate::model::service::endpoint::{label, native_id};
+use crate::model::service::twin::Twin;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use villein_core::time::Duration;
@@ -23,6 +24,8 @@ pub(super) struct Saved {
     pub(super) registrations: Vec<(Register, Vec<ConsulCheck>)>,
     /// By the ID of their registration.
     pub(super) sent: SortedMap<String, AsSent>,
+    /// The same for those that are not the first at their address.
+    pub(super) twins: SortedMap<String, Twin>,
     pub(super) host_checks: Vec<ConsulCheck>,
     /// The labels of what a reboot has dropped.
     pub(super) dropped: Vec<String>,
@@ -85,6 +88,8 @@ struct File {
     has_left: bool,
     #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
     sent: SortedMap<String, AsSent>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    twins: SortedMap<String, Twin>,
 }
 
 impl Saved {
@@ -112,6 +117,7 @@ impl Saved {
             has_left: self.has_left,
             terms,
             sent: self.sent,
+            twins: self.twins,
             checked,
             host_checks: self.host_checks,
             retired: self.retired,
@@ -123,12 +129,13 @@ impl Saved {
 
     /// What is left of it in the next boot. A registration with a TTL of its own belongs to a process, which has ended.
     pub(super) fn after_reboot(self, keeps_registrations: bool) -> Saved {
-        let Saved { mut registrations, mut host_checks, mut dropped, mut sent, images, .. } = self;
+        let Saved { mut registrations, mut host_checks, mut dropped, mut sent, mut twins, images, .. } = self;
         for (request, _) in
             registrations.extract_if(.., |(one, _)| !keeps_registrations || !one.ttl.is_empty())
         {
             dropped.push(label(&request.name.to_string(), &id(&request)));
             sent.remove(&id(&request));
+            twins.remove(&id(&request));
         }
         if !keeps_registrations {
             dropped.extend(
@@ -138,7 +145,7 @@ impl Saved {
         for check in registrations.iter_mut().flat_map(|(_, checks)| checks).chain(&mut host_checks) {
             check.status = None;
         }
-        Saved { registrations, sent, host_checks, dropped, images, ..Saved::default() }
+        Saved { registrations, sent, twins, host_checks, dropped, images, ..Saved::default() }
     }
 
     /// Whether the file proves that the host has booted since it was written.
@@ -161,6 +168,7 @@ impl Saved {
             host_checks: file.host_checks,
             dropped: file.dropped,
             sent: file.sent,
+            twins: file.twins,
             retired: file.retired,
             resolved: file.resolved,
             containers: file.containers,

@@ -4,7 +4,7 @@ use super::*;
 use crate::config::Settings;
 use crate::config::entry::check::Method;
 use crate::config::entry::service::ServiceRule;
-use crate::cx::request::{CheckChange, KeptChecks};
+use crate::cx::request::{CheckAccess, CheckChange, HostChecks, KeptChecks};
 use crate::cx::state_file::StateFiles;
 use crate::cx::testing::{CLIENT, TestCx};
 use crate::io::{Action, FileOp};
@@ -118,10 +118,8 @@ impl Host {
     fn renew(&mut self) {
         assert_eq!(self.register("a", 80, |request| request.ttl = "20s".into()), Ok(()));
         let change = CheckChange::Heartbeat(Heartbeat::Passing, String::new());
-        assert_eq!(
-            self.ask(InstanceChange::Check { id: "b".to_owned(), change, has_full_access: false }),
-            Ok(())
-        );
+        let access = CheckAccess { of_registrations: true, of_host: HostChecks::None };
+        assert_eq!(self.ask(InstanceChange::Check { id: "b".to_owned(), change, access }), Ok(()));
     }
 
     /// The next agent, which starts after this time.

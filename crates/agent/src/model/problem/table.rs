@@ -215,6 +215,12 @@ problems! {
         HostListFull = "host-list-full": Warning, SETTINGS, Host, [full_list], has_own_alert: true;
         /// A reboot has dropped the instances that applications had registered.
         RegistrationsDropped = "registrations-dropped": Info, SETTINGS, Host, [dropped_registrations], has_own_alert: true;
+        /// A registration has removed another one of the same service at the same address and port, during the last day. One of the
+        /// two came through the [Consul API](consul-api.md#twins), where Consul would have kept both.
+        RegistrationReplaced = "registration-replaced": Info, SETTINGS, Host,
+            [replaced_registration, replaced_by_register, shared_check_id, abandoned_twins], has_own_alert: true;
+        /// A client of the Consul API has registered a name of this host as its `Address`, and the catalog shows the IP address.
+        RegistrationNameLost = "registration-name-lost": Info, SETTINGS, Host, [lost_host_name], has_own_alert: true;
         /// A [reader of the Consul API](consul-api.md#drains) has not returned a minute after the agent's start. The warning
         /// expires after a day.
         ConsulReaderMissing = "consul-reader-missing": Warning, SETTINGS, Part("the Consul API"), [missing_reader],

@@ -27,9 +27,26 @@ pub(crate) struct Change<'a> {
 impl<'a> Change<'a> {
     pub(crate) fn new(name: &'a Text, before: Option<&'a Provider>, now: Option<&'a Provider>) -> Change<'a> {
         let [before, now] = [before, now].map(|host| host.filter(|host| host.health != Health::Gone));
-        let (mut old, mut removed, mut changed) =
-            (sorted(before).into_iter().peekable(), Vec::new(), Vec::new());
-        for new in sorted(now) {
+        let instances = [before, now].map(|host| sorted(host.into_iter().flat_map(Provider::all_instances)));
+        Change::between(name, [before, now], instances)
+    }
+
+    /// The change as the Consul API sees it, if that is another one because the host has twins.
+    pub(crate) fn of_twins(&self) -> Option<Change<'a>> {
+        let hosts = [self.before, self.now];
+        hosts.iter().flatten().any(|host| !host.twin_entries().is_empty()).then(|| {
+            let instances = hosts.map(|host| sorted(host.into_iter().flat_map(Provider::consul_instances)));
+            Change::between(self.name, hosts, instances)
+        })
+    }
+
+    fn between(
+        name: &'a Text,
+        [before, now]: [Option<&'a Provider>; 2],
+        [old, current]: [Vec<Instance<'a>>; 2],
+    ) -> Change<'a> {
+        let (mut old, mut removed, mut changed) = (old.into_iter().peekable(), Vec::new(), Vec::new());
+        for new in current {
             removed.extend(std::iter::from_fn(|| old.next_if(|old| key(*old) < key(new))));
             let same = old.next_if(|old| key(*old) == key(new));
             if same.is_none_or(|same| same.health != new.health || same.entry != new.entry) {
@@ -78,15 +95,15 @@ impl<'a> Change<'a> {
     }
 }
 
-fn sorted(host: Option<&Provider>) -> Vec<Instance<'_>> {
-    let mut all: Vec<_> = host.into_iter().flat_map(Provider::all_instances).collect();
+fn sorted<'a>(instances: impl Iterator<Item = Instance<'a>>) -> Vec<Instance<'a>> {
+    let mut all: Vec<_> = instances.collect();
     all.stable_sort_by_key(|one| key(*one));
     all
 }
 
 /// A listener may keep its list by any of these, as text, so a new spelling makes a new instance.
-fn key(one: Instance<'_>) -> (&Text, &str, SocketAddr) {
-    (&one.entry.id, one.service().0, one.addr())
+fn key(one: Instance<'_>) -> (&[u8], &str, SocketAddr) {
+    (one.raw_id(), one.service().0, one.addr())
 }
 
 /// Standard input of a handler: host, address, service, port and state, with tabs between them.

@@ -3,6 +3,7 @@
 use super::endpoint::Endpoint;
 use crate::model::drain::DrainReason;
 use serde::Serialize;
+use villein_core::time::Duration;
 
 /// The statuses of Consul, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -34,8 +35,26 @@ pub(crate) struct CheckState {
     pub(crate) identity: CheckIdentity,
     /// Consul's word for its method.
     pub(crate) kind: &'static str,
+    /// `None` if the agent does not run it.
+    pub(crate) schedule: Option<Schedule>,
     pub(crate) status: Status,
     pub(crate) output: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Schedule {
+    pub(crate) every: Duration,
+    pub(crate) timeout: Duration,
+}
+
+impl Status {
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Status::Passing => "passing",
+            Status::Warning => "warning",
+            Status::Critical => "critical",
+        }
+    }
 }
 
 impl CheckIdentity {
@@ -72,7 +91,7 @@ impl CheckState {
         let (service, instance) =
             instance.map(|one| (one.service.name.clone(), one.id.clone())).unwrap_or_default();
         let (kind, status) = (CheckState::MAINTENANCE, Status::Critical);
-        Some(CheckState { service, instance, identity, kind, status, output: String::new() })
+        Some(CheckState { service, instance, identity, kind, schedule: None, status, output: String::new() })
     }
 
     /// The output of a critical check that has no reason yet.
@@ -80,8 +99,8 @@ impl CheckState {
 
     /// Whether both are equal but for the reason of a failure, which may differ with each run.
     pub(crate) fn is_like(&self, other: &CheckState) -> bool {
-        (&self.service, &self.instance, &self.identity, self.kind, self.status)
-            == (&other.service, &other.instance, &other.identity, other.kind, other.status)
+        (&self.service, &self.instance, &self.identity, self.kind, self.schedule, self.status)
+            == (&other.service, &other.instance, &other.identity, other.kind, other.schedule, other.status)
             && (self.output == CheckState::PENDING) == (other.output == CheckState::PENDING)
     }
 }

@@ -26,6 +26,9 @@ pub(crate) struct ConsulCheck {
     pub(crate) remove_after: Option<Duration>,
     /// Whether it came in a request of its own.
     pub(crate) is_added: bool,
+    /// Whether it is a check of the host that any client on loopback may change.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_by_loopback: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,11 +38,11 @@ pub(crate) enum Kind {
     Probe(Box<ProbeSpec>),
 }
 
-/// An HTTP or TCP check.
+/// An HTTP, gRPC or TCP check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ProbeSpec {
-    /// Its scheme is `http`, `https` or `tcp`.
+    /// Its scheme is `http`, `https`, `grpc`, `grpcs` or `tcp`.
     pub(crate) url: String,
     pub(crate) every: Duration,
     pub(crate) timeout: Duration,
@@ -68,7 +71,16 @@ pub enum Heartbeat {
 impl ConsulCheck {
     pub(crate) fn new(id: String, kind: Kind) -> ConsulCheck {
         let (name, notes) = Default::default();
-        ConsulCheck { id, name, notes, kind, status: None, remove_after: None, is_added: false }
+        ConsulCheck {
+            id,
+            name,
+            notes,
+            kind,
+            status: None,
+            remove_after: None,
+            is_added: false,
+            is_by_loopback: false,
+        }
     }
 
     pub(crate) fn ttl(&self) -> Option<Duration> {

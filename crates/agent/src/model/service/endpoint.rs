@@ -5,7 +5,7 @@
 
 use super::check_state::Status;
 use super::tag::has_plain_labels;
-use super::{Service, ServiceName, State, is_name};
+use super::{SERVICES, Service, ServiceName, State, is_name};
 use crate::limits::{HOST_NAME, INSTANCE_ID};
 use crate::model::tags::{UNAVAILABLE_TAG, instance_parts, is_reserved, set_instance_parts};
 use std::net::IpAddr;
@@ -17,6 +17,9 @@ use villein_sorted::internal::StableSort;
 /// Tag of a healthy instance whose check has reported a warning.
 pub(crate) const WARNING_TAG: &str = "consul.warning";
 
+/// Tag of an entry with [`Endpoint::sent_address`]. Every release drops this name there, so no generated file changes with it.
+const SENT_ADDRESS_TAG: &str = SERVICES;
+
 /// An instance as its host announces it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
@@ -26,6 +29,8 @@ pub struct Endpoint {
     pub address: Option<IpAddr>,
     /// The name of an external host, in place of an address.
     pub host_name: Option<String>,
+    /// What the Consul API shows in place of those two: a name of its host, or nothing, as its client has sent it.
+    pub sent_address: Option<String>,
     /// Name, port, tags and state. The port is 0 if it has none.
     pub service: Service,
     /// Why its checks do not pass, where the state does not say it: it is drained, or has several checks.
@@ -80,9 +85,14 @@ pub fn service_of(label: &str) -> &str {
 
 /// The service of an entry of the catalog; `None` if the entry is invalid. Any member can send anything.
 pub(super) fn valid_service(listed: &catalog::Instance) -> Option<&str> {
+    valid_service_as(listed, &listed.id)
+}
+
+/// The same for an entry that stands for the instance with this ID.
+pub(super) fn valid_service_as<'a>(listed: &'a catalog::Instance, id: &[u8]) -> Option<&'a str> {
     let name = listed.definition.service();
     let has_target = listed.port > 0 || target(&listed.definition.tags()).is_some();
-    str::from_utf8(name).ok().filter(|_| is_id(&listed.id) && is_name(name) && has_target)
+    str::from_utf8(name).ok().filter(|_| is_id(id) && is_name(name) && has_target)
 }
 
 /// The host name and the real port of an entry with port 0.
@@ -103,25 +113,33 @@ pub(crate) fn is_port_tag(name: &[u8]) -> bool {
 impl Endpoint {
     /// Reads an entry of the catalog; `None` if it is invalid.
     pub fn read(listed: &catalog::Instance) -> Option<Endpoint> {
-        let (name, mut tags) = (valid_service(listed)?.to_owned(), listed.definition.tags());
+        Endpoint::read_as(listed, &listed.id)
+    }
+
+    /// The same for an entry that stands for the instance with this ID.
+    pub(super) fn read_as(listed: &catalog::Instance, id: &[u8]) -> Option<Endpoint> {
+        let (name, mut tags) = (valid_service_as(listed, id)?.to_owned(), listed.definition.tags());
         let (host_name, port) = if listed.port == 0 { target(&tags)? } else { (None, listed.port) };
         let failure = tags.get(UNAVAILABLE_TAG.as_bytes()).map(Text::to_string);
+        let sent_address = tags.get(SENT_ADDRESS_TAG.as_bytes()).map(Text::to_string);
         tags.retain(|name, _| !is_reserved(name));
         for (_, value) in tags.iter_mut().filter(|(name, value)| is_port_tag(name) && value.is_empty()) {
             *value = port.to_string().into();
         }
         let service = Service { name, port, tags, state: State::of_sign(listed.state) };
-        Some(Endpoint { id: listed.id.to_string(), address: listed.address, host_name, service, failure })
+        let id = String::from_utf8_lossy(id).into_owned();
+        Some(Endpoint { id, address: listed.address, host_name, sent_address, service, failure })
     }
 
     /// Its entry in the catalog.
     pub fn listed(&self) -> catalog::Instance {
-        let Endpoint { id, address, host_name, service, failure } = self;
+        let Endpoint { id, address, host_name, sent_address, service, failure } = self;
         let (mut tags, port) = (service.tags.clone(), service.port.to_string());
         for (_, value) in tags.iter_mut().filter(|(name, value)| is_port_tag(name) && **value == *port) {
             *value = Text::default();
         }
         tags.extend(failure.as_deref().map(|why| (UNAVAILABLE_TAG.into(), why.into())));
+        tags.extend(sent_address.as_deref().map(|text| (SENT_ADDRESS_TAG.into(), text.into())));
         if !self.is_routable() {
             let name = host_name.as_deref().unwrap_or_default();
             set_instance_parts(&mut tags, name, port);
@@ -169,7 +187,14 @@ impl Endpoint {
 
 impl From<Service> for Endpoint {
     fn from(service: Service) -> Endpoint {
-        Endpoint { id: service.name.clone(), address: None, host_name: None, service, failure: None }
+        Endpoint {
+            id: service.name.clone(),
+            address: None,
+            host_name: None,
+            sent_address: None,
+            service,
+            failure: None,
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! One instance of a service, as all consumers see it. It borrows from its host, and decodes tags only on request.
 
 use super::endpoint::{self, Endpoint};
-use super::{Health, Provider, SERVICES, ServiceName, State};
+use super::{Health, Provider, SERVICES, ServiceName, State, twin};
 use crate::model::out_of_service::{self, OutOfService};
 use std::net::SocketAddr;
 use villein_core::internal::catalog::{self, Definition};
@@ -24,6 +24,24 @@ impl<'a> Instance<'a> {
         Some(Instance { health, service: provider.service_of(entry)?, provider, entry })
     }
 
+    /// The registrations that it stands for; none unless they are twins. `all` has the entries of all twins of its host.
+    pub(super) fn twins(self, all: &'a [catalog::Instance]) -> impl Iterator<Item = Instance<'a>> {
+        twin::of_instance(all, &self.entry.id).iter().filter_map(move |entry| {
+            let service = endpoint::valid_service_as(entry, twin::registration_id(&entry.id)?)?;
+            let health = self.provider.health.with(State::of_sign(entry.state));
+            self.service().is(service).then_some(Instance { health, service, entry, ..self })
+        })
+    }
+
+    /// Whether it has this ID, or stands for a registration that has it.
+    pub(crate) fn answers_to(self, id: &[u8]) -> bool {
+        self.raw_id() == id || self.twins(self.provider.twin_entries()).any(|twin| twin.raw_id() == id)
+    }
+
+    pub(super) fn raw_id(self) -> &'a [u8] {
+        twin::registration_id(&self.entry.id).unwrap_or(&self.entry.id)
+    }
+
     /// Its service, as its host spells it.
     pub fn service(self) -> ServiceName<&'a str> {
         ServiceName(self.service)
@@ -31,12 +49,12 @@ impl<'a> Instance<'a> {
 
     /// Unique on its host. The default is the name of the service.
     pub fn id(self) -> &'a str {
-        str::from_utf8(&self.entry.id).expect("a valid ID is ASCII")
+        str::from_utf8(self.raw_id()).expect("a valid ID is ASCII")
     }
 
     /// Whether its ID is not the default.
     pub fn has_own_id(self) -> bool {
-        self.entry.id != self.service
+        self.raw_id() != self.service.as_bytes()
     }
 
     /// The [`label`](endpoint::label) under which its host reports it.
@@ -70,8 +88,8 @@ impl<'a> Instance<'a> {
     /// Whether both are announced alike, apart from their health.
     pub(crate) fn is_defined_as(self, other: Instance<'_>) -> bool {
         let defined = |one: Instance<'_>| {
-            let Endpoint { host_name, service, .. } = one.endpoint();
-            (host_name, service.name, service.port, service.tags)
+            let Endpoint { host_name, sent_address, service, .. } = one.endpoint();
+            (host_name, sent_address, service.name, service.port, service.tags)
         };
         self.definition() == other.definition() || defined(self) == defined(other)
     }
@@ -93,7 +111,7 @@ impl<'a> Instance<'a> {
 
     /// What its host has announced.
     pub(crate) fn endpoint(self) -> Endpoint {
-        Endpoint::read(self.entry).expect("the entry of an instance is valid")
+        Endpoint::read_as(self.entry, self.raw_id()).expect("the entry of an instance is valid")
     }
 
     /// The tags of its host, with its own and `port` on top.

@@ -14,6 +14,7 @@ mod name;
 pub(crate) mod provider;
 pub(crate) mod retirement;
 mod tag;
+pub(crate) mod twin;
 mod view;
 
 pub use self::health::Health;

@@ -4,7 +4,7 @@
 //! all others. Invariant: an instance that is in both appears once, as the catalog has it.
 
 use super::endpoint::{self, Endpoint};
-use super::{Health, Instance, SERVICES, ServiceName};
+use super::{Health, Instance, SERVICES, ServiceName, twin};
 use std::sync::Arc;
 use villein_core::internal::catalog::{self, List};
 use villein_core::member::Member;
@@ -63,6 +63,19 @@ impl Provider {
     /// The same, with those that have no port, or a name as their address.
     pub fn all_instances(&self) -> impl Iterator<Item = Instance<'_>> {
         self.entries().take_while(|_| self.health != Health::Gone)
+    }
+
+    /// The same as the Consul API has them, where each [`twin`] is an instance of its own.
+    pub(crate) fn consul_instances(&self) -> impl Iterator<Item = Instance<'_>> {
+        let all_twins = self.twin_entries();
+        self.all_instances().flat_map(move |one| {
+            let mut twins = one.twins(all_twins).peekable();
+            twins.peek().is_none().then_some(one).into_iter().chain(twins)
+        })
+    }
+
+    pub(super) fn twin_entries(&self) -> &[catalog::Instance] {
+        self.list.as_deref().map(twin::all_in).unwrap_or_default()
     }
 
     /// Those of [`all_instances`](Provider::all_instances) whose entries pass a test. It saves reading the others.

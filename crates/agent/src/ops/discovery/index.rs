@@ -128,6 +128,9 @@ impl Index {
         if self.last == 0 {
             return;
         }
+        let of_twins = change.of_twins();
+        let change = of_twins.as_ref().unwrap_or(change);
+
         if let Some(key) = capitalised_key(change.name) {
             if change.now.is_some() {
                 self.capitalised.insert(key);

@@ -167,6 +167,13 @@ impl Subject<'_> {
                 "replace http_register_loopback with http_register_token",
             ));
         }
+        if self.settings.dynamic.consul_maintenance_loopback && has_consul {
+            found.push(Exposure::new(
+                Kind::LocalChanges,
+                "every local user can take this host out of service",
+                "remove consul_maintenance_loopback, and give those clients a Unix socket in consul_addr",
+            ));
+        }
         for (at, entry) in self.settings.dynamic.kv_tokens.iter().enumerate() {
             if has_consul && entry.token.is_empty() {
                 let rights = if entry.writes { "read and write" } else { "read" };

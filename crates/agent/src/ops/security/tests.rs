@@ -44,6 +44,7 @@ fn listeners_are_evaluated_by_reach_tokens_and_tls() {
         ),
         (json!({"consul_addr": local, "kv_tokens": [{"loopback": true, "prefix": "*"}]}), "secret-readable"),
         (json!({"http_addr": local, "http_register_loopback": true}), "local-changes"),
+        (json!({"consul_addr": local, "consul_maintenance_loopback": true}), "local-changes"),
     ] {
         assert_eq!(audit(&file, true), expected, "{file}");
     }

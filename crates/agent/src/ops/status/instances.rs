@@ -3,8 +3,8 @@
 use super::containers::of_container;
 use crate::cx::Cx;
 use crate::cx::refusals::Refusal;
-use crate::features::instances::Report;
-use crate::limits::{DROPPED_MEMORY, READER_MISSING};
+use crate::features::instances::{ReplacementCause, Report};
+use crate::limits::{DROPPED_MEMORY, READER_MISSING, REPLACED_MEMORY};
 use crate::model::problem::{Age, Code, Problem, listed};
 use crate::model::remedy::{self, Remedy};
 use crate::model::service::ServiceName;
@@ -84,7 +84,50 @@ fn of_clients(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
             remedy,
         )
     });
-    refused.chain(dropped).collect()
+    refused
+        .chain(dropped)
+        .chain(replaced_registrations(report, cx))
+        .chain(lost_host_names(report, cx))
+        .collect()
+}
+
+fn replaced_registrations(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
+    let recent = report.replacements.iter().filter(|one| cx.clock.now.since(one.at) < REPLACED_MEMORY);
+    let recent: Vec<_> = recent.collect();
+
+    // One line for each cause, so that an application that restarts often does not fill the page.
+    let causes = [
+        (ReplacementCause::SamePlace, remedy::replaced_registration()),
+        (ReplacementCause::SameInstance, remedy::replaced_by_register()),
+        (ReplacementCause::SameCheck, remedy::shared_check_id()),
+        (ReplacementCause::HostFull, remedy::abandoned_twins()),
+    ];
+    let mut all = Vec::new();
+    for (cause, remedy) in causes {
+        let mut own = recent.iter().rev().filter(|one| one.cause == cause);
+        let Some(last) = own.next() else { continue };
+        let earlier: Vec<Text> = own.map(|one| one.old.as_str().into()).collect();
+        let also = if earlier.is_empty() {
+            String::new()
+        } else {
+            format!(" (replaced before: {})", listed(&earlier))
+        };
+
+        let what = format!("registration {} has replaced {}, {}{also}", last.new, last.old, cause.text());
+        let age = Age::Ago(cx.clock.now.since(last.at).as_secs());
+        all.push(Problem::new(Code::RegistrationReplaced, &what, remedy).aged(age));
+    }
+    all
+}
+
+fn lost_host_names(report: Report<'_>, cx: &Cx<'_>) -> Option<Problem> {
+    let lost = report.lost_host_names(cx);
+    let (_, name) = lost.first()?;
+    let ids: Vec<Text> = lost.iter().map(|(id, _)| (*id).into()).collect();
+    let (name, ip) = (escape::line(name.as_bytes()), cx.settings.node.addr.ip());
+    let what =
+        format!("the Consul API shows {ip} in place of the registered name {name}, for {}", listed(&ids));
+    Some(Problem::new(Code::RegistrationNameLost, &what, remedy::lost_host_name()))
 }
 
 /// The live members that do not see what is only in the catalog.

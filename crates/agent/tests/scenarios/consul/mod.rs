@@ -1,6 +1,9 @@
 //! The Consul API of agents in a simulated cluster: indexes, blocking queries, registrations, and drains that wait for readers.
 
+mod events;
+mod loopback;
 mod registration;
+mod twins;
 
 use crate::lab::cluster::Cluster;
 use crate::lab::consul::{Client, Reply};
@@ -67,9 +70,14 @@ fn start(cluster: &mut Cluster, host: usize, config: &Value, predecessor: Option
 }
 
 fn site() -> Cluster {
+    site_with(&config(S1))
+}
+
+/// The same with this configuration for `s1`.
+fn site_with(of_s1: &Value) -> Cluster {
     let mut cluster = Cluster::default();
-    for host in [LB, S1, S2] {
-        start(&mut cluster, host, &config(host), None);
+    for (host, config) in [(LB, &config(LB)), (S1, of_s1), (S2, &config(S2))] {
+        start(&mut cluster, host, config, None);
     }
     cluster.join(S1, LB);
     cluster.join(S2, LB);
@@ -79,10 +87,22 @@ fn site() -> Cluster {
 
 /// Stops the first agent of a host, and starts its second one after a pause.
 fn restart(cluster: &mut Cluster, host: usize, pause: Duration) -> usize {
+    restart_with(cluster, host, pause, &config(host))
+}
+
+fn restart_with(cluster: &mut Cluster, host: usize, pause: Duration, config: &Value) -> usize {
     cluster.give(host, Input::Signal(Signal::Terminate));
     wait_until(cluster, |cluster| cluster.hosts[host].exit);
     cluster.pass(pause);
-    start(cluster, host, &config(host), Some(host))
+    start(cluster, host, config, Some(host))
+}
+
+/// The status of the cluster as JSON, with the notes of `doctor`.
+fn status_page(cluster: &mut Cluster) -> String {
+    cluster.pass(SECOND * 5);
+    cluster.browse(LB, 9, NEAR, b"GET /v1/status HTTP/1.0\r\n\r\n");
+    cluster.pass(SECOND * 3);
+    cluster.page(LB, 9)
 }
 
 #[track_caller]
@@ -114,9 +134,11 @@ fn try_put(cluster: &mut Cluster, at: usize, target: &str, body: &str) -> Reply 
 /// Makes a change, and gives it half a second to spread.
 #[track_caller]
 fn put(cluster: &mut Cluster, at: usize, target: &str, body: &str) {
-    let reply = try_put(cluster, at, target, body);
-    assert_eq!(reply.status, 200, "{target}: {}", reply.body);
+    let client = Client::local(cluster, at);
+    client.send(cluster, &format!("PUT {target}"), body);
     cluster.pass(SECOND / 2);
+    let reply = client.reply(cluster).expect("it is answered");
+    assert_eq!(reply.status, 200, "{target}: {}", reply.body);
 }
 
 /// Registers the instance `app` with this check.
@@ -333,9 +355,14 @@ fn a_refusal_names_the_alternative_and_changes_nothing() {
         ("PUT /v1/session/create", "{}", 501, "villein init"),
         ("PUT /v1/txn", "[]", 501, "villein init"),
         ("PUT /v1/catalog/register", "{}", 501, "/v1/agent/service/register"),
-        ("PUT /v1/event/fire/deploy", "", 501, "villein event"),
+        ("PUT /v1/event/fire/deploy?node=s2", "", 501, "villein query"),
+        ("PUT /v1/event/fire/", "", 400, "the name is missing"),
+        ("GET /v1/coordinate/datacenters", "", 501, "/v1/coordinate/nodes"),
+        ("GET /v1/coordinate/node/unknown", "", 404, "no coordinate"),
         ("GET /v1/health/connect/web", "", 501, "/v1/health/service/NAME"),
-        ("GET /v1/health/service/web?filter=Service.Port==80", "", 501, "passing, tag, node-meta"),
+        ("GET /v1/health/service/none?filter=Port==80", "", 400, "no selector 'Port'"),
+        ("GET /v1/agent/services?filter=Port", "", 400, "at character 5"),
+        ("GET /v1/agent/members?filter=Port==80", "", 501, "filter in the client"),
         ("GET /v1/health/service/web?ns=team", "", 501, "use tags"),
         ("GET /v1/health/service/web?peer=east", "", 501, "no cluster peering"),
         ("GET /v1/health/service/web?passing=maybe", "", 400, "expected true or false"),
@@ -606,6 +633,41 @@ fn a_drain_waits_for_a_watcher_to_apply_it() {
     assert_eq!(hosts(&wait_until(cluster, |cluster| watcher.reply(cluster))), "s2");
     assert_waits(cluster, SECOND / 2);
     assert_confirmed(cluster, SECOND * 3);
+}
+
+#[test]
+fn a_drain_waits_for_a_filtered_watcher() {
+    let cluster = &mut site();
+    let target = "/v1/health/service/web?filter=not+Checks.Status==critical";
+    let watcher = watch(cluster, target);
+    cluster.pass(SECOND * 200);
+    begin_drain(cluster, "web");
+    assert_eq!(hosts(&wait_until(cluster, |cluster| watcher.reply(cluster))), "s2");
+    assert_waits(cluster, SECOND / 2);
+    assert_confirmed(cluster, SECOND * 3);
+}
+
+#[test]
+fn filter_expressions_have_their_own_entries_in_the_cache() {
+    let cluster = &mut site();
+    for (zone, expected) in [("z1", "s1"), ("z2", "s2"), ("z3", "")] {
+        assert_eq!(hosts(&get(cluster, LB, &format!("{WEB}&filter=Node.Meta.zone=={zone}"))), expected);
+    }
+    let services = get(cluster, LB, "/v1/catalog/services?filter=ServicePort==80+and+Node==s2").json();
+    assert_eq!(services, json!({"web": ["track=stable", "version=2"]}));
+}
+
+#[test]
+fn coordinates_are_those_of_the_members() {
+    let cluster = &mut site();
+    assert_eq!(get(cluster, LB, "/v1/coordinate/nodes").column("/Node"), "lb s1 s2");
+    assert_eq!(get(cluster, LB, "/v1/coordinate/nodes?node-meta=zone:z2").column("/Node"), "s2");
+    let own = get(cluster, LB, "/v1/agent/self").json()["Coord"].take();
+    assert_eq!(own["Vec"].as_array().map(Vec::len), Some(8));
+    assert_eq!(
+        get(cluster, LB, "/v1/coordinate/node/lb").json(),
+        json!([{"Node": "lb", "Segment": "", "Coord": own}])
+    );
 }
 
 /// With `watch`, Traefik blocks on all checks, and reads its services after each change.

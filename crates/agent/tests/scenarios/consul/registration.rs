@@ -9,13 +9,6 @@ fn column(cluster: &mut Cluster, at: usize, target: &str, key: &str) -> String {
     get_when_ready(cluster, at, target).column(key)
 }
 
-fn status_page(cluster: &mut Cluster) -> String {
-    cluster.pass(SECOND * 5);
-    cluster.browse(LB, 9, NEAR, b"GET /v1/status HTTP/1.0\r\n\r\n");
-    cluster.pass(SECOND * 3);
-    cluster.page(LB, 9)
-}
-
 #[test]
 fn several_checks_have_their_own_states_and_one_verdict() {
     let mut cluster = site();
@@ -221,4 +214,54 @@ fn refusals_are_logged_once_and_listed_within_bounds() {
     assert!(
         status.contains("10.9.9.49") && !status.contains("10.9.9.20") && !(log + &status).contains("secret")
     );
+}
+
+#[test]
+fn grpc_check_passes_only_while_serving() {
+    let mut cluster = site();
+    cluster.hosts[S1].ports.insert(90, "SERVING");
+    register(
+        &mut cluster,
+        S1,
+        &json!({"GRPC": "localhost:90/app.v1.App", "Interval": "1s", "Timeout": "2s"}),
+    );
+    for (answer, status) in
+        [("SERVING", "passing"), ("NOT_SERVING", "critical"), ("SERVING", "passing"), (HEALTHY, "critical")]
+    {
+        cluster.hosts[S1].ports.insert(90, answer);
+        cluster.pass(SECOND * 2);
+        assert_eq!(app_status(&mut cluster), status, "{answer}");
+    }
+
+    let check = get(&mut cluster, S1, "/v1/agent/checks").json()["service:app"].take();
+    assert_eq!(json!([check["Type"], check["Interval"], check["Timeout"]]), json!(["grpc", "1s", "2s"]));
+    for target in ["10.9.9.9:90", "169.254.0.1:90"] {
+        let body = json!({"Name": "app", "Port": 90, "Check": {"GRPC": target}}).to_string();
+        assert_eq!(try_put(&mut cluster, S1, REGISTER, &body).status, 400, "{target}");
+    }
+}
+
+#[test]
+fn query_with_a_hash_blocks_until_its_registration_changes() {
+    let cluster = &mut site();
+    register(cluster, S1, &json!({"TTL": "1h"}));
+    let client = Client::connect(cluster, S1, NEAR, "Host: localhost");
+    let block = |cluster: &mut Cluster| {
+        let hash = client.get(cluster, "/v1/agent/service/app").json()["ContentHash"].take();
+        client.send(
+            cluster,
+            &format!("GET /v1/agent/service/app?hash={}", hash.as_str().expect("it is text")),
+            "",
+        );
+    };
+
+    block(cluster);
+    put(cluster, S1, "/v1/agent/check/pass/service:app", "");
+    assert!(client.reply(cluster).is_none());
+    put(cluster, S1, REGISTER, r#"{"Name": "app", "Port": 91}"#);
+    assert_eq!(client.reply(cluster).expect("it has changed").json()["Port"], 91);
+
+    block(cluster);
+    put(cluster, S1, "/v1/agent/service/deregister/app", "");
+    assert_eq!(client.reply(cluster).expect("it is gone").status, 404);
 }

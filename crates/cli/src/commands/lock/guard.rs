@@ -440,6 +440,7 @@ impl Guard {
                         avoids_link_local: false,
                         reads_greeting: false,
                         expected_text: String::new(),
+                        grpc: None,
                         longest,
                     };
                     return self.start_probe(move || probe_url(&url));

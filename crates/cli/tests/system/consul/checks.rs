@@ -25,7 +25,7 @@ fn has(program: &str, argument: &str) -> bool {
     available(&format!("`{program}`"), Command::new(program).arg(argument).output().is_ok())
 }
 
-fn await_check(id: &str, expected: &str) {
+pub(super) fn await_check(id: &str, expected: &str) {
     let check = || {
         let all: Value = serde_json::from_str(&http("127.0.0.1:8500", "GET /v1/agent/checks", "", "").1)
             .unwrap_or_default();

@@ -1,9 +1,9 @@
 //! The `consul` command.
 
 use super::{KV_TOKEN, conda, isolated, pair, pair_with_store, server, store};
-use crate::support::host::{Host, TOKEN};
+use crate::support::host::{Host, TOKEN, succeeds};
 use crate::support::{Printed, Program, count, first, run, wait_until};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -75,6 +75,14 @@ fn consul_lists_members_and_registers_services() {
         assert_eq!(columns("members", &[0, 1, 2, 6]), members);
         assert_eq!(columns("catalog nodes", &[0, 2, 3]), ["n1 127.0.0.1 dc1", "n2 127.0.0.2 dc1"]);
         assert_eq!(columns("catalog nodes -node-meta=zone=b", &[0]), ["n2"]);
+        assert_eq!(columns("catalog nodes -filter=Meta.zone!=b", &[0]), ["n1"]);
+        reader.is_refused("catalog nodes -filter=Zone==b", &["400", "no selector 'Zone'"]);
+        let rtt = first(
+            "consul rtt has an estimate",
+            || run(&mut reader.command("rtt n2")),
+            |it| it.status == Some(0),
+        );
+        assert!(rtt.stdout.starts_with("Estimated n2 <-> n1 rtt: "), "{rtt:?}");
         assert_eq!(reader.lines("catalog datacenters"), ["dc1"]);
         let info = reader.lines("info");
         assert!(info.iter().any(|line| line == "members = 2"), "{info:?}");
@@ -123,6 +131,47 @@ fn consul_watch_follows_consul_maint() {
         operator.lines("maint -disable");
         handler_has(&["web-1"]);
         writer.prints("maint", &[]);
+    });
+}
+
+#[test]
+fn consul_watch_gets_each_consul_event_once() {
+    with_commands(|near, [reader, writer, operator]| {
+        let mut command = reader.command("watch -type=event -name=deploy");
+        command.arg(near.dir.script("handler", &format!("cat >> {}", near.dir.path("seen").display())));
+        let _watch = server(command);
+        let seen = || near.dir.read("seen");
+        wait_until("the watch has begun", || !seen().is_empty(), seen);
+
+        writer.is_refused("event -name=deploy 1", &["403"]);
+        operator.is_refused("event -name=deploy -node=n2 1", &["501", "all hosts"]);
+        let mut ids = Vec::new();
+        for args in ["-name=deploy 1", "-name=deploy 1", "-name=deploy"] {
+            operator.lines("event -name=other");
+            let id = operator.lines(&format!("event {args}"))[0].replace("Event ID: ", "");
+            wait_until("the handler has the event", || seen().contains(&id), seen);
+            ids.push(id);
+        }
+        assert!(count(&seen(), "\"ID\"") == 3 && ids.iter().all(|id| count(&seen(), id) == 1), "{}", seen());
+    });
+}
+
+#[test]
+fn consul_maint_needs_no_token_if_loopback_is_trusted() {
+    with_commands(|near, [reader, ..]| {
+        reader.is_refused("maint -enable", &["403"]);
+        near.reload(&json!({"consul_maintenance_loopback": true}));
+        first(
+            "the reload is in effect",
+            || run(&mut reader.command("maint -enable -reason=disk")),
+            |it| it.status == Some(0),
+        );
+        reader.prints("maint", &["Node:", "Name: n1", "Reason: disk"]);
+        reader.lines("maint -disable");
+        reader.prints("maint", &[]);
+
+        succeeds(near, "drain");
+        reader.is_refused("maint -disable", &["403", "villein undrain"]);
     });
 }
 

@@ -4,24 +4,24 @@
 
 use super::{conda, isolated, server};
 use crate::support::host::Host;
-use crate::support::{PATIENCE, Runtime, wait_until};
+use crate::support::{PATIENCE, Program, Runtime, first, run, wait_until};
 use serde_json::{Map, Value, json};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
-const CONSUL: &str = "127.0.0.1:8500";
+pub(super) const CONSUL: &str = "127.0.0.1:8500";
 
-const VILLEIN: &str = "127.0.0.1:8501";
+pub(super) const VILLEIN: &str = "127.0.0.1:8501";
 
 /// Villein's `rpc_auth`. Consul has no ACLs here, and ignores it.
 const TOKEN: &str = "token-that-may-do-everything";
 
-const FIELDS: &str = "Addr Address CheckID Checks Config Datacenter ID Member Meta Name Node NodeMeta NodeName Port \
-    Service ServiceAddress ServiceID ServiceMeta ServiceName ServicePort ServiceTags Services Status Tags";
+const FIELDS: &str = "Addr Address CheckID Checks Config Datacenter Errors ID Member Meta Name Node NodeMeta NodeName Payload Port \
+    Service ServiceAddress ServiceID ServiceMeta ServiceName ServicePort ServiceTags Services Status Tags What";
 
 /// Paths below `/v1/agent/`, and their bodies.
-const CHANGES: [(&str, &str); 14] = [
+const CHANGES: [(&str, &str); 20] = [
     (
         "service/register",
         r#"{"ID": "web-1", "Name": "web", "Port": 80, "Tags": ["v=1", "blue"], "Meta": {"k": "v"}, "Check": {"TTL": "1h"}}"#,
@@ -43,6 +43,18 @@ const CHANGES: [(&str, &str); 14] = [
     ("service/deregister/10.0.0.9:web/2", ""),
     ("service/deregister/web-1", ""),
     ("service/deregister/bare", ""),
+    (
+        "service/register",
+        r#"{"ID": "a", "Name": "web", "Address": "n1", "Port": 80, "Check": {"TTL": "1h"}}"#,
+    ),
+    (
+        "service/register",
+        r#"{"ID": "b", "Name": "web", "Port": 80, "Check": {"TTL": "1h", "Status": "passing"}}"#,
+    ),
+    ("service/maintenance/a?enable=true", ""),
+    ("check/pass/service:a", ""),
+    ("service/deregister/a", ""),
+    ("service/deregister/b", ""),
 ];
 
 /// Paths below `/v1/`, which are read after each change.
@@ -79,16 +91,16 @@ const ERRORS: [(&str, &str); 15] = [
 
 /// What a client sees of a response.
 #[derive(Debug, Default, PartialEq)]
-struct Answer {
+pub(super) struct Answer {
     /// 0 if there is no response.
-    status: u16,
+    pub(super) status: u16,
     /// Whether `X-Consul-Index` is there and not 0.
     has_index: bool,
     /// The essence of a JSON body.
-    body: Option<Value>,
+    pub(super) body: Option<Value>,
 }
 
-fn ask(address: &str, request: &str, body: &str) -> Answer {
+pub(super) fn ask(address: &str, request: &str, body: &str) -> Answer {
     let exchange = || -> io::Result<String> {
         let (mut stream, mut response) = (TcpStream::connect(address)?, String::new());
         let head = format!("{request} HTTP/1.0\r\nX-Consul-Token: {TOKEN}\r\nContent-Length: {}", body.len());
@@ -106,7 +118,7 @@ fn ask(address: &str, request: &str, body: &str) -> Answer {
     }
 }
 
-fn get(address: &str, path: &str) -> Answer {
+pub(super) fn get(address: &str, path: &str) -> Answer {
     ask(address, &format!("GET /v1/{path}"), "")
 }
 
@@ -133,8 +145,6 @@ fn essence(value: Value) -> Value {
                 let value = match value {
                     // Consul itself has both `null` and `{}` for no metadata.
                     Value::Null if name.ends_with("Meta") => json!({}),
-                    // Consul leaves it to the client to fall back on the node's address.
-                    empty if empty == "" && name.ends_with("Address") => json!("127.0.0.1"),
                     other => other,
                 };
                 is_kept.then(|| (name, essence(value)))
@@ -151,7 +161,7 @@ fn is_common(value: &Value) -> bool {
 }
 
 /// Waits until the catalog has what the agent has. Consul copies it in the background.
-fn settle(address: &str) {
+pub(super) fn settle(address: &str) {
     let body = |path| get(address, path).body.unwrap_or_default();
     let states = || {
         let (node, checks) = (body("catalog/node/n1"), body("agent/checks"));
@@ -168,8 +178,8 @@ fn settle(address: &str) {
     wait_until(&format!("the catalog of {address} is current"), is_settled, || format!("{:#?}", states()));
 }
 
-#[test]
-fn responses_match_real_consul() {
+/// Runs a test while Consul and Villein each serve the node `n1`.
+pub(super) fn beside_consul(test: impl FnOnce(&Host) + Send) {
     let Some(program) = conda("consul") else { return };
     isolated(|| {
         let mut command = Command::new(&program);
@@ -183,11 +193,20 @@ fn responses_match_real_consul() {
         ]);
         command.args(["-hcl=disable_update_check=true", "-hcl=connect{enabled=false}"]);
         let _consul = server(command);
-        let config = json!({"consul_addr": [VILLEIN], "rpc_auth": TOKEN, "tags": {"zone": "a"}});
-        let _villein = Host::new("n1", "127.0.0.1", Runtime::Smol, |_| config);
-        let both = [CONSUL, VILLEIN];
-        both.into_iter().for_each(settle);
+        let config = json!({
+            "consul_addr": [VILLEIN], "rpc_auth": TOKEN, "tags": {"zone": "a"}, "exact_registrations": true,
+        });
+        let villein = Host::new("n1", "127.0.0.1", Runtime::Smol, |_| config);
 
+        [CONSUL, VILLEIN].into_iter().for_each(settle);
+        test(&villein);
+    });
+}
+
+#[test]
+fn responses_match_real_consul() {
+    beside_consul(|_| {
+        let both = [CONSUL, VILLEIN];
         let mut differences = Vec::new();
         for (change, body) in CHANGES {
             for address in both {
@@ -218,6 +237,54 @@ fn responses_match_real_consul() {
             let [leader, peers] = ["status/leader", "status/peers"].map(|path| get(address, path).body);
             assert!(leader.as_ref().and_then(Value::as_str).is_some_and(|it| it.starts_with("127.0.0.1:")));
             assert_eq!(peers, Some(json!([leader])));
+        }
+    });
+}
+
+#[test]
+fn events_and_failed_transactions_match_real_consul() {
+    beside_consul(|villein| {
+        let mut init = Command::new(Program::Villein.path());
+        let printed =
+            run(init.arg("init").env("SERF_RPC_ADDR", &villein.agent.rpc).env("SERF_RPC_AUTH", TOKEN));
+        assert_eq!(printed.status, Some(0), "{printed:?}");
+        first(
+            "the store has a leader",
+            || get(VILLEIN, "status/leader"),
+            |ours| *ours == get(CONSUL, "status/leader"),
+        );
+        assert_eq!(get(VILLEIN, "status/peers"), get(CONSUL, "status/peers"));
+
+        for (request, body) in
+            [("PUT /v1/event/fire/a/b", "text"), ("PUT /v1/event/fire/c", ""), ("PUT /v1/kv/k", "")]
+        {
+            let [theirs, ours] = [CONSUL, VILLEIN].map(|address| ask(address, request, body));
+            assert_eq!((ours.status, ours.body), (200, theirs.body), "{request}");
+        }
+        for path in ["event/list", "event/list?name=c", "event/list?name=none"] {
+            first(
+                path,
+                || [CONSUL, VILLEIN].map(|address| get(address, path)),
+                |[theirs, ours]| theirs == ours,
+            );
+        }
+
+        let session = "11111111-1111-1111-1111-111111111111";
+        for (verb, key, session) in [
+            ("get", "none", ""),
+            ("check-index", "none", ""),
+            ("check-not-exists", "k", ""),
+            ("cas", "k", ""),
+            ("delete-cas", "k", ""),
+            ("lock", "k", ""),
+            ("lock", "k", session),
+            ("unlock", "k", session),
+            ("check-session", "none", session),
+        ] {
+            let body =
+                json!([{"KV": {"Verb": verb, "Key": key, "Index": 1, "Session": session}}]).to_string();
+            let [theirs, ours] = [CONSUL, VILLEIN].map(|address| ask(address, "PUT /v1/txn", &body));
+            assert_eq!((ours.status, ours.body), (409, theirs.body), "{verb}");
         }
     });
 }

@@ -4,6 +4,8 @@ mod checks;
 mod command_line;
 mod comparison;
 mod defaults;
+mod filters;
+mod grpc;
 mod linearizability;
 mod opentofu;
 mod prometheus;

@@ -1,5 +1,6 @@
 //! The catalog's instances between an earlier release and this build, on the wire and in the state files.
 
+use crate::consul::{put, register};
 use crate::harness::on_every_runtime;
 use crate::harness::releases::{Release, V0_7};
 use crate::support::host::{Host, succeeds, villein};
@@ -38,6 +39,37 @@ fn https_markers_spread_both_ways_with_0_7() {
         let targets = || villein(host, "render -format=prometheus -port=7381").stdout;
         wait_until("both targets have a scheme", || targets().matches("__scheme__").count() == 2, targets);
     }
+}
+
+#[test]
+fn twins_are_one_instance_for_0_7_and_after_a_downgrade() {
+    let Some(program) = V0_7.binary() else { return };
+    let [mut new, old] = hosts(Runtime::Smol, &program, "127.55.78");
+    new.reload(&json!({"consul_addr": [format!("{}:8500", new.ip)], "exact_registrations": true}));
+    new.restart("TERM");
+    succeeds(&old, &format!("join {}", new.ip));
+    let twin = |id: &str| json!({"Name": "snmp", "ID": id, "Port": 9116, "Check": {"TTL": "1h"}});
+    ["a", "b", "c"].into_iter().for_each(|id| register(&new, &twin(id)));
+
+    for (change, expected) in [
+        ("check/pass/service:b", "a=well"),
+        ("service/deregister/a", "a=well"),
+        ("check/fail/service:b", "a=ill"),
+        ("check/pass/service:c", "a=well"),
+    ] {
+        put(&new, change, "");
+        old.sees(expected);
+    }
+    succeeds(&new, "drain -instance=c");
+    old.sees("a=drained");
+    succeeds(&new, "undrain -instance=a");
+    old.sees("a=well");
+    assert!(!old.dir.read("changes").contains("gone"), "{}", old.dir.read("changes"));
+
+    // The earlier release announces the first of the twins by ID.
+    new.reload(&json!({"consul_addr": [format!("{}:8500", new.ip)]}));
+    downgrade(&mut new, &program);
+    old.sees("b=ill");
 }
 
 /// Replaces the agent of a host with one of `program`, on smol: an earlier release may be built without glommio.

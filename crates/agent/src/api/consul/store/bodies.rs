@@ -41,6 +41,12 @@ pub(super) fn session(body: &[u8], cx: &Cx<'_>) -> Result<Session, String> {
     let is_delay =
         |(key, value): (&String, &Value)| key.eq_ignore_ascii_case("lockdelay") && !value.is_null();
     let has_delay = value.as_object().is_some_and(|all| all.iter().any(is_delay));
+    let is_empty_list = |(key, value): (&String, &Value)| {
+        ["checks", "nodechecks"].contains(&&*key.to_ascii_lowercase())
+            && value.as_array().is_some_and(Vec::is_empty)
+    };
+    let has_empty_list = value.as_object().is_some_and(|all| all.iter().any(is_empty_list));
+
     let mut keys = Keys::new(value)?;
     let checks = [keys.take::<Vec<String>>("Checks")?, keys.take("NodeChecks")?].concat();
     if keys.has("ServiceChecks") || checks.iter().any(|check| check != "serfHealth") {
@@ -61,8 +67,11 @@ pub(super) fn session(body: &[u8], cx: &Cx<'_>) -> Result<Session, String> {
         _ => return Err("'Behavior' must be release or delete".to_owned()),
     };
     let name = keys.take::<String>("Name")?.into();
-    let session =
-        Session { name, node, ttl: keys.duration("TTL")?, lock_delay, deletes, ..Session::default() };
+    let ttl = keys.duration("TTL")?;
+    if ttl.is_none() && has_empty_list && checks.is_empty() {
+        return Err("a session without a TTL always ends with its host: give it a TTL, or leave out the empty list of checks".to_owned());
+    }
+    let session = Session { name, node, ttl, lock_delay, deletes, ..Session::default() };
     // Consul ignores all other keys.
     keys.only(&["namespace", "partition"]).finish(&[]).map(|()| session)
 }

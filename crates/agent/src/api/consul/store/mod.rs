@@ -9,7 +9,7 @@ mod slashes;
 
 use self::narrow::Listing;
 use self::slashes::Spellings;
-use super::routes::{Next, check_method, permit};
+use super::routes::{Next, check_method, denied, permit};
 use super::{params, refuse};
 use crate::api::access::{Grant, Need, token_name};
 use crate::api::http::access;
@@ -61,7 +61,8 @@ enum Form {
     Raw,
     /// `true` or `false`.
     Verdict,
-    Transaction,
+    /// With its operations, which a failure is about. They lack their values.
+    Transaction(Vec<Op>),
     SessionId,
     Renewal,
     /// Those of this host, or of all.
@@ -102,7 +103,8 @@ pub(super) fn next(
         [b"txn"] => {
             check_method(false, request.method)?;
             let ops = bodies::transaction(body).map_err(|why| refuse(400, &why))?;
-            (kv::Request::transaction(ops, is_stale(request)?), Form::Transaction)
+            let form = Form::Transaction(ops.iter().map(|op| Op::new(op.verb, op.key.clone())).collect());
+            (kv::Request::transaction(ops, is_stale(request)?), form)
         }
         path => of_session(path, request, body, cx)?,
     };
@@ -140,10 +142,6 @@ fn uncovered(asked: &kv::Request, request: &Request, peer: SocketAddr, cx: &Cx<'
         None if request.token.is_some() => denied(Grant::UNCOVERED),
         None => denied(UNCOVERED_ON_LOOPBACK),
     }
-}
-
-fn denied(why: &str) -> Response {
-    refuse(403, &format!("Permission denied: {why}"))
 }
 
 fn author(account: Account, peer: SocketAddr, cx: &Cx<'_>) -> String {

@@ -13,7 +13,10 @@ use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::sync::Arc;
-use villein_core::internal::store::kv::{Conflict, Entry, Error, Found, Item, Limit, Outcome, Session};
+use villein_core::gotext::quote;
+use villein_core::internal::store::kv::{
+    Conflict, Entry, Error, Found, Item, Limit, Op, Outcome, Session, Verb,
+};
 use villein_core::text::Text;
 use villein_sorted::internal::SortedMap;
 
@@ -43,11 +46,17 @@ impl Call {
                 transfer.response = with_index(transfer.response, found.index);
                 transfer
             }
-            Err(error @ Error::Conflict(at, _)) if self.form == Form::Transaction => {
-                let body = json!({"Results": null, "Errors": [{"OpIndex": at, "What": describe(error)}]});
-                Response { status: 409, ..self.json(&body) }.into()
-            }
-            Err(Error::Conflict(_, conflict)) if conflict != Conflict::NoSession => self.json(&false).into(),
+            Err(error @ Error::Conflict(at, conflict)) => match &self.form {
+                Form::Transaction(ops) => {
+                    let what = ops
+                        .get(usize::from(at))
+                        .map_or_else(|| describe(error), |op| failed_op(op, conflict));
+                    let body = json!({"Results": null, "Errors": [{"OpIndex": at, "What": what}]});
+                    Response { status: 409, ..self.json(&body) }.into()
+                }
+                _ if conflict == Conflict::NoSession => failure(error).into(),
+                _ => self.json(&false).into(),
+            },
             Err(error) => failure(error).into(),
         }
     }
@@ -62,7 +71,7 @@ impl Call {
                 return List::Keys(KeyList::new(self, found)).into();
             }
             (Form::Raw, Some(pair), _) => Response::new("text/plain", pair.value),
-            (Form::Transaction, ..) => {
+            (Form::Transaction(_), ..) => {
                 let results: Vec<_> = pairs().map(|pair| SortedMap::from([("KV", pair)])).collect();
                 self.json(&SortedMap::from([("Results", Some(results)), ("Errors", None)]))
             }
@@ -122,6 +131,34 @@ impl KeyList {
         }
         bytes.extend_from_slice(end.as_bytes());
         (bytes, true)
+    }
+}
+
+/// Why an operation of a transaction has failed. Clients have only this text to tell the causes apart, so it is Consul's.
+fn failed_op(op: &Op, conflict: Conflict) -> String {
+    let key = quote(&op.key);
+    match (op.verb, conflict) {
+        (Verb::Lock(0) | Verb::Unlock(0), _) => "missing session".to_owned(),
+        (Verb::Lock(id), Conflict::NoSession) => format!("invalid session \"{}\"", session_text(id)),
+        (Verb::Lock(_), Conflict::Delayed) => format!("failed to lock key {key} due to lock delay"),
+        (Verb::Lock(_), _) => format!("failed to lock key {key}, lock is already held"),
+        (Verb::Unlock(_), _) => {
+            format!("failed to unlock key {key}, lock isn't held, or is held by another session")
+        }
+        (Verb::Cas(_), _) => format!("failed to set key {key}, index is stale"),
+        (Verb::DeleteCas(_), _) => format!("failed to delete key {key}, index is stale"),
+        (Verb::CheckIndex(_), Conflict::Missing) => format!("failed to check index, key {key} doesn't exist"),
+        (Verb::CheckIndex(index), _) => {
+            format!("failed index check for key {key}, current modify index != {index}")
+        }
+        (Verb::CheckSession(_), Conflict::Missing) => {
+            format!("failed to check session, key {key} doesn't exist")
+        }
+        (Verb::CheckSession(id), _) => {
+            format!("failed session check for key {key}, current session != \"{}\"", session_text(id))
+        }
+        (_, Conflict::Exists) => format!("key {key} exists"),
+        _ => format!("key {key} doesn't exist"),
     }
 }
 

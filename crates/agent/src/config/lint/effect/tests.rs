@@ -40,6 +40,8 @@ fn setting_without_its_need_warns_until_another_file_provides_it() {
         ("http_register_token", r#""http_register_token": "t""#, r#""catalog_socket": "/a/b""#),
         ("http_hosts", r#""http_hosts": ["a"]"#, r#""consul_addr": ":1""#),
         ("http_register_loopback", r#""http_register_loopback": true, "http_addr": "unix:/s""#, http),
+        ("consul_maintenance_loopback", r#""consul_maintenance_loopback": true"#, r#""consul_addr": ":1""#),
+        ("exact_registrations", r#""exact_registrations": true"#, r#""consul_addr": ":1""#),
         ("consul_datacenter", r#""consul_datacenter": "east""#, r#""dns_addr": ":53""#),
         ("retry_max_attempts", r#""retry_max_attempts": 3"#, r#""retry_join": ["a"]"#),
         ("mdns.disable_ipv4", r#""mdns": {"disable_ipv4": true}"#, discover),

@@ -10,7 +10,7 @@ use super::saved::{Author, Origin, SavedDrain, SavedService};
 use super::timer::{Now, Timer};
 use crate::config::entry::service::{ServiceRule, Source};
 use crate::limits::{ABSENT_DRAIN, ABSENT_DRAINS};
-use crate::model::drain::{Drain, DrainReason, INSTANCE_MARK, Removal};
+use crate::model::drain::{Drain, DrainKind, DrainReason, INSTANCE_MARK, Removal};
 use crate::model::service::ServiceName;
 use villein_core::time::Duration;
 use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
@@ -44,8 +44,18 @@ pub(super) enum Expiry {
 
 /// Whether a target means this instance.
 pub(super) fn covers(target: &str, rule: &ServiceRule) -> bool {
-    let id = target.strip_prefix(INSTANCE_MARK);
-    rule.drained_with().any(|one| id.map_or(ServiceName(target).is(&one.service.name), |id| id == one.id))
+    match target.strip_prefix(INSTANCE_MARK) {
+        Some(id) => rule.drain_ids().any(|one| one == id),
+        None => rule.drained_with().any(|one| ServiceName(target).is(&one.service.name)),
+    }
+}
+
+/// Whether a drain of this kind takes the instance out of service.
+pub(super) fn applies(target: &str, kind: DrainKind, rule: &ServiceRule) -> bool {
+    match kind {
+        DrainKind::OneRegistration => target.strip_prefix(INSTANCE_MARK) == Some(&rule.endpoint.id),
+        DrainKind::Ordinary | DrainKind::ByLoopback => covers(target, rule),
+    }
 }
 
 impl Drains {
@@ -110,18 +120,37 @@ impl Drains {
     }
 
     pub(super) fn has(&self, target: &str) -> bool {
+        self.kind(target).is_some()
+    }
+
+    /// The kind of the drain with this target, if there is one.
+    pub(super) fn kind(&self, target: &str) -> Option<DrainKind> {
         match target.strip_prefix(INSTANCE_MARK) {
-            Some(id) => self.instances.contains_key(id),
-            None => !self.services.is_empty() && self.services.contains_key(&key(target)),
+            Some(id) => Some(self.instances.get(id)?.kind),
+            None if self.services.is_empty() => None,
+            None => Some(self.services.get(&key(target))?.saved.kind),
         }
     }
 
     pub(super) fn cover(&self, rule: &ServiceRule) -> bool {
-        rule.drained_with().any(|one| self.instances.contains_key(&one.id) || self.has(&one.service.name))
+        let is_alone =
+            |id: &str| self.instances.get(id).map(|saved| saved.kind == DrainKind::OneRegistration);
+        is_alone(&rule.endpoint.id) == Some(true)
+            || rule.drain_ids().any(|id| is_alone(id) == Some(false))
+            || rule.drained_with().any(|one| self.has(&one.service.name))
     }
 
     /// Begins or changes a drain. [`follow`](Drains::follow) must come next.
-    pub(super) fn set(&mut self, target: &str, drain: Drain, reason: &DrainReason, now: Now) {
+    pub(super) fn set(
+        &mut self,
+        target: &str,
+        drain: Drain,
+        reason: &DrainReason,
+        kind: DrainKind,
+        now: Now,
+    ) {
+        // The maintenance of one registration must not put its twins back in service.
+        let kind = if kind == DrainKind::OneRegistration { self.kind(target).unwrap_or(kind) } else { kind };
         let new = SavedDrain::new(now);
         let saved = if let Some(id) = target.strip_prefix(INSTANCE_MARK) {
             self.instances.entry(id.to_owned()).or_insert(new)
@@ -132,7 +161,7 @@ impl Drains {
                 .or_insert(ServiceDrain { saved: new, ..ServiceDrain::default() })
                 .saved
         };
-        *saved = std::mem::take(saved).renewed(drain, reason, now);
+        *saved = std::mem::take(saved).renewed(drain, reason, kind, now);
     }
 
     pub(super) fn end(&mut self, target: &str) {
@@ -145,6 +174,7 @@ impl Drains {
     pub(super) fn on_removed(&mut self, removal: &Removal) {
         self.instances.retain(|id, saved| match (removal, saved.origin) {
             (Removal::Registration(removed), Origin::Other) => id != removed,
+            (Removal::Twin(removed), _) => id != removed || saved.kind != DrainKind::OneRegistration,
             (Removal::Container(removed), Origin::Container((container, _))) => container != *removed,
             _ => true,
         });
@@ -169,14 +199,18 @@ impl Drains {
             service.is_lasting || !own.is_empty()
         });
         let follow = |(id, saved): (String, SavedDrain)| {
-            let namesake = rules.clone().find(|rule| rule.endpoint.id == id);
+            let id_of = |rule: &'a ServiceRule| match saved.kind {
+                DrainKind::OneRegistration => &*rule.endpoint.id,
+                DrainKind::Ordinary | DrainKind::ByLoopback => rule.instance_id(),
+            };
+            let namesake = rules.clone().find(|rule| id_of(rule) == id);
             let own = match saved.origin {
                 Origin::Container(_) => rules.clone().find(|rule| origin(rule) == saved.origin),
                 Origin::File | Origin::Other => namesake,
             };
             if let Some(rule) = own {
                 return Some((
-                    rule.endpoint.id.clone(),
+                    id_of(rule).to_owned(),
                     SavedDrain { origin: origin(rule), absence: None, ..saved },
                 ));
             }
@@ -248,7 +282,7 @@ fn advance<'a>(
     timers
 }
 
-fn target_of(id: &str) -> String {
+pub(super) fn target_of(id: &str) -> String {
     format!("{INSTANCE_MARK}{id}")
 }
 

@@ -171,9 +171,21 @@ fn absent_drains_over_the_limit_lose_the_oldest() {
     let (mut drains, mut test) = (Drains::default(), Host::new("{}").test);
     for id in (0..=ABSENT_DRAINS).rev() {
         test.advance(SECOND);
-        drains.set(&format!("@{id}"), Drain::default(), &DrainReason::default(), Now::of(&test.cx()));
+        drains.set(
+            &format!("@{id}"),
+            Drain::default(),
+            &DrainReason::default(),
+            DrainKind::Ordinary,
+            Now::of(&test.cx()),
+        );
         let service = format!("s{id}");
-        drains.set(&service, Drain::default(), &DrainReason::default(), Now::of(&test.cx()));
+        drains.set(
+            &service,
+            Drain::default(),
+            &DrainReason::default(),
+            DrainKind::Ordinary,
+            Now::of(&test.cx()),
+        );
         drains.follow(&[registered(&service, "a")].iter(), Some(Now::of(&test.cx())));
         drains.follow(&[].iter(), Some(Now::of(&test.cx())));
     }

@@ -40,13 +40,14 @@ const TAG: &str = "tag.";
 const HEADER: &str = "check.header.";
 
 /// The labels that set a key of a registration.
-const KEYS: [(&str, &str); 6] = [
+const KEYS: [(&str, &str); 7] = [
     ("check", "check"),
     ("check.every", "every"),
     ("check.timeout", "timeout"),
     ("check.failures", "failures"),
     ("check.successes", "successes"),
     ("check.statuses", "statuses"),
+    ("check.tls_skip_verify", "tls_skip_verify"),
 ];
 
 /// The instances of a running container.
@@ -311,7 +312,10 @@ impl<'a> Labels<'a> {
                     let number = value.parse().ok().filter(|number| *number > 0);
                     *place = number.ok_or_else(|| format!("the label {label} must be a number above 0"))?;
                 }
-                _ => unreachable!("each label has a text or a number"),
+                Some((_, Field::Flag(place))) => {
+                    *place = value.parse().map_err(|_| format!("the label {label} must be true or false"))?;
+                }
+                _ => unreachable!("each label has a text, a number or a flag"),
             }
         }
         Ok(())
@@ -356,6 +360,11 @@ impl<'a> Labels<'a> {
                     *place = value.into();
                 }
             }
+            let is_set = |key: &str| get(key).is_some_and(|value| !["", "false"].contains(&value));
+            if request.check.is_empty() && is_set("CHECK_GRPC") {
+                request.check = if is_set("CHECK_GRPC_USE_TLS") { "grpcs" } else { "grpc" }.into();
+                request.tls_skip_verify |= is_set("CHECK_TLS_SKIP_VERIFY");
+            }
             for (name, value) in service_tags::parse(get("TAGS").unwrap_or_default()) {
                 request.tags.entry(name).or_insert(value);
             }
@@ -375,7 +384,7 @@ impl<'a> Labels<'a> {
 
 /// Another instance of a container. It shares the tags and the timing of the check, but not its path.
 fn sibling(common: &Register, name: String, id: String) -> Register {
-    let Register { tags, every, timeout, failures, successes, .. } = common.clone();
+    let Register { tags, every, timeout, failures, successes, tls_skip_verify, .. } = common.clone();
     let check = if common.check.contains(&b'/') { "".into() } else { common.check.clone() };
     Register {
         name: name.into(),
@@ -386,6 +395,7 @@ fn sibling(common: &Register, name: String, id: String) -> Register {
         timeout,
         failures,
         successes,
+        tls_skip_verify,
         ..Register::default()
     }
 }

@@ -1,5 +1,6 @@
 //! Containers, against a Docker in memory.
 
+use crate::config::entry::check::Method;
 use crate::config::entry::service::Source;
 use crate::cx::effect::Effect;
 use crate::cx::effect::ListPart;
@@ -424,6 +425,34 @@ fn labels_declare_instances_or_report_errors() {
             "{labelled}: {shown}"
         );
     }
+}
+
+#[test]
+fn grpc_labels_mean_the_same_as_a_registration() {
+    let method_of = |labelled: &str| {
+        let site = Site::new(ON, [running("a", labelled, "80=0.0.0.0:9000")], "");
+        let rule = site.host.discovered.iter().flatten().next();
+        let check = &rule.unwrap_or_else(|| panic!("{labelled}: {}", site.shown())).checks[0];
+        (check.method.clone(), check.options.tls_skip_verify)
+    };
+
+    let registrator = "SERVICE_NAME=web SERVICE_CHECK_GRPC=true";
+    let methods = [
+        ("villein.check=grpc", registrator.to_owned()),
+        ("villein.check=grpcs", format!("{registrator} SERVICE_CHECK_GRPC_USE_TLS=true")),
+        (
+            "villein.check=grpcs villein.check.tls_skip_verify=true",
+            format!("{registrator} SERVICE_CHECK_GRPC_USE_TLS=true SERVICE_CHECK_TLS_SKIP_VERIFY=true"),
+        ),
+        ("villein.check=grpc:///shop.Cart", "SERVICE_NAME=web villein.check=grpc:///shop.Cart".to_owned()),
+    ]
+    .map(|(ours, theirs)| {
+        let method = method_of(&format!("villein.service=web {ours}"));
+        assert!(matches!(method, (Method::Grpc(_), _)), "{ours}: {method:?}");
+        assert_eq!(method, method_of(&theirs), "{theirs}");
+        method
+    });
+    assert!(methods.windows(2).all(|pair| pair[0] != pair[1]), "{methods:?}");
 }
 
 #[test]

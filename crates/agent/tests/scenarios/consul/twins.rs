@@ -1,0 +1,235 @@
+//! `exact_registrations`: registrations that share an address and port, and addresses that read back as they were sent.
+
+use super::*;
+use villein_rpc::internal::Deregister;
+
+const ALL: &str = "/v1/health/service/app";
+
+/// Connection of the load balancer's event stream.
+const STREAM: u64 = 8;
+
+fn exact() -> Value {
+    let mut config = config(S1);
+    config["exact_registrations"] = true.into();
+    config
+}
+
+fn twin(id: &str) -> String {
+    let check = json!({"TTL": "1h", "Status": "passing"});
+    json!({"Name": "app", "ID": id, "Port": 90, "Meta": {"target": id}, "Check": check}).to_string()
+}
+
+/// A site with the twins `a`, `b` and `c`, whose load balancer follows the events from then on.
+fn site_with_twins() -> Cluster {
+    let mut cluster = site_with(&exact());
+    for id in ["a", "b", "c"] {
+        put(&mut cluster, S1, REGISTER, &twin(id));
+    }
+    cluster.browse(LB, STREAM, NEAR, b"GET /v1/events HTTP/1.0\r\n\r\n");
+    cluster.pass(SECOND);
+    cluster.page(LB, STREAM);
+    cluster
+}
+
+fn ids(cluster: &mut Cluster, target: &str) -> String {
+    get(cluster, LB, target).column("/Service/ID")
+}
+
+/// The instances of `app` outside the Consul API, as in `a=well`.
+fn instances(cluster: &mut Cluster) -> String {
+    cluster.browse(LB, 9, NEAR, b"GET /v1/services/app HTTP/1.0\r\n\r\n");
+    let page = cluster.page(LB, 9);
+    let body: Value =
+        serde_json::from_str(page.split_once("\r\n\r\n").expect("it is HTTP").1).expect("it is JSON");
+    let all = body["services"].as_array().into_iter().flatten();
+    all.map(|one| format!("{}={}", one["id"], one["state"]).replace('"', "")).collect::<Vec<_>>().join(" ")
+}
+
+fn change(cluster: &mut Cluster, at: usize, target: &str) {
+    put(cluster, at, &format!("/v1/agent/{target}"), "");
+}
+
+fn drain_instance(cluster: &mut Cluster, id: &str, off: bool) {
+    let name = format!("@{id}").into();
+    cluster.request(S1, OPERATOR, 1, &Request::DrainService(DrainService { name, off, seconds: 0 }));
+    cluster.pass(SECOND * 2);
+    cluster.take(S1, OPERATOR);
+}
+
+#[test]
+fn twins_are_one_instance_that_is_healthy_if_any_is_and_gone_with_the_last() {
+    let cluster = &mut site_with_twins();
+    assert_eq!(get(cluster, LB, ALL).column("/Service/Meta/target"), "a b c");
+    for (target, passing, elsewhere) in [
+        ("check/fail/service:c", "a b", "a=well"),
+        ("check/fail/service:a", "b", "a=well"),
+        ("check/fail/service:b", "", "a=ill"),
+        ("check/pass/service:b", "b", "a=well"),
+        ("service/deregister/a", "b", "a=well"),
+    ] {
+        change(cluster, S1, target);
+        assert_eq!((&*ids(cluster, APP), &*instances(cluster)), (passing, elsewhere), "{target}");
+    }
+    assert!(!status_page(cluster).contains("app:c"), "a twin that fails alone is no problem");
+
+    let s1 = restart_with(cluster, S1, SECOND, &exact());
+    cluster.pass(SECOND * 10);
+    change(cluster, s1, "service/deregister/c");
+    assert_eq!((&*ids(cluster, ALL), &*instances(cluster)), ("b", "a=well"));
+    assert!(!cluster.page(LB, STREAM).contains("gone"));
+
+    change(cluster, s1, "service/deregister/b");
+    let events = cluster.page(LB, STREAM);
+    assert_eq!(
+        (&*ids(cluster, ALL), events.lines().filter(|line| line.contains("gone")).count()),
+        ("", 1),
+        "{events}"
+    );
+}
+
+#[test]
+fn watcher_wakes_for_a_twin_whose_instance_does_not_change() {
+    let cluster = &mut site_with_twins();
+    let watcher = watch(cluster, APP);
+    change(cluster, S1, "check/fail/service:a");
+    assert_eq!(watcher.reply(cluster).expect("it has changed").column("/Service/ID"), "b c");
+    assert!(!cluster.page(LB, STREAM).contains("app"));
+}
+
+#[test]
+fn drain_of_any_twin_covers_all_and_outlasts_the_first() {
+    let cluster = &mut site_with_twins();
+    drain_instance(cluster, "b", false);
+    change(cluster, S1, "service/deregister/a");
+    put(cluster, S1, REGISTER, &twin("d"));
+    change(cluster, S1, "service/maintenance/c?enable=true");
+    assert_eq!((&*ids(cluster, APP), &*instances(cluster)), ("", "a=drained"));
+
+    drain_instance(cluster, "a", true);
+    assert_eq!((&*ids(cluster, APP), &*instances(cluster)), ("b c d", "a=well"));
+}
+
+#[test]
+fn maintenance_covers_one_twin_also_after_a_restart() {
+    let cluster = &mut site_with(&exact());
+    put(cluster, S1, REGISTER, &twin("a"));
+    change(cluster, S1, "service/maintenance/a?enable=true");
+    assert_eq!(instances(cluster), "a=drained");
+
+    // The application comes back under a new ID, and knows nothing of its earlier maintenance.
+    put(cluster, S1, REGISTER, &twin("b"));
+    let s1 = restart_with(cluster, S1, SECOND, &exact());
+    cluster.pass(SECOND * 10);
+    for (target, passing, elsewhere) in [
+        ("check/pass/service:b", "b", "a=well"),
+        ("service/maintenance/b?enable=true", "", "a=drained"),
+        ("service/maintenance/b?enable=false", "b", "a=well"),
+        ("service/maintenance/a?enable=false", "a b", "a=well"),
+    ] {
+        change(cluster, s1, target);
+        assert_eq!((&*ids(cluster, APP), &*instances(cluster)), (passing, elsewhere), "{target}");
+    }
+}
+
+#[test]
+fn twin_that_moves_leaves_its_instance_to_the_others() {
+    let cluster = &mut site_with_twins();
+    put(cluster, S1, REGISTER, r#"{"Name": "app", "ID": "a", "Port": 91}"#);
+    assert_eq!(ids(cluster, ALL), "b c a");
+    assert!(!cluster.page(LB, STREAM).contains("gone"));
+
+    let mut bytes = Vec::new();
+    AnyRequest::Deregister(Deregister { id: "a".into() }).encode(1, &mut bytes);
+    cluster.client_sends(S1, OPERATOR, &bytes);
+    cluster.pass(SECOND);
+    assert_eq!(
+        get(cluster, LB, ALL).json().as_array().map(|all| json!([all.len(), all[0]["Service"]["Port"]])),
+        Some(json!([1, 91]))
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn registration_at_the_limit_replaces_its_oldest_twin() {
+    // The first reaches the number of instances, and the second their bytes.
+    for (count, padding) in [(300, 0), (40, 4000)] {
+        let cluster = &mut site_with(&exact());
+        for number in 0..count {
+            let meta = json!({"padding": "x".repeat(padding)});
+            let body = json!({"Name": "app", "ID": format!("run{number:03}"), "Port": 90, "Meta": meta});
+            let reply = try_put(cluster, S1, REGISTER, &body.to_string());
+            assert_eq!(reply.status, 200, "{number}: {}", reply.body);
+        }
+        cluster.pass(SECOND * 5);
+
+        let listed = ids(cluster, ALL);
+        let kept = listed.split(' ').count();
+        let expected: Vec<_> = (count - kept..count).map(|number| format!("run{number:03}")).collect();
+        assert!(listed == expected.join(" ") && (count / 4..count).contains(&kept), "{listed}");
+        assert_eq!(instances(cluster), "run000=well");
+        assert!(status_page(cluster).contains("because the host is at its limit"));
+
+        let long = json!({"Name": "app", "ID": "long", "Port": 90, "Meta": {"padding": "x".repeat(65_450)}});
+        assert_eq!(
+            (try_put(cluster, S1, REGISTER, &long.to_string()).status, ids(cluster, ALL)),
+            (400, listed)
+        );
+    }
+}
+
+#[test]
+fn twin_with_the_same_check_id_is_replaced_and_noted() {
+    let cluster = &mut site_with(&exact());
+    for id in ["a", "b"] {
+        let body = json!({"Name": "app", "ID": id, "Port": 90, "Check": {"CheckID": "up", "TTL": "1h"}});
+        put(cluster, S1, REGISTER, &body.to_string());
+    }
+    assert_eq!(ids(cluster, ALL), "b");
+    let status = status_page(cluster);
+    assert!(status.contains("and a check with the same ID"), "{status}");
+}
+
+#[test]
+fn without_the_setting_each_case_is_noted() {
+    let cluster = &mut site();
+    put(cluster, S1, REGISTER, &twin("a"));
+    assert!(!status_page(cluster).contains("exact_registrations"));
+
+    for id in ["b", "c"] {
+        put(cluster, S1, REGISTER, &twin(id));
+    }
+    put(cluster, S1, REGISTER, r#"{"Name": "named", "Address": "s1", "Port": 91}"#);
+    assert_eq!(ids(cluster, ALL), "c");
+    let status = status_page(cluster);
+    for part in [
+        "registration c has replaced b",
+        "(replaced before: a)",
+        "in place of the registered name s1, for named",
+    ] {
+        assert!(status.contains(part), "{part}: {status}");
+    }
+}
+
+#[test]
+fn address_reads_back_as_it_was_sent_except_for_loopback() {
+    let cluster = &mut site_with(&exact());
+    for (sent, port, expected) in [
+        ("s1", 90, "s1"),
+        ("S1.", 0, "S1."),
+        ("", 90, ""),
+        ("db.example.", 90, "db.example."),
+        ("10.0.0.9", 90, "10.0.0.9"),
+        ("localhost", 90, "127.0.0.2"),
+        ("0.0.0.0", 90, "127.0.0.2"),
+    ] {
+        put(cluster, S1, REGISTER, &json!({"Name": "app", "Address": sent, "Port": port}).to_string());
+        assert_eq!(get(cluster, LB, ALL).column("/Service/Address"), expected, "{sent}");
+        assert_eq!(get(cluster, S2, "/v1/catalog/service/app").column("/ServiceAddress"), expected, "{sent}");
+    }
+
+    put(cluster, S1, REGISTER, r#"{"Name": "app", "Address": "S1", "Port": 90}"#);
+    cluster.browse(LB, 9, NEAR, b"GET /v1/services/app HTTP/1.0\r\n\r\n");
+    let page = cluster.page(LB, 9);
+    assert!(page.contains("127.0.0.2") && !page.contains("S1"), "{page}");
+    assert!(!status_page(cluster).contains("exact_registrations"));
+}
