@@ -13,6 +13,7 @@ mod datagrams;
 mod docker;
 mod events;
 mod files;
+mod filters;
 mod hcl;
 mod http;
 mod isolated;
@@ -39,6 +40,7 @@ pub use datagrams::datagrams;
 pub use docker::docker;
 pub use events::events;
 pub use files::files;
+pub use filters::filters;
 pub use hcl::hcl;
 pub use http::http;
 pub use leases::leases;
@@ -56,6 +58,9 @@ pub use streams::streams;
 pub use templates::templates;
 #[cfg(feature = "netlink")]
 #[doc(hidden)]
+pub use villein_host::internal::testing::grpc::check as grpc;
+#[cfg(feature = "netlink")]
+#[doc(hidden)]
 pub use villein_host::internal::testing::mounts::check as mounts;
 #[cfg(feature = "netlink")]
 #[doc(hidden)]
@@ -69,15 +74,17 @@ pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets but the canary.
 pub fn targets() -> impl Iterator<Item = Target> {
-    let added: [Target; 5] = [
+    let added: [Target; 6] = [
         ("catalog", catalog),
         ("compose", compose),
         ("docker", docker),
+        ("filters", filters),
         ("hcl", hcl),
         ("signatures", signatures),
     ];
     #[cfg(feature = "netlink")]
-    let added = added.into_iter().chain::<[Target; 2]>([("mounts", mounts), ("netlink", netlink)]);
+    let added =
+        added.into_iter().chain::<[Target; 3]>([("grpc", grpc), ("mounts", mounts), ("netlink", netlink)]);
     #[cfg(feature = "store")]
     let added = added.into_iter().chain(std::iter::once::<Target>(("store", store)));
     TARGETS.into_iter().chain(added)

@@ -82,9 +82,9 @@ fn instance_targets_pass_mutated_seeds() {
 #[test]
 fn parser_targets_pass_mutated_seeds() {
     let seeds = seeds(&root().join("crates")).expect("the golden bytes are there");
-    for (name, run) in
-        targets().filter(|(name, _)| ["compose", "hcl", "mounts", "netlink", "signatures"].contains(name))
-    {
+    for (name, run) in targets().filter(|(name, _)| {
+        ["compose", "filters", "grpc", "hcl", "mounts", "netlink", "signatures"].contains(name)
+    }) {
         let inputs: Vec<&Vec<u8>> =
             seeds.iter().filter(|(target, _)| *target == name).map(|(_, bytes)| bytes).collect();
         let mut rng = Rng::new([1; 32]);
