@@ -397,7 +397,10 @@ impl fmt::Display for CommandError {
             Self::JoinAfterLeave => f.write_str("Serf can't Join after Leave or Shutdown"),
             Self::RemovalTimedOut => f.write_str("timed out broadcasting node removal"),
             Self::MemberAlive(name) => {
-                write!(f, "member '{name}' is alive: run 'villein leave' on it, or stop its agent first")
+                write!(
+                    f,
+                    "member '{name}' is alive: run 'villein leave' on it, or stop its agent first; if it is restarting, force it to leave without -prune first"
+                )
             }
             Self::EventTooLong { limit, size } => {
                 write!(f, "user event exceeds configured limit of {limit} bytes before encoding ({size})")

@@ -1,6 +1,9 @@
 //! `force-leave`: marks failed members as left (cli.md 5.7). Prints nothing on success, except a warning for an unknown
 //! name or a live member, and what becomes of a vote.
 
+use std::thread;
+use std::time::{Duration, Instant};
+
 use villein_core::gotext::quote;
 use villein_rpc::request::ForceLeave;
 use villein_rpc::{Client, RpcError, Text};
@@ -8,6 +11,10 @@ use villein_rpc::{Client, RpcError, Text};
 use super::{Failure, Outcome, connect_as_serf, failed, unknown_member, voters, warn};
 use crate::args::ForceLeaveArgs;
 use crate::persona::Persona;
+
+/// How long a member may take to refute its removal, or to be found gone.
+const PATIENCE: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(100);
 
 /// Under Serf's name the command takes one member, as Serf's does.
 pub(crate) fn run(args: &ForceLeaveArgs, persona: Persona) -> Outcome {
@@ -34,11 +41,18 @@ pub(crate) fn run(args: &ForceLeaveArgs, persona: Persona) -> Outcome {
     }
 
     // A live member refutes its removal.
-    let (alive, removed): (Vec<Text>, Vec<Text>) = args.words.iter().cloned().partition(|name| {
+    let (alive, mut removed): (Vec<Text>, Vec<Text>) = args.words.iter().cloned().partition(|name| {
         members.iter().flatten().any(|member| member.name == *name && member.status == "alive")
     });
     if persona == Persona::Villein && !alive.is_empty() {
-        warn_of_live_members(&mut client, &alive);
+        let staying = staying(&mut client, &alive);
+        for name in &staying {
+            warn(&format!(
+                "{} is alive, and stays a member while its agent runs. To remove it, run 'villein leave' on that host.",
+                quote(name)
+            ));
+        }
+        removed.extend(alive.into_iter().filter(|name| !staying.contains(name)));
     }
     if let Some(before) = before {
         voters::await_removal(&mut client, &before, &removed);
@@ -46,15 +60,18 @@ pub(crate) fn run(args: &ForceLeaveArgs, persona: Persona) -> Outcome {
     Ok(())
 }
 
-/// Warns of those among `names` that the command has not removed.
-fn warn_of_live_members(client: &mut Client, names: &[Text]) {
-    // A member that was known only from the snapshot was listed as alive too, but has left by now.
-    for member in client.members().unwrap_or_default() {
-        if names.contains(&member.name) && (member.status == "alive" || member.status == "leaving") {
-            warn(&format!(
-                "{} is alive, and stays a member while its agent runs. To remove it, run 'villein leave' on that host.",
-                quote(&member.name)
-            ));
+/// Those among `names` that the command has not removed. A member is also listed as alive if its agent has just stopped, or if
+/// it was known only from the snapshot.
+fn staying(client: &mut Client, names: &[Text]) -> Vec<Text> {
+    let began = Instant::now();
+    loop {
+        let Ok(mut members) = client.members() else { return names.to_vec() };
+        members.retain(|member| {
+            names.contains(&member.name) && (member.status == "alive" || member.status == "leaving")
+        });
+        if members.iter().all(|member| member.status == "alive") || began.elapsed() > PATIENCE {
+            return members.into_iter().map(|member| member.name).collect();
         }
+        thread::sleep(POLL);
     }
 }
