@@ -3,6 +3,7 @@
 use crate::arguments::invalid;
 use crate::budget::Budget;
 use crate::containers::locked;
+use crate::filters::Words;
 use crate::limits::{COPY, EXPRESSIONS, SCAN, WARNINGS};
 use crate::values::Values;
 use minijinja::value::Object;
@@ -21,6 +22,7 @@ pub(crate) struct Run {
     pub(crate) values: OnceLock<Arc<Values>>,
     remarks: Mutex<BTreeSet<String>>,
     expressions: Mutex<BTreeMap<String, Arc<Regex>>>,
+    pub(crate) words: Mutex<Words>,
 }
 
 impl Object for Run {}
@@ -32,6 +34,7 @@ impl Run {
             values: OnceLock::new(),
             remarks: Mutex::default(),
             expressions: Mutex::default(),
+            words: Mutex::default(),
         })
     }
 

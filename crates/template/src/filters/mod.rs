@@ -11,6 +11,7 @@ pub(crate) mod quoting;
 mod strict;
 mod texts;
 
+pub(crate) use self::quoting::Words;
 use crate::costs;
 use minijinja::value::{FunctionArgs, FunctionResult, Rest};
 use minijinja::{Environment, Error, State, Value, filters, functions::Function, tests};

@@ -29,6 +29,8 @@ fn webhook(status: u16) -> (String, Arc<Mutex<Vec<Value>>>) {
             let text =
                 std::io::read_to_string(reader.take(length.expect("curl sends it"))).expect("it is text");
             let body = serde_json::from_str(&text).unwrap_or(Value::String(text));
+            // Only a message for Discord has that key, and only it must wait until the message is saved.
+            assert_eq!(head[0].contains("&wait=true "), body.get("allowed_mentions").is_some(), "{head:?}");
             received.lock().expect("no thread has panicked").push(body);
             (&stream)
                 .write_all(format!("HTTP/1.0 {status} Test\r\n\r\n").as_bytes())
